@@ -342,7 +342,7 @@ impl Applier {
         }
         if progress == SweepProgress::Done {
             for request in std::mem::take(&mut self.waiting_for_sweep) {
-                self.reply(request, QueryReply::Swept, outputs);
+                self.reply(request, QueryReply::SweepFinished, outputs);
             }
         }
         Ok(())

@@ -67,13 +67,13 @@ mod open;
 mod pipeline;
 mod proposals;
 pub mod queues;
+mod raft_storage;
 mod readies;
 mod reads;
 mod removed_members;
 mod replacement;
 mod restart;
 mod retention;
-mod tail;
 pub mod timeouts;
 mod wire;
 mod writes;
@@ -100,11 +100,11 @@ use leadership::DiskWatch;
 pub use open::{Config, EngineState, OpenError, bootstrap, encode_voters, join, restored};
 use pipeline::{InFlight, Pipeline};
 use proposals::Proposals;
+use raft_storage::RaftStorage;
 use reads::Reads;
 use removed_members::RemovedMembers;
 use replacement::Replacement;
 pub use restart::Restart;
-use tail::Tail;
 use wire::MessageType;
 use writes::release;
 
@@ -114,7 +114,7 @@ type Emit<'a> = &'a mut dyn FnMut(ConsensusOutput);
 pub struct Consensus {
     config: Config,
     first_write: FirstWrite,
-    raw: RawNode<Tail>,
+    raw: RawNode<RaftStorage>,
     writer: Writer,
     pipeline: Pipeline,
     proposals: Proposals,

@@ -52,7 +52,7 @@ pub const ELECTION_TICKS: usize = 10;
 pub const SEGMENT_BYTES: u64 = 16 << 20;
 
 /// Bytes of applied entries kept in memory for followers that are a little behind.
-pub const TAIL_BYTES: u64 = 4 << 20;
+pub const CACHED_LOG_BYTES: u64 = 4 << 20;
 
 /// Bytes of log segments kept for other members: those that were away for longer get a snapshot.
 pub const FOLLOWER_LOG_BYTES_MAX: u64 = 1 << 30;

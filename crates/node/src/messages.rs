@@ -236,7 +236,7 @@ pub enum Query {
     },
     Leases,
     /// Wait until everything superseded so far has been removed.
-    Swept,
+    AwaitSweep,
     /// Check this change of the membership and put it into the log. Its reply is a [`CommandReply`].
     ChangeMember(MemberChange),
 }
@@ -250,8 +250,8 @@ pub enum QueryReply {
     TimeToLive(Option<LeaseInfo>),
     /// To [`Query::Leases`]: in the order in which they end.
     Leases(Vec<LeaseId>),
-    /// To [`Query::Swept`].
-    Swept,
+    /// To [`Query::AwaitSweep`].
+    SweepFinished,
     /// Only the leader can answer; the member that has forwarded the query asks again.
     NotLeader,
     /// The client may not ask this, or the change of [`Query::ChangeMember`] is not possible. If it is, the applied

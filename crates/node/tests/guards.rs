@@ -50,7 +50,7 @@ fn config(writes_in_flight_max: usize) -> Config {
     config.writes_in_flight_max = writes_in_flight_max;
     config.second_write_bytes_min = 0;
     // Entries leave the memory at once, and the disk with each segment.
-    (config.tail_bytes, config.segment_bytes, config.follower_log_bytes_max) = (0, 200, 0);
+    (config.cached_log_bytes, config.segment_bytes, config.follower_log_bytes_max) = (0, 200, 0);
     config
 }
 
@@ -467,21 +467,21 @@ fn only_a_leader_that_still_leads_tells_strangers_to_go() {
 }
 
 #[test]
-fn old_acknowledgements_do_not_confirm_a_question_that_arrives_twice() {
+fn old_acknowledgements_do_not_confirm_a_read_index_request_that_arrives_twice() {
     let mut member = Member::of(3, 2);
     member.elect();
     member.acknowledge();
-    let mut question = message(MessageType::MsgReadIndex, 2, 0);
+    let mut request = message(MessageType::MsgReadIndex, 2, 0);
     let asked = Entry { data: Bytes::from_static(b"a"), ..Entry::default() };
-    question.set_entries(vec![asked].into());
-    member.receive(&question);
+    request.set_entries(vec![asked].into());
+    member.receive(&request);
     let mut ack = message(MessageType::MsgHeartbeatResponse, 3, member.term());
     ack.context = member.sent(MessageType::MsgHeartbeat).last().unwrap().context.clone();
     member.receive(&ack);
     assert_eq!(member.sent(MessageType::MsgReadIndexResp)[0].entries[0].data, "a");
-    // From now on another member may lead. Member 2 has acknowledged the first question before.
+    // From now on another member may lead. Member 2 has acknowledged the first request before.
     member.take(ConsensusInput::ReadIndex(ReadRound(1)));
-    member.receive(&question);
+    member.receive(&request);
     ack.from = 2;
     member.receive(&ack);
     assert_eq!(member.confirmed, []);

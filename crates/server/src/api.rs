@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! gRPC, JSON ─▶ Api::put(caller, request) ─▶ Reply<PutOutcome> or EtcdError
-//!                   │ validate ─▶ authorize ─▶ Store ─▶ the running member
+//!                   │ validate ─▶ authorize ─▶ AuthorizedStore ─▶ the running member
 //! ```
 //!
 //! An adapter reads the request and writes the response. It decides nothing. The order of the checks, the error texts and
@@ -80,7 +80,7 @@ use identity::TokenRenewals;
 use memory_budget::ResponseMemory;
 use passwords::Passwords;
 use rates::RequestRates;
-use store::Store;
+use store::AuthorizedStore;
 use threads::ReadThreads;
 
 /// The version of etcd's storage that a snapshot claims to be.
@@ -88,7 +88,7 @@ pub const STORAGE_VERSION: &str = "3.7.0";
 
 /// All calls of a member. Adapters share one.
 pub struct Api {
-    store: Store,
+    store: AuthorizedStore,
     /// Reads that take long, and those that wait for a disk.
     readers: ReadThreads,
     /// Threads of low priority, for snapshots and hashes.
@@ -138,7 +138,7 @@ impl Api {
         let rates = ArcSwap::from_pointee(RequestRates::new(&handle.config().limits));
         let lists = ResponseMemory::new(handle.config().limits.unread_bytes);
         Ok(Api {
-            store: Store::new(handle),
+            store: AuthorizedStore::new(handle),
             readers: ReadThreads::for_requests()?,
             background: ReadThreads::in_background()?,
             lists,

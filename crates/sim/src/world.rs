@@ -113,7 +113,7 @@ impl World {
         config.second_write_bytes_min = *rng.choice(&[0, 100, 1 << 20]).expect("three");
         config.segment_bytes = rng.u64(300..4000);
         config.rewrite_bytes = *rng.choice(&[0, 200, 1 << 20]).expect("three");
-        config.tail_bytes = *rng.choice(&[0, 300, 1 << 20]).expect("three");
+        config.cached_log_bytes = *rng.choice(&[0, 300, 1 << 20]).expect("three");
         let odds = [
             rng.u32(50..500),
             rng.u32(100..600),

@@ -69,7 +69,7 @@ mutants! {
     ReadsUnlimited: "Rounds of reads wait without a limit",
     WritesUnlimited: "Log writes are begun while others are in flight, without a limit",
     ReadContextRepeats: "Two rounds of reads use the same context (etcd 20418)",
-    RepeatedQuestionTaken: "A question of a reader that arrives twice is confirmed by old acknowledgements",
+    DuplicateReadIndexConfirmed: "A ReadIndex request that arrives twice is confirmed by old acknowledgements",
     ReadWithoutRound: "A linearizable read does not ask whether its member still leads",
     AloneTooEarly: "A lone member serves reads before it has applied its log",
     TimeWithoutLeaderCounts: "The clock of leases goes on while there is no leader",

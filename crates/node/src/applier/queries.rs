@@ -4,7 +4,7 @@
 //! not the leader ──▶ the leader answers: see `forwarding`
 //! KeepAlive ──▶ lessor ─▶ at once │ when the renewal is in the log │ when the lease is removed
 //! TimeToLive, Leases ──▶ at once
-//! Swept ───────────────▶ when no superseded version is left: see `sweep`
+//! AwaitSweep ──────────▶ when no superseded version is left: see `sweep`
 //! ```
 //!
 //! A query changes nothing by itself: a renewal goes through the log, as the lessor decides.
@@ -49,7 +49,7 @@ impl Applier {
             Query::Leases => leases
                 .by_deadline()
                 .try_for_each(|(_, id)| needs::permit_lease(&rights, leases, id, Access::Read)),
-            Query::Swept | Query::ChangeMember(_) => rights.root(),
+            Query::AwaitSweep | Query::ChangeMember(_) => rights.root(),
         }
     }
 
@@ -72,7 +72,7 @@ impl Applier {
                 let leases = self.state.leases();
                 QueryReply::Leases(leases.by_deadline().map(|(_, id)| id).collect())
             }
-            Query::Swept => return self.waiting_for_sweep.push(request),
+            Query::AwaitSweep => return self.waiting_for_sweep.push(request),
             Query::ChangeMember(change) => return self.add_change(request, change, now),
         };
         self.reply(request, answer, outputs);

@@ -624,7 +624,7 @@ fn what_nobody_waits_for_any_more_is_forgotten() {
     world.now = 20_000;
     world.ask(6, Query::KeepAlive(LeaseId(7)));
     world.ask(7, Query::KeepAlive(LeaseId(8)));
-    world.ask(8, Query::Swept);
+    world.ask(8, Query::AwaitSweep);
     let applier = &world.applier;
     assert_eq!((applier.keep_alives.len(), applier.waiting_for_sweep.len()), (2, 1));
     world.inbox.push_back(ApplierInput::Withdrawn([6, 7, 8].map(RequestId).into()));
@@ -640,7 +640,7 @@ fn sweeping_waits_for_a_held_view_without_spinning_and_then_goes_on() {
     world.apply(&[(1, put(1)), (2, put(2)), (3, put(3))]);
     let view = world.outputs.reader.at(Revision(2)).expect("readable");
     world.apply(&[(4, Operation::Compact(Compact { revision: 4 }))]);
-    world.ask(5, Query::Swept);
+    world.ask(5, Query::AwaitSweep);
     assert_eq!(world.answer(5), None);
     world.turn();
     assert_eq!(world.applier.garbage(), Garbage::Held);
@@ -649,9 +649,9 @@ fn sweeping_waits_for_a_held_view_without_spinning_and_then_goes_on() {
         world.turn();
     }
     assert_eq!(world.applier.garbage(), Garbage::None);
-    assert_eq!(world.answer(5), Some(&QueryReply::Swept));
-    world.ask(6, Query::Swept);
-    assert_eq!(world.answer(6), Some(&QueryReply::Swept), "there is nothing to wait for");
+    assert_eq!(world.answer(5), Some(&QueryReply::SweepFinished));
+    world.ask(6, Query::AwaitSweep);
+    assert_eq!(world.answer(6), Some(&QueryReply::SweepFinished), "there is nothing to wait for");
 }
 
 #[test]

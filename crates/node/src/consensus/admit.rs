@@ -6,7 +6,7 @@ use raft::{Raft, StateRole};
 
 use crate::limits::PEER_NUMBER_MAX;
 
-use super::tail::Tail;
+use super::raft_storage::RaftStorage;
 use super::wire::{Message, MessageType};
 
 /// Why a message does not reach raft.
@@ -35,7 +35,7 @@ pub(super) enum Inadmissible {
 }
 
 /// Checks a message before raft sees it.
-pub(super) fn admit(raft: &Raft<Tail>, message: &Message) -> Result<(), Inadmissible> {
+pub(super) fn admit(raft: &Raft<RaftStorage>, message: &Message) -> Result<(), Inadmissible> {
     use MessageType as M;
     let kind = message.get_msg_type();
     if message.to != raft.id || message.from == 0 || message.from == raft.id {
@@ -100,7 +100,7 @@ pub(super) fn admit(raft: &Raft<Tail>, message: &Message) -> Result<(), Inadmiss
     }
 }
 
-fn admit_append(raft: &Raft<Tail>, message: &Message) -> Result<(), Inadmissible> {
+fn admit_append(raft: &Raft<RaftStorage>, message: &Message) -> Result<(), Inadmissible> {
     // Term 0 "matches" any index beyond the log.
     if message.log_term == 0 && message.index > 0 {
         return Err(Inadmissible::Entries);

@@ -15,14 +15,14 @@ use crate::limits::FETCH_BYTES_MAX;
 use crate::messages::{ConsensusOutput, EntryId, Fatal};
 use crate::wal::{self, LogRange};
 
-use super::tail::OutgoingSnapshot;
+use super::raft_storage::OutgoingSnapshot;
 use super::{Consensus, Emit, wire};
 
 impl Consensus {
     /// Passes on what raft wants to read from disk, and whether it needs a snapshot.
     pub(super) fn request_old_entries(&mut self, emit: Emit<'_>) {
-        let tail = self.raw.mut_store();
-        if tail.take_snapshot_wanted() && !self.is_snapshot_asked {
+        let storage = self.raw.mut_store();
+        if storage.take_snapshot_wanted() && !self.is_snapshot_asked {
             self.is_snapshot_asked = true;
             emit(ConsensusOutput::SnapshotWanted);
         }
@@ -65,9 +65,9 @@ impl Consensus {
         if mutants::is(Mutant::SnapshotWithoutLearners) {
             members.learners.clear();
         }
-        let tail = self.raw.mut_store();
-        let time = tail.time_at(entry.index.0);
-        tail.set_outgoing_snapshot(Some(OutgoingSnapshot { entry, members, time }));
+        let storage = self.raw.mut_store();
+        let time = storage.time_at(entry.index.0);
+        storage.set_outgoing_snapshot(Some(OutgoingSnapshot { entry, members, time }));
         Ok(())
     }
 

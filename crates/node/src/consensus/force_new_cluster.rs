@@ -24,7 +24,7 @@ use crate::wal::{Entry, EntryKind, HardState, Recovered};
 
 use super::membership::apply_change;
 use super::open::OpenError;
-use super::tail::Tail;
+use super::raft_storage::RaftStorage;
 use super::wire;
 
 /// Appends entries that make `member` the only member, and commits the whole log. The first write of this start makes both
@@ -34,7 +34,7 @@ use super::wire;
 pub(super) fn remove_others(
     recovered: &mut Recovered,
     hard: HardState,
-    raft: &mut RawNode<Tail>,
+    raft: &mut RawNode<RaftStorage>,
     replayed: LogIndex,
     member: MemberId,
 ) -> Result<(), OpenError> {

@@ -23,7 +23,7 @@ use state::{LogIndex, MemberId};
 use crate::limits::LEARNER_READY_PERCENT;
 use crate::messages::{ConsensusOutput, Fatal, MembershipChange, ProposalError};
 
-use super::tail::Tail;
+use super::raft_storage::RaftStorage;
 use super::wire::{self, ConfChange, ConfChangeType, ConfState, Entry, EntryType};
 use super::{Consensus, Emit};
 
@@ -183,7 +183,7 @@ fn removes_needed_voter(change: &ConfChange, member: MemberId, voters: &[u64]) -
 
 /// Whether an entry removes `member`, a voter that others may still need.
 pub(super) fn is_removal_of_needed_voter(
-    raw: &RawNode<Tail>,
+    raw: &RawNode<RaftStorage>,
     entry: &Entry,
     member: MemberId,
 ) -> Result<bool, Fatal> {
@@ -193,7 +193,7 @@ pub(super) fn is_removal_of_needed_voter(
 
 /// Lets raft apply a change of the membership; `None` if it refuses, as every member does.
 pub(super) fn apply_change(
-    raw: &mut RawNode<Tail>,
+    raw: &mut RawNode<RaftStorage>,
     entry: &Entry,
 ) -> Result<Option<Changed>, Fatal> {
     let change = decode(entry)?;

@@ -35,7 +35,7 @@ pub struct Config {
     pub segment_bytes: u64,
     /// Whether the storage encrypts the log.
     pub has_encrypted_log: bool,
-    pub tail_bytes: u64,
+    pub cached_log_bytes: u64,
     /// Log on disk that is kept for other members.
     pub follower_log_bytes_max: u64,
     pub rewrite_bytes: u64,
@@ -60,7 +60,7 @@ impl Config {
             election_ticks: limits::ELECTION_TICKS,
             segment_bytes: limits::SEGMENT_BYTES,
             has_encrypted_log: false,
-            tail_bytes: limits::TAIL_BYTES,
+            cached_log_bytes: limits::CACHED_LOG_BYTES,
             follower_log_bytes_max: limits::FOLLOWER_LOG_BYTES_MAX,
             rewrite_bytes: limits::REWRITE_BYTES_MAX,
             backlog_bytes_max: limits::BACKLOG_BYTES_MAX,

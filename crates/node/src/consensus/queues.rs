@@ -84,9 +84,9 @@ impl Consensus {
     /// Bytes of the entries that wait for the disk or the applier. Those that wait for a decision do not count: they could
     /// fill the limit for ever, because only further messages decide about them.
     pub fn backlog_bytes(&self) -> u64 {
-        let (log, tail) = (&self.raw.raft.raft_log, self.raw.raft.store());
+        let (log, storage) = (&self.raw.raft.raft_log, self.raw.raft.store());
         let ready = log.committed.min(log.persisted).max(self.applied);
-        let for_applier = tail.bytes_above(self.applied) - tail.bytes_above(ready);
-        tail.bytes_above(log.persisted) + for_applier
+        let for_applier = storage.bytes_above(self.applied) - storage.bytes_above(ready);
+        storage.bytes_above(log.persisted) + for_applier
     }
 }

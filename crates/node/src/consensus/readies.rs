@@ -21,14 +21,14 @@ impl Consensus {
         if !ready.snapshot().is_empty() {
             self.begin_install(number, ready.snapshot());
         }
-        let tail = self.raw.mut_store();
+        let storage = self.raw.mut_store();
         let pipeline = &mut self.pipeline;
         let entries = ready.take_entries();
         if let Some(first) = entries.first() {
-            if first.index <= tail.last() {
+            if first.index <= storage.last() {
                 pipeline.truncated = number;
             }
-            tail.append(&entries);
+            storage.append(&entries);
             log_entries(&mut pipeline.pending, first.index, &entries);
         }
         let must_sync = ready.must_sync();

@@ -87,19 +87,19 @@ impl Reads {
         !self.waiting.is_empty()
     }
 
-    /// A context for a question that no read waits for.
+    /// A context for a ReadIndex request that no read waits for.
     pub(super) fn next_context(&mut self) -> Vec<u8> {
         self.attempts += 1;
         self.context(self.attempts)
     }
 
-    /// Makes the question of another member unique, even if it arrives twice.
-    pub(super) fn mark(&mut self, question: &mut Message) {
-        if mutants::is(Mutant::RepeatedQuestionTaken) {
+    /// Makes the ReadIndex request of another member unique, even if it arrives twice.
+    pub(super) fn mark(&mut self, request: &mut Message) {
+        if mutants::is(Mutant::DuplicateReadIndexConfirmed) {
             return;
         }
         let context = self.next_context();
-        for entry in question.mut_entries().iter_mut() {
+        for entry in request.mut_entries().iter_mut() {
             entry.data = [&*entry.data, context.as_slice()].concat().into();
         }
     }
@@ -161,7 +161,7 @@ impl Consensus {
             return;
         }
         // They wait for a leader as long as their timeout allows. One that has not committed an entry of its term yet would
-        // ignore the question.
+        // ignore the ReadIndex request.
         if raft.leader_id == 0 || !raft.commit_to_current_term() {
             return;
         }
@@ -180,7 +180,7 @@ impl Consensus {
 
 /// Undoes [`Reads::mark`] in the answer.
 pub(super) fn unmark(answer: &mut Message) {
-    if mutants::is(Mutant::RepeatedQuestionTaken) {
+    if mutants::is(Mutant::DuplicateReadIndexConfirmed) {
         return;
     }
     for entry in answer.mut_entries().iter_mut() {

@@ -25,11 +25,11 @@ pub(super) struct RemovedMembers {
     /// Members that have sent something, but are not in the membership.
     unknown_members: BTreeSet<MemberId>,
     /// The last confirmation of the leadership that was requested.
-    question: Option<Question>,
+    check: Option<LeadershipCheck>,
 }
 
 #[derive(Debug)]
-struct Question {
+struct LeadershipCheck {
     context: Vec<u8>,
     unknown_members: BTreeSet<MemberId>,
 }
@@ -41,10 +41,10 @@ impl RemovedMembers {
 
     /// This member was the leader when the round with this context began.
     pub(super) fn confirmed(&mut self, context: &[u8]) {
-        if let Some(question) = self.question.take_if(|question| question.context == context) {
+        if let Some(check) = self.check.take_if(|check| check.context == context) {
             self.unknown_members
-                .retain(|unknown_member| !question.unknown_members.contains(unknown_member));
-            self.removed.extend(question.unknown_members);
+                .retain(|unknown_member| !check.unknown_members.contains(unknown_member));
+            self.removed.extend(check.unknown_members);
         }
     }
 }
@@ -65,9 +65,11 @@ impl Consensus {
         let can_ask = raft.state == StateRole::Leader && raft.commit_to_current_term();
         if can_ask && !unknown_members.is_empty() {
             let context = self.reads.next_context();
-            let question =
-                Question { context: context.clone(), unknown_members: unknown_members.clone() };
-            self.removed_members.question = Some(question);
+            let check = LeadershipCheck {
+                context: context.clone(),
+                unknown_members: unknown_members.clone(),
+            };
+            self.removed_members.check = Some(check);
             self.raw.read_index(context);
         }
         self.removed_members.unknown_members = unknown_members;

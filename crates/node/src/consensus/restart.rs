@@ -32,10 +32,10 @@ use super::membership::{apply_change, is_removal_of_needed_voter};
 use super::open::{Config, EngineState, OpenError, raft_config};
 use super::pipeline::Pipeline;
 use super::proposals::Proposals;
+use super::raft_storage::{RaftStorage, StorageStart};
 use super::reads::Reads;
 use super::removed_members::RemovedMembers;
 use super::replacement::Replacement;
-use super::tail::{Tail, TailStart};
 use super::wire::{self, ConfState, Entry, EntryType};
 use super::{Consensus, FirstWrite, force_new_cluster, log_bridge};
 
@@ -47,7 +47,7 @@ pub struct Restart<S> {
     /// The state of the engine after all entries that were returned.
     replayed: EngineState,
     /// Computes memberships. Created for the first change.
-    raft: Option<RawNode<Tail>>,
+    raft: Option<RawNode<RaftStorage>>,
     is_removed: bool,
     /// All entries that can be applied before the member takes part were returned.
     is_ended: bool,
@@ -69,7 +69,7 @@ impl<S: SegmentSource> Restart<S> {
         saved: EngineState,
         older: Option<EntryId>,
     ) -> Restart<S> {
-        let keep_bytes = config.tail_bytes.max(config.rewrite_bytes);
+        let keep_bytes = config.cached_log_bytes.max(config.rewrite_bytes);
         let log = log.replay(saved.index, usize::try_from(keep_bytes).unwrap_or(usize::MAX));
         let replayed = saved.clone();
         let saved = SavedStates { newest: saved, older };
@@ -119,7 +119,7 @@ impl<S: SegmentSource> Restart<S> {
     }
 
     /// Computes memberships.
-    fn raft(&mut self) -> Result<&mut RawNode<Tail>, OpenError> {
+    fn raft(&mut self) -> Result<&mut RawNode<RaftStorage>, OpenError> {
         if self.raft.is_none() {
             let members = members_of(&self.replayed, self.log.snapshot())?;
             self.raft = Some(raft_of(&self.config, members)?);
@@ -183,8 +183,8 @@ impl<S: SegmentSource> Restart<S> {
 }
 
 /// Raft with these members and an empty log, to compute memberships.
-fn raft_of(config: &Config, members: ConfState) -> Result<RawNode<Tail>, OpenError> {
-    let start = TailStart {
+fn raft_of(config: &Config, members: ConfState) -> Result<RawNode<RaftStorage>, OpenError> {
+    let start = StorageStart {
         hard: wire::HardState::default(),
         members,
         removed_through: 0,
@@ -192,8 +192,8 @@ fn raft_of(config: &Config, members: ConfState) -> Result<RawNode<Tail>, OpenErr
         base: 0,
         base_time: ClusterTime::default(),
     };
-    let tail = Tail::new(start, std::iter::empty());
-    Ok(RawNode::new(&raft_config(config, 0), tail, &log_bridge::logger())?)
+    let storage = RaftStorage::new(start, std::iter::empty());
+    Ok(RawNode::new(&raft_config(config, 0), storage, &log_bridge::logger())?)
 }
 
 impl Consensus {
@@ -228,13 +228,13 @@ fn start(
         begin_segment(&config, &recovered, saved, log_kept_after, hard, is_alone)?;
     let applied = replayed.index.0;
     let entries = std::mem::take(&mut recovered.entries);
-    let mut tail = tail_of(&recovered, entries, hard, members, replayed);
+    let mut storage = storage_of(&recovered, entries, hard, members, replayed);
     if let Some(mark) = &log_record.snapshot {
         // The first write replaces the segments with the entries up to the mark.
-        tail.remove_from_disk(mark.index);
+        storage.remove_from_disk(mark.index);
     }
-    let time = tail.last_time();
-    let mut raw = RawNode::new(&raft_config(&config, applied), tail, &log_bridge::logger())?;
+    let time = storage.last_time();
+    let mut raw = RawNode::new(&raft_config(&config, applied), storage, &log_bridge::logger())?;
     if config.early_election {
         // If there is a leader, the others do not vote for this member.
         raw.raft.election_elapsed = config.election_ticks - 1;
@@ -283,18 +283,18 @@ fn start(
 }
 
 /// The log as raft reads it.
-fn tail_of(
+fn storage_of(
     recovered: &Recovered,
     entries: Vec<crate::wal::Entry>,
     hard: HardState,
     members: ConfState,
     replayed: &EngineState,
-) -> Tail {
+) -> RaftStorage {
     let applied = replayed.index.0;
     let (removed_through, terms) = known_terms(recovered, replayed);
     let base = (recovered.first_index - 1).max(removed_through);
     assert!(base <= applied, "the memory begins after {base}, the engine holds {applied}");
-    let start = TailStart {
+    let start = StorageStart {
         hard: wire::hard_from_log(hard),
         members,
         removed_through,
@@ -306,7 +306,7 @@ fn tail_of(
     let entries = (recovered.first_index..).zip(entries);
     let entries = entries.filter(|(index, _)| *index > base);
     let entries = entries.map(|(index, entry)| wire::from_log(index, entry));
-    Tail::new(start, entries)
+    RaftStorage::new(start, entries)
 }
 
 /// The terms of the entries on disk, and the last index that is not there. The entry before the first counts as such: raft

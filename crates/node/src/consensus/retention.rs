@@ -45,7 +45,7 @@ impl Consensus {
 
     /// Frees entries that are applied and that no member is about to ask for.
     pub(super) fn free_memory(&mut self) {
-        let keep_bytes = if self.is_alone() { 0 } else { self.config.tail_bytes };
+        let keep_bytes = if self.is_alone() { 0 } else { self.config.cached_log_bytes };
         let index = self.applied.min(self.raw.raft.raft_log.applied);
         self.raw.mut_store().free(index, keep_bytes);
     }

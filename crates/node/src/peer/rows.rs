@@ -109,7 +109,7 @@ impl QueryRow {
             Query::ChangeMember(MemberChange::Add(member)) => QueryKind::AddMember(member.clone()),
             Query::ChangeMember(MemberChange::Remove(id)) => QueryKind::RemoveMember(id.0),
             Query::ChangeMember(MemberChange::Promote(id)) => QueryKind::PromoteMember(id.0),
-            Query::Leases | Query::Swept => panic!("each member answers {query:?} itself"),
+            Query::Leases | Query::AwaitSweep => panic!("each member answers {query:?} itself"),
         };
         QueryRow { request: request.0, kind: Some(kind) }
     }
@@ -201,7 +201,9 @@ impl ReplyRow {
                 let at = at.expect("all reasons are listed");
                 ReplyKind::MemberRefused(u32::try_from(at).expect("a few"))
             }
-            QueryReply::Leases(_) | QueryReply::Swept => panic!("{reply:?} is not forwarded"),
+            QueryReply::Leases(_) | QueryReply::SweepFinished => {
+                panic!("{reply:?} is not forwarded")
+            }
         };
         ReplyRow { request: request.0, kind: Some(kind) }
     }

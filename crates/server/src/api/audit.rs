@@ -237,7 +237,7 @@ impl Audited for Query {
             Query::KeepAlive(id) => on("LeaseKeepAlive", id),
             Query::TimeToLive { lease, .. } => on("LeaseTimeToLive", lease),
             Query::Leases => Action::new(AuditLevel::All, "LeaseLeases"),
-            Query::Swept => Action::new(AuditLevel::All, "Compact"),
+            Query::AwaitSweep => Action::new(AuditLevel::All, "Compact"),
             Query::ChangeMember(change) => change.action(),
         }
     }

@@ -1,10 +1,10 @@
 //! Authorization: decides whether a caller may do what it requests.
 //!
 //! ```text
-//! request ─▶ Api::authorize(caller, request) ─▶ Authorized<request> ─▶ Store
+//! request ─▶ Api::authorize(caller, request) ─▶ Authorized<request> ─▶ AuthorizedStore
 //! ```
 //!
-//! [`Store`](super::store::Store) is the only way to the data, and accepts only [`Authorized`] requests.
+//! [`AuthorizedStore`](super::store::AuthorizedStore) is the only way to the data, and accepts only [`Authorized`] requests.
 //! Nobody else can create one, so that no call can skip the check, and what was checked is what is executed.
 //!
 //! Reads are checked here. Commands and queries about leases are checked where they are executed, because their order
@@ -29,7 +29,7 @@ pub(super) struct Authorized<T> {
     principal: Principal,
 }
 
-/// A request that needs a permission. [`Store`](super::store::Store) accepts only types that implement it.
+/// A request that needs a permission. [`AuthorizedStore`](super::store::AuthorizedStore) accepts only types that implement it.
 pub(super) trait RequiresPermission: Audited {
     /// Whether a request that is not refused here is recorded later, with its result.
     const IS_RECORDED_LATER: bool = false;
@@ -231,7 +231,7 @@ impl Api {
             }
         };
         let authorized = Authorized { request, principal };
-        let confirmed = self.recheck_permission(&authorized);
+        let confirmed = self.check_permission(&authorized);
         if !T::IS_RECORDED_LATER || confirmed.is_err() {
             let result = confirmed.map(|()| self.header().revision);
             self.record(
@@ -252,13 +252,13 @@ impl Api {
         request: T,
     ) -> Result<Authorized<T>, EtcdError> {
         let authorized = Authorized { request, principal };
-        self.recheck_permission(&authorized)?;
+        self.check_permission(&authorized)?;
         Ok(authorized)
     }
 
-    /// Checks the permission again, after the data was read. Since the first check, the permission may have been revoked,
-    /// and new data written that the caller must not see.
-    pub(super) fn recheck_permission<T: RequiresPermission>(
+    /// Checks the permission against the newest users and roles. A read calls it a second time after it has read the data:
+    /// meanwhile the permission may have been revoked, and new data written that the caller must not see.
+    pub(super) fn check_permission<T: RequiresPermission>(
         &self,
         authorized: &Authorized<T>,
     ) -> Result<(), EtcdError> {

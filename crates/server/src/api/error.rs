@@ -184,8 +184,8 @@ impl From<Refusal> for EtcdError {
 }
 
 impl From<RequestError> for EtcdError {
-    fn from(unserved: RequestError) -> EtcdError {
-        match unserved {
+    fn from(error: RequestError) -> EtcdError {
+        match error {
             RequestError::Timeout => EtcdError::Timeout,
             RequestError::TimeoutLeaderFailed => EtcdError::TimeoutLeaderFailed,
             RequestError::TimeoutConnectionLost => EtcdError::TimeoutConnectionLost,

@@ -46,7 +46,7 @@ impl Api {
         }
         let range = self.authorize(caller, range).await?;
         let outcome = self.read(&range).await?;
-        self.recheck_permission(&range)?;
+        self.check_permission(&range)?;
         METRICS.requests.ranges.inc();
         // The header has the revision of the store, even if the request reads an older one.
         Ok(Reply { header: self.header().at(outcome.revision), outcome })
@@ -65,7 +65,7 @@ impl Api {
         let range = self.authorize(caller, range).await?;
         let list = self.list(&range).await?;
         // From here on the list shows one view of the data.
-        self.recheck_permission(&range)?;
+        self.check_permission(&range)?;
         Ok(list)
     }
 
@@ -136,7 +136,7 @@ impl Api {
             }
             let txn = self.authorize(caller, txn).await?;
             let outcome = self.read_txn(&txn).await?;
-            self.recheck_permission(&txn)?;
+            self.check_permission(&txn)?;
             count(&outcome);
             return Ok(Reply { header: self.header().at(outcome.revision), outcome });
         }
@@ -169,7 +169,7 @@ impl Api {
         // Even if the revision is already compacted, the call waits until the data is removed, and
         // then fails.
         if physical && matches!(compacted, Ok(_) | Err(EtcdError::Compacted)) {
-            let swept = self.authorize(caller, Query::Swept).await?;
+            let swept = self.authorize(caller, Query::AwaitSweep).await?;
             self.store.query(swept).await?;
         }
         Ok(Reply { header: compacted?.header, outcome: () })

@@ -9,7 +9,7 @@ use state::outcome::RangeOutcome;
 
 use super::authorize::Authorized;
 use super::limits::WHOLE_LIST_BYTES;
-use super::memory_budget::HeldResponse;
+use super::memory_budget::ResponseReservation;
 use super::threads::ReadThreads;
 use super::{Api, EtcdError};
 use crate::limits::SCARCE_REQUEST_BYTES_MAX;
@@ -29,7 +29,7 @@ enum Source {
     /// From the index, in its order. `None` while a step runs, and after a step that was abandoned.
     Cursor(Option<Box<RangeCursor>>),
     /// From an answer that had to be sorted as a whole.
-    Sorted { kvs: IntoIter<Bytes>, totals: RangeOutcome, _memory: Option<HeldResponse> },
+    Sorted { kvs: IntoIter<Bytes>, totals: RangeOutcome, _memory: Option<ResponseReservation> },
 }
 
 impl Api {
@@ -38,7 +38,7 @@ impl Api {
     ///
     /// # Errors
     /// Memory is scarce, or other clients read their lists too slowly.
-    pub fn hold_list(&self, list: &RangeOutcome) -> Result<Option<HeldResponse>, EtcdError> {
+    pub fn hold_list(&self, list: &RangeOutcome) -> Result<Option<ResponseReservation>, EtcdError> {
         let bytes = self.list_bytes(list)?;
         (bytes > WHOLE_LIST_BYTES as u64).then(|| self.lists.hold(bytes)).transpose()
     }
@@ -60,7 +60,7 @@ impl Api {
     ///
     /// # Errors
     /// Other clients read their answers too slowly.
-    pub fn hold_answer(&self, bytes: u64) -> Result<HeldResponse, EtcdError> {
+    pub fn hold_answer(&self, bytes: u64) -> Result<ResponseReservation, EtcdError> {
         self.lists.hold(bytes)
     }
 

@@ -67,7 +67,7 @@ impl Api {
     pub async fn defragment(&self, caller: &Caller) -> Result<(), EtcdError> {
         let permission = self.authorize(caller, Maintenance::Defragment).await?;
         let _duration = METRICS.defragmentations.start_timer();
-        match self.store.query(self.authorize(caller, Query::Swept).await?).await {
+        match self.store.query(self.authorize(caller, Query::AwaitSweep).await?).await {
             // A view may be open for longer than the request timeout. The data that it shows is removed later.
             Ok(_) | Err(EtcdError::Timeout) => {}
             Err(error) => return Err(error),

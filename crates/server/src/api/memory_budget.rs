@@ -80,9 +80,9 @@ pub struct MemoryReservation {
 
 /// A message of a stream that has not been sent. Its bytes are released when it is dropped.
 #[derive(Debug)]
-pub struct HeldMessage {
+pub struct StreamReservation {
     accounts: Arc<Accounts>,
-    held: HeldResponse,
+    held: ResponseReservation,
 }
 
 /// Counts the bytes of responses that clients have not read, apart from those of requests.
@@ -96,7 +96,7 @@ pub struct ResponseMemory {
 
 /// The bytes of one response, released when dropped.
 #[derive(Debug)]
-pub struct HeldResponse {
+pub struct ResponseReservation {
     memory: ResponseMemory,
     bytes: u64,
 }
@@ -110,7 +110,7 @@ impl ResponseMemory {
     ///
     /// # Errors
     /// [`EtcdError::TooManyRequests`] if other clients read their responses too slowly.
-    pub fn hold(&self, bytes: u64) -> Result<HeldResponse, EtcdError> {
+    pub fn hold(&self, bytes: u64) -> Result<ResponseReservation, EtcdError> {
         let held = self.count(bytes);
         let others_bytes = self.bytes().saturating_sub(bytes);
         if others_bytes <= self.bytes_max {
@@ -126,13 +126,13 @@ impl ResponseMemory {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    fn count(&self, bytes: u64) -> HeldResponse {
+    fn count(&self, bytes: u64) -> ResponseReservation {
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
-        HeldResponse { memory: self.clone(), bytes }
+        ResponseReservation { memory: self.clone(), bytes }
     }
 }
 
-impl Drop for HeldResponse {
+impl Drop for ResponseReservation {
     fn drop(&mut self) {
         self.memory.bytes.fetch_sub(self.bytes, Ordering::Relaxed);
     }
@@ -224,13 +224,13 @@ impl MemoryBudget {
     ///
     /// # Errors
     /// [`EtcdError::TooManyRequests`] if clients leave too much unread, first those of the address that leaves the most.
-    pub fn hold_stream(&self, bytes: u64) -> Result<HeldMessage, EtcdError> {
+    pub fn hold_stream(&self, bytes: u64) -> Result<StreamReservation, EtcdError> {
         let Accounts { member, address_bytes, .. } = &*self.0;
         let bytes_max = member.streams.bytes_max;
         let of_address = address_bytes.0.streams.fetch_add(bytes, Ordering::Relaxed);
         let held = member.streams.count(bytes);
         let of_all = member.streams.bytes().saturating_sub(bytes);
-        let held = HeldMessage { accounts: Arc::clone(&self.0), held };
+        let held = StreamReservation { accounts: Arc::clone(&self.0), held };
         // As for requests: an address leaves as much free as it uses, and who needs little gets an eighth on top.
         let is_modest = of_address <= bytes_max / 64 && of_all <= bytes_max + bytes_max / 8;
         if is_modest || (of_all <= bytes_max && of_address <= bytes_max - of_all) {
@@ -322,7 +322,7 @@ impl Drop for MemoryReservation {
     }
 }
 
-impl Drop for HeldMessage {
+impl Drop for StreamReservation {
     fn drop(&mut self) {
         self.accounts.address_bytes.0.streams.fetch_sub(self.held.bytes, Ordering::Relaxed);
     }

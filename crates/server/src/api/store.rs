@@ -31,13 +31,13 @@ use crate::member::watch_queue::WatchQueue;
 use crate::telemetry::stages::RequestTimes;
 
 /// See the module.
-pub(super) struct Store {
+pub(super) struct AuthorizedStore {
     member: MemberHandle,
 }
 
-impl Store {
-    pub(super) fn new(member: MemberHandle) -> Store {
-        Store { member }
+impl AuthorizedStore {
+    pub(super) fn new(member: MemberHandle) -> AuthorizedStore {
+        AuthorizedStore { member }
     }
 
     pub(super) fn header(&self) -> Header {

@@ -27,7 +27,7 @@ use super::fair_stream::FairStream;
 use super::idle_timeout::IdleTimeoutStream;
 use super::limits::PREFIX_BYTES;
 use super::limits::{CHUNK_BYTES, WHOLE_RESPONSE_BYTES};
-use crate::api::memory_budget::HeldResponse;
+use crate::api::memory_budget::ResponseReservation;
 use crate::api::{Api, EtcdError};
 
 /// No client takes a larger message, and etcd sends none.
@@ -37,7 +37,7 @@ const MESSAGE_BYTES_MAX: usize = i32::MAX as usize;
 /// client has not read for `unread_max`.
 pub(super) fn body(
     list: RangeResponse,
-    memory: Option<HeldResponse>,
+    memory: Option<ResponseReservation>,
     unread_max: Duration,
 ) -> Result<GrpcBody, Status> {
     if list.kvs.iter().map(Bytes::len).sum::<usize>() <= WHOLE_RESPONSE_BYTES {
@@ -88,11 +88,11 @@ struct Chunks {
     kvs: IntoIter<Bytes>,
     tail: RangeResponse,
     is_over: bool,
-    _memory: Option<HeldResponse>,
+    _memory: Option<ResponseReservation>,
 }
 
 impl Chunks {
-    fn new(list: RangeResponse, memory: Option<HeldResponse>) -> Chunks {
+    fn new(list: RangeResponse, memory: Option<ResponseReservation>) -> Chunks {
         let length = u32::try_from(list.encoded_len()).expect("at most MESSAGE_BYTES_MAX");
         let RangeResponse { header, kvs, more, count } = list;
         let head_message = RangeResponse { header, ..RangeResponse::default() };

@@ -4,7 +4,7 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use http_body_util::BodyExt as _;
 use tonic::{Code, Status};
 
-use crate::api::memory_budget::{HeldMessage, MemoryBudget};
+use crate::api::memory_budget::{MemoryBudget, StreamReservation};
 use crate::api::{Caller, EtcdError};
 use crate::grpc::body::GrpcBody;
 use crate::grpc::limits::{PREFIX_BYTES, UNCHARGED_BYTES_MAX};
@@ -17,7 +17,7 @@ pub(super) struct AnswerMessages {
     call: InnerCall,
     memory: MemoryBudget,
     /// For the copies of the last message: joined from its pieces, and as JSON.
-    copies: Vec<HeldMessage>,
+    copies: Vec<StreamReservation>,
     /// Arrived and not returned yet. Most messages arrive in one piece, and are not copied.
     received: Bytes,
     /// The same if a message has arrived in several pieces. Then `received` is empty.

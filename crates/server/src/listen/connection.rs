@@ -77,7 +77,7 @@ struct Opened {
     certificate: Option<String>,
 }
 
-/// Routes connections. Cheap to clone: each connection has its own.
+/// Serves connections. Cheap to clone: each connection has its own.
 #[derive(Clone)]
 pub(super) struct Server {
     routes: Routes,

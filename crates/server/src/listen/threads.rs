@@ -20,7 +20,7 @@ use crate::shutdown::Shutdown;
 /// Tasks that a thread runs before it looks at its sockets and at answers of other threads again. The
 /// library's number, 61, is for short tasks: behind a few long lists a put would wait for milliseconds to be
 /// seen. Looking after every eighth costs a get a sixth more processor time.
-const TASKS_PER_LOOK: u32 = 16;
+const TASKS_PER_IO_POLL: u32 = 16;
 
 /// Threads that serve. They end when the shutdown says so and the connections have ended.
 #[derive(Debug)]
@@ -62,8 +62,8 @@ impl Frontend {
         for (number, connections) in receivers.into_iter().enumerate() {
             let runtime = Builder::new_current_thread()
                 .enable_all()
-                .event_interval(TASKS_PER_LOOK)
-                .global_queue_interval(TASKS_PER_LOOK)
+                .event_interval(TASKS_PER_IO_POLL)
+                .global_queue_interval(TASKS_PER_IO_POLL)
                 .build()?;
             let (servers, accepting) = (Arc::clone(&servers), accepting.take());
             let draining = shutdown.draining.clone();
@@ -103,7 +103,7 @@ impl Frontend {
     }
 }
 
-/// Routes the connections that are dealt to this thread, until there will be no more and all have
+/// Serves the connections that are assigned to this thread, until there will be no more and all have
 /// ended.
 fn serve(
     runtime: Runtime,

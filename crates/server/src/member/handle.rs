@@ -283,7 +283,7 @@ impl MemberHandle {
     /// Asks the applier, which owns leases and compaction.
     ///
     /// # Errors
-    /// See [`RequestError`]. An open view can make [`Query::Swept`] time out.
+    /// See [`RequestError`]. An open view can make [`Query::AwaitSweep`] time out.
     pub async fn query(
         &self,
         principal: Principal,

@@ -133,7 +133,7 @@ pub struct WatchQueues {
     queues: HashMap<StreamId, Arc<WatchQueue>>,
     held: HeldEvents,
     /// Streams whose queue was full, and which have not rejoined.
-    behind: HashSet<StreamId>,
+    lagging: HashSet<StreamId>,
     timed: TimedTurns,
 }
 
@@ -169,10 +169,10 @@ impl WatchQueues {
         match input {
             HubInput::Leave { stream } => {
                 self.queues.remove(stream);
-                self.behind.remove(stream);
+                self.lagging.remove(stream);
             }
             HubInput::Rejoin { stream, .. } => {
-                self.behind.remove(stream);
+                self.lagging.remove(stream);
             }
             HubInput::Watch { .. } | HubInput::Unwatch { .. } | HubInput::Progress { .. } => {}
         }
@@ -188,7 +188,7 @@ impl WatchQueues {
         self.held.prune();
         METRICS.data.set_memory("watch_events", self.held.bytes as u64);
         METRICS.data.watch_streams.set(signed(self.queues.len() as u64));
-        METRICS.data.watch_streams_behind.set(signed(self.behind.len() as u64));
+        METRICS.data.watch_streams_behind.set(signed(self.lagging.len() as u64));
     }
 
     /// Adds an input to the queue of a stream; `false` if it is full.
@@ -224,7 +224,7 @@ impl WatchQueues {
     ) {
         if let Some(queue) = self.queues.get(&stream) {
             queue.mark_lagging(input, batcher);
-            self.behind.insert(stream);
+            self.lagging.insert(stream);
         }
     }
 }
@@ -395,16 +395,16 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_is_behind_until_it_rejoins_or_ends() {
+    fn a_stream_is_lagging_until_it_rejoins_or_ends() {
         let mut pair = Pair::new();
         for end in [
             HubInput::Rejoin { stream: STREAM, request_id: HubRequestId(1) },
             HubInput::Leave { stream: STREAM },
         ] {
             pair.lag(7);
-            assert_eq!(pair.queues.behind.len(), 1);
+            assert_eq!(pair.queues.lagging.len(), 1);
             pair.queues.on_hub_input(&end);
-            assert_eq!(pair.queues.behind.len(), 0);
+            assert_eq!(pair.queues.lagging.len(), 0);
         }
     }
 

@@ -157,7 +157,7 @@ pub(super) fn config(member: MemberId, rng: &mut Rng) -> Config {
     config.second_write_bytes_min = pick(rng, &[0, 100, 1 << 20]);
     config.segment_bytes = rng.u64(500..6_000);
     config.rewrite_bytes = pick(rng, &[0, 1 << 20]);
-    config.tail_bytes = pick(rng, &[0, 300, 1 << 20]);
+    config.cached_log_bytes = pick(rng, &[0, 300, 1 << 20]);
     config.follower_log_bytes_max = pick(rng, &[0, 5_000, 1 << 20]);
     config.backlog_bytes_max = pick(rng, &[500, 5_000, 1 << 20]);
     config.queues = QueueLimits {

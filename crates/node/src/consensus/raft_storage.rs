@@ -23,7 +23,7 @@ use super::wire::{ConfState, Entry, EntryType, HardState, Snapshot};
 
 /// The log as raft reads it, see the module.
 #[derive(Debug)]
-pub(super) struct Tail {
+pub(super) struct RaftStorage {
     /// The hard state and the members with which raft starts.
     initial: RaftState,
     /// The disk no longer has the entries up to this index.
@@ -90,7 +90,7 @@ pub(super) struct WantedRange {
 }
 
 /// The log as a start has read it.
-pub(super) struct TailStart {
+pub(super) struct StorageStart {
     pub(super) hard: HardState,
     pub(super) members: ConfState,
     /// The disk does not have the entries up to this index.
@@ -103,11 +103,11 @@ pub(super) struct TailStart {
     pub(super) base_time: ClusterTime,
 }
 
-impl Tail {
-    pub(super) fn new(start: TailStart, entries: impl Iterator<Item = Entry>) -> Tail {
-        let TailStart { hard, members, removed_through, mut terms, base, base_time } = start;
+impl RaftStorage {
+    pub(super) fn new(start: StorageStart, entries: impl Iterator<Item = Entry>) -> RaftStorage {
+        let StorageStart { hard, members, removed_through, mut terms, base, base_time } = start;
         terms.truncate(base + 1);
-        let mut tail = Tail {
+        let mut storage = RaftStorage {
             initial: RaftState::new(hard, members),
             removed_through,
             terms,
@@ -119,8 +119,8 @@ impl Tail {
             is_snapshot_wanted: Cell::new(false),
             fetches: RefCell::default(),
         };
-        entries.for_each(|entry| tail.push(entry));
-        tail
+        entries.for_each(|entry| storage.push(entry));
+        storage
     }
 
     /// The index of the entry before the first that can be read, from memory or from disk.
@@ -256,7 +256,7 @@ impl Tail {
     }
 
     /// The disk has read entries from `low` on. Returns what raft has to be told; raft reads them before
-    /// [`Tail::end_fetched`].
+    /// [`RaftStorage::end_fetched`].
     pub(super) fn begin_fetched(
         &mut self,
         low: u64,
@@ -298,7 +298,7 @@ impl Tail {
     }
 }
 
-impl Storage for Tail {
+impl Storage for RaftStorage {
     fn initial_state(&self) -> raft::Result<RaftState> {
         Ok(self.initial.clone())
     }
@@ -386,7 +386,7 @@ fn the_terms_on_disk_and_those_in_memory_are_joined() {
         Entry { index, term, ..Entry::default() }
     });
     let entries: Vec<Entry> = entries.collect();
-    let start = TailStart {
+    let start = StorageStart {
         hard: HardState::default(),
         members: ConfState::default(),
         removed_through: 0,
@@ -394,15 +394,15 @@ fn the_terms_on_disk_and_those_in_memory_are_joined() {
         base: 1,
         base_time: ClusterTime::default(),
     };
-    let tail = Tail::new(start, entries.into_iter().skip(1));
-    let found: Vec<u64> = (1..=5).filter_map(|index| tail.term_of(index)).collect();
+    let storage = RaftStorage::new(start, entries.into_iter().skip(1));
+    let found: Vec<u64> = (1..=5).filter_map(|index| storage.term_of(index)).collect();
     assert_eq!(found, all);
 }
 
 #[test]
 fn the_receiver_of_a_snapshot_goes_on_from_its_time() {
-    let tail = |base_time| {
-        let start = TailStart {
+    let storage = |base_time| {
+        let start = StorageStart {
             hard: HardState::default(),
             members: ConfState::default(),
             removed_through: 5,
@@ -410,9 +410,9 @@ fn the_receiver_of_a_snapshot_goes_on_from_its_time() {
             base: 5,
             base_time,
         };
-        Tail::new(start, std::iter::empty())
+        RaftStorage::new(start, std::iter::empty())
     };
-    let (mut sender, mut receiver) = (tail(ClusterTime(70)), tail(ClusterTime(30)));
+    let (mut sender, mut receiver) = (storage(ClusterTime(70)), storage(ClusterTime(30)));
     let entry = EntryId { index: state::LogIndex(5), term: state::Term(1) };
     let members = ConfState { voters: vec![1, 2], ..ConfState::default() };
     sender.set_outgoing_snapshot(Some(OutgoingSnapshot {
