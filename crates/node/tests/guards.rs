@@ -8,7 +8,7 @@ mod support;
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use node::consensus::{Config, Consensus, EngineState, bootstrap};
+use node::consensus::{Config, Consensus, EngineState, OpenError, bootstrap};
 use node::messages::{
     ConsensusInput, ConsensusOutput, EntryId, Fatal, LogWrite, MembershipChange, ProposalError,
     ReadRound,
@@ -17,7 +17,9 @@ use node::peer::{ForwardedCommand, ForwardedCommands, PeerMessage, ToConsensus};
 use node::wal::LogRange;
 use prost::Message as _;
 use protobuf::Message as _;
-use raft::eraftpb::{ConfChange, ConfChangeType, Entry, EntryType, Message, MessageType};
+use raft::eraftpb::{
+    ConfChange, ConfChangeType, ConfState, Entry, EntryType, Message, MessageType,
+};
 use state::apply::{CommittedEntry, Payload};
 use state::command::{Command, LeaseRenew, Operation};
 use state::{LogIndex, MemberId, RequestId, Term};
@@ -698,6 +700,42 @@ fn nonsense_of_peers_changes_nothing() {
     member.take(from_peer(3, ToConsensus::Raft(forged.into())));
     assert_eq!((member.term(), member.last()), before);
     assert!(recover(&member.disk, LogIndex(0)).is_err(), "another member's log");
+}
+
+/// Memberships on which raft panics.
+fn invalid_memberships() -> [ConfState; 4] {
+    let valid = ConfState { voters: vec![1, 2, 3], ..ConfState::default() };
+    [
+        ConfState { auto_leave: true, ..valid.clone() },
+        ConfState { learners_next: vec![4], ..valid.clone() },
+        ConfState { learners: vec![3], ..valid.clone() },
+        ConfState { learners: vec![0], ..valid },
+    ]
+}
+
+#[test]
+fn a_snapshot_with_an_invalid_membership_is_dropped() {
+    let mut member = Member::of(3, 2);
+    for members in invalid_memberships() {
+        let mut snapshot = message(MessageType::MsgSnapshot, 2, 5);
+        let metadata = snapshot.mut_snapshot().mut_metadata();
+        (metadata.index, metadata.term) = (50, 5);
+        metadata.set_conf_state(members);
+        member.receive(&snapshot);
+        assert_eq!(member.last(), 3, "{snapshot:?}");
+    }
+}
+
+#[test]
+fn a_start_with_an_invalid_membership_is_refused() {
+    let disk = Member::of(3, 2).disk;
+    for members in invalid_memberships() {
+        let conf_state = members.write_to_bytes().unwrap().into();
+        let saved = EngineState { conf_state, ..EngineState::default() };
+        let log = node::wal::replay(&disk, CLUSTER, MemberId(1), saved.index).unwrap().unwrap();
+        let opened = Consensus::open(config(2), log, &saved);
+        assert!(matches!(opened, Err(OpenError::InvalidMembers)), "{members:?}");
+    }
 }
 
 #[test]

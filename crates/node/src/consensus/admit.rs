@@ -7,7 +7,7 @@ use raft::{Raft, StateRole};
 use crate::limits::PEER_NUMBER_MAX;
 
 use super::raft_storage::RaftStorage;
-use super::wire::{Message, MessageType};
+use super::wire::{self, Message, MessageType};
 
 /// Why a message does not reach raft.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -28,7 +28,7 @@ pub(super) enum Inadmissible {
     Committed,
     #[error("entries that do not follow one another")]
     Entries,
-    #[error("a snapshot without an index or without voters")]
+    #[error("a snapshot without an index or with an invalid membership")]
     Snapshot,
     #[error("a vote while entries are on their way to disk")]
     StaleVote,
@@ -132,13 +132,9 @@ fn admit_append(raft: &Raft<RaftStorage>, message: &Message) -> Result<(), Inadm
 fn admit_snapshot(message: &Message) -> Result<(), Inadmissible> {
     let metadata = message.get_snapshot().get_metadata();
     let members = metadata.get_conf_state();
-    let mut ids: Vec<u64> = members.voters.iter().chain(members.learners.iter()).copied().collect();
-    let count = ids.len();
-    ids.sort_unstable();
-    ids.dedup();
     let placed = (1..=PEER_NUMBER_MAX).contains(&metadata.index)
         && (1..=message.term).contains(&metadata.term);
-    if !placed || members.voters.is_empty() || ids.len() != count || ids.contains(&0) {
+    if !placed || members.voters.is_empty() || !wire::is_valid_conf_state(members) {
         return Err(Inadmissible::Snapshot);
     }
     Ok(())

@@ -112,6 +112,8 @@ pub enum OpenError {
     Members(#[from] WireError),
     #[error("the membership names no voter")]
     NoVoter,
+    #[error("the membership has an id twice, the id 0, or a joint consensus")]
+    InvalidMembers,
     /// It cannot go on alone.
     #[error("{0} was removed from its cluster, or has not received the data of its cluster yet")]
     NotAMember(MemberId),

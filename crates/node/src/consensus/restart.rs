@@ -364,6 +364,9 @@ fn members_of(
         some => some,
     };
     let members = wire::decode_conf_state(encoded)?;
+    if !wire::is_valid_conf_state(&members) {
+        return Err(OpenError::InvalidMembers);
+    }
     // A member that joins does not know the other members yet.
     let joins = engine_state.index.0 == 0 && snapshot.is_some_and(|mark| mark.index == 0);
     if members.voters.is_empty() && !joins { Err(OpenError::NoVoter) } else { Ok(members) }

@@ -1,6 +1,8 @@
 //! The only file that knows the protobuf version of the `raft` crate: its messages to and from
 //! bytes, its entries to and from those of the log.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use protobuf::Message as _;
 use state::MemberId;
@@ -43,6 +45,17 @@ pub(super) fn decode_conf_state(bytes: &[u8]) -> Result<ConfState, WireError> {
     let mut conf_state = ConfState::default();
     conf_state.merge_from_bytes(bytes)?;
     Ok(conf_state)
+}
+
+/// Whether a member can have written this membership: each id is there once, none is 0, and no joint consensus is under way.
+/// Raft panics on others.
+pub(super) fn is_valid_conf_state(members: &ConfState) -> bool {
+    let is_joint = members.auto_leave
+        || !members.voters_outgoing.is_empty()
+        || !members.learners_next.is_empty();
+    let mut seen = BTreeSet::new();
+    let mut ids = members.voters.iter().chain(&members.learners);
+    !is_joint && ids.all(|id| *id != 0 && seen.insert(id))
 }
 
 pub(super) fn decode_conf_change(bytes: &[u8]) -> Result<ConfChange, WireError> {
