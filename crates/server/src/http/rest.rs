@@ -13,8 +13,10 @@
 
 mod batch;
 mod calls;
+mod items;
 mod keys;
 mod leases;
+mod locks;
 mod members;
 mod parameters;
 mod problem;
@@ -75,7 +77,7 @@ pub(super) fn routes(services: &Services, config: &Config) -> Router<Arc<Api>> {
             "/leases/{id}",
             get(to!(leases::show)).put(to!(leases::renew)).delete(to!(leases::revoke)),
         )
-        .route("/locks/{*name}", post(to!(leases::lock)).delete(to!(leases::unlock)))
+        .route("/locks/{*name}", post(to!(locks::lock)).delete(to!(locks::unlock)))
         .route("/batch/{operation}", post(to!(batch::answer)))
         .route("/members", get(to!(members::list)))
         .route("/status", get(to!(members::status)))

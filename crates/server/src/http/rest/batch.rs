@@ -15,7 +15,8 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::calls::Calls;
-use super::keys::{charge_items, items_body, json_body, value};
+use super::items::{charge_items, items_body, json_body};
+use super::keys::value;
 use super::parameters::Parameters;
 use super::{Answer, Problem};
 

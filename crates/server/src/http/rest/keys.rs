@@ -1,27 +1,24 @@
 //! `/kv/KEY`: one key as a plain body, and lists of keys as JSON.
 
-use std::convert::Infallible;
-
 use axum::body::Body;
 use axum::extract::Request;
-use axum::response::{IntoResponse, Response};
+use axum::response::IntoResponse as _;
 use base64::Engine as _;
-use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use bytes::{Bytes, BytesMut};
-use futures_util::stream::unfold;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, header};
 use http_body_util::BodyExt as _;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use metastore_proto::etcdserverpb::request_op::Request as Step;
 use metastore_proto::etcdserverpb::response_op::Response as Done;
-use metastore_proto::mvccpb::KeyValue;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use tonic::Status;
 
 use super::calls::Calls;
+use super::items::{charge_items, items_body, json_body};
 use super::parameters::{Parameters, Version, condition, rest_of_path};
-use super::{Answer, JSON, Problem, watch};
+use super::{Answer, Problem, watch};
 use crate::api::memory_budget::MemoryReservation;
 use crate::http::received;
 
@@ -37,10 +34,6 @@ const BYTES: HeaderValue = HeaderValue::from_static("application/octet-stream");
 const ITEMS_DEFAULT: i64 = 100;
 /// Attempts to create a key that others create at the same time.
 const CREATE_ATTEMPTS: usize = 100;
-/// Memory of an item beside its key and its value.
-const ITEM_BYTES: usize = 1 << 10;
-/// Bytes of items that are written on the thread of their connection: a millisecond of work.
-const INLINE_BYTES_MAX: usize = 256 << 10;
 
 /// Answers a request below `/kv/`.
 pub(super) async fn answer(calls: Calls, request: Request) -> Answer {
@@ -417,86 +410,6 @@ async fn lease(calls: &Calls, parameters: &Parameters) -> Result<(i64, bool), Pr
     }
 }
 
-/// A key with its value. Text stays text; other bytes are in fields that say so.
-pub(super) fn item(kv: &KeyValue) -> Value {
-    let mut item = Map::new();
-    add_bytes(&mut item, "key", &kv.key);
-    add_bytes(&mut item, "value", &kv.value);
-    item.insert("create_revision".to_owned(), kv.create_revision.into());
-    item.insert("mod_revision".to_owned(), kv.mod_revision.into());
-    item.insert("version".to_owned(), kv.version.into());
-    if kv.lease != 0 {
-        // Ids can be larger than the numbers of JavaScript.
-        item.insert("lease".to_owned(), kv.lease.to_string().into());
-    }
-    item.into()
-}
-
-fn add_bytes(item: &mut Map<String, Value>, name: &str, bytes: &Bytes) {
-    match std::str::from_utf8(bytes) {
-        Ok(text) => item.insert(name.to_owned(), text.into()),
-        Err(_) => {
-            let encoded = BASE64_STANDARD.encode(bytes);
-            item.insert(format!("{name}_base64"), encoded.into())
-        }
-    };
-}
-
 fn tag(revision: i64) -> HeaderValue {
     HeaderValue::try_from(format!("\"{revision}\"")).expect("a number in quotes")
-}
-
-pub(super) fn json_body(status: StatusCode, body: &Value) -> Response {
-    (status, [(header::CONTENT_TYPE, JSON)], format!("{body}\n")).into_response()
-}
-
-/// Charges key-values that become items.
-pub(super) fn charge_items(
-    reservation: &mut MemoryReservation,
-    kvs: &[KeyValue],
-) -> Result<(), Problem> {
-    Ok(reservation.charge(items_bytes(kvs) as u64).map_err(Status::from)?)
-}
-
-fn items_bytes(kvs: &[KeyValue]) -> usize {
-    kvs.iter().map(|kv| kv.key.len() + kv.value.len() + ITEM_BYTES).sum()
-}
-
-/// An answer with key-values that were charged to the reservation, which is kept until the client has read it. A long one is
-/// written on another thread: other connections wait for this one.
-pub(super) async fn items_body(
-    mut reservation: MemoryReservation,
-    kvs: Vec<KeyValue>,
-    body: impl FnOnce(Vec<Value>) -> Value + Send + 'static,
-) -> Answer {
-    let is_long = items_bytes(&kvs) > INLINE_BYTES_MAX;
-    let write = move || format!("{}\n", body(kvs.iter().map(item).collect()));
-    let text = if is_long {
-        let written = tokio::task::spawn_blocking(write).await;
-        written.map_err(|error| Problem::internal(error.to_string()))?
-    } else {
-        write()
-    };
-    reservation.charge(text.len() as u64).map_err(Status::from)?;
-    let parts = unfold((Some(text), reservation), async |(text, reservation)| {
-        Some((Ok::<_, Infallible>(Bytes::from(text?)), (None, reservation)))
-    });
-    Ok(([(header::CONTENT_TYPE, JSON)], Body::from_stream(parts)).into_response())
-}
-
-#[tokio::test]
-async fn a_long_list_is_written_on_another_thread() {
-    let memory = crate::api::memory_budget::MemoryBudget::default();
-    let connection = std::thread::current().id();
-    for (value_bytes, is_elsewhere) in [(1, false), (INLINE_BYTES_MAX, true)] {
-        let (writer, written_by) = std::sync::mpsc::channel();
-        let kv = KeyValue { value: vec![b'a'; value_bytes].into(), ..KeyValue::default() };
-        let body = move |items: Vec<Value>| {
-            writer.send(std::thread::current().id()).expect("the test waits");
-            json!(items)
-        };
-        let reservation = memory.take().expect("room");
-        items_body(reservation, vec![kv], body).await.expect("an answer");
-        assert_eq!(written_by.recv() != Ok(connection), is_elsewhere, "{value_bytes} bytes");
-    }
 }

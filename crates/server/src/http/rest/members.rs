@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::Answer;
 use super::calls::Calls;
-use super::keys::json_body;
+use super::items::json_body;
 
 pub(super) async fn list(calls: Calls, _request: Request) -> Answer {
     let ask = pb::MemberListRequest { linearizable: true };
