@@ -131,6 +131,11 @@ impl TestMember {
         self.status.set(&RaftStatus::default());
     }
 
+    /// The next command is refused, as by an overloaded member.
+    pub(crate) fn refuse_next_command(&self) {
+        self.relayed.refuses_next.store(true, Ordering::Release);
+    }
+
     /// From now on the member has no vote.
     pub(crate) fn become_learner(&self) {
         self.status.is_learner.store(true, Ordering::Release);
@@ -175,6 +180,7 @@ impl Drop for TestMember {
 struct Relayed {
     watch_streams: AtomicUsize,
     no_leader: AtomicBool,
+    refuses_next: AtomicBool,
 }
 
 impl Relayed {
@@ -197,6 +203,13 @@ impl Relayed {
                 CoreInput::ReadBarrier { reply } if self.no_leader.load(Ordering::Acquire) => {
                     let mut batcher = ReplyBatcher::default();
                     batcher.reply(reply, Err(RequestError::Timeout));
+                    batcher.send();
+                }
+                CoreInput::Propose { reply, .. }
+                    if self.refuses_next.swap(false, Ordering::AcqRel) =>
+                {
+                    let mut batcher = ReplyBatcher::default();
+                    batcher.reply(reply, Err(RequestError::TooManyRequests));
                     batcher.send();
                 }
                 CoreInput::Stop => {

@@ -87,3 +87,8 @@ pub(super) const SNAPSHOT_STEP_BYTES: usize = 512 << 10;
 /// Clients tell a snapshot with a checksum by its size: the data is a multiple of this, and the 32
 /// bytes of the checksum follow.
 pub(super) const SNAPSHOT_BLOCK_BYTES: u64 = 512;
+
+/// The pause between two attempts to delete the key of a cancelled lock request: about the time of an election.
+pub(super) const LOCK_CLEANUP_PAUSE: Duration = Duration::from_secs(1);
+/// These attempts continue for an hour at least.
+pub(super) const LOCK_CLEANUP_ATTEMPTS_MAX: u32 = 3600;

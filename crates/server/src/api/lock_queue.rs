@@ -20,8 +20,9 @@ use metastore_proto::mvccpb::KeyValue;
 use prost::Message;
 use state::KeyRange;
 use state::command::Operation;
-use state::outcome::{Outcome, TxnOutcome, TxnResponse};
+use state::outcome::{TxnOutcome, TxnResponse};
 
+use super::limits::{LOCK_CLEANUP_ATTEMPTS_MAX, LOCK_CLEANUP_PAUSE};
 use super::range_changes::RangeChanges;
 use super::{Api, Caller, EtcdError, Reply, validate};
 use crate::member::handle::Header;
@@ -117,16 +118,29 @@ impl QueuedKey {
             let Reply { header, outcome } =
                 self.api.txn_of(&self.caller, reads.clone(), reads.success.len()).await?;
             let own = first_key(&outcome, 0);
-            if own.is_none_or(|own| own.create_revision != self.create_revision) {
-                return Err(EtcdError::SessionExpired);
-            }
+            let own = own.filter(|own| own.create_revision == self.create_revision);
+            let own = own.ok_or(EtcdError::SessionExpired)?;
             let Some(previous) = first_key(&outcome, 1) else {
+                if !self.is_temporary && own.mod_revision == own.create_revision {
+                    return self.take_over().await;
+                }
                 self.is_temporary = false;
                 return Ok(if has_waited { header } else { self.header });
             };
             wait_for_deletion(&self.api, &self.caller, &previous).await?;
             has_waited = true;
         }
+    }
+
+    /// Writes a key again that another request has created. If that request was cancelled, its member may still try to delete
+    /// the key, which would give the lock to a second client. It deletes only a key that has not changed.
+    async fn take_over(&self) -> Result<Header, EtcdError> {
+        let (key, lease) = (self.key.clone(), self.lease);
+        let put =
+            pb::PutRequest { key: key.clone(), lease, ignore_value: true, ..Default::default() };
+        let txn = if_created_at(key, self.create_revision, Request::RequestPut(put));
+        let Reply { header, outcome } = self.api.txn(&self.caller, txn).await?;
+        if outcome.succeeded { Ok(header) } else { Err(EtcdError::SessionExpired) }
     }
 }
 
@@ -135,9 +149,8 @@ impl Drop for QueuedKey {
         if self.is_temporary
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
-            let deleted = self.api.delete_own(self.key.clone(), self.create_revision);
-            // If it fails, the key ends with its lease.
-            runtime.spawn(async move { drop(deleted.await) });
+            let api = Arc::clone(&self.api);
+            runtime.spawn(api.delete_own(self.key.clone(), self.create_revision));
         }
     }
 }
@@ -152,16 +165,26 @@ impl Api {
         Ok(self.lease_grant(caller, grant).await?.outcome.id.0)
     }
 
-    /// Deletes a key that this member has created for a client, unless it was created again. The client may have lost its
+    /// Deletes a key that this member has created for a client, unless it was written again. The client may have lost its
     /// permission meanwhile.
-    fn delete_own(
-        &self,
-        key: Bytes,
-        create_revision: i64,
-    ) -> impl Future<Output = Result<Reply<Outcome>, EtcdError>> + Send + use<> {
-        let txn = validate::txn(delete_if_created_at(key, create_revision), 1)
-            .expect("one operation on one key is valid");
-        self.store.propose_own(Operation::Txn(txn))
+    ///
+    /// A client that has given up usually goes on renewing its lease, so that the key would block the lock for ever. And it
+    /// often gives up because the cluster has no leader or is overloaded. So one attempt is not enough.
+    async fn delete_own(self: Arc<Api>, key: Bytes, create_revision: i64) {
+        let mut txn = delete_if_created_at(key, create_revision);
+        txn.compare[0].target = CompareTarget::Mod.into();
+        txn.compare[0].target_union = Some(TargetUnion::ModRevision(create_revision));
+        let txn = validate::txn(txn, 1).expect("one operation on one key is valid");
+        for _ in 0..LOCK_CLEANUP_ATTEMPTS_MAX {
+            match self.store.propose_own(Operation::Txn(txn.clone())).await {
+                Ok(_) | Err(EtcdError::Stopped) => return,
+                Err(_) => tokio::time::sleep(LOCK_CLEANUP_PAUSE).await,
+            }
+        }
+        tracing::warn!(
+            create_revision,
+            "the key of a cancelled lock request stays until its lease ends"
+        );
     }
 }
 
@@ -237,6 +260,8 @@ fn first_key(outcome: &TxnOutcome, step: usize) -> Option<KeyValue> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use http::HeaderMap;
     use state::command::DeleteRange;
 
@@ -254,17 +279,41 @@ mod tests {
         assert!(range.contains(b"a/\xff") && !range.contains(b"a") && !range.contains(b"a0"));
     }
 
+    async fn join(member: &TestMember) -> QueuedKey {
+        let api = Arc::new(Api::new(member.handle.clone(), None).expect("threads"));
+        let connection = Connection::new(Peer::Local, None, MemoryBudget::default());
+        let caller = Caller::new(Arc::new(connection), &HeaderMap::new());
+        QueuedKey::join(api, caller, b"a", 0, Bytes::new()).await.expect("created")
+    }
+
+    #[tokio::test]
+    async fn a_caller_that_leaves_an_overloaded_member_leaves_the_queue() {
+        let member = TestMember::start().await;
+        let (first, mut second) = (join(&member).await, join(&member).await);
+        member.refuse_next_command();
+        drop(first);
+        let before_expiry = Duration::from_secs(LEASE_TTL_S.unsigned_abs() / 2);
+        let turn = tokio::time::timeout(before_expiry, second.wait_for_turn(b"a")).await;
+        turn.expect("the first key is deleted").expect("the second one is not");
+    }
+
+    #[tokio::test]
+    async fn the_late_cleanup_of_a_cancelled_request_does_not_release_the_lock_of_its_repetition() {
+        let member = TestMember::start().await;
+        let cancelled = join(&member).await;
+        let (api, caller) = (Arc::clone(&cancelled.api), cancelled.caller.clone());
+        let repeated =
+            QueuedKey::join(Arc::clone(&api), caller, b"a", cancelled.lease, Bytes::new());
+        let mut repeated = repeated.await.expect("found");
+        repeated.wait_for_turn(b"a").await.expect("it has the lock");
+        api.delete_own(cancelled.key.clone(), cancelled.create_revision).await;
+        repeated.wait_for_turn(b"a").await.expect("it still has the lock");
+    }
+
     #[tokio::test]
     async fn a_key_that_has_ended_gets_no_turn() {
         let member = TestMember::start().await;
-        let api = Arc::new(Api::new(member.handle.clone(), None).expect("threads"));
-        let memory = MemoryBudget::default();
-        let connection =
-            Connection { peer: Peer::Local, certificate: None, memory, logins: Default::default() };
-        let caller = Caller::new(Arc::new(connection), &HeaderMap::new());
-        let joined = QueuedKey::join(api, caller, b"a", 0, Bytes::new()).await;
-        let mut joined = joined.expect("created");
-
+        let mut joined = join(&member).await;
         let key = joined.key.clone();
         member.propose(Operation::DeleteRange(DeleteRange { key, ..Default::default() })).await;
         // The next in the queue sees no older key either.
