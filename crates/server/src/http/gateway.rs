@@ -108,11 +108,8 @@ async fn single(mut messages: Messages) -> Response {
             ([(header::CONTENT_TYPE, JSON)], hold(json.into(), messages)).into_response()
         }
         Some(Ok(json)) => {
-            // The answer counts as memory of the member until the messages are dropped, after the last part was taken.
             let parts =
-                futures_util::stream::unfold((Some(json), messages), async |(json, messages)| {
-                    Some((Ok::<_, Infallible>(Bytes::from(json?)), (None, messages)))
-                });
+                futures_util::stream::iter([Ok::<_, Infallible>(hold(json.into(), messages))]);
             ([(header::CONTENT_TYPE, JSON)], Body::from_stream(parts)).into_response()
         }
         Some(Err(status)) => failure(&status),

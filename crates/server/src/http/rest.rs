@@ -28,7 +28,7 @@ use axum::Router;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get, post};
-use http::header;
+use http::{StatusCode, header};
 use metastore_proto::etcdserverpb as pb;
 
 use super::JSON;
@@ -82,6 +82,9 @@ pub(super) fn routes(services: &Services, config: &Config) -> Router<Arc<Api>> {
         .route("/members", get(to!(members::list)))
         .route("/status", get(to!(members::status)))
         .route("/openapi.json", get(async |State(_): State<Arc<Api>>| description()))
+        .method_not_allowed_fallback(async || {
+            Problem::new(StatusCode::METHOD_NOT_ALLOWED, "the header Allow lists the methods")
+        })
 }
 
 /// The document that describes the paths for programs.

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use axum::extract::Request;
+use axum::response::IntoResponse as _;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use http::StatusCode;
+use http::header;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::metastore::v1::{
     BatchDeleteRequest, BatchGetRequest, BatchPutRequest, BatchResponse,
@@ -15,10 +16,12 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::calls::Calls;
-use super::items::{charge_items, items_body, json_body};
+use super::items::{charge_items, items_body, with_key};
 use super::keys::value;
 use super::parameters::Parameters;
-use super::{Answer, Problem};
+use super::{Answer, JSON, Problem};
+use crate::api::memory_budget::MemoryReservation;
+use crate::grpc::body::hold;
 
 pub(super) async fn answer(calls: Calls, request: Request) -> Answer {
     let (head, body) = request.into_parts();
@@ -38,11 +41,13 @@ pub(super) async fn answer(calls: Calls, request: Request) -> Answer {
             };
             let puts = pairs.into_iter().map(put).collect::<Result<_, Problem>>()?;
             let request = BatchPutRequest { puts, atomic };
-            changed(calls.call("/metastore.v1.Batch/BatchPut", &request).await?)
+            let done = calls.call("/metastore.v1.Batch/BatchPut", &request).await?;
+            changed(done, request.puts.iter().map(|put| &put.key), reservation)
         }
         "/batch/delete" => {
             let request = BatchDeleteRequest { keys: keys(&body, bytes_of)?, atomic };
-            changed(calls.call("/metastore.v1.Batch/BatchDelete", &request).await?)
+            let done = calls.call("/metastore.v1.Batch/BatchDelete", &request).await?;
+            changed(done, request.keys.iter(), reservation)
         }
         "/batch/get" => {
             let keys = keys(&body, bytes_of)?;
@@ -81,17 +86,22 @@ fn read<T: DeserializeOwned>(body: &[u8], what: &str) -> Result<T, Problem> {
         .map_err(|error| Problem::invalid(format!("the body must be {what}: {error}")))
 }
 
-fn changed(done: BatchResponse) -> Answer {
+/// The answer to a batch that has changed these keys, or some of them.
+fn changed<'a>(
+    done: BatchResponse,
+    keys: impl Iterator<Item = &'a Bytes>,
+    mut reservation: MemoryReservation,
+) -> Answer {
     let revision = done.header.unwrap_or_default().revision;
     let mut body = json!({ "revision": revision, "changed": done.changed });
-    let errors: Vec<&str> = done
-        .results
-        .iter()
-        .filter(|result| result.code != 0)
-        .map(|result| &*result.message)
-        .collect();
+    let failed = keys.zip(done.results).filter(|(_, result)| result.code != 0);
+    let errors: Vec<Value> =
+        failed.map(|(key, result)| with_key(key, json!({ "detail": result.message }))).collect();
     if !errors.is_empty() {
         body["errors"] = json!(errors);
     }
-    Ok(json_body(StatusCode::OK, &body))
+    let text = format!("{body}\n");
+    // Keys have changed, so the answer must not be refused for its size.
+    reservation.charge_answer(text.len() as u64);
+    Ok(([(header::CONTENT_TYPE, JSON)], hold(text.into(), reservation)).into_response())
 }

@@ -12,6 +12,7 @@ use crate::grpc::Services;
 use crate::http::answer::AnswerMessages;
 
 /// The services, and who calls them.
+#[derive(Clone)]
 pub(super) struct Calls {
     services: Services,
     caller: Caller,

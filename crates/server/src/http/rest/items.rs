@@ -1,13 +1,9 @@
 //! Answers in JSON, and key-values as their items.
 
-use std::convert::Infallible;
-
-use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use futures_util::stream::unfold;
 use http::{StatusCode, header};
 use metastore_proto::mvccpb::KeyValue;
 use serde_json::{Map, Value};
@@ -15,6 +11,7 @@ use tonic::Status;
 
 use super::{Answer, JSON, Problem};
 use crate::api::memory_budget::MemoryReservation;
+use crate::grpc::body::hold;
 
 /// Memory of an item beside its key and its value.
 const ITEM_BYTES: usize = 1 << 10;
@@ -34,6 +31,12 @@ pub(super) fn item(kv: &KeyValue) -> Value {
         item.insert("lease".to_owned(), kv.lease.to_string().into());
     }
     item.into()
+}
+
+/// Adds a key to an object, in the same form as in an item.
+pub(super) fn with_key(key: &Bytes, mut object: Value) -> Value {
+    add_bytes(object.as_object_mut().expect("the caller passes an object"), "key", key);
+    object
 }
 
 fn add_bytes(item: &mut Map<String, Value>, name: &str, bytes: &Bytes) {
@@ -65,7 +68,7 @@ fn items_bytes(kvs: &[KeyValue]) -> usize {
 /// An answer with key-values that were charged to the reservation, which is kept until the client has read it. A long one is
 /// written on another thread: other connections wait for this one.
 pub(super) async fn items_body(
-    mut reservation: MemoryReservation,
+    reservation: MemoryReservation,
     kvs: Vec<KeyValue>,
     body: impl FnOnce(Vec<Value>) -> Value + Send + 'static,
 ) -> Answer {
@@ -77,11 +80,13 @@ pub(super) async fn items_body(
     } else {
         write()
     };
-    reservation.charge(text.len() as u64).map_err(Status::from)?;
-    let parts = unfold((Some(text), reservation), async |(text, reservation)| {
-        Some((Ok::<_, Infallible>(Bytes::from(text?)), (None, reservation)))
-    });
-    Ok(([(header::CONTENT_TYPE, JSON)], Body::from_stream(parts)).into_response())
+    Ok(([(header::CONTENT_TYPE, JSON)], charged(text.into(), reservation)?).into_response())
+}
+
+/// A body that counts as memory of its connection until its last byte was sent.
+pub(super) fn charged(body: Bytes, mut reservation: MemoryReservation) -> Result<Bytes, Problem> {
+    reservation.charge(body.len() as u64).map_err(Status::from)?;
+    Ok(hold(body, reservation))
 }
 
 #[tokio::test]

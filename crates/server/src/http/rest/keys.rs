@@ -16,8 +16,9 @@ use serde_json::{Value, json};
 use tonic::Status;
 
 use super::calls::Calls;
-use super::items::{charge_items, items_body, json_body};
-use super::parameters::{Parameters, Version, condition, rest_of_path};
+use super::items::{charge_items, charged, items_body, json_body};
+use super::leases::{grant_for, revoke_lease};
+use super::parameters::{Parameters, Version, condition, path_of, rest_of_path};
 use super::{Answer, Problem, watch};
 use crate::api::memory_budget::MemoryReservation;
 use crate::http::received;
@@ -123,7 +124,7 @@ async fn get(calls: Calls, key: Bytes, uri: &Uri, headers: &HeaderMap) -> Answer
         (HeaderName::from_static("x-version"), kv.version.into()),
         (HeaderName::from_static("x-lease"), kv.lease.into()),
     ];
-    Ok((headers, kv.value).into_response())
+    Ok((headers, charged(kv.value, calls.reservation()?)?).into_response())
 }
 
 /// The items from `continued` on, or the first ones.
@@ -213,26 +214,15 @@ async fn put(calls: &Calls, key: Bytes, uri: &Uri, headers: &HeaderMap, body: Bo
     let parameters = Parameters::read(uri, &["ttl", "lease"])?;
     let compare = compares(&key, headers)?;
     let (value, _reservation) = value(calls, body).await?;
-    let (lease, is_new) = lease(calls, &parameters).await?;
-    let put = pb::PutRequest { key, value, lease, ..pb::PutRequest::default() };
-    let done = store(calls, put, compare).await;
-    if done.is_err() && is_new {
-        end_unused_lease(calls, lease).await;
-    }
-    let revision = done?;
+    let lease = KeyLease::of(calls, &parameters).await?;
+    let put = pb::PutRequest { key, value, lease: lease.id, ..pb::PutRequest::default() };
+    let revision = lease.revoke_if_refused(calls, store(calls, put, compare).await).await?;
     let headers = [
         (header::ETAG, tag(revision)),
         (REVISION, revision.into()),
-        (HeaderName::from_static("x-lease"), lease.into()),
+        (HeaderName::from_static("x-lease"), lease.id.into()),
     ];
     Ok((StatusCode::NO_CONTENT, headers).into_response())
-}
-
-/// Ends a lease that was granted for a key that could not be written. Nobody knows it.
-async fn end_unused_lease(calls: &Calls, id: i64) {
-    let revoke = pb::LeaseRevokeRequest { id };
-    let _: Result<pb::LeaseRevokeResponse, _> =
-        calls.call("/etcdserverpb.Lease/LeaseRevoke", &revoke).await;
 }
 
 /// Writes a key if the comparisons hold. Returns the revision.
@@ -270,45 +260,38 @@ async fn conditionally(
 async fn create(calls: &Calls, key: &Bytes, uri: &Uri, body: Body) -> Answer {
     let parameters = Parameters::read(uri, &["ttl", "lease"])?;
     let (value, _reservation) = value(calls, body).await?;
-    let (lease, is_new) = lease(calls, &parameters).await?;
-    let created = create_with(calls, key, value, lease).await;
-    if created.is_err() && is_new {
-        end_unused_lease(calls, lease).await;
-    }
-    created
+    let lease = KeyLease::of(calls, &parameters).await?;
+    lease.revoke_if_refused(calls, create_with(calls, key, value, lease.id).await).await
 }
 
 async fn create_with(calls: &Calls, key: &Bytes, value: Bytes, lease: i64) -> Answer {
+    let prefix = Bytes::from([&key[..], b"/"].concat());
+    let range = pb::RangeRequest { key: prefix.clone(), keys_only: true, ..Default::default() };
     for _ in 0..CREATE_ATTEMPTS {
-        let range = pb::RangeRequest {
-            key: first_key(key.clone()),
-            keys_only: true,
-            ..pb::RangeRequest::default()
-        };
         let now: pb::RangeResponse = calls.call(RANGE, &range).await?;
         let next = now.header.unwrap_or_default().revision + 1;
-        let name = Bytes::from([&key[..], format!("/{next:020}").as_bytes()].concat());
-        let compare = vec![compare_created(&name, CompareResult::Equal)];
+        let name = Bytes::from([&prefix[..], format!("{next:020}").as_bytes()].concat());
+        // A reader that continues after the last name that it has seen would miss a key that appears before that name.
+        let is_last = pb::Compare {
+            range_end: prefix_end(&prefix),
+            target_union: Some(TargetUnion::CreateRevision(next)),
+            ..compare_created(&name, CompareResult::Less)
+        };
+        let compare = vec![compare_created(&name, CompareResult::Equal), is_last];
         let put =
             pb::PutRequest { key: name.clone(), value: value.clone(), lease, ..Default::default() };
         match conditionally(calls, compare, Step::RequestPut(put)).await {
             Ok((revision, _)) => {
-                let name = percent_encoding::percent_encode(&name, PATH);
-                let location = HeaderValue::try_from(format!("/kv/{name}"));
-                let location = location.map_err(|error| Problem::internal(error.to_string()))?;
-                let headers = [(header::LOCATION, location), (header::ETAG, tag(revision))];
+                let headers =
+                    [(header::LOCATION, path_of("/kv/", &name)), (header::ETAG, tag(revision))];
                 return Ok((StatusCode::CREATED, headers).into_response());
             }
             Err(problem) if problem.is_unmet_condition() => {}
             Err(problem) => return Err(problem),
         }
     }
-    Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "too many keys are created at the same time"))
+    Err(Problem::new(StatusCode::TOO_MANY_REQUESTS, "too many keys are created at the same time"))
 }
-
-/// What a path need not escape.
-const PATH: &percent_encoding::AsciiSet =
-    &percent_encoding::NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.');
 
 async fn delete(calls: &Calls, key: Bytes, uri: &Uri, headers: &HeaderMap) -> Answer {
     let parameters = Parameters::read(uri, &["prefix", "from"])?;
@@ -395,18 +378,35 @@ async fn read_value(calls: &Calls, mut body: Body) -> Result<(Bytes, MemoryReser
     Ok((value.freeze(), reservation))
 }
 
-/// The lease for a key, and whether it is a new one.
-async fn lease(calls: &Calls, parameters: &Parameters) -> Result<(i64, bool), Problem> {
-    match (parameters.number("ttl")?, parameters.number("lease")?) {
-        (Some(_), Some(_)) => Err(Problem::invalid("ttl and lease exclude each other")),
-        (None, lease) => Ok((lease.unwrap_or(0), false)),
-        (Some(ttl), None) if ttl < 1 => Err(Problem::invalid("ttl must be at least 1 second")),
-        (Some(ttl), None) => {
-            let grant = pb::LeaseGrantRequest { ttl, id: 0 };
-            let granted: pb::LeaseGrantResponse =
-                calls.call("/etcdserverpb.Lease/LeaseGrant", &grant).await?;
-            Ok((granted.id, true))
+/// The lease that a request asks for; 0 for none.
+#[derive(Clone, Copy)]
+struct KeyLease {
+    id: i64,
+    /// It was granted for this request.
+    is_new: bool,
+}
+
+impl KeyLease {
+    async fn of(calls: &Calls, parameters: &Parameters) -> Result<KeyLease, Problem> {
+        match (parameters.number("ttl")?, parameters.number("lease")?) {
+            (Some(_), Some(_)) => Err(Problem::invalid("ttl and lease exclude each other")),
+            (None, lease) => Ok(KeyLease { id: lease.unwrap_or(0), is_new: false }),
+            (Some(ttl), None) if ttl < 1 => Err(Problem::invalid("ttl must be at least 1 second")),
+            (Some(ttl), None) => Ok(KeyLease { id: grant_for(calls, ttl).await?.id, is_new: true }),
         }
+    }
+
+    /// Revokes a new lease if its key was not written. After a timeout the key may exist, and must not end early.
+    async fn revoke_if_refused<T>(
+        self,
+        calls: &Calls,
+        written: Result<T, Problem>,
+    ) -> Result<T, Problem> {
+        if self.is_new && written.as_ref().is_err_and(Problem::is_refusal) {
+            // Otherwise it expires.
+            let _ = revoke_lease(calls, self.id).await;
+        }
+        written
     }
 }
 

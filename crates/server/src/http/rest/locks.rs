@@ -6,16 +6,17 @@ use std::time::Duration;
 use axum::extract::Request;
 use axum::response::IntoResponse as _;
 use bytes::Bytes;
-use http::StatusCode;
+use http::{StatusCode, header};
 use metastore_proto::mvccpb::KeyValue;
 use metastore_proto::{etcdserverpb as pb, v3electionpb, v3lockpb};
 use serde_json::json;
+use tokio::runtime::Handle;
 
 use super::calls::Calls;
-use super::items::json_body;
+use super::items::{json_body, with_key};
 use super::keys::RANGE;
 use super::leases::{grant_for, renew_lease, revoke_lease};
-use super::parameters::{Parameters, rest_of_path};
+use super::parameters::{Parameters, path_of, rest_of_path};
 use super::{Answer, Problem};
 use crate::api::EtcdError;
 use crate::limits::LEADER_POLL;
@@ -35,31 +36,46 @@ pub(super) async fn lock(calls: Calls, request: Request) -> Answer {
     let ttl = parameters.number("ttl")?.unwrap_or(LOCK_TTL_DEFAULT);
     let wait = parameters.number("wait")?.unwrap_or(LOCK_WAIT_MAX).min(LOCK_WAIT_MAX);
     let pb::LeaseGrantResponse { id: lease, ttl, .. } = grant_for(&calls, ttl).await?;
-    let ask = v3lockpb::LockRequest { name: name.clone(), lease };
-    let failure = tokio::select! {
+    let mut guard = LeaseGuard { calls: calls.clone(), lease: Some(lease) };
+    let answer = tokio::select! {
         biased;
-        locked = calls.call::<v3lockpb::LockResponse>("/v3lockpb.Lock/Lock", &ask) => match locked {
-            Ok(locked) => match create_revision(&calls, &locked.key).await {
-                Ok(revision) => {
-                    let body = json!({
-                        "key": String::from_utf8_lossy(&locked.key),
-                        "lease": lease.to_string(),
-                        // Grows from holder to holder, also if others use a client library: whoever serves them can refuse a
-                        // late request of an earlier one.
-                        "revision": revision,
-                    });
-                    return Ok(json_body(StatusCode::CREATED, &body));
-                }
-                Err(problem) => problem,
-            },
-            Err(status) => status.into(),
-        },
-        problem = keep_place(&calls, lease, ttl) => problem,
-        problem = wait_for_others(&calls, name, lease, wait) => problem,
+        answer = acquire(&calls, name.clone(), lease) => answer,
+        problem = keep_place(&calls, lease, ttl) => Err(problem),
+        problem = wait_for_others(&calls, name, lease, wait) => Err(problem),
     };
-    // Without it, the place in the queue ends only with the lease. It may have ended already.
-    let _ = revoke_lease(&calls, lease).await;
-    Err(failure)
+    if answer.is_err() {
+        // The next request of the client must not wait behind this one. The lease may have ended already.
+        let _ = revoke_lease(&calls, lease).await;
+    }
+    guard.lease = None;
+    answer
+}
+
+/// Revokes the lease of a client that leaves before the answer. It may have got the lock, and could not release it.
+struct LeaseGuard {
+    calls: Calls,
+    lease: Option<i64>,
+}
+
+impl Drop for LeaseGuard {
+    fn drop(&mut self) {
+        if let (Some(lease), Ok(runtime)) = (self.lease, Handle::try_current()) {
+            let calls = self.calls.clone();
+            // If this fails, the lease expires: nobody renews it.
+            runtime.spawn(async move { revoke_lease(&calls, lease).await });
+        }
+    }
+}
+
+async fn acquire(calls: &Calls, name: Bytes, lease: i64) -> Answer {
+    let request = v3lockpb::LockRequest { name, lease };
+    let v3lockpb::LockResponse { key, .. } = calls.call("/v3lockpb.Lock/Lock", &request).await?;
+    // It grows from holder to holder, also if others use a client library: whoever serves them can refuse a late request of an
+    // earlier one.
+    let revision = create_revision(calls, &key).await?;
+    let body = with_key(&key, json!({ "lease": lease.to_string(), "revision": revision }));
+    let location = [(header::LOCATION, path_of("/locks/", &key))];
+    Ok((location, json_body(StatusCode::CREATED, &body)).into_response())
 }
 
 /// The revision at which a client has queued for a lock.

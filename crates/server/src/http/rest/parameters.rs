@@ -6,7 +6,8 @@ use std::str::FromStr;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use http::{HeaderMap, HeaderName, Uri, header};
+use http::{HeaderMap, HeaderName, HeaderValue, Uri, header};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 
 use super::Problem;
 
@@ -53,6 +54,14 @@ impl Parameters {
 pub(super) fn rest_of_path(uri: &Uri, prefix: &str) -> Bytes {
     let rest = uri.path().strip_prefix(prefix).unwrap_or_default();
     Bytes::from_owner(percent_encoding::percent_decode_str(rest).collect::<Vec<u8>>())
+}
+
+/// The path that [`rest_of_path`] reads as `key`.
+pub(super) fn path_of(prefix: &str, key: &[u8]) -> HeaderValue {
+    const ESCAPED: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.');
+    let path = format!("{prefix}{}", percent_encode(key, ESCAPED));
+    HeaderValue::try_from(path).expect("all other bytes are escaped")
 }
 
 /// The id of a lease in the path.

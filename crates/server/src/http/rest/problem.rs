@@ -2,8 +2,9 @@
 
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, StatusCode, header};
-use tonic::{Code, Status};
+use tonic::Status;
 
+use crate::api::EtcdError;
 use crate::http::gateway::http_status;
 
 /// Why a request failed.
@@ -35,6 +36,11 @@ impl Problem {
         self.status == StatusCode::PRECONDITION_FAILED
     }
 
+    /// Whether the request has certainly changed nothing.
+    pub(super) fn is_refusal(&self) -> bool {
+        self.status.is_client_error()
+    }
+
     pub(super) fn internal(detail: impl Into<String>) -> Problem {
         Problem::new(StatusCode::INTERNAL_SERVER_ERROR, detail)
     }
@@ -42,16 +48,17 @@ impl Problem {
 
 impl From<Status> for Problem {
     fn from(status: Status) -> Problem {
-        let code = match (status.code(), status.message()) {
+        // The text decides: as in etcd, locks and watches report all errors without their codes.
+        let known = EtcdError::ALL.iter().find(|error| status.message().ends_with(error.text()));
+        let code = match known {
             // A client without a user, or with a wrong password, should log in.
-            (
-                Code::InvalidArgument,
-                "etcdserver: user name is empty"
-                | "etcdserver: authentication failed, invalid user ID or password",
-            ) => StatusCode::UNAUTHORIZED,
-            // Locks report it with the code `Unknown`, as in etcd.
-            (_, "etcdserver: permission denied") => StatusCode::FORBIDDEN,
-            (code, _) => http_status(code),
+            Some(EtcdError::UserEmpty | EtcdError::AuthFailed) => StatusCode::UNAUTHORIZED,
+            Some(EtcdError::TooManyRequests) => StatusCode::TOO_MANY_REQUESTS,
+            // No refusal: the write that reaches the quota is applied.
+            Some(EtcdError::NoSpace) => StatusCode::INSUFFICIENT_STORAGE,
+            Some(EtcdError::SessionExpired) => StatusCode::NOT_FOUND,
+            Some(error) => http_status(error.row().0),
+            None => http_status(status.code()),
         };
         Problem::new(code, status.message())
     }
@@ -72,4 +79,11 @@ impl IntoResponse for Problem {
         }
         response
     }
+}
+
+#[test]
+fn a_write_that_may_have_been_applied_is_no_refusal() {
+    let is_refusal = |error: EtcdError| Problem::from(Status::from(error)).is_refusal();
+    assert!(!is_refusal(EtcdError::NoSpace) && !is_refusal(EtcdError::Timeout));
+    assert!(is_refusal(EtcdError::TooManyRequests));
 }

@@ -12,6 +12,7 @@ use crate::test_member::TestMember;
 
 mod access;
 mod description;
+mod failures;
 
 /// How long a test waits for something that takes seconds.
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -17,6 +17,7 @@ use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
 use metastore_proto::mvccpb::event::EventType;
 use prost::Message as _;
+use tonic::Status;
 
 use super::calls::{Calls, Messages};
 use super::items::item;
@@ -43,7 +44,7 @@ pub(super) async fn answer(
     };
     let mut begin = ": watching\n".to_owned();
     if start_revision == 0 {
-        // With an id from the begin on, a client that reconnects before the first event misses nothing.
+        // With an id from the start, a client that reconnects before the first event misses nothing.
         let get =
             pb::RangeRequest { key: key.clone(), keys_only: true, ..pb::RangeRequest::default() };
         let now: pb::RangeResponse = calls.call(RANGE, &get).await?;
@@ -65,7 +66,7 @@ pub(super) async fn answer(
     let created: Option<pb::WatchResponse> = messages.next().await?;
     let created = created.ok_or_else(|| Problem::internal("the watch has no answer"))?;
     if created.canceled && created.compact_revision == 0 {
-        return Err(Problem::forbidden(created.cancel_reason));
+        return Err(Status::invalid_argument(created.cancel_reason).into());
     }
     // A start that was compacted is an event like one that is compacted later.
     let first = if created.canceled { text(&created) } else { begin + "\n" };

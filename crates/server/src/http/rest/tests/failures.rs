@@ -1,0 +1,93 @@
+//! Overload, races, and clients that leave or do not read.
+
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+
+use super::super::calls::Calls;
+use super::super::keys;
+use super::*;
+use crate::api::caller::{Connection, Peer};
+use crate::api::memory_budget::MemoryBudget;
+use crate::api::{Api, Caller};
+use crate::grpc::Services;
+
+#[tokio::test]
+async fn an_answer_counts_as_memory_until_it_was_sent() {
+    let member = TestMember::start().await;
+    let value: &'static str = "v".repeat(1 << 20).leak();
+    assert_eq!(send(&member, "PUT /kv/a", &[], value).await.status, 204);
+    let api = Arc::new(Api::new(member.handle.clone(), None).expect("threads"));
+    let memory = MemoryBudget::default();
+    let connection = Arc::new(Connection::new(Peer::Local, None, memory.clone()));
+    let caller = Caller::new(connection, &HeaderMap::new());
+    let services = Services::new(api, member.shutdown.clone());
+    for path in ["/kv/a", "/kv/a?prefix"] {
+        let request = http::Request::get(path).body(axum::body::Body::empty()).expect("a request");
+        let calls = Calls::new(services.clone(), caller.clone());
+        let answer = keys::answer(calls, request).await.expect("the key exists");
+        // The HTTP library takes all frames, and keeps them while the client does not read.
+        let unsent = answer.into_body().collect().await.expect("the whole body");
+        assert!(memory.taken_bytes() >= value.len() as u64, "{path}");
+        drop(unsent);
+        assert_eq!(memory.taken_bytes(), 0, "{path}");
+    }
+}
+
+#[tokio::test]
+async fn overload_and_wrong_methods_are_problems_with_their_own_status() {
+    let member = TestMember::start().await;
+    member.refuse_next_command();
+    assert_eq!(ask(&member, "PUT /kv/a").await.json()["status"], 429);
+    let wrong = ask(&member, "GET /locks/a").await;
+    assert_eq!((&wrong.json()["status"], wrong.header("allow")), (&json!(405), "POST,DELETE"));
+}
+
+#[tokio::test]
+async fn a_batch_names_the_keys_that_failed() {
+    let member = TestMember::start().await;
+    member.refuse_next_command();
+    let put = send(&member, "POST /batch/put", &[], r#"{"a":"1","b":"2"}"#).await.json();
+    assert_eq!(put["errors"], json!([{ "key": "a", "detail": "etcdserver: too many requests" }]));
+    assert_eq!(put["changed"], 1);
+}
+
+#[tokio::test]
+async fn keys_that_are_posted_at_the_same_time_appear_in_the_order_of_their_names() {
+    let member = TestMember::start().await;
+    let repeat = async |request| {
+        for _ in 0..25 {
+            assert!(ask(&member, request).await.status < 300);
+        }
+    };
+    // The puts make the revisions differ that the others read.
+    join_all(["POST /kv/jobs", "PUT /kv/other"].repeat(4).into_iter().map(repeat)).await;
+    let list = ask(&member, "GET /kv/jobs/?prefix").await.json();
+    let items = list["items"].as_array().expect("a list");
+    assert_eq!(items.len(), 100);
+    assert!(items.is_sorted_by_key(|item| item["create_revision"].as_i64()), "{list}");
+}
+
+#[tokio::test]
+async fn a_lock_with_a_name_of_any_bytes_is_released() {
+    let member = TestMember::start().await;
+    let held = ask(&member, "POST /locks/%FF%20%3F").await;
+    assert_eq!(ask(&member, &format!("DELETE {}", held.header("location"))).await.status, 204);
+}
+
+#[tokio::test]
+async fn a_client_that_stops_waiting_for_a_lock_leaves_no_lease() {
+    let member = TestMember::start().await;
+    let wait_for = async |request, list: &str, count| {
+        let begun = Instant::now();
+        while ask(&member, request).await.json()[list].as_array().map(Vec::len) != Some(count) {
+            assert!(begun.elapsed() < PATIENCE, "not {count} {list}");
+        }
+    };
+    ask(&member, "POST /locks/one?ttl=1000").await;
+    tokio::select! {
+        reply = ask(&member, "POST /locks/one?ttl=1000") => panic!("{}", reply.body),
+        () = wait_for("GET /kv/one/?prefix", "items", 2) => {}
+    }
+    wait_for("GET /leases", "leases", 1).await;
+}
