@@ -122,7 +122,7 @@ impl Auth {
     /// If it was refused, or no member answered.
     pub async fn enable(&self) -> Result<(), Error> {
         let request = pb::AuthEnableRequest {};
-        let rpc = Rpc::repeatable("AuthEnable");
+        let rpc = Rpc::once("AuthEnable");
         self.0.connection.call(rpc, request, send!(AuthClient.auth_enable)).await.map(drop)
     }
 
@@ -142,7 +142,7 @@ impl Auth {
     /// If it was refused, or no member answered.
     pub async fn disable(&self) -> Result<(), Error> {
         let request = pb::AuthDisableRequest {};
-        let rpc = Rpc::repeatable("AuthDisable");
+        let rpc = Rpc::once("AuthDisable");
         self.0.connection.call(rpc, request, send!(AuthClient.auth_disable)).await.map(drop)
     }
 
@@ -446,7 +446,7 @@ impl Auth {
         let perm = authpb::Permission { perm_type: perm_type.into(), key, range_end };
         let request =
             pb::AuthRoleGrantPermissionRequest { name: role.to_owned(), perm: Some(perm) };
-        let rpc = Rpc::repeatable("RoleGrantPermission");
+        let rpc = Rpc::once("RoleGrantPermission");
         self.0
             .connection
             .call(rpc, request, send!(AuthClient.role_grant_permission))

@@ -3,7 +3,7 @@
 //! | error | was the request executed? |
 //! |---|---|
 //! | [`Error::Refused`], [`Error::Unreachable`] | no |
-//! | [`Error::Interrupted`], [`Error::Timeout`] | perhaps: see [`Error::may_have_been_executed`] |
+//! | [`Error::Interrupted`], [`Error::Timeout`], [`Reason::NoSpace`] | perhaps: see [`Error::may_have_been_executed`] |
 
 mod reason;
 
@@ -124,7 +124,9 @@ impl Error {
     /// ```
     #[must_use]
     pub fn may_have_been_executed(&self) -> bool {
+        // The write that reaches the quota is applied, and still gets this error.
         matches!(self, Error::Interrupted { .. } | Error::Timeout { .. })
+            || self.reason() == Some(Reason::NoSpace)
     }
 
     /// Whether another login may help.
@@ -136,7 +138,7 @@ impl Error {
         )
     }
 
-    /// Whether the same call may succeed later: members or connections have failed.
+    /// Whether the same call may succeed later: members or connections have failed, or a member is overloaded.
     ///
     /// ```no_run
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
@@ -149,7 +151,11 @@ impl Error {
     /// ```
     #[must_use]
     pub fn is_temporary(&self) -> bool {
-        matches!(self, Error::Unreachable { .. }) || self.may_have_been_executed()
+        matches!(self.reason(), Some(Reason::TooManyRequests | Reason::RateExceeded))
+            || matches!(
+                self,
+                Error::Unreachable { .. } | Error::Interrupted { .. } | Error::Timeout { .. }
+            )
     }
 
     /// The reason if the cluster refused the request.
@@ -183,4 +189,10 @@ fn refusals_have_the_reason_of_their_text() {
         Error::refused("rpc error: code = PermissionDenied desc = etcdserver: permission denied");
     assert_eq!(watch.reason(), Some(Reason::PermissionDenied));
     assert_eq!(watch.to_string(), "etcdserver: permission denied");
+}
+
+#[test]
+fn a_write_at_the_quota_may_have_been_executed() {
+    let error = Error::refused("etcdserver: mvcc: database space exceeded");
+    assert!(error.may_have_been_executed() && !error.is_temporary());
 }

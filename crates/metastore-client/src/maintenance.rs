@@ -197,7 +197,7 @@ impl Maintenance {
     /// # Errors
     /// If no member answered.
     pub async fn alarms(&self) -> Result<Vec<Alarm>, Error> {
-        let alarms = self.alarm(pb::AlarmRequest::default()).await?;
+        let alarms = self.alarm(Rpc::repeatable("Alarm"), pb::AlarmRequest::default()).await?;
         Ok(alarms.into_iter().filter_map(Alarm::from_message).collect())
     }
 
@@ -221,15 +221,17 @@ impl Maintenance {
             AlarmKind::Corrupt => pb::AlarmType::Corrupt,
         };
         let (action, member_id) = (AlarmAction::Deactivate.into(), alarm.member.0);
-        self.alarm(pb::AlarmRequest { action, member_id, alarm: kind.into() }).await.map(drop)
+        let request = pb::AlarmRequest { action, member_id, alarm: kind.into() };
+        // A second attempt could clear an alarm that was raised again.
+        self.alarm(Rpc::once("Alarm"), request).await.map(drop)
     }
 
-    async fn alarm(&self, request: pb::AlarmRequest) -> Result<Vec<pb::AlarmMember>, Error> {
-        let answer = self
-            .0
-            .connection
-            .call(Rpc::repeatable("Alarm"), request, send!(MaintenanceClient.alarm))
-            .await?;
+    async fn alarm(
+        &self,
+        rpc: Rpc,
+        request: pb::AlarmRequest,
+    ) -> Result<Vec<pb::AlarmMember>, Error> {
+        let answer = self.0.connection.call(rpc, request, send!(MaintenanceClient.alarm)).await?;
         Ok(answer.alarms)
     }
 
@@ -339,7 +341,7 @@ impl Maintenance {
             match self
                 .0
                 .connection
-                .call(Rpc::repeatable("MoveLeader"), request, send!(MaintenanceClient.move_leader))
+                .call(Rpc::once("MoveLeader"), request, send!(MaintenanceClient.move_leader))
                 .await
             {
                 Err(Error::Refused { reason: Reason::NotLeader, .. }) if attempts_left > 0 => {}

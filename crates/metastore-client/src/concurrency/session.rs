@@ -182,18 +182,26 @@ impl Session {
         }
     }
 
-    /// Does not end the lease when the session is dropped, so that another program can continue with it.
+    /// Does not end the lease when the session is dropped, so that another program can continue with it and with the locks that
+    /// are held. First waits until the locks that were dropped are released.
     ///
     /// ```no_run
-    /// # fn example(session: metastore_client::concurrency::Session) {
-    /// let lease = session.orphan();
+    /// # async fn example(session: metastore_client::concurrency::Session) -> Result<(), metastore_client::Error> {
+    /// let lease = session.orphan().await?;
     /// println!("start the new version with --lease={}", lease.0);
+    /// # Ok(())
     /// # }
     /// ```
-    #[must_use]
-    pub fn orphan(self) -> LeaseId {
-        self.0.keys.end();
-        self.0.lease
+    ///
+    /// # Errors
+    /// [`Error::SessionExpired`] if the session ends meanwhile.
+    pub async fn orphan(self) -> Result<LeaseId, Error> {
+        let hand_over = async {
+            self.0.keys.cleaned().await;
+            self.0.keys.end();
+            Ok(self.0.lease)
+        };
+        self.unless_ended(hand_over).await
     }
 
     /// The keys of its locks and candidates.

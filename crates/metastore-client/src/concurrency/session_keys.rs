@@ -8,10 +8,11 @@
 //! ```
 //!
 //! The request that creates a key may be executed after its call was cancelled. Therefore the session looks for such a key for
-//! some seconds, and deletes it.
+//! some seconds, and deletes it. Time in which the cluster does not answer does not count: the request may be waiting as well.
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -75,6 +76,15 @@ impl SessionKeys {
     /// The keys need no cleaning any more.
     pub(super) fn end(&self) {
         let _ = self.cleaner.send(Message::End);
+    }
+
+    /// Waits until the keys of all dropped locks and cancelled calls are deleted.
+    pub(super) async fn cleaned(&self) {
+        let mut used = self.used.subscribe();
+        tokio::select! {
+            _ = used.wait_for(|used| used.values().all(|usage| usage.state == State::Held)) => {}
+            () = self.cleaner.closed() => {}
+        }
     }
 
     /// Reserves a key for one lock. Waits while the key of a dropped lock is deleted.
@@ -191,7 +201,9 @@ impl Cleaner {
             if self.is_finished(key) {
                 return Ok(());
             }
+            let asked = Instant::now();
             let found = until_answered(|| self.client.get(key)).await?;
+            self.extend_search(key, asked.elapsed());
             // Another program may have a key with the same name.
             let own = found.kvs.into_iter().find(|kv| kv.lease == Some(self.lease));
             revision = own.map(|kv| kv.create_revision);
@@ -202,6 +214,15 @@ impl Cleaner {
                 None => pause.wait().await,
             }
         }
+    }
+
+    fn extend_search(&self, key: &str, by: Duration) {
+        self.used.send_modify(|used| {
+            if let Some(until) = used.get_mut(key).and_then(|usage| usage.late_until.as_mut()) {
+                // Several searches may have waited at the same time.
+                *until = (*until + by).min(Instant::now() + LATE_REQUEST_MAX);
+            }
+        });
     }
 
     /// Returns whether the key was in the expected state.

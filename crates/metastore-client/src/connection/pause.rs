@@ -36,7 +36,7 @@ impl Pause {
     }
 }
 
-/// Repeats a request for as long as no member answers. For calls that wait for other programs anyway.
+/// Repeats a request for as long as no member can serve it. For calls that wait for other programs anyway.
 pub(crate) async fn until_answered<T, A>(request: impl Fn() -> A) -> Result<T, Error>
 where
     A: Future<Output = Result<T, Error>>,

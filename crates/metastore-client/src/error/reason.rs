@@ -56,6 +56,7 @@ reasons! {
     ClusterIdMismatch = "etcdserver: cluster ID mismatch",
     RequestTooLarge = "etcdserver: request is too large",
     TooManyRequests = "etcdserver: too many requests",
+    RateExceeded = "etcdserver: too many requests per second",
     RootUserNotExist = "etcdserver: root user does not exist",
     RootRoleNotExist = "etcdserver: root user does not have root role",
     UserExists = "etcdserver: user name already exists",

@@ -1,6 +1,6 @@
 //! Renews a lease in the background.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -9,7 +9,7 @@ use super::LeaseId;
 use crate::client::Client;
 use crate::connection::{Pause, Task, later};
 use crate::error::{Error, Reason};
-use crate::limits::RENEWALS_PER_TTL;
+use crate::limits::{DURATION_MAX, RENEWALS_PER_TTL};
 
 /// Renews a lease until it is dropped. See [`Client::keep_alive`].
 ///
@@ -28,7 +28,7 @@ use crate::limits::RENEWALS_PER_TTL;
 #[derive(Debug)]
 pub struct KeepAlive {
     /// Until when the lease lives for certain; `None` after its end. The renewals continue over the loss of members.
-    valid_until: watch::Receiver<Option<Instant>>,
+    valid_until: watch::Receiver<Option<Deadline>>,
     _task: Task,
 }
 
@@ -53,9 +53,9 @@ impl Client {
     /// # Errors
     /// [`Reason::LeaseNotFound`] if it has ended.
     pub async fn keep_alive(&self, lease: LeaseId) -> Result<KeepAlive, Error> {
-        let sent = Instant::now();
+        let sent = Deadline::now();
         let ttl = self.keep_alive_once(lease).await?;
-        let (sender, valid_until) = watch::channel(Some(later(sent, ttl)));
+        let (sender, valid_until) = watch::channel(Some(sent.plus(ttl)));
         let task = Task::start(renew(self.clone(), lease, ttl, sender));
         Ok(KeepAlive { valid_until, _task: task })
     }
@@ -74,7 +74,7 @@ impl KeepAlive {
     /// ```
     #[must_use]
     pub fn is_alive(&self) -> bool {
-        self.valid_until.borrow().is_some_and(|until| until > Instant::now())
+        self.valid_until.borrow().is_some_and(|until| until.is_after(Deadline::now()))
     }
 
     /// Waits for the end of the lease: it was revoked, or could not be renewed in time.
@@ -99,18 +99,18 @@ async fn renew(
     client: Client,
     lease: LeaseId,
     ttl: Duration,
-    valid_until: watch::Sender<Option<Instant>>,
+    valid_until: watch::Sender<Option<Deadline>>,
 ) {
     let mut ttl = ttl;
-    let mut deadline = valid_until.borrow().unwrap_or_else(Instant::now);
+    let mut deadline = valid_until.borrow().unwrap_or_else(Deadline::now);
     let mut pause = Pause::new();
     sleep(ttl / RENEWALS_PER_TTL).await;
     loop {
         // The time counts from here: the cluster cannot have received the request earlier.
-        let sent = Instant::now();
-        match timeout_at(deadline, client.keep_alive_once(lease)).await {
+        let sent = Deadline::now();
+        match timeout_at(deadline.monotonic, client.keep_alive_once(lease)).await {
             Ok(Ok(renewed)) => {
-                (ttl, deadline, pause) = (renewed, later(sent, renewed), Pause::new());
+                (ttl, deadline, pause) = (renewed, sent.plus(renewed), Pause::new());
                 valid_until.send_replace(Some(deadline));
                 sleep(ttl / RENEWALS_PER_TTL).await;
             }
@@ -129,4 +129,34 @@ async fn renew(
         }
     }
     valid_until.send_replace(None);
+}
+
+/// A time on two clocks: the monotonic one stands still while the machine sleeps, and the wall clock can be set back.
+#[derive(Clone, Copy, Debug)]
+struct Deadline {
+    monotonic: Instant,
+    wall: SystemTime,
+}
+
+impl Deadline {
+    fn now() -> Deadline {
+        Deadline { monotonic: Instant::now(), wall: SystemTime::now() }
+    }
+
+    fn plus(self, ttl: Duration) -> Deadline {
+        Deadline { monotonic: later(self.monotonic, ttl), wall: self.wall + ttl.min(DURATION_MAX) }
+    }
+
+    fn is_after(self, now: Deadline) -> bool {
+        self.monotonic > now.monotonic && self.wall > now.wall
+    }
+}
+
+#[test]
+fn a_deadline_passes_while_the_machine_sleeps_or_its_clock_is_set_back() {
+    let sent = Deadline::now();
+    let (deadline, late) = (sent.plus(Duration::from_secs(5)), sent.plus(Duration::from_secs(6)));
+    assert!(deadline.is_after(sent));
+    assert!(!deadline.is_after(Deadline { wall: late.wall, ..sent }));
+    assert!(!deadline.is_after(Deadline { monotonic: late.monotonic, ..sent }));
 }

@@ -16,6 +16,8 @@ fn the_client_works_with_etcd() {
     let mut command = Command::new(tests);
     // The others have run with MetaStore, and use no other requests.
     command.args(["--skip=examples::", "--skip=go::", "--test-threads=2"]).env(SUBJECT, etcd);
+    // etcd has no such limit.
+    command.arg("--skip=rate_limit");
     let output = command.output().expect("the tests run");
     let _ = std::io::stderr().write_all(&output.stderr);
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use child::PATIENCE;
 use metastore_client::concurrency::{Lock, Mutex, RwMutex, Session};
-use metastore_client::{Client, Error, KeyRange, Txn};
+use metastore_client::{Client, Error, KeyRange, Put, Txn};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -124,6 +124,37 @@ async fn a_call_that_is_cancelled_without_an_answer_leaves_no_key() {
 }
 
 #[tokio::test]
+async fn the_key_of_a_cancelled_call_is_deleted_after_a_long_stall() {
+    let cluster = Cluster::single(&[]);
+    let client = cluster.client().await;
+    let cancelled = session(&client).await;
+    cluster.pause(0);
+    let mutex = Mutex::new(&cancelled, "lock");
+    assert!(mutex.lock_within(Duration::from_millis(50)).await.unwrap().is_none());
+    // Longer than a member that runs takes for a request.
+    timeout(Duration::from_secs(9), client.get("lock")).await.expect_err("it is paused");
+    cluster.resume(0);
+    wait_for_keys(&client, "lock/", 0).await;
+    let late = Put::new(format!("lock/{}", cancelled.lease()), "").lease(cancelled.lease());
+    client.put_with(late).await.unwrap();
+    wait_for_keys(&client, "lock/", 0).await;
+}
+
+#[tokio::test]
+async fn a_dropped_lock_is_released_although_the_rate_limit_is_reached() {
+    let cluster = Cluster::single(&["--max-requests-per-second=10"]);
+    let client = cluster.client().await;
+    let mut changes = client.watch(KeyRange::prefix("lock/")).await.unwrap();
+    let owner = session(&client).await;
+    let lock = Mutex::new(&owner, "lock").lock().await.unwrap();
+    changes.next().await.unwrap();
+    let use_up = async { while client.get("a").await.is_ok() {} };
+    timeout(PATIENCE, use_up).await.expect("the limit is reached");
+    drop(lock);
+    timeout(PATIENCE, changes.next()).await.expect("the key is deleted").unwrap();
+}
+
+#[tokio::test]
 async fn a_dropped_lock_is_released() {
     let cluster = Cluster::single(&[]);
     let client = cluster.client().await;
@@ -191,7 +222,9 @@ async fn a_dropped_session_releases_its_locks_and_an_orphan_keeps_them() {
 
     let first = session(&client).await;
     let key = Mutex::new(&first, "lock").lock().await.unwrap();
-    let lease = first.orphan();
+    drop(Mutex::new(&first, "dropped").lock().await.unwrap());
+    let lease = first.orphan().await.unwrap();
+    assert_eq!(client.get(KeyRange::prefix("dropped/")).await.unwrap().count, 0);
     drop(key);
     assert!(other.try_lock().await.unwrap().is_none());
     let continued = Session::with_lease(&client, lease).await.unwrap();
