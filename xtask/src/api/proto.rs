@@ -106,7 +106,7 @@ impl Schema {
         };
         let element = kind.strip_prefix("repeated ");
         let (is_list, kind) = (element.is_some(), element.unwrap_or(kind));
-        let kind = kind.rsplit('.').next().unwrap_or(kind).to_owned();
+        let kind = without_package(kind);
         message.fields.push(Field { name: name.to_owned(), is_list, kind, comment });
     }
 
@@ -147,6 +147,10 @@ impl Schema {
     }
 }
 
+fn without_package(name: &str) -> String {
+    name.rsplit('.').next().unwrap_or(name).to_owned()
+}
+
 /// The words after the name of a method, such as `PutRequest`, ``, `returns`, ``, `PutResponse`.
 fn method(words: &[&str], comment: String) -> Method {
     let (mut is_stream, mut parts) = (false, Vec::new());
@@ -155,7 +159,7 @@ fn method(words: &[&str], comment: String) -> Method {
             "stream" => is_stream = true,
             "" | "returns" => {}
             message => {
-                parts.push(Part { message: message.to_owned(), is_stream });
+                parts.push(Part { message: without_package(message), is_stream });
                 is_stream = false;
             }
         }
