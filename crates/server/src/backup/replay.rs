@@ -17,7 +17,7 @@ use state::command::{begin_batch, push_command};
 use state::engine::EngineView;
 use state::{ClusterTime, LogIndex, State, Term};
 use storage::etcd::LogEntry;
-use storage::restore::LayeredEngine;
+use storage::restore::{LayeredEngine, Progress};
 
 use super::log_request::command;
 use crate::limits::REPLAY_ENTRIES_PER_TURN;
@@ -36,6 +36,7 @@ pub(super) struct Replayed {
 pub(super) fn replay(
     database: Arc<dyn EngineView>,
     entries: &[LogEntry],
+    report: &mut dyn FnMut(Progress),
 ) -> Result<Option<Replayed>> {
     let mut commands = Vec::new();
     for entry in entries {
@@ -46,6 +47,8 @@ pub(super) fn replay(
     let Some((last, _)) = commands.last() else { return Ok(None) };
     let (last_entry, requests) = (last.index, commands.len());
     let mut state = State::open(Box::new(LayeredEngine::new(database)?), Quota(None))?;
+    let total_bytes = commands.iter().map(|(entry, _)| entry.request.len() as u64).sum();
+    let mut done_bytes = 0;
     for turn in commands.chunks(REPLAY_ENTRIES_PER_TURN) {
         for (entry, command) in turn {
             // All leases begin anew, so time does not matter.
@@ -55,8 +58,10 @@ pub(super) fn replay(
             let payload = Payload::Batch(batch.freeze());
             let applied = state.apply_entry(CommittedEntry { index, term, payload });
             applied.with_context(|| format!("apply entry {} of etcd's log", entry.index))?;
+            done_bytes += entry.request.len() as u64;
         }
         state.publish();
+        report(Progress { step: "apply the log", done_bytes, total_bytes });
     }
     Ok(Some(Replayed { view: state.reader().engine_view(), requests, last_entry }))
 }

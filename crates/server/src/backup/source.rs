@@ -174,7 +174,7 @@ fn open_data_dir(
         "import a snapshot of `etcdctl snapshot save`, or start etcd with this directory once more \
          and stop it with SIGTERM",
     )?;
-    let replayed = replay(Arc::clone(&backup.view), &entries)?;
+    let replayed = replay(Arc::clone(&backup.view), &entries, report)?;
     Ok(Opened { replayed, _lock: Some(file), ..Opened::new(backup) })
 }
 
