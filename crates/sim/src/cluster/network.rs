@@ -36,7 +36,7 @@ impl Network {
         let is_late = happens(rng, faults.late);
         let delay_ms = rng.u64(..=if is_late { faults.late_ms } else { faults.delay_ms });
         if happens(rng, faults.repeated) {
-            return Arrival::Twice(delay_ms, delay_ms + rng.u64(..300));
+            return Arrival::Twice(delay_ms, delay_ms + rng.u64(..faults.repeated_ms));
         }
         Arrival::Once(delay_ms)
     }

@@ -343,7 +343,8 @@ impl Cluster {
         to: MemberId,
         message: &Bytes,
     ) -> Result<(), Violation> {
-        if self.network.is_cut(from, to) {
+        let is_past_the_cut = self.settings.network.drains_after_cut && to < from;
+        if self.network.is_cut(from, to) && !is_past_the_cut {
             // What is on its way is lost as well.
             return Ok(());
         }

@@ -6,6 +6,8 @@
 //! | [`two_voters`] | a voter stays alone, or a removed leader goes, while the disk of the other one is behind |
 //! | [`restless`] | leaders come and go while writes and commands of earlier terms are still on their way |
 //! | [`handovers`] | a former leader leads again before the commands arrive that were sent to it in its earlier term |
+//! | [`duplicates`] | a leader that is cut off receives copies of old messages, while another member leads |
+//! | [`overload`] | more commands wait at a member than its queues take |
 
 use std::collections::BTreeSet;
 
@@ -14,13 +16,15 @@ use fastrand::Rng;
 use super::report::Fault;
 use super::settings::{Settings, pick};
 
-/// Three of eight runs have no scenario: what nobody has thought of must stay possible.
+/// Two of eight runs have no scenario: what nobody has thought of must stay possible.
 pub(super) fn choose(settings: &mut Settings, rng: &mut Rng) {
     match rng.u8(..8) {
         0 => lone_voter(settings, rng),
         1 => two_voters(settings, rng),
         2 | 3 => restless(settings, rng),
         4 => handovers(settings),
+        5 if rng.bool() => duplicates(settings),
+        5 => overload(settings),
         _ => {}
     }
 }
@@ -69,4 +73,20 @@ fn handovers(settings: &mut Settings) {
     (settings.network.late, settings.network.late_ms) = (100, 2_000);
     settings.faults = BTreeSet::from([Fault::Transfer]);
     settings.fault_ms = 200;
+}
+
+/// Many messages arrive a second time, long after an election timeout.
+fn duplicates(settings: &mut Settings) {
+    (settings.members, settings.changes_membership, settings.election_ticks) = (3, false, 3);
+    (settings.clients, settings.think_ms, settings.disk_ms) = (8, 100, 3);
+    (settings.network.repeated, settings.network.repeated_ms) = (500, 3_000);
+    settings.network.drains_after_cut = true;
+    settings.faults = BTreeSet::from([Fault::Partition, Fault::Transfer]);
+    settings.fault_ms = 1_000;
+}
+
+/// Many clients, whose commands accumulate while a disk or a link stands still.
+fn overload(settings: &mut Settings) {
+    (settings.clients, settings.think_ms) = (100, 2_000);
+    settings.faults.extend([Fault::Pause, Fault::Partition]);
 }

@@ -67,11 +67,15 @@ pub struct Settings {
 pub struct NetworkFaults {
     pub lost: u32,
     pub repeated: u32,
+    /// The longest time between a message and its copy.
+    pub repeated_ms: u64,
     /// The longest way of most messages.
     pub delay_ms: u64,
     /// Messages that take up to `late_ms`.
     pub late: u32,
     pub late_ms: u64,
+    /// Whether a link that is cut still delivers what is on its way to the member with the lower id.
+    pub drains_after_cut: bool,
 }
 
 /// Parts of the settings that can be switched off, besides the kinds of faults.
@@ -87,6 +91,8 @@ impl Settings {
             delay_ms: pick(rng, &[1, 2, 20]),
             late: pick(rng, &[0, 0, 20]),
             late_ms: pick(rng, &[500, 4_000]),
+            repeated_ms: 300,
+            drains_after_cut: false,
         };
         // A lone voter with learners is a special case.
         let changes_membership = rng.u8(..3) == 0 || members == 1 && rng.bool();
