@@ -8,10 +8,12 @@ use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use metastore_proto::authpb::Permission;
 use metastore_proto::etcdserverpb as pb;
+use metastore_proto::etcdserverpb::watch_request::RequestUnion;
 use prost::Message as _;
 use prost_reflect::Value;
 use raw_grpc::Call;
 
+use super::listener::watcher;
 use super::{Servers, path, put};
 use crate::answer::Answer;
 use crate::generate::{Generator, Profile};
@@ -158,15 +160,31 @@ impl Random {
         if self.rng.u32(..10) == 0 {
             return self.administration();
         }
+        if self.rng.u32(..10) == 0 {
+            return vec![self.watch()];
+        }
         let calls = match self.state.step(&servers.driver.state) {
             Step::Call(call) => vec![call],
             Step::Together(calls) => calls,
-            // Streams and restarts: etcd forgets its tokens.
+            // The watch streams of the generator have no user, and a restart makes etcd forget its tokens.
             _ => Vec::new(),
         };
         // The order of checks of malformed requests is compared without users.
         let is_regular = |call: &Call| call.body.is_none() && call.headers.is_empty();
         calls.into_iter().filter(|call| is_regular(call) && !has_backward_range(call)).collect()
+    }
+
+    /// Creates two watchers on one stream: the refusal of one must not end it.
+    fn watch(&mut self) -> Call {
+        let ranges = [("a", ""), ("a", "d"), ("b", "\0"), ("c", "f"), ("k", "l"), ("", "\0")];
+        let requests = [false, true].map(|prev_kv| {
+            let (key, range_end) = ranges[self.rng.usize(..ranges.len())];
+            let create = pb::WatchCreateRequest { prev_kv, ..watcher(key, range_end) };
+            let request_union = Some(RequestUnion::CreateRequest(create));
+            Bytes::from(pb::WatchRequest { request_union }.encode_to_vec())
+        });
+        let (path, responses_max) = (path("Watch.Watch"), requests.len());
+        Call { path, requests: requests.into(), responses_max, ..Call::default() }
     }
 
     fn administration(&mut self) -> Vec<Call> {
