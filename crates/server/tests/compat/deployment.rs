@@ -168,6 +168,24 @@ fn the_flags_of_the_chart_and_of_the_image_exist() {
     }
 }
 
+#[test]
+fn the_image_is_built_from_a_complete_workspace() {
+    let folder = tempfile::tempdir().expect("make a folder");
+    let recipe = read("deploy/container/Containerfile");
+    let copies = recipe.lines().filter_map(|line| line.strip_prefix("COPY "));
+    for copy in copies.filter(|copy| !copy.starts_with("--from")) {
+        let (sources, _) = copy.rsplit_once(' ').expect("sources and a target");
+        for source in sources.split(' ') {
+            let link = symlink(checkout().join(source), folder.path().join(source));
+            link.expect("make a link");
+        }
+    }
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.args(["metadata", "--no-deps", "--format-version=1"]).current_dir(folder.path());
+    let output = cargo.output().expect("cargo starts");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
 /// The examples are for machines with the addresses 10.0.0.1 to 10.0.0.3, which are 127.0.0.1 to 127.0.0.3 in the test.
 #[test]
 fn members_start_with_the_example_configurations() {
