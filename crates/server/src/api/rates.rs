@@ -4,12 +4,15 @@
 //! --max-user-requests-per-second=100: alice's 101st request within a second is refused, bob's is served
 //! ```
 //!
-//! A limit of zero, the default, costs nothing. Requests without a user count only for the limit of all clients. Without
+//! Counting takes no lock. Requests without a user count only for the limit of all clients. Without
 //! authentication, these are all requests.
 
+use std::collections::BTreeMap;
 use std::num::NonZeroU32;
+use std::sync::Arc;
 
-use governor::{DefaultDirectRateLimiter, DefaultKeyedRateLimiter, Quota, RateLimiter};
+use arc_swap::ArcSwap;
+use governor::{DefaultDirectRateLimiter, Quota, RateLimiter};
 use state::command::Principal;
 
 use super::EtcdError;
@@ -19,7 +22,13 @@ use crate::telemetry::metrics::METRICS;
 /// See the module.
 pub(super) struct RequestRates {
     all: Option<DefaultDirectRateLimiter>,
-    by_user: Option<DefaultKeyedRateLimiter<String>>,
+    by_user: Option<UserRates>,
+}
+
+/// A limiter for each user. The first request of a user replaces the map, so that all others only read it.
+struct UserRates {
+    quota: Quota,
+    limiters: ArcSwap<BTreeMap<Arc<str>, Arc<DefaultDirectRateLimiter>>>,
 }
 
 impl RequestRates {
@@ -27,7 +36,7 @@ impl RequestRates {
         let quota = |rate: NonZeroU32| Quota::per_second(rate);
         RequestRates {
             all: limits.request_rate.map(|rate| RateLimiter::direct(quota(rate))),
-            by_user: limits.user_request_rate.map(|rate| RateLimiter::keyed(quota(rate))),
+            by_user: limits.user_request_rate.map(|rate| UserRates::new(quota(rate))),
         }
     }
 
@@ -38,7 +47,7 @@ impl RequestRates {
     pub(super) fn check(&self, principal: &Principal) -> Result<(), EtcdError> {
         // A user that is over its limit does not use up that of all.
         let of_user = match (&self.by_user, principal) {
-            (Some(rates), Principal::Client(Some(user))) => rates.check_key(&user.name).is_ok(),
+            (Some(rates), Principal::Client(Some(user))) => rates.allows(&user.name),
             _ => true,
         };
         if of_user && self.all.as_ref().is_none_or(|rate| rate.check().is_ok()) {
@@ -46,6 +55,26 @@ impl RequestRates {
         }
         METRICS.refused("requests");
         Err(EtcdError::RateExceeded)
+    }
+}
+
+impl UserRates {
+    fn new(quota: Quota) -> UserRates {
+        UserRates { quota, limiters: ArcSwap::default() }
+    }
+
+    fn allows(&self, user: &str) -> bool {
+        if let Some(limiter) = self.limiters.load().get(user) {
+            return limiter.check().is_ok();
+        }
+        self.limiters.rcu(|limiters| {
+            let mut limiters = BTreeMap::clone(limiters);
+            limiters
+                .entry(user.into())
+                .or_insert_with(|| Arc::new(RateLimiter::direct(self.quota)));
+            limiters
+        });
+        self.limiters.load()[user].check().is_ok()
     }
 }
 
@@ -69,7 +98,7 @@ mod tests {
         let quota = |rate| Quota::per_hour(NonZeroU32::new(rate).expect("not zero"));
         let rates = RequestRates {
             all: Some(RateLimiter::direct(quota(5))),
-            by_user: Some(RateLimiter::keyed(quota(3))),
+            by_user: Some(UserRates::new(quota(3))),
         };
         assert_eq!(served(&rates, &user("alice")), 3);
         assert_eq!(served(&rates, &user("bob")), 2, "the limit of all is reached");

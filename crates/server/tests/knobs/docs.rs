@@ -92,9 +92,8 @@ One address can use half of the memory for requests in progress if no other addr
 that. A member always has room for its largest request, whatever the flags say. `--max-unread-bytes` applies to large lists, and once more to the messages
 of streams such as watches, of which one address gets at most half.
 
-Rates have no limit by default. What a member can serve depends on its machine and on the requests. A limit below that refuses honest clients: many
-clusters, such as those of Kubernetes, have a single user who causes all load. A limit above it has no effect, but counting each request costs
-0.1 µs or more. Where several users share a member, give each half of what it can serve.
+The default rates are above what a member with a few processors can serve. Lower ones would refuse honest clients: many clusters, such as those of
+Kubernetes, have a single user who causes all load. Where several users share a member, give each half of what it can serve.
 
 These limits have no flag:
 

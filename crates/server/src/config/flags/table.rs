@@ -105,8 +105,8 @@ const LIMITS: &[Flag] = &[
     reloaded("max-watches", Uint, "10000000", "Maximum number of watches of this member, each a few hundred bytes of memory."),
     reloaded("max-watches-per-stream", Uint, "1000000", "Maximum number of watches on one stream."),
     reloaded("max-leases", Uint, "10000000", "Number of leases in the cluster above which no further one is granted."),
-    reloaded("max-requests-per-second", Uint32, "0", "Maximum rate of requests to this member. 0 means no limit. Lease renewals are always served."),
-    reloaded("max-user-requests-per-second", Uint32, "0", "Maximum rate of requests of each user to this member. 0 means no limit."),
+    reloaded("max-requests-per-second", Uint32, "2000000", "Maximum rate of requests to this member. 0 means no limit. Lease renewals are always served."),
+    reloaded("max-user-requests-per-second", Uint32, "1000000", "Maximum rate of requests of each user to this member. 0 means no limit."),
 ];
 
 #[rustfmt::skip]
