@@ -50,11 +50,20 @@ pub const CORE_STOP_POLL: Duration = Duration::from_millis(2);
 /// Messages in the queue of one watch stream. When it is full, the stream reads the history.
 pub const WATCH_QUEUE_INPUTS_MAX: usize = 128;
 
+/// Watch streams of one thread that make a fan-out large. Fewer take less time than the shortest pause of a timer.
+pub const FAN_OUT_STREAMS_MIN: usize = 128;
+/// The pause after a large fan-out, for each of its streams: about twice the time that server and client need for a frame.
+pub const FAN_OUT_PAUSE_PER_STREAM: Duration = Duration::from_micros(10);
+/// The longest such pause, and so the longest delay of an event.
+pub const FAN_OUT_PAUSE_MAX: Duration = Duration::from_millis(5);
+
 /// Bytes of events in the queue of one watch stream: several turns under full load.
 pub const WATCH_QUEUE_BYTES_MAX: usize = 8 << 20;
 
-/// Bytes of events in all watch queues. Above, only empty queues receive more.
+/// Bytes of events in all watch queues. Above, only short queues receive more.
 pub const WATCH_EVENTS_BYTES_SCARCE: usize = 32 << 20;
+/// Bytes of events in a short queue. A stream that keeps up collects some during the pause of a fan-out.
+pub const WATCH_QUEUE_BYTES_SHORT: usize = 64 << 10;
 /// The most bytes of events in all watch queues. Above, streams read the history.
 pub const WATCH_EVENTS_BYTES_MAX: usize = 64 << 20;
 const _: () = assert!(WATCH_QUEUE_BYTES_MAX < WATCH_EVENTS_BYTES_SCARCE);

@@ -13,6 +13,7 @@ pub mod applier_runner;
 pub mod core;
 mod decisions;
 pub mod entry_times;
+mod fan_out;
 pub mod handle;
 mod lease_counts;
 pub mod log_reader;

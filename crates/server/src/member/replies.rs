@@ -21,6 +21,7 @@ use state::apply::CommandReply;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::limits::REPLIES_PER_MESSAGE;
+use crate::member::fan_out::FanOut;
 use crate::telemetry::stages::CommandTimes;
 
 /// Why a request got no result. After a timeout, `Stopped` and `LeaderChanged` a write may still be applied.
@@ -116,10 +117,11 @@ pub fn start_reply_task() {
     ROUTE
         .with(|route| route.set(ReplyRoute { thread, task }))
         .expect("a thread has one reply task");
+    let fan_out = FanOut::start();
     tokio::spawn(async move {
         while let Some(ReplyBatch { replies, watch_streams }) = batches.recv().await {
             replies.into_iter().for_each(AnyReply::send);
-            watch_streams.into_iter().for_each(Waker::wake);
+            fan_out.wake(watch_streams);
         }
     });
 }

@@ -22,7 +22,8 @@ use state::watch::{EventBatch, HubInput, StreamId, StreamInput};
 
 use crate::limits::{
     WATCH_DELAY_INTERVAL, WATCH_EVENTS_BYTES_MAX, WATCH_EVENTS_BYTES_PRUNED,
-    WATCH_EVENTS_BYTES_SCARCE, WATCH_QUEUE_BYTES_MAX, WATCH_QUEUE_INPUTS_MAX,
+    WATCH_EVENTS_BYTES_SCARCE, WATCH_QUEUE_BYTES_MAX, WATCH_QUEUE_BYTES_SHORT,
+    WATCH_QUEUE_INPUTS_MAX,
 };
 use crate::member::replies::{ReplyBatcher, ReplyRoute};
 use crate::telemetry::metrics::METRICS;
@@ -208,7 +209,7 @@ impl WatchQueues {
             WATCH_QUEUE_BYTES_MAX
         } else if self.held.bytes <= WATCH_EVENTS_BYTES_MAX || events_bytes == 0 {
             // Only streams that keep up get more, so that the others do not slow them down.
-            0
+            WATCH_QUEUE_BYTES_SHORT
         } else {
             return false;
         };
@@ -392,6 +393,8 @@ mod tests {
             assert!(held_bytes <= WATCH_EVENTS_BYTES_MAX + 1000 * KIB, "{held_bytes} bytes");
         }
         assert!(pair.push(events(100 * KIB)), "an empty queue takes more");
+        assert!(pair.pop().is_some());
+        assert!(pair.push(events(KIB)) && pair.push(events(KIB)), "and so does a short one");
     }
 
     #[test]

@@ -1,0 +1,85 @@
+//! Limits how often a thread wakes hundreds of watch streams at once.
+//!
+//! ```text
+//! changes     │   │ │ │   │ │            │
+//! wake-ups    ●─ pause ─●─ pause ─●      ●
+//! ```
+//!
+//! A wake-up and a frame cost server and client much more than another event in the same frame. So after a large fan-out, the
+//! next one waits for a moment, and each stream then sends all its events together. Meanwhile the thread serves requests.
+//!
+//! The first change after a quiet time does not wait, nor does one that few streams watch.
+
+use std::task::Waker;
+
+use tokio::sync::mpsc;
+
+use crate::limits::{FAN_OUT_PAUSE_MAX, FAN_OUT_PAUSE_PER_STREAM, FAN_OUT_STREAMS_MIN};
+
+/// Wakes the watch streams of one thread.
+pub(super) struct FanOut {
+    /// A stream is in it once: it registers again only after it was woken.
+    large: mpsc::UnboundedSender<Vec<Waker>>,
+}
+
+impl FanOut {
+    /// Starts a task on the current thread, which ends when the result is dropped.
+    pub(super) fn start() -> FanOut {
+        let (large, mut waiting) = mpsc::unbounded_channel::<Vec<Waker>>();
+        tokio::spawn(async move {
+            while let Some(mut streams) = waiting.recv().await {
+                while let Ok(more) = waiting.try_recv() {
+                    streams.extend(more);
+                }
+                let count = u32::try_from(streams.len()).unwrap_or(u32::MAX);
+                streams.into_iter().for_each(Waker::wake);
+                tokio::time::sleep(FAN_OUT_PAUSE_MAX.min(FAN_OUT_PAUSE_PER_STREAM * count)).await;
+            }
+        });
+        FanOut { large }
+    }
+
+    pub(super) fn wake(&self, streams: Vec<Waker>) {
+        if streams.len() < FAN_OUT_STREAMS_MIN {
+            streams.into_iter().for_each(Waker::wake);
+        } else {
+            // The task ends early only with its runtime, and so do the streams.
+            let _ = self.large.send(streams);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::task::Wake;
+    use std::time::Duration;
+
+    use tokio::sync::Notify;
+    use tokio::time::Instant;
+
+    use super::*;
+
+    #[derive(Default)]
+    struct Stream(Notify);
+
+    impl Wake for Stream {
+        fn wake(self: Arc<Self>) {
+            self.0.notify_one();
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_large_fan_out_right_after_another_one_waits() {
+        let fan_out = FanOut::start();
+        let delay = async |count| {
+            let (stream, begun) = (Arc::new(Stream::default()), Instant::now());
+            fan_out.wake(vec![Waker::from(Arc::clone(&stream)); count]);
+            stream.0.notified().await;
+            begun.elapsed()
+        };
+        assert_eq!(delay(100_000).await, Duration::ZERO);
+        assert_eq!(delay(FAN_OUT_STREAMS_MIN - 1).await, Duration::ZERO);
+        assert_eq!(delay(FAN_OUT_STREAMS_MIN).await, FAN_OUT_PAUSE_MAX);
+    }
+}
