@@ -152,7 +152,7 @@ pub struct Consensus {
     was_retired: bool,
     /// Whether `SnapshotWanted` was emitted and not answered yet.
     is_snapshot_asked: bool,
-    /// Ticks since the last state for other members came, or was sent.
+    /// Ticks since a snapshot for other members was last prepared, sent or dropped.
     snapshot_idle_ticks: usize,
     /// Snapshots that are on their way.
     snapshots_sent: usize,
@@ -241,7 +241,7 @@ impl Consensus {
         Ok(())
     }
 
-    /// The cluster time. The log contains only that of leaders.
+    /// This member's clock for the cluster time. Only the leader writes its time to the log.
     pub fn clock(&self) -> Clock {
         self.clock.not_before(self.raw.raft.store().last_time())
     }
@@ -418,7 +418,7 @@ impl Consensus {
             return;
         }
         let timeout = self.election_timeout();
-        // The crate draws its own at random; overwrite it before raft compares it.
+        // The `raft` crate chooses a random timeout; overwrite it before raft compares it.
         self.raw.raft.set_randomized_election_timeout(timeout);
         self.raw.tick();
     }

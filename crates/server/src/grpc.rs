@@ -76,7 +76,7 @@ struct Call<B> {
     services: Services,
     caller: Caller,
     messages: MessageReader<B>,
-    /// The client wants to know if there is no leader.
+    /// The header `hasleader`: the call fails if this member has no leader.
     needs_leader: bool,
 }
 
@@ -236,7 +236,7 @@ fn has_changes(outcome: &TxnOutcome) -> bool {
     })
 }
 
-/// The methods of each service. A name that is not there is none of etcd's, or not supported yet.
+/// The methods of each service. Each function returns `None` for an unknown method.
 impl<B: RequestBody> Call<B> {
     fn kv(self, method: &str) -> Option<ResponseFuture> {
         Some(match method {
@@ -255,7 +255,7 @@ impl<B: RequestBody> Call<B> {
             }),
             "DeleteRange" => self.unary(async |api, caller, request| {
                 let reply = api.delete_range(&caller, request).await?;
-                // The keys are deleted, so that the client must not take this for a refusal.
+                // The keys are deleted, so the error for a lack of memory must not say that nothing was written.
                 chunked_list::message(&api, response::delete_range(reply), EtcdError::Timeout).await
             }),
             "Txn" => self.unary(async |api, caller, request| {

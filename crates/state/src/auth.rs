@@ -135,7 +135,7 @@ impl Role {
 }
 
 impl User {
-    /// The keys that the user may access, whatever its role [`ROOT`] adds.
+    /// The keys that the permissions of the user's roles cover. The special rights of [`ROOT`] are not included.
     fn ranges(&self, access: Access) -> &RangeSet {
         let permitted = match &self.roles[..] {
             [role] => &role.permitted,

@@ -164,7 +164,7 @@ impl Consensus {
         is_leader.then_some(self.raw.raft.term)
     }
 
-    /// Sends back what other members have forwarded to the leader of an earlier term.
+    /// Refuses forwarded commands of a term in which this member no longer leads. Their members propose them again.
     pub(super) fn return_forwarded(&mut self, emit: Emit<'_>) {
         let returned = self.proposals.take_forwarded_unless(self.leads_in(), self.config.member);
         for Proposal { request, origin, .. } in returned.commands {

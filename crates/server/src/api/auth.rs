@@ -85,7 +85,7 @@ impl Api {
             let issue = IssueToken {
                 digest: digest(token.as_bytes()),
                 user: name.clone(),
-                // The last renewal may be that much older than the last use.
+                // Not every use renews a token, so its lifetime includes the interval between renewals.
                 ttl_ms: ttl_ms.saturating_add(ttl_ms.div_ceil(TOKEN_RENEWALS_PER_LIFETIME - 1)),
                 auth_revision: auth.revision,
             };

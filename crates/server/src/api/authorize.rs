@@ -4,8 +4,8 @@
 //! request ─▶ Api::authorize(caller, request) ─▶ Authorized<request> ─▶ AuthorizedStore
 //! ```
 //!
-//! [`AuthorizedStore`](super::store::AuthorizedStore) is the only way to the data, and accepts only [`Authorized`] requests.
-//! Nobody else can create one, so that no call can skip the check, and what was checked is what is executed.
+//! [`AuthorizedStore`](super::store::AuthorizedStore) accepts the reads and writes of clients only as [`Authorized`] requests.
+//! Only this module can create one, so the request that was checked is the request that is executed.
 //!
 //! Reads are checked here. Commands and queries about leases are checked where they are executed, because their order
 //! with changes of permissions matters, and because only the state machine knows the keys of a lease
@@ -31,7 +31,7 @@ pub(super) struct Authorized<T> {
 
 /// A request that needs a permission. [`AuthorizedStore`](super::store::AuthorizedStore) accepts only types that implement it.
 pub(super) trait RequiresPermission: Audited {
-    /// Whether a request that is not refused here is recorded later, with its result.
+    /// Whether a request that is not refused here is written to the audit log later, with its result.
     const IS_RECORDED_LATER: bool = false;
 
     /// Whether the limits on request rates do not apply to it.
@@ -171,7 +171,7 @@ impl RequiresPermission for AuthStatus {
     }
 }
 
-/// A call that only holders of the role root may make. It has this name.
+/// A call that only holders of the role root may make. The field is its name in the audit log.
 pub(super) struct RootOnly(pub(super) &'static str);
 
 impl RequiresPermission for RootOnly {
@@ -218,14 +218,14 @@ impl Api {
     ) -> Result<Authorized<T>, EtcdError> {
         self.check_audit(&request)?;
         let principal = match self.identify(caller).await {
-            // A request that waits was counted when it came.
+            // A caller that is already identified was counted for the rate limit before its wait.
             Ok(principal) if request.is_urgent() || caller.identified.is_some() => principal,
             Ok(principal) => {
                 self.rates.load().check(&principal)?;
                 principal
             }
             Err(error) => {
-                // Strangers must not fill the disk with keys.
+                // Unauthenticated clients must not fill the audit log with keys.
                 self.record(caller, None, || request.action().without_keys(), Err(error));
                 return Err(error);
             }
@@ -245,7 +245,7 @@ impl Api {
         Ok(authorized)
     }
 
-    /// The same for a caller that has been identified.
+    /// Checks only the permission of `principal`, without the rate limit and the audit log.
     pub(super) fn authorize_principal<T: RequiresPermission>(
         &self,
         principal: Principal,

@@ -27,13 +27,13 @@ pub struct Caller {
     /// The certificate of the connection does not tell who has sent it: the JSON gateway of another server passes it on, or a
     /// browser sends it for a page of another origin.
     pub ignores_certificate: bool,
-    /// The revision that a change must get: the header `metastore-revision`.
+    /// The header `metastore-revision`: the revision that a transaction must get when it is copied from another cluster.
     pub revision: Option<i64>,
     /// The trace that the client is following, if any.
     pub trace: Option<TraceContext>,
     /// What is known of the request when it ends, for the log of slow requests.
     pub notes: RequestNotes,
-    /// Who it is, if a request that waits for long has found that out. Its token may end meanwhile.
+    /// The user, if it was identified before a long wait. The token may expire during the wait.
     pub identified: Option<Principal>,
 }
 
@@ -101,7 +101,7 @@ pub struct Connection {
     pub certificate: Option<String>,
     /// Limits the memory of its requests and answers.
     pub memory: MemoryBudget,
-    /// Limits the logins that need much time.
+    /// Limits the logins of this connection that need bcrypt.
     pub logins: ConnectionLogins,
 }
 

@@ -82,7 +82,7 @@ impl Api {
         Ok(token.user)
     }
 
-    /// Remembers who a caller is whose request will wait for long.
+    /// Stores the user in the caller before a long wait, during which the token may expire.
     pub(super) async fn identified(&self, caller: Caller) -> Result<Caller, EtcdError> {
         let identified = Some(self.identify(&caller).await?);
         Ok(Caller { identified, ..caller })

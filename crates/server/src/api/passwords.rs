@@ -1,7 +1,7 @@
 //! Hashes and checks passwords.
 //!
 //! ```text
-//! right a moment ago ─▶ SHA-256 with a key of this process: a microsecond
+//! verified before ────▶ SHA-256 with a key of this process: a microsecond
 //! otherwise ──────────▶ LoginQueue ─▶ bcrypt on a thread of low priority: tens of milliseconds, by design
 //! ```
 //!
@@ -37,7 +37,7 @@ pub(super) struct Passwords {
     cost: u32,
     /// Makes the digests in `known` useless outside of this process.
     key: [u8; 32],
-    /// By bcrypt hash: the digest of the password that fits.
+    /// By bcrypt hash: the digest of the password that matches.
     known: Cache<String, [u8; 32]>,
     /// By a digest of user and address, because names can be long.
     failures: Cache<[u8; 32], Failures>,
@@ -100,7 +100,7 @@ impl Passwords {
         let attempt: [u8; 32] = attempt.chain_update("/").chain_update(name).finalize().into();
         tokio::time::sleep(wait_after(self.recent_failures(&attempt))).await;
         let turn = self.queue.wait(&connection.logins, address).await?;
-        // Another login of the same user may have found out meanwhile.
+        // Another login of the same user may have verified this password meanwhile.
         if self.known.get(&hash) == Some(digest) {
             return Ok(());
         }
@@ -129,7 +129,7 @@ impl Passwords {
     ) -> Result<T, EtcdError> {
         let work = move |_| {
             let done = work();
-            // Not before: the thread is busy even if the client has gone.
+            // The next login starts only now: the thread is busy even if the client has gone.
             drop(turn);
             done
         };
@@ -139,7 +139,7 @@ impl Passwords {
 
 /// What counts as one source. An IPv6 client has 2^64 addresses.
 fn network_of(address: IpAddr) -> [u8; 16] {
-    // A socket for both protocols gives IPv4 clients addresses that have the same first half.
+    // A dual-stack socket maps all IPv4 clients into one /64 network.
     match address.to_canonical() {
         IpAddr::V4(address) => address.to_ipv6_mapped().octets(),
         IpAddr::V6(address) => (u128::from(address) >> 64 << 64).to_be_bytes(),
@@ -163,7 +163,7 @@ fn hash_of_nobody(cost: u32) -> String {
     format!("$2b${cost:02}${salt}{hash}")
 }
 
-/// A hash that a client has computed itself; empty if it is none, and then no password fits.
+/// A hash that a client has computed itself; empty if it cannot be decoded, and then no password matches.
 pub(super) fn read_hash(encoded: &str) -> String {
     let decoded = BASE64_STANDARD.decode(encoded).ok();
     decoded.and_then(|hash| String::from_utf8(hash).ok()).unwrap_or_default()

@@ -69,7 +69,7 @@ pub struct WatchRights<'a> {
     api: &'a Api,
     /// The user, or why the client could not be identified.
     pub principal: Result<Principal, EtcdError>,
-    /// Who creates a watcher, which is recorded. `None` if existing ones are checked again.
+    /// The caller that creates a watcher, for the audit log. `None` if existing watchers are checked again.
     new_for: Option<&'a Caller>,
 }
 

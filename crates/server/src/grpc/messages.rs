@@ -70,9 +70,9 @@ pub(super) struct MessageReader<B> {
     accepts_gzip: bool,
     bytes_max: usize,
     reservation: MemoryReservation,
-    /// Arrived and in no message yet.
+    /// Bytes that have arrived and are not parsed yet.
     received: Bytes,
-    /// The first bytes of what is waited for, if they have arrived in several pieces.
+    /// The beginning of a prefix or a message that arrives in several frames.
     partial: BytesMut,
     /// The prefix of the message that is being read.
     prefix: Option<Prefix>,
@@ -139,7 +139,7 @@ impl<B: RequestBody> MessageReader<B> {
             Some(prefix) => prefix,
             None => match self.take(PREFIX_BYTES).await {
                 Ok(Some(bytes)) => *self.prefix.insert(self.parse_prefix(bytes)?),
-                // A body that ends inside a prefix has ended before it, for etcd.
+                // Like etcd, treat a truncated prefix as the end of the body.
                 Ok(None) | Err(MessageError::Truncated) => return Ok(None),
                 Err(error) => return Err(error),
             },
@@ -170,7 +170,7 @@ impl<B: RequestBody> MessageReader<B> {
     /// The next `count` bytes; `None` if the body has ended before the first of them.
     async fn take(&mut self, count: usize) -> Result<Option<Bytes>, MessageError> {
         loop {
-            // Most messages arrive in one piece, and are read where they lie.
+            // Most messages arrive in one piece, and are not copied.
             if self.partial.is_empty() && self.received.len() >= count {
                 return Ok(Some(self.received.split_to(count)));
             }
@@ -242,7 +242,7 @@ fn decode<M: Message + Default>(bytes: Bytes) -> Result<M, MessageError> {
 }
 
 impl MessageError {
-    /// The status, in the words of every server that is written in Go.
+    /// The status, with the error texts of grpc-go.
     pub(super) fn status(self, kind: RpcKind) -> Status {
         let is_unary = kind == RpcKind::Unary;
         match self {

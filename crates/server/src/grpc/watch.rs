@@ -93,7 +93,7 @@ impl<B: RequestBody> Stream for WatchResponses<B> {
                 return Poll::Pending;
             }
             let is_done = match this.poll_work(context) {
-                // Events that wait already leave in the same frame.
+                // Events that are already queued are sent in the same frame.
                 Poll::Ready(Ok(())) => {
                     this.must_yield || this.outbox.is_full() || this.queue.is_empty()
                 }
@@ -152,7 +152,7 @@ impl<B: RequestBody> WatchResponses<B> {
         })
     }
 
-    /// Does one thing, if there is anything to do.
+    /// Handles the waiting requests, or runs one step of the stream.
     fn poll_work(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Status>> {
         if self.api.is_fenced() {
             return Poll::Ready(Err(EtcdError::Corrupt.into()));
@@ -231,8 +231,8 @@ impl<B: RequestBody> WatchResponses<B> {
         self.tell_hub()
     }
 
-    /// Ends the watchers that are no longer permitted. Events were published after the permissions that were valid before
-    /// them, so those in the queue are covered.
+    /// Ends the watchers that are no longer permitted. A change of permissions is published before later events are
+    /// queued, so this check sees it before the stream sends them.
     fn check_permissions(&mut self) {
         let context = self.api.watch_context();
         self.stream.set_term(context.term);

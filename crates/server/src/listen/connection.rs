@@ -67,10 +67,10 @@ const FINAL_MESSAGES_MAX: Duration = Duration::from_secs(1);
 /// A connection without TLS.
 pub(super) type PlainSocket = Either<TcpStream, UnixStream>;
 
-/// TLS needs much more memory than the others, which must not pay for it.
+/// The TLS stream is large. It is boxed, so that connections without TLS stay small.
 type Socket = Either<PlainSocket, Box<TlsStream<PlainSocket>>>;
 
-/// A connection whose client has begun.
+/// A connection after its TLS handshake, if any, and the first bytes of its client.
 struct Opened {
     socket: OpenedSocket<Socket>,
     /// The name in the certificate of the client.
@@ -120,7 +120,7 @@ impl Server {
         Server { routes, tls, shutdown, grace: settings.grace, protocols, memory, sources }
     }
 
-    /// Serves a connection until it ends, once its client has begun.
+    /// Waits for the handshake and the first bytes of the client, then serves the connection until it ends.
     pub(super) async fn accept(self, socket: PlainSocket, peer: Peer, slot: &ConnectionSlot) {
         // Refuses before the handshake, which costs far more than this check. The connection is counted below.
         if self.tls.is_some() && self.sources.take(peer.ip()).is_none() {
@@ -213,7 +213,7 @@ impl Server {
     }
 }
 
-/// Whether the HTTP/2 library has closed a connection because its client sent too much of what it does not need.
+/// Whether the HTTP/2 library has closed a connection because its client sent too many useless frames.
 fn is_flood(error: &(dyn Error + 'static)) -> bool {
     match error.downcast_ref::<h2::Error>() {
         Some(error) => error.is_library() && error.reason() == Some(h2::Reason::ENHANCE_YOUR_CALM),
@@ -292,7 +292,7 @@ impl Body for ResponseBody {
     }
 }
 
-/// Handles one request, and measures it for the request log.
+/// Handles one request, and measures it for the metrics and the log of slow requests.
 async fn handle(
     routes: Arc<Routes>,
     connection: Arc<Connection>,

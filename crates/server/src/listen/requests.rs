@@ -21,7 +21,7 @@ use crate::telemetry::slow::{self, SlowCall};
 use crate::telemetry::stages::{RequestTimes, Stage, StageTime};
 use crate::telemetry::traces::{self, CallSpan};
 
-/// One request, as far as it has come.
+/// The measurements of one request so far.
 #[derive(Debug)]
 pub struct RequestRecord {
     pub caller: Caller,
@@ -67,7 +67,7 @@ impl RequestRecord {
         }
     }
 
-    /// Its answer begins: the rest of the record follows the body.
+    /// Records the start of the response. The returned body completes the record when it is dropped.
     pub fn answer<B>(mut self, response: Response<B>) -> Response<RecordedBody<B>> {
         self.answered = self.begun.elapsed();
         self.http_status = response.status();
@@ -176,7 +176,7 @@ impl<B: Body<Data = Bytes> + Unpin> Body for RecordedBody<B> {
     }
 }
 
-/// Sent to its end, or given up by the client.
+/// The body was sent completely, or the client has cancelled the request.
 impl<B> Drop for RecordedBody<B> {
     fn drop(&mut self) {
         self.record.complete();

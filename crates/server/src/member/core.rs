@@ -215,7 +215,7 @@ impl Core {
             CoreInput::Peer { message: PeerMessage::Consensus(_), .. } if self.is_stopping => {}
             CoreInput::Propose { request, command, reply, span } => {
                 if let Some(SpanId { trace_id, span_id }) = span {
-                    // Before the command, which goes the same way.
+                    // The span arrives before the command, because both use the same lane.
                     let traced = TracedRequest { request, trace_id, span_id };
                     self.peers.send_to_all(PeerLane::Log, &PeerMessage::Traced(traced).encode());
                 }

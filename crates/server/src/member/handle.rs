@@ -1,7 +1,7 @@
-//! The interface of the running member: propose commands, query the owner of the data, open views.
+//! The interface of the running member: propose commands, query the applier, open views.
 //!
 //! A [`MemberHandle`] holds no lock and no part of the state machine. Commands and queries go to the core thread,
-//! which replies through a channel. Reads open a view and run on the thread of the caller.
+//! and the reply returns through a channel. Reads open a view and run on the thread of the caller.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

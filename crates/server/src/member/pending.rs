@@ -60,7 +60,7 @@ impl PendingRequests {
         }
     }
 
-    /// Replies to the request of an applied command. No request waits for commands of an earlier run.
+    /// Replies to the request of an applied command. No request waits here for commands of other members or of an earlier run.
     pub fn applied(&mut self, result: CommandReply, log: Option<LogTimes>, applied: Instant) {
         if let Some(reply) = self.proposals.remove(&result.request) {
             let submitted = reply.submitted();
@@ -113,7 +113,7 @@ impl PendingRequests {
         self.time_out(None)
     }
 
-    /// Without a time, all requests are over.
+    /// Replies `Timeout` to the expired and cancelled requests, or to all requests if `now` is `None`.
     fn time_out(&mut self, now: Option<Instant>) -> BTreeSet<RequestId> {
         let PendingRequests { proposals, queries, confirmed, batcher, .. } = self;
         let mut ended = BTreeSet::new();

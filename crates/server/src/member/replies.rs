@@ -8,7 +8,7 @@
 //! ```
 //!
 //! Waking a task of another thread costs a system call. One turn of the core answers hundreds of requests and
-//! has events for as many watch streams, all on a few threads: each thread gets one message, and its reply task
+//! has events for as many watch streams, all on a few threads: each thread gets few messages, and its reply task
 //! wakes the tasks locally. A thread without a reply task (in tests) gets each reply directly.
 
 use std::cell::OnceCell;
@@ -194,7 +194,7 @@ impl ReplyBatcher {
         let (route, batch) = self.batch(&route);
         batch.replies.push(reply.into());
         if batch.replies.len() == REPLIES_PER_MESSAGE {
-            // The thread begins while the core thread goes on.
+            // The connection thread handles these replies while this thread collects more.
             route.send(std::mem::take(batch));
         }
     }

@@ -138,7 +138,7 @@ pub struct WatchQueues {
     timed: TimedTurns,
 }
 
-/// Chooses the turns whose events are timed.
+/// Samples turns for the watch delay metric.
 #[derive(Debug, Default)]
 struct TimedTurns {
     /// When the present turn began.
@@ -148,7 +148,7 @@ struct TimedTurns {
 }
 
 impl TimedTurns {
-    /// When the present turn began, if its events are timed: then those of all streams.
+    /// When the current turn began, if it is sampled for the watch delay metric. All streams get the same result.
     fn since(&mut self) -> Option<Instant> {
         let turn = self.turn?;
         if self.last.is_some_and(|last| turn != last && turn < last + WATCH_DELAY_INTERVAL) {
@@ -199,7 +199,7 @@ impl WatchQueues {
         input: StreamInput,
         batcher: &mut ReplyBatcher,
     ) -> bool {
-        // A stream that has just ended takes everything.
+        // The stream has just ended: drop the input, and do not report a full queue.
         let Some(queue) = self.queues.get(&stream) else { return true };
         let (events_bytes, timed_since) = match &input {
             StreamInput::Events(batch) => (self.held.add(batch), self.timed.since()),

@@ -1,4 +1,4 @@
-//! Receives messages, snapshots and questions of other members.
+//! Receives messages, snapshots and hash requests of other members.
 //!
 //! ```text
 //! POST …/stream/control, …/stream/log      messages without end
@@ -80,7 +80,7 @@ async fn stream(
     peers.report(ConsensusInput::Connected(from));
     loop {
         let expelling = lock(&peers.0.expelling).clone();
-        // It may have been expelled before the token was cloned.
+        // It may have been expelled before the cancellation token was cloned.
         sender(&peers, &headers)?;
         let frame = tokio::select! {
             frame = body.frame() => frame,

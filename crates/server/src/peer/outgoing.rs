@@ -266,7 +266,7 @@ impl LaneTask {
         guard
     }
 
-    /// The message with those that wait behind it.
+    /// Encodes `first` and further queued messages as one chunk of the body.
     fn chunk(&mut self, first: &Bytes) -> Bytes {
         let mut chunk = BytesMut::new();
         let mut taken = first.len();
@@ -287,7 +287,7 @@ type LaneBody = StreamBody<ReceiverStream<Result<Frame<Bytes>, Infallible>>>;
 
 /// The other member has answered, and takes no more messages of this stream.
 fn ended(status: StatusCode) -> Result<(), LaneError> {
-    // It stops.
+    // A success status means that the other member is stopping.
     if status.is_success() { Ok(()) } else { Err(LaneError::Refused(status)) }
 }
 

@@ -18,7 +18,7 @@ use std::ops::ControlFlow;
 pub(crate) struct Change {
     /// The revision of its changes, if there are any.
     pub(crate) main: Revision,
-    /// In order; the next change gets their count as its sub.
+    /// The events in order. Their count is the sub-revision of the next change.
     pub(crate) events: Vec<Event>,
 }
 

@@ -3,7 +3,7 @@
 //! ```text
 //!   streams ── HubInput ─▶ WatchHub ── StreamInput ─▶ the queue of each stream, in order
 //!   turn's events ───────▶    │
-//!                             └ one Arc of the turn per interested stream
+//!                             └ one shared EventBatch for all interested streams
 //! ```
 //!
 //! The hub holds an interest table and nothing per watcher: a thousand watchers of one stream on
@@ -184,7 +184,7 @@ impl WatchHub {
     }
 
     /// The queue of `stream` had no room for the last message: sends the stream nothing until it rejoins. Returns the
-    /// message for it once its queue has been drained. Must be called before the next turn is published.
+    /// message that tells the stream to read the history. Must be called before the next turn is published.
     pub fn lagging(&mut self, stream: StreamId) -> StreamInput {
         if let Some(&slot) = self.slots.get(&stream) {
             self.streams[slot as usize].lagging = true;
