@@ -25,6 +25,7 @@ use crate::api::Api;
 use crate::config::Config;
 use crate::grpc::Services;
 use crate::http::{Origins, router};
+use crate::jwt::JwtTokens;
 use crate::listen::{
     Bound, Endpoint, Frontend, ListenAddress, ListenSettings, Routes, SocketOptions,
 };
@@ -100,7 +101,8 @@ impl TestMember {
         let bound = Bound::bind(&any, SocketOptions::default()).expect("a free port");
         let port = bound.port().expect("it has a port");
         let shutdown = Shutdown::default();
-        let api = Arc::new(Api::new(handle.clone(), None).expect("threads"));
+        let jwt = config.auth.jwt.clone().map(|jwt| JwtTokens::new(jwt).expect("a good key"));
+        let api = Arc::new(Api::new(handle.clone(), jwt.map(Arc::new)).expect("threads"));
         let grpc = Some(Services::new(Arc::clone(&api), shutdown.clone()));
         let http = router(api, Origins::all(), grpc.clone());
         let routes = Routes { grpc, http };

@@ -52,7 +52,13 @@ impl Api {
         let name = match (&caller.token, &self.jwt) {
             (Some(token), Some(jwt)) => {
                 let user = jwt.verify(token.as_bytes()).ok_or(EtcdError::InvalidAuthToken)?;
-                return Ok(Principal::Client(Some(user)));
+                let is_outdated = user.auth_revision < auth.revision;
+                let principal = Principal::Client(Some(user));
+                if is_outdated {
+                    // Nobody can take a signature back. But it must not outlive its user or its password.
+                    auth.identify_again(&principal)?;
+                }
+                return Ok(principal);
             }
             (Some(token), None) => {
                 Some(self.user_of_token(auth, token.as_bytes(), self.store.cluster_time())?)

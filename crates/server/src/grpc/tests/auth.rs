@@ -96,6 +96,22 @@ async fn a_token_gives_the_rights_of_its_user() {
 }
 
 #[tokio::test]
+async fn a_json_web_token_of_root_ends_with_its_password() {
+    let key = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&key, [b'k'; 32]).expect("written");
+    let flag = format!("--auth-token=jwt,sign-method=HS256,priv-key={}", key.path().display());
+    let jwt = Config::from_flags(&[&flag]).expect("good flags").config.auth.jwt;
+    let (_member, mut auth) = member_with_users_and(|config| config.auth.jwt = jwt).await;
+    let root = log_in(&mut auth, "root").await.expect("right");
+    grant(&mut auth, Some(&root), "x", "").await;
+    let (name, password) = ("root".to_owned(), "new".to_owned());
+    let change = pb::AuthUserChangePasswordRequest { name, password, ..Default::default() };
+    auth.user_change_password(with(&root, change)).await.expect("other changes do not end it");
+    let disabled = auth.auth_disable(with(&root, pb::AuthDisableRequest {})).await;
+    assert_eq!(refused(disabled), is(EtcdError::AuthOldRevision));
+}
+
+#[tokio::test]
 async fn only_a_member_that_knows_the_latest_roles_refuses_a_new_user() {
     let (member, mut auth) = member_with_users().await;
     let ada = log_in(&mut auth, "ada").await.expect("right");
