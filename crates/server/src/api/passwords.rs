@@ -6,7 +6,8 @@
 //! ```
 //!
 //! A user that does not exist takes as long as a wrong password, so that nobody learns which users there are. After some wrong
-//! passwords from one address, the next attempts for that user have to wait.
+//! passwords from one address, the next attempts for that user have to wait. Then the remembered password
+//! waits as well: otherwise a guesser would cancel every attempt that is not answered at once.
 
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
@@ -47,6 +48,8 @@ pub(super) struct Passwords {
 #[derive(Clone, Copy)]
 struct Failures {
     count: u32,
+    /// Attempts that differed from the remembered password. They count at once, also if they are cancelled.
+    mismatches: u32,
     last: Instant,
 }
 
@@ -92,23 +95,31 @@ impl Passwords {
             Sha256::new_with_prefix(self.key).chain_update(password).finalize().into();
         let hash =
             user.map_or_else(|| hash_of_nobody(self.cost), |user| user.password_hash.clone());
-        if self.known.get(&hash) == Some(digest) {
-            return Ok(());
-        }
         let address = connection.peer.ip().map(network_of).unwrap_or_default();
         let attempt = Sha256::new_with_prefix(self.key).chain_update(address);
         let attempt: [u8; 32] = attempt.chain_update("/").chain_update(name).finalize().into();
-        tokio::time::sleep(wait_after(self.recent_failures(&attempt))).await;
+        let failures = self.recent_failures(&attempt);
+        if let Some(known) = self.known.get(&hash) {
+            if known == digest && failures.mismatches < FREE_ATTEMPTS {
+                return Ok(());
+            }
+            let mismatches = failures.mismatches.saturating_add(1);
+            self.failures
+                .insert(attempt, Failures { mismatches, last: Instant::now(), ..failures });
+        }
+        tokio::time::sleep(wait_after(failures.count)).await;
         let turn = self.queue.wait(&connection.logins, address).await?;
         // Another login of the same user may have verified this password meanwhile.
         if self.known.get(&hash) == Some(digest) {
+            self.failures.remove(&attempt);
             return Ok(());
         }
         let (password, checked) = (password.to_owned(), hash.clone());
         let is_right = self.run(turn, move || bcrypt::verify(password, &checked)).await?;
         if user.is_none() || !is_right.unwrap_or(false) {
-            let count = self.recent_failures(&attempt).saturating_add(1);
-            self.failures.insert(attempt, Failures { count, last: Instant::now() });
+            let failures = self.recent_failures(&attempt);
+            let count = failures.count.saturating_add(1);
+            self.failures.insert(attempt, Failures { count, last: Instant::now(), ..failures });
             return Err(EtcdError::AuthFailed);
         }
         self.failures.remove(&attempt);
@@ -116,10 +127,10 @@ impl Passwords {
         Ok(())
     }
 
-    fn recent_failures(&self, attempt: &[u8; 32]) -> u32 {
+    fn recent_failures(&self, attempt: &[u8; 32]) -> Failures {
         let failures = self.failures.get(attempt);
         let recent = failures.filter(|failures| failures.last.elapsed() < FAILURES_FORGOTTEN_AFTER);
-        recent.map_or(0, |failures| failures.count)
+        recent.unwrap_or_else(|| Failures { count: 0, mismatches: 0, last: Instant::now() })
     }
 
     async fn run<T: Send + 'static>(
@@ -179,6 +190,8 @@ pub(super) fn new_token() -> Result<String, EtcdError> {
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
+
+    use futures_util::FutureExt as _;
 
     use super::*;
     use crate::api::caller::Peer;
@@ -250,6 +263,27 @@ mod tests {
         let wait = wait_after(FREE_ATTEMPTS + 3);
         assert!(attempt(1, "ada").await >= wait);
         assert!(attempt(1, "bob").await < wait && attempt(2, "ada").await < wait);
+    }
+
+    #[tokio::test]
+    async fn guesses_that_are_cancelled_at_once_do_not_find_a_remembered_password() {
+        let passwords = Passwords::new(4).expect("threads");
+        let password_hash = passwords.hash("right".to_owned()).await.expect("short");
+        let (row, local) =
+            (UserRow { password_hash, ..UserRow::default() }, connection(Peer::Local));
+        let check = |password| passwords.check(&local, "ada", Some(&row), password);
+        assert_eq!(check("right").await, Ok(()));
+        let mut busy = Vec::new();
+        while let Some(Ok(turn)) = passwords.queue.wait_for_new_password().now_or_never() {
+            busy.push(turn);
+        }
+        assert_eq!(check("right").now_or_never(), Some(Ok(())));
+        for _ in 0..FREE_ATTEMPTS {
+            assert_eq!(check("wrong").now_or_never(), None);
+        }
+        assert_eq!(check("right").now_or_never(), None);
+        drop(busy);
+        assert_eq!(check("right").await, Ok(()));
     }
 
     #[test]
