@@ -50,7 +50,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 
 use arc_swap::ArcSwap;
+use state::auth::needs;
 use state::command::Operation;
+use state::lease::Leases;
 use state::outcome::Outcome;
 use tokio::sync::mpsc;
 
@@ -174,8 +176,13 @@ impl Api {
     }
 
     /// Refuses a request that would grow the data while memory is scarce, or beyond the quota. The latter raises the NOSPACE
-    /// alarm.
-    async fn check_quota(&self, cost_bytes: u64) -> Result<(), EtcdError> {
+    /// alarm, unless the caller may not execute the `operation`: an alarm stops the writes of everybody.
+    async fn check_quota(
+        &self,
+        caller: &Caller,
+        cost_bytes: u64,
+        operation: impl FnOnce() -> Result<Operation, EtcdError>,
+    ) -> Result<(), EtcdError> {
         if cost_bytes == 0 {
             return Ok(());
         }
@@ -185,6 +192,15 @@ impl Api {
         }
         if self.store.quota_available(cost_bytes) {
             return Ok(());
+        }
+        if self.store.inspect(|published| published.tables.auth.is_enabled) {
+            let (operation, principal) = (operation()?, self.identify(caller).await?);
+            let published = self.store.published();
+            needs::permit(
+                &published.tables.auth.rights(&principal),
+                &Leases::default(),
+                &operation,
+            )?;
         }
         if self.store.alarms().is_empty() {
             tracing::warn!(

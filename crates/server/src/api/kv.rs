@@ -76,7 +76,8 @@ impl Api {
     ) -> Result<Reply<PutOutcome>, EtcdError> {
         caller.notes.set_range(&request.key, &Bytes::new());
         let request_bytes = request.encoded_len();
-        self.check_quota(validate::put_cost(&request)).await?;
+        let operation = || validate::put(request.clone()).map(Operation::Put);
+        self.check_quota(caller, validate::put_cost(&request), operation).await?;
         let put = Operation::Put(validate::put(request)?);
         match self.propose(caller, put, request_bytes).await? {
             Reply { header, outcome: Outcome::Put(outcome) } => {
@@ -127,7 +128,8 @@ impl Api {
     ) -> Result<Reply<TxnOutcome>, EtcdError> {
         note_first_range(&request, &caller.notes);
         let request_bytes = request.encoded_len();
-        self.check_quota(validate::txn_cost(&request)).await?;
+        let operation = || validate::txn(request.clone(), ops_max).map(Operation::Txn);
+        self.check_quota(caller, validate::txn_cost(&request), operation).await?;
         let txn = validate::txn(request, ops_max)?;
         let kind = validate::txn_kind(&txn);
         if kind != TxnKind::Writes {

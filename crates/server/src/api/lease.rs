@@ -30,7 +30,8 @@ impl Api {
         caller: &Caller,
         request: LeaseGrantRequest,
     ) -> Result<Reply<GrantedLease>, EtcdError> {
-        self.check_quota(LEASE_OVERHEAD_BYTES).await?;
+        let operation = || Ok(Operation::LeaseGrant(LeaseGrant::default()));
+        self.check_quota(caller, LEASE_OVERHEAD_BYTES, operation).await?;
         if self.store.inspect(|published| published.leases) >= self.config().limits.leases {
             METRICS.refused("leases");
             return Err(EtcdError::TooManyLeases);

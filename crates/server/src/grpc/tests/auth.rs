@@ -180,3 +180,18 @@ async fn a_token_lives_while_it_is_used_and_ends_although_nobody_writes() {
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert_eq!(refused(kv.range(with(&token, get("a"))).await), is(EtcdError::InvalidAuthToken));
 }
+
+#[tokio::test]
+async fn only_a_permitted_write_raises_the_alarm_of_the_quota() {
+    let (member, mut auth) =
+        member_with_users_and(|config| config.limits.quota_bytes = Some(1 << 20)).await;
+    let root = log_in(&mut auth, "root").await.expect("right");
+    let ada = log_in(&mut auth, "ada").await.expect("right");
+    let mut kv = KvClient::new(member.channel().await);
+    let large = || pb::PutRequest { value: vec![0; 1 << 20].into(), ..put("a", "") };
+    assert_eq!(refused(kv.put(large()).await), is(EtcdError::UserEmpty));
+    assert_eq!(refused(kv.put(with(&ada, large())).await), is(EtcdError::PermissionDenied));
+    assert_eq!(member.handle.alarms(), []);
+    assert_eq!(refused(kv.put(with(&root, large())).await), is(EtcdError::NoSpace));
+    assert_eq!(member.handle.alarms().len(), 1);
+}
