@@ -123,8 +123,10 @@ pub fn decide(
 fn verify_audit_log(path: &Path) -> Outcome {
     let (mut stdout, mut stderr) = (String::new(), String::new());
     let code = match verify::verify(path) {
-        Ok(verify::Verified { records, hash }) => {
-            stdout = format!("{records} records, the last one has the hash {hash}\n");
+        Ok(verify::Verified { records, first, hash }) => {
+            stdout = format!(
+                "{records} records from number {first} on, the last one has the hash {hash}\n"
+            );
             0
         }
         Err(error) => {

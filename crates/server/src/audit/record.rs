@@ -1,5 +1,6 @@
 //! The lines of the audit log, and the chain of hashes that connects them.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
@@ -16,12 +17,22 @@ pub struct Action {
     pub level: AuditLevel,
     /// The name of the call.
     pub name: &'static str,
-    /// The keys that it reads and writes. Long lists are shortened.
+    /// The first keys that it reads and writes.
     keys: Vec<String>,
+    further: BTreeMap<Access, FurtherKeys>,
+}
+
+/// Keys and ranges that a record has no room for: their number, and a range that contains all of them.
+#[derive(Clone, Debug)]
+struct FurtherKeys {
+    count: usize,
+    lowest: Vec<u8>,
+    /// `None`: there is no end.
+    highest: Option<Vec<u8>>,
 }
 
 /// The kind of access to keys.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Access {
     Read,
     Write,
@@ -32,15 +43,15 @@ pub enum Access {
 
 impl Action {
     pub fn new(level: AuditLevel, name: &'static str) -> Action {
-        Action { level, name, keys: Vec::new() }
+        Action { level, name, keys: Vec::new(), further: BTreeMap::new() }
     }
 
     /// Only the name, for a caller that could not be identified.
     pub fn without_keys(self) -> Action {
-        Action { keys: Vec::new(), ..self }
+        Action::new(self.level, self.name)
     }
 
-    /// Adds keys, or the name of something else. Only the first ones are shown.
+    /// Adds keys, or the name of something else. Only the first ones are shown one by one.
     pub fn with(mut self, access: Access, key: &[u8], range_end: &[u8]) -> Action {
         self.add(access, key, range_end);
         self
@@ -48,25 +59,45 @@ impl Action {
 
     /// The same.
     pub fn add(&mut self, access: Access, key: &[u8], range_end: &[u8]) {
-        if self.keys.len() == AUDIT_KEYS {
-            self.keys.push("more".to_owned());
+        let [key, range_end] =
+            [key, range_end].map(|bytes| &bytes[..bytes.len().min(AUDIT_KEY_BYTES)]);
+        if self.keys.len() < AUDIT_KEYS {
+            return self.keys.push(format!("{} {}", access.name(), range_text(key, range_end)));
         }
-        if self.keys.len() > AUDIT_KEYS {
-            return;
+        let first = || FurtherKeys { count: 0, lowest: key.to_vec(), highest: Some(Vec::new()) };
+        let further = self.further.entry(access).or_insert_with(first);
+        further.count += 1;
+        further.lowest = key.min(&further.lowest).to_vec();
+        let highest = further.highest.as_deref().filter(|_| range_end != [0]);
+        further.highest = highest.map(|highest| highest.max(key).max(range_end).to_vec());
+    }
+
+    fn into_keys(mut self) -> Vec<String> {
+        for (access, FurtherKeys { count, lowest, highest }) in self.further {
+            let range = range_text(&lowest, highest.as_deref().unwrap_or(&[0]));
+            self.keys.push(format!("{} {count} more within {range}", access.name()));
         }
-        let shown =
-            |bytes: &[u8]| bytes[..bytes.len().min(AUDIT_KEY_BYTES)].escape_ascii().to_string();
-        let access = match access {
+        self.keys
+    }
+}
+
+impl Access {
+    fn name(self) -> &'static str {
+        match self {
             Access::Read => "read",
             Access::Write => "write",
             Access::Delete => "delete",
             Access::On => "on",
-        };
-        self.keys.push(match range_end {
-            [] => format!("{access} {}", shown(key)),
-            [0] => format!("{access} {} and after", shown(key)),
-            _ => format!("{access} {} to {}", shown(key), shown(range_end)),
-        });
+        }
+    }
+}
+
+fn range_text(key: &[u8], range_end: &[u8]) -> String {
+    let key = key.escape_ascii();
+    match range_end {
+        [] => key.to_string(),
+        [0] => format!("{key} and after"),
+        _ => format!("{key} to {}", range_end.escape_ascii()),
     }
 }
 
@@ -98,7 +129,7 @@ impl Record {
         Record {
             time: line::timestamp(OffsetDateTime::now_utc()),
             action: action.name.to_owned(),
-            keys: action.keys,
+            keys: action.into_keys(),
             user: user.map(str::to_owned),
             from: from.map(|from| from.to_string()),
             result: result.err().unwrap_or("ok").to_owned(),

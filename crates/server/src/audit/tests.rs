@@ -10,6 +10,7 @@ fn settings(path: &Path) -> AuditSettings {
         path: path.to_owned(),
         level: AuditLevel::Write,
         file_bytes_max: 1000,
+        file_age_max: None,
         files_max: None,
         kept_for: Some(Duration::from_secs(3600)),
         refuse_on_failure: true,
@@ -36,8 +37,8 @@ fn the_chain_continues_over_files_and_restarts() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("audit.log");
     write(&path, 20);
-    let Verified { records, hash } = verify(&path).expect("nobody has changed it");
-    assert_eq!((records, hash.len()), (20, 64));
+    let Verified { records, first, hash } = verify(&path).expect("nobody has changed it");
+    assert_eq!((records, first, hash.len()), (20, 1, 64));
     assert!(!crate::telemetry::rotation::rotated(&path).expect("a folder").is_empty());
 }
 
@@ -159,4 +160,33 @@ fn an_incomplete_last_line_is_removed_at_the_start() {
     fs::write(&path, format!("{whole}{{\"number\":3,\"ti")).expect("written");
     write(&path, 2);
     assert_eq!(verify(&path).expect("the chain is whole").records, 4);
+}
+
+#[test]
+fn a_restart_does_not_hide_that_the_end_was_removed() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = folder.path().join("audit.log");
+    write(&path, 2);
+    let whole = fs::read_to_string(&path).expect("a text");
+    fs::write(&path, whole.split_inclusive('\n').next().expect("two lines")).expect("written");
+    write(&path, 2);
+    assert!(matches!(verify(&path), Err(VerifyError::Chain { line: 2, .. })));
+}
+
+#[test]
+fn many_reads_do_not_hide_a_write_and_many_writes_show_their_range() {
+    let mut action = Action::new(AuditLevel::Write, "Txn");
+    for number in 10..50 {
+        action.add(Access::Read, format!("r{number}").as_bytes(), b"");
+    }
+    action.add(Access::Delete, b"d", b"\0");
+    action.add(Access::Write, b"secret", b"");
+    action.add(Access::Write, b"a", b"");
+    let keys = Record::new(action, None, None, Ok(1)).keys;
+    let rest = [
+        "read 24 more within r26 to r49",
+        "write 2 more within a to secret",
+        "delete 1 more within d and after",
+    ];
+    assert_eq!(keys[crate::limits::AUDIT_KEYS..], rest);
 }

@@ -19,6 +19,8 @@ use crate::telemetry::rotation::rotated;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verified {
     pub records: u64,
+    /// The number of the first record. Above 1, older ones were deleted.
+    pub first: u64,
     /// The hash of the last line.
     pub hash: String,
 }
@@ -80,5 +82,9 @@ pub fn verify(path: &Path) -> Result<Verified, VerifyError> {
     if found.number < saved.number || (found.number == saved.number && found != saved) {
         return Err(VerifyError::End { found: found.number, expected: saved.number });
     }
-    Ok(Verified { records, hash: found.hash })
+    Ok(Verified {
+        records,
+        first: found.number.saturating_add(1).saturating_sub(records),
+        hash: found.hash,
+    })
 }

@@ -29,12 +29,14 @@ impl Writer {
     ) -> Result<Writer, AuditError> {
         let path = &settings.path;
         let opened = |source| AuditError::Open { path: path.clone(), source };
-        let AuditSettings { file_bytes_max, files_max, kept_for, .. } = *settings;
+        let AuditSettings { file_bytes_max, file_age_max, files_max, kept_for, .. } = *settings;
         cut_incomplete_line(path).map_err(opened)?;
-        let rotation = Rotation { file_bytes_max, kept_for, files_max, is_compressed: false };
+        let rotation =
+            Rotation { file_bytes_max, file_age_max, kept_for, files_max, is_compressed: false };
         let file = RotatingFile::open(path, rotation).map_err(opened)?;
         let chain = read_end(path).map_err(opened)?;
         let chain = chain.ok_or_else(|| AuditError::LastLine { path: path.clone() })?;
+        let chain = continued(chain, &last_path(path));
         // The limits may be new ones. One of these files may contain the end of the chain, which has been read now.
         file.delete_old().map_err(opened)?;
         Ok(Writer { file, last: last_path(path), chain, state })
@@ -85,6 +87,23 @@ impl Writer {
         let fresh = self.last.with_extension("new");
         fs::write(&fresh, last)?;
         fs::rename(&fresh, &self.last)
+    }
+}
+
+/// The chain to continue: the one that was written, if lines were removed or changed since. So the gap stays visible.
+fn continued(found: Chain, last: &Path) -> Chain {
+    // The file is not synced, and may be older than the log, or empty.
+    let written = fs::read(last).ok().and_then(|text| serde_json::from_slice::<Chain>(&text).ok());
+    match written {
+        Some(written) if written.number >= found.number && written != found => {
+            tracing::error!(
+                found = found.number,
+                written = written.number,
+                "the last records of the audit log were removed or changed"
+            );
+            written
+        }
+        _ => found,
     }
 }
 

@@ -17,6 +17,8 @@ pub struct AuditSettings {
     pub level: AuditLevel,
     /// The file is renamed and a new one begun above this size.
     pub file_bytes_max: u64,
+    /// The same at this age; `None` means never.
+    pub file_age_max: Option<Duration>,
     /// How many renamed files are kept; `None` means all.
     pub files_max: Option<usize>,
     /// Renamed files are deleted after this time; `None` means never.
@@ -50,6 +52,7 @@ pub(super) fn read(settings: &Settings) -> Result<Option<AuditSettings>, Invalid
             _ => AuditLevel::All,
         },
         file_bytes_max: bounded(settings, "audit-log-file-bytes", FILE_BYTES)?,
+        file_age_max: positive(settings, "audit-log-file-age"),
         files_max: usize::try_from(settings.uint("audit-log-keep")).ok().filter(|files| *files > 0),
         kept_for: positive(settings, "audit-log-kept-for"),
         refuse_on_failure: settings.text("audit-log-on-failure") == "refuse",

@@ -201,6 +201,8 @@ fn rotation(
     let megabytes = if options.maxsize == 0 { FILE_MEGABYTES_DEFAULT } else { options.maxsize };
     Ok(Some(Rotation {
         file_bytes_max: megabytes.saturating_mul(1 << 20),
+        // Otherwise the lines of a quiet member would be kept for much longer.
+        file_age_max: (options.maxage > 0).then(|| DAY * options.maxage),
         kept_for: (options.maxage > 0).then(|| DAY * options.maxage),
         files_max: (options.maxbackups > 0).then_some(options.maxbackups),
         is_compressed: options.compress,

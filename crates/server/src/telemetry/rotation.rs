@@ -1,4 +1,4 @@
-//! A file that is renamed when it is large, and whose renamed files are deleted when they are old or many.
+//! A file that is renamed when it is large or old, and whose renamed files are deleted when they are old or many.
 //!
 //! ```text
 //! audit.log                                  is written
@@ -32,6 +32,8 @@ const COMPRESSED: [&str; 2] = ["gz", "part"];
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rotation {
     pub file_bytes_max: u64,
+    /// The first line after this time begins a new file; `None`: never.
+    pub file_age_max: Option<Duration>,
     /// `None`: for ever.
     pub kept_for: Option<Duration>,
     /// How many renamed files are kept; `None`: all.
@@ -46,6 +48,7 @@ pub struct RotatingFile {
     rotation: Rotation,
     file: Arc<ArcSwap<File>>,
     bytes: u64,
+    created: SystemTime,
     compression: Option<JoinHandle<()>>,
 }
 
@@ -59,9 +62,19 @@ impl RotatingFile {
             fs::create_dir_all(folder)?;
         }
         let file = create(path)?;
-        let bytes = file.metadata()?.len();
+        let metadata = file.metadata()?;
+        // Not every file system knows when a file was created.
+        let (bytes, created) =
+            (metadata.len(), metadata.created().or_else(|_| metadata.modified())?);
         let file = Arc::new(ArcSwap::from_pointee(file));
-        Ok(RotatingFile { path: path.to_owned(), rotation, file, bytes, compression: None })
+        Ok(RotatingFile {
+            path: path.to_owned(),
+            rotation,
+            file,
+            bytes,
+            created,
+            compression: None,
+        })
     }
 
     /// The file that is written now, for lines that skip the queue.
@@ -74,7 +87,7 @@ impl RotatingFile {
     /// # Errors
     /// The file cannot be written.
     pub fn append(&mut self, lines: &[u8]) -> io::Result<()> {
-        if self.has_no_room(lines) {
+        if self.needs_new_file(lines) {
             self.rotate()?;
         }
         let file = self.file.load_full();
@@ -88,8 +101,10 @@ impl RotatingFile {
         Ok(())
     }
 
-    fn has_no_room(&self, lines: &[u8]) -> bool {
-        self.bytes > 0 && self.bytes + lines.len() as u64 > self.rotation.file_bytes_max
+    fn needs_new_file(&self, lines: &[u8]) -> bool {
+        let is_large = self.bytes + lines.len() as u64 > self.rotation.file_bytes_max;
+        let is_older = |age_max| self.created.elapsed().is_ok_and(|age| age >= age_max);
+        self.bytes > 0 && (is_large || self.rotation.file_age_max.is_some_and(is_older))
     }
 
     fn rotate(&mut self) -> io::Result<()> {
@@ -100,7 +115,7 @@ impl RotatingFile {
             renamed => renamed?,
         }
         self.file.store(Arc::new(create(&self.path)?));
-        self.bytes = 0;
+        (self.bytes, self.created) = (0, SystemTime::now());
         self.delete_old()?;
         let is_compressing = self.compression.as_ref().is_some_and(|thread| !thread.is_finished());
         if self.rotation.is_compressed && !is_compressing {
@@ -145,7 +160,7 @@ impl RotatingFile {
 /// For lines that are not worth waiting for the disk.
 impl Write for RotatingFile {
     fn write(&mut self, lines: &[u8]) -> io::Result<usize> {
-        if self.has_no_room(lines) {
+        if self.needs_new_file(lines) {
             // A file that cannot be renamed continues to grow: lines matter more than its size.
             let _ = self.rotate();
         }
@@ -215,8 +230,13 @@ fn create(path: &Path) -> io::Result<File> {
 fn a_large_file_is_renamed_and_an_old_one_deleted() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("log");
-    let mut rotation =
-        Rotation { file_bytes_max: 10, kept_for: None, files_max: None, is_compressed: false };
+    let mut rotation = Rotation {
+        file_bytes_max: 10,
+        file_age_max: None,
+        kept_for: None,
+        files_max: None,
+        is_compressed: false,
+    };
     let mut file = RotatingFile::open(&path, rotation).expect("a new file");
     for line in ["1234567\n", "2\n", "3\n"] {
         file.append(line.as_bytes()).expect("written");
@@ -237,8 +257,13 @@ fn the_newest_files_are_kept_and_compressed() {
 
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("log");
-    let rotation =
-        Rotation { file_bytes_max: 2, kept_for: None, files_max: Some(2), is_compressed: true };
+    let rotation = Rotation {
+        file_bytes_max: 2,
+        file_age_max: None,
+        kept_for: None,
+        files_max: Some(2),
+        is_compressed: true,
+    };
     let mut file = RotatingFile::open(&path, rotation).expect("a new file");
     for line in ["1\n", "2\n", "3\n", "4\n", "5\n"] {
         file.write_all(line.as_bytes()).expect("written");
@@ -256,4 +281,22 @@ fn the_newest_files_are_kept_and_compressed() {
         text
     });
     assert_eq!(texts.collect::<Vec<_>>(), ["3\n", "4\n"]);
+}
+
+#[test]
+fn an_old_file_is_renamed() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let (path, hour) = (folder.path().join("log"), Duration::from_secs(3600));
+    let rotation = Rotation {
+        file_bytes_max: u64::MAX,
+        file_age_max: Some(hour),
+        kept_for: None,
+        files_max: None,
+        is_compressed: false,
+    };
+    let mut file = RotatingFile::open(&path, rotation).expect("a new file");
+    file.append(b"1\n").expect("written");
+    file.created -= hour;
+    file.append(b"2\n").and_then(|()| file.append(b"3\n")).expect("written");
+    assert_eq!(fs::read_to_string(&path).expect("a text"), "2\n3\n");
 }

@@ -186,6 +186,7 @@ const AUDIT: &[Flag] = &[
     works("audit-log", Text, "", "File that records who did what. Empty: none."),
     reloaded("audit-log-level", Choice(&["admin", "write", "all"]), "write", "What is recorded: admin, write (admin and changes of keys) or all."),
     works("audit-log-file-bytes", Uint, "104857600", "Size above which the audit log is renamed, and a new file begun."),
+    works("audit-log-file-age", Duration, "24h", "Age at which the audit log is renamed, and a new file begun. 0s: never."),
     works("audit-log-keep", Uint, "0", "Number of renamed audit logs to keep. 0: all."),
     works("audit-log-kept-for", Duration, "0s", "Time after which renamed audit logs are deleted. 0s: never."),
     reloaded("audit-log-on-failure", Choice(&["continue", "refuse"]), "continue", "What happens to requests that cannot be recorded: continue or refuse."),
