@@ -172,6 +172,9 @@
 # Maximum number of requests on a connection that are cancelled before the member has looked at them.
 #max-reset-streams: 1000
 
+# Time in which a client must send the whole of a request. 0s means no limit.
+#request-receive-timeout: "1m0s"
+
 # Maximum number of watches of this member, each a few hundred bytes of memory.
 #max-watches: 10000000
 
@@ -182,10 +185,10 @@
 #max-leases: 10000000
 
 # Maximum rate of requests to this member. 0 means no limit. Lease renewals are always served.
-#max-requests-per-second: 0
+#max-requests-per-second: 2000000
 
 # Maximum rate of requests of each user to this member. 0 means no limit.
-#max-user-requests-per-second: 0
+#max-user-requests-per-second: 1000000
 
 # --- REST API of MetaStore ------------------------------------------------------------
 
@@ -363,6 +366,9 @@
 
 # Size above which the audit log is renamed, and a new file begun.
 #audit-log-file-bytes: 104857600
+
+# Age at which the audit log is renamed, and a new file begun. 0s: never.
+#audit-log-file-age: "24h0m0s"
 
 # Number of renamed audit logs to keep. 0: all.
 #audit-log-keep: 0

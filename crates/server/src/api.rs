@@ -226,6 +226,7 @@ impl Api {
         let operation = self.authorize(caller, operation).await?;
         let logged_bytes = size::logged_bytes(request_bytes, self.store.member_id());
         if logged_bytes > self.config().limits.request_bytes {
+            METRICS.refused("request_bytes");
             return Err(EtcdError::RequestTooLarge);
         }
         let Some(_) = &self.audit else {

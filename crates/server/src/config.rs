@@ -267,6 +267,8 @@ pub struct Limits {
     pub header_bytes: u32,
     /// Requests of a connection that its client may have cancelled before the member has looked at them.
     pub reset_streams: usize,
+    /// The time to send a request; `Duration::MAX` means no limit.
+    pub request_receive: Duration,
     /// Memory of the process; `None` means what its container or machine has.
     pub memory_bytes: Option<NonZeroU64>,
     /// Memory of requests and answers in progress: of all, and of one connection. `None` means a quarter of the memory of the

@@ -29,11 +29,12 @@ use crate::api::memory_budget::MemoryReservation;
 use crate::api::{Api, Caller, EtcdError};
 use crate::shutdown::Shutdown;
 use crate::supervised;
+use crate::telemetry::metrics::METRICS;
 use body::{GrpcBody, frame};
 use call_options::CallOptions;
 use fair_stream::FairStream;
 use idle_timeout::IdleTimeoutStream;
-use limits::{GRPC_OVERHEAD_BYTES, REQUEST_RECEIVE_MAX};
+use limits::GRPC_OVERHEAD_BYTES;
 use messages::{MessageError, MessageReader, RpcKind};
 use shutdown_stream::ShutdownStream;
 use status::{deadline_exceeded, unknown_method};
@@ -112,6 +113,16 @@ impl Services {
     /// The most bytes of a message.
     pub fn request_bytes_max(&self) -> usize {
         self.api.config().limits.request_bytes + GRPC_OVERHEAD_BYTES
+    }
+
+    /// Waits until a request has arrived. The wait is limited: half a request takes memory that others need.
+    ///
+    /// # Errors
+    /// The client is too slow.
+    pub async fn receive<T>(&self, request: impl Future<Output = T>) -> Result<T, Status> {
+        let time_max = self.api.config().limits.request_receive;
+        let received = tokio::time::timeout(time_max, request).await;
+        received.inspect_err(|_| METRICS.refused("slow_senders")).map_err(|_| deadline_exceeded())
     }
 
     /// Answers one request.
@@ -418,12 +429,7 @@ impl<B: RequestBody> Call<B> {
             let request: Result<(M, MemoryReservation), MessageError> =
                 match poll!(received.as_mut()) {
                     Poll::Ready(request) => request,
-                    Poll::Pending => {
-                        match tokio::time::timeout(REQUEST_RECEIVE_MAX, received).await {
-                            Ok(request) => request,
-                            Err(_) => return Err(deadline_exceeded()),
-                        }
-                    }
+                    Poll::Pending => services.receive(received).await?,
                 };
             let (request, reservation) = request.map_err(|error| error.status(kind))?;
             let mut body = handler(services.api, caller, request).await?;

@@ -29,12 +29,10 @@ use axum::routing::{MethodFilter, any, on};
 use http::header::{self, HeaderName};
 use http::uri::Authority;
 use http::{HeaderValue, Method, StatusCode};
-use tonic::Status;
 
-use crate::api::{Api, Caller, EtcdError, STORAGE_VERSION};
+use crate::api::{Api, Caller, STORAGE_VERSION};
 use crate::config::ETCD_VERSION;
 use crate::grpc::Services;
-use crate::grpc::limits::REQUEST_RECEIVE_MAX;
 use crate::member::handle::MemberHandle;
 use gateway::websocket;
 
@@ -133,12 +131,6 @@ fn error(status: StatusCode, text: impl Into<Body>) -> Response {
         (header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")),
     ];
     (status, headers, text.into()).into_response()
-}
-
-/// Waits until a request has arrived, for as long as a gRPC client may take: until then it takes memory that others need.
-async fn received<T, E: From<Status>>(request: impl Future<Output = Result<T, E>>) -> Result<T, E> {
-    let in_time = tokio::time::timeout(REQUEST_RECEIVE_MAX, request).await;
-    in_time.unwrap_or_else(|_| Err(Status::from(EtcdError::DeadlineExceeded).into()))
 }
 
 /// The origins whose web pages may send requests; `*` allows all.

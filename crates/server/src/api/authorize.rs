@@ -225,6 +225,7 @@ impl Api {
                 principal
             }
             Err(error) => {
+                self.rates.load().check(&Principal::Client(None))?;
                 // Unauthenticated clients must not fill the audit log with keys.
                 self.record(caller, None, || request.action().without_keys(), Err(error));
                 return Err(error);

@@ -130,7 +130,11 @@ impl Api {
         let request_bytes = request.encoded_len();
         let operation = || validate::txn(request.clone(), ops_max).map(Operation::Txn);
         self.check_quota(caller, validate::txn_cost(&request), operation).await?;
-        let txn = validate::txn(request, ops_max)?;
+        let txn = validate::txn(request, ops_max).inspect_err(|error| {
+            if *error == EtcdError::TooManyOps {
+                METRICS.refused("txn_ops");
+            }
+        })?;
         let kind = validate::txn_kind(&txn);
         if kind != TxnKind::Writes {
             if kind == TxnKind::Reads {

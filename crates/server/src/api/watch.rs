@@ -75,6 +75,22 @@ pub struct WatchRights<'a> {
 
 impl ReadPermission for WatchRights<'_> {
     fn check(&self, range: &KeyRange) -> Result<(), String> {
+        self.authorize(range).map_err(|error| {
+            let (code, text) = error.row();
+            format!("rpc error: code = {code:?} desc = {text}")
+        })
+    }
+}
+
+impl WatchRights<'_> {
+    fn authorize(&self, range: &KeyRange) -> Result<(), EtcdError> {
+        if self.new_for.is_some() {
+            self.api.check_audit(range)?;
+            self.api
+                .rates
+                .load()
+                .check(self.principal.as_ref().unwrap_or(&Principal::Client(None)))?;
+        }
         let authorized = self.principal.clone().and_then(|principal| {
             self.api
                 .authorize_principal(principal, range.clone())
@@ -83,13 +99,7 @@ impl ReadPermission for WatchRights<'_> {
         if let Some(caller) = self.new_for {
             self.api.record(caller, self.principal.as_ref().ok(), || range.action(), authorized);
         }
-        match authorized {
-            Ok(_) => Ok(()),
-            Err(error) => {
-                let (code, text) = error.row();
-                Err(format!("rpc error: code = {code:?} desc = {text}"))
-            }
-        }
+        authorized.map(drop)
     }
 }
 

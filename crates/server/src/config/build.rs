@@ -298,6 +298,7 @@ fn limits(settings: &mut Settings) -> Result<Limits, InvalidConfig> {
         streams: u32::try_from(streams).expect("the row says 32 bits"),
         header_bytes: u32::try_from(header_bytes).expect("the bound fits"),
         reset_streams: usize::try_from(reset_streams).expect("the bound fits"),
+        request_receive: positive(settings, "request-receive-timeout").unwrap_or(Duration::MAX),
         memory_bytes: NonZeroU64::new(settings.uint("max-memory-bytes")),
         in_flight_bytes: NonZeroU64::new(memory("max-in-flight-bytes")?),
         connection_in_flight_bytes: NonZeroU64::new(connection_in_flight_bytes),

@@ -34,9 +34,6 @@ pub const WORK_MIN: Duration = Duration::from_micros(250);
 /// and send. More is waiting for the client.
 pub const ITEM_TIME_MAX: Duration = Duration::from_micros(200);
 
-/// A client must send its request within this time: what has arrived takes memory that others need.
-pub const REQUEST_RECEIVE_MAX: Duration = Duration::from_secs(60);
-
 /// Bytes of a stream's messages that are not charged: an open stream takes as much memory anyway, and most events
 /// are smaller.
 pub const UNCHARGED_BYTES_MAX: usize = 512;

@@ -161,6 +161,7 @@ impl<B: RequestBody> MessageReader<B> {
         };
         let announced_bytes = bytes.get_u32() as usize;
         if announced_bytes > self.bytes_max {
+            METRICS.refused("request_bytes");
             let bytes_max = self.bytes_max;
             return Err(MessageError::TooLarge { announced_bytes, bytes_max });
         }

@@ -26,8 +26,8 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use tonic::{Code, Status};
 
+use super::JSON;
 use super::answer::AnswerMessages;
-use super::{JSON, received};
 use crate::api::Caller;
 use crate::api::caller::{Connection, RequestNotes};
 use crate::grpc::Services;
@@ -69,7 +69,7 @@ pub(super) async fn answer(services: Services, mut request: Request) -> Response
     if request.method() != Method::POST {
         return failure(&Status::unimplemented("Method Not Allowed"));
     }
-    let requests = match received(call.receive(request.into_body())).await {
+    let requests = match call.receive(request.into_body()).await {
         Ok(requests) => requests,
         Err(status) => return failure(&status),
     };
@@ -85,7 +85,9 @@ impl Call {
     async fn receive(&self, body: Body) -> Result<Requests, Status> {
         let reservation = self.connection.memory.take()?;
         let bytes_max = self.services.request_bytes_max();
-        Requests::new(self.route, body, bytes_max, reservation).prepare().await
+        self.services
+            .receive(Requests::new(self.route, body, bytes_max, reservation).prepare())
+            .await?
     }
 
     /// Sends the requests, and returns the messages of the answer.

@@ -208,7 +208,8 @@ async fn a_request_that_does_not_end_is_given_up() {
         let caller = Caller::new(Arc::clone(&connection), &HeaderMap::new());
         let request = request.extension(caller).body(body).expect("a request");
         let answer = router.clone().oneshot(request);
-        let answer = tokio::time::timeout(2 * REQUEST_RECEIVE_MAX, answer).await;
+        let answer =
+            tokio::time::timeout(2 * member.handle.config().limits.request_receive, answer).await;
         let answer = answer.expect("nobody waits for longer").expect("never fails");
         assert_eq!(answer.status(), StatusCode::GATEWAY_TIMEOUT, "{path}");
         assert_eq!(memory.taken_bytes(), 0, "{path}");

@@ -70,7 +70,7 @@ const LIMITS: (&str, &str) = (
     "Limits of MetaStore",
     "
 Limits keep one client from using up what all clients share. A refused request changes nothing, and can be repeated.
-`metastore_refused_total` counts it.
+`metastore_refused_total` counts it, unless its headers were too long.
 
 | limit | reason | what a client gets above it |
 |---|---|---|
@@ -86,6 +86,7 @@ Limits keep one client from using up what all clients share. A refused request c
 | `--max-leases` | all members keep all leases in memory | `ResourceExhausted`, `etcdserver: too many leases` |
 | `--max-requests-per-second`, `--max-user-requests-per-second` | one client must not use all processor time | `ResourceExhausted`, `etcdserver: too many requests per second` |
 | `--max-header-bytes` | headers are in memory before the client is identified; tokens can be long | the HTTP status 431 |
+| `--request-receive-timeout` | half a request needs memory | `DeadlineExceeded` |
 | `--max-reset-streams` | a client can cancel requests faster than the member looks at them (*rapid reset*) | the connection is closed |
 
 One address can use half of the memory for requests in progress if no other address uses any, and less otherwise. One connection can use half of
@@ -100,7 +101,6 @@ These limits have no flag:
 | limit | reason | what a client gets above it |
 |---|---|---|
 | 60 s to begin with the protocol, and 10 s for the handshake of TLS | a connection that says nothing needs a file | the connection is closed |
-| 60 s to send a request | half a request needs memory | `DeadlineExceeded` |
 | headers in more frames than their size needs, and 100 empty frames on a connection | no client sends them, and each takes time | the connection is closed |
 | a password that was not used before is checked on half of the processors, with low priority. Connections take turns, and so do addresses | a check takes tens of milliseconds | `etcdserver: too many requests` after 2 s |
 | 5 wrong passwords of a user from an address | guessing passwords | the next answers take up to 2 s |

@@ -1,11 +1,14 @@
 //! Users and tokens, as clients see them.
 
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 use metastore_proto::authpb::{Permission, permission::Type};
 use metastore_proto::etcdserverpb::auth_client::AuthClient;
 use metastore_proto::etcdserverpb::watch_client::WatchClient;
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
+use metastore_proto::grpc::health::v1::HealthCheckRequest;
+use metastore_proto::grpc::health::v1::health_client::HealthClient;
 use tonic::metadata::MetadataValue;
 
 use super::*;
@@ -194,4 +197,19 @@ async fn only_a_permitted_write_raises_the_alarm_of_the_quota() {
     assert_eq!(member.handle.alarms(), []);
     assert_eq!(refused(kv.put(with(&root, large())).await), is(EtcdError::NoSpace));
     assert_eq!(member.handle.alarms().len(), 1);
+}
+
+#[tokio::test]
+async fn the_rate_limit_applies_to_new_watchers_and_not_to_health_checks() {
+    let member =
+        TestMember::with(|config| config.limits.request_rate = Some(NonZeroU32::MIN)).await;
+    let create = RequestUnion::CreateRequest(pb::WatchCreateRequest::default());
+    let requests = tokio_stream::iter(vec![pb::WatchRequest { request_union: Some(create) }; 100]);
+    let responses = WatchClient::new(member.channel().await).watch(requests).await.expect("opened");
+    let reasons = responses.into_inner().map(|response| response.expect("no error").cancel_reason);
+    assert!(reasons.take(100).any(|reason| reason.ends_with(EtcdError::RateExceeded.text())).await);
+    let mut health = HealthClient::new(member.channel().await);
+    for _ in 0..100 {
+        health.check(HealthCheckRequest::default()).await.expect("it is answered");
+    }
 }

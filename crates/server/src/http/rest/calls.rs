@@ -14,7 +14,7 @@ use crate::http::answer::AnswerMessages;
 /// The services, and who calls them.
 #[derive(Clone)]
 pub(super) struct Calls {
-    services: Services,
+    pub(super) services: Services,
     caller: Caller,
 }
 

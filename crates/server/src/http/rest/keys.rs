@@ -21,7 +21,6 @@ use super::leases::{grant_for, revoke_lease};
 use super::parameters::{Parameters, Version, condition, path_of, rest_of_path};
 use super::{Answer, Problem, watch};
 use crate::api::memory_budget::MemoryReservation;
-use crate::http::received;
 
 pub(super) const RANGE: &str = "/etcdserverpb.KV/Range";
 const PUT: &str = "/etcdserverpb.KV/Put";
@@ -360,7 +359,7 @@ pub(super) async fn value(
     calls: &Calls,
     body: Body,
 ) -> Result<(Bytes, MemoryReservation), Problem> {
-    received(read_value(calls, body)).await
+    calls.services.receive(read_value(calls, body)).await?
 }
 
 async fn read_value(calls: &Calls, mut body: Body) -> Result<(Bytes, MemoryReservation), Problem> {
