@@ -36,7 +36,7 @@ use crate::config::{
 
 pub use client::ClientTls;
 pub use reload::{Reloading, TlsFiles};
-pub use server::{Accepted, ServerTls};
+pub use server::{Accepted, MemberCertificate, ServerTls};
 
 /// Why TLS cannot be used as configured.
 #[derive(Debug, thiserror::Error)]

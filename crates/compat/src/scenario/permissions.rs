@@ -58,8 +58,13 @@ pub(super) async fn run(servers: &mut Servers) -> Result<()> {
             servers.driver.call_as(&call, &etcd, &subject).await;
         }
         if !servers.driver.found.is_empty() {
-            break;
+            return Ok(());
         }
+    }
+    log_in(servers, &mut tokens).await?;
+    let disable = call(&path("Auth.AuthDisable"), &pb::AuthDisableRequest {});
+    for [etcd, subject] in tokens.values() {
+        servers.driver.call_as(&disable, etcd, subject).await;
     }
     Ok(())
 }

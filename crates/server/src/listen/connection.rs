@@ -45,7 +45,7 @@ use crate::limits::TLS_HANDSHAKE_MAX;
 use crate::shutdown::Shutdown;
 use crate::supervised;
 use crate::telemetry::metrics::{Counted, METRICS};
-use crate::tls::{Accepted, ServerTls};
+use crate::tls::{Accepted, MemberCertificate, ServerTls};
 
 /// The bytes that a client may send on a stream, and on a connection, before the server has read them. Requests are read as they
 /// arrive; what stays unread belongs to streams whose client does not read their answers. Eight such streams can stop
@@ -75,6 +75,7 @@ struct Opened {
     socket: OpenedSocket<Socket>,
     /// The name in the certificate of the client.
     certificate: Option<String>,
+    member: Option<MemberCertificate>,
 }
 
 /// Serves connections. Cheap to clone: each connection has its own.
@@ -146,13 +147,13 @@ impl Server {
         readable(&socket).await.ok()?;
         let Some(tls) = &self.tls else {
             let socket = OpenedSocket::open(Either::Left(socket)).await.ok()?;
-            return Some(Opened { socket, certificate: None });
+            return Some(Opened { socket, certificate: None, member: None });
         };
         let handshake = tokio::time::timeout(TLS_HANDSHAKE_MAX, tls.accept(socket, peer.ip()));
         match handshake.await.unwrap_or_else(|late| Err(late.into())) {
-            Ok(Accepted { stream, user }) => {
+            Ok(Accepted { stream, user, member }) => {
                 let socket = OpenedSocket::open(Either::Right(Box::new(stream))).await.ok()?;
-                Some(Opened { socket, certificate: user })
+                Some(Opened { socket, certificate: user, member })
             }
             // Probes connect and send nothing.
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => {
@@ -167,7 +168,7 @@ impl Server {
     }
 
     async fn serve(self, opened: Opened, peer: Peer, memory: MemoryBudget) {
-        let Opened { socket, certificate } = opened;
+        let Opened { socket, certificate, member } = opened;
         let Server { protocols, shutdown, grace, .. } = &self;
         let connection = Arc::new(Connection::new(peer, certificate, memory));
         let routes = Arc::new(self.routes.clone());
@@ -176,6 +177,9 @@ impl Server {
         let service = hyper::service::service_fn(move |mut request: Request<Incoming>| {
             if request.headers().contains_key(header::UPGRADE) {
                 request.extensions_mut().insert(next.clone());
+            }
+            if let Some(member) = &member {
+                request.extensions_mut().insert(member.clone());
             }
             handle(Arc::clone(&routes), Arc::clone(&connection), request)
         });

@@ -12,22 +12,25 @@
 
 use axum::Router;
 use axum::body::Body;
-use axum::extract::{Path, State};
+use axum::extract::{Path, Request, State};
+use axum::middleware::map_request_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use http::{HeaderMap, StatusCode};
 use http_body_util::BodyExt as _;
 use node::messages::ConsensusInput;
 use node::peer::PeerMessage;
+use state::members::Member;
 use state::{LogIndex, MemberId};
 
 use super::frames::FrameReader;
 use super::hashes;
 use super::outgoing::{CLUSTER, FROM, PEER_URLS, TO};
 use super::snapshots::TransferId;
-use super::{PATH, PeerEvent, Peers, lock};
+use super::{PATH, PeerEvent, Peers, lock, parse};
 use crate::telemetry::metrics::METRICS;
 use crate::telemetry::metrics::peers::label;
+use crate::tls::MemberCertificate;
 
 /// The routes for other members.
 pub fn router(peers: Peers) -> Router {
@@ -36,7 +39,32 @@ pub fn router(peers: Peers) -> Router {
         .route(&format!("{PATH}/snapshot/{{name}}/{{view}}"), get(snapshot_progress))
         .route(&format!("{PATH}/snapshot/{{name}}/{{view}}/{{offset}}"), post(snapshot))
         .route(&format!("{PATH}/hash/{{applied}}/{{revision}}"), get(hash))
+        .route_layer(map_request_with_state(peers.clone(), check_certificate))
         .with_state(peers)
+}
+
+/// Refuses a member that gives the id of another one.
+///
+/// A certificate for none of the known URLs passes: this member may not have applied yet that the sender has moved or was
+/// added, and can learn it only from the sender.
+async fn check_certificate(
+    State(peers): State<Peers>,
+    request: Request,
+) -> Result<Request, Refusal> {
+    if let Some(certificate) = request.extensions().get::<MemberCertificate>() {
+        let from = sender(&peers, request.headers())?;
+        let is_owner =
+            |member: &Member| parse(&member.peer_urls).iter().any(|url| certificate.is_for(url));
+        let members = lock(&peers.0.members);
+        if members.get(from).is_some_and(|named| !is_owner(named)) && members.iter().any(is_owner) {
+            tracing::warn!(%from, "refused a connection with the certificate of another member");
+            return Err((
+                StatusCode::FORBIDDEN,
+                format!("the certificate is not that of {from}\n"),
+            ));
+        }
+    }
+    Ok(request)
 }
 
 /// A request that this member does not take.

@@ -6,16 +6,17 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use rustls::ServerConfig;
+use rustls::pki_types::CertificateDer;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-use super::accepted::{AcceptedCertificates, common_name};
+use super::accepted::{AcceptedCertificates, common_name, is_for_host};
 use super::{
     Identity, TlsError, address, authorities, generated, provider, read_identity, versions,
 };
-use crate::config::{Certificate, TlsConfig};
+use crate::config::{Certificate, TlsConfig, Url};
 
 /// Accepts TLS connections with the certificates in the files of a configuration. Clones share them.
 #[derive(Clone)]
@@ -37,6 +38,18 @@ pub struct Accepted<S> {
     pub stream: TlsStream<S>,
     /// The common name in the certificate of the client, if certificates prove who the clients are.
     pub user: Option<String>,
+    /// `None` for clients, and if the names in the certificates of members are not verified.
+    pub member: Option<MemberCertificate>,
+}
+
+/// The verified certificate with which another member has connected.
+#[derive(Clone, Debug)]
+pub struct MemberCertificate(CertificateDer<'static>);
+
+impl MemberCertificate {
+    pub fn is_for(&self, url: &Url) -> bool {
+        url.host().is_some_and(|host| is_for_host(&self.0, host.trim_matches(['[', ']'])))
+    }
 }
 
 impl ServerTls {
@@ -69,13 +82,17 @@ impl ServerTls {
         let current = self.0.current.load_full();
         let stream = current.acceptor.accept(socket).await?;
         let shown = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
-        let Some(certificate) = shown.first() else { return Ok(Accepted { stream, user: None }) };
+        let Some(certificate) = shown.first() else {
+            return Ok(Accepted { stream, user: None, member: None });
+        };
         current.accepted.check(&shown)?;
         if let (true, Some(from)) = (self.0.config.verify_client_address, from) {
             address::check(certificate, from).await?;
         }
         let user = common_name(certificate).filter(|_| self.0.config.client_cert_auth);
-        Ok(Accepted { stream, user })
+        let member =
+            self.0.config.verify_client_address.then(|| MemberCertificate(certificate.clone()));
+        Ok(Accepted { stream, user, member })
     }
 }
 

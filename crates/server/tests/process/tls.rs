@@ -9,8 +9,9 @@ use child::finished::run;
 use child::ports::on_free_ports;
 use child::{PATIENCE, Running, ServeError};
 use hyper_util::rt::TokioIo;
-use metastore_proto::etcdserverpb::RangeRequest;
+use metastore_proto::etcdserverpb::cluster_client::ClusterClient;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
+use metastore_proto::etcdserverpb::{MemberAddRequest, RangeRequest};
 use server::config::{Config, Url};
 use server::peer::dial::Dialer;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -71,19 +72,28 @@ pub(crate) async fn kv(
     dialer: &Dialer,
     url: &Url,
 ) -> Result<KvClient<Channel>, tonic::transport::Error> {
+    channel(dialer, url).await.map(KvClient::new)
+}
+
+async fn channel(dialer: &Dialer, url: &Url) -> Result<Channel, tonic::transport::Error> {
     let (dialer, url) = (dialer.clone(), url.clone());
     let connector = tower::service_fn(move |_| {
         let (dialer, url) = (dialer.clone(), url.clone());
         async move { Ok::<_, io::Error>(TokioIo::new(dialer.dial(&url).await?)) }
     });
     let endpoint = Endpoint::from_static("http://localhost");
-    Ok(KvClient::new(endpoint.connect_with_connector(connector).await?))
+    endpoint.connect_with_connector(connector).await
 }
 
 /// The first line of the answer to `GET /version` over HTTP/1.1.
 pub(crate) async fn version(dialer: &Dialer, url: &Url) -> io::Result<String> {
+    status_line(dialer, url, "/version", "").await
+}
+
+async fn status_line(dialer: &Dialer, url: &Url, path: &str, headers: &str) -> io::Result<String> {
     let mut socket = dialer.dial(url).await?;
-    socket.write_all(b"GET /version HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").await?;
+    let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{headers}\r\n");
+    socket.write_all(request.as_bytes()).await?;
     let mut answer = String::new();
     socket.read_to_string(&mut answer).await?;
     Ok(answer.lines().next().unwrap_or_default().to_owned())
@@ -145,7 +155,7 @@ fn begin_handshake(member: &SecureMember) -> TcpStream {
 }
 
 #[tokio::test]
-async fn a_handshake_that_stops_half_way_ends_in_time_and_holds_up_nobody() {
+async fn ghsa_6vch_q96h_7gc3_a_handshake_that_stops_half_way_ends_in_time_and_holds_up_nobody() {
     let folder = tempfile::tempdir().expect("make a folder");
     Authority::new(folder.path(), "ca").sign("server");
     let flags = ["--cert-file=server.pem", "--key-file=server.key", "--peer-auto-tls"];
@@ -266,4 +276,66 @@ async fn unix_sockets_have_tls_as_well() {
     let client = dialer(folder.path(), "ca.pem", None);
     let url = Url::parse(&url).expect("a URL");
     assert_eq!(version(&client, &url).await.expect("served"), "HTTP/1.1 200 OK");
+}
+
+/// Both kinds of listeners require certificates of `ca`.
+const MUTUAL: [&str; 6] = [
+    "--cert-file=server.pem",
+    "--key-file=server.key",
+    "--trusted-ca-file=ca.pem",
+    "--peer-cert-file=server.pem",
+    "--peer-key-file=server.key",
+    "--peer-trusted-ca-file=ca.pem",
+];
+
+#[tokio::test]
+async fn the_certificate_of_one_member_does_not_speak_for_another() {
+    let folder = tempfile::tempdir().expect("make a folder");
+    let authority = Authority::new(folder.path(), "ca");
+    authority.sign("server");
+    authority.sign_for("second", &["127.0.0.1", "127.0.0.2"], |_| {});
+    let member = start(folder.path(), &MUTUAL);
+    let dialer = |name| dialer(folder.path(), "ca.pem", Some(name));
+    let channel = channel(&dialer("server"), &member.client).await.expect("connected");
+    let add = MemberAddRequest { peer_ur_ls: vec!["https://127.0.0.2:1".into()], is_learner: true };
+    let added =
+        ClusterClient::new(channel.clone()).member_add(add).await.expect("added").into_inner();
+    // The connections learn of a new member after its client.
+    KvClient::new(channel).put(put("a", "1")).await.expect("put");
+    let (header, from) = (added.header.expect("a header"), added.member.expect("a member").id);
+    let (cluster, to) = (header.cluster_id, header.member_id);
+    let headers = format!(
+        "x-etcd-cluster-id: {cluster:x}\r\nx-metastore-to: {to:x}\r\nx-metastore-from: {from:x}\r\n"
+    );
+    for (name, expected) in [("second", "HTTP/1.1 200 OK"), ("server", "HTTP/1.1 403 Forbidden")] {
+        let answer =
+            status_line(&dialer(name), &member.peer, "/metastore/peer/v1/hash/0/1", &headers).await;
+        assert_eq!(answer.expect("an answer"), expected);
+    }
+}
+
+#[tokio::test]
+async fn ghsa_3wh4_j44w_pg92_every_listener_refuses_a_revoked_certificate() {
+    let folder = tempfile::tempdir().expect("make a folder");
+    let authority = Authority::new(folder.path(), "ca");
+    authority.sign("server");
+    authority.sign_with_serial("revoked", 7);
+    authority.revoke("list", &[7]);
+    let [http, metrics] = ["http", "metrics"].map(|name| {
+        Url::parse(&format!("unixs://{}/{name}.sock", folder.path().display())).expect("a URL")
+    });
+    let listen =
+        [format!("--listen-client-http-urls={http}"), format!("--listen-metrics-urls={metrics}")];
+    let flags = ["--client-crl-file=list.crl", "--peer-crl-file=list.crl", &listen[0], &listen[1]];
+    let member = start(folder.path(), &[&MUTUAL[..], &flags].concat());
+    for url in [&member.client, &member.peer, &http, &metrics] {
+        for (name, is_served) in [("server", true), ("revoked", false)] {
+            let answer = version(&dialer(folder.path(), "ca.pem", Some(name)), url).await;
+            assert_eq!(
+                answer.is_ok_and(|line| line.starts_with("HTTP")),
+                is_served,
+                "{name} at {url}"
+            );
+        }
+    }
 }

@@ -104,3 +104,11 @@ async fn cve_2018_16886_the_certificate_of_a_gateway_names_no_user() {
     headers.insert("grpcgateway-accept", HeaderValue::from_static("*/*"));
     assert_eq!(read("a", &headers).await, Err(EtcdError::UserEmpty));
 }
+
+#[tokio::test]
+async fn cve_2023_32082_a_lease_shows_no_keys_that_the_user_may_not_read() {
+    let (member, ada) = member_and_token().await;
+    let request = with(&ada, pb::LeaseTimeToLiveRequest { id: 7, keys: true });
+    let shown = LeaseClient::new(member.channel().await).lease_time_to_live(request).await;
+    assert_eq!(refused(shown), is(EtcdError::PermissionDenied));
+}
