@@ -511,11 +511,15 @@ impl Consensus {
         }
     }
 
-    /// Cluster time stands still between two leaders: a new one goes on from the last time in its log. What others have told
-    /// it does not count, because it may have been cut off.
+    /// Cluster time stands still between two leaders: a new one continues from the last time in its log, not from its own clock,
+    /// which has also counted the time without a leader. A follower needs a running clock for its retries, so its clock jumps
+    /// ahead to the time in the log.
     fn note_leadership(&mut self, is_leader: bool) {
-        if is_leader && !self.was_leader && !mutants::is(Mutant::TimeWithoutLeaderCounts) {
-            self.clock.continue_from(self.raw.raft.store().last_time());
+        let log_time = self.raw.raft.store().last_time();
+        let is_elected =
+            is_leader && !self.was_leader && !mutants::is(Mutant::TimeWithoutLeaderCounts);
+        if is_elected || self.clock.now() < log_time {
+            self.clock.continue_from(log_time);
         }
         self.was_leader = is_leader;
     }

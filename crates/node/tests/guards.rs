@@ -22,7 +22,7 @@ use raft::eraftpb::{
 };
 use state::apply::{CommittedEntry, Payload};
 use state::command::{Command, LeaseRenew, Operation};
-use state::{LogIndex, MemberId, RequestId, Term};
+use state::{ClusterTime, LogIndex, MemberId, RequestId, Term};
 use support::{CLUSTER, Disk, recover};
 
 /// Member 1, whose peers are the test.
@@ -250,7 +250,7 @@ fn append(
     let entries = entries.iter().map(|(index, term)| {
         let mut entry = Entry::default();
         (entry.index, entry.term) = (*index, *term);
-        let time = state::ClusterTime(0);
+        let time = ClusterTime(0);
         let mut batch = state::command::begin_batch(time);
         state::command::push_command(&mut batch, &term.to_le_bytes());
         entry.data = batch.freeze();
@@ -877,4 +877,13 @@ fn a_leader_whose_program_has_ended_is_replaced_at_once() {
     };
     assert_eq!(ticks_to_campaign(2), 1);
     assert!(ticks_to_campaign(3) >= 10, "the leader is another one");
+}
+
+#[test]
+fn the_clock_of_a_follower_runs_on_from_the_time_in_the_log() {
+    let mut member = Member::of(3, 2);
+    let mut late = append(2, 2, (3, 1), &[(4, 2)], 3);
+    late.mut_entries()[0].data = state::command::begin_batch(ClusterTime(100_000)).freeze();
+    member.receive(&late);
+    assert_eq!(member.consensus.clock().at(501), ClusterTime(100_500));
 }
