@@ -62,6 +62,9 @@ struct Leadership {
     expiry: Option<PendingExpiry>,
     /// Nothing is proposed before: the log would refuse it.
     paused_until: ClusterTime,
+    /// The last search for ended leases. A keep-alive may have waited for the applier since then, and is in time if its
+    /// lease had not ended by then.
+    searched_at: ClusterTime,
 }
 
 #[derive(Debug)]
@@ -112,6 +115,7 @@ impl Lessor {
                 logging: BTreeMap::new(),
                 expiry: None,
                 paused_until: ClusterTime::default(),
+                searched_at: ClusterTime::default(),
             });
         }
     }
@@ -125,7 +129,7 @@ impl Lessor {
     pub fn keep_alive(&mut self, leases: &Leases, id: LeaseId, now: ClusterTime) -> KeepAlive {
         let Some(leadership) = &mut self.leadership else { return KeepAlive::NotLeader };
         let Some(lease) = leases.get(id) else { return KeepAlive::Unknown };
-        if leadership.is_expiring(id) || leadership.ends(id, lease) <= now {
+        if leadership.is_expiring(id) || leadership.ends(id, lease) <= leadership.searched_at {
             return KeepAlive::Ending;
         }
         leadership.renewed.insert(id, now);
@@ -181,6 +185,7 @@ impl Lessor {
     /// The commands that are due now.
     pub fn due(&mut self, leases: &Leases, now: ClusterTime, mut propose: impl FnMut(Operation)) {
         let Some(leadership) = &mut self.leadership else { return };
+        leadership.searched_at = now;
         leadership.remove_logged(leases, now);
         if now < leadership.paused_until {
             return;

@@ -76,6 +76,10 @@ pub const LEARNER_READY_PERCENT: u8 = 90;
 /// leadership: a short load on its disk is no reason.
 pub const SLOW_DISK_ELECTIONS: usize = 5;
 
+/// Election timeouts in which the applier of a leader must complete an entry. A large entry takes long on every member, and
+/// must not cause an election.
+pub const STALLED_APPLIER_ELECTIONS: usize = 30;
+
 /// A disk that needs so much longer than those of a majority is slow, in milliseconds. Clients notice it, and disks that are
 /// equally good differ by less most of the time.
 pub const SLOW_DISK_MS: u64 = 20;

@@ -887,3 +887,27 @@ fn the_clock_of_a_follower_runs_on_from_the_time_in_the_log() {
     member.receive(&late);
     assert_eq!(member.consensus.clock().at(501), ClusterTime(100_500));
 }
+
+#[test]
+fn a_leader_commits_during_a_long_apply_and_transfers_if_it_does_not_end() {
+    let mut member = Member::of(3, 2);
+    member.elect();
+    member.acknowledge();
+    // The applier reports nothing from now on. Ten ticks are a second.
+    let run = |member: &mut Member, seconds: usize| {
+        for _ in 0..10 * seconds {
+            propose(member, b"a");
+            while !member.writes.is_empty() {
+                member.persist();
+            }
+            let mut ack = message(MessageType::MsgAppendResponse, 2, member.term());
+            ack.index = member.last();
+            member.receive(&ack);
+            member.tick(1);
+        }
+        !member.sent(MessageType::MsgTimeoutNow).is_empty()
+    };
+    assert!(!run(&mut member, 10) && member.is_leader());
+    assert_eq!(member.batches(), 100);
+    assert!(run(&mut member, 21), "it does not transfer");
+}

@@ -386,6 +386,7 @@ fn the_keep_alive_of_an_ending_lease_is_answered_when_it_is_gone() {
     let mut world = World::new().leads();
     world.apply(&[(1, grant(7, 60))]);
     world.now += 60_000;
+    world.turn();
     world.ask(2, Query::KeepAlive(LeaseId(7)));
     assert_eq!(world.answer(2), None);
     world.apply_own();
@@ -478,6 +479,7 @@ fn a_keep_alive_that_another_member_repeats_waits_once() {
     let mut world = World::new().leads();
     world.apply(&[(1, grant(7, 60))]);
     world.now = 70_000;
+    world.turn();
     for _ in 0..3 {
         let message =
             ToApplier::Query { request: RequestId(9), query: Query::KeepAlive(LeaseId(7)) };
@@ -678,4 +680,14 @@ fn with_a_lease_the_log_learns_the_time_however_idle_the_member() {
     world.now += 2 * LEASE_TIME_MARK_MS;
     world.turn();
     assert_eq!(world.outputs.proposed, [], "it is the leader's clock that counts");
+}
+
+#[test]
+fn a_keep_alive_that_has_waited_for_a_stalled_applier_renews_its_lease() {
+    let mut world = World::new().leads();
+    world.apply(&[(1, grant(7, 5))]);
+    world.now += 10_000;
+    world.ask(2, Query::KeepAlive(LeaseId(7)));
+    world.apply_own();
+    assert_eq!(world.answer(2), Some(&QueryReply::KeepAlive(Some(5))));
 }

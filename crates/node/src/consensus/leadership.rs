@@ -5,6 +5,7 @@
 //! | is asked to, or stops | transfers to the follower with the longest log |
 //! | has a disk that does not answer | transfers after an election timeout, and steps down after another one |
 //! | has a disk much slower than those of the others | transfers |
+//! | has an applier that completes no entry for many election timeouts | transfers |
 //!
 //! A leader whose disk does not answer still commits through its followers and looks healthy to raft. But it has applied
 //! nothing since, and answers no client.
@@ -15,7 +16,7 @@
 use raft::StateRole;
 use state::MemberId;
 
-use crate::limits::{SLOW_DISK_ELECTIONS, SLOW_DISK_MS};
+use crate::limits::{SLOW_DISK_ELECTIONS, SLOW_DISK_MS, STALLED_APPLIER_ELECTIONS};
 
 use super::Consensus;
 
@@ -32,6 +33,8 @@ pub(super) struct DiskWatch {
     late_ms: u64,
     /// How long this disk has mostly been slower than those of a majority.
     slow: usize,
+    /// Ticks in which entries have waited for the applier, and it has completed none.
+    applier_silent: usize,
     /// Ticks until another transfer may be tried.
     pause: usize,
 }
@@ -47,6 +50,11 @@ impl DiskWatch {
     /// The disk has completed a write.
     pub(super) fn completed(&mut self) {
         self.silent = 0;
+    }
+
+    /// The applier has completed an entry.
+    pub(super) fn applied(&mut self) {
+        self.applier_silent = 0;
     }
 }
 
@@ -103,6 +111,7 @@ impl Consensus {
         disk.silent = if disk.is_busy && was_busy { disk.silent + 1 } else { 0 };
         let is_behind = std::mem::take(&mut disk.late_ms) >= SLOW_DISK_MS;
         disk.slow = if is_behind { disk.slow + 2 } else { disk.slow.saturating_sub(1) };
+        disk.applier_silent += usize::from(self.applied < self.sent_to_applier);
         disk.pause = disk.pause.saturating_sub(1);
         if raft.state != StateRole::Leader {
             (disk.slow, disk.pause) = (0, 0);
@@ -118,9 +127,11 @@ impl Consensus {
             return self.raw.raft.become_follower(term, 0);
         }
         let is_slow = disk.slow >= SLOW_DISK_ELECTIONS * 2 * ticks;
-        if (disk.silent >= ticks || is_slow) && disk.pause == 0 {
-            (disk.pause, disk.slow) = (ticks, 0);
-            tracing::warn!("the disk of the log is too slow: transferring the leadership");
+        let is_stalled = disk.applier_silent >= STALLED_APPLIER_ELECTIONS * ticks;
+        if (disk.silent >= ticks || is_slow || is_stalled) && disk.pause == 0 {
+            (disk.pause, disk.slow, disk.applier_silent) = (ticks, 0, 0);
+            let part = if is_stalled { "the engine" } else { "the disk of the log" };
+            tracing::warn!("{part} is too slow: transferring the leadership");
             self.transfer(successor.map(MemberId));
         }
     }

@@ -37,6 +37,7 @@ impl Consensus {
     /// The applier has applied everything up to this entry.
     pub(super) fn applied(&mut self, index: u64) {
         self.applied = self.applied.max(index);
+        self.disk_watch.applied();
         if self.installing <= self.applied {
             self.installing = 0;
         }

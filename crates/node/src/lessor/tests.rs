@@ -278,7 +278,6 @@ fn an_expiry_behind_a_renewal_in_the_log_does_nothing() {
 fn the_keep_alive_of_an_expired_lease_waits_until_it_is_removed() {
     let mut world = World::new();
     world.now = 60_000;
-    assert_eq!(world.keep_alive(), KeepAlive::Ending);
     assert_eq!(world.due(), 1);
     assert_eq!(world.keep_alive(), KeepAlive::Ending);
     world.commit();
