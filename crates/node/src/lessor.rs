@@ -125,6 +125,11 @@ impl Lessor {
         self.leadership.is_some()
     }
 
+    /// For how long this member has renewed and expired leases, in milliseconds; `None` if it does not.
+    pub fn leads_for_ms(&self, now: ClusterTime) -> Option<u64> {
+        self.leadership.as_ref().map(|leadership| now.0.saturating_sub(leadership.since.0))
+    }
+
     /// Renews a lease.
     pub fn keep_alive(&mut self, leases: &Leases, id: LeaseId, now: ClusterTime) -> KeepAlive {
         let Some(leadership) = &mut self.leadership else { return KeepAlive::NotLeader };

@@ -107,6 +107,10 @@ pub const LEASE_RENEWAL_GRACE_MS: u64 = 1000;
 /// While there are leases, cluster time is logged at least this often, in milliseconds, even by an idle
 /// member: a restart continues from the last time in the log, and leases end late by the difference.
 pub const LEASE_TIME_MARK_MS: u64 = 5000;
+/// The same for a leader that was just elected.
+pub const LEASE_TIME_MARK_MS_MIN: u64 = 200;
+/// Between these two, the interval is the age of the term divided by this: a leader loses a twentieth of its time at most.
+pub const LEASE_TIME_MARKS_PER_TERM: u64 = 20;
 
 /// A command of the member itself that has not been applied is proposed again after this, in
 /// milliseconds: etcd's request timeout at default settings.

@@ -16,7 +16,10 @@ use state::outcome::AlarmType;
 use state::{ClusterTime, RequestId};
 
 use super::{Applier, ApplierOutputs};
-use crate::limits::{LEASE_TIME_MARK_MS, OWN_COMMAND_PAUSE_MS, OWN_COMMAND_RETRY_MS};
+use crate::limits::{
+    LEASE_TIME_MARK_MS, LEASE_TIME_MARK_MS_MIN, LEASE_TIME_MARKS_PER_TERM, OWN_COMMAND_PAUSE_MS,
+    OWN_COMMAND_RETRY_MS,
+};
 use crate::messages::{ApplierOutput, ConsensusInput};
 
 /// This member's alarm, proposed and not applied.
@@ -75,11 +78,19 @@ impl Applier {
 
     /// Whether the last entry is so old that a restart would prolong leases and tokens by too much: time after it is lost.
     fn is_time_due(&self, now: ClusterTime) -> bool {
+        let Some(leads_for_ms) = self.lessor.leads_for_ms(now) else { return false };
+        // Each change of the leader loses this time, and changes come in series. So a new leader logs it more often.
+        let interval_ms = if self.state.tables().members.iter().count() > 1 {
+            (leads_for_ms / LEASE_TIME_MARKS_PER_TERM)
+                .clamp(LEASE_TIME_MARK_MS_MIN, LEASE_TIME_MARK_MS)
+        } else {
+            LEASE_TIME_MARK_MS
+        };
         let newest = self.state.time().max(self.time_proposed);
-        let late = now.0 >= newest.0.saturating_add(LEASE_TIME_MARK_MS);
+        let late = now.0 >= newest.0.saturating_add(interval_ms);
         let has_deadlines =
             !self.state.leases().is_empty() || !self.state.tables().auth.tokens.is_empty();
-        late && self.lessor.is_leader() && has_deadlines
+        late && has_deadlines
     }
 
     fn propose(&mut self, operation: Operation, outputs: &mut dyn ApplierOutputs) -> RequestId {

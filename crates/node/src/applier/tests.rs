@@ -691,3 +691,22 @@ fn a_keep_alive_that_has_waited_for_a_stalled_applier_renews_its_lease() {
     world.apply_own();
     assert_eq!(world.answer(2), Some(&QueryReply::KeepAlive(Some(5))));
 }
+
+#[test]
+fn leaders_that_change_each_second_do_not_stop_the_time_of_leases() {
+    let mut world = World::new().leads();
+    world.change(1, &add(1));
+    world.change(2, &add(2));
+    world.apply(&[(3, grant(7, 600))]);
+    for _ in 0..10 {
+        world.status(false);
+        world.now = world.applier.state().time().0;
+        world.status(true);
+        for _ in 0..4 {
+            world.now += 250;
+            world.turn();
+            world.apply_own();
+        }
+    }
+    assert!(world.applier.state().time() >= ClusterTime(10_000));
+}
