@@ -81,6 +81,8 @@ struct Shared {
     /// The members as applied here.
     members: Mutex<Members>,
     links: Mutex<BTreeMap<MemberId, Link>>,
+    /// The URLs that other members have named when they connected. This member may not have applied their last move yet.
+    announced: Mutex<BTreeMap<MemberId, Vec<Url>>>,
     /// Members that were removed and are told so when they connect.
     expelled: Mutex<BTreeSet<MemberId>>,
     /// Cancelled and replaced when a member is expelled: open streams look whether it is theirs.
@@ -134,6 +136,7 @@ impl Peers {
             events: parts.events,
             members: Mutex::default(),
             links: Mutex::default(),
+            announced: Mutex::default(),
             expelled: Mutex::default(),
             expelling: Mutex::default(),
             outgoing_snapshot: Mutex::default(),
@@ -164,7 +167,12 @@ impl Peers {
     fn answer_at(&self, from: MemberId, urls: &[String]) {
         let members = lock(&self.0.members);
         let is_known = members.get(from).is_some() || members.was_removed(from);
-        if is_known || parse(urls).is_empty() {
+        let parsed = parse(urls);
+        if parsed.is_empty() {
+            return;
+        }
+        lock(&self.0.announced).insert(from, parsed);
+        if is_known {
             return;
         }
         let mut links = lock(&self.0.links);

@@ -161,7 +161,7 @@ impl LaneTask {
         let mut was_connected = false;
         let failures = METRICS.peers.failures.with_label_values(&[&label(self.to)]);
         loop {
-            let url = self.urls.get(attempt % self.urls.len().max(1)).cloned();
+            let url = self.url(attempt);
             attempt += 1;
             let begun = Instant::now();
             let ended = match url {
@@ -206,6 +206,14 @@ impl LaneTask {
             tokio::time::sleep(pause.saturating_sub(begun.elapsed())).await;
             pause = (pause * 2).min(PEER_RECONNECT_MAX);
         }
+    }
+
+    /// The URLs of the member take turns with those that it has named itself.
+    fn url(&self, attempt: usize) -> Option<Url> {
+        let announced = lock(&self.peers.0.announced);
+        let urls: Vec<&Url> =
+            self.urls.iter().chain(announced.get(&self.to).into_iter().flatten()).collect();
+        urls.get(attempt % urls.len().max(1)).copied().cloned()
     }
 
     /// Connects and sends until the connection breaks.

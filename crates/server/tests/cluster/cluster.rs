@@ -137,7 +137,7 @@ impl Cluster {
         self.members.insert(number, member);
     }
 
-    fn peer_url(&self, number: u16) -> String {
+    pub(crate) fn peer_url(&self, number: u16) -> String {
         let port = if self.network.is_some() { Port::Advertised } else { Port::Peer };
         format!("http://{}", address(&self.ports, number, port))
     }

@@ -3,6 +3,7 @@
 use metastore_proto::authpb::Permission;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::auth_client::AuthClient;
+use metastore_proto::etcdserverpb::cluster_client::ClusterClient;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use tonic::{Code, Status};
 
@@ -30,6 +31,31 @@ fn every_member_can_be_replaced_under_load() {
     assert_eq!(cluster.serving(), [4, 5, 6]);
     load.clients.wait_for_writes(50);
     load.judge(&cluster);
+}
+
+#[test]
+fn a_member_finds_the_others_although_they_have_moved_while_it_was_away() {
+    let mut cluster = Cluster::start(Settings::quick());
+    cluster.member(3).kill();
+    for number in [1, 2] {
+        let (old, new) = (cluster.peer_url(number), cluster.peer_url(number + 3));
+        let listen = |cluster: &mut Cluster, urls: &str| {
+            cluster.member(number).kill();
+            cluster.member(number).flags.push(format!("--listen-peer-urls={urls}"));
+            cluster.start_again(&[number]);
+        };
+        listen(&mut cluster, &format!("{old},{new}"));
+        let update = pb::MemberUpdateRequest {
+            id: cluster.member_id(number),
+            peer_ur_ls: vec![new.clone()],
+        };
+        until("the new URL", async || {
+            ClusterClient::new(cluster.channel(number)).member_update(update.clone()).await.ok()
+        });
+        listen(&mut cluster, &new);
+    }
+    cluster.start_again(&[3]);
+    until("a linearizable read", async || read(&cluster, 3, FRUIT, None).await.ok());
 }
 
 const PASSWORD: &str = "lovelace";
