@@ -13,6 +13,7 @@ pub mod applier_runner;
 pub mod core;
 mod decisions;
 pub mod entry_times;
+pub mod error;
 mod fan_out;
 pub mod handle;
 mod lease_counts;

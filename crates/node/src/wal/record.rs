@@ -62,15 +62,6 @@ pub struct LogRecord {
 }
 
 impl LogRecord {
-    /// Whether it has no content.
-    pub fn is_marker(&self) -> bool {
-        self.hard.is_none()
-            && self.commit.is_none()
-            && self.snapshot.is_none()
-            && self.entries.is_empty()
-            && self.oldest.is_none()
-    }
-
     /// The index of the last entry, if there are any.
     pub fn last_index(&self) -> Option<u64> {
         let count = self.entries.len() as u64;

@@ -192,7 +192,6 @@ impl From<RequestError> for EtcdError {
             RequestError::TimeoutWithoutLeader => EtcdError::DeadlineExceeded,
             RequestError::Stopped => EtcdError::Stopped,
             RequestError::NoLeader => EtcdError::NoLeader,
-            RequestError::LeaderChanged => EtcdError::LeaderChanged,
             RequestError::TooManyRequests => EtcdError::TooManyRequests,
         }
     }

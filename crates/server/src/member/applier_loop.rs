@@ -23,8 +23,8 @@ use state::watch::{StreamId, StreamInput};
 use state::{ClusterTime, LogIndex, MemberId};
 
 use crate::limits::DEADLINE_CHECK_INTERVAL;
-use crate::member::core::CoreError;
 use crate::member::engines::{self, Installer};
+use crate::member::error::CoreError;
 use crate::member::lease_counts::LeaseCounts;
 use crate::member::messages::{ApplierMessage, SavedState};
 use crate::member::pending::PendingRequests;

@@ -17,7 +17,7 @@ use node::consensus::Clock;
 use node::messages::ConsensusInput;
 
 use crate::member::applier_loop::ApplierLoop;
-use crate::member::core::CoreError;
+use crate::member::error::CoreError;
 use crate::member::messages::{ApplierMessage, CoreInput, CoreSender};
 
 /// See the module.

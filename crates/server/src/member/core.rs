@@ -25,13 +25,14 @@ use node::peer::{PeerMessage, TracedRequest};
 use node::request_ids::is_own;
 use state::LogIndex;
 use state::command::Principal;
-use storage::log_disk::{LogDisk, LogError, LogEvent};
+use storage::log_disk::{LogDisk, LogEvent};
 
 use crate::limits::{ALLOCATOR_RELEASE_BYTES, CORE_INPUTS_PER_TURN, DEADLINE_CHECK_INTERVAL};
 use crate::member::applier_loop::ApplierLoop;
 use crate::member::applier_runner::ApplierRunner;
 use crate::member::decisions;
 use crate::member::entry_times::EntryTimes;
+use crate::member::error::CoreError;
 use crate::member::log_reader::LogReader;
 use crate::member::messages::{ApplierMessage, CoreInput, CoreReceiver, CoreSender};
 use crate::member::pending_reads::PendingReads;
@@ -41,20 +42,6 @@ use crate::peer::Peers;
 use crate::telemetry::flight;
 use crate::telemetry::metrics::METRICS;
 use crate::telemetry::traces::{self, SpanId};
-
-/// Why the member has failed.
-#[derive(Debug, thiserror::Error)]
-pub enum CoreError {
-    /// A machine stopped.
-    #[error("the member cannot go on")]
-    Fatal(#[from] Fatal),
-    #[error("the log failed")]
-    Log(#[from] LogError),
-    #[error("install the snapshot of another member")]
-    Install(#[source] anyhow::Error),
-    #[error("start the thread of the applier")]
-    Thread(#[source] std::io::Error),
-}
 
 /// Why the member has stopped without an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -24,7 +24,7 @@ use crate::limits::REPLIES_PER_MESSAGE;
 use crate::member::fan_out::FanOut;
 use crate::telemetry::stages::CommandTimes;
 
-/// Why a request got no result. After a timeout, `Stopped` and `LeaderChanged` a write may still be applied.
+/// Why a request got no result. After a timeout and after `Stopped`, a write may still be applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
     /// It took longer than the request timeout.
@@ -45,9 +45,6 @@ pub enum RequestError {
     /// There is no leader; nothing was written.
     #[error("no leader")]
     NoLeader,
-    /// The leader changed while the request waited.
-    #[error("leader changed")]
-    LeaderChanged,
     /// Too much is waiting already; nothing was written.
     #[error("too many requests")]
     TooManyRequests,
