@@ -135,6 +135,7 @@ impl Core {
         loop {
             self.turn()?;
             if self.is_removed {
+                self.status.is_removed.store(true, Ordering::Release);
                 return Ok(StopReason::Removed);
             }
             if self.is_stopping && self.is_settled()? {

@@ -14,7 +14,7 @@ use prost::Message;
 use state::alarms::Quota;
 use state::command::{Alarm, Command, Operation, Principal};
 use state::members::{Member, MemberChange};
-use state::outcome::{AlarmMember, AlarmType, CommandResult};
+use state::outcome::{AlarmMember, AlarmType, CommandResult, Outcome};
 use state::view::Reader;
 use state::{ClusterId, ClusterTime, LogIndex, MemberId, RequestId, Revision};
 use tokio::sync::oneshot;
@@ -240,8 +240,16 @@ impl MemberHandle {
     pub async fn change_member(&self, change: MemberChange) -> Result<CommandResult, RequestError> {
         let request = self.next_request_id();
         let (reply, receiver) = ReplySender::new(MEMBER_CHANGE_MAX);
+        let is_own_removal = change == MemberChange::Remove(self.0.member);
         self.send(CoreInput::ChangeMember { request, change, reply })?;
-        Ok(wait(receiver).await?.reply.result)
+        let replied = wait(receiver).await;
+        if is_own_removal && self.0.status.is_removed.load(Ordering::Acquire) {
+            // A voter stops without applying its own removal.
+            let mut others = self.members();
+            others.retain(|member| member.member_id() != self.0.member);
+            return Ok(Ok(Outcome::Members(others)));
+        }
+        Ok(replied?.reply.result)
     }
 
     /// How long another member has been connected; `None` if it is not.

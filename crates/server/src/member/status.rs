@@ -53,6 +53,8 @@ pub struct SharedStatus {
     pub is_fenced: AtomicBool,
     /// All data has been replaced by that of another member since the start.
     pub has_replaced_data: AtomicBool,
+    /// The member was removed from its cluster, and stops.
+    pub is_removed: AtomicBool,
     /// The member has stopped for good.
     pub stopped: AtomicBool,
     leader_changes: Mutex<LeaderChanges>,

@@ -58,6 +58,24 @@ fn a_member_finds_the_others_although_they_have_moved_while_it_was_away() {
     until("a linearizable read", async || read(&cluster, 3, FRUIT, None).await.ok());
 }
 
+#[test]
+fn a_member_confirms_its_own_removal() {
+    let mut settings = Settings::quick();
+    settings.flags.push("--strict-reconfig-check=false");
+    let cluster = Cluster::start(settings);
+    let follower = cluster.wait_for_leader() % 3 + 1;
+    let id = cluster.member_id(follower);
+    let removed = until("an answer", async || {
+        Some(
+            ClusterClient::new(cluster.channel(follower))
+                .member_remove(pb::MemberRemoveRequest { id })
+                .await,
+        )
+    });
+    let others = removed.expect("it is removed").into_inner().members;
+    assert!(others.len() == 2 && others.iter().all(|member| member.id != id), "{others:?}");
+}
+
 const PASSWORD: &str = "lovelace";
 /// The key that `ada` may read.
 const FRUIT: &str = "fruit";
