@@ -160,6 +160,7 @@ pub struct Consensus {
     alone_since: Option<u64>,
     /// Whether it was the leader at the end of the last turn.
     was_leader: bool,
+    invalid_messages: u64,
     ticks_since_write: u32,
     /// How long it has led without a break.
     ticks_as_leader: usize,
@@ -268,6 +269,11 @@ impl Consensus {
     /// Bytes of the log entries that are in memory.
     pub fn log_memory_bytes(&self) -> u64 {
         self.raw.raft.store().bytes_above(0)
+    }
+
+    /// How many messages of other members were dropped as invalid since the last call.
+    pub fn take_invalid_messages(&mut self) -> u64 {
+        take(&mut self.invalid_messages)
     }
 
     /// The last entry of the log.
@@ -426,6 +432,7 @@ impl Consensus {
     fn take_raft_message(&mut self, from: MemberId, bytes: &Bytes) -> Result<(), Fatal> {
         let message = wire::decode(bytes).ok().filter(|message| message.from == from.0);
         let Some(mut message) = message else {
+            self.invalid_messages += 1;
             tracing::debug!(%from, "dropped a message that cannot be decoded, or names another sender");
             return Ok(());
         };
@@ -440,7 +447,7 @@ impl Consensus {
                 return Err(Fatal::LogLost { last, acknowledged });
             }
             Err(error) => {
-                let from = MemberId(message.from);
+                self.invalid_messages += 1;
                 tracing::debug!(%from, "dropped a message: {error}");
                 return Ok(());
             }

@@ -699,6 +699,7 @@ fn nonsense_of_peers_changes_nothing() {
     let forged = message(MessageType::MsgHeartbeat, 2, 7).write_to_bytes().unwrap();
     member.take(from_peer(3, ToConsensus::Raft(forged.into())));
     assert_eq!((member.term(), member.last()), before);
+    assert_eq!(member.consensus.take_invalid_messages(), nonsense.len() as u64 + 2);
     assert!(recover(&member.disk, LogIndex(0)).is_err(), "another member's log");
 }
 

@@ -308,10 +308,11 @@ async fn hand_over(member: &Running, wait_max: Duration) {
     if is_alone || !handle.leads() {
         return;
     }
-    handle.transfer_leadership();
     let is_led_by_another = || ![0, handle.member_id().0].contains(&handle.status().leader);
     // A core thread that has failed will not tell of another leader.
     while !is_led_by_another() && !member.core.is_finished() && begun.elapsed() < wait_max {
+        // Once is not enough: right after each check of its quorum, raft knows no active follower.
+        handle.transfer_leadership();
         tokio::time::sleep(CORE_STOP_POLL).await;
     }
 }

@@ -275,6 +275,7 @@ fn start(
         snapshots_sent: 0,
         alone_since: None,
         was_leader: false,
+        invalid_messages: 0,
         ticks_since_write: 0,
         ticks_as_leader: 0,
         status: None,

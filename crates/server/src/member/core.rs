@@ -190,6 +190,7 @@ impl Core {
             self.is_check_due = true;
             release_freed_memory();
             METRICS.data.set_memory("log", self.consensus.log_memory_bytes());
+            METRICS.peers.invalid_messages.inc_by(self.consensus.take_invalid_messages());
             self.reads.expire(now);
         }
     }
@@ -350,6 +351,10 @@ impl Core {
                 }
                 ConsensusOutput::Send { to, lane, message } => peers.send(to, lane, message),
                 ConsensusOutput::SendSnapshot { to, entry, message } => {
+                    if status.is_fenced.load(Ordering::Acquire) {
+                        // The transfer fails without its data: a second copy of wrong data could be the majority.
+                        peers.drop_snapshot();
+                    }
                     peers.send_snapshot(to, entry, message);
                 }
                 ConsensusOutput::SnapshotWanted => to_applier.push(ApplierMessage::PrepareSnapshot),

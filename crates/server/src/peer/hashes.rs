@@ -20,7 +20,7 @@ use state::mvcc::hash::{HashKv, hash_kv};
 use state::mvcc::range::ReadError;
 use state::view::Reader;
 use state::{LogIndex, MemberId};
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{sleep, timeout};
 
 use super::outgoing::{ConnectError, Link, connect, request, spawn_connection};
@@ -74,9 +74,12 @@ pub(crate) enum AskError {
 /// # Errors
 /// The revision is compacted, or the member cannot compute it.
 pub async fn hash_up_to(reader: &Reader, revision: i64) -> Result<DataHash, HashError> {
+    // One at a time. A request that is cancelled while it waits starts no thread.
+    static THREAD: Semaphore = Semaphore::const_new(1);
+    let permit = THREAD.acquire().await.expect("it is never closed");
     let (reply, hashed) = oneshot::channel();
     let reader = reader.clone();
-    background::spawn("hash", move || drop(reply.send(hash(&reader, revision))))?;
+    background::spawn("hash", move || drop((reply.send(hash(&reader, revision)), permit)))?;
     let hashed = hashed.await.map_err(|_| HashError::Panicked)??;
     let HashKv { hash, compact_revision, hash_revision: revision, .. } = hashed;
     Ok(DataHash { hash, compact_revision, revision })

@@ -123,7 +123,10 @@ async fn stream(
             match reader.next() {
                 Ok(Some(message)) => match PeerMessage::decode(&message) {
                     Ok(message) => (peers.0.events)(PeerEvent::Message { from, message }),
-                    Err(error) => tracing::debug!(%from, %error, "dropped a message"),
+                    Err(error) => {
+                        METRICS.peers.invalid_messages.inc();
+                        tracing::debug!(%from, %error, "dropped a message");
+                    }
                 },
                 Ok(None) => break,
                 Err(error) => return Err((StatusCode::PAYLOAD_TOO_LARGE, format!("{error}\n"))),

@@ -1,6 +1,6 @@
 //! Metrics of the connections to other members, by the ids of these.
 
-use prometheus::{HistogramVec, IntCounterVec};
+use prometheus::{HistogramVec, IntCounter, IntCounterVec};
 use state::MemberId;
 
 use super::{Builder, options};
@@ -10,6 +10,7 @@ pub struct PeerMetrics {
     pub sent_bytes: IntCounterVec,
     pub received_bytes: IntCounterVec,
     pub failures: IntCounterVec,
+    pub invalid_messages: IntCounter,
     pub round_trip: HistogramVec,
     snapshots_sent: IntCounterVec,
     snapshots_not_sent: IntCounterVec,
@@ -35,6 +36,7 @@ impl PeerMetrics {
                 "Connections to another member that could not be opened, or have ended with an error.",
                 &["To"],
             ),
+            invalid_messages: new.counter("metastore_peer_invalid_messages_total", "Messages of other members that were dropped as invalid."),
             round_trip: new.histograms(
                 options(
                     "etcd_network_peer_round_trip_time_seconds",
