@@ -144,7 +144,13 @@ impl State {
     /// # Errors
     /// As for [`State::open`]; nothing has changed then.
     pub fn replace(&mut self, engine: Box<dyn Engine>) -> Result<(), EngineError> {
-        let new = State::open(engine, self.quota)?;
+        let mut new = State::open(engine, self.quota)?;
+        if mutants::is(Mutant::TablesNotReplaced) {
+            new.tables = Arc::clone(&self.tables);
+        }
+        if mutants::is(Mutant::AppliedIndexNotReplaced) {
+            new.applied = self.applied;
+        }
         let reader = self.reader.clone();
         reader.follow(&new.reader);
         *self = State { reader, ..new };

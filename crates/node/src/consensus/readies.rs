@@ -111,6 +111,7 @@ impl Consensus {
     /// A snapshot of the leader replaces log and data.
     fn begin_install(&mut self, number: u64, snapshot: &wire::Snapshot) {
         let index = self.raw.mut_store().reset(snapshot);
+        let is_dropped = self.installing > 0 && mutants::is(Mutant::SecondSnapshotDropped);
         (self.installing, self.sent_to_applier) = (index, index);
         (self.scanned_through, self.membership_index) = (index, index);
         self.replacement.is_wanted = false;
@@ -123,6 +124,9 @@ impl Consensus {
         pipeline.truncated = number;
         // Everything committed before is in the snapshot.
         self.committed_work = [CommittedWork { ready: number, work: Work::Install(mark) }].into();
+        if is_dropped {
+            self.committed_work.clear();
+        }
     }
 
     /// Sends messages once this Ready is durable: they promise what it holds.
