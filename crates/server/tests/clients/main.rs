@@ -78,9 +78,17 @@ fn difference(expected: &[String], actual: &[String]) -> Option<String> {
 
 /// Runs the program against a server, executes its commands and returns its other lines.
 fn play(server: &Path, flags: &[String], command: impl Fn(&Server) -> Command) -> Vec<String> {
-    let mut member = Server::start(server, flags).expect("the server starts");
+    play_with(&mut Server::start(server, flags).expect("the server starts"), server, command)
+}
+
+/// The same with a member that runs the program `server`.
+fn play_with(
+    member: &mut Server,
+    server: &Path,
+    command: impl Fn(&Server) -> Command,
+) -> Vec<String> {
     let endpoint = member.address.to_string();
-    let mut command = command(&member);
+    let mut command = command(member);
     let mut client = Running::start(&mut command, Follow::Stdout).expect("the program starts");
     let mut lines = Vec::new();
     loop {

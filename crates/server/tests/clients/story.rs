@@ -1,14 +1,18 @@
 //! Client programs in other languages than Go. Each must print the lines of `compat/clients/story.txt`
-//! against etcd and against MetaStore with each engine.
+//! against etcd and against MetaStore with each engine, and against one of three members.
 //!
 //! Each uses its client library as an application does: keys, transactions, a watch that continues after
 //! a kill and a restart without lost or repeated events, a lease that is renewed and one that expires.
 //! `compat/clients/build` builds them.
 
 use std::process::Command;
+use std::sync::Arc;
+
+use compat::ports::PortBlock;
+use compat::process::Server;
 
 use crate::binaries::{self, checkout};
-use crate::{difference, play};
+use crate::{difference, play, play_with};
 
 fn run_story(language: &str) {
     let Some(binaries) = binaries::find() else { return };
@@ -17,15 +21,23 @@ fn run_story(language: &str) {
         .expect("the story is part of the checkout");
     let story: Vec<String> = story.lines().map(str::to_owned).collect();
     let ours = binaries.engines().map(|flags| (&binaries.subject, flags));
+    let command = |member: &Server| {
+        let mut command = Command::new(&program);
+        command.arg(member.address.to_string());
+        command
+    };
     std::thread::scope(|scope| {
+        scope.spawn(|| {
+            let ports = Arc::new(PortBlock::reserve().expect("free ports"));
+            let mut members =
+                Server::start_cluster(&binaries.subject, &[], &ports).expect("they start");
+            let lines = play_with(&mut members[0], &binaries.subject, command);
+            assert_eq!(difference(&story, &lines), None, "{language} against three members");
+        });
         for (server, flags) in std::iter::once((&binaries.etcd, &[][..])).chain(ours) {
-            let (program, story) = (&program, &story);
+            let story = &story;
             scope.spawn(move || {
-                let lines = play(server, flags, |member| {
-                    let mut command = Command::new(program);
-                    command.arg(member.address.to_string());
-                    command
-                });
+                let lines = play(server, flags, command);
                 if let Some(difference) = difference(story, &lines) {
                     panic!("{language} against {} {flags:?}:\n{difference}", server.display());
                 }

@@ -74,8 +74,8 @@ async fn connections_that_do_not_begin_keep_nobody_out() {
 
 /// Streams of a client that never finishes its requests, and the bytes of each: twice what it may take together, so that
 /// thousands of frames arrive on streams that have been refused.
-const UNFINISHED_COUNT: usize = 6000;
-const UNFINISHED_BYTES: usize = 50 << 10;
+const UNFINISHED_COUNT: usize = 10_000;
+const UNFINISHED_BYTES: usize = 30 << 10;
 const GROWTH_MIB_MAX: u64 = 256;
 
 #[tokio::test]
