@@ -28,6 +28,7 @@ pub mod store;
 mod tests;
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -58,6 +59,8 @@ struct Archiver {
     checked: Cell<Option<BackupName>>,
     /// The last full backup of this member. It was read back, so that older ones can be deleted.
     written_full: Cell<Option<BackupName>>,
+    /// Old backups that need another key or a newer release.
+    unreadable: RefCell<BTreeSet<BackupName>>,
 }
 
 /// Starts the backups. They end with `stop`.
@@ -95,7 +98,8 @@ impl Archiver {
         let folder = store.folder(ClusterId(handle.header().cluster_id));
         let history = RefCell::default();
         let (checked, written_full) = (Cell::default(), Cell::default());
-        Archiver { settings, handle, data_dir, folder, history, checked, written_full }
+        let unreadable = RefCell::default();
+        Archiver { settings, handle, data_dir, folder, history, checked, written_full, unreadable }
     }
 
     /// `None` if backups are not encrypted.

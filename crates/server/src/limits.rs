@@ -304,6 +304,9 @@ pub const BACKUP_POLL: Duration = Duration::from_secs(1);
 /// The pause after a full backup has failed: it may have read all data.
 pub const BACKUP_RETRY: Duration = Duration::from_secs(60);
 
+/// The beginning of a backup that shows which key and which release it needs.
+pub const BACKUP_HEADING_BYTES: usize = 256 << 10;
+
 /// Bytes that are sent to S3 together: the least that it accepts. A smaller backup is one request.
 pub const BACKUP_PART_BYTES: u64 = 5 << 20;
 

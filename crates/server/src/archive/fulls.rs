@@ -68,7 +68,7 @@ impl Archiver {
                 {
                     tracing::warn!(
                         backup = %newest,
-                        "the last backup is encrypted with a key that this member does not have: a full one follows"
+                        "the last backup needs another key or a newer release: a full one follows"
                     );
                 }
                 // Increments continue the last one, and not this backup, which lacks what is compacted by now.
@@ -107,13 +107,38 @@ impl Archiver {
             return Ok(());
         }
         let expired = self.settings.retention.expired(&backups, now_ms());
+        let (mut deleted, mut kept) = (0, 0);
         for name in &expired {
-            self.folder.delete(name).await?;
+            // It may be the only copy of an earlier cluster with the same id.
+            if self.is_unreadable(name).await {
+                kept += 1;
+            } else {
+                self.folder.delete(name).await?;
+                deleted += 1;
+            }
         }
-        if !expired.is_empty() {
-            tracing::info!(count = expired.len(), "deleted old backups");
+        if deleted > 0 {
+            tracing::info!(count = deleted, "deleted old backups");
+        }
+        if kept > 0 {
+            tracing::warn!(
+                count = kept,
+                "old backups cannot be read, or need another key or a newer release: delete them by hand"
+            );
         }
         self.folder.delete_abandoned()
+    }
+
+    /// An answer that lasts is remembered: after a change of the key, there are thousands of such backups.
+    async fn is_unreadable(&self, name: &BackupName) -> bool {
+        if self.unreadable.borrow().contains(name) {
+            return true;
+        }
+        let read = self.folder.is_unreadable(name, self.master_keys().as_ref()).await;
+        if matches!(read, Ok(true)) {
+            self.unreadable.borrow_mut().insert(*name);
+        }
+        read.unwrap_or(true)
     }
 
     /// The present state, with a hold on what follows it. The hold must exist before the long write: meanwhile, a compaction can

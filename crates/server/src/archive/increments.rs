@@ -110,7 +110,7 @@ impl Archiver {
 
     /// Reads the last backup back, unless this member has done it already. It must be whole, and the data must continue it.
     ///
-    /// Returns `false` if it is encrypted with a key that this member does not have. Nobody knows then whether it is whole, so
+    /// Returns `false` if it needs another key or a newer release. Nobody knows then whether it is whole, so
     /// a full backup must come first, from which everything later can be restored.
     pub(super) async fn check_continued(&self, last: &BackupName) -> Result<bool> {
         let written_full = self.written_full.get();
@@ -129,9 +129,9 @@ impl Archiver {
                 }
             }
             Stored::Whole(None) => {}
-            Stored::Encrypted(_)
+            Stored::Unreadable(_)
                 if written_full.is_some_and(|full| full.revision >= last.revision) => {}
-            Stored::Encrypted(_) => return Ok(false),
+            Stored::Unreadable(_) => return Ok(false),
         }
         self.checked.set(Some(*last));
         Ok(true)

@@ -21,13 +21,13 @@ use object_store::{ObjectStore, ObjectStoreExt as _, PutPayload, RetryConfig, Wr
 use state::checkpoint::{CheckpointError, CheckpointWriter};
 use state::mvcc::record::Record;
 use state::{ClusterId, Revision};
-use storage::archive::{BackupCheck, BackupContent, BackupName, BadBackup, KeyError};
+use storage::archive::{BackupCheck, BackupContent, BackupName, BadBackup};
 use storage::encryption::MasterKeys;
 
 use super::http::Connector;
 use crate::limits::{
-    BACKUP_ABANDONED, BACKUP_PART_BYTES, BACKUP_PARTS_IN_FLIGHT, BACKUP_PARTS_MAX,
-    BACKUP_REPEAT_MAX, BACKUP_REQUEST_MAX,
+    BACKUP_ABANDONED, BACKUP_HEADING_BYTES, BACKUP_PART_BYTES, BACKUP_PARTS_IN_FLIGHT,
+    BACKUP_PARTS_MAX, BACKUP_REPEAT_MAX, BACKUP_REQUEST_MAX,
 };
 
 /// The prefix of addresses in S3.
@@ -54,8 +54,12 @@ pub struct BackupFolder {
 pub(super) enum Stored {
     /// It is whole, and this is the newest change in it.
     Whole(Option<Record>),
-    /// It is encrypted, and this member cannot decrypt it.
-    Encrypted(KeyError),
+    /// It needs another key, or a newer release.
+    Unreadable(BadBackup),
+}
+
+fn is_unreadable(bad: &BadBackup) -> bool {
+    matches!(bad, BadBackup::Key(_) | BadBackup::Content(CheckpointError::Newer { .. }))
 }
 
 /// Whether this is the address of a store, and not a file.
@@ -167,7 +171,7 @@ impl BackupFolder {
         let checked = match self.check(name, master).await {
             Ok(Stored::Whole(_)) => return Ok(()),
             // The key is the one that it was written with.
-            Ok(Stored::Encrypted(error)) => Err(error).with_context(|| format!("check {path}")),
+            Ok(Stored::Unreadable(error)) => Err(error).with_context(|| format!("check {path}")),
             // Another writer may have read it meanwhile, and continue it. Who continues an increment checks it before.
             Err(error) if !name.is_full() => return Err(error),
             Err(error) => Err(error),
@@ -216,7 +220,9 @@ impl BackupFolder {
         master: Option<&MasterKeys>,
     ) -> Result<Stored> {
         let path = self.path_of(name);
-        let read = async || self.read(&path, master).await.with_context(|| format!("check {path}"));
+        let read = async || {
+            self.read(&path, master, usize::MAX).await.with_context(|| format!("check {path}"))
+        };
         let mut backup = read().await?;
         if backup.is_err() {
             // Perhaps only the answer of the store was damaged.
@@ -224,11 +230,7 @@ impl BackupFolder {
         }
         match backup {
             Ok(newest) => Ok(Stored::Whole(newest)),
-            Err(BadBackup::Key(error)) => Ok(Stored::Encrypted(error)),
-            // A small encrypted one shows its version only at the end.
-            Err(BadBackup::Content(newer @ CheckpointError::Newer { .. })) => {
-                Err(newer).with_context(|| format!("check {path}"))
-            }
+            Err(bad) if is_unreadable(&bad) => Ok(Stored::Unreadable(bad)),
             Err(bad) => {
                 self.delete(name).await?;
                 Err(bad).with_context(|| format!("{path} was damaged, and is deleted"))
@@ -236,16 +238,34 @@ impl BackupFolder {
         }
     }
 
+    /// Whether the beginning of a backup shows that it needs another key, or a newer release.
+    pub(super) async fn is_unreadable(
+        &self,
+        name: &BackupName,
+        master: Option<&MasterKeys>,
+    ) -> Result<bool> {
+        let path = self.path_of(name);
+        let read = self.read(&path, master, BACKUP_HEADING_BYTES).await;
+        Ok(read.with_context(|| format!("read {path}"))?.is_err_and(|bad| is_unreadable(&bad)))
+    }
+
+    /// Checks a backup. If it has more than `bytes_max`, the check ends early, and finds no newest change.
     async fn read(
         &self,
         path: &ObjectPath,
         master: Option<&MasterKeys>,
+        bytes_max: usize,
     ) -> Result<Result<Option<Record>, BadBackup>> {
         let stored = self.store.store.get(path).await?;
         let mut check = BackupCheck::new(stored.meta.size, master);
         let mut content = stored.into_stream();
-        while let Some(bytes) = content.next().await {
-            if let Err(bad) = check.push(&bytes?) {
+        let mut read_bytes = 0;
+        while let Some(bytes) = content.try_next().await? {
+            if read_bytes > bytes_max {
+                return Ok(Ok(None));
+            }
+            read_bytes += bytes.len();
+            if let Err(bad) = check.push(&bytes) {
                 return Ok(Err(bad));
             }
         }

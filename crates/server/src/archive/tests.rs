@@ -276,10 +276,11 @@ async fn a_backup_that_is_cut_off_is_replaced_by_the_next_writer() {
 }
 
 #[tokio::test]
-async fn a_backup_of_a_newer_release_is_kept() {
+async fn a_backup_of_a_newer_release_is_kept_and_a_full_one_follows() {
     // After the eight bytes that every backup begins with.
     const VERSION: std::ops::Range<usize> = 8..12;
-    let mut archived = Archived::start(|_| {}).await;
+    let mut archived =
+        Archived::start(|settings| settings.retention.age_max = Some(Duration::ZERO)).await;
     archived.archiver().write_full_if_due().await.expect("written");
     let names = archived.names().await;
     let file = archived.folder.file(&names[0]).expect("a directory");
@@ -288,8 +289,12 @@ async fn a_backup_of_a_newer_release_is_kept() {
     std::fs::write(&file, bytes).expect("written");
 
     archived.write().await;
-    archived.archiver().write_increment(&mut None).await.expect_err("it cannot be read");
+    let archiver = archived.archiver();
+    archiver.write_increment(&mut None).await.expect("it asks for a full backup");
     assert_eq!(archived.names().await, names);
+    archiver.write_full_if_due().await.expect("written");
+    let after = archived.names().await;
+    assert_eq!((after.len(), after[0]), (2, names[0]));
 }
 
 #[tokio::test]
