@@ -289,16 +289,20 @@ impl Watches {
         output: Output,
         response: &pb::WatchResponse,
     ) -> Result<bool, Failure> {
+        let revision = response.header.as_ref().map_or(0, |header| header.revision);
         if response.created {
             // They are accepted in the order of their requests.
             if let Some(watched) = self.all.iter_mut().find(|watched| watched.id.is_none()) {
                 watched.id = Some(response.watch_id);
+                if watched.request.start_revision == 0 {
+                    // The connection may break before the first event.
+                    watched.request.start_revision = revision.saturating_add(1);
+                }
             }
             if !response.canceled {
                 return Ok(false);
             }
         }
-        let revision = response.header.as_ref().map_or(0, |header| header.revision);
         if response.canceled {
             say(&format!("watch was canceled ({})", cancel_reason(response)));
             self.all.retain(|watched| watched.id != Some(response.watch_id));

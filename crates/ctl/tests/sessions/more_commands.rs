@@ -130,3 +130,19 @@ fn errors_say_what_to_do() {
         assert_eq!(code, Some(1));
     }
 }
+
+#[test]
+fn a_watch_misses_nothing_if_its_connection_breaks_before_the_first_event() {
+    let Some(mut member) = Member::each().next() else { return };
+    member.run("put ready 1");
+    let mut watch = member.start_in_background("watch -i");
+    watch.send_line("watch a");
+    watch.send_line("watch --rev 1 ready");
+    let event = || [(); 3].map(|()| watch.next_line(Instant::now() + PATIENCE).expect("an event"));
+    assert_eq!(event(), ["PUT", "ready", "1"]);
+    watch.pause().expect("it runs");
+    member.server.restart(compat::process::End::Killed).expect("it starts again");
+    member.run("put a 2");
+    watch.resume().expect("it runs");
+    assert_eq!(event(), ["PUT", "a", "2"]);
+}
