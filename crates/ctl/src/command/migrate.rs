@@ -26,7 +26,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 use crate::cluster::Context;
 use crate::failure::{Exit, Failure};
 use crate::output::Text;
-use alarm::{FOLLOWING, set_alarm};
+use alarm::{FOLLOWING, has_alarm, set_alarm};
 pub(super) use changes::Changes;
 pub(super) use comparison::compare;
 pub(super) use target::{Target, request_of, revision_of};
@@ -121,8 +121,12 @@ impl Migration {
 
     async fn cut_over(&mut self) -> Result<(), Failure> {
         self.follow(Some(CUTOVER_LAG_MAX)).await?;
+        let was_stopped = has_alarm(&self.source, AlarmType::Corrupt.into()).await?;
         // The only state in which every version of etcd refuses all changes, also the end of a lease.
-        set_alarm(&self.source, AlarmAction::Activate, AlarmType::Corrupt.into()).await?;
+        let stopped =
+            set_alarm(&self.source, AlarmAction::Activate, AlarmType::Corrupt.into()).await;
+        let advice = "The source may refuse writes: see `alarm list`, and run the command again.";
+        stopped.map_err(|error| Failure::from(error).advise(advice))?;
         let copied = tokio::select! {
             copied = self.copy_the_rest() => copied,
             _ = signal::ctrl_c() => Err(Failure::new(Exit::Error, "interrupted")),
@@ -141,10 +145,12 @@ impl Migration {
             }
             Err(failure) => {
                 let alarm = AlarmType::Corrupt.into();
-                let cleared = set_alarm(&self.source, AlarmAction::Deactivate, alarm).await;
-                let source = match cleared {
-                    Ok(()) => "the source takes writes again",
-                    Err(_) => "the source refuses writes until `alarm disarm`",
+                // An earlier run may have opened the target. Then both would take writes.
+                let is_cleared = !was_stopped
+                    && set_alarm(&self.source, AlarmAction::Deactivate, alarm).await.is_ok();
+                let source = match is_cleared {
+                    true => "the source takes writes again",
+                    false => "the source refuses writes until `alarm disarm`",
                 };
                 Err(failure.map_message(|message| format!("{message}; {source}")))
             }

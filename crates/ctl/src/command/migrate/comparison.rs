@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use metastore_client::{Client, HashKv, Reason, Rpc};
+use metastore_client::{Client, Error, HashKv, Reason, Rpc};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::auth_client::AuthClient;
 
@@ -87,5 +87,9 @@ async fn compare_users(source: &Client, target: &Client) -> Result<(), Failure> 
 async fn auth_revision(client: &Client) -> Result<Option<u64>, Failure> {
     let rpc = Rpc::repeatable("AuthStatus");
     let status = client.call(rpc, pb::AuthStatusRequest {}, send!(AuthClient.auth_status)).await;
-    Ok(status.ok().map(|status| status.auth_revision))
+    match status {
+        Ok(status) => Ok(Some(status.auth_revision)),
+        Err(Error::Refused { message, .. }) if message.starts_with("unknown method") => Ok(None),
+        Err(error) => Err(error.into()),
+    }
 }
