@@ -221,7 +221,7 @@ impl Applier {
             if let Some((stream, answer)) = self.hub.handle(input)
                 && !outputs.deliver(stream, answer)
             {
-                outputs.mark_lagging(stream, self.hub.lagging(stream));
+                outputs.mark_lagging(stream, self.hub.mark_lagging(stream));
             }
         }
     }
@@ -288,7 +288,7 @@ impl Applier {
             return;
         }
         for stream in full {
-            outputs.mark_lagging(stream, self.hub.lagging(stream));
+            outputs.mark_lagging(stream, self.hub.mark_lagging(stream));
         }
     }
 

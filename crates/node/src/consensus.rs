@@ -122,7 +122,7 @@ pub struct Consensus {
     /// No member leads in this term any more.
     ended_term: u64,
     /// A leader whose program has ended, and its term.
-    stopped_leader: Option<(MemberId, u64)>,
+    stopped_leader: Option<reads::Leadership>,
     reads: Reads,
     clock: Clock,
     disk_watch: DiskWatch,
@@ -149,13 +149,13 @@ pub struct Consensus {
     /// This member is removed, and nobody needs it.
     is_retired: bool,
     /// Whether [`ConsensusOutput::Retired`] was emitted.
-    was_retired: bool,
+    is_retirement_reported: bool,
     /// Whether `SnapshotWanted` was emitted and not answered yet.
     is_snapshot_asked: bool,
     /// Ticks since a snapshot for other members was last prepared, sent or dropped.
     snapshot_idle_ticks: usize,
     /// Snapshots that are on their way.
-    snapshots_sent: usize,
+    snapshots_in_flight: usize,
     /// While this member is the only one: the entry from which on its published state is the newest.
     alone_since: Option<u64>,
     /// Whether it was the leader at the end of the last turn.
@@ -257,7 +257,7 @@ impl Consensus {
         if self.pipeline.in_flight.is_empty() && (self.needs_marker() || self.pipeline.must_write) {
             self.write(emit);
         }
-        self.pipeline.in_flight.is_empty() && !self.pipeline.is_uncovered()
+        self.pipeline.in_flight.is_empty() && !self.pipeline.needs_confirming_record()
     }
 
     /// The disk space of the log segments that a saved state at a later entry than `index` makes
@@ -381,7 +381,7 @@ impl Consensus {
                 self.snapshot_sent(to, is_complete, emit);
             }
             ConsensusInput::Unreachable(member) => self.raw.report_unreachable(member.0),
-            ConsensusInput::Connected(member) => self.heard_of(member),
+            ConsensusInput::Connected(member) => self.note_unknown_member(member),
             ConsensusInput::Stopped(member) => self.stopped(member),
             ConsensusInput::Transfer(target) => self.transfer(target),
             ConsensusInput::ReplaceState => self.replacement.is_wanted = true,
@@ -457,11 +457,11 @@ impl Consensus {
         }
         match kind {
             MessageType::MsgAppend => self.leave_out_new_entries(&mut message),
-            MessageType::MsgReadIndex => self.reads.mark(&mut message),
+            MessageType::MsgReadIndex => self.reads.make_context_unique(&mut message),
             _ => {}
         }
-        self.heard_of(MemberId(message.from));
-        self.withdraw_question(&message);
+        self.note_unknown_member(MemberId(message.from));
+        self.cancel_snapshot_request(&message);
         if let Err(error) = self.raw.step(message) {
             tracing::debug!("raft declined a message: {error}");
         }

@@ -233,7 +233,7 @@ impl Api {
             return self.store.propose(operation, &caller.notes).await;
         };
         let (action, principal) = (operation.request().action(), operation.principal().clone());
-        let record = self.begin_record(caller, Some(principal), action);
+        let record = self.begin_audit(caller, Some(principal), action);
         let reply = self.store.propose(operation, &caller.notes).await;
         record.end(reply.as_ref().map(|reply| reply.header.revision).map_err(|error| *error));
         reply

@@ -106,7 +106,7 @@ impl Services {
     }
 
     /// Whether authentication is on.
-    pub fn has_users(&self) -> bool {
+    pub fn is_auth_enabled(&self) -> bool {
         self.api.watch_context().auth.is_enabled
     }
 

@@ -164,7 +164,7 @@ impl Peers {
 
     /// A member has connected. If this one has not learned of it yet, it connects to the URLs that the other has named:
     /// without an answer, a leader sends nothing from which it could learn.
-    fn answer_at(&self, from: MemberId, urls: &[String]) {
+    fn learn_urls(&self, from: MemberId, urls: &[String]) {
         let members = lock(&self.0.members);
         let is_known = members.get(from).is_some() || members.was_removed(from);
         let parsed = parse(urls);

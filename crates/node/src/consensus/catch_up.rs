@@ -76,14 +76,14 @@ impl Consensus {
         if is_complete || !mutants::is(Mutant::LostSnapshotIgnored) {
             self.raw.report_snapshot(to.0, status);
         }
-        self.snapshots_sent = self.snapshots_sent.saturating_sub(1);
+        self.snapshots_in_flight = self.snapshots_in_flight.saturating_sub(1);
         self.drop_snapshot(emit);
     }
 
     /// Lets go of the state for other members, which keeps old versions alive, unless it is being sent.
     pub(super) fn drop_snapshot(&mut self, emit: Emit<'_>) {
         self.snapshot_idle_ticks = 0;
-        if self.snapshots_sent == 0 && self.raw.raft.store().has_outgoing_snapshot() {
+        if self.snapshots_in_flight == 0 && self.raw.raft.store().has_outgoing_snapshot() {
             self.raw.mut_store().set_outgoing_snapshot(None);
             emit(ConsensusOutput::SnapshotUnneeded);
         }

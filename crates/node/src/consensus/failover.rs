@@ -11,6 +11,7 @@
 use raft::StateRole;
 use state::MemberId;
 
+use super::reads::Leadership;
 use super::{Consensus, timeouts};
 
 impl Consensus {
@@ -20,7 +21,7 @@ impl Consensus {
         if raft.state != StateRole::Follower || raft.leader_id != member.0 {
             return;
         }
-        self.stopped_leader = Some((member, raft.term));
+        self.stopped_leader = Some(Leadership { term: raft.term, leader: member.0 });
         // Raft votes for nobody else while it has heard its leader within this time.
         raft.election_elapsed = raft.election_elapsed.max(self.config.election_ticks);
     }
@@ -29,7 +30,8 @@ impl Consensus {
     pub(super) fn election_timeout(&self) -> usize {
         let (raft, ticks) = (&self.raw.raft, self.config.election_ticks);
         // A message of the leader would have restarted the timeout.
-        let is_leader_stopped = self.stopped_leader == Some((MemberId(raft.leader_id), raft.term))
+        let is_leader_stopped = self.stopped_leader
+            == Some(Leadership { term: raft.term, leader: raft.leader_id })
             && raft.election_elapsed >= ticks;
         if !is_leader_stopped {
             return timeouts::election_timeout_ticks(self.config.seed, raft.id, raft.term, ticks);

@@ -153,8 +153,8 @@ impl Consensus {
         {
             self.is_retired = true;
         }
-        if self.is_retired && !self.was_retired {
-            self.was_retired = true;
+        if self.is_retired && !self.is_retirement_reported {
+            self.is_retirement_reported = true;
             emit(ConsensusOutput::Retired);
         }
     }

@@ -107,7 +107,7 @@ impl Pipeline {
 
     /// Whether no durable record says that the last one is durable: damage to it would then look like a
     /// torn tail.
-    pub(super) fn is_uncovered(&self) -> bool {
+    pub(super) fn needs_confirming_record(&self) -> bool {
         self.last_required_record > self.covered_record
     }
 }

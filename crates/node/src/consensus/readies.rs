@@ -142,14 +142,14 @@ impl Consensus {
             let to = MemberId(message.to);
             let kind = message.get_msg_type();
             if kind == MessageType::MsgReadIndexResp {
-                reads::unmark(&mut message);
+                reads::restore_context(&mut message);
             }
             let encoded = wire::encode(&message);
             if kind == MessageType::MsgSnapshot {
                 let metadata = message.get_snapshot().get_metadata();
                 let (index, term) = (LogIndex(metadata.index), Term(metadata.term));
                 let entry = EntryId { index, term };
-                self.snapshots_sent += 1;
+                self.snapshots_in_flight += 1;
                 emit(ConsensusOutput::SendSnapshot { to, entry, message: encoded });
                 continue;
             }

@@ -94,7 +94,7 @@ impl Reads {
     }
 
     /// Makes the ReadIndex request of another member unique, even if it arrives twice.
-    pub(super) fn mark(&mut self, request: &mut Message) {
+    pub(super) fn make_context_unique(&mut self, request: &mut Message) {
         if mutants::is(Mutant::DuplicateReadIndexConfirmed) {
             return;
         }
@@ -178,8 +178,8 @@ impl Consensus {
     }
 }
 
-/// Undoes [`Reads::mark`] in the answer.
-pub(super) fn unmark(answer: &mut Message) {
+/// Undoes [`Reads::make_context_unique`] in the answer.
+pub(super) fn restore_context(answer: &mut Message) {
     if mutants::is(Mutant::DuplicateReadIndexConfirmed) {
         return;
     }

@@ -51,7 +51,7 @@ impl RemovedMembers {
 
 impl Consensus {
     /// Another member has connected or sent something.
-    pub(super) fn heard_of(&mut self, member: MemberId) {
+    pub(super) fn note_unknown_member(&mut self, member: MemberId) {
         if !self.is_member(member) {
             self.removed_members.unknown_members.insert(member);
         }

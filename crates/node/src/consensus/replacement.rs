@@ -58,7 +58,7 @@ impl Consensus {
     /// Withdraws the request for a state when a message of a later term arrives, before raft sends it to the new leader.
     /// While raft waits for a state it takes no entries, but the new leader may need this member to commit those that the
     /// state must contain.
-    pub(super) fn withdraw_question(&mut self, message: &Message) {
+    pub(super) fn cancel_snapshot_request(&mut self, message: &Message) {
         if message.term > self.raw.raft.term {
             self.raw.raft.pending_request_snapshot = raft::INVALID_INDEX;
         }

@@ -26,7 +26,7 @@ impl Consensus {
     /// Whether an idle log needs a record that says that the last ones are durable, or that old segments
     /// may be removed.
     pub(super) fn needs_marker(&self) -> bool {
-        self.pipeline.is_uncovered() || self.pipeline.pending.oldest.is_some()
+        self.pipeline.needs_confirming_record() || self.pipeline.pending.oldest.is_some()
     }
 
     pub(super) fn write(&mut self, emit: Emit<'_>) {

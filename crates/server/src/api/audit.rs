@@ -13,7 +13,7 @@ use state::types::RangeEnd;
 use super::authorize::{
     AuthStatus, Maintenance, MemberList, PasswordHash, RoleDetails, RootOnly, UserDetails,
 };
-use super::caller::Peer;
+use super::caller::RemoteAddress;
 use super::{Api, Caller, EtcdError};
 use crate::audit::{Access, Action};
 use crate::config::AuditLevel;
@@ -35,7 +35,7 @@ impl Api {
     }
 
     /// Begins the record of a change. It is written even if the client leaves before the answer.
-    pub(super) fn begin_record<'a>(
+    pub(super) fn begin_audit<'a>(
         &'a self,
         caller: &'a Caller,
         principal: Option<Principal>,
@@ -45,7 +45,7 @@ impl Api {
     }
 
     /// Records a request and its result: the revision of the store, or an error.
-    pub(super) fn record(
+    pub(super) fn audit_request(
         &self,
         caller: &Caller,
         principal: Option<&Principal>,
@@ -71,8 +71,8 @@ fn user_of(principal: Option<&Principal>) -> Option<&str> {
 
 fn address_of(caller: &Caller) -> Option<SocketAddr> {
     match caller.connection.peer {
-        Peer::Address(address) => Some(address),
-        Peer::Local => None,
+        RemoteAddress::Tcp(address) => Some(address),
+        RemoteAddress::Local => None,
     }
 }
 
@@ -88,7 +88,7 @@ pub(super) struct PendingRecord<'a> {
 impl PendingRecord<'_> {
     pub(super) fn end(mut self, result: Result<i64, EtcdError>) {
         if let Some(action) = self.action.take() {
-            self.api.record(self.caller, self.principal.as_ref(), || action, result);
+            self.api.audit_request(self.caller, self.principal.as_ref(), || action, result);
         }
     }
 }

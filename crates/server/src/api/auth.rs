@@ -52,7 +52,7 @@ impl Api {
         request: pb::AuthenticateRequest,
     ) -> Result<Reply<String>, EtcdError> {
         self.check_audit(&request)?;
-        let record = self.begin_record(caller, None, request.action());
+        let record = self.begin_audit(caller, None, request.action());
         let token = self.issue_token(caller, request).await;
         record.end(token.as_ref().map(|reply| reply.header.revision).map_err(|error| *error));
         token
@@ -91,7 +91,7 @@ impl Api {
             };
             let issue = AuthOperation::IssueToken(issue);
             let issue = Operation::Auth(auth::Auth { operation: Some(issue) });
-            match self.store.propose_own(issue).await {
+            match self.store.propose_as_member(issue).await {
                 Ok(reply) => return Ok(Reply { header: reply.header, outcome: token }),
                 // A password or a role has changed since the check.
                 Err(EtcdError::AuthOldRevision) => {}
@@ -138,7 +138,7 @@ impl Api {
             self.store.read_barrier().await?;
         }
         let _ = self.authorize(caller, PasswordHash(call)).await?;
-        self.identified(caller.clone()).await
+        self.with_principal(caller.clone()).await
     }
 
     pub async fn user_delete(&self, caller: &Caller, name: String) -> Result<Reply<()>, EtcdError> {

@@ -32,10 +32,10 @@ pub(super) struct Authorized<T> {
 /// A request that needs a permission. [`AuthorizedStore`](super::store::AuthorizedStore) accepts only types that implement it.
 pub(super) trait RequiresPermission: Audited {
     /// Whether a request that is not refused here is written to the audit log later, with its result.
-    const IS_RECORDED_LATER: bool = false;
+    const IS_AUDITED_LATER: bool = false;
 
     /// Whether the limits on request rates do not apply to it.
-    fn is_urgent(&self) -> bool {
+    fn is_rate_limit_exempt(&self) -> bool {
         false
     }
 
@@ -49,7 +49,7 @@ pub(super) trait RequiresPermission: Audited {
 
 /// A command of the log. It is checked when it is applied.
 impl RequiresPermission for Operation {
-    const IS_RECORDED_LATER: bool = true;
+    const IS_AUDITED_LATER: bool = true;
 
     fn shows_data(&self) -> bool {
         matches!(self, Operation::Put(_) | Operation::DeleteRange(_) | Operation::Txn(_))
@@ -66,9 +66,9 @@ impl RequiresPermission for Operation {
 
 /// To renew a lease, to look at one or at all, or to wait for compacted data to be removed. The applier checks it.
 impl RequiresPermission for Query {
-    const IS_RECORDED_LATER: bool = true;
+    const IS_AUDITED_LATER: bool = true;
 
-    fn is_urgent(&self) -> bool {
+    fn is_rate_limit_exempt(&self) -> bool {
         // A client that cannot renew its lease loses its locks.
         matches!(self, Query::KeepAlive(_))
     }
@@ -184,7 +184,7 @@ impl RequiresPermission for RootOnly {
 pub(super) struct PasswordHash(pub(super) &'static str);
 
 impl RequiresPermission for PasswordHash {
-    const IS_RECORDED_LATER: bool = true;
+    const IS_AUDITED_LATER: bool = true;
 
     fn check(&self, rights: &Rights) -> Result<(), Refusal> {
         rights.root()
@@ -219,7 +219,9 @@ impl Api {
         self.check_audit(&request)?;
         let principal = match self.identify(caller).await {
             // A caller that is already identified was counted for the rate limit before its wait.
-            Ok(principal) if request.is_urgent() || caller.identified.is_some() => principal,
+            Ok(principal) if request.is_rate_limit_exempt() || caller.identified.is_some() => {
+                principal
+            }
             Ok(principal) => {
                 self.rates.load().check(&principal)?;
                 principal
@@ -227,15 +229,15 @@ impl Api {
             Err(error) => {
                 self.rates.load().check(&Principal::Client(None))?;
                 // Unauthenticated clients must not fill the audit log with keys.
-                self.record(caller, None, || request.action().without_keys(), Err(error));
+                self.audit_request(caller, None, || request.action().without_keys(), Err(error));
                 return Err(error);
             }
         };
         let authorized = Authorized { request, principal };
         let confirmed = self.check_permission(&authorized);
-        if !T::IS_RECORDED_LATER || confirmed.is_err() {
+        if !T::IS_AUDITED_LATER || confirmed.is_err() {
             let result = confirmed.map(|()| self.header().revision);
-            self.record(
+            self.audit_request(
                 caller,
                 Some(&authorized.principal),
                 || authorized.request.action(),

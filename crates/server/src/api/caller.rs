@@ -28,7 +28,7 @@ pub struct Caller {
     /// browser sends it for a page of another origin.
     pub ignores_certificate: bool,
     /// The header `metastore-revision`: the revision that a transaction must get when it is copied from another cluster.
-    pub revision: Option<i64>,
+    pub replay_revision: Option<i64>,
     /// The trace that the client is following, if any.
     pub trace: Option<TraceContext>,
     /// What is known of the request when it ends, for the log of slow requests.
@@ -95,7 +95,7 @@ impl RequestNotes {
 #[derive(Debug)]
 pub struct Connection {
     /// The other end.
-    pub peer: Peer,
+    pub peer: RemoteAddress,
     /// The common name in the certificate of the client, which `--client-cert-auth` has verified. Without this flag it is
     /// `None`.
     pub certificate: Option<String>,
@@ -107,15 +107,19 @@ pub struct Connection {
 
 /// The other end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Peer {
+pub enum RemoteAddress {
     /// By network.
-    Address(SocketAddr),
+    Tcp(SocketAddr),
     /// Through a unix socket, on this machine.
     Local,
 }
 
 impl Connection {
-    pub fn new(peer: Peer, certificate: Option<String>, memory: MemoryBudget) -> Connection {
+    pub fn new(
+        peer: RemoteAddress,
+        certificate: Option<String>,
+        memory: MemoryBudget,
+    ) -> Connection {
         Connection { peer, certificate, memory, logins: ConnectionLogins::default() }
     }
 }
@@ -133,7 +137,7 @@ impl Caller {
             connection,
             token,
             ignores_certificate,
-            revision: revision.and_then(|revision| revision.parse().ok()),
+            replay_revision: revision.and_then(|revision| revision.parse().ok()),
             trace,
             notes: RequestNotes::default(),
             identified: None,
@@ -149,21 +153,21 @@ fn without_scheme(value: &HeaderValue) -> HeaderValue {
     HeaderValue::from_bytes(token).expect("a part of a header is one")
 }
 
-impl Peer {
+impl RemoteAddress {
     /// The address of the other machine.
     pub fn ip(&self) -> Option<IpAddr> {
         match self {
-            Peer::Address(address) => Some(address.ip()),
-            Peer::Local => None,
+            RemoteAddress::Tcp(address) => Some(address.ip()),
+            RemoteAddress::Local => None,
         }
     }
 }
 
-impl fmt::Display for Peer {
+impl fmt::Display for RemoteAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Peer::Address(address) => address.fmt(f),
-            Peer::Local => f.write_str("@"),
+            RemoteAddress::Tcp(address) => address.fmt(f),
+            RemoteAddress::Local => f.write_str("@"),
         }
     }
 }

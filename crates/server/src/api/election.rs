@@ -86,7 +86,7 @@ impl Api {
         caller: Caller,
         request: LeaderRequest,
     ) -> Result<LeaderObserver, EtcdError> {
-        let caller = self.identified(caller).await?;
+        let caller = self.with_principal(caller).await?;
         let pb::RangeRequest { key, range_end, .. } = first_created(&request.name);
         let changes = RangeChanges::watch(&self, KeyRange::from_request(key, range_end))?;
         Ok(LeaderObserver { api: self, caller, request, changes, last: None })

@@ -89,7 +89,7 @@ impl Api {
     }
 
     /// Stores the user in the caller before a long wait, during which the token may expire.
-    pub(super) async fn identified(&self, caller: Caller) -> Result<Caller, EtcdError> {
+    pub(super) async fn with_principal(&self, caller: Caller) -> Result<Caller, EtcdError> {
         let identified = Some(self.identify(&caller).await?);
         Ok(Caller { identified, ..caller })
     }
@@ -103,7 +103,7 @@ impl Api {
         }
         let renew = AuthOperation::RenewTokens(RenewTokens { digests: vec![digest.clone()] });
         let renew = Operation::Auth(auth::Auth { operation: Some(renew) });
-        let proposed = self.store.propose_own(renew);
+        let proposed = self.store.propose_as_member(renew);
         tokio::spawn(async move {
             let _ = proposed.await;
             renewals.end(&digest);

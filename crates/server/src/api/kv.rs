@@ -111,16 +111,16 @@ impl Api {
         caller: &Caller,
         request: TxnRequest,
     ) -> Result<Reply<TxnOutcome>, EtcdError> {
-        let ops_max = match caller.revision {
+        let ops_max = match caller.replay_revision {
             // The end of a lease, for example, may delete many keys at one revision.
             Some(_) if self.store.is_following() => usize::MAX,
             _ => self.config().limits.txn_ops,
         };
-        self.txn_of(caller, request, ops_max).await
+        self.txn_with_limit(caller, request, ops_max).await
     }
 
     /// Like [`Api::txn`], with at most `ops_max` operations in each list.
-    pub(super) async fn txn_of(
+    pub(super) async fn txn_with_limit(
         &self,
         caller: &Caller,
         request: TxnRequest,
@@ -146,7 +146,7 @@ impl Api {
             count(&outcome);
             return Ok(Reply { header: self.header().at(outcome.revision), outcome });
         }
-        let operation = match caller.revision {
+        let operation = match caller.replay_revision {
             // Members of older releases cannot read a replay. Only a cluster that follows another one has none
             // of them.
             Some(_) if !self.store.is_following() => return Err(EtcdError::NotFollowing),

@@ -137,7 +137,7 @@ impl Api {
             reply => reply,
         };
         let result = reply.as_ref().map(|_| self.header().revision).map_err(|error| *error);
-        self.record(caller, Some(&principal), || action, result);
+        self.audit_request(caller, Some(&principal), || action, result);
         reply
     }
 }

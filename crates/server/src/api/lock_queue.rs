@@ -58,7 +58,7 @@ impl QueuedKey {
         lease: i64,
         value: Bytes,
     ) -> Result<QueuedKey, EtcdError> {
-        let caller = api.identified(caller).await?;
+        let caller = api.with_principal(caller).await?;
         let name = Bytes::copy_from_slice(name);
         let created = tokio::spawn(QueuedKey::create(api, caller, name, lease, value));
         // It ends early only with the runtime.
@@ -116,7 +116,7 @@ impl QueuedKey {
         let mut has_waited = false;
         loop {
             let Reply { header, outcome } =
-                self.api.txn_of(&self.caller, reads.clone(), reads.success.len()).await?;
+                self.api.txn_with_limit(&self.caller, reads.clone(), reads.success.len()).await?;
             let own = first_key(&outcome, 0);
             let own = own.filter(|own| own.create_revision == self.create_revision);
             let own = own.ok_or(EtcdError::SessionExpired)?;
@@ -176,7 +176,7 @@ impl Api {
         txn.compare[0].target_union = Some(TargetUnion::ModRevision(create_revision));
         let txn = validate::txn(txn, 1).expect("one operation on one key is valid");
         for _ in 0..LOCK_CLEANUP_ATTEMPTS_MAX {
-            match self.store.propose_own(Operation::Txn(txn.clone())).await {
+            match self.store.propose_as_member(Operation::Txn(txn.clone())).await {
                 Ok(_) | Err(EtcdError::Stopped) => return,
                 Err(_) => tokio::time::sleep(LOCK_CLEANUP_PAUSE).await,
             }
@@ -266,7 +266,7 @@ mod tests {
     use state::command::DeleteRange;
 
     use super::*;
-    use crate::api::caller::{Connection, Peer};
+    use crate::api::caller::{Connection, RemoteAddress};
     use crate::api::memory_budget::MemoryBudget;
     use crate::test_member::TestMember;
 
@@ -281,7 +281,7 @@ mod tests {
 
     async fn join(member: &TestMember) -> QueuedKey {
         let api = Arc::new(Api::new(member.handle.clone(), None).expect("threads"));
-        let connection = Connection::new(Peer::Local, None, MemoryBudget::default());
+        let connection = Connection::new(RemoteAddress::Local, None, MemoryBudget::default());
         let caller = Caller::new(Arc::new(connection), &HeaderMap::new());
         QueuedKey::join(api, caller, b"a", 0, Bytes::new()).await.expect("created")
     }

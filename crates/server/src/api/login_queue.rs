@@ -41,7 +41,7 @@ pub struct ConnectionLogins {
 
 /// The right to use a thread; released when dropped.
 #[derive(Debug)]
-pub(super) struct LoginTurn {
+pub(super) struct LoginPermit {
     _of_address: Option<OwnedSemaphorePermit>,
     _of_all: OwnedSemaphorePermit,
 }
@@ -71,12 +71,12 @@ impl LoginQueue {
         &self,
         connection: &ConnectionLogins,
         network: [u8; 16],
-    ) -> Result<LoginTurn, EtcdError> {
+    ) -> Result<LoginPermit, EtcdError> {
         let _waiting = connection.waiting.try_acquire().map_err(|_| refused())?;
         let turn = async {
             let _next = connection.next.acquire().await;
             let of_address = take(&self.of_address(network)).await;
-            LoginTurn { _of_address: Some(of_address), _of_all: take(&self.threads).await }
+            LoginPermit { _of_address: Some(of_address), _of_all: take(&self.threads).await }
         };
         timeout(LOGIN_WAIT_MAX, turn).await.map_err(|_| refused())
     }
@@ -86,9 +86,9 @@ impl LoginQueue {
     ///
     /// # Errors
     /// As [`LoginQueue::wait`].
-    pub(super) async fn wait_for_new_password(&self) -> Result<LoginTurn, EtcdError> {
+    pub(super) async fn wait_for_new_password(&self) -> Result<LoginPermit, EtcdError> {
         let _waiting = self.new_passwords.try_acquire().map_err(|_| refused())?;
-        Ok(LoginTurn { _of_address: None, _of_all: take(&self.threads).await })
+        Ok(LoginPermit { _of_address: None, _of_all: take(&self.threads).await })
     }
 
     fn of_address(&self, network: [u8; 16]) -> Arc<Semaphore> {

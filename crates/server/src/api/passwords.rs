@@ -24,7 +24,7 @@ use super::limits::{
     ATTEMPT_WAIT_FIRST, ATTEMPT_WAIT_MAX, FAILURES_FORGOTTEN_AFTER, FREE_ATTEMPTS,
     LOGINS_REMEMBERED, TOKEN_BYTES,
 };
-use super::login_queue::{LoginQueue, LoginTurn};
+use super::login_queue::{LoginPermit, LoginQueue};
 use super::threads::ReadThreads;
 
 /// bcrypt ignores all bytes after these, so longer passwords are refused, as by etcd.
@@ -36,10 +36,10 @@ pub(super) struct Passwords {
     queue: LoginQueue,
     /// The logarithm of the rounds of bcrypt.
     cost: u32,
-    /// Makes the digests in `known` useless outside of this process.
+    /// Makes the digests in `verified` useless outside of this process.
     key: [u8; 32],
     /// By bcrypt hash: the digest of the password that matches.
-    known: Cache<String, [u8; 32]>,
+    verified: Cache<String, [u8; 32]>,
     /// By a digest of user and address, because names can be long.
     failures: Cache<[u8; 32], Failures>,
 }
@@ -63,7 +63,7 @@ impl Passwords {
             queue: LoginQueue::new(threads),
             cost,
             key,
-            known: Cache::new(LOGINS_REMEMBERED),
+            verified: Cache::new(LOGINS_REMEMBERED),
             failures: Cache::new(LOGINS_REMEMBERED),
         })
     }
@@ -93,14 +93,13 @@ impl Passwords {
         }
         let digest: [u8; 32] =
             Sha256::new_with_prefix(self.key).chain_update(password).finalize().into();
-        let hash =
-            user.map_or_else(|| hash_of_nobody(self.cost), |user| user.password_hash.clone());
+        let hash = user.map_or_else(|| dummy_hash(self.cost), |user| user.password_hash.clone());
         let address = connection.peer.ip().map(network_of).unwrap_or_default();
         let attempt = Sha256::new_with_prefix(self.key).chain_update(address);
         let attempt: [u8; 32] = attempt.chain_update("/").chain_update(name).finalize().into();
         let failures = self.recent_failures(&attempt);
-        if let Some(known) = self.known.get(&hash) {
-            if known == digest && failures.mismatches < FREE_ATTEMPTS {
+        if let Some(verified) = self.verified.get(&hash) {
+            if verified == digest && failures.mismatches < FREE_ATTEMPTS {
                 return Ok(());
             }
             let mismatches = failures.mismatches.saturating_add(1);
@@ -110,7 +109,7 @@ impl Passwords {
         tokio::time::sleep(wait_after(failures.count)).await;
         let turn = self.queue.wait(&connection.logins, address).await?;
         // Another login of the same user may have verified this password meanwhile.
-        if self.known.get(&hash) == Some(digest) {
+        if self.verified.get(&hash) == Some(digest) {
             self.failures.remove(&attempt);
             return Ok(());
         }
@@ -123,7 +122,7 @@ impl Passwords {
             return Err(EtcdError::AuthFailed);
         }
         self.failures.remove(&attempt);
-        self.known.insert(hash, digest);
+        self.verified.insert(hash, digest);
         Ok(())
     }
 
@@ -135,7 +134,7 @@ impl Passwords {
 
     async fn run<T: Send + 'static>(
         &self,
-        turn: LoginTurn,
+        turn: LoginPermit,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, EtcdError> {
         let work = move |_| {
@@ -169,7 +168,7 @@ fn wait_after(failures: u32) -> Duration {
 }
 
 /// A hash that no password has, and whose check takes as long as any other.
-fn hash_of_nobody(cost: u32) -> String {
+fn dummy_hash(cost: u32) -> String {
     let (salt, hash) = (".".repeat(22), ".".repeat(31));
     format!("$2b${cost:02}${salt}{hash}")
 }
@@ -194,10 +193,10 @@ mod tests {
     use futures_util::FutureExt as _;
 
     use super::*;
-    use crate::api::caller::Peer;
+    use crate::api::caller::RemoteAddress;
     use crate::api::memory_budget::MemoryBudget;
 
-    fn connection(peer: Peer) -> Connection {
+    fn connection(peer: RemoteAddress) -> Connection {
         Connection::new(peer, None, MemoryBudget::default())
     }
 
@@ -208,11 +207,11 @@ mod tests {
             password_hash: passwords.hash(password.to_owned()).await.expect("short"),
             ..UserRow::default()
         };
-        let (ada, local) = (row("right").await, connection(Peer::Local));
+        let (ada, local) = (row("right").await, connection(RemoteAddress::Local));
         let check = async |row, password| passwords.check(&local, "ada", Some(row), password).await;
         assert_eq!(check(&ada, "wrong").await, Err(EtcdError::AuthFailed));
         assert_eq!(check(&ada, "right").await, Ok(()));
-        assert!(passwords.known.get(&ada.password_hash).is_some());
+        assert!(passwords.verified.get(&ada.password_hash).is_some());
         assert_eq!(check(&ada, "wrong").await, Err(EtcdError::AuthFailed));
         let changed = row("other").await;
         assert_eq!(check(&changed, "right").await, Err(EtcdError::AuthFailed));
@@ -223,10 +222,10 @@ mod tests {
 
     #[tokio::test]
     async fn a_user_that_does_not_exist_is_hashed_for_as_well() {
-        let valid = bcrypt::verify("x", &hash_of_nobody(4));
+        let valid = bcrypt::verify("x", &dummy_hash(4));
         assert!(!valid.expect("the form of a hash"), "a malformed hash would be refused at once");
         let passwords = Passwords::new(4).expect("threads");
-        let checked = passwords.check(&connection(Peer::Local), "nobody", None, "x").await;
+        let checked = passwords.check(&connection(RemoteAddress::Local), "nobody", None, "x").await;
         assert_eq!(checked, Err(EtcdError::AuthFailed));
     }
 
@@ -239,7 +238,7 @@ mod tests {
         let mut logins = tokio::task::JoinSet::new();
         for _ in 0..30 {
             let (passwords, row) = (Arc::clone(&passwords), row.clone());
-            let local = connection(Peer::Local);
+            let local = connection(RemoteAddress::Local);
             logins.spawn(async move { passwords.check(&local, "ada", Some(&row), "right").await });
         }
         assert!(logins.join_all().await.iter().all(Result::is_ok));
@@ -251,7 +250,7 @@ mod tests {
     async fn only_the_same_user_and_address_wait_after_wrong_passwords() {
         let passwords = Passwords::new(4).expect("threads");
         let attempt = async |last: u8, name| {
-            let source = connection(Peer::Address(([10, 0, 0, last], 1).into()));
+            let source = connection(RemoteAddress::Tcp(([10, 0, 0, last], 1).into()));
             let begun = tokio::time::Instant::now();
             let checked = passwords.check(&source, name, None, "wrong").await;
             assert_eq!(checked, Err(EtcdError::AuthFailed));
@@ -270,7 +269,7 @@ mod tests {
         let passwords = Passwords::new(4).expect("threads");
         let password_hash = passwords.hash("right".to_owned()).await.expect("short");
         let (row, local) =
-            (UserRow { password_hash, ..UserRow::default() }, connection(Peer::Local));
+            (UserRow { password_hash, ..UserRow::default() }, connection(RemoteAddress::Local));
         let check = |password| passwords.check(&local, "ada", Some(&row), password);
         assert_eq!(check("right").await, Ok(()));
         let mut busy = Vec::new();

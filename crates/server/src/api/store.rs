@@ -147,7 +147,7 @@ impl AuthorizedStore {
     }
 
     /// The same for a command of this member itself, which needs no permission.
-    pub(super) fn propose_own(
+    pub(super) fn propose_as_member(
         &self,
         operation: Operation,
     ) -> impl Future<Output = Result<Reply<Outcome>, EtcdError>> + Send + use<> {

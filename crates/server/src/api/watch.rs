@@ -39,13 +39,13 @@ impl Api {
 
     /// The permissions of `caller` for new watchers.
     pub fn watch_rights<'a>(&'a self, caller: &'a Caller) -> WatchRights<'a> {
-        WatchRights { api: self, principal: self.identify_now(caller), new_for: Some(caller) }
+        WatchRights { api: self, principal: self.identify_now(caller), creator: Some(caller) }
     }
 
     /// The permissions of a client after users or roles have changed. `principal` was identified before that.
     pub fn watch_rights_again(&self, principal: &Principal) -> WatchRights<'_> {
         let principal = self.store.published().tables.auth.identify_again(principal);
-        WatchRights { api: self, principal: principal.map_err(EtcdError::from), new_for: None }
+        WatchRights { api: self, principal: principal.map_err(EtcdError::from), creator: None }
     }
 
     /// The term for the headers of watch responses, and the state of authentication on which they depend.
@@ -70,7 +70,7 @@ pub struct WatchRights<'a> {
     /// The user, or why the client could not be identified.
     pub principal: Result<Principal, EtcdError>,
     /// The caller that creates a watcher, for the audit log. `None` if existing watchers are checked again.
-    new_for: Option<&'a Caller>,
+    creator: Option<&'a Caller>,
 }
 
 impl ReadPermission for WatchRights<'_> {
@@ -84,7 +84,7 @@ impl ReadPermission for WatchRights<'_> {
 
 impl WatchRights<'_> {
     fn authorize(&self, range: &KeyRange) -> Result<(), EtcdError> {
-        if self.new_for.is_some() {
+        if self.creator.is_some() {
             self.api.check_audit(range)?;
             self.api
                 .rates
@@ -96,8 +96,13 @@ impl WatchRights<'_> {
                 .authorize_principal(principal, range.clone())
                 .map(|_| self.api.header().revision)
         });
-        if let Some(caller) = self.new_for {
-            self.api.record(caller, self.principal.as_ref().ok(), || range.action(), authorized);
+        if let Some(caller) = self.creator {
+            self.api.audit_request(
+                caller,
+                self.principal.as_ref().ok(),
+                || range.action(),
+                authorized,
+            );
         }
         authorized.map(drop)
     }

@@ -10,7 +10,7 @@ use state::outcome::AlarmType;
 use tower::ServiceExt;
 
 use super::*;
-use crate::api::caller::{Connection, Peer};
+use crate::api::caller::{Connection, RemoteAddress};
 use crate::api::memory_budget::MemoryBudget;
 use crate::test_member::TestMember;
 
@@ -192,7 +192,7 @@ async fn a_request_that_does_not_end_is_given_up() {
     let api = Arc::new(Api::new(member.handle.clone(), None).expect("threads"));
     let services = Services::new(Arc::clone(&api), member.shutdown.clone());
     let router = router(api, Origins::all(), Some(services));
-    let (peer, memory) = (Peer::Local, MemoryBudget::default());
+    let (peer, memory) = (RemoteAddress::Local, MemoryBudget::default());
     let connection = Arc::new(Connection {
         peer,
         certificate: None,

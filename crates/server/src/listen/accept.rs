@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Bound;
 use super::slots::{ConnectionSlot, ConnectionSlots};
-use crate::api::caller::Peer;
+use crate::api::caller::RemoteAddress;
 
 /// How long to wait after an error that the next attempt would meet again, such as too many open files.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
@@ -24,7 +24,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 pub(super) struct AcceptedConnection {
     pub(super) socket: Socket,
     /// The other end.
-    pub(super) peer: Peer,
+    pub(super) peer: RemoteAddress,
     /// The index of its endpoint.
     pub(super) endpoint: usize,
     pub(super) slot: ConnectionSlot,
@@ -114,15 +114,15 @@ fn is_of_the_client(error: &io::Error) -> bool {
 }
 
 impl Listener {
-    async fn accept(&self) -> io::Result<(Socket, Peer)> {
+    async fn accept(&self) -> io::Result<(Socket, RemoteAddress)> {
         match self {
             Listener::Tcp(listener) => {
                 let (socket, address) = listener.accept().await?;
-                Ok((Socket::Tcp(socket.into_std()?), Peer::Address(address)))
+                Ok((Socket::Tcp(socket.into_std()?), RemoteAddress::Tcp(address)))
             }
             Listener::Unix(listener, _) => {
                 let (socket, _peer) = listener.accept().await?;
-                Ok((Socket::Unix(socket.into_std()?), Peer::Local))
+                Ok((Socket::Unix(socket.into_std()?), RemoteAddress::Local))
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Serves one connection.
 //!
 //! ```text
-//! accept ─▶ TLS handshake ─▶ HTTP/1 or HTTP/2 ─▶ for each request: Caller, RequestRecord ─┬▶ Services::call    gRPC
+//! accept ─▶ TLS handshake ─▶ HTTP/1 or HTTP/2 ─▶ for each request: Caller, RequestMeasurement ─┬▶ Services::call    gRPC
 //!                                                                                         └▶ axum::Router      the rest
 //! ```
 //!
@@ -31,11 +31,11 @@ use tower::ServiceExt;
 use super::authority::AuthorityRewriter;
 use super::coalescing::CoalescingWriter;
 use super::opening::OpenedSocket;
-use super::requests::{RecordedBody, RequestRecord};
+use super::requests::{MeasuredBody, RequestMeasurement};
 use super::slots::ConnectionSlot;
 use super::sources::Sources;
 use super::{ListenSettings, Routes};
-use crate::api::caller::{Caller, Connection, Peer};
+use crate::api::caller::{Caller, Connection, RemoteAddress};
 use crate::api::memory_budget::MemoryBudget;
 use crate::grpc::body::GrpcBody;
 use crate::grpc::{Services, headers};
@@ -122,7 +122,12 @@ impl Server {
     }
 
     /// Waits for the handshake and the first bytes of the client, then serves the connection until it ends.
-    pub(super) async fn accept(self, socket: PlainSocket, peer: Peer, slot: &ConnectionSlot) {
+    pub(super) async fn accept(
+        self,
+        socket: PlainSocket,
+        peer: RemoteAddress,
+        slot: &ConnectionSlot,
+    ) {
         // Refuses before the handshake, which costs far more than this check. The connection is counted below.
         if self.tls.is_some() && self.sources.take(peer.ip()).is_none() {
             METRICS.refused("connections");
@@ -143,7 +148,7 @@ impl Server {
     }
 
     /// Waits for the handshake of TLS, if the endpoint has it, and until the client has begun its protocol.
-    async fn open(&self, socket: PlainSocket, peer: Peer) -> Option<Opened> {
+    async fn open(&self, socket: PlainSocket, peer: RemoteAddress) -> Option<Opened> {
         readable(&socket).await.ok()?;
         let Some(tls) = &self.tls else {
             let socket = OpenedSocket::open(Either::Left(socket)).await.ok()?;
@@ -167,7 +172,7 @@ impl Server {
         }
     }
 
-    async fn serve(self, opened: Opened, peer: Peer, memory: MemoryBudget) {
+    async fn serve(self, opened: Opened, peer: RemoteAddress, memory: MemoryBudget) {
         let Opened { socket, certificate, member } = opened;
         let Server { protocols, shutdown, grace, .. } = &self;
         let connection = Arc::new(Connection::new(peer, certificate, memory));
@@ -301,10 +306,10 @@ async fn handle(
     routes: Arc<Routes>,
     connection: Arc<Connection>,
     request: Request<Incoming>,
-) -> Result<Response<RecordedBody<ResponseBody>>, Infallible> {
+) -> Result<Response<MeasuredBody<ResponseBody>>, Infallible> {
     let caller = Caller::new(connection, request.headers());
     let slow = routes.grpc.as_ref().map_or(Duration::MAX, Services::slow_request);
-    let record = RequestRecord::begin(caller.clone(), request.uri().clone(), slow);
+    let record = RequestMeasurement::begin(caller.clone(), request.uri().clone(), slow);
     Ok(record.answer(respond(&routes, caller, request).await))
 }
 

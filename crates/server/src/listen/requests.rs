@@ -1,7 +1,7 @@
 //! One record for each request, from its headers to the last byte of its response.
 //!
 //! ```text
-//! request ─▶ RequestRecord::begin ─▶ handler ─▶ RecordedBody ─▶ client
+//! request ─▶ RequestMeasurement::begin ─▶ handler ─▶ MeasuredBody ─▶ client
 //!                                                    └─ ended, or given up ─▶ the record is complete
 //! ```
 //!
@@ -23,7 +23,7 @@ use crate::telemetry::traces::{self, CallSpan};
 
 /// The measurements of one request so far.
 #[derive(Debug)]
-pub struct RequestRecord {
+pub struct RequestMeasurement {
     pub caller: Caller,
     pub uri: Uri,
     /// When its headers had arrived.
@@ -42,9 +42,9 @@ pub struct RequestRecord {
     span: Option<Box<CallSpan>>,
 }
 
-impl RequestRecord {
+impl RequestMeasurement {
     /// A request arrives. A unary call that takes longer than `slow` is logged.
-    pub fn begin(caller: Caller, uri: Uri, slow: Duration) -> RequestRecord {
+    pub fn begin(caller: Caller, uri: Uri, slow: Duration) -> RequestMeasurement {
         METRICS.call_started(uri.path());
         let begun = Instant::now();
         let span = match is_open_ended(uri.path()) {
@@ -54,7 +54,7 @@ impl RequestRecord {
         if let Some(span) = &span {
             caller.notes.set_span(span.id());
         }
-        RequestRecord {
+        RequestMeasurement {
             caller,
             uri,
             begun,
@@ -68,11 +68,11 @@ impl RequestRecord {
     }
 
     /// Records the start of the response. The returned body completes the record when it is dropped.
-    pub fn answer<B>(mut self, response: Response<B>) -> Response<RecordedBody<B>> {
+    pub fn answer<B>(mut self, response: Response<B>) -> Response<MeasuredBody<B>> {
         self.answered = self.begun.elapsed();
         self.http_status = response.status();
         self.grpc_status = grpc_status(response.headers());
-        response.map(|body| RecordedBody { body, record: self })
+        response.map(|body| MeasuredBody { body, record: self })
     }
 
     fn complete(&mut self) {
@@ -143,12 +143,12 @@ fn grpc_status(headers: &HeaderMap) -> Option<u16> {
 
 /// The body of an answer, which completes the record of its request.
 #[derive(Debug)]
-pub struct RecordedBody<B> {
+pub struct MeasuredBody<B> {
     body: B,
-    record: RequestRecord,
+    record: RequestMeasurement,
 }
 
-impl<B: Body<Data = Bytes> + Unpin> Body for RecordedBody<B> {
+impl<B: Body<Data = Bytes> + Unpin> Body for MeasuredBody<B> {
     type Data = Bytes;
     type Error = B::Error;
 
@@ -177,7 +177,7 @@ impl<B: Body<Data = Bytes> + Unpin> Body for RecordedBody<B> {
 }
 
 /// The body was sent completely, or the client has cancelled the request.
-impl<B> Drop for RecordedBody<B> {
+impl<B> Drop for MeasuredBody<B> {
     fn drop(&mut self) {
         self.record.complete();
     }
@@ -191,15 +191,15 @@ mod tests {
     use prost_reflect::{DescriptorPool, MethodDescriptor};
 
     use super::*;
-    use crate::api::caller::{Connection, Peer};
+    use crate::api::caller::{Connection, RemoteAddress};
     use crate::api::memory_budget::MemoryBudget;
 
     #[tokio::test]
     async fn a_record_knows_status_and_bytes() {
         let memory = MemoryBudget::default();
-        let connection = Connection::new(Peer::Local, None, memory);
+        let connection = Connection::new(RemoteAddress::Local, None, memory);
         let caller = Caller::new(Arc::new(connection), &HeaderMap::new());
-        let record = RequestRecord::begin(caller, Uri::from_static("/x"), Duration::MAX);
+        let record = RequestMeasurement::begin(caller, Uri::from_static("/x"), Duration::MAX);
         let trailers = async { Some(Ok(HeaderMap::from_iter([("grpc-status", "5")].map(header)))) };
         let body = Full::new(Bytes::from("12345678")).with_trailers(trailers);
         let mut answer = record.answer(Response::new(Box::pin(body)));

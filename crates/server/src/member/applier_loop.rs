@@ -246,7 +246,7 @@ impl ApplierLoop {
                     );
                 }
                 self.is_log_full = is_full;
-                self.check_room();
+                self.check_free_space();
             }
             ApplierMessage::PrepareSnapshot => self.prepare_snapshot()?,
             ApplierMessage::Install(entry) => self.install(entry)?,
@@ -272,7 +272,7 @@ impl ApplierLoop {
     /// Replaces the data by a received snapshot. Meanwhile, readers use the old data.
     fn install(&mut self, entry: EntryId) -> Result<(), CoreError> {
         let begun = Instant::now();
-        let given_up = self.outputs.pending.give_up();
+        let given_up = self.outputs.pending.time_out_all();
         self.outputs.pending.send_replies();
         self.inbox.push_back(ApplierInput::Withdrawn(given_up));
         self.outputs.state_saver.end();
@@ -288,7 +288,7 @@ impl ApplierLoop {
 
     /// Raises the alarm, unless it is active, if the disk is too full for the log, or soon will be for the engine. An
     /// operator may have cleared it too early.
-    fn check_room(&mut self) {
+    fn check_free_space(&mut self) {
         if !self.is_log_full && self.outputs.state_saver.has_room() {
             self.is_disk_full = false;
             return;
@@ -310,7 +310,7 @@ impl ApplierLoop {
     }
 
     /// Transfers the leadership to a member that has free space.
-    fn leave_full_disk(&mut self) {
+    fn transfer_leadership_if_disk_full(&mut self) {
         let tables = self.applier.state().tables();
         let leads = self.status.leader.load(Ordering::Acquire) == self.member.0;
         if self.is_disk_full && leads && !tables.alarms.is_out_of_space(&tables.members) {
@@ -332,12 +332,12 @@ impl ApplierLoop {
             if !withdrawn.is_empty() {
                 self.inbox.push_back(ApplierInput::Withdrawn(withdrawn));
             }
-            self.check_room();
-            self.leave_full_disk();
-            self.outputs.streams.publish();
+            self.check_free_space();
+            self.transfer_leadership_if_disk_full();
+            self.outputs.streams.update_metrics();
             self.outputs.state_saver.publish();
         } else if self.is_log_full || self.outputs.state_saver.is_room_check_due() {
-            self.check_room();
+            self.check_free_space();
         }
         self.sweep()?;
         Ok(())

@@ -335,7 +335,7 @@ impl Core {
                     let replies = reads.confirm(round, now);
                     to_applier.push(ApplierMessage::ReadsConfirmed { index, replies });
                 }
-                ConsensusOutput::ReadLost(round) => reads.lose(round),
+                ConsensusOutput::ReadLost(round) => reads.retry_round(round),
                 ConsensusOutput::Refused { request, .. } if is_own(request) => {
                     to_applier.push(ApplierInput::Refused(request).into());
                 }
@@ -362,7 +362,7 @@ impl Core {
                 ConsensusOutput::Fetch(range) => log_reader.read(range),
                 ConsensusOutput::Install { entry, .. } => {
                     *installing = Some(entry.index);
-                    reads.give_up();
+                    reads.time_out_all();
                     to_applier.push(ApplierMessage::Install(entry));
                 }
                 ConsensusOutput::Expel(member) => peers.expel(member),

@@ -191,7 +191,7 @@ impl MemberHandle {
             Principal::Client(user) => Command { user, ..Command::new(request, operation) },
         };
         let command = command.encode_to_vec();
-        let command = self.0.commands.count(command)?;
+        let command = self.0.commands.reserve(command)?;
         let (reply, receiver) = ReplySender::new(self.config().raft.request_timeout());
         let (begun, _pending) = (reply.submitted(), Counted::new(&METRICS.raft.proposals_pending));
         self.send(CoreInput::Propose { request, command, reply, span })?;

@@ -153,7 +153,7 @@ impl CommandMemory {
     ///
     /// # Errors
     /// [`RequestError::TooManyRequests`] if too much is on its way.
-    pub fn count(&self, bytes: Vec<u8>) -> Result<Bytes, RequestError> {
+    pub fn reserve(&self, bytes: Vec<u8>) -> Result<Bytes, RequestError> {
         let all_bytes = self.0.fetch_add(bytes.len(), Ordering::Relaxed) + bytes.len();
         // Subtracts its bytes when it is dropped, here or later.
         let command = CountedCommand { bytes, all_bytes: Arc::clone(&self.0) };
@@ -193,10 +193,10 @@ mod tests {
     #[test]
     fn commands_are_counted_until_the_log_has_taken_them() {
         let memory = CommandMemory::default();
-        let large = memory.count(vec![0; COMMANDS_BYTES_MAX]).expect("it fits");
-        let refused = memory.count(vec![0]).expect_err("it is full");
+        let large = memory.reserve(vec![0; COMMANDS_BYTES_MAX]).expect("it fits");
+        let refused = memory.reserve(vec![0]).expect_err("it is full");
         assert_eq!(refused, RequestError::TooManyRequests);
         drop(large);
-        memory.count(vec![0]).expect("there is room again");
+        memory.reserve(vec![0]).expect("there is room again");
     }
 }

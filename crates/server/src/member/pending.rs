@@ -109,7 +109,7 @@ impl PendingRequests {
     }
 
     /// The same for all requests: the applier will be busy with the installation of a snapshot.
-    pub fn give_up(&mut self) -> BTreeSet<RequestId> {
+    pub fn time_out_all(&mut self) -> BTreeSet<RequestId> {
         self.time_out(None)
     }
 
@@ -197,7 +197,7 @@ mod tests {
         pending.add_proposal(RequestId(1), reply);
         let (reply, mut read) = ReplySender::new(PATIENCE);
         pending.add_reads(LogIndex(9), vec![reply]);
-        assert_eq!(pending.give_up(), BTreeSet::from([RequestId(1)]));
+        assert_eq!(pending.time_out_all(), BTreeSet::from([RequestId(1)]));
         assert_eq!(proposal.try_recv().expect("an answer").err(), Some(RequestError::Timeout));
         assert_eq!(read.try_recv(), Ok(Err(RequestError::Timeout)));
     }

@@ -56,7 +56,7 @@ impl PendingReads {
     }
 
     /// A round was lost: a message was lost, or the leader has changed. Its reads join the next round.
-    pub fn lose(&mut self, round: ReadRound) {
+    pub fn retry_round(&mut self, round: ReadRound) {
         METRICS.raft.reads_repeated.inc();
         let round = self.rounds.remove(&round);
         self.waiting.extend(round.into_iter().flat_map(|round| round.reads));
@@ -74,7 +74,7 @@ impl PendingReads {
     }
 
     /// Refuses all reads: the applier will be busy with the installation of a snapshot.
-    pub fn give_up(&mut self) {
+    pub fn time_out_all(&mut self) {
         let PendingReads { waiting, rounds, batcher, .. } = self;
         let in_rounds = rounds.drain().flat_map(|(_, round)| round.reads);
         for reply in in_rounds.chain(waiting.drain(..)) {
@@ -103,7 +103,7 @@ mod tests {
         let (reply, mut read) = ReplySender::new(PATIENCE);
         pending.add(reply);
         let round = pending.begin_round().expect("a read waits");
-        pending.lose(round);
+        pending.retry_round(round);
         let next = pending.begin_round().expect("it still waits");
         assert_ne!(next, round);
         assert_eq!(pending.confirm(round, Instant::now()).len(), 0);
@@ -119,7 +119,7 @@ mod tests {
         let round = pending.begin_round().expect("a read waits");
         let (second, mut waiting) = ReplySender::new(PATIENCE);
         pending.add(second);
-        pending.give_up();
+        pending.time_out_all();
         assert_eq!(in_round.try_recv(), Ok(Err(RequestError::NoLeader)));
         assert_eq!(waiting.try_recv(), Ok(Err(RequestError::NoLeader)));
         assert_eq!(pending.confirm(round, Instant::now()).len(), 0);

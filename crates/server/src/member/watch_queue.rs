@@ -185,7 +185,7 @@ impl WatchQueues {
     }
 
     /// Updates the metrics.
-    pub fn publish(&mut self) {
+    pub fn update_metrics(&mut self) {
         self.held.prune();
         METRICS.data.set_memory("watch_events", self.held.bytes as u64);
         METRICS.data.watch_streams.set(signed(self.queues.len() as u64));

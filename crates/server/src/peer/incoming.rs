@@ -100,7 +100,7 @@ async fn stream(
     let from = sender(&peers, &headers)?;
     if let Some(urls) = headers.get(PEER_URLS).and_then(|urls| urls.to_str().ok()) {
         let urls: Vec<String> = urls.split(',').map(str::to_owned).collect();
-        peers.answer_at(from, &urls);
+        peers.learn_urls(from, &urls);
     }
     let mut reader = FrameReader::default();
     let mut pending = peers.0.pending_bytes.stream();

@@ -79,7 +79,7 @@ enum LaneError {
 
 impl LaneError {
     /// Whether the other machine runs, but not the member.
-    fn is_nobody_there(&self) -> bool {
+    fn is_connection_refused(&self) -> bool {
         matches!(self, LaneError::Connect(error) if error.kind() == io::ErrorKind::ConnectionRefused)
     }
 }
@@ -171,7 +171,7 @@ impl LaneTask {
                 None => Err(LaneError::NoUrl),
             };
             let to = self.to;
-            if was_connected && ended.as_ref().is_err_and(LaneError::is_nobody_there) {
+            if was_connected && ended.as_ref().is_err_and(LaneError::is_connection_refused) {
                 self.peers.report(ConsensusInput::Stopped(to));
             }
             was_connected = lock(&self.state.connected_since).take().is_some();

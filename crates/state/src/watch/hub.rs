@@ -11,7 +11,7 @@
 //! answer contains the revision of the store at that moment. So a stream knows: *all changes up to that
 //! revision that I requested are before this message, all later ones after it*.
 //!
-//! When a queue is full, the server does not wait: it calls [`WatchHub::lagging`], and the stream
+//! When a queue is full, the server does not wait: it calls [`WatchHub::mark_lagging`], and the stream
 //! reads history. Until it asks to rejoin it costs the hub nothing but its entries.
 //!
 //! # Order within a turn
@@ -185,7 +185,7 @@ impl WatchHub {
 
     /// The queue of `stream` had no room for the last message: sends the stream nothing until it rejoins. Returns the
     /// message that tells the stream to read the history. Must be called before the next turn is published.
-    pub fn lagging(&mut self, stream: StreamId) -> StreamInput {
+    pub fn mark_lagging(&mut self, stream: StreamId) -> StreamInput {
         if let Some(&slot) = self.slots.get(&stream) {
             self.streams[slot as usize].lagging = true;
         }
@@ -357,7 +357,7 @@ mod tests {
         assert_eq!(notified(&mut hub, &["a"]), [ONE]);
         assert_eq!(notified(&mut hub, &["a"]), [ONE]);
         // The second did not fit: revision 5 was the last to arrive.
-        let lagged = hub.lagging(ONE);
+        let lagged = hub.mark_lagging(ONE);
         assert!(matches!(lagged, StreamInput::Lagged { through: Revision(5) }), "{lagged:?}");
         assert_eq!(notified(&mut hub, &["a"]), []);
         let range = KeyRange::single("b");
@@ -397,7 +397,7 @@ mod tests {
         let mut hub = WatchHub::new(Revision(4));
         watch(&mut hub, ONE, "a", "");
         watch(&mut hub, TWO, "a", "");
-        hub.lagging(TWO);
+        hub.mark_lagging(TWO);
         let messages = hub.replaced(Revision(90));
         assert!(matches!(messages[..], [(ONE, StreamInput::Lagged { through: Revision(4) })]));
         assert_eq!(notified(&mut hub, &["a"]), []);

@@ -351,13 +351,13 @@ impl WatchStream {
             self.catch_up(history, out)?;
             self.work(history, out)?;
         }
-        self.rejoin_if_near();
+        self.rejoin_if_caught_up();
         Ok(())
     }
 
     /// A stream that lags and has read history up to its position asks for deliveries again. The few
     /// changes until the hub answers come from history.
-    fn rejoin_if_near(&mut self) {
+    fn rejoin_if_caught_up(&mut self) {
         let StreamState::Lagging { rejoin: None } = self.state else { return };
         let near = match self.watchers.farthest_behind() {
             Some((next, _)) => next > self.position,

@@ -348,7 +348,7 @@ impl World {
         };
         if connection.queue.len() >= connection.queue_max {
             self.overflows += 1;
-            connection.lagged = Some(self.hub.lagging(stream));
+            connection.lagged = Some(self.hub.mark_lagging(stream));
             return;
         }
         if self.faults.early_answers && matches!(input, StreamInput::Reached { .. }) {

@@ -168,13 +168,13 @@ impl<S: SegmentSource> Replay<S> {
         let log_record = self.chain.read_log_record(&self.source, &mut self.open, at, &record)?;
         let scan = &self.chain.scans[at];
         let (segment, place) = (scan.id, scan.at(record.offset));
-        let is_uncovered = record.number > self.chain.covered;
+        let needs_confirming_record = record.number > self.chain.covered;
         // Uncovered records are written again: a segment that has no others is not needed.
-        if !is_uncovered && self.used.insert(segment) {
+        if !needs_confirming_record && self.used.insert(segment) {
             self.log.segments.push(LiveSegment { id: segment, last_index: 0 });
         }
-        self.take(log_record, place, is_uncovered)?;
-        if !is_uncovered {
+        self.take(log_record, place, needs_confirming_record)?;
+        if !needs_confirming_record {
             self.committed = self.log.hard.commit.min(self.last_index());
         }
         Ok(true)
@@ -184,10 +184,10 @@ impl<S: SegmentSource> Replay<S> {
         &mut self,
         log_record: LogRecord,
         place: Place,
-        is_uncovered: bool,
+        needs_confirming_record: bool,
     ) -> Result<(), ReplayError> {
         let log = &mut self.log;
-        if let Some(needed) = log_record.needed_before().filter(|_| !is_uncovered)
+        if let Some(needed) = log_record.needed_before().filter(|_| !needs_confirming_record)
             && let Some(segment) = log.segments.last_mut()
         {
             segment.last_index = needed.max(segment.last_index);
@@ -199,7 +199,7 @@ impl<S: SegmentSource> Replay<S> {
             log.hard.commit = commit;
         }
         if let Some(mark) = log_record.snapshot {
-            log.again_snapshot = is_uncovered;
+            log.again_snapshot = needs_confirming_record;
             log.again_from = None;
             let first_index = mark.index + 1;
             log.snapshot = Some(mark);
@@ -217,7 +217,7 @@ impl<S: SegmentSource> Replay<S> {
             return Err(ReplayError::Gap { place, found: first, last: end });
         }
         let log = &mut self.log;
-        if is_uncovered {
+        if needs_confirming_record {
             log.again_from = Some(log.again_from.map_or(first, |from| from.min(first)));
         }
         self.replace(first, log_record.entries);

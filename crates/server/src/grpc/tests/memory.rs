@@ -8,7 +8,7 @@ use prost::Message;
 
 use super::*;
 use crate::api::Api;
-use crate::api::caller::{Caller, Connection, Peer};
+use crate::api::caller::{Caller, Connection, RemoteAddress};
 use crate::api::memory_budget::MemoryBudget;
 use crate::grpc::Services;
 use crate::grpc::body::frame;
@@ -27,7 +27,7 @@ fn api(member: &TestMember) -> (Arc<Api>, Services) {
 async fn call(services: &Services, path: &'static str, request: &impl Message) -> (Code, String) {
     let mut call = http::Request::new(Full::new(frame(request)));
     (*call.method_mut(), *call.uri_mut()) = (Method::POST, Uri::from_static(path));
-    let (peer, memory) = (Peer::Local, MemoryBudget::default());
+    let (peer, memory) = (RemoteAddress::Local, MemoryBudget::default());
     let connection = Connection { peer, certificate: None, memory, logins: Default::default() };
     let caller = Caller::new(Arc::new(connection), &HeaderMap::new());
     let answer = services.call(call, caller).await;

@@ -6,7 +6,7 @@ use hyper_util::rt::TokioExecutor;
 
 use super::*;
 use crate::api::Api;
-use crate::api::caller::Peer;
+use crate::api::caller::RemoteAddress;
 use crate::api::memory_budget::MemoryBudget;
 use crate::test_member::TestMember;
 
@@ -92,7 +92,7 @@ async fn a_refused_stream_has_the_status_of_its_error() {
 async fn an_answer_counts_as_memory_until_it_was_read() {
     let member = TestMember::start().await;
     let memory = MemoryBudget::default();
-    let connection = Connection::new(Peer::Local, None, memory.clone());
+    let connection = Connection::new(RemoteAddress::Local, None, memory.clone());
     let caller = Caller::new(Arc::new(connection), &HeaderMap::new());
     let api = Arc::new(Api::new(member.handle.clone(), None).expect("threads"));
     let services = Services::new(api, member.shutdown.clone());

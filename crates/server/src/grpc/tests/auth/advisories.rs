@@ -6,7 +6,7 @@ use http::{HeaderMap, HeaderValue};
 use metastore_proto::etcdserverpb::request_op::Request as Operation;
 
 use super::*;
-use crate::api::caller::{Connection, Peer};
+use crate::api::caller::{Connection, RemoteAddress};
 use crate::api::memory_budget::MemoryBudget;
 use crate::api::{Api, Caller};
 
@@ -93,7 +93,7 @@ async fn cve_2018_16886_the_certificate_of_a_gateway_names_no_user() {
     let (member, _) = member_with_users().await;
     let api = Api::new(member.handle.clone(), None).expect("threads");
     let (certificate, memory) = (Some("ada".to_owned()), MemoryBudget::default());
-    let connection = Arc::new(Connection::new(Peer::Local, certificate, memory));
+    let connection = Arc::new(Connection::new(RemoteAddress::Local, certificate, memory));
     let read = async |key, headers: &HeaderMap| {
         let caller = Caller::new(Arc::clone(&connection), headers);
         api.range(&caller, get(key)).await.map(drop)

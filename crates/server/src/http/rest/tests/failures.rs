@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use super::super::calls::Calls;
 use super::super::keys;
 use super::*;
-use crate::api::caller::{Connection, Peer};
+use crate::api::caller::{Connection, RemoteAddress};
 use crate::api::memory_budget::MemoryBudget;
 use crate::api::{Api, Caller};
 use crate::grpc::Services;
@@ -19,7 +19,7 @@ async fn an_answer_counts_as_memory_until_it_was_sent() {
     assert_eq!(send(&member, "PUT /kv/a", &[], value).await.status, 204);
     let api = Arc::new(Api::new(member.handle.clone(), None).expect("threads"));
     let memory = MemoryBudget::default();
-    let connection = Arc::new(Connection::new(Peer::Local, None, memory.clone()));
+    let connection = Arc::new(Connection::new(RemoteAddress::Local, None, memory.clone()));
     let caller = Caller::new(connection, &HeaderMap::new());
     let services = Services::new(api, member.shutdown.clone());
     for path in ["/kv/a", "/kv/a?prefix"] {
