@@ -176,10 +176,10 @@ impl<B: Body<Data = Bytes> + Unpin> Body for MeasuredBody<B> {
     }
 }
 
-/// The body was sent completely, or the client has cancelled the request.
-impl<B> Drop for MeasuredBody<B> {
+/// The body was sent completely, or the client has cancelled the request, perhaps before its answer.
+impl Drop for RequestMeasurement {
     fn drop(&mut self) {
-        self.record.complete();
+        self.complete();
     }
 }
 

@@ -193,3 +193,27 @@ async fn monitoring_sees_no_prefixes_if_clients_need_certificates() {
         assert_eq!(get(monitoring, "/metrics").1.contains(PREFIX), is_shown, "{flag}");
     }
 }
+
+#[tokio::test]
+async fn a_request_that_is_cancelled_before_its_answer_is_counted() {
+    let member = Member::start(&[]);
+    let port = member.client_port;
+    let connection = raw_grpc::Connection::open(([127, 0, 0, 1], port).into(), 1 << 20).await;
+    let connection = connection.expect("connect");
+    let reaches = async |name: &str, code: &str, count| {
+        let labels = r#"grpc_method="Lock",grpc_service="v3lockpb.Lock",grpc_type="unary""#;
+        let (name, deadline) = (format!("{name}{{{code}{labels}}}"), Instant::now() + PATIENCE);
+        while value(&get(port, "/metrics").1, &name) != Some(count) {
+            assert!(Instant::now() < deadline, "{name} is not {count}");
+            tokio::task::yield_now().await;
+        }
+    };
+    let (path, requests) = ("/v3lockpb.Lock/Lock".to_owned(), vec![bytes::Bytes::new()]);
+    let lock = raw_grpc::Call { path, requests, ..Default::default() };
+    assert_eq!(connection.call(&lock).await.code, Some(0));
+    tokio::select! {
+        reply = connection.call(&lock) => panic!("{reply:?}"),
+        () = reaches("grpc_server_started_total", "", 2.0) => {}
+    }
+    reaches("grpc_server_handled_total", r#"grpc_code="Canceled","#, 1.0).await;
+}
