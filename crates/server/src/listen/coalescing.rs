@@ -10,11 +10,13 @@
 //!
 //! A client that does not read is not read either: otherwise it could send requests without end, and the HTTP/2
 //! library would keep all their answers. HTTP/2 asks clients to read at any time, so that nobody waits for ever.
+//!
+//! The library reads until the socket is empty. So a turn ends after some bytes, and the other connections of the thread run.
 
 use std::cell::Cell;
 use std::future::poll_fn;
 use std::io;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 
@@ -22,6 +24,9 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// Bytes that are sent together. A larger buffer saves no time: the kernel copies them in pieces anyway.
 const BUFFER_BYTES_MAX: usize = 64 << 10;
+
+/// Bytes after which a connection reads no more in this turn: less than a millisecond of work, also if they are headers.
+const READ_BYTES_PER_TURN: usize = 64 << 10;
 
 thread_local! {
     /// The buffer of the connections of a thread: one needs it from its first write until it has sent everything,
@@ -39,6 +44,8 @@ struct Buffered<S> {
     buffer: Vec<u8>,
     /// How much of `buffer` has been sent.
     sent: usize,
+    /// Bytes that were read since a read last had to wait.
+    read: usize,
 }
 
 impl<S> Clone for CoalescingWriter<S> {
@@ -49,7 +56,7 @@ impl<S> Clone for CoalescingWriter<S> {
 
 impl<S> CoalescingWriter<S> {
     pub(super) fn new(socket: S) -> CoalescingWriter<S> {
-        let buffered = Buffered { socket, buffer: Vec::new(), sent: 0 };
+        let buffered = Buffered { socket, buffer: Vec::new(), sent: 0, read: 0 };
         CoalescingWriter(Arc::new(Mutex::new(buffered)))
     }
 
@@ -138,7 +145,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for CoalescingWriter<S> {
     ) -> Poll<io::Result<()>> {
         let mut buffered = self.lock();
         ready!(buffered.poll_send(context))?;
-        Pin::new(&mut buffered.socket).poll_read(context, buffer)
+        let (read, before) = (std::mem::take(&mut buffered.read), buffer.filled().len());
+        if read >= READ_BYTES_PER_TURN {
+            // It wakes this task after the thread has polled its other sockets.
+            let _ = pin!(tokio::task::yield_now()).poll(context);
+            return Poll::Pending;
+        }
+        ready!(Pin::new(&mut buffered.socket).poll_read(context, buffer))?;
+        buffered.read = read + buffer.filled().len() - before;
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -180,6 +195,18 @@ mod tests {
         for room in [1, 7, 1000, 4096, 4100, 100_000] {
             assert_eq!(arriving(room, writes.clone()).await, writes.concat(), "room {room}");
         }
+    }
+
+    #[tokio::test]
+    async fn other_tasks_run_while_a_client_sends_without_a_pause() {
+        let (near, mut far) = tokio::io::duplex(1 << 20);
+        let mut bytes = vec![0; 4 * READ_BYTES_PER_TURN];
+        far.write_all(&bytes).await.expect("there is room");
+        let (mut socket, other) = (CoalescingWriter::new(near), tokio::spawn(async {}));
+        for frame in bytes.chunks_mut(16 << 10) {
+            socket.read_exact(frame).await.expect("it has arrived");
+        }
+        assert!(other.is_finished());
     }
 
     #[tokio::test]
