@@ -37,6 +37,8 @@ const STREAMS: usize = 10_000;
 const STREAMS_PER_CONNECTION: usize = 1000;
 /// A little less than is allowed.
 const HEADER_BYTES: usize = 60_000;
+/// The time in which the server opens or closes thousands of connections. Without it, the run "alone" would measure the latter.
+const SETTLE: Duration = Duration::from_secs(1);
 /// How often a thread looks whether it should end.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -114,9 +116,11 @@ pub(super) async fn measure(
                 _ => loaded.server.address,
             };
             let attack = Attack::start(kind, address).await?;
+            tokio::time::sleep(SETTLE).await;
             let beside_us = loaded.paced(pace).run().await?.p99_us();
             held_mib = held_mib.max(resident_mib(&loaded.server)? - before_mib);
             attack.stop()?;
+            tokio::time::sleep(SETTLE).await;
             let after_us = alone_us(loaded, pace).await?;
             ratios.push(beside_us / before_us.midpoint(after_us));
             before_us = after_us;
@@ -143,6 +147,9 @@ impl Attack {
         let (is_ready, ready) = oneshot::channel();
         let is_stopped = Arc::clone(&stop);
         let thread = std::thread::spawn(move || {
+            // Real ones have processors of their own. On Linux, this affects only the thread.
+            #[cfg(target_os = "linux")]
+            rustix::process::nice(10)?;
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             runtime.block_on(kind.run(address, &is_stopped, is_ready))
         });
