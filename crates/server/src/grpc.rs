@@ -100,6 +100,10 @@ impl Services {
         Services { api, shutdown, leader_loss }
     }
 
+    pub fn api(&self) -> &Api {
+        &self.api
+    }
+
     /// The duration above which a unary call is logged as slow.
     pub fn slow_request(&self) -> Duration {
         self.api.config().slow_request

@@ -89,9 +89,10 @@ impl Api {
     }
 
     /// Stores the user in the caller before a long wait, during which the token may expire.
-    pub(super) async fn with_principal(&self, caller: Caller) -> Result<Caller, EtcdError> {
-        let identified = Some(self.identify(&caller).await?);
-        Ok(Caller { identified, ..caller })
+    pub async fn with_principal(&self, caller: Caller) -> Result<Caller, EtcdError> {
+        let principal = self.identify(&caller).await?;
+        self.rates.load().check(&principal)?;
+        Ok(Caller { identified: Some(principal), ..caller })
     }
 
     /// Puts the renewal of a token into the log, unless one is on its way. No client waits for it: the next use of the token

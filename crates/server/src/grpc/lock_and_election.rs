@@ -9,15 +9,17 @@ use tonic::{Code, Status};
 use super::body::{GrpcBody, frame};
 use super::response::header;
 use super::shutdown_stream::ShutdownStream;
+use super::stream_end::StreamEnd;
 use super::{Call, RequestBody, ResponseFuture, message};
 use crate::api::{EtcdError, Reply};
 
 impl<B: RequestBody> Call<B> {
     pub(super) fn lock(self, method: &str) -> Option<ResponseFuture> {
+        let closed = self.ends().closed;
         Some(match method {
-            "Lock" => self.unary(async |api, caller, request| {
+            "Lock" => self.unary(async move |api, caller, request| {
                 let Reply { header: of, outcome: key } =
-                    api.lock(caller, request).await.map_err(status)?;
+                    wait(api.lock(caller, request), closed).await?;
                 message(lock_pb::LockResponse { header: header(of), key })
             }),
             "Unlock" => self.unary(async |api, caller, request| {
@@ -29,10 +31,11 @@ impl<B: RequestBody> Call<B> {
     }
 
     pub(super) fn election(self, method: &str) -> Option<ResponseFuture> {
+        let closed = self.ends().closed;
         Some(match method {
-            "Campaign" => self.unary(async |api, caller, request| {
+            "Campaign" => self.unary(async move |api, caller, request| {
                 let Reply { header: of, outcome } =
-                    api.campaign(caller, request).await.map_err(status)?;
+                    wait(api.campaign(caller, request), closed).await?;
                 message(election_pb::CampaignResponse { header: header(of), leader: Some(outcome) })
             }),
             "Proclaim" => self.unary(async |api, caller, request| {
@@ -60,6 +63,14 @@ impl<B: RequestBody> Call<B> {
             _ => return None,
         })
     }
+}
+
+/// Waits for a lock. A member that stops tells the client so, before it closes the connection.
+async fn wait<T>(
+    turn: impl Future<Output = Result<T, EtcdError>>,
+    end: StreamEnd,
+) -> Result<T, Status> {
+    end.token.run_until_cancelled(turn).await.ok_or_else(|| end.reason())?.map_err(status)
 }
 
 fn leader(reply: Reply<bytes::Bytes>) -> server_pb::LeaderResponse {

@@ -16,6 +16,8 @@ use crate::http::answer::AnswerMessages;
 pub(super) struct Calls {
     pub(super) services: Services,
     caller: Caller,
+    /// Whether streams end when the member has no leader.
+    pub(super) needs_leader: bool,
 }
 
 /// The messages of one answer.
@@ -23,12 +25,17 @@ pub(super) struct Messages(AnswerMessages);
 
 impl Calls {
     pub(super) fn new(services: Services, caller: Caller) -> Calls {
-        Calls { services, caller }
+        Calls { services, caller, needs_leader: false }
     }
 
     /// Uses this token from now on.
     pub(super) fn set_token(&mut self, token: &str) {
         self.caller.token = HeaderValue::from_str(token).ok();
+    }
+
+    /// Identifies the user once for all further calls, during which the token may expire.
+    pub(super) async fn with_principal(self) -> Result<Calls, Status> {
+        Ok(Calls { caller: self.services.api().with_principal(self.caller).await?, ..self })
     }
 
     /// For memory that this request needs beside those that it makes.
@@ -72,6 +79,9 @@ impl Calls {
         let headers = call.headers_mut();
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
         headers.insert(header::TE, HeaderValue::from_static("trailers"));
+        if self.needs_leader {
+            headers.insert("hasleader", HeaderValue::from_static("true"));
+        }
         let answer = AnswerMessages::request(&self.services, call, self.caller.clone()).await;
         answer.map(Messages)
     }

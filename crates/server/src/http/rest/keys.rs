@@ -109,6 +109,10 @@ async fn get(calls: Calls, key: Bytes, uri: &Uri, headers: &HeaderMap) -> Answer
     let Some(kv) = found.kvs.into_iter().next() else {
         return Err(Problem::not_found("there is no such key"));
     };
+    if matches!(condition(headers, &header::IF_MATCH)?, Some(Version::Revision(wanted)) if wanted != kv.mod_revision)
+    {
+        return Err(Problem::unmet_condition());
+    }
     if condition(headers, &header::IF_NONE_MATCH)? == Some(Version::Revision(kv.mod_revision)) {
         return Ok(
             (StatusCode::NOT_MODIFIED, [(header::ETAG, tag(kv.mod_revision))]).into_response()
@@ -248,8 +252,7 @@ async fn conditionally(
     let txn = pb::TxnRequest { compare, success, failure: Vec::new() };
     let done: pb::TxnResponse = calls.call(TXN, &txn).await?;
     if !done.succeeded {
-        let detail = "the key is not in the state that the request asks for";
-        return Err(Problem::new(StatusCode::PRECONDITION_FAILED, detail));
+        return Err(Problem::unmet_condition());
     }
     let response = done.responses.into_iter().next().and_then(|response| response.response);
     Ok((done.header.unwrap_or_default().revision, response))

@@ -35,6 +35,7 @@ pub(super) async fn lock(calls: Calls, request: Request) -> Answer {
     let name = rest_of_path(request.uri(), "/locks/");
     let ttl = parameters.number("ttl")?.unwrap_or(LOCK_TTL_DEFAULT);
     let wait = parameters.number("wait")?.unwrap_or(LOCK_WAIT_MAX).min(LOCK_WAIT_MAX);
+    let calls = calls.with_principal().await?;
     let pb::LeaseGrantResponse { id: lease, ttl, .. } = grant_for(&calls, ttl).await?;
     let mut guard = LeaseGuard { calls: calls.clone(), lease: Some(lease) };
     let answer = tokio::select! {

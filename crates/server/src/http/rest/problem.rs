@@ -31,6 +31,11 @@ impl Problem {
         Problem::new(StatusCode::NOT_FOUND, detail)
     }
 
+    pub(super) fn unmet_condition() -> Problem {
+        let detail = "the key is not in the state that the request asks for";
+        Problem::new(StatusCode::PRECONDITION_FAILED, detail)
+    }
+
     /// Whether only the state of the key was wrong.
     pub(super) fn is_unmet_condition(&self) -> bool {
         self.status == StatusCode::PRECONDITION_FAILED
@@ -51,8 +56,10 @@ impl From<Status> for Problem {
         // The text decides: as in etcd, locks and watches report all errors without their codes.
         let known = EtcdError::ALL.iter().find(|error| status.message().ends_with(error.text()));
         let code = match known {
-            // A client without a user, or with a wrong password, should log in.
-            Some(EtcdError::UserEmpty | EtcdError::AuthFailed) => StatusCode::UNAUTHORIZED,
+            // A client without a user, with a wrong password or with an old token should log in.
+            Some(EtcdError::UserEmpty | EtcdError::AuthFailed | EtcdError::AuthOldRevision) => {
+                StatusCode::UNAUTHORIZED
+            }
             Some(EtcdError::TooManyRequests) => StatusCode::TOO_MANY_REQUESTS,
             // No refusal: the write that reaches the quota is applied.
             Some(EtcdError::NoSpace) => StatusCode::INSUFFICIENT_STORAGE,

@@ -69,6 +69,22 @@ async fn ask(member: &TestMember, request: &str) -> Reply {
     send(member, request, &[], "").await
 }
 
+/// Waits until a list in the answer to `request` has this length.
+async fn wait_for(
+    member: &TestMember,
+    headers: &[(&str, &str)],
+    request: &str,
+    list: &str,
+    count: usize,
+) {
+    let begun = Instant::now();
+    while send(member, request, headers, "").await.json()[list].as_array().map(Vec::len)
+        != Some(count)
+    {
+        assert!(begun.elapsed() < PATIENCE, "not {count} {list}");
+    }
+}
+
 #[tokio::test]
 async fn a_key_is_written_read_and_deleted_under_conditions() {
     let member = TestMember::start().await;
@@ -85,6 +101,7 @@ async fn a_key_is_written_read_and_deleted_under_conditions() {
     assert_eq!(ask(&member, "GET /kv//a%20b?rev=2").await.body, "1");
     let unchanged = send(&member, "GET /kv//a%20b", &[("if-none-match", "\"3\"")], "").await;
     assert_eq!(unchanged.status, 304);
+    assert_eq!(send(&member, "GET /kv//a%20b", &[("if-match", "\"2\"")], "").await.status, 412);
     let history = ask(&member, "GET /kv//a%20b?history").await.json();
     let values: Vec<&Value> =
         history["items"].as_array().expect("a list").iter().map(|item| &item["value"]).collect();

@@ -28,7 +28,7 @@ const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 
 /// Watches from `revision` on, or after the event that a client has seen last, or from now on.
 pub(super) async fn answer(
-    calls: Calls,
+    mut calls: Calls,
     key: Bytes,
     range_end: Bytes,
     revision: i64,
@@ -61,6 +61,8 @@ pub(super) async fn answer(
         ..pb::WatchCreateRequest::default()
     };
     let request = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+    // A member that is cut off would stay silent, and its client would not try another one.
+    calls.needs_leader = true;
     let path = "/etcdserverpb.Watch/Watch";
     let mut messages = calls.begin(path, &[request.encode_to_vec()]).await?;
     let created: Option<pb::WatchResponse> = messages.next().await?;

@@ -6,19 +6,23 @@ use axum::body::Body;
 use http::HeaderMap;
 use tower::ServiceExt as _;
 
-use super::{Reply, TestMember, ask, send};
+use super::{Reply, TestMember, ask, send, wait_for};
 use crate::api::Api;
 use crate::api::caller::{Caller, Connection, RemoteAddress};
 use crate::api::memory_budget::MemoryBudget;
-use crate::config::RestAccess;
+use crate::config::{Config, RestAccess};
 use crate::grpc::Services;
 use crate::http::{Origins, router};
 
 /// A member with the users root and ada. Ada may read and write the keys that begin with "a".
 async fn member_with_users(rest: RestAccess) -> TestMember {
+    member_with_users_and(|config| config.rest = rest).await
+}
+
+async fn member_with_users_and(change: impl FnOnce(&mut Config)) -> TestMember {
     let member = TestMember::with(|config| {
         config.auth.bcrypt_cost = 4;
-        config.rest = rest;
+        change(config);
     })
     .await;
     for (path, body) in [
@@ -100,4 +104,32 @@ async fn a_page_of_another_origin_does_not_act_with_the_certificate_of_its_user(
         let answer = router.clone().oneshot(request).await.expect("never fails");
         assert_eq!(answer.status(), status, "{origin}");
     }
+}
+
+#[tokio::test]
+async fn a_client_gets_its_lock_although_its_token_has_ended_while_it_waited() {
+    let key = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&key, [b'k'; 32]).expect("written");
+    let flag = format!("--auth-token=jwt,sign-method=HS256,priv-key={}", key.path().display());
+    let jwt = Config::from_flags(&[&flag]).expect("good flags").config.auth.jwt;
+    let member =
+        member_with_users_and(|config| (config.rest, config.auth.jwt) = (RestAccess::On, jwt))
+            .await;
+    let root = [("authorization", "Basic cm9vdDpy")];
+    let held = send(&member, "POST /locks/a", &root, "").await;
+    let release = async {
+        wait_for(&member, &root, "GET /kv/a/?prefix", "items", 2).await;
+        let login = r#"{"name":"root","password":"r"}"#;
+        let login = send(&member, "POST /v3/auth/authenticate", &[], login).await.json();
+        let token = [("authorization", login["token"].as_str().expect("a token"))];
+        send(&member, "POST /v3/auth/role/add", &token, r#"{"name":"b"}"#).await;
+        assert_eq!(
+            send(&member, "GET /kv/a", &token, "").await.status,
+            401,
+            "all tokens have ended"
+        );
+        send(&member, &format!("DELETE {}", held.header("location")), &root, "").await
+    };
+    let (waited, released) = tokio::join!(send(&member, "POST /locks/a", &root, ""), release);
+    assert_eq!((waited.status, released.status), (201, 204), "{}", waited.body);
 }

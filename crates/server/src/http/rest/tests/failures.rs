@@ -78,16 +78,31 @@ async fn a_lock_with_a_name_of_any_bytes_is_released() {
 #[tokio::test]
 async fn a_client_that_stops_waiting_for_a_lock_leaves_no_lease() {
     let member = TestMember::start().await;
-    let wait_for = async |request, list: &str, count| {
-        let begun = Instant::now();
-        while ask(&member, request).await.json()[list].as_array().map(Vec::len) != Some(count) {
-            assert!(begun.elapsed() < PATIENCE, "not {count} {list}");
-        }
-    };
     ask(&member, "POST /locks/one?ttl=1000").await;
     tokio::select! {
         reply = ask(&member, "POST /locks/one?ttl=1000") => panic!("{}", reply.body),
-        () = wait_for("GET /kv/one/?prefix", "items", 2) => {}
+        () = wait_for(&member, &[], "GET /kv/one/?prefix", "items", 2) => {}
     }
-    wait_for("GET /leases", "leases", 1).await;
+    wait_for(&member, &[], "GET /leases", "leases", 1).await;
+}
+
+#[tokio::test]
+async fn a_member_that_stops_answers_those_that_wait_for_a_lock() {
+    let member = TestMember::start().await;
+    ask(&member, "POST /locks/one").await;
+    let stop = async {
+        wait_for(&member, &[], "GET /kv/one/?prefix", "items", 2).await;
+        member.shutdown.closed.cancel();
+    };
+    assert_eq!(tokio::join!(ask(&member, "POST /locks/one?wait=30"), stop).0.status, 503);
+}
+
+#[tokio::test]
+async fn a_watch_ends_on_a_member_without_a_leader() {
+    let member = TestMember::start().await;
+    let events = begin(&member, "GET /kv/a?watch", &[], "").await.into_body();
+    member.lose_leader();
+    let events = tokio::time::timeout(PATIENCE, events.collect()).await.expect("it ends");
+    let end = b"event: error\ndata: {\"detail\":\"etcdserver: no leader\"}\n\n";
+    assert!(events.expect("the whole body").to_bytes().ends_with(end));
 }
