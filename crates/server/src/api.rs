@@ -233,8 +233,11 @@ impl Api {
             return self.store.propose(operation, &caller.notes).await;
         };
         let (action, principal) = (operation.request().action(), operation.principal().clone());
-        let record = self.begin_audit(caller, Some(principal), action);
+        let mut record = self.begin_audit(caller, Some(principal), action);
         let reply = self.store.propose(operation, &caller.notes).await;
+        if let Ok(Reply { outcome: Outcome::Txn(txn), .. }) = &reply {
+            record.set_succeeded(txn.succeeded);
+        }
         record.end(reply.as_ref().map(|reply| reply.header.revision).map_err(|error| *error));
         reply
     }

@@ -86,6 +86,13 @@ pub(super) struct PendingRecord<'a> {
 }
 
 impl PendingRecord<'_> {
+    /// Notes which branch of a transaction was executed. The record names the keys of both.
+    pub(super) fn set_succeeded(&mut self, succeeded: bool) {
+        if let Some(action) = &mut self.action {
+            action.succeeded = Some(succeeded);
+        }
+    }
+
     pub(super) fn end(mut self, result: Result<i64, EtcdError>) {
         if let Some(action) = self.action.take() {
             self.api.audit_request(self.caller, self.principal.as_ref(), || action, result);
@@ -122,14 +129,12 @@ impl Audited for Operation {
             },
             Operation::LeaseGrant(grant) => lease("LeaseGrant", grant.id),
             Operation::LeaseRevoke(revoke) => lease("LeaseRevoke", revoke.id),
-            Operation::Compact(_) => admin("Compact"),
+            Operation::Compact(compact) => admin("Compact").on([compact.revision.to_string()]),
             Operation::Alarm(alarm) if alarm.action == 0 => Action::new(AuditLevel::All, "Alarm"),
             Operation::Alarm(_) => admin("Alarm"),
-            Operation::MemberUpdate(update) => admin("MemberUpdate").with(
-                Access::On,
-                format!("{:x}", update.member).as_bytes(),
-                b"",
-            ),
+            Operation::MemberUpdate(update) => {
+                admin("MemberUpdate").on([format!("{:x}", update.member)]).on(&update.peer_urls)
+            }
             Operation::Downgrade(_) => admin("Downgrade"),
             Operation::Auth(change) => change.operation.as_ref().map_or(admin("Auth"), auth_action),
             Operation::Range(range) => range.action(),
@@ -162,8 +167,12 @@ fn auth_action(operation: &AuthOperation) -> Action {
         AuthOperation::GrantPermission(grant) => {
             let mut action = on("RoleGrantPermission", &grant.role);
             if let Some(given) = &grant.permission {
-                let access = if given.kind == 0 { Access::Read } else { Access::Write };
-                action.add(access, &given.key, &given.range_end);
+                // The kinds are read, write, and both.
+                for (access, other_kind) in [(Access::Read, 1), (Access::Write, 0)] {
+                    if given.kind != other_kind {
+                        action.add(access, &given.key, &given.range_end);
+                    }
+                }
             }
             action
         }
@@ -245,13 +254,12 @@ impl Audited for Query {
 
 impl Audited for MemberChange {
     fn action(&self) -> Action {
-        let name = match self {
-            MemberChange::Add(_) => "MemberAdd",
-            MemberChange::Remove(_) => "MemberRemove",
-            MemberChange::Promote(_) => "MemberPromote",
-        };
-        let id = format!("{:x}", self.member().0);
-        Action::new(AuditLevel::Admin, name).with(Access::On, id.as_bytes(), b"")
+        let on = |name| Action::new(AuditLevel::Admin, name).on([format!("{:x}", self.member().0)]);
+        match self {
+            MemberChange::Add(member) => on("MemberAdd").on(&member.peer_urls),
+            MemberChange::Remove(_) => on("MemberRemove"),
+            MemberChange::Promote(_) => on("MemberPromote"),
+        }
     }
 }
 

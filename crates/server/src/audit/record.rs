@@ -17,6 +17,8 @@ pub struct Action {
     pub level: AuditLevel,
     /// The name of the call.
     pub name: &'static str,
+    /// See [`Record::succeeded`].
+    pub succeeded: Option<bool>,
     /// The first keys that it reads and writes.
     keys: Vec<String>,
     further: BTreeMap<Access, FurtherKeys>,
@@ -43,7 +45,7 @@ pub enum Access {
 
 impl Action {
     pub fn new(level: AuditLevel, name: &'static str) -> Action {
-        Action { level, name, keys: Vec::new(), further: BTreeMap::new() }
+        Action { level, name, succeeded: None, keys: Vec::new(), further: BTreeMap::new() }
     }
 
     /// Only the name, for a caller that could not be identified.
@@ -57,7 +59,12 @@ impl Action {
         self
     }
 
-    /// The same.
+    /// Adds names of things other than keys.
+    pub fn on(self, names: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Action {
+        names.into_iter().fold(self, |action, name| action.with(Access::On, name.as_ref(), b""))
+    }
+
+    /// Like [`Action::with`].
     pub fn add(&mut self, access: Access, key: &[u8], range_end: &[u8]) {
         let [key, range_end] =
             [key, range_end].map(|bytes| &bytes[..bytes.len().min(AUDIT_KEY_BYTES)]);
@@ -115,6 +122,9 @@ pub struct Record {
     pub from: Option<String>,
     /// `ok`, or the error that the client got.
     pub result: String,
+    /// Whether the conditions of a transaction that may write were met.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub succeeded: Option<bool>,
     /// The revision of the store after the action; 0 if it was refused.
     pub revision: i64,
 }
@@ -129,6 +139,7 @@ impl Record {
         Record {
             time: line::timestamp(OffsetDateTime::now_utc()),
             action: action.name.to_owned(),
+            succeeded: action.succeeded,
             keys: action.into_keys(),
             user: user.map(str::to_owned),
             from: from.map(|from| from.to_string()),

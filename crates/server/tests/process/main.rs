@@ -10,6 +10,7 @@
 //!
 //! Answers to requests are tested in `tests/compat` and `tests/clients`, kills in `tests/crash`.
 
+mod audit;
 #[allow(dead_code, reason = "the tests of TLS use the rest")]
 #[path = "../../src/tls/tests/authority.rs"]
 mod authority;
