@@ -102,7 +102,7 @@ const LIMITS: &[Flag] = &[
     works("max-unread-bytes", Uint, "536870912", "Memory of large answers that clients have not read, above which no further one begins. Streams have as much again."),
     works("max-header-bytes", Uint32, "65536", "Maximum size of the headers of a request."),
     works("max-reset-streams", Uint32, "1000", "Maximum number of requests on a connection that are cancelled before the member has looked at them."),
-    works("request-receive-timeout", Duration, "1m0s", "Time in which a client must send the whole of a request. 0s means no limit."),
+    reloaded("request-receive-timeout", Duration, "1m0s", "Time in which a client must send the whole of a request. 0s means no limit."),
     reloaded("max-watches", Uint, "10000000", "Maximum number of watches of this member, each a few hundred bytes of memory."),
     reloaded("max-watches-per-stream", Uint, "1000000", "Maximum number of watches on one stream."),
     reloaded("max-leases", Uint, "10000000", "Number of leases in the cluster above which no further one is granted."),
