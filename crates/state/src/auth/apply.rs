@@ -188,7 +188,7 @@ impl State {
         }
         let mut row = self.role(&grant.role)?.clone();
         match find(&row, &granted.key, &granted.range_end) {
-            Ok(at) if row.permissions[at] == granted => return Ok(Changed::No),
+            // As in etcd, this counts as a change even if it is the same permission.
             Ok(at) => row.permissions[at] = granted,
             Err(at) => row.permissions.insert(at, granted),
         }
