@@ -34,11 +34,9 @@ fn main() -> ExitCode {
     let ended = run::run(&loaded);
     // The reason for the end is the last line: everything before it is written first.
     drop(log);
-    match ended {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            tracing::error!(target: telemetry::FATAL, "{error:#}");
-            ExitCode::FAILURE
-        }
+    if let Err(error) = &ended {
+        tracing::error!(target: telemetry::FATAL, "{error:#}");
     }
+    // A normal exit destroys the static objects of RocksDB, and a hash or a backup that still reads from it would crash.
+    signal_hook::low_level::exit(i32::from(ended.is_err()))
 }

@@ -18,6 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::num::NonZeroU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::JoinHandle;
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -77,6 +78,7 @@ struct Shared {
     member: MemberId,
     dialer: Dialer,
     runtime: Handle,
+    thread: Mutex<Option<JoinHandle<()>>>,
     events: PeerEvents,
     /// The members as applied here.
     members: Mutex<Members>,
@@ -126,13 +128,17 @@ impl Peers {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let (closed, handle) = (CancellationToken::new(), runtime.handle().clone());
         let end = closed.clone();
-        let run = move || runtime.block_on(end.cancelled());
-        std::thread::Builder::new().name("peers".to_owned()).spawn(run)?;
+        let run = move || {
+            runtime.block_on(end.cancelled());
+            runtime.shutdown_background();
+        };
+        let thread = std::thread::Builder::new().name("peers".to_owned()).spawn(run)?;
         Ok(Peers(Arc::new(Shared {
             cluster: parts.cluster,
             member: parts.member,
             dialer: parts.dialer,
             runtime: handle,
+            thread: Mutex::new(Some(thread)),
             events: parts.events,
             members: Mutex::default(),
             links: Mutex::default(),
@@ -263,10 +269,14 @@ impl Peers {
         self.0.dialer.tls()
     }
 
-    /// Ends all connections.
+    /// Ends all connections, and waits until their tasks are dropped: they keep the engine open.
     pub fn close(&self) {
         self.0.closed.cancel();
         lock(&self.0.links).clear();
+        if let Some(thread) = lock(&self.0.thread).take() {
+            // A panic was logged when it happened.
+            let _ = thread.join();
+        }
     }
 
     fn report(&self, input: ConsensusInput) {
