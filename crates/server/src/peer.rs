@@ -156,7 +156,13 @@ impl Peers {
 
     /// Keeps connections to these members, and to those that this one has not learned of.
     pub fn set_members(&self, members: &Members) {
-        *lock(&self.0.members) = members.clone();
+        let before = std::mem::replace(&mut *lock(&self.0.members), members.clone());
+        // A member that has named its old URLs has left them now.
+        let urls = |members: &Members, id| members.get(id).map(|member| parse(&member.peer_urls));
+        lock(&self.0.announced).retain(|id, named| {
+            let old = urls(&before, *id);
+            old.as_ref() != Some(named) || old == urls(members, *id)
+        });
         let mut links = lock(&self.0.links);
         links.retain(|id, link| match members.get(*id) {
             Some(member) => link.has_urls(&member.peer_urls),

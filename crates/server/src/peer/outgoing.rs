@@ -211,8 +211,10 @@ impl LaneTask {
     /// The URLs of the member take turns with those that it has named itself.
     fn url(&self, attempt: usize) -> Option<Url> {
         let announced = lock(&self.peers.0.announced);
+        let needs_tls = self.urls.iter().all(Url::is_tls);
+        let announced = announced.get(&self.to).into_iter().flatten();
         let urls: Vec<&Url> =
-            self.urls.iter().chain(announced.get(&self.to).into_iter().flatten()).collect();
+            self.urls.iter().chain(announced.filter(|url| url.is_tls() || !needs_tls)).collect();
         urls.get(attempt % urls.len().max(1)).copied().cloned()
     }
 
