@@ -62,7 +62,7 @@ impl Clock {
     }
 
     /// The cluster time at the newest reading.
-    pub(super) fn now(&self) -> ClusterTime {
+    pub fn now(&self) -> ClusterTime {
         self.at(self.now_ms)
     }
 }

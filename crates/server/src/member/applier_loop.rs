@@ -152,22 +152,27 @@ impl ApplierLoop {
         self.status.is_learner.store(is_learner, Ordering::Release);
     }
 
-    /// Takes the messages and lets the applier run.
+    /// The cluster time now.
+    pub fn read_clock(&self, clock: Clock) -> ClusterTime {
+        clock.at(u64::try_from(self.started.elapsed().as_millis()).expect("below 2^64 ms"))
+    }
+
+    /// Takes the messages and lets the applier run. `now` is the time at which the thread has last read its inbox. With a
+    /// later time, leases would expire whose keep-alives wait there.
     ///
     /// # Errors
     /// The engine failed, or a committed entry cannot be read: the member must stop.
     pub fn turn(
         &mut self,
-        clock: Clock,
+        now: ClusterTime,
         messages: &mut Vec<ApplierMessage>,
     ) -> Result<(), CoreError> {
         for message in messages.drain(..) {
             self.take(message)?;
         }
-        let now_ms = u64::try_from(self.started.elapsed().as_millis()).expect("below 2^64 ms");
         let begun = self.outputs.slow.begin();
         self.outputs.streams.begin_turn(begun);
-        self.applier.turn(clock.at(now_ms), &mut self.inbox, &mut self.outputs)?;
+        self.applier.turn(now, &mut self.inbox, &mut self.outputs)?;
         self.outputs.slow.end(begun);
         self.outputs.times.end();
         let leases = self.applier.state().leases().len();

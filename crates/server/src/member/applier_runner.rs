@@ -56,7 +56,7 @@ impl ApplierRunner {
     ) -> Result<bool, CoreError> {
         match self {
             ApplierRunner::CoreThread(applier) => {
-                applier.turn(clock, messages)?;
+                applier.turn(clock.now(), messages)?;
                 Ok(applier.take_consensus_inputs(inputs))
             }
             ApplierRunner::OwnThread(applier) => {
@@ -177,7 +177,7 @@ fn run(
             messages.extend(batch.messages);
         }
         if let Some(clock) = clock {
-            applier.turn(clock, &mut messages)?;
+            applier.turn(applier.read_clock(clock), &mut messages)?;
         }
         if applier.take_consensus_inputs(&mut inputs) {
             // A core thread that has ended needs nothing.

@@ -291,8 +291,10 @@ impl Core {
         if let Some(round) = self.reads.begin_round() {
             self.consensus_inbox.push_back(ConsensusInput::ReadIndex(round));
         }
+        // Time stands still until the inbox is read again: see `ApplierLoop::turn`.
+        let now_ms = u64::try_from(self.started.elapsed().as_millis()).expect("below 2^64 ms");
         loop {
-            self.consensus_turn()?;
+            self.consensus_turn(now_ms)?;
             let clock = self.consensus.clock();
             // Inputs that the consensus has left in its inbox wait for the disk, not for another turn.
             let is_check_due = std::mem::take(&mut self.is_check_due);
@@ -309,10 +311,8 @@ impl Core {
         self.applier.maintain()
     }
 
-    fn consensus_turn(&mut self) -> Result<(), CoreError> {
+    fn consensus_turn(&mut self, now_ms: u64) -> Result<(), CoreError> {
         let now = Instant::now();
-        let since_start = now.saturating_duration_since(self.started);
-        let now_ms = u64::try_from(since_start.as_millis()).expect("below 2^64 ms");
         let Core { consensus, disk, to_applier, reads, peers, log_reader, status, .. } = self;
         let (entry_times, installing) = (&mut self.entry_times, &mut self.installing);
         let (mut appended, mut failed, mut is_removed) = (None, None, false);
