@@ -22,15 +22,9 @@ impl Api {
         request: CampaignRequest,
     ) -> Result<Reply<LeaderKey>, EtcdError> {
         let CampaignRequest { name, lease, value } = request;
-        let api = Arc::clone(&self);
-        let joined = QueuedKey::join(self, caller.clone(), &name, lease, value.clone());
-        let mut participant = joined.await?;
+        let mut participant = QueuedKey::join(self, caller, &name, lease, value).await?;
         let (key, rev) = (participant.key.clone(), participant.create_revision);
         let leader = LeaderKey { name: name.clone(), key, rev, lease: participant.lease };
-        if participant.value_before.as_ref().is_some_and(|before| *before != value) {
-            let leader = Some(leader.clone());
-            api.proclaim(&caller, ProclaimRequest { leader, value }).await?;
-        }
         participant.wait_for_turn(&name).await?;
         // The header is that of the transaction above, as in etcd, however long the wait was.
         Ok(Reply { header: participant.header, outcome: leader })

@@ -8,6 +8,9 @@
 //!
 //! Each key waits only for the one before it, so that a release wakes one client. The keys are those of etcd's Go client, whose
 //! programs can take part. Everything is done with the rights of the caller, by the calls that a client would use.
+//!
+//! A repeated request finds the key of the first one, whose member may still try to delete it. So each request writes the key,
+//! and deletes it only if no other request has written it since.
 
 use std::sync::Arc;
 
@@ -38,16 +41,14 @@ pub(super) struct QueuedKey {
     pub(super) lease: i64,
     /// When the key was created.
     pub(super) create_revision: i64,
-    /// The header of the transaction that has created or found the key.
+    /// The header of the transaction in which this request has written the key.
     pub(super) header: Header,
-    /// The value, if the key existed before.
-    pub(super) value_before: Option<Bytes>,
-    /// Whether it is deleted when this is dropped: this request has created it, and waits.
+    /// Whether it is deleted when this is dropped: no request has got the lock with it.
     is_temporary: bool,
 }
 
 impl QueuedKey {
-    /// Creates the key for a name and a lease, or finds it.
+    /// Creates the key for a name and a lease, or writes it again.
     ///
     /// A client may leave at any moment. So the key is created by a task of its own, which drops the result if nobody waits
     /// for it any more.
@@ -76,27 +77,17 @@ impl QueuedKey {
         let key = key_of(&name, lease);
         let get = pb::RangeRequest { key: key.clone(), ..pb::RangeRequest::default() };
         let put = pb::PutRequest { key: key.clone(), value, lease, ..pb::PutRequest::default() };
-        let txn = pb::TxnRequest {
-            failure: vec![op(Request::RequestRange(get))],
-            ..if_created_at(key.clone(), 0, Request::RequestPut(put))
-        };
-        let Reply { header, outcome } = api.txn(&caller, txn).await?;
-        // Another request of the same client may hold the lock already, or wait for it.
-        let is_temporary = outcome.succeeded;
-        let before = if outcome.succeeded { None } else { first_key(&outcome, 0) };
+        let put = Request::RequestPut(put);
+        let again =
+            [put.clone(), Request::RequestRange(get), Request::RequestRange(first_created(&name))];
+        let txn =
+            pb::TxnRequest { failure: again.map(op).into(), ..if_created_at(key.clone(), 0, put) };
+        let Reply { header, outcome } = api.txn_with_limit(&caller, txn, usize::MAX).await?;
         let create_revision =
-            before.as_ref().map_or(outcome.revision.0, |before| before.create_revision);
-        let value_before = before.map(|before| before.value);
-        Ok(QueuedKey {
-            api,
-            caller,
-            key,
-            lease,
-            create_revision,
-            header,
-            value_before,
-            is_temporary,
-        })
+            first_key(&outcome, 1).map_or(header.revision, |own| own.create_revision);
+        // Another request of the same client may hold the lock already.
+        let is_temporary = first_key(&outcome, 2).is_none_or(|first| first.key != key);
+        Ok(QueuedKey { api, caller, key, lease, create_revision, header, is_temporary })
     }
 
     /// Waits until no older key exists under `name`. Then the key stays when this is dropped.
@@ -121,10 +112,10 @@ impl QueuedKey {
             let own = own.filter(|own| own.create_revision == self.create_revision);
             let own = own.ok_or(EtcdError::SessionExpired)?;
             let Some(previous) = first_key(&outcome, 1) else {
-                if !self.is_temporary && own.mod_revision == own.create_revision {
+                self.is_temporary = false;
+                if own.mod_revision != self.header.revision {
                     return self.take_over().await;
                 }
-                self.is_temporary = false;
                 return Ok(if has_waited { header } else { self.header });
             };
             wait_for_deletion(&self.api, &self.caller, &previous).await?;
@@ -132,8 +123,7 @@ impl QueuedKey {
         }
     }
 
-    /// Writes a key again that another request has created. If that request was cancelled, its member may still try to delete
-    /// the key, which would give the lock to a second client. It deletes only a key that has not changed.
+    /// Writes the key once more after a later request has written it, so that this one cannot delete it.
     async fn take_over(&self) -> Result<Header, EtcdError> {
         let (key, lease) = (self.key.clone(), self.lease);
         let put =
@@ -150,7 +140,7 @@ impl Drop for QueuedKey {
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
             let api = Arc::clone(&self.api);
-            runtime.spawn(api.delete_own(self.key.clone(), self.create_revision));
+            runtime.spawn(api.delete_own(self.key.clone(), self.header.revision));
         }
     }
 }
@@ -170,10 +160,10 @@ impl Api {
     ///
     /// A client that has given up usually goes on renewing its lease, so that the key would block the lock for ever. And it
     /// often gives up because the cluster has no leader or is overloaded. So one attempt is not enough.
-    async fn delete_own(self: Arc<Api>, key: Bytes, create_revision: i64) {
-        let mut txn = delete_if_created_at(key, create_revision);
+    async fn delete_own(self: Arc<Api>, key: Bytes, mod_revision: i64) {
+        let mut txn = delete_if_created_at(key, mod_revision);
         txn.compare[0].target = CompareTarget::Mod.into();
-        txn.compare[0].target_union = Some(TargetUnion::ModRevision(create_revision));
+        txn.compare[0].target_union = Some(TargetUnion::ModRevision(mod_revision));
         let txn = validate::txn(txn, 1).expect("one operation on one key is valid");
         for _ in 0..LOCK_CLEANUP_ATTEMPTS_MAX {
             match self.store.propose_as_member(Operation::Txn(txn.clone())).await {
@@ -182,7 +172,7 @@ impl Api {
             }
         }
         tracing::warn!(
-            create_revision,
+            mod_revision,
             "the key of a cancelled lock request stays until its lease ends"
         );
     }
@@ -308,6 +298,23 @@ mod tests {
         repeated.wait_for_turn(b"a").await.expect("it has the lock");
         api.delete_own(cancelled.key.clone(), cancelled.create_revision).await;
         repeated.wait_for_turn(b"a").await.expect("it still has the lock");
+    }
+
+    #[tokio::test]
+    async fn a_repeated_request_keeps_the_place_of_the_first_and_leaves_it_when_it_is_cancelled() {
+        let member = TestMember::start().await;
+        let (holder, first, mut last) =
+            (join(&member).await, join(&member).await, join(&member).await);
+        let (api, caller) = (Arc::clone(&first.api), first.caller.clone());
+        let repeated =
+            QueuedKey::join(Arc::clone(&api), caller.clone(), b"a", first.lease, "new".into());
+        let repeated = repeated.await.expect("found");
+        Arc::clone(&api).delete_own(first.key.clone(), first.header.revision).await;
+        assert_eq!(api.range(&caller, first_created(b"a")).await.expect("read").outcome.count, 3);
+        drop((repeated, holder));
+        let before_expiry = Duration::from_secs(LEASE_TTL_S.unsigned_abs() / 2);
+        let turn = tokio::time::timeout(before_expiry, last.wait_for_turn(b"a")).await;
+        turn.expect("both keys are deleted").expect("the last one is not");
     }
 
     #[tokio::test]
