@@ -11,7 +11,7 @@ use state::members::MemberChange;
 use state::types::RangeEnd;
 
 use super::authorize::{
-    AuthStatus, Maintenance, MemberList, PasswordHash, RoleDetails, RootOnly, UserDetails,
+    AuthStatus, LongWait, Maintenance, MemberList, PasswordHash, RoleDetails, RootOnly, UserDetails,
 };
 use super::caller::RemoteAddress;
 use super::{Api, Caller, EtcdError};
@@ -208,6 +208,12 @@ fn txn_action(txn: &Txn, level: AuditLevel) -> Action {
     let mut action = Action::new(level, "Txn");
     add(&mut action, txn);
     action
+}
+
+impl Audited for LongWait {
+    fn action(&self) -> Action {
+        Action::new(AuditLevel::All, "Lock or Election")
+    }
 }
 
 impl Audited for Txn {

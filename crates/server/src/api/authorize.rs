@@ -171,6 +171,17 @@ impl RequiresPermission for AuthStatus {
     }
 }
 
+/// To wait for a lock or a leader. Each of its reads and writes is checked by itself.
+pub(super) struct LongWait;
+
+impl RequiresPermission for LongWait {
+    const IS_AUDITED_LATER: bool = true;
+
+    fn check(&self, _rights: &Rights) -> Result<(), Refusal> {
+        Ok(())
+    }
+}
+
 /// A call that only holders of the role root may make. The field is its name in the audit log.
 pub(super) struct RootOnly(pub(super) &'static str);
 

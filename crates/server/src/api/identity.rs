@@ -18,6 +18,7 @@ use state::auth::Auth;
 use state::command::auth::{self, AuthOperation, RenewTokens};
 use state::command::{Operation, Principal, User};
 
+use super::authorize::LongWait;
 use super::limits::TOKEN_RENEWALS_PER_LIFETIME;
 use super::{Api, Caller, EtcdError};
 
@@ -90,8 +91,7 @@ impl Api {
 
     /// Stores the user in the caller before a long wait, during which the token may expire.
     pub async fn with_principal(&self, caller: Caller) -> Result<Caller, EtcdError> {
-        let principal = self.identify(&caller).await?;
-        self.rates.load().check(&principal)?;
+        let (_, principal) = self.authorize(&caller, LongWait).await?.into_parts();
         Ok(Caller { identified: Some(principal), ..caller })
     }
 

@@ -110,7 +110,8 @@ impl Passwords {
         let turn = self.queue.wait(&connection.logins, address).await?;
         // Another login of the same user may have verified this password meanwhile.
         if self.verified.get(&hash) == Some(digest) {
-            self.failures.remove(&attempt);
+            self.failures
+                .insert(attempt, Failures { mismatches: 0, ..self.recent_failures(&attempt) });
             return Ok(());
         }
         let (password, checked) = (password.to_owned(), hash.clone());
