@@ -78,6 +78,7 @@ use crate::member::revision_times::RevisionTimes;
 use crate::memory;
 use crate::telemetry::metrics::METRICS;
 use audit::Audited as _;
+use authorize::Authorized;
 use identity::TokenRenewals;
 use memory_budget::ResponseMemory;
 use passwords::Passwords;
@@ -175,8 +176,7 @@ impl Api {
         self.store.status().leader != 0
     }
 
-    /// Refuses a request that would grow the data while memory is scarce, or beyond the quota. The latter raises the NOSPACE
-    /// alarm, unless the caller may not execute the `operation`: an alarm stops the writes of everybody.
+    /// Refuses a request that would grow the data while memory is scarce, or beyond the quota.
     async fn check_quota(
         &self,
         caller: &Caller,
@@ -193,8 +193,20 @@ impl Api {
         if self.store.quota_available(cost_bytes) {
             return Ok(());
         }
+        // Rare paths are boxed: the future of a request is as large as its largest path, and it is copied.
+        Box::pin(self.raise_nospace(caller, operation())).await?;
+        // The client gets the error only after the alarm is active, because clients list the alarms next.
+        Err(EtcdError::NoSpace)
+    }
+
+    /// Raises the NOSPACE alarm, unless the caller may not execute the `operation`: an alarm stops the writes of everybody.
+    async fn raise_nospace(
+        &self,
+        caller: &Caller,
+        operation: Result<Operation, EtcdError>,
+    ) -> Result<(), EtcdError> {
         if self.store.inspect(|published| published.tables.auth.is_enabled) {
-            let (operation, principal) = (operation()?, self.identify(caller).await?);
+            let (operation, principal) = (operation?, self.identify(caller).await?);
             let published = self.store.published();
             needs::permit(
                 &published.tables.auth.rights(&principal),
@@ -210,9 +222,7 @@ impl Api {
                  alarm NOSPACE was cleared"
             );
         }
-        // The client gets the error only after the alarm is active, because clients list the alarms next.
-        self.store.raise_nospace().await?;
-        Err(EtcdError::NoSpace)
+        self.store.raise_nospace().await
     }
 
     /// Puts an operation into the log and waits until this member has applied it. `request_bytes` is the
@@ -229,9 +239,17 @@ impl Api {
             METRICS.refused("request_bytes");
             return Err(EtcdError::RequestTooLarge);
         }
-        let Some(_) = &self.audit else {
-            return self.store.propose(operation, &caller.notes).await;
-        };
+        match self.audit {
+            None => self.store.propose(operation, &caller.notes).await,
+            Some(_) => Box::pin(self.propose_audited(caller, operation)).await,
+        }
+    }
+
+    async fn propose_audited(
+        &self,
+        caller: &Caller,
+        operation: Authorized<Operation>,
+    ) -> Result<Reply<Outcome>, EtcdError> {
         let (action, principal) = (operation.request().action(), operation.principal().clone());
         let mut record = self.begin_audit(caller, Some(principal), action);
         let reply = self.store.propose(operation, &caller.notes).await;

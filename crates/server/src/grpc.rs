@@ -6,6 +6,7 @@
 //!                  GrpcBody ◀── response::put ◀── Reply or EtcdError ◀─────┘
 //! ```
 
+use std::future::ready;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::Poll;
@@ -21,21 +22,22 @@ use metastore_proto::grpc::health::v1 as health_pb;
 use prost::Message;
 use state::LeaseId;
 use state::outcome::{TxnOutcome, TxnResponse};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 use tokio_stream::{Stream, StreamExt as _};
+use tokio_util::either::Either;
 use tonic::Status;
 
 use crate::api::memory_budget::MemoryReservation;
 use crate::api::{Api, Caller, EtcdError};
 use crate::shutdown::Shutdown;
-use crate::supervised;
 use crate::telemetry::metrics::METRICS;
+use crate::{header_names, supervised};
 use body::{GrpcBody, frame};
 use call_options::CallOptions;
 use fair_stream::FairStream;
 use idle_timeout::IdleTimeoutStream;
 use limits::GRPC_OVERHEAD_BYTES;
-use messages::{MessageError, MessageReader, RpcKind};
+use messages::{MessageReader, RpcKind};
 use shutdown_stream::ShutdownStream;
 use status::{deadline_exceeded, unknown_method};
 use stream_end::{LeaderLoss, StreamEnds};
@@ -59,12 +61,12 @@ mod status;
 mod stream_end;
 mod watch;
 
-/// All services. Cheap to clone: every connection has its own.
+/// All services. Cheap to clone: every call has its own.
 #[derive(Clone)]
 pub struct Services {
     api: Arc<Api>,
-    shutdown: Shutdown,
-    leader_loss: LeaderLoss,
+    /// Shared, because the clone of a cancellation token takes a lock.
+    leader_loss: Arc<LeaderLoss>,
 }
 
 /// The body of a request, wherever it comes from.
@@ -96,8 +98,8 @@ impl Services {
     /// # Panics
     /// Outside of a runtime.
     pub fn new(api: Arc<Api>, shutdown: Shutdown) -> Services {
-        let leader_loss = LeaderLoss::watch(Arc::clone(&api), &shutdown);
-        Services { api, shutdown, leader_loss }
+        let leader_loss = Arc::new(LeaderLoss::watch(Arc::clone(&api), shutdown));
+        Services { api, leader_loss }
     }
 
     pub fn api(&self) -> &Api {
@@ -130,46 +132,46 @@ impl Services {
     }
 
     /// Answers one request.
-    pub async fn call<B: RequestBody>(
+    pub fn call<B: RequestBody>(
         &self,
         request: Request<B>,
         caller: Caller,
-    ) -> Response<GrpcBody> {
+    ) -> impl Future<Output = Response<GrpcBody>> + use<B> {
         if let Some(refusal) = headers::refusal(&request) {
-            return refusal;
+            return Either::Left(ready(refusal));
         }
         let (head, body) = request.into_parts();
         let options = CallOptions::new(&head.headers);
         let memory = caller.connection.memory.clone();
         let answer = match self.begin(&head, body, caller) {
             Ok(answer) => answer,
-            Err(status) => return status.into_http(),
+            Err(status) => return Either::Left(ready(status.into_http())),
         };
         // The headers may be large, and nobody needs them any more.
-        let uri = { head }.uri;
-        let answer = contain_panic(answer, uri.path());
-        let deadline = options.timeout.map(|timeout| Instant::now() + timeout);
-        let answered = match deadline {
-            None => answer.await,
-            Some(deadline) => match tokio::time::timeout_at(deadline, answer).await {
-                Ok(answered) => answered,
-                Err(_) => Err(deadline_exceeded()),
-            },
-        };
-        let mut response = match answered {
-            Ok(mut body) => {
-                body.charge_stream(&memory);
-                respond(body)
+        let uri = head.uri;
+        Either::Right(async move {
+            let deadline = options.timeout.map(|timeout| Instant::now() + timeout);
+            let answered = match deadline {
+                None => contain_panic(answer, uri.path()).await,
+                Some(deadline) => Box::pin(timeout_at(deadline, contain_panic(answer, uri.path())))
+                    .await
+                    .unwrap_or_else(|_| Err(deadline_exceeded())),
+            };
+            let mut response = match answered {
+                Ok(mut body) => {
+                    body.charge_stream(&memory);
+                    respond(body)
+                }
+                Err(status) => status.into_http(),
+            };
+            if let Some(deadline) = deadline {
+                response.body_mut().end_at(deadline);
             }
-            Err(status) => status.into_http(),
-        };
-        if let Some(deadline) = deadline {
-            response.body_mut().end_at(deadline);
-        }
-        if let Some(content_type) = options.content_type {
-            response.headers_mut().insert(header::CONTENT_TYPE, content_type);
-        }
-        response
+            if let Some(content_type) = options.content_type {
+                response.headers_mut().insert(header::CONTENT_TYPE, content_type);
+            }
+            response
+        })
     }
 
     /// Checks the headers in etcd's order, takes a reservation, and returns the future of the response.
@@ -211,12 +213,13 @@ impl Services {
 
     /// Returns whether the client needs a leader.
     fn check_metadata(&self, headers: &HeaderMap) -> Result<bool, EtcdError> {
-        if let Some(version) = headers.get("client-api-version")
+        if let Some(version) = headers.get(&header_names::CLIENT_API_VERSION)
             && std::str::from_utf8(version.as_bytes()).is_err()
         {
             return Err(EtcdError::InvalidClientApiVersion);
         }
-        let needs_leader = headers.get("hasleader").is_some_and(|value| value == "true");
+        let needs_leader =
+            headers.get(&header_names::HAS_LEADER).is_some_and(|value| value == "true");
         if needs_leader && !self.api.has_leader() {
             return Err(EtcdError::NoLeader);
         }
@@ -398,8 +401,7 @@ impl<B: RequestBody> Call<B> {
 impl<B: RequestBody> Call<B> {
     /// The events that end the streams of this call.
     fn ends(&self) -> StreamEnds {
-        let Services { shutdown, leader_loss, .. } = &self.services;
-        if self.needs_leader { leader_loss.ends() } else { StreamEnds::new(shutdown) }
+        self.services.leader_loss.ends(self.needs_leader)
     }
 
     fn unary<M, F, H>(self, handler: H) -> ResponseFuture
@@ -429,13 +431,15 @@ impl<B: RequestBody> Call<B> {
     {
         let Call { services, caller, messages, .. } = self;
         Box::pin(async move {
-            let mut received = pin!(messages.only(kind));
-            let request: Result<(M, MemoryReservation), MessageError> =
+            // The block ends before the handler begins, so both use the same memory of the future.
+            let (request, reservation): (M, MemoryReservation) = {
+                let mut received = pin!(messages.only(kind));
                 match poll!(received.as_mut()) {
                     Poll::Ready(request) => request,
                     Poll::Pending => services.receive(received).await?,
-                };
-            let (request, reservation) = request.map_err(|error| error.status(kind))?;
+                }
+                .map_err(|error| error.status(kind))?
+            };
             let mut body = handler(services.api, caller, request).await?;
             body.hold(reservation);
             Ok(body)
@@ -469,7 +473,7 @@ impl<B: RequestBody> Call<B> {
     /// Each request is answered before the next one is taken.
     fn lease_keep_alive(self) -> ResponseFuture {
         let end = self.ends().draining;
-        let answers = try_unfold(self, async |mut call| {
+        let answers = try_unfold(Box::new(self), async |mut call| {
             let request = call.messages.next::<pb::LeaseKeepAliveRequest>().await;
             let request = request.map_err(|error| error.status(RpcKind::BidirectionalStream))?;
             let Some(pb::LeaseKeepAliveRequest { id }) = request else { return Ok(None) };
@@ -477,7 +481,7 @@ impl<B: RequestBody> Call<B> {
             Ok(Some((frame(&response::lease_keep_alive(id, lease)), call)))
         });
         let body = GrpcBody::stream(ShutdownStream::new(answers, end));
-        Box::pin(std::future::ready(Ok(body)))
+        Box::pin(ready(Ok(body)))
     }
 }
 

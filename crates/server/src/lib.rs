@@ -10,6 +10,7 @@ mod systemd;
 pub mod listen;
 
 pub mod grpc;
+mod header_names;
 pub mod http;
 
 pub mod api;

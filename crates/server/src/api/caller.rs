@@ -14,6 +14,7 @@ use state::command::Principal;
 use super::limits::TOKEN_BYTES_MAX;
 use super::login_queue::ConnectionLogins;
 use super::memory_budget::MemoryBudget;
+use crate::header_names;
 use crate::telemetry::stages::RequestTimes;
 use crate::telemetry::traces::SpanId;
 
@@ -127,12 +128,14 @@ impl Connection {
 impl Caller {
     /// The caller behind a request with these headers.
     pub fn new(connection: Arc<Connection>, headers: &HeaderMap) -> Caller {
-        let trace =
-            headers.get("traceparent").and_then(|value| TraceContext::parse(value.as_bytes()));
-        let token = headers.get("token").or_else(|| headers.get(header::AUTHORIZATION));
-        let ignores_certificate = headers.contains_key("grpcgateway-accept");
+        let trace = headers
+            .get(&header_names::TRACE_PARENT)
+            .and_then(|value| TraceContext::parse(value.as_bytes()));
+        let token =
+            headers.get(&header_names::TOKEN).or_else(|| headers.get(header::AUTHORIZATION));
+        let ignores_certificate = headers.contains_key(&header_names::GATEWAY_ACCEPT);
         let token = token.map(without_scheme);
-        let revision = headers.get("metastore-revision").and_then(|value| value.to_str().ok());
+        let revision = headers.get(&header_names::REVISION).and_then(|value| value.to_str().ok());
         Caller {
             connection,
             token,

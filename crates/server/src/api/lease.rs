@@ -130,14 +130,17 @@ impl Api {
             self.store.read_barrier().await?;
         }
         let query = self.authorize(caller, query).await?;
-        let (action, principal) = (query.request().action(), query.principal().clone());
+        let audited =
+            self.audit.is_some().then(|| (query.request().clone(), query.principal().clone()));
         let reply = match self.store.query(query).await {
             // Only the leader times leases.
             Ok(QueryReply::NotLeader) => Err(EtcdError::NoLeader),
             reply => reply,
         };
-        let result = reply.as_ref().map(|_| self.header().revision).map_err(|error| *error);
-        self.audit_request(caller, Some(&principal), || action, result);
+        if let Some((query, principal)) = audited {
+            let result = reply.as_ref().map(|_| self.header().revision).map_err(|error| *error);
+            self.audit_request(caller, Some(&principal), || query.action(), result);
+        }
         reply
     }
 }

@@ -47,13 +47,13 @@ impl Api {
         let (reader, query) = (self.store.reader(request), request.request());
         let is_list = !query.range_end.is_empty() && in_key_order(query) && !is_filtered(query);
         let outcome = if is_list && !query.count_only {
-            self.read_list(reader, query).await?
+            Box::pin(self.read_list(reader, query)).await?
         } else if let Some(outcome) = answer_at_once(reader, |reader| range(reader, query)) {
             outcome?
         } else {
             let (reader, query) = (reader.clone(), query.clone());
             let read = move |budget| range(&reader.within(budget), &query);
-            self.readers.run(read).await??
+            Box::pin(self.readers.run(read)).await??
         };
         slow::read(begun, self.config().slow_apply, query, &outcome);
         Ok(outcome)

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use node::messages::{ConsensusInput, Query, QueryReply};
 use state::command::{Operation, Principal, Range};
 use state::engine::EngineView;
@@ -133,17 +134,19 @@ impl AuthorizedStore {
     }
 
     /// Puts a command into the log and waits until this member has applied it.
-    pub(super) async fn propose(
+    pub(super) fn propose(
         &self,
         operation: Authorized<Operation>,
         notes: &RequestNotes,
-    ) -> Result<Reply<Outcome>, EtcdError> {
+    ) -> impl Future<Output = Result<Reply<Outcome>, EtcdError>> {
         let (operation, principal) = operation.into_parts();
-        let applied = self.member.propose_for(principal, operation, notes.span()).await?;
-        if let Some(times) = applied.times {
-            notes.set_times(RequestTimes::Write(times));
-        }
-        Ok(Reply { header: applied.header, outcome: applied.result? })
+        self.member.propose_for(principal, operation, notes.span()).map(|applied| {
+            let applied = applied?;
+            if let Some(times) = applied.times {
+                notes.set_times(RequestTimes::Write(times));
+            }
+            Ok(Reply { header: applied.header, outcome: applied.result? })
+        })
     }
 
     /// The same for a command of this member itself, which needs no permission.

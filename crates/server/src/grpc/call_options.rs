@@ -11,6 +11,8 @@ use std::time::Duration;
 
 use http::{HeaderMap, HeaderValue, header};
 
+use crate::header_names;
+
 /// Digits and a unit: as much as gRPC allows.
 const TIMEOUT_CHARS_MAX: usize = 9;
 /// More than any server runs; what a timer can hold is less than what a client can write.
@@ -35,7 +37,7 @@ impl CallOptions {
 
 /// How long the client waits; the error is what is wrong with the header.
 pub(super) fn timeout(headers: &HeaderMap) -> Result<Option<Duration>, String> {
-    headers.get("grpc-timeout").map(timeout_of).transpose()
+    headers.get(&header_names::GRPC_TIMEOUT).map(timeout_of).transpose()
 }
 
 /// The same, of the header's value.

@@ -17,9 +17,7 @@ use tonic::Status;
 use super::body::GrpcBody;
 use super::call_options;
 use super::status::deadline_exceeded;
-
-/// The compression of the messages.
-const ENCODING: &str = "grpc-encoding";
+use crate::header_names;
 
 /// Whether these are the headers of a gRPC request. The content type may have a subtype, but
 /// `application/grpc-web` is another protocol.
@@ -42,16 +40,19 @@ pub fn not_grpc(headers: &HeaderMap) -> Response<GrpcBody> {
 
 /// The response to a request whose headers are refused.
 pub(super) fn refusal<B>(request: &Request<B>) -> Option<Response<GrpcBody>> {
-    if let Some(wrong) = malformed(request.headers()) {
-        return Some(with_http_status(Status::internal(wrong), StatusCode::BAD_REQUEST));
-    }
+    let timeout = match call_options::timeout(request.headers()) {
+        Ok(timeout) => timeout,
+        Err(wrong) => {
+            let status = Status::internal(format!("malformed grpc-timeout: {wrong}"));
+            return Some(with_http_status(status, StatusCode::BAD_REQUEST));
+        }
+    };
     let method = request.method().as_str();
     if request.method() != Method::POST {
         let text = format!("Received a HEADERS frame with :method {method:?} which should be POST");
         return Some(with_http_status(Status::internal(text), StatusCode::METHOD_NOT_ALLOWED));
     }
-    let timeout = call_options::timeout(request.headers());
-    if timeout.is_ok_and(|timeout| timeout.is_some_and(|timeout| timeout.is_zero())) {
+    if timeout.is_some_and(|timeout| timeout.is_zero()) {
         return Some(deadline_exceeded().into_http());
     }
     match encoding(request.headers()) {
@@ -62,12 +63,6 @@ pub(super) fn refusal<B>(request: &Request<B>) -> Option<Response<GrpcBody>> {
             Some(Status::unimplemented(text).into_http())
         }
     }
-}
-
-/// What is wrong with the headers.
-fn malformed(headers: &HeaderMap) -> Option<String> {
-    let timeout = call_options::timeout(headers);
-    timeout.err().map(|wrong| format!("malformed grpc-timeout: {wrong}"))
 }
 
 /// Whether messages of an accepted request may be compressed.
@@ -86,7 +81,7 @@ fn content_type(headers: &HeaderMap) -> &[u8] {
 }
 
 fn encoding(headers: &HeaderMap) -> &[u8] {
-    headers.get(ENCODING).map_or(b"", |value| value.as_bytes())
+    headers.get(&header_names::GRPC_ENCODING).map_or(b"", |value| value.as_bytes())
 }
 
 #[cfg(test)]

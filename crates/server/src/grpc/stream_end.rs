@@ -66,16 +66,19 @@ pub(super) struct LeaderLoss {
 
 impl LeaderLoss {
     /// Begins to look for the leader. Called within a runtime.
-    pub(super) fn watch(api: Arc<Api>, shutdown: &Shutdown) -> LeaderLoss {
-        let tokens = Arc::new(Mutex::new(children(shutdown)));
-        let loss = LeaderLoss { shutdown: shutdown.clone(), tokens };
-        let (watching, closed) = (loss.clone().run(api), shutdown.closed.clone());
+    pub(super) fn watch(api: Arc<Api>, shutdown: Shutdown) -> LeaderLoss {
+        let tokens = Arc::new(Mutex::new(children(&shutdown)));
+        let loss = LeaderLoss { shutdown, tokens };
+        let (watching, closed) = (loss.clone().run(api), loss.shutdown.closed.clone());
         tokio::spawn(async move { closed.run_until_cancelled(watching).await });
         loss
     }
 
-    /// The ends of calls that need a leader.
-    pub(super) fn ends(&self) -> StreamEnds {
+    /// The ends of a call.
+    pub(super) fn ends(&self, needs_leader: bool) -> StreamEnds {
+        if !needs_leader {
+            return StreamEnds::new(&self.shutdown);
+        }
         let tokens = self.tokens.lock().unwrap_or_else(PoisonError::into_inner);
         StreamEnds::with(&tokens, &self.shutdown)
     }

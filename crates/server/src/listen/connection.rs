@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! accept ─▶ TLS handshake ─▶ HTTP/1 or HTTP/2 ─▶ for each request: Caller, RequestMeasurement ─┬▶ Services::call    gRPC
-//!                                                                                         └▶ axum::Router      the rest
+//!                                                                                              └▶ axum::Router      the rest
 //! ```
 //!
 //! A request can switch to another protocol, which then has the connection for itself: see [`NextProtocol`].
@@ -17,6 +17,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use http::{Method, Request, Response, StatusCode, Version, header};
 use http_body::{Body, Frame, SizeHint};
 use hyper::body::Incoming;
@@ -302,36 +303,55 @@ impl Body for ResponseBody {
 }
 
 /// Handles one request, and measures it for the metrics and the log of slow requests.
+///
+/// The future is copied several times for each request. It stays small because [`begin`] is not `async`: an `async`
+/// function keeps its arguments twice.
 async fn handle(
     routes: Arc<Routes>,
     connection: Arc<Connection>,
     request: Request<Incoming>,
 ) -> Result<Response<MeasuredBody<ResponseBody>>, Infallible> {
+    let (record, response) = begin(&routes, connection, request);
+    Ok(record.answer(response.await))
+}
+
+fn begin(
+    routes: &Routes,
+    connection: Arc<Connection>,
+    request: Request<Incoming>,
+) -> (Box<RequestMeasurement>, impl Future<Output = Response<ResponseBody>>) {
     let caller = Caller::new(connection, request.headers());
     let slow = routes.grpc.as_ref().map_or(Duration::MAX, Services::slow_request);
     let record = RequestMeasurement::begin(caller.clone(), request.uri().clone(), slow);
-    Ok(record.answer(respond(&routes, caller, request).await))
+    let response = match grpc_services(routes, &request) {
+        Some(services) if headers::is_grpc(request.headers()) && names_its_host(&request) => {
+            let response = services.call(request, caller);
+            Either::Left(response.map(|response| response.map(ResponseBody::Grpc)))
+        }
+        _ => Either::Right(Box::pin(respond_to_http(routes, caller, request))),
+    };
+    (record, response)
 }
 
-async fn respond(
+/// The gRPC services, if the endpoint has them and the protocol of the request can carry a call.
+fn grpc_services<'a>(routes: &'a Routes, request: &Request<Incoming>) -> Option<&'a Services> {
+    routes.grpc.as_ref().filter(|_| request.version() == Version::HTTP_2)
+}
+
+async fn respond_to_http(
     routes: &Routes,
     caller: Caller,
-    request: Request<Incoming>,
+    mut request: Request<Incoming>,
 ) -> Response<ResponseBody> {
     if !names_its_host(&request) {
         return empty(StatusCode::BAD_REQUEST).map(ResponseBody::Http);
     }
-    if let Some(services) = &routes.grpc
-        && request.version() == Version::HTTP_2
+    if grpc_services(routes, &request).is_some()
+        && request.method() == Method::POST
+        && headers::is_method(request.uri().path())
     {
-        if headers::is_grpc(request.headers()) {
-            return services.call(request, caller).await.map(ResponseBody::Grpc);
-        }
-        if request.method() == Method::POST && headers::is_method(request.uri().path()) {
-            return headers::not_grpc(request.headers()).map(ResponseBody::Grpc);
-        }
+        return headers::not_grpc(request.headers()).map(ResponseBody::Grpc);
     }
-    let mut request = request;
     request.extensions_mut().insert(caller);
     let path = request.uri().path().to_owned();
     match supervised::contain(route(&path), routes.http.clone().oneshot(request)).await {

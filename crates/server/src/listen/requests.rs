@@ -16,6 +16,7 @@ use http::{HeaderMap, Response, StatusCode, Uri};
 use http_body::{Body, Frame, SizeHint};
 
 use crate::api::Caller;
+use crate::header_names;
 use crate::telemetry::metrics::METRICS;
 use crate::telemetry::slow::{self, SlowCall};
 use crate::telemetry::stages::{RequestTimes, Stage, StageTime};
@@ -44,7 +45,7 @@ pub struct RequestMeasurement {
 
 impl RequestMeasurement {
     /// A request arrives. A unary call that takes longer than `slow` is logged.
-    pub fn begin(caller: Caller, uri: Uri, slow: Duration) -> RequestMeasurement {
+    pub fn begin(caller: Caller, uri: Uri, slow: Duration) -> Box<RequestMeasurement> {
         METRICS.call_started(uri.path());
         let begun = Instant::now();
         let span = match is_open_ended(uri.path()) {
@@ -54,7 +55,7 @@ impl RequestMeasurement {
         if let Some(span) = &span {
             caller.notes.set_span(span.id());
         }
-        RequestMeasurement {
+        Box::new(RequestMeasurement {
             caller,
             uri,
             begun,
@@ -64,11 +65,11 @@ impl RequestMeasurement {
             response_bytes: 0,
             slow,
             span,
-        }
+        })
     }
 
     /// Records the start of the response. The returned body completes the record when it is dropped.
-    pub fn answer<B>(mut self, response: Response<B>) -> Response<MeasuredBody<B>> {
+    pub fn answer<B>(mut self: Box<Self>, response: Response<B>) -> Response<MeasuredBody<B>> {
         self.answered = self.begun.elapsed();
         self.http_status = response.status();
         self.grpc_status = grpc_status(response.headers());
@@ -138,14 +139,14 @@ fn is_open_ended(path: &str) -> bool {
 }
 
 fn grpc_status(headers: &HeaderMap) -> Option<u16> {
-    headers.get("grpc-status")?.to_str().ok()?.parse().ok()
+    headers.get(&header_names::GRPC_STATUS)?.to_str().ok()?.parse().ok()
 }
 
 /// The body of an answer, which completes the record of its request.
 #[derive(Debug)]
 pub struct MeasuredBody<B> {
     body: B,
-    record: RequestMeasurement,
+    record: Box<RequestMeasurement>,
 }
 
 impl<B: Body<Data = Bytes> + Unpin> Body for MeasuredBody<B> {

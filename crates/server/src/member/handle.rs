@@ -189,8 +189,8 @@ impl MemberHandle {
         let command = match principal {
             Principal::Member => Command::of_member(request, operation),
             Principal::Client(user) => Command { user, ..Command::new(request, operation) },
-        };
-        let command = command.encode_to_vec();
+        }
+        .encode_to_vec();
         let command = self.0.commands.reserve(command)?;
         let (reply, receiver) = ReplySender::new(self.config().raft.request_timeout());
         let (begun, _pending) = (reply.submitted(), Counted::new(&METRICS.raft.proposals_pending));

@@ -1,0 +1,13 @@
+//! The names of the headers that are looked up for every request. A name given as text would be parsed each time.
+
+use http::HeaderName;
+
+pub(crate) static CLIENT_API_VERSION: HeaderName = HeaderName::from_static("client-api-version");
+pub(crate) static GATEWAY_ACCEPT: HeaderName = HeaderName::from_static("grpcgateway-accept");
+pub(crate) static GRPC_ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
+pub(crate) static GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
+pub(crate) static GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
+pub(crate) static HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
+pub(crate) static REVISION: HeaderName = HeaderName::from_static("metastore-revision");
+pub(crate) static TOKEN: HeaderName = HeaderName::from_static("token");
+pub(crate) static TRACE_PARENT: HeaderName = HeaderName::from_static("traceparent");
