@@ -129,9 +129,9 @@ async fn read(
 
 /// What a member answers about `ada` and her role.
 fn rights(cluster: &Cluster, member: u16) -> String {
-    let mut auth = AuthClient::new(cluster.channel(member));
     let name = || "ada".to_owned();
     until("a user and a role", async || {
+        let mut auth = AuthClient::new(cluster.channel(member));
         let user = cluster.request(pb::AuthUserGetRequest { name: name() });
         let user = auth.user_get(user).await.ok()?.into_inner();
         let role = cluster.request(pb::AuthRoleGetRequest { role: name() });
