@@ -26,10 +26,13 @@ impl Terms {
         Terms([Run { first_index: index, term }].into())
     }
 
-    /// The same with one entry more, before the first.
+    /// Begins with this entry, and continues with those after it. Earlier ones are known if a leader has replaced the log
+    /// from an entry whose segment is deleted.
     pub fn with_first(&self, index: u64, term: u64) -> Terms {
         let mut terms = Terms::starting_at(index, term);
-        self.0.iter().for_each(|run| terms.push(run.first_index, run.term));
+        let mut later = self.clone();
+        later.remove_before(index + 1);
+        later.0.iter().for_each(|run| terms.push(run.first_index, run.term));
         terms
     }
 
@@ -70,6 +73,15 @@ impl Terms {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_new_first_entry_replaces_those_up_to_it() {
+        let mut terms = Terms::starting_at(8, 2);
+        terms.push(9, 3);
+        terms.push(11, 4);
+        let terms = terms.with_first(9, 3);
+        assert_eq!([8, 9, 10, 11].map(|at| terms.term_of(at)), [None, Some(3), Some(3), Some(4)]);
+    }
 
     #[test]
     fn terms_are_found_after_truncating_and_removing() {

@@ -302,7 +302,7 @@ impl Headers {
     fn end_number(&mut self, of: Number, number: u32) {
         match of {
             Number::Alone { is_header } => {
-                self.count += u8::from(is_header);
+                self.count = self.count.saturating_add(u8::from(is_header));
                 self.next = Next::Header;
             }
             Number::Name if number == 0 => self.next = Next::Length { of: Text::Name },
@@ -316,7 +316,7 @@ impl Headers {
         match of {
             Text::Name => self.next = Next::Length { of: Text::Value },
             Text::Value | Text::Authority => {
-                self.count += 1;
+                self.count = self.count.saturating_add(1);
                 self.next = Next::Header;
             }
         }
