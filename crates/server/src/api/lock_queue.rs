@@ -123,7 +123,7 @@ impl QueuedKey {
         }
     }
 
-    /// Writes the key once more after a later request has written it, so that this one cannot delete it.
+    /// Writes the key once more after a later request has written it, so that the later request cannot delete it.
     async fn take_over(&self) -> Result<Header, EtcdError> {
         let (key, lease) = (self.key.clone(), self.lease);
         let put =
@@ -161,9 +161,16 @@ impl Api {
     /// A client that has given up usually goes on renewing its lease, so that the key would block the lock for ever. And it
     /// often gives up because the cluster has no leader or is overloaded. So one attempt is not enough.
     async fn delete_own(self: Arc<Api>, key: Bytes, mod_revision: i64) {
-        let mut txn = delete_if_created_at(key, mod_revision);
-        txn.compare[0].target = CompareTarget::Mod.into();
-        txn.compare[0].target_union = Some(TargetUnion::ModRevision(mod_revision));
+        let is_unchanged = pb::Compare {
+            key: key.clone(),
+            target: CompareTarget::Mod.into(),
+            result: CompareResult::Equal.into(),
+            target_union: Some(TargetUnion::ModRevision(mod_revision)),
+            ..pb::Compare::default()
+        };
+        let delete = pb::DeleteRangeRequest { key, ..pb::DeleteRangeRequest::default() };
+        let success = vec![op(Request::RequestDeleteRange(delete))];
+        let txn = pb::TxnRequest { compare: vec![is_unchanged], success, failure: Vec::new() };
         let txn = validate::txn(txn, 1).expect("one operation on one key is valid");
         for _ in 0..LOCK_CLEANUP_ATTEMPTS_MAX {
             match self.store.propose_as_member(Operation::Txn(txn.clone())).await {
