@@ -47,7 +47,7 @@
 #max-request-bytes: 1572864
 
 # Maximum number of open streams per client connection.
-#max-concurrent-streams: 4294967295
+#max-concurrent-streams: 100000
 
 # Idle time after which a client is pinged. 0s disables pings.
 #grpc-keepalive-interval: "2h0m0s"
@@ -95,8 +95,8 @@
 # MetaStore. `metastore snapshot restore` reads both.
 #snapshot-format: "etcd"
 
-# Maximum size of the log that is kept for members that are behind. A member that was away for longer
-# gets a snapshot.
+# Maximum size of the log that is kept for members that are behind. A member that lacks more, or was
+# silent for 900 election timeouts, gets a snapshot.
 #follower-log-bytes: 1073741824
 
 # Maximum speed of sending a snapshot to another member. 0 means no limit.
@@ -172,6 +172,13 @@
 # Maximum number of requests on a connection that are cancelled before the member has looked at them.
 #max-reset-streams: 1000
 
+# Rate of early resets, empty frames, continuations and KiB of overlong headers from one IP address,
+# after a burst of 100 times as many. 0 means no limit.
+#max-useless-frames-per-second: 100
+
+# Maximum number of operations on all levels of a transaction. 0 means eight times --max-txn-ops.
+#max-txn-total-ops: 0
+
 # Time in which a client must send the whole of a request. 0s means no limit.
 #request-receive-timeout: "1m0s"
 
@@ -189,6 +196,9 @@
 
 # Maximum rate of requests of each user to this member. 0 means no limit.
 #max-user-requests-per-second: 1000000
+
+# Speed of the lists of each user while other users send requests to this member. 0 means no limit.
+#max-user-list-bytes-per-second: 67108864
 
 # --- REST API of MetaStore ------------------------------------------------------------
 
@@ -447,6 +457,9 @@
 
 # Maximum number of learners in a cluster.
 #max-learners: 1
+
+# Time between two checks whether a downgrade changes the version of the cluster.
+#downgrade-check-time: "5s"
 
 # --- Unsafe features ------------------------------------------------------------
 

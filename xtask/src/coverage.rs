@@ -27,7 +27,7 @@ use crate::steps::{build, cargo, compile_with, say};
 const PERCENT_MIN: u64 = 80;
 
 /// Crates that measure and test the product.
-const TOOLS: [&str; 5] = ["bench", "child", "compat", "raw-grpc", "sim"];
+const TOOLS: [&str; 6] = ["bench", "child", "compat", "raw-grpc", "sim", "test-cluster"];
 
 /// A run of tests that counts lines.
 pub(crate) struct Coverage {

@@ -8,6 +8,7 @@
 //! A check reads a [`tree::Tree`] of files, from disk or from a test. Every rule has a test with a violation.
 //! The checks work on text; a rule that needs types belongs to clippy.
 
+mod cycles;
 mod dead;
 mod edges;
 mod form;
@@ -63,6 +64,7 @@ pub(crate) fn check(tree: &Tree) -> Report {
 }
 
 const CHECKS: &[fn(&Tree) -> Vec<Violation>] = &[
+    cycles::check,
     dead::check,
     edges::check,
     form::check,

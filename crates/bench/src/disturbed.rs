@@ -2,11 +2,11 @@
 //!
 //! ```text
 //! alone ── during a list ── alone ── during a snapshot ── alone      each for some seconds
-//!    └────── a turn ─────────┴─────────── a turn ───────────┘
+//!    └────── a trial ─────────┴─────────── a trial ───────────┘
 //! ```
 //!
 //! The speed of a shared machine changes. Each run with an activity is therefore between two runs without, and the
-//! result is the median of the ratios of several turns.
+//! result is the median of the ratios of several trials.
 
 use std::fmt;
 
@@ -17,13 +17,13 @@ use crate::loaded::{Loaded, Pace};
 
 /// The p99 of a run with an activity, and of the runs before and after it.
 #[derive(Clone, Copy, Debug)]
-struct Turn {
+struct Trial {
     before_us: f64,
     beside_us: f64,
     after_us: f64,
 }
 
-impl Turn {
+impl Trial {
     fn ratio(self) -> f64 {
         self.beside_us / self.before_us.midpoint(self.after_us)
     }
@@ -34,15 +34,15 @@ impl Turn {
     }
 }
 
-/// All turns of one activity.
+/// All trials of one activity.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Turns {
-    turns: Vec<Turn>,
+pub(crate) struct Trials {
+    trials: Vec<Trial>,
     did: Done,
 }
 
-impl Turns {
-    /// Adds a turn after a run alone with this p99, and returns the p99 of the run alone after it.
+impl Trials {
+    /// Adds a trial after a run alone with this p99, and returns the p99 of the run alone after it.
     pub(crate) async fn take(
         &mut self,
         loaded: &Loaded,
@@ -53,26 +53,26 @@ impl Turns {
     ) -> anyhow::Result<f64> {
         let (puts, done) = loaded.puts_beside(pace, activity, keys).await?;
         let after_us = alone_us(loaded, pace).await?;
-        self.turns.push(Turn { before_us, beside_us: beside_us(&puts, &done), after_us });
+        self.trials.push(Trial { before_us, beside_us: beside_us(&puts, &done), after_us });
         self.did.add(done);
         Ok(after_us)
     }
 
     /// The ratio of the p99 to that of puts alone.
     pub(crate) fn ratio(&self) -> f64 {
-        median(self.turns.iter().map(|turn| turn.ratio()))
+        median(self.trials.iter().map(|trial| trial.ratio()))
     }
 
     /// The ratio of two runs alone.
     pub(crate) fn noise(&self) -> f64 {
-        median(self.turns.iter().map(|turn| turn.noise()))
+        median(self.trials.iter().map(|trial| trial.noise()))
     }
 }
 
-impl fmt::Display for Turns {
+impl fmt::Display for Trials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let beside_us = median(self.turns.iter().map(|turn| turn.beside_us));
-        let before_us = median(self.turns.iter().map(|turn| turn.before_us));
+        let beside_us = median(self.trials.iter().map(|trial| trial.beside_us));
+        let before_us = median(self.trials.iter().map(|trial| trial.before_us));
         let (noise, did) = (self.noise(), self.did);
         write!(f, "p99 {beside_us:.0} µs beside {before_us:.0} µs alone, noise {noise:.2}×; {did}")
     }
@@ -97,10 +97,10 @@ mod tests {
 
     #[test]
     fn the_ratio_compares_with_the_runs_before_and_after() {
-        let turn = |before_us, beside_us, after_us| Turn { before_us, beside_us, after_us };
-        let turns = vec![turn(100.0, 300.0, 200.0), turn(9000.0, 9000.0, 9000.0)];
-        let turns = Turns { turns, did: Done::default() };
-        assert!((turns.ratio() - 1.5).abs() < 1e-9, "{}", turns.ratio());
-        assert!((turns.noise() - 1.5).abs() < 1e-9, "{}", turns.noise());
+        let trial = |before_us, beside_us, after_us| Trial { before_us, beside_us, after_us };
+        let trials = vec![trial(100.0, 300.0, 200.0), trial(9000.0, 9000.0, 9000.0)];
+        let trials = Trials { trials, did: Done::default() };
+        assert!((trials.ratio() - 1.5).abs() < 1e-9, "{}", trials.ratio());
+        assert!((trials.noise() - 1.5).abs() < 1e-9, "{}", trials.noise());
     }
 }

@@ -1,7 +1,7 @@
 //! What authentication and encryption cost.
 //!
 //! ```text
-//! three servers with one binary:  plain │ with users │ with encrypted files
+//! four servers with one binary:   plain │ with users │ with encrypted files │ plain, and requests have a token
 //! alternately:                    puts, gets …
 //! ```
 //!
@@ -19,6 +19,7 @@ use prost::Message;
 use tempfile::TempDir;
 use tokio::task::JoinSet;
 
+use crate::activity::all_keys;
 use crate::client::{Connection, method};
 use crate::latency::{Latencies, median};
 use crate::load::Data;
@@ -30,14 +31,20 @@ const ROLES: usize = 10;
 const PERMISSIONS_OF_EACH: usize = 100;
 const CLIENTS: usize = 512;
 const CONNECTIONS: usize = 16;
+const TOKEN_CHARS: usize = 43;
 const KEYS: u64 = 10_000;
 /// A request may take this much longer with authentication: 97 % of the throughput.
-const AUTHENTICATED_MAX: f64 = 1.0 / 0.97;
+const AUTHENTICATED_MAX: f64 = 1.031;
+/// The servers alternate so often, because the speed of a shared machine changes by far more than the limit.
+const RUNS_PER_SECOND: u32 = 8;
 /// Logins per second.
 const LOGINS_MIN: f64 = 1000.0;
 /// Clients that try wrong passwords, and the maximum ratio of the p99 of another one to that without them.
 const GUESSING: usize = 200;
 const P99_RATIO_MAX: f64 = 1.5;
+/// Clients that list without a pause, and the keys of a list.
+const LISTING: usize = 64;
+const LIST_KEYS: i64 = 1000;
 /// The user and its password.
 const USER: &str = "bench";
 
@@ -46,7 +53,7 @@ pub(crate) struct Options {
     /// The server: a binary with flags
     #[arg(long)]
     server: Program,
-    /// Duration of each run
+    /// Duration of each round
     #[arg(long, default_value_t = 4)]
     seconds: u64,
     /// Number of repetitions, whose median is reported
@@ -71,6 +78,14 @@ enum Request {
     Login,
 }
 
+/// What other clients do beside the one that is measured.
+#[derive(Clone, Copy, Debug)]
+enum Others {
+    None,
+    Guessing,
+    Listing,
+}
+
 pub(crate) async fn run(options: &Options, out: &mut dyn Write) -> Result<()> {
     writeln!(out, "load average before: {}\n", load_average())?;
     let key = tempfile::NamedTempFile::new()?;
@@ -82,26 +97,34 @@ pub(crate) async fn run(options: &Options, out: &mut dyn Write) -> Result<()> {
     let with_users = with_users.authenticated().await.context("create users")?;
     let encrypted = Subject::start(&options.server, Some(&encryption)).await;
     let encrypted = encrypted.context("the encrypted server")?;
+    // A server without users ignores tokens. This shows what the header alone costs the client and HTTP/2.
+    let with_header =
+        Subject::start(&options.server, None).await?.with_token(&"x".repeat(TOKEN_CHARS));
     let mut report = Report::new(out)?;
     for request in [Request::Put, Request::Get] {
-        let mut samples = [(); 3].map(|()| Vec::new());
-        for _ in 0..options.rounds {
+        let mut samples = [(); 4].map(|()| Vec::new());
+        for _ in 0..u64::from(options.rounds) * options.seconds * u64::from(RUNS_PER_SECOND) {
             for (subject, samples) in
-                [&plain, &with_users, &encrypted].into_iter().zip(&mut samples)
+                [&plain, &with_users, &encrypted, &with_header].into_iter().zip(&mut samples)
             {
-                let lasting = Duration::from_secs(options.seconds);
+                let lasting = Duration::from_secs(1) / RUNS_PER_SECOND;
                 samples.push(subject.time_per_request(request, lasting).await?);
             }
         }
-        let [plain, with_users, encrypted] = samples.map(median);
+        let factor = |of: usize| {
+            median(samples[of].iter().zip(&samples[0]).map(|(time, plain)| time / plain))
+        };
+        let [factor, encrypted_factor, header_factor] = [1, 2, 3].map(factor);
+        let [plain, with_users, encrypted, _] = samples.map(median);
         let name = format!("{request:?}").to_lowercase();
         report.add(&Row::plain(&format!("{name}s"), format!("{:.0}/s", 1.0 / plain)))?;
         let times = |of: f64| format!("{:.0}/s", 1.0 / of);
         let what = format!("time of a {name} with authentication");
-        let factor = with_users / plain;
         report.add(&Row::at_most(&what, factor, AUTHENTICATED_MAX, "×", &times(with_users)))?;
+        let what = format!("time of a {name} with a token that the server ignores");
+        report.add(&Row::plain(&what, format!("{header_factor:.2}×")))?;
         let what = format!("time of a {name} with encryption");
-        let measured = format!("{:.2}× ({})", encrypted / plain, times(encrypted));
+        let measured = format!("{encrypted_factor:.2}× ({})", times(encrypted));
         report.add(&Row::plain(&what, measured))?;
     }
     with_users.measure_logins(options, &mut report).await.context("logins")?;
@@ -148,9 +171,13 @@ impl Subject {
         call::<pb::AuthEnableResponse>(connection, method::AUTH_ENABLE, &enable).await?;
         let login = pb::AuthenticateRequest { name: USER.to_owned(), password: USER.to_owned() };
         let login: pb::AuthenticateResponse = connection.call(method::AUTHENTICATE, &login).await?;
-        let connections = self.connections.into_iter();
-        let connections = connections.map(|connection| connection.with_token(&login.token));
-        Ok(Subject { connections: connections.collect(), ..self })
+        Ok(self.with_token(&login.token))
+    }
+
+    fn with_token(self, token: &str) -> Subject {
+        let connections =
+            self.connections.into_iter().map(|connection| connection.with_token(token));
+        Subject { connections: connections.collect(), ..self }
     }
 
     async fn measure_logins(&self, options: &Options, report: &mut Report<'_>) -> Result<()> {
@@ -158,23 +185,43 @@ impl Subject {
         let rate = 1.0 / self.time_per_request(Request::Login, lasting).await?;
         let row = Row::plain("logins", format!("{rate:.0}/s"));
         report.add(&row.at_least(rate, LOGINS_MIN, &format!("≥ {LOGINS_MIN}/s")))?;
-        let mut ratios = Vec::new();
-        for _ in 0..options.rounds {
-            let alone_us = self.p99_us_beside(0, lasting).await?;
-            ratios.push(self.p99_us_beside(GUESSING, lasting).await? / alone_us);
+        for (others, name) in [
+            (Others::Guessing, format!("{GUESSING} clients with wrong passwords")),
+            (
+                Others::Listing,
+                format!("{LISTING} clients of another user that list {LIST_KEYS} keys"),
+            ),
+        ] {
+            let mut ratios = Vec::new();
+            for _ in 0..options.rounds {
+                let alone_us = self.p99_us_beside(Others::None, lasting).await?;
+                ratios.push(self.p99_us_beside(others, lasting).await? / alone_us);
+            }
+            let what = format!("p99 of puts beside {name}");
+            report.add(&Row::at_most(
+                &what,
+                median(ratios),
+                P99_RATIO_MAX,
+                "×",
+                "one client puts",
+            ))?;
         }
-        let what = format!("p99 of puts beside {GUESSING} clients with wrong passwords");
-        report.add(&Row::at_most(&what, median(ratios), P99_RATIO_MAX, "×", "one client puts"))
+        Ok(())
     }
 
-    /// The p99 of the puts of one client while others try wrong passwords.
-    async fn p99_us_beside(&self, guessing: usize, lasting: Duration) -> Result<f64> {
+    /// The p99 of the puts of one client.
+    async fn p99_us_beside(&self, others: Others, lasting: Duration) -> Result<f64> {
         let data = Data::new(KEYS, 32, Values::like_objects(256));
         let (address, end) = (self.server.address, Instant::now() + lasting);
+        let range = pb::RangeRequest { limit: LIST_KEYS, ..all_keys(&data) };
         // On a thread of their own, so that the other client does not wait for them.
-        let guesses = std::thread::spawn(move || {
+        let others = std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            runtime.block_on(guess(address, guessing, end))
+            match others {
+                Others::None => Ok(()),
+                Others::Guessing => runtime.block_on(guess(address, GUESSING, end)),
+                Others::Listing => runtime.block_on(list(address, range, end)),
+            }
         });
         let (mut latencies, mut turn) = (Latencies::new(), 0);
         while Instant::now() < end {
@@ -183,7 +230,7 @@ impl Subject {
             latencies.record(begin.elapsed());
             turn += 1;
         }
-        guesses.join().map_err(|_| anyhow::anyhow!("the guessing clients panicked"))??;
+        others.join().map_err(|_| anyhow::anyhow!("the other clients panicked"))??;
         Ok(latencies.p99_us())
     }
 
@@ -253,6 +300,24 @@ async fn guess(address: SocketAddr, clients: usize, end: Instant) -> Result<()> 
     }
     guessing.join_all().await;
     Ok(())
+}
+
+/// Lists again and again as the user root.
+async fn list(address: SocketAddr, range: pb::RangeRequest, end: Instant) -> Result<()> {
+    let connections = connect(address).await?;
+    let login = pb::AuthenticateRequest { name: "root".to_owned(), password: USER.to_owned() };
+    let login: pb::AuthenticateResponse = connections[0].call(method::AUTHENTICATE, &login).await?;
+    let mut listing = JoinSet::new();
+    for connection in connections.iter().cycle().take(LISTING) {
+        let (connection, range) = (connection.clone().with_token(&login.token), range.clone());
+        listing.spawn(async move {
+            while Instant::now() < end {
+                connection.begin(method::RANGE, &range, true).await?.drain(&mut 0).await?;
+            }
+            Ok(())
+        });
+    }
+    listing.join_all().await.into_iter().collect()
 }
 
 async fn connect(address: SocketAddr) -> Result<Vec<Connection>> {

@@ -28,7 +28,7 @@ pub struct Permission {
 
 /// Kinds of access.
 ///
-/// ```no_run
+/// ```
 /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
 /// use metastore_client::{Access, KeyRange, Permission};
 ///
@@ -36,6 +36,7 @@ pub struct Permission {
 /// client.auth().grant_permission("alice", permission).await?;
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.client_with_users().await).await);
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
@@ -71,7 +72,7 @@ impl Permission {
 
 /// Manages users and roles. See [`Client::auth`].
 ///
-/// ```no_run
+/// ```
 /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
 /// let auth = client.auth();
 /// for user in auth.users().await? {
@@ -79,6 +80,7 @@ impl Permission {
 /// }
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.client_with_users().await).await);
 /// ```
 #[derive(Clone, Debug)]
 pub struct Auth(Client);
@@ -86,7 +88,7 @@ pub struct Auth(Client);
 impl Client {
     /// Users, roles and permissions.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// use metastore_client::{Access, KeyRange, Permission};
     ///
@@ -98,6 +100,7 @@ impl Client {
     /// auth.grant_role("alice", "reader").await?;
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     #[must_use]
     pub fn auth(&self) -> Auth {
@@ -108,7 +111,7 @@ impl Client {
 impl Auth {
     /// Requires a login from now on. The user `root` with the role `root` must exist.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// let auth = client.auth();
     /// auth.add_user("root", "secret").await?;
@@ -116,6 +119,7 @@ impl Auth {
     /// auth.enable().await?;
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -148,13 +152,14 @@ impl Auth {
 
     /// Whether a login is required.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// if !client.auth().is_enabled().await? {
     ///     println!("everybody in this network can read the passwords");
     /// }
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -171,11 +176,12 @@ impl Auth {
 
     /// Adds a user.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// client.auth().add_user("bob", "correct horse battery staple").await?;
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -192,12 +198,13 @@ impl Auth {
 
     /// Adds a user who logs in with a certificate.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// // The common name in the certificate of the service.
     /// client.auth().add_user_without_password("payment.example").await?;
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -214,7 +221,7 @@ impl Auth {
 
     /// Deletes a user.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// use metastore_client::Reason;
     ///
@@ -224,6 +231,7 @@ impl Auth {
     /// }
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -236,11 +244,12 @@ impl Auth {
 
     /// Changes a password. The logins of the user end.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// client.auth().change_password("backup", "a new secret").await?;
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client_with_users().await).await);
     /// ```
     ///
     /// # Errors
@@ -257,12 +266,13 @@ impl Auth {
 
     /// All users.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// let users = client.auth().users().await?;
     /// println!("{} users, root exists: {}", users.len(), users.iter().any(|user| user == "root"));
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client_with_users().await).await);
     /// ```
     ///
     /// # Errors
@@ -279,11 +289,12 @@ impl Auth {
 
     /// The roles of a user.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// let is_administrator = client.auth().roles_of("alice").await?.iter().any(|role| role == "root");
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client_with_users().await).await);
     /// ```
     ///
     /// # Errors
@@ -300,13 +311,14 @@ impl Auth {
 
     /// Gives a user a role.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// for user in ["alice", "bob"] {
     ///     client.auth().grant_role(user, "support").await?;
     /// }
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client_with_users().await).await);
     /// ```
     ///
     /// # Errors
@@ -319,12 +331,13 @@ impl Auth {
 
     /// Takes a role from a user.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// // From now on, alice can do what her other roles permit.
     /// client.auth().revoke_role("alice", "support").await?;
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client_with_users().await).await);
     /// ```
     ///
     /// # Errors
@@ -338,7 +351,7 @@ impl Auth {
 
     /// Adds a role without permissions.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// use metastore_client::{Access, KeyRange, Permission};
     ///
@@ -347,6 +360,7 @@ impl Auth {
     /// client.auth().grant_permission("monitoring", everything).await?;
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -359,11 +373,12 @@ impl Auth {
 
     /// Deletes a role, and takes it from all users.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// client.auth().delete_role("trainee").await?;
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client_with_users().await).await);
     /// ```
     ///
     /// # Errors
@@ -376,13 +391,14 @@ impl Auth {
 
     /// All roles.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// for role in client.auth().roles().await? {
     ///     println!("{role}");
     /// }
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client_with_users().await).await);
     /// ```
     ///
     /// # Errors
@@ -399,7 +415,7 @@ impl Auth {
 
     /// The permissions of a role.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// use metastore_client::Access;
     ///
@@ -407,6 +423,7 @@ impl Auth {
     /// let only_reads = permissions.iter().all(|permission| permission.access == Access::Read);
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client_with_users().await).await);
     /// ```
     ///
     /// # Errors
@@ -423,7 +440,7 @@ impl Auth {
 
     /// Gives a role a permission.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// use metastore_client::{Access, KeyRange, Permission};
     ///
@@ -431,6 +448,7 @@ impl Auth {
     /// client.auth().grant_permission("shop", carts).await?;
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client_with_users().await).await);
     /// ```
     ///
     /// # Errors
@@ -456,13 +474,14 @@ impl Auth {
 
     /// Takes the permission for exactly this key or range from a role.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// use metastore_client::KeyRange;
     ///
     /// client.auth().revoke_permission("shop", KeyRange::prefix("carts/")).await?;
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client_with_users().await).await);
     /// ```
     ///
     /// # Errors

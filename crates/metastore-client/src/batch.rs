@@ -145,7 +145,7 @@ fn bytes_of<K: Into<Vec<u8>>>(keys: impl IntoIterator<Item = K>) -> Vec<Bytes> {
 
 /// The answer to a [`BatchPut`] or a [`BatchDelete`].
 ///
-/// ```no_run
+/// ```
 /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
 /// use metastore_client::{BatchPut, Put};
 ///
@@ -156,6 +156,7 @@ fn bytes_of<K: Into<Vec<u8>>>(keys: impl IntoIterator<Item = K>) -> Vec<Bytes> {
 /// }
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Debug, Default)]
 #[non_exhaustive]
@@ -183,7 +184,7 @@ impl BatchResponse {
 impl Client {
     /// Writes up to 10,000 keys with one request.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// use metastore_client::{BatchPut, Put};
     ///
@@ -194,6 +195,7 @@ impl Client {
     /// }
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// etcd has no batches. There the client sends a transaction for an atomic batch, whose size etcd limits to 128 keys unless it is
@@ -214,7 +216,7 @@ impl Client {
 
     /// Deletes up to 10,000 keys with one request. With etcd it does the same as [`Client::batch_put`].
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// use metastore_client::BatchDelete;
     ///
@@ -223,6 +225,7 @@ impl Client {
     /// println!("{} of {} carts were still there", answer.changed, expired.len());
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -240,7 +243,7 @@ impl Client {
     /// Reads up to 10,000 keys with one request, all in the same revision. The answer has those that exist, in the order of the
     /// request. From etcd, the client reads them in several transactions.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// use metastore_client::BatchGet;
     ///
@@ -250,6 +253,7 @@ impl Client {
     /// }
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors

@@ -25,13 +25,14 @@ impl std::fmt::Display for MemberId {
 
 /// A member.
 ///
-/// ```no_run
+/// ```
 /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
 /// for member in client.cluster().members().await? {
 ///     println!("{} has the address {:?}", member.name, member.client_urls);
 /// }
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -58,7 +59,7 @@ impl Member {
 
 /// Lists and changes the members. See [`Client::cluster`].
 ///
-/// ```no_run
+/// ```
 /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
 /// let cluster = client.cluster();
 /// for member in cluster.members().await?.iter().filter(|member| member.is_learner) {
@@ -66,6 +67,7 @@ impl Member {
 /// }
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug)]
 pub struct Cluster(Client);
@@ -73,13 +75,14 @@ pub struct Cluster(Client);
 impl Client {
     /// The members of the cluster.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// for member in client.cluster().members().await? {
     ///     println!("{} {} {:?}", member.id, member.name, member.client_urls);
     /// }
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     #[must_use]
     pub fn cluster(&self) -> Cluster {
@@ -90,12 +93,13 @@ impl Client {
 impl Cluster {
     /// All members.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// let members = client.cluster().members().await?;
     /// println!("{} members have a vote", members.iter().filter(|member| !member.is_learner).count());
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -113,7 +117,7 @@ impl Cluster {
     /// Sends requests to all members of the cluster from now on, instead of the endpoints with which the client was connected.
     /// A program that runs for long calls it after members were replaced, or regularly.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// let mut interval = tokio::time::interval(std::time::Duration::from_secs(300));
     /// loop {
@@ -121,6 +125,7 @@ impl Cluster {
     ///     client.cluster().sync_endpoints().await?;
     /// }
     /// # }
+    /// # test_cluster::run_until_it_waits(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -183,7 +188,7 @@ impl Cluster {
 
     /// Removes a member.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// let cluster = client.cluster();
     /// let members = cluster.members().await?;
@@ -192,6 +197,7 @@ impl Cluster {
     /// }
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -235,7 +241,7 @@ impl Cluster {
 
     /// Gives a learner a vote.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(
     /// #     client: metastore_client::Client,
     /// #     learner: metastore_client::Member,
@@ -248,6 +254,7 @@ impl Cluster {
     /// }
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client(), given.learner().await).await);
     /// ```
     ///
     /// # Errors

@@ -13,7 +13,7 @@
 //! | [`Queue`] | `NAME/TIME` |
 //! | [`PriorityQueue`] | `NAME/PRIORITY/NUMBER`, `__NAME/PRIORITY` |
 //!
-//! ```no_run
+//! ```
 //! # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
 //! use metastore_client::concurrency::{Mutex, Session};
 //!
@@ -23,6 +23,7 @@
 //! lock.unlock().await?;
 //! # Ok(())
 //! # }
+//! # test_cluster::run(async |given| example(given.client()).await);
 //! ```
 //!
 //! Locks and candidates belong to a [`Session`]. When its program ends or loses the cluster, its keys disappear after

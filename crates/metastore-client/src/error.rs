@@ -23,7 +23,7 @@ pub type Source = Box<dyn std::error::Error + Send + Sync>;
 
 /// Why a call failed.
 ///
-/// ```no_run
+/// ```
 /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
 /// use metastore_client::{Error, Get, Reason};
 ///
@@ -33,6 +33,7 @@ pub type Source = Box<dyn std::error::Error + Send + Sync>;
 /// }
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.client_with_history().await).await);
 /// ```
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -112,7 +113,7 @@ impl Error {
 
     /// Whether the request may have changed something. Then a caller reads the data before it sends the request again.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// match client.put("orders/7", "paid").await {
     ///     Err(error) if error.may_have_been_executed() => println!("read the order first: {error}"),
@@ -121,6 +122,7 @@ impl Error {
     /// }
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     #[must_use]
     pub fn may_have_been_executed(&self) -> bool {
@@ -140,7 +142,7 @@ impl Error {
 
     /// Whether the same call may succeed later: members or connections have failed, or a member is overloaded.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// let greeting = match client.get("greeting").await {
     ///     Err(error) if error.is_temporary() => "hello".to_owned(),
@@ -148,6 +150,7 @@ impl Error {
     /// };
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     #[must_use]
     pub fn is_temporary(&self) -> bool {
@@ -160,7 +163,7 @@ impl Error {
 
     /// The reason if the cluster refused the request.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// use metastore_client::Reason;
     ///
@@ -170,6 +173,7 @@ impl Error {
     /// }
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     #[must_use]
     pub fn reason(&self) -> Option<Reason> {

@@ -23,7 +23,7 @@ use crate::error::Error;
 impl Client {
     /// Reads a key, or all keys of a range.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// use metastore_client::{Get, KeyRange};
     ///
@@ -35,6 +35,7 @@ impl Client {
     /// let newest = client.get(Get::range(KeyRange::prefix("users/")).limit(10).keys_only()).await?;
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -52,12 +53,13 @@ impl Client {
 
     /// Writes a value and returns the new revision. [`Client::put_with`] has options.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// let answer = client.put("greeting", "hello").await?;
     /// println!("written in revision {}", answer.revision);
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -72,7 +74,7 @@ impl Client {
 
     /// Writes a value with a lease or other options.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// use metastore_client::Put;
     ///
@@ -81,6 +83,7 @@ impl Client {
     /// println!("a rollback needs {:?}", replaced.map(|kv| kv.value));
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -96,7 +99,7 @@ impl Client {
 
     /// Deletes a key, or all keys of a range.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// use metastore_client::KeyRange;
     ///
@@ -105,6 +108,7 @@ impl Client {
     /// println!("{} users are gone", answer.deleted);
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -120,13 +124,14 @@ impl Client {
 
     /// Deletes the history before this revision. The current values remain.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// // Keeps the history of the last 1,000 revisions.
     /// let newest = client.get("settings").await?.revision;
     /// client.compact(newest - 1_000).await?;
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client_with_history().await).await);
     /// ```
     ///
     /// # Errors

@@ -3,6 +3,7 @@
 mod keep_alive;
 
 use std::fmt;
+use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,7 +15,7 @@ pub use keep_alive::KeepAlive;
 
 use crate::client::Client;
 use crate::connection::{Requests, Rpc, send};
-use crate::error::Error;
+use crate::error::{Error, Reason};
 
 /// The number of a lease. It is printed in hexadecimal, as in `etcdctl` and in the keys of locks.
 ///
@@ -35,7 +36,7 @@ impl fmt::Display for LeaseId {
 
 /// A new lease.
 ///
-/// ```no_run
+/// ```
 /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
 /// use std::time::Duration;
 ///
@@ -45,6 +46,7 @@ impl fmt::Display for LeaseId {
 /// client.put_with(Put::new("online/alice", "").lease(lease.id)).await?;
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -57,7 +59,7 @@ pub struct Lease {
 
 /// The state of a lease.
 ///
-/// ```no_run
+/// ```
 /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
 /// for lease in client.leases().await? {
 ///     if let Some(status) = client.lease_status(lease).await? {
@@ -66,6 +68,7 @@ pub struct Lease {
 /// }
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -81,7 +84,7 @@ pub struct LeaseStatus {
 impl Client {
     /// Creates a lease. It ends after `ttl`, which is rounded up to seconds, unless [`Client::keep_alive`] renews it.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// use std::time::Duration;
     ///
@@ -93,25 +96,31 @@ impl Client {
     /// // The key exists as long as `alive`, and disappears 10 seconds later.
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
     /// If it was refused, or no member answered.
     pub async fn grant(&self, ttl: Duration) -> Result<Lease, Error> {
-        let seconds = ttl.as_secs() + u64::from(ttl.subsec_nanos() > 0);
+        let seconds = ttl.as_secs().saturating_add(u64::from(ttl.subsec_nanos() > 0));
         let ttl = i64::try_from(seconds).unwrap_or(i64::MAX);
-        let request = pb::LeaseGrantRequest { ttl, id: 0 };
-        // After a second attempt there may be a lease that nobody knows. It has no keys, and ends.
-        let answer = self
-            .connection
-            .call(Rpc::repeatable("LeaseGrant"), request, send!(LeaseClient.lease_grant))
-            .await?;
-        Ok(Lease { id: LeaseId(answer.id), ttl: seconds_of(answer.ttl) })
+        // With an id of the client, a second attempt cannot create a second lease. The id does not come from `fastrand`, whose
+        // seed is a clock, or whatever the program has set.
+        let id = LeaseId((RandomState::new().hash_one(0) >> 1 | 1 << 62).cast_signed());
+        let (rpc, request) =
+            (Rpc::repeatable("LeaseGrant"), pb::LeaseGrantRequest { ttl, id: id.0 });
+        match self.connection.call(rpc, request, send!(LeaseClient.lease_grant)).await {
+            // An earlier attempt has created it.
+            Err(error) if error.reason() == Some(Reason::LeaseExists) => {
+                Ok(Lease { id, ttl: self.keep_alive_once(id).await? })
+            }
+            answer => Ok(Lease { id, ttl: seconds_of(answer?.ttl) }),
+        }
     }
 
     /// Ends a lease, and deletes its keys.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(
     /// #     client: metastore_client::Client,
     /// #     lease: metastore_client::Lease,
@@ -120,10 +129,11 @@ impl Client {
     /// client.revoke(lease.id).await?;
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client(), given.lease().await).await);
     /// ```
     ///
     /// # Errors
-    /// [`Reason::LeaseNotFound`](crate::Reason::LeaseNotFound) if it has ended already.
+    /// [`Reason::LeaseNotFound`] if it has ended already.
     pub async fn revoke(&self, lease: LeaseId) -> Result<(), Error> {
         let request = pb::LeaseRevokeRequest { id: lease.0 };
         self.connection
@@ -134,7 +144,7 @@ impl Client {
 
     /// Renews a lease once, and returns the time until it ends. [`Client::keep_alive`] renews it regularly.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(
     /// #     client: metastore_client::Client,
     /// #     login: metastore_client::Lease,
@@ -144,10 +154,11 @@ impl Client {
     /// println!("the login ends in {remaining:?}");
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client(), given.lease().await).await);
     /// ```
     ///
     /// # Errors
-    /// [`Reason::LeaseNotFound`](crate::Reason::LeaseNotFound) if it has ended.
+    /// [`Reason::LeaseNotFound`] if it has ended.
     pub async fn keep_alive_once(&self, lease: LeaseId) -> Result<Duration, Error> {
         let request = pb::LeaseKeepAliveRequest { id: lease.0 };
         let send = |channel, request: tonic::Request<_>| async move {
@@ -167,7 +178,7 @@ impl Client {
 
     /// The state of a lease with its keys; `None` if it has ended.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(
     /// #     client: metastore_client::Client,
     /// #     lease: metastore_client::LeaseId,
@@ -178,6 +189,7 @@ impl Client {
     /// }
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client(), given.lease().await.id).await);
     /// ```
     ///
     /// # Errors
@@ -201,11 +213,12 @@ impl Client {
 
     /// All leases.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// println!("{} leases exist", client.leases().await?.len());
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors

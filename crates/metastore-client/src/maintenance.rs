@@ -20,7 +20,7 @@ use crate::kv;
 
 /// The work of operators. See [`Client::maintenance`].
 ///
-/// ```no_run
+/// ```
 /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
 /// let maintenance = client.maintenance();
 /// for problem in maintenance.status().await?.errors {
@@ -28,19 +28,21 @@ use crate::kv;
 /// }
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug)]
 pub struct Maintenance(Client);
 
 /// The state of a member.
 ///
-/// ```no_run
+/// ```
 /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
 /// let status = client.maintenance().status().await?;
 /// let is_leader = status.leader == Some(status.member);
 /// println!("version {}, {} bytes, leads: {is_leader}", status.version, status.db_size_bytes);
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -71,13 +73,14 @@ pub struct Status {
 
 /// A problem that needs an operator.
 ///
-/// ```no_run
+/// ```
 /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
 /// for alarm in client.maintenance().alarms().await? {
 ///     println!("{:?} on member {}", alarm.kind, alarm.member);
 /// }
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -90,7 +93,7 @@ pub struct Alarm {
 
 /// The kinds of problems.
 ///
-/// ```no_run
+/// ```
 /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
 /// use metastore_client::AlarmKind;
 ///
@@ -101,6 +104,7 @@ pub struct Alarm {
 /// }
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -113,13 +117,14 @@ pub enum AlarmKind {
 
 /// A checksum of the keys and their history. Members have the same if both revisions are the same.
 ///
-/// ```no_run
+/// ```
 /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
 /// // Members with the same data have the same checksum of the same revision.
 /// let checksum = client.maintenance().hash_kv(0).await?;
 /// println!("{:08x} at revision {}", checksum.hash, checksum.hash_revision);
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -135,12 +140,13 @@ pub struct HashKv {
 impl Client {
     /// Status, alarms, snapshots and other work of operators.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// let status = client.maintenance().status().await?;
     /// println!("version {}, revision {}", status.version, status.revision);
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     #[must_use]
     pub fn maintenance(&self) -> Maintenance {
@@ -151,13 +157,14 @@ impl Client {
 impl Maintenance {
     /// The state of a member.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// let status = client.maintenance().status().await?;
     /// let unused_bytes = status.db_size_bytes - status.db_size_in_use_bytes;
     /// println!("a defragmentation frees {unused_bytes} bytes");
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -187,11 +194,12 @@ impl Maintenance {
 
     /// All alarms.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// let is_healthy = client.maintenance().alarms().await?.is_empty();
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -203,7 +211,7 @@ impl Maintenance {
 
     /// Ends an alarm, after its cause is gone.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// let maintenance = client.maintenance();
     /// for alarm in maintenance.alarms().await? {
@@ -211,6 +219,7 @@ impl Maintenance {
     /// }
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -262,7 +271,7 @@ impl Maintenance {
 
     /// A checksum of the data of a member up to a revision; 0 means the newest one.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(
     /// #     first: metastore_client::Client,
     /// #     second: metastore_client::Client,
@@ -272,6 +281,7 @@ impl Maintenance {
     /// println!("both members have the same data: {}", actual == expected);
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client(), given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -292,7 +302,7 @@ impl Maintenance {
 
     /// Prepares a downgrade to the version before, for example `3.6`. Returns the version of the cluster.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// use metastore_client::Downgrade;
     ///
@@ -300,6 +310,7 @@ impl Maintenance {
     /// println!("members of 3.6 can now replace those of {version}, one by one");
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -321,7 +332,7 @@ impl Maintenance {
 
     /// Transfers the leadership to another member. Only the leader can do it, so that all endpoints are tried.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// let members = client.cluster().members().await?;
     /// if let Some(successor) = members.iter().find(|member| member.name == "db2") {
@@ -329,6 +340,7 @@ impl Maintenance {
     /// }
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -353,13 +365,14 @@ impl Maintenance {
 
 /// What happens with the version of the cluster.
 ///
-/// ```no_run
+/// ```
 /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
 /// use metastore_client::Downgrade;
 ///
 /// client.maintenance().downgrade(Downgrade::Validate, "3.6.0").await?;
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Downgrade {

@@ -23,7 +23,7 @@ impl Client {
     ///
     /// The namespace of a client that has one is inside of it. Users, members and leases belong to the whole cluster.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// use metastore_client::KeyRange;
     ///
@@ -33,6 +33,7 @@ impl Client {
     /// assert_eq!(shop.get(KeyRange::all()).await?.kvs[0].key_str(), "tea");
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     #[must_use]
     pub fn namespace(&self, prefix: impl Into<Vec<u8>>) -> Client {

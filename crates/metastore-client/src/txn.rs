@@ -15,7 +15,7 @@ use crate::namespace::Namespace;
 
 /// A transaction. Without comparisons it executes the requests of [`Txn::then`].
 ///
-/// ```no_run
+/// ```
 /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
 /// use metastore_client::{Compare, Get, Put, Txn};
 ///
@@ -30,6 +30,7 @@ use crate::namespace::Namespace;
 /// }
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug, Default, PartialEq)]
 #[must_use = "a request does nothing until it is sent"]
@@ -267,7 +268,7 @@ impl<V> Property<V> {
 
 /// The answer to a transaction.
 ///
-/// ```no_run
+/// ```
 /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
 /// use metastore_client::{Compare, Get, Put, Txn};
 ///
@@ -281,6 +282,7 @@ impl<V> Property<V> {
 /// }
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -295,7 +297,7 @@ pub struct TxnResponse {
 
 /// The answer to one request of a transaction.
 ///
-/// ```no_run
+/// ```
 /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
 /// use metastore_client::{Delete, Txn, TxnAnswer};
 ///
@@ -307,6 +309,7 @@ pub struct TxnResponse {
 /// println!("{} keys deleted", deleted.sum::<i64>());
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -324,7 +327,7 @@ pub enum TxnAnswer {
 impl TxnResponse {
     /// The answer at this index, if it belongs to a [`Get`].
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// use metastore_client::{Get, GetResponse, Txn};
     ///
@@ -333,6 +336,7 @@ impl TxnResponse {
     /// println!("milk: {:?}", answer.get(1).and_then(GetResponse::first));
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     #[must_use]
     pub fn get(&self, index: usize) -> Option<&GetResponse> {
@@ -370,7 +374,7 @@ impl TxnResponse {
 impl Client {
     /// Executes a transaction.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// use metastore_client::{Compare, Delete, Put, Txn};
     ///
@@ -383,6 +387,7 @@ impl Client {
     /// }
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors

@@ -83,7 +83,7 @@ impl Watch {
 
     /// Begins with the first event after this revision, for example after that of a [`GetResponse`](crate::GetResponse).
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// use metastore_client::Watch;
     ///
@@ -91,6 +91,7 @@ impl Watch {
     /// let changes = client.watch(Watch::key("website/banner").after(banner.revision)).await?;
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     pub fn after(self, revision: i64) -> Watch {
         self.start_revision(revision.saturating_add(1))
@@ -160,7 +161,7 @@ pub struct Watcher {
 impl Client {
     /// Watches a key or a range. All changes after this call has returned are seen.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// use metastore_client::KeyRange;
     ///
@@ -171,6 +172,7 @@ impl Client {
     ///     }
     /// }
     /// # }
+    /// # test_cluster::run_until_it_waits(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -194,7 +196,7 @@ impl Watcher {
     ///
     /// It can be used in `tokio::select!`: no event is lost when it is cancelled.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// use metastore_client::EventKind;
     ///
@@ -203,6 +205,7 @@ impl Watcher {
     /// println!("the maintenance is over");
     /// # Ok(())
     /// # }
+    /// # test_cluster::run_until_it_waits(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -243,7 +246,7 @@ impl Watcher {
 
     /// The last revision whose events were all returned. It grows without events, too.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(
     /// #     client: metastore_client::Client,
     /// #     watcher: metastore_client::Watcher,
@@ -252,6 +255,7 @@ impl Watcher {
     /// client.put("indexer/position", watcher.revision().to_string()).await?;
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client(), given.watcher().await).await);
     /// ```
     #[must_use]
     pub fn revision(&self) -> i64 {

@@ -233,6 +233,7 @@ impl Applier {
         // The last entry of the old leader may be of the same millisecond.
         let since = ClusterTime(now.0.saturating_add(1));
         self.lessor.set_leadership(is_leader.then_some(self.status.term), since);
+        self.lessor.set_has_peers(self.state.tables().members.iter().count() > 1);
     }
 
     /// Replaces all data by a state that another member has sent. Clients whose commands are part of this state get

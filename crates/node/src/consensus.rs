@@ -75,16 +75,17 @@ mod replacement;
 mod restart;
 mod retention;
 pub mod timeouts;
+mod unlogged_time;
 mod wire;
 mod writes;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::mem::take;
 
 use bytes::Bytes;
 use raft::{RawNode, StateRole};
 use state::mutants::{self, Mutant};
-use state::{LogIndex, MemberId, Term};
+use state::{ClusterTime, LogIndex, MemberId, Term};
 
 use crate::messages::{
     ConsensusInput, ConsensusOutput, EntryId, Fatal, ProposalError, RaftStatus, SegmentId,
@@ -105,6 +106,7 @@ use reads::Reads;
 use removed_members::RemovedMembers;
 use replacement::Replacement;
 pub use restart::Restart;
+use unlogged_time::UnloggedTime;
 use wire::MessageType;
 use writes::release;
 
@@ -125,6 +127,9 @@ pub struct Consensus {
     stopped_leader: Option<reads::Leadership>,
     reads: Reads,
     clock: Clock,
+    unlogged_time: UnloggedTime,
+    /// On the leader: the ticks for which each member has not answered.
+    silent_ticks: BTreeMap<u64, usize>,
     disk_watch: DiskWatch,
     replacement: Replacement,
     /// Committed entries and snapshots that have not been sent to the applier yet.
@@ -208,6 +213,7 @@ impl Consensus {
         emit: Emit<'_>,
     ) -> Result<(), Fatal> {
         self.clock.advance(now_ms);
+        self.unlogged_time.advance(now_ms);
         if !self.finish_first_write(inbox, emit) {
             return Ok(());
         }
@@ -418,6 +424,7 @@ impl Consensus {
         let is_leader = self.raw.raft.state == StateRole::Leader;
         self.ticks_as_leader = if is_leader { self.ticks_as_leader + 1 } else { 0 };
         self.watch_disk();
+        self.count_silent_ticks();
         self.ask_for_state();
         self.ask_about_unknown_members();
         if self.is_campaign_unsafe() {
@@ -457,6 +464,7 @@ impl Consensus {
         }
         match kind {
             MessageType::MsgAppend => self.leave_out_new_entries(&mut message),
+            MessageType::MsgHeartbeat => self.unlogged_time.leader_is_active(),
             MessageType::MsgReadIndex => self.reads.make_context_unique(&mut message),
             _ => {}
         }
@@ -518,15 +526,18 @@ impl Consensus {
         }
     }
 
-    /// Cluster time stands still between two leaders: a new one continues from the last time in its log, not from its own clock,
-    /// which has also counted the time without a leader. A follower needs a running clock for its retries, so its clock jumps
-    /// ahead to the time in the log.
+    /// A new leader continues from its log, not from its own clock, which may have jumped or counted an outage. A follower needs
+    /// a running clock for its retries, so its clock jumps ahead to the time in the log.
     fn note_leadership(&mut self, is_leader: bool) {
         let log_time = self.raw.raft.store().last_time();
-        let is_elected =
-            is_leader && !self.was_leader && !mutants::is(Mutant::TimeWithoutLeaderCounts);
-        if is_elected || self.clock.now() < log_time {
+        if is_leader && !self.was_leader && !mutants::is(Mutant::LeaderKeepsOwnClock) {
+            let now = log_time.0.saturating_add(self.unlogged_time.counted_ms());
+            self.clock.continue_from(ClusterTime(now));
+        } else if self.clock.now() < log_time {
             self.clock.continue_from(log_time);
+        }
+        if is_leader {
+            self.unlogged_time.leader_is_active();
         }
         self.was_leader = is_leader;
     }

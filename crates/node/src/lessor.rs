@@ -15,7 +15,9 @@
 //!  asked  5400 ✓ at once   6000 ✓ at once   6001 ─▶ waits for the log
 //! ```
 //!
-//! A lease may end late by that second, never early. `docs/adr/2026-11-21-lease-renewals.md` has
+//! A member with peers logs every renewal (`docs/adr/2026-12-25-time-across-leaders.md`).
+//!
+//! An inherited lease may end late by up to four seconds, never early. `docs/adr/2026-11-21-lease-renewals.md` has
 //! the proof, and why nothing cheaper is safe.
 //!
 //! However many leases end together, one command at a time ends a limited number of them: other
@@ -32,8 +34,8 @@ use state::mutants::{self, Mutant};
 use state::{ClusterTime, LeaseId, Term};
 
 use crate::limits::{
-    EXPIRED_KEYS_PER_COMMAND, EXPIRY_CANDIDATES_PER_TURN, LEASE_RENEWAL_GRACE_MS,
-    OWN_COMMAND_PAUSE_MS, OWN_COMMAND_RETRY_MS,
+    EXPIRED_KEYS_PER_COMMAND, EXPIRY_CANDIDATES_PER_TURN, LEADERLESS_MS_MAX,
+    LEASE_RENEWAL_GRACE_MS, OWN_COMMAND_PAUSE_MS, OWN_COMMAND_RETRY_MS,
 };
 
 #[cfg(test)]
@@ -50,6 +52,9 @@ pub struct Lessor {
 struct Leadership {
     term: Term,
     since: ClusterTime,
+    /// Whether the cluster has other members. Then every renewal is logged: another member may lead already, or count time
+    /// during which this machine has slept.
+    has_peers: bool,
     /// Renewals that are newer than those in the log.
     renewed: BTreeMap<LeaseId, ClusterTime>,
     /// When renewals that the log has caught up with are removed next.
@@ -109,6 +114,7 @@ impl Lessor {
             self.leadership = term.map(|term| Leadership {
                 term,
                 since,
+                has_peers: false,
                 renewed: BTreeMap::new(),
                 next_cleanup: since,
                 unlogged: BTreeSet::new(),
@@ -117,6 +123,13 @@ impl Lessor {
                 paused_until: ClusterTime::default(),
                 searched_at: ClusterTime::default(),
             });
+        }
+    }
+
+    /// Tells a leader whether the cluster has other members.
+    pub fn set_has_peers(&mut self, has_peers: bool) {
+        if let Some(leadership) = &mut self.leadership {
+            leadership.has_peers = has_peers;
         }
     }
 
@@ -138,10 +151,11 @@ impl Lessor {
             return KeepAlive::Ending;
         }
         leadership.renewed.insert(id, now);
-        if now <= after_grace(logged_at(lease)) || mutants::is(Mutant::RenewalNotLogged) {
+        let is_covered_by = |logged| !leadership.has_peers && now <= after_grace(logged);
+        if is_covered_by(logged_at(lease)) || mutants::is(Mutant::RenewalNotLogged) {
             return KeepAlive::Renewed { ttl_s: lease.ttl_s };
         }
-        let is_proposed = leadership.logging.get(&id).is_some_and(|at| now <= after_grace(*at));
+        let is_proposed = leadership.logging.get(&id).is_some_and(|at| is_covered_by(*at));
         if !is_proposed {
             leadership.unlogged.insert(id);
         }
@@ -159,7 +173,7 @@ impl Lessor {
         let Some(leadership) = &mut self.leadership else { return KeepAlive::NotLeader };
         let Some(lease) = leases.get(id) else { return KeepAlive::Unknown };
         let covered_until = after_grace(logged_at(lease));
-        if covered_until < asked {
+        if covered_until < asked || leadership.has_peers && logged_at(lease) < asked {
             return KeepAlive::Logging;
         }
         // The client counts the lifetime from the reply. So the lease is prolonged by the time that
@@ -215,8 +229,18 @@ impl Leadership {
         // beginning of this leadership has its whole lifetime anyway.
         let is_inherited =
             logged_at(lease) < self.since && !mutants::is(Mutant::InheritedLeaseEndsEarly);
-        let logged = if is_inherited { after_grace(lease.deadline) } else { lease.deadline };
+        let logged = if is_inherited { self.inherited_ends(lease) } else { lease.deadline };
         renewed.map_or(logged, |renewed| renewed.max(logged))
+    }
+
+    /// The election has used up a part of the TTL, although the client could not renew the lease meanwhile. So a lease that would end right
+    /// after the election gets that time back. The limit is relative to the deadline, so that elections do not add up.
+    fn inherited_ends(&self, lease: &Lease) -> ClusterTime {
+        let after_election =
+            |time: ClusterTime| ClusterTime(time.0.saturating_add(LEADERLESS_MS_MAX));
+        let earliest = after_grace(lease.deadline);
+        let renewable = after_election(self.since).min(deadline(self.since, lease.ttl_s));
+        if self.has_peers { renewable.clamp(earliest, after_election(earliest)) } else { earliest }
     }
 
     /// Keeps the table of renewals no larger than the number of leases. Once a second, because it
@@ -247,7 +271,7 @@ impl Leadership {
 
     /// The next leases that have ended, unless an expiry is on its way already. Both the leases looked at
     /// and the keys that the command deletes are limited. Leases in front that live on because of a newer
-    /// renewal move back within a second: those behind them end late by that, at most.
+    /// renewal move back within a second, and inherited ones end within four: those behind them end late by that, at most.
     fn next_expiry(&mut self, leases: &Leases, now: ClusterTime) -> Option<LeaseExpire> {
         let is_pending =
             |expiry: &PendingExpiry| !expiry.is_applied(leases) && now < expiry.retry_at;

@@ -43,6 +43,8 @@ pub const IDLE_TICKS: u32 = 5;
 /// Etcd's request timeout is 5 seconds and two election timeouts; this is longer at usual settings.
 pub const PROPOSAL_ELECTIONS_MAX: usize = 8;
 
+/// Milliseconds between two ticks; etcd's number.
+pub const TICK_MS: u64 = 100;
 /// Ticks between heartbeats.
 pub const HEARTBEAT_TICKS: usize = 1;
 /// Ticks without a heartbeat before an election, at least.
@@ -56,6 +58,9 @@ pub const CACHED_LOG_BYTES: u64 = 4 << 20;
 
 /// Bytes of log segments kept for other members: those that were away for longer get a snapshot.
 pub const FOLLOWER_LOG_BYTES_MAX: u64 = 1 << 30;
+
+/// Election timeouts after which the leader keeps no log for a member that does not answer: longer than a machine needs to restart.
+pub const SILENT_MEMBER_ELECTIONS: usize = 900;
 
 /// Bytes of old entries read from disk at once for a member that is behind: several messages, because one read is answered
 /// before the next begins.
@@ -100,16 +105,22 @@ const _: () = assert!(REWRITE_BYTES_MAX < SEGMENT_BYTES);
 const _: () = assert!(HEARTBEAT_TICKS < ELECTION_TICKS);
 const _: () = assert!(state::limits::EXPIRIES_PER_COMMAND <= EXPIRY_CANDIDATES_PER_TURN);
 
-/// How long the newest logged renewal of a lease covers further ones, in milliseconds: those are
-/// answered without being logged, and a lease that a new leader inherits ends later by this.
+/// How long the newest logged renewal of a lease covers further ones, in milliseconds: a sole member
+/// answers those without logging them, and a lease that a new leader inherits ends later by this.
 pub const LEASE_RENEWAL_GRACE_MS: u64 = 1000;
+
+/// Time without a leader that counts for leases, in milliseconds: more than an election takes. The rest of an outage does
+/// not count. After an election, clients have as long to renew their leases.
+pub const LEADERLESS_MS_MAX: u64 = 3000;
 
 /// While there are leases, cluster time is logged at least this often, in milliseconds, even by an idle
 /// member: a restart continues from the last time in the log, and leases end late by the difference.
 pub const LEASE_TIME_MARK_MS: u64 = 5000;
-/// The same for a leader that was just elected.
+/// The same for the leader of several members.
+pub const LEASE_TIME_MARK_MS_MAX: u64 = 1000;
+/// The same right after its election.
 pub const LEASE_TIME_MARK_MS_MIN: u64 = 200;
-/// Between these two, the interval is the age of the term divided by this: a leader loses a twentieth of its time at most.
+/// Between these two, the interval is the age of the term divided by this.
 pub const LEASE_TIME_MARKS_PER_TERM: u64 = 20;
 
 /// A command of the member itself that has not been applied is proposed again after this, in

@@ -12,6 +12,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+pub use state::EntryId;
 use state::apply::{CommandReply, CommittedEntry};
 use state::command::Principal;
 use state::engine::Engine;
@@ -298,13 +299,6 @@ pub struct RaftStatus {
     pub sole_member: bool,
     /// The last entry known to be committed.
     pub committed: LogIndex,
-}
-
-/// Identifies an entry: two with the same index and term have the same content.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct EntryId {
-    pub index: LogIndex,
-    pub term: Term,
 }
 
 /// The number of a log segment: ascending, never used twice by a member.

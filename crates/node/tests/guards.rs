@@ -69,7 +69,10 @@ impl Member {
     }
 
     fn open(disk: Disk, writes_in_flight_max: usize, engine_state: &EngineState) -> Member {
-        let config = config(writes_in_flight_max);
+        Member::open_with(disk, config(writes_in_flight_max), engine_state)
+    }
+
+    fn open_with(disk: Disk, config: Config, engine_state: &EngineState) -> Member {
         let recovered =
             node::wal::replay(&disk, CLUSTER, config.member, engine_state.index).unwrap().unwrap();
         Member {
@@ -911,4 +914,26 @@ fn a_leader_commits_during_a_long_apply_and_transfers_if_it_does_not_end() {
     assert!(!run(&mut member, 10) && member.is_leader());
     assert_eq!(member.batches(), 100);
     assert!(run(&mut member, 21), "it does not transfer");
+}
+
+#[test]
+fn a_leader_keeps_its_log_for_a_slow_member_but_not_for_a_dead_one() {
+    let config = Config { follower_log_bytes_max: 1 << 30, ..config(2) };
+    let mut member = Member::open_with(Member::of(3, 2).disk, config, &EngineState::default());
+    member.settle();
+    member.elect();
+    for _ in 0..40 {
+        propose(&mut member, b"a");
+        member.acknowledge();
+    }
+    let mut log_bytes_after = |elections: usize| {
+        for _ in 0..2 * elections {
+            member.acknowledge();
+            member.tick(5);
+        }
+        member.consensus_forgets(LogIndex(member.last()));
+        member.consensus.log_bytes_after(LogIndex(0))
+    };
+    let kept_bytes = log_bytes_after(node::limits::SILENT_MEMBER_ELECTIONS - 2);
+    assert!(log_bytes_after(4) < kept_bytes / 2);
 }

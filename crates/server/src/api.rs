@@ -16,6 +16,7 @@
 mod audit;
 mod auth;
 mod authorize;
+mod authorized_watch;
 mod batch;
 pub mod caller;
 mod cluster;
@@ -29,12 +30,14 @@ mod kv;
 mod lease;
 mod limits;
 mod list;
+mod list_pace;
 mod lock;
 mod lock_queue;
 mod login_queue;
 mod maintenance;
 pub mod memory_budget;
 mod passwords;
+mod permissions;
 mod range_changes;
 mod rates;
 mod read;
@@ -50,13 +53,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 
 use arc_swap::ArcSwap;
-use state::auth::needs;
 use state::command::Operation;
-use state::lease::Leases;
 use state::outcome::Outcome;
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc};
 
 pub use auth::AuthState;
+pub use authorized_watch::AuthorizedWatch;
 pub use batch::BatchOutcome;
 pub use caller::Caller;
 pub use cluster::AddedMember;
@@ -69,7 +71,6 @@ pub use list::List;
 pub use maintenance::MemberStatus;
 pub use settings::{ReloadError, SettingsRequest};
 pub use snapshot::{SnapshotPart, SnapshotReader};
-pub use watch::{HubSubscription, WatchContext, WatchRights};
 
 use crate::audit::{AuditError, AuditLog};
 use crate::jwt::JwtTokens;
@@ -80,14 +81,13 @@ use crate::telemetry::metrics::METRICS;
 use audit::Audited as _;
 use authorize::Authorized;
 use identity::TokenRenewals;
+use list_pace::ListPaces;
 use memory_budget::ResponseMemory;
 use passwords::Passwords;
+use permissions::OverQuota;
 use rates::RequestRates;
 use store::AuthorizedStore;
 use threads::ReadThreads;
-
-/// The version of etcd's storage that a snapshot claims to be.
-pub const STORAGE_VERSION: &str = "3.7.0";
 
 /// All calls of a member. Adapters share one.
 pub struct Api {
@@ -97,6 +97,9 @@ pub struct Api {
     /// Threads of low priority, for snapshots and hashes.
     background: ReadThreads,
     lists: ResponseMemory,
+    /// The memory of lock requests that wait beyond their timeout, in bytes.
+    late_outcomes: Arc<Semaphore>,
+    list_paces: ListPaces,
     passwords: Passwords,
     audit: Option<AuditLog>,
     /// `None` if tokens are simple ones.
@@ -145,6 +148,8 @@ impl Api {
             readers: ReadThreads::for_requests()?,
             background: ReadThreads::in_background()?,
             lists,
+            late_outcomes: Arc::new(Semaphore::new(limits::LATE_OUTCOMES_BYTES_MAX)),
+            list_paces: ListPaces::default(),
             passwords,
             audit,
             jwt,
@@ -169,6 +174,10 @@ impl Api {
     /// Whether clients must not see the data, because it differs from that of the other members.
     pub fn is_fenced(&self) -> bool {
         self.store.is_fenced()
+    }
+
+    pub fn is_auth_enabled(&self) -> bool {
+        self.store.inspect(|published| published.tables.auth.is_enabled)
     }
 
     /// Whether this member knows a leader.
@@ -205,15 +214,9 @@ impl Api {
         caller: &Caller,
         operation: Result<Operation, EtcdError>,
     ) -> Result<(), EtcdError> {
-        if self.store.inspect(|published| published.tables.auth.is_enabled) {
-            let (operation, principal) = (operation?, self.identify(caller).await?);
-            let published = self.store.published();
-            needs::permit(
-                &published.tables.auth.rights(&principal),
-                &Leases::default(),
-                &operation,
-            )?;
-        }
+        // Like etcd, a member without users reports the quota before it validates the request.
+        let operation = if self.is_auth_enabled() { Some(operation?) } else { operation.ok() };
+        let request = self.authorize(caller, OverQuota(operation)).await?;
         if self.store.alarms().is_empty() {
             tracing::warn!(
                 size = self.store.status().db_size,
@@ -222,7 +225,7 @@ impl Api {
                  alarm NOSPACE was cleared"
             );
         }
-        self.store.raise_nospace().await
+        self.store.raise_nospace(request).await
     }
 
     /// Puts an operation into the log and waits until this member has applied it. `request_bytes` is the
@@ -239,8 +242,11 @@ impl Api {
             METRICS.refused("request_bytes");
             return Err(EtcdError::RequestTooLarge);
         }
+        if self.check_command(&operation).is_err() {
+            Box::pin(self.confirm_refusal(caller, &operation)).await?;
+        }
         match self.audit {
-            None => self.store.propose(operation, &caller.notes).await,
+            None => self.store.propose(operation, caller).await,
             Some(_) => Box::pin(self.propose_audited(caller, operation)).await,
         }
     }
@@ -252,7 +258,7 @@ impl Api {
     ) -> Result<Reply<Outcome>, EtcdError> {
         let (action, principal) = (operation.request().action(), operation.principal().clone());
         let mut record = self.begin_audit(caller, Some(principal), action);
-        let reply = self.store.propose(operation, &caller.notes).await;
+        let reply = self.store.propose(operation, caller).await;
         if let Ok(Reply { outcome: Outcome::Txn(txn), .. }) = &reply {
             record.set_succeeded(txn.succeeded);
         }

@@ -34,7 +34,7 @@ pub use record::{Access, Action, Record};
 use crate::config::{AuditLevel, AuditSettings};
 use crate::limits::AUDIT_RECORDS_WAITING;
 
-/// See the module. Dropping it writes the records that wait.
+/// Dropping it writes the records that wait.
 pub struct AuditLog {
     policy: ArcSwap<AuditPolicy>,
     queue: Option<SyncSender<Record>>,

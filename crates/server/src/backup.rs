@@ -19,6 +19,7 @@ mod completion;
 mod hash;
 mod log_request;
 mod migrate;
+mod opened;
 mod progress;
 mod replay;
 mod restore;

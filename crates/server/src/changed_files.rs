@@ -11,7 +11,6 @@ use sha2::{Digest, Sha256};
 /// The digests of files; `None` for a file that cannot be read.
 type Digests = Vec<Option<[u8; 32]>>;
 
-/// See the module.
 #[derive(Debug)]
 pub struct ChangedFiles {
     paths: Vec<PathBuf>,

@@ -27,6 +27,7 @@ mod audit;
 mod auth;
 mod backup;
 mod build;
+mod cipher_suites;
 pub mod cluster;
 mod discovery;
 pub mod duration;
@@ -37,8 +38,10 @@ mod file;
 pub mod flags;
 mod gates;
 pub(crate) mod help;
+mod log_levels;
 mod logging;
 mod notice;
+mod numbers;
 pub(crate) mod program;
 mod reload;
 mod repeated_key;
@@ -55,23 +58,25 @@ use std::time::Duration;
 
 pub use arguments::{Arguments, Request};
 pub use audit::{AuditLevel, AuditSettings};
-pub use auth::{AuthSettings, JwtSettings, TokenAlgorithm, TokenSettingsError};
+pub use auth::{AuthSettings, JwtSettings, TokenAlgorithm};
 pub use backup::BackupSettings;
+pub use cipher_suites::TLS12_SUITES;
 pub use cluster::{Bootstrap, BootstrapError, InitialCluster, InitialState, member_id};
 pub use discovery::{Discovery, DiscoveryService, DnsDiscovery, Login};
 pub use encryption::KeySource;
 pub use environment::Variables;
-pub use error::{ConfigError, InvalidConfig, UsageError, chain};
+pub use error::{ConfigError, InvalidConfig, TokenSettingsError, UsageError, chain};
 pub use gates::{FeatureGates, GATES, Gate, Stage};
-pub use logging::{LogFormat, LogLevel, LogLevels, LogOutput, Logging};
+pub use log_levels::{LogLevel, LogLevels};
+pub use logging::{LogFormat, LogOutput, Logging, Rotation};
 pub use notice::Notice;
 pub use program::{ETCD_VERSION, METASTORE_VERSION, Program};
 pub use reload::Changes;
 pub use repeated_key::RepeatedKey;
 pub use settings::{Settings, Source};
 pub use tls::{
-    AllowedNames, Certificate, CertificateFiles, CipherSuites, GeneratedCertificate, TLS12_SUITES,
-    TlsConfig, TlsVersion, TlsVersions,
+    AllowedNames, Certificate, CertificateFiles, CipherSuites, GeneratedCertificate, TlsConfig,
+    TlsVersion, TlsVersions,
 };
 pub use traces::TraceSettings;
 pub use urls::{BindAddress, Scheme, Url, UrlError};
@@ -85,6 +90,7 @@ pub const RECOMMENDED_REQUEST_BYTES: u64 = 10 * 1024 * 1024;
 /// The largest value of `--max-request-bytes`: a request becomes one record of the log, and several
 /// copies of it are in memory at once.
 pub const REQUEST_BYTES_MAX: u64 = 128 << 20;
+const _: () = assert!(REQUEST_BYTES_MAX < crate::limits::COMMANDS_BYTES_MAX as u64);
 
 /// A configuration and the remarks about it.
 #[derive(Debug)]
@@ -138,6 +144,8 @@ pub struct Config {
     /// Whether the data of this member is replaced by that of the leader.
     pub rebuild: bool,
     pub comparisons: Comparisons,
+    /// Time between two checks of the version of the cluster; `None` means never.
+    pub downgrade_check: Option<Duration>,
     pub log: LogFiles,
     pub limits: Limits,
     pub auto_compaction: AutoCompaction,
@@ -258,8 +266,10 @@ pub struct LogFiles {
 pub struct Limits {
     /// Writes are refused above this size of the data; `None` means no limit.
     pub quota_bytes: Option<u64>,
-    /// Operations of one transaction.
+    /// Operations in one list of a transaction.
     pub txn_ops: usize,
+    /// Operations on all levels of a transaction; `None` means a multiple of `txn_ops`.
+    pub txn_total_ops: Option<NonZeroUsize>,
     pub request_bytes: usize,
     /// Open HTTP/2 streams of one connection.
     pub streams: u32,
@@ -267,6 +277,8 @@ pub struct Limits {
     pub header_bytes: u32,
     /// Requests of a connection that its client may have cancelled before the member has looked at them.
     pub reset_streams: usize,
+    /// Useless HTTP/2 frames per second from one address; `None` means no limit.
+    pub useless_frame_rate: Option<NonZeroU32>,
     /// The time to send a request; `Duration::MAX` means no limit.
     pub request_receive: Duration,
     /// Memory of the process; `None` means what its container or machine has.
@@ -288,6 +300,8 @@ pub struct Limits {
     /// Requests per second, of all clients and of each user; `None` means no limit.
     pub request_rate: Option<NonZeroU32>,
     pub user_request_rate: Option<NonZeroU32>,
+    /// Bytes of lists per second of each user while others are active; `None` means no limit.
+    pub user_list_rate: Option<NonZeroU64>,
     /// A stream that holds a view of the data ends if its client reads nothing for this long. No flag
     /// sets it.
     pub unread_view: Duration,

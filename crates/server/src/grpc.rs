@@ -27,7 +27,6 @@ use tokio_stream::{Stream, StreamExt as _};
 use tokio_util::either::Either;
 use tonic::Status;
 
-use crate::api::memory_budget::MemoryReservation;
 use crate::api::{Api, Caller, EtcdError};
 use crate::shutdown::Shutdown;
 use crate::telemetry::metrics::METRICS;
@@ -36,7 +35,7 @@ use body::{GrpcBody, frame};
 use call_options::CallOptions;
 use fair_stream::FairStream;
 use idle_timeout::IdleTimeoutStream;
-use limits::GRPC_OVERHEAD_BYTES;
+use limits::{GRPC_OVERHEAD_BYTES, UNCOUNTED_REQUEST_BYTES};
 use messages::{MessageReader, RpcKind};
 use shutdown_stream::ShutdownStream;
 use status::{deadline_exceeded, unknown_method};
@@ -54,6 +53,7 @@ mod idle_timeout;
 pub mod limits;
 mod lock_and_election;
 mod messages;
+mod parts;
 mod range_stream;
 mod response;
 mod shutdown_stream;
@@ -109,11 +109,6 @@ impl Services {
     /// The duration above which a unary call is logged as slow.
     pub fn slow_request(&self) -> Duration {
         self.api.config().slow_request
-    }
-
-    /// Whether authentication is on.
-    pub fn is_auth_enabled(&self) -> bool {
-        self.api.watch_context().auth.is_enabled
     }
 
     /// The most bytes of a message.
@@ -213,13 +208,13 @@ impl Services {
 
     /// Returns whether the client needs a leader.
     fn check_metadata(&self, headers: &HeaderMap) -> Result<bool, EtcdError> {
-        if let Some(version) = headers.get(&header_names::CLIENT_API_VERSION)
+        if let Some(version) = header_names::find(headers, &header_names::CLIENT_API_VERSION)
             && std::str::from_utf8(version.as_bytes()).is_err()
         {
             return Err(EtcdError::InvalidClientApiVersion);
         }
-        let needs_leader =
-            headers.get(&header_names::HAS_LEADER).is_some_and(|value| value == "true");
+        let needs_leader = header_names::find(headers, &header_names::HAS_LEADER)
+            .is_some_and(|value| value == "true");
         if needs_leader && !self.api.has_leader() {
             return Err(EtcdError::NoLeader);
         }
@@ -236,8 +231,7 @@ async fn contain_panic(answer: ResponseFuture, path: &str) -> Result<GrpcBody, S
 
 fn respond(body: GrpcBody) -> Response<GrpcBody> {
     let mut response = Response::new(body);
-    let grpc = http::HeaderValue::from_static("application/grpc");
-    response.headers_mut().insert(header::CONTENT_TYPE, grpc);
+    *response.headers_mut() = body::one_header(header::CONTENT_TYPE, "application/grpc");
     response
 }
 
@@ -432,7 +426,7 @@ impl<B: RequestBody> Call<B> {
         let Call { services, caller, messages, .. } = self;
         Box::pin(async move {
             // The block ends before the handler begins, so both use the same memory of the future.
-            let (request, reservation): (M, MemoryReservation) = {
+            let (request, reservation) = {
                 let mut received = pin!(messages.only(kind));
                 match poll!(received.as_mut()) {
                     Poll::Ready(request) => request,
@@ -440,6 +434,13 @@ impl<B: RequestBody> Call<B> {
                 }
                 .map_err(|error| error.status(kind))?
             };
+            if request.len() > UNCOUNTED_REQUEST_BYTES
+                && parts::exceeds::<M>(&request, services.api.request_parts_max(&caller))
+            {
+                METRICS.refused("txn_ops");
+                return Err(EtcdError::TooManyOps.into());
+            }
+            let request = messages::decode(request).map_err(|error| error.status(kind))?;
             let mut body = handler(services.api, caller, request).await?;
             body.hold(reservation);
             Ok(body)
@@ -458,13 +459,16 @@ impl<B: RequestBody> Call<B> {
         let end = self.ends().closed;
         self.server_stream(async move |api, caller, _: pb::SnapshotRequest| {
             let snapshot = api.snapshot(&caller).await?;
-            let parts = try_unfold(snapshot, async |mut snapshot| {
-                let parts = snapshot.next().await?;
-                let messages = parts.into_iter().map(|part| frame(&response::snapshot(part)));
-                let messages: Vec<Result<Bytes, Status>> = messages.map(Ok).collect();
-                let next = (!messages.is_empty()).then(|| (tokio_stream::iter(messages), snapshot));
-                Ok::<_, Status>(next)
-            });
+            let parts =
+                try_unfold((snapshot, api.storage_version()), async |(mut snapshot, version)| {
+                    let parts = snapshot.next().await?;
+                    let messages =
+                        parts.into_iter().map(|part| frame(&response::snapshot(part, &version)));
+                    let messages: Vec<Result<Bytes, Status>> = messages.map(Ok).collect();
+                    let next = (!messages.is_empty())
+                        .then(|| (tokio_stream::iter(messages), (snapshot, version)));
+                    Ok::<_, Status>(next)
+                });
             let messages = parts.try_flatten();
             Ok(GrpcBody::stream(ShutdownStream::new(pausing_stream(messages, &api, &caller), end)))
         })

@@ -1,6 +1,6 @@
 //! The names of the headers that are looked up for every request. A name given as text would be parsed each time.
 
-use http::HeaderName;
+use http::{HeaderMap, HeaderName, HeaderValue};
 
 pub(crate) static CLIENT_API_VERSION: HeaderName = HeaderName::from_static("client-api-version");
 pub(crate) static GATEWAY_ACCEPT: HeaderName = HeaderName::from_static("grpcgateway-accept");
@@ -11,3 +11,8 @@ pub(crate) static HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
 pub(crate) static REVISION: HeaderName = HeaderName::from_static("metastore-revision");
 pub(crate) static TOKEN: HeaderName = HeaderName::from_static("token");
 pub(crate) static TRACE_PARENT: HeaderName = HeaderName::from_static("traceparent");
+
+/// The first value of a header. A request has so few headers that comparing all names is faster than hashing one.
+pub(crate) fn find<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a HeaderValue> {
+    headers.keys().any(|key| key == name).then(|| &headers[name])
+}

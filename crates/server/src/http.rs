@@ -30,10 +30,11 @@ use http::header::{self, HeaderName};
 use http::uri::Authority;
 use http::{HeaderValue, Method, StatusCode};
 
-use crate::api::{Api, Caller, STORAGE_VERSION};
+use crate::api::{Api, Caller};
 use crate::config::ETCD_VERSION;
 use crate::grpc::Services;
 use crate::member::handle::MemberHandle;
+use crate::member::status::MEMBER_VERSION;
 use gateway::websocket;
 
 mod answer;
@@ -283,9 +284,10 @@ async fn version(State(api): State<Arc<Api>>) -> Response {
 }
 
 fn version_json(cluster: Option<&str>) -> Response {
+    let storage = cluster.unwrap_or(MEMBER_VERSION);
     let cluster = cluster.unwrap_or("not_decided");
     let body = format!(
-        r#"{{"etcdserver":"{ETCD_VERSION}","etcdcluster":"{cluster}","storage":"{STORAGE_VERSION}"}}"#
+        r#"{{"etcdserver":"{ETCD_VERSION}","etcdcluster":"{cluster}","storage":"{storage}"}}"#
     );
     ([(header::CONTENT_TYPE, JSON)], body).into_response()
 }

@@ -26,7 +26,6 @@ use crate::limits::TLS_FILES_INTERVAL;
 pub use keys::JwtError;
 use keys::Keys;
 
-/// See the module.
 pub struct JwtTokens {
     settings: JwtSettings,
     keys: ArcSwap<Keys>,

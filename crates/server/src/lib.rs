@@ -23,6 +23,7 @@ pub mod offline;
 pub mod audit;
 pub mod backup;
 pub mod jwt;
+pub mod pace;
 pub mod peer;
 pub mod tls;
 

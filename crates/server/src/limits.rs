@@ -9,7 +9,6 @@ pub const CORE_INPUTS_PER_TURN: usize = 4096;
 /// Bytes of commands that wait for the core thread and for the log. Far above what a healthy member has: it bounds
 /// memory, not load.
 pub const COMMANDS_BYTES_MAX: usize = 256 << 20;
-const _: () = assert!(COMMANDS_BYTES_MAX as u64 > crate::config::REQUEST_BYTES_MAX);
 
 /// While requests arrive, the pause after a sweep is this many times as long as the sweep.
 pub const SWEEP_PAUSE_FACTOR: u32 = 3;
@@ -52,10 +51,10 @@ pub const WATCH_QUEUE_INPUTS_MAX: usize = 128;
 
 /// Watch streams of one thread that make a fan-out large. Fewer take less time than the shortest pause of a timer.
 pub const FAN_OUT_STREAMS_MIN: usize = 128;
-/// The pause after a large fan-out, for each of its streams: about twice the time that server and client need for a frame.
-pub const FAN_OUT_PAUSE_PER_STREAM: Duration = Duration::from_micros(10);
+/// The pause after a large fan-out is this many times as long as the fan-out.
+pub const FAN_OUT_PAUSE_FACTOR: u32 = 2;
 /// The longest such pause, and so the longest delay of an event.
-pub const FAN_OUT_PAUSE_MAX: Duration = Duration::from_millis(5);
+pub const FAN_OUT_PAUSE_MAX: Duration = Duration::from_millis(8);
 
 /// Bytes of events in the queue of one watch stream: several turns under full load.
 pub const WATCH_QUEUE_BYTES_MAX: usize = 8 << 20;
@@ -114,6 +113,23 @@ pub const READY_POLL: Duration = Duration::from_millis(20);
 
 /// A client that has begun a TLS handshake must end it within this time; etcd's number.
 pub const TLS_HANDSHAKE_MAX: Duration = Duration::from_secs(10);
+
+/// An address may send a burst of useless frames, the allowed rate times this duration: a client that gives up cancels all its requests together.
+pub const THROTTLE_BURST: Duration = Duration::from_secs(100);
+/// The longest pause of a connection for useless frames. Another client at its address may have sent most of them.
+pub const THROTTLE_PAUSE_MAX: Duration = Duration::from_secs(1);
+/// Bytes that a connection reads between two such pauses: some twenty requests.
+pub const THROTTLED_READ_BYTES: usize = 512;
+/// Addresses whose useless frames are remembered, also without a connection: a hundred bytes each.
+pub const THROTTLED_ADDRESSES_MAX: usize = 10_000;
+/// Useless frames that each connection may send, whatever others at its address do.
+pub const FREE_USELESS_FRAMES: u32 = 16;
+/// A request that is cancelled after this time may have reached its deadline.
+pub const RAPID_RESET_TIME: Duration = Duration::from_millis(50);
+/// Bytes of headers that honest clients need: the longest token, and some more.
+pub const USUAL_HEADER_BYTES: u32 = 10 << 10;
+/// Pings, settings and priorities that honest clients send together.
+pub const CONTROL_FRAMES_PER_READ: u32 = 8;
 
 /// How often the files of TLS are compared with those that were read. A change is used after two looks.
 pub const TLS_FILES_INTERVAL: Duration = Duration::from_secs(1);
@@ -216,6 +232,11 @@ pub const PEER_QUEUE_BYTES_MAX: usize = 64 << 20;
 
 /// Bytes of messages that have arrived in part, from all members: two of the largest size.
 pub const PEER_PENDING_BYTES_MAX: usize = 520 << 20;
+
+/// Bytes of complete messages of other members that wait for one machine: more than the largest message.
+pub const PEER_INBOX_BYTES_MAX: usize = 260 << 20;
+/// Charged for each such message on top of its own bytes: its place in the channels.
+pub const PEER_MESSAGE_OVERHEAD_BYTES: usize = 256;
 
 /// Connections that other members may have open to one address of this member. Each has two, and more for snapshots and
 /// hashes; the rest is for tools that ask for versions and members.

@@ -26,7 +26,7 @@ use axum::Router;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::api::memory_budget::MemoryLimits;
-use crate::config::{Config, Keepalive};
+use crate::config::{Config, Keepalive, Limits};
 use crate::grpc::Services;
 use crate::limits::{PEER_CONNECTIONS_MAX, PEER_SILENCE_MAX, PEER_STREAMS_MAX};
 use crate::memory;
@@ -43,6 +43,8 @@ mod shares;
 mod slots;
 mod sources;
 mod threads;
+mod throttle;
+mod useless_frames;
 
 pub use bind::{BindError, Bound, ListenAddress, SocketOptions};
 pub use shares::ConnectionLimits;
@@ -77,8 +79,7 @@ impl std::fmt::Debug for Routes {
 pub struct ListenSettings {
     /// Threads that serve connections.
     pub threads: usize,
-    /// HTTP/2 streams that a client may have open on one connection.
-    pub max_concurrent_streams: u32,
+    pub limits: Limits,
     /// A connection that is idle for so long is sent an HTTP/2 ping; `None`: never.
     pub keepalive_interval: Option<Duration>,
     /// It is closed if no answer comes within this time.
@@ -87,10 +88,6 @@ pub struct ListenSettings {
     pub grace: Duration,
     /// Memory of requests and answers.
     pub memory: MemoryLimits,
-    /// Size of the headers of one request.
-    pub header_bytes_max: u32,
-    /// Requests of a connection that its client may have reset before the server has looked at them.
-    pub reset_streams_max: usize,
     /// Connections of all endpoints at the same time; see [`connections_max`].
     pub connections_max: usize,
     /// Connections from one address to one endpoint; `None` means half of those that it may have.
@@ -107,14 +104,12 @@ impl ListenSettings {
         let connections_max = configured.min(possible);
         ListenSettings {
             threads: std::thread::available_parallelism().map_or(1, usize::from),
-            max_concurrent_streams: config.limits.streams,
+            limits: config.limits,
             // Without a timeout the answer to a ping makes no difference, so none is sent.
             keepalive_interval: timeout.and(interval),
             keepalive_timeout: timeout.unwrap_or_default(),
             grace: config.raft.request_timeout(),
             memory: MemoryLimits::new(&config.limits, memory::limit(config.limits.memory_bytes)),
-            header_bytes_max: config.limits.header_bytes,
-            reset_streams_max: config.limits.reset_streams,
             connections_max,
             source_connections_max: config.limits.source_connections.map(NonZeroUsize::get),
         }
@@ -129,7 +124,8 @@ impl ListenSettings {
             // An address gets one of so many shares, as the others that are not for clients.
             connections_max: connections_max().min(shares::SHARES_MIN * PEER_CONNECTIONS_MAX),
             source_connections_max: Some(PEER_CONNECTIONS_MAX),
-            max_concurrent_streams: PEER_STREAMS_MAX,
+            // A pause would delay heartbeats.
+            limits: Limits { streams: PEER_STREAMS_MAX, useless_frame_rate: None, ..config.limits },
             ..ListenSettings::new(config)
         }
     }

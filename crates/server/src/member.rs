@@ -19,6 +19,7 @@ pub mod handle;
 mod lease_counts;
 pub mod log_reader;
 pub mod messages;
+pub mod peer_inbox;
 pub mod pending;
 pub mod pending_reads;
 pub mod replies;
@@ -28,6 +29,7 @@ pub mod timeout;
 pub mod traced_commands;
 pub mod watch_queue;
 
+pub mod cluster_version;
 pub mod corruption;
 pub mod progress;
 pub mod rebuild;

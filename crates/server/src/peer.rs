@@ -59,6 +59,8 @@ pub enum PeerEvent {
     Message {
         from: MemberId,
         message: PeerMessage,
+        /// Its encoded size.
+        bytes: usize,
     },
     /// For the consensus: a member is unreachable, a snapshot has arrived, this member was removed.
     Input(ConsensusInput),

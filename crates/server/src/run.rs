@@ -31,7 +31,9 @@ use crate::member::directory;
 use crate::member::messages::CoreInput;
 use crate::member::open::{self, Running};
 use crate::member::status::NodeStatus;
-use crate::member::{compactor, corruption, encryption_key, progress, rebuild, revision_times};
+use crate::member::{
+    cluster_version, compactor, corruption, encryption_key, progress, rebuild, revision_times,
+};
 use crate::peer::{self, Peers};
 use crate::reload::Reloader;
 use crate::shutdown::Shutdown;
@@ -249,6 +251,8 @@ fn spawn_tasks(member: &Running, compaction: watch::Receiver<AutoCompaction>, sh
     supervised::spawn("comparison", move || corruption::run(handle.clone(), stop.clone()));
     let (handle, stop) = (member.handle.clone(), shutdown.draining.clone());
     supervised::spawn("progress", move || progress::run(handle.clone(), stop.clone()));
+    let (handle, stop) = (member.handle.clone(), shutdown.draining.clone());
+    supervised::spawn("version", move || cluster_version::run(handle.clone(), stop.clone()));
 }
 
 fn log_addresses(urls: &[Url]) {

@@ -31,6 +31,7 @@ mod repeats;
 pub mod rotation;
 pub mod slow;
 pub mod stages;
+pub mod trace_context;
 pub mod traces;
 
 use std::backtrace::Backtrace;

@@ -71,7 +71,12 @@ fn every_flag_of_etcd_is_accepted_with_its_kind_and_default() {
         };
         assert_eq!(ours, kind, "kind of --{name}");
         let derived = ["initial-cluster", "log-format"].contains(&name);
-        assert!(derived || flag.default == default, "default of --{name}: {:?}", flag.default);
+        let is_limited = name == "max-concurrent-streams";
+        assert!(
+            derived || is_limited || flag.default == default,
+            "default of --{name}: {:?}",
+            flag.default
+        );
     }
 }
 
@@ -171,7 +176,7 @@ fn the_defaults_are_those_of_etcd() {
     assert_eq!((config.raft.heartbeat.as_millis(), config.raft.election_ticks()), (100, 10));
     assert_eq!(config.limits.quota_bytes, Some(2 << 30));
     assert_eq!((config.limits.txn_ops, config.limits.request_bytes), (128, 1_572_864));
-    assert_eq!(config.limits.streams, u32::MAX);
+    assert_eq!(config.limits.streams, 100_000, "the exception: etcd has no limit");
     assert_eq!(config.auto_compaction, AutoCompaction::Off);
     assert_eq!(config.watch_progress_interval.as_secs(), 600);
     assert_eq!(config.slow_apply.as_millis(), 100);

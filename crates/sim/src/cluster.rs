@@ -126,8 +126,7 @@ struct Cluster {
     settings: Settings,
     rng: Rng,
     now_ms: u64,
-    /// By time, and in the order in which they were added.
-    events: BTreeMap<(u64, u64), Event>,
+    events: BTreeMap<EventOrder, Event>,
     event_count: u64,
     /// The numbers of those that wait for the end of a pause.
     postponed: BTreeSet<u64>,
@@ -162,6 +161,13 @@ enum Waiting {
     Client(usize),
     Lease(LeaseRequest),
     Admin,
+}
+
+/// Events happen by time, and in the order in which they were added.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct EventOrder {
+    due_ms: u64,
+    number: u64,
 }
 
 impl Cluster {
@@ -230,7 +236,8 @@ impl Cluster {
 
     fn after(&mut self, delay_ms: u64, event: Event) {
         self.event_count += 1;
-        self.events.insert((self.now_ms + delay_ms, self.event_count), event);
+        self.events
+            .insert(EventOrder { due_ms: self.now_ms + delay_ms, number: self.event_count }, event);
     }
 
     /// A delay of up to `max_ms`.
@@ -239,8 +246,10 @@ impl Cluster {
     }
 
     fn run_until(&mut self, end_ms: u64) -> Result<(), Violation> {
-        while let Some(entry) = self.events.first_entry().filter(|entry| entry.key().0 <= end_ms) {
-            let ((time, number), event) = entry.remove_entry();
+        while let Some(entry) =
+            self.events.first_entry().filter(|entry| entry.key().due_ms <= end_ms)
+        {
+            let (EventOrder { due_ms: time, number }, event) = entry.remove_entry();
             if time > self.now_ms {
                 self.events_now = 0;
             }

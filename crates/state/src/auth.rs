@@ -42,7 +42,7 @@ pub use tokens::{Token, Tokens};
 /// The role that may do everything, and the user that must hold it while authentication is on.
 pub const ROOT: &str = "root";
 
-/// See the module. A clone costs a few reference counts.
+/// A clone costs a few reference counts.
 #[derive(Clone, Debug)]
 pub struct Auth {
     pub is_enabled: bool,

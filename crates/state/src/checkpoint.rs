@@ -39,7 +39,7 @@
 //! The stream is neither compressed nor encrypted. The caller stores or sends it.
 
 use crate::schema::meta;
-use crate::types::{ClusterId, LogIndex, Revision, Term};
+use crate::types::{ClusterId, EntryId, LogIndex, Revision, Term};
 
 mod error;
 mod reader;
@@ -102,9 +102,9 @@ impl CheckpointHeader {
     /// malformed. The revision of the store may be higher: that of the newest change.
     fn of_rows(cluster: ClusterId, rows: [Option<&[u8]>; 3]) -> Option<CheckpointHeader> {
         let [applied, revision, compacted] = rows;
-        let (applied_index, applied_term) = match applied {
+        let EntryId { index: applied_index, term: applied_term } = match applied {
             Some(row) => meta::decode_applied(row)?,
-            None => (LogIndex(0), Term(0)),
+            None => EntryId::default(),
         };
         let revision = match revision {
             Some(row) => meta::decode_revision(row)?.max(Revision::FIRST),

@@ -22,6 +22,7 @@ use prost::Message;
 use crate::types::{ClusterTime, KeyRange, LeaseId, RequestId};
 
 pub mod auth;
+pub mod client_info;
 
 /// The version of the batch encoding that this program writes.
 pub const BATCH_FORMAT: u8 = 1;
@@ -43,6 +44,9 @@ pub struct Command {
     /// A member acts for the cluster, so that no user needs a permission for it.
     #[prost(bool, tag = "3")]
     pub is_of_member: bool,
+    /// An encoded [`ClientInfo`](client_info::ClientInfo). It stays encoded, because applying a command does not need it.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub client_info: Bytes,
     /// What to do.
     #[prost(
         oneof = "Operation",
@@ -54,8 +58,7 @@ pub struct Command {
 impl Command {
     /// A command of a client that has not said who it is.
     pub fn new(request: RequestId, operation: Operation) -> Command {
-        let operation = Some(operation);
-        Command { request: request.0, user: None, is_of_member: false, operation }
+        Command { request: request.0, operation: Some(operation), ..Command::default() }
     }
 
     /// A command of a member that acts for the cluster.

@@ -32,6 +32,6 @@ pub mod schema;
 pub use state::State;
 
 pub use types::{
-    ClusterId, ClusterTime, KeyRange, LeaseId, LogIndex, MemberId, RangeEnd, RequestId, Revision,
-    Term, Version,
+    ClusterId, ClusterTime, EntryId, KeyRange, LeaseId, LogIndex, MemberId, RangeEnd, RequestId,
+    Revision, Term, Version,
 };

@@ -75,7 +75,7 @@ mutants! {
     DuplicateReadIndexConfirmed: "A ReadIndex request that arrives twice is confirmed by old acknowledgements",
     ReadWithoutRound: "A linearizable read does not ask whether its member still leads",
     AloneTooEarly: "A lone member serves reads before it has applied its log",
-    TimeWithoutLeaderCounts: "The clock of leases goes on while there is no leader",
+    LeaderKeepsOwnClock: "A new leader continues with its own clock instead of the time in its log",
     CommandSentTwice: "A command is sent to the leader twice",
     CommandTakenForLost: "A command is proposed again although it may still be committed",
     LateCommandTaken: "A leader takes commands that were sent to the leader of an earlier term",

@@ -57,7 +57,7 @@ impl Table {
 
 /// Row keys of [`Table::Meta`]. Numbers are 8 bytes, big-endian.
 pub mod meta {
-    use crate::types::{LogIndex, Revision, Term};
+    use crate::types::{EntryId, LogIndex, Revision, Term};
 
     /// Log index and term of the last applied entry: 16 bytes.
     pub const APPLIED: &[u8] = b"applied";
@@ -82,10 +82,10 @@ pub mod meta {
     }
 
     /// Reads the row at [`APPLIED`]; `None` if it is not 16 bytes long.
-    pub fn decode_applied(row: &[u8]) -> Option<(LogIndex, Term)> {
+    pub fn decode_applied(row: &[u8]) -> Option<EntryId> {
         let (index, term) = row.split_first_chunk::<8>()?;
         let term = u64::from_be_bytes(term.try_into().ok()?);
-        Some((LogIndex(u64::from_be_bytes(*index)), Term(term)))
+        Some(EntryId { index: LogIndex(u64::from_be_bytes(*index)), term: Term(term) })
     }
 
     /// The row at [`AUTH`].

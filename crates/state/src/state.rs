@@ -32,10 +32,9 @@ use crate::mvcc::keys::Keys;
 use crate::mvcc::record::{Record, RecordKind};
 use crate::outcome::Event;
 use crate::schema::{Table, meta};
-use crate::types::{ClusterTime, KeyRange, LeaseId, LogIndex, Revision, Term, Version};
+use crate::types::{ClusterTime, EntryId, KeyRange, LeaseId, LogIndex, Revision, Term, Version};
 use crate::view::{Published, Reader, Tables};
 
-/// See the module.
 pub struct State {
     pub(crate) engine: Box<dyn Engine>,
     pub(crate) index: KeyIndex,
@@ -96,7 +95,7 @@ impl State {
         let compacted = read_revision(&*view, meta::COMPACTED)?;
         let stored_revision = read_revision(&*view, meta::REVISION)?.unwrap_or(Revision::FIRST);
         let time = ClusterTime(read_number(&*view, meta::CLUSTER_TIME)?.unwrap_or(0));
-        let (applied, applied_term) = read_applied(&*view)?;
+        let EntryId { index: applied, term: applied_term } = read_applied(&*view)?;
         let tables = Arc::new(read_tables(&*view)?);
         let mut leases = read_leases(&*view)?;
         let is_resident = engine.keeps_values_resident();
@@ -389,7 +388,7 @@ fn read_revision(
     Ok(Some(revision))
 }
 
-fn read_applied(view: &dyn EngineView) -> Result<(LogIndex, Term), EngineError> {
+fn read_applied(view: &dyn EngineView) -> Result<EntryId, EngineError> {
     let Some(row) = view.get(Table::Meta, meta::APPLIED)? else { return Ok(Default::default()) };
     meta::decode_applied(&row).ok_or(EngineError::Row { table: Table::Meta })
 }

@@ -110,6 +110,13 @@ impl LeaseId {
     pub const NONE: LeaseId = LeaseId(0);
 }
 
+/// Identifies an entry: two with the same index and term have the same content.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct EntryId {
+    pub index: LogIndex,
+    pub term: Term,
+}
+
 /// The keys of an etcd request: one key, an interval, or all keys from one on.
 ///
 /// ```

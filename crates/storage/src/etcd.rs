@@ -55,5 +55,5 @@ const SCHEDULED_COMPACTION: &[u8] = b"scheduledCompactRev";
 const STORAGE_VERSION: &[u8] = b"storageVersion";
 const TERM: &[u8] = b"term";
 
-/// The version of the files that are written, and the newest one that is read.
+/// The newest version of the files that are written, and the newest one that is read.
 const VERSION: &str = "3.7.0";

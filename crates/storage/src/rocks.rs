@@ -235,7 +235,7 @@ impl Engine for RocksEngine {
                 Write::Put(table, key, value) => {
                     if table == Table::Meta && key == meta::APPLIED {
                         let row = meta::decode_applied(&value);
-                        applied = Some(row.ok_or(EngineError::Row { table })?.0);
+                        applied = Some(row.ok_or(EngineError::Row { table })?.index);
                     }
                     self.put(&mut writes, table, &key, &value);
                 }

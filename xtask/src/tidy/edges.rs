@@ -8,7 +8,8 @@ use super::tree::Tree;
 /// Each crate, the crates that it may use, and those that only its tests may use.
 const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("metastore-proto", &[], &[]),
-    ("metastore-client", &["metastore-proto"], &["child"]),
+    ("metastore-client", &["metastore-proto"], &["child", "test-cluster"]),
+    ("test-cluster", &["child", "metastore-client"], &[]),
     ("bbolt", &[], &[]),
     ("state", &[], &[]),
     ("node", &["state"], &[]),

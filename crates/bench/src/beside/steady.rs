@@ -12,7 +12,7 @@ use anyhow::Result;
 use super::Options;
 use super::comparison::{Comparison, Limit, Measured};
 use crate::activity::Activity;
-use crate::disturbed::{Turns, alone_us};
+use crate::disturbed::{Trials, alone_us};
 use crate::load::{Data, in_order, put_all};
 use crate::loaded::Loaded;
 
@@ -29,7 +29,7 @@ const ACTIVITIES: [Activity; 3] =
 struct Steady<'a> {
     loaded: &'a Loaded,
     list: Data,
-    turns: [Turns; ACTIVITIES.len()],
+    trials: [Trials; ACTIVITIES.len()],
     /// Revisions superseded since the last compaction.
     garbage: u64,
 }
@@ -48,7 +48,7 @@ pub(super) async fn measure(
         // A first run to fill caches, which is not counted.
         alone_us(loaded, options.pace()).await?;
         let garbage = options.pace().puts();
-        all.push(Steady { loaded, list, turns: Default::default(), garbage });
+        all.push(Steady { loaded, list, trials: Default::default(), garbage });
     }
     for _ in 0..options.rounds {
         for steady in &mut all {
@@ -57,9 +57,9 @@ pub(super) async fn measure(
     }
     for (i, activity) in ACTIVITIES.into_iter().enumerate() {
         let measured = all.iter().map(|steady| {
-            let turns = &steady.turns[i];
-            let value = turns.ratio();
-            Measured { value, text: format!("{value:.2}× ({turns})") }
+            let trials = &steady.trials[i];
+            let value = trials.ratio();
+            Measured { value, text: format!("{value:.2}× ({trials})") }
         });
         let measured: Vec<Measured> = measured.collect();
         let beside = match activity {
@@ -85,12 +85,12 @@ impl Steady<'_> {
         loaded.put(missing, Data::scattered).await?;
         loaded.wait_idle(options.settle).await?;
         let mut before_us = alone_us(loaded, pace).await?;
-        for (activity, turns) in ACTIVITIES.into_iter().zip(&mut self.turns) {
+        for (activity, trials) in ACTIVITIES.into_iter().zip(&mut self.trials) {
             let keys = match activity {
                 Activity::ListStreamed => &self.list,
                 _ => &loaded.data,
             };
-            before_us = turns.take(loaded, pace, activity, keys, before_us).await?;
+            before_us = trials.take(loaded, pace, activity, keys, before_us).await?;
         }
         // The runs since the compaction: one, and two for each of the other activities.
         self.garbage = puts * 5;

@@ -30,6 +30,8 @@ use crate::report::{Report, Row};
 const P99_RATIO_MAX: f64 = 1.5;
 /// The maximum memory for all of one kind.
 const HELD_MIB_MAX: f64 = 256.0;
+/// The same for [`CONNECTIONS_MAX`] open connections: the HTTP/2 library has two buffers of 16 KiB for each.
+const CONNECTIONS_MIB_MAX: f64 = 1024.0;
 
 /// Below the number of ports of a client.
 const CONNECTIONS_MAX: usize = 20_000;
@@ -42,11 +44,11 @@ const SETTLE: Duration = Duration::from_secs(1);
 /// How often a thread looks whether it should end.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Connections of one kind: fewer than a server accepts from one address, which depends on how many files it may open.
+/// Connections of one kind: fewer than a server accepts at one endpoint, which depends on how many files it may open.
 /// Client and server have the same limit on files.
 fn connection_count() -> usize {
     let files = getrlimit(Resource::Nofile).maximum.and_then(|files| usize::try_from(files).ok());
-    files.map_or(CONNECTIONS_MAX, |files| files / 4).min(CONNECTIONS_MAX)
+    files.map_or(CONNECTIONS_MAX, |files| files / 4 * 3).min(CONNECTIONS_MAX)
 }
 
 /// A free address for [`with_tls`].
@@ -55,9 +57,10 @@ pub(super) fn free_address() -> SocketAddr {
     SocketAddr::from((Ipv4Addr::LOCALHOST, port))
 }
 
-/// The server with one more address, which has TLS and no gRPC.
+/// The server with one more address, which has TLS and no gRPC. All clients may have the same address.
 pub(super) fn with_tls(server: Program, address: SocketAddr) -> Program {
     server
+        .with_flag(&format!("--max-connections-per-source={}", 2 * CONNECTIONS_MAX))
         .with_flag("--auto-tls")
         .with_flag(&format!("--listen-client-http-urls=https://{address}"))
 }
@@ -128,8 +131,12 @@ pub(super) async fn measure(
         let what = format!("p99 of {} put/s beside {}", options.rate, kind.name());
         let detail = format!("p99 {before_us:.0} µs alone; {held_mib:.0} MiB for them");
         report.add(&Row::at_most(&what, median(ratios), P99_RATIO_MAX, "×", &detail))?;
+        let mib_max = match kind {
+            Hostile::IdleConnections => CONNECTIONS_MIB_MAX,
+            _ => HELD_MIB_MAX,
+        };
         let what = format!("memory for {}", kind.name());
-        report.add(&Row::at_most(&what, held_mib, HELD_MIB_MAX, " MiB", "maximum"))?;
+        report.add(&Row::at_most(&what, held_mib, mib_max, " MiB", "maximum"))?;
     }
     Ok(())
 }

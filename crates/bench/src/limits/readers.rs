@@ -4,7 +4,7 @@ use anyhow::Result;
 
 use super::Options;
 use crate::activity::Activity;
-use crate::disturbed::{Turns, alone_us};
+use crate::disturbed::{Trials, alone_us};
 use crate::loaded::Loaded;
 use crate::report::{Report, Row};
 
@@ -28,14 +28,14 @@ pub(super) async fn measure(
     // A first run to fill caches, which is not counted.
     alone_us(loaded, pace).await?;
     for reader in READERS {
-        let mut turns = Turns::default();
+        let mut trials = Trials::default();
         let mut before_us = alone_us(loaded, pace).await?;
         for _ in 0..options.rounds {
-            before_us = turns.take(loaded, pace, reader, &loaded.data, before_us).await?;
+            before_us = trials.take(loaded, pace, reader, &loaded.data, before_us).await?;
         }
         let what = format!("p99 of {} put/s beside {}", options.rate, reader.name());
-        let detail = turns.to_string();
-        report.add(&Row::at_most(&what, turns.ratio(), P99_RATIO_MAX, "×", &detail))?;
+        let detail = trials.to_string();
+        report.add(&Row::at_most(&what, trials.ratio(), P99_RATIO_MAX, "×", &detail))?;
     }
     Ok(())
 }

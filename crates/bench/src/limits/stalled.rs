@@ -60,7 +60,7 @@ async fn stalled_list(loaded: &Loaded, options: &Options) -> Result<f64> {
 
 /// The growth of the server's memory and the latency of events during puts.
 #[derive(Clone, Copy)]
-struct Turn {
+struct Trial {
     growth_mib: f64,
     p99_us: f64,
 }
@@ -72,13 +72,13 @@ async fn stalled_watchers(
 ) -> Result<()> {
     let (mut without, mut with) = (Vec::new(), Vec::new());
     // A first run to fill caches, which is not counted.
-    turn(loaded, options, 0).await?;
+    trial(loaded, options, 0).await?;
     for _ in 0..options.rounds {
-        without.push(turn(loaded, options, 0).await?);
-        with.push(turn(loaded, options, STALLED_WATCHERS).await?);
+        without.push(trial(loaded, options, 0).await?);
+        with.push(trial(loaded, options, STALLED_WATCHERS).await?);
     }
-    let growth = |turns: &[Turn]| median(turns.iter().map(|turn| turn.growth_mib));
-    let p99 = |turns: &[Turn]| median(turns.iter().map(|turn| turn.p99_us));
+    let growth = |trials: &[Trial]| median(trials.iter().map(|trial| trial.growth_mib));
+    let p99 = |trials: &[Trial]| median(trials.iter().map(|trial| trial.p99_us));
     #[expect(clippy::cast_precision_loss, reason = "a handful")]
     let held = (growth(&with) - growth(&without)) / STALLED_WATCHERS as f64;
     let detail = format!(
@@ -101,7 +101,7 @@ async fn stalled_watchers(
     Ok(())
 }
 
-async fn turn(loaded: &Loaded, options: &Options, stalled: u64) -> Result<Turn> {
+async fn trial(loaded: &Loaded, options: &Options, stalled: u64) -> Result<Trial> {
     let address = loaded.server.address;
     let mut held = Vec::new();
     for _ in 0..stalled {
@@ -115,7 +115,7 @@ async fn turn(loaded: &Loaded, options: &Options, stalled: u64) -> Result<Turn> 
     let latencies = reader.join().map_err(|_| anyhow::anyhow!("the watcher panicked"))??;
     let growth_mib = resident_mib(&loaded.server)? - before;
     drop(held);
-    Ok(Turn { growth_mib, p99_us: latencies.p99_us() })
+    Ok(Trial { growth_mib, p99_us: latencies.p99_us() })
 }
 
 /// Opens a watcher of all keys.

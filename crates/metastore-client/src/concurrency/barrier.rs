@@ -8,7 +8,7 @@ use crate::txn::{Compare, Txn};
 
 /// Programs wait at a barrier until it is released.
 ///
-/// ```no_run
+/// ```
 /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
 /// use metastore_client::concurrency::Barrier;
 ///
@@ -18,6 +18,7 @@ use crate::txn::{Compare, Txn};
 /// barrier.release().await?;
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug)]
 pub struct Barrier {
@@ -28,11 +29,12 @@ pub struct Barrier {
 impl Barrier {
     /// The barrier with this name.
     ///
-    /// ```no_run
+    /// ```
     /// # fn example(client: &metastore_client::Client) {
     /// # use metastore_client::concurrency::Barrier;
     /// let barrier = Barrier::new(client, "schema-migration");
     /// # }
+    /// # test_cluster::run(async |given| example(&given.client()));
     /// ```
     pub fn new(client: &Client, name: impl Into<String>) -> Barrier {
         Barrier { client: client.clone(), key: name.into() }
@@ -40,13 +42,14 @@ impl Barrier {
 
     /// Closes the barrier. Returns whether it was open. It stays closed if the program ends.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(barrier: metastore_client::concurrency::Barrier) -> Result<(), metastore_client::Error> {
     /// if !barrier.hold().await? {
     ///     println!("another program migrates, or has failed while it did");
     /// }
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(metastore_client::concurrency::Barrier::new(&given.client(), "a")).await);
     /// ```
     ///
     /// # Errors
@@ -59,7 +62,7 @@ impl Barrier {
 
     /// Opens the barrier.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// use metastore_client::concurrency::Barrier;
     ///
@@ -67,6 +70,7 @@ impl Barrier {
     /// Barrier::new(&client, "schema-migration").release().await?;
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -77,7 +81,7 @@ impl Barrier {
 
     /// Waits until the barrier is open.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// use metastore_client::concurrency::Barrier;
     ///
@@ -85,6 +89,7 @@ impl Barrier {
     /// println!("the tables have their new columns");
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors

@@ -9,7 +9,7 @@ use crate::kv::{Get, GetResponse, KeyRange, SortOrder, SortTarget};
 
 /// A fixed number of sessions enter together and leave together.
 ///
-/// ```no_run
+/// ```
 /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
 /// use metastore_client::concurrency::{DoubleBarrier, Session};
 ///
@@ -20,6 +20,7 @@ use crate::kv::{Get, GetResponse, KeyRange, SortOrder, SortTarget};
 /// println!("all three have finished");
 /// # Ok(())
 /// # }
+/// # test_cluster::run_until_it_waits(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug)]
 pub struct DoubleBarrier {
@@ -30,13 +31,14 @@ pub struct DoubleBarrier {
 
 /// A session that has entered a [`DoubleBarrier`]. Dropping it leaves without waiting for the others.
 ///
-/// ```no_run
+/// ```
 /// # async fn example(participant: metastore_client::concurrency::Participant) -> Result<(), metastore_client::Error> {
 /// println!("all have begun");
 /// participant.leave().await?;
 /// println!("all have finished");
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.participant().await).await);
 /// ```
 #[derive(Debug)]
 #[must_use = "a dropped participant has left"]
@@ -48,11 +50,12 @@ pub struct Participant {
 impl DoubleBarrier {
     /// The barrier with this name, for `count` sessions.
     ///
-    /// ```no_run
+    /// ```
     /// # fn example(session: &metastore_client::concurrency::Session) {
     /// # use metastore_client::concurrency::DoubleBarrier;
     /// let players = DoubleBarrier::new(session, "games/7", 4);
     /// # }
+    /// # test_cluster::run(async |given| example(&given.session().await));
     /// ```
     pub fn new(session: &Session, name: impl Into<String>, count: usize) -> DoubleBarrier {
         DoubleBarrier { session: session.clone(), name: name.into(), count }
@@ -60,7 +63,7 @@ impl DoubleBarrier {
 
     /// Waits until all others enter.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(session: metastore_client::concurrency::Session) -> Result<(), metastore_client::Error> {
     /// use metastore_client::Error;
     /// use metastore_client::concurrency::DoubleBarrier;
@@ -71,6 +74,7 @@ impl DoubleBarrier {
     /// }
     /// # Ok(())
     /// # }
+    /// # test_cluster::run_until_it_waits(async |given| example(given.session().await).await);
     /// ```
     ///
     /// # Errors
@@ -112,13 +116,14 @@ async fn participants(client: &Client, name: &str) -> Result<GetResponse, Error>
 impl Participant {
     /// Waits until all others leave. If one of them fails, it counts as having left when its session ends.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(participant: metastore_client::concurrency::Participant) -> Result<(), metastore_client::Error> {
     /// println!("my part of the table is sorted");
     /// participant.leave().await?;
     /// println!("the whole table is sorted");
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.participant().await).await);
     /// ```
     ///
     /// # Errors

@@ -11,7 +11,7 @@ use crate::txn::{Compare, Txn};
 
 /// An election with a name.
 ///
-/// ```no_run
+/// ```
 /// # async fn work() {}
 /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
 /// use metastore_client::concurrency::{Election, Session};
@@ -24,6 +24,7 @@ use crate::txn::{Compare, Txn};
 /// }
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug)]
 pub struct Election {
@@ -33,7 +34,7 @@ pub struct Election {
 
 /// The proof of a won election. Dropping it resigns in the background.
 ///
-/// ```no_run
+/// ```
 /// # async fn example(client: metastore_client::Client, leadership: metastore_client::concurrency::Leadership) -> Result<(), metastore_client::Error> {
 /// use metastore_client::{Put, Txn};
 ///
@@ -43,6 +44,7 @@ pub struct Election {
 /// leadership.resign().await?;
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.client(), given.leadership().await).await);
 /// ```
 #[derive(Debug)]
 #[must_use = "a dropped leadership is given up"]
@@ -51,11 +53,12 @@ pub struct Leadership(SessionKey);
 impl Election {
     /// The election with this name.
     ///
-    /// ```no_run
+    /// ```
     /// # fn example(session: &metastore_client::concurrency::Session) {
     /// # use metastore_client::concurrency::Election;
     /// let election = Election::new(session, "billing");
     /// # }
+    /// # test_cluster::run(async |given| example(&given.session().await));
     /// ```
     pub fn new(session: &Session, name: impl Into<String>) -> Election {
         Election { session: session.clone(), name: name.into() }
@@ -64,7 +67,7 @@ impl Election {
     /// Waits until this session leads. Everybody can read `value`, which is usually an address. If this is cancelled, the
     /// session is no candidate any more.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(session: metastore_client::concurrency::Session) -> Result<(), metastore_client::Error> {
     /// use metastore_client::concurrency::Election;
     ///
@@ -72,6 +75,7 @@ impl Election {
     /// println!("worker-3 sends the bills since revision {}", leadership.revision());
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.session().await).await);
     /// ```
     ///
     /// # Errors
@@ -92,7 +96,7 @@ impl Election {
 
     /// The current leader. Everybody can ask, without a session.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// use metastore_client::concurrency::Election;
     ///
@@ -102,6 +106,7 @@ impl Election {
     /// }
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -112,7 +117,7 @@ impl Election {
 
     /// Follows the leaders and their values.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// use metastore_client::concurrency::Election;
     ///
@@ -121,6 +126,7 @@ impl Election {
     ///     println!("the leader is {}", observer.next().await?.value_str());
     /// }
     /// # }
+    /// # test_cluster::run_until_it_waits(async |given| example(given.client()).await);
     /// ```
     #[must_use]
     pub fn observe(client: &Client, name: &str) -> Observer {
@@ -138,7 +144,7 @@ pub(super) fn oldest(name: &str) -> Get {
 impl Leadership {
     /// A number that is greater than that of all former leaders.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(
     /// #     client: metastore_client::Client,
     /// #     leadership: metastore_client::concurrency::Leadership,
@@ -147,6 +153,7 @@ impl Leadership {
     /// client.put("plan", format!("{}: 3 workers", leadership.revision())).await?;
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client(), given.leadership().await).await);
     /// ```
     #[must_use]
     pub fn revision(&self) -> i64 {
@@ -155,10 +162,11 @@ impl Leadership {
 
     /// The key that represents the leadership.
     ///
-    /// ```no_run
+    /// ```
     /// # fn example(leadership: &metastore_client::concurrency::Leadership) {
     /// println!("to depose this leader: metastorectl del {}", leadership.key());
     /// # }
+    /// # test_cluster::run(async |given| example(&given.leadership().await));
     /// ```
     #[must_use]
     pub fn key(&self) -> &str {
@@ -167,7 +175,7 @@ impl Leadership {
 
     /// A condition for transactions that only the leader may execute.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(
     /// #     client: metastore_client::Client,
     /// #     leadership: metastore_client::concurrency::Leadership,
@@ -180,6 +188,7 @@ impl Leadership {
     /// }
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client(), given.leadership().await).await);
     /// ```
     #[must_use]
     pub fn is_held(&self) -> Compare {
@@ -188,12 +197,13 @@ impl Leadership {
 
     /// Changes the value that the others read.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(leadership: metastore_client::concurrency::Leadership) -> Result<(), metastore_client::Error> {
     /// // The leader has moved to another port.
     /// leadership.proclaim("10.0.0.7:8081").await?;
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.leadership().await).await);
     /// ```
     ///
     /// # Errors
@@ -207,11 +217,12 @@ impl Leadership {
 
     /// Waits until the leadership may be lost, because the session has ended.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(leadership: &metastore_client::concurrency::Leadership) {
     /// leadership.lost().await;
     /// println!("stop: another program may lead");
     /// # }
+    /// # test_cluster::run_until_it_waits(async |given| example(&given.leadership().await).await);
     /// ```
     pub async fn lost(&self) {
         self.0.session().ended().await;
@@ -219,12 +230,13 @@ impl Leadership {
 
     /// Lets another candidate lead, and waits until this is done.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(leadership: metastore_client::concurrency::Leadership) -> Result<(), metastore_client::Error> {
     /// // Before an update, so that the others need not wait for the end of the session.
     /// leadership.resign().await?;
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.leadership().await).await);
     /// ```
     ///
     /// # Errors

@@ -11,7 +11,7 @@ use crate::txn::{Compare, TxnResponse};
 
 /// A lock with a name, which one session can have at a time. Waiting sessions get it in the order of their calls.
 ///
-/// ```no_run
+/// ```
 /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
 /// use metastore_client::concurrency::{Mutex, Session};
 /// use metastore_client::{Put, Txn};
@@ -24,6 +24,7 @@ use crate::txn::{Compare, TxnResponse};
 /// lock.unlock().await?;
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug)]
 pub struct Mutex {
@@ -33,7 +34,7 @@ pub struct Mutex {
 
 /// A lock that is held. Dropping it releases it in the background.
 ///
-/// ```no_run
+/// ```
 /// # async fn example(lock: metastore_client::concurrency::Lock) -> Result<(), metastore_client::Error> {
 /// tokio::select! {
 ///     () = tokio::time::sleep(std::time::Duration::from_secs(1)) => println!("done"),
@@ -42,6 +43,7 @@ pub struct Mutex {
 /// lock.unlock().await?;
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.lock().await).await);
 /// ```
 #[derive(Debug)]
 #[must_use = "a dropped lock is released"]
@@ -50,11 +52,12 @@ pub struct Lock(pub(super) SessionKey);
 impl Mutex {
     /// The lock with this name.
     ///
-    /// ```no_run
+    /// ```
     /// # fn example(session: &metastore_client::concurrency::Session) {
     /// # use metastore_client::concurrency::Mutex;
     /// let printer = Mutex::new(session, "locks/printer");
     /// # }
+    /// # test_cluster::run(async |given| example(&given.session().await));
     /// ```
     pub fn new(session: &Session, name: impl Into<String>) -> Mutex {
         Mutex { session: session.clone(), name: name.into() }
@@ -62,7 +65,7 @@ impl Mutex {
 
     /// Waits for the lock. If this is cancelled, the session leaves the queue.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(session: metastore_client::concurrency::Session) -> Result<(), metastore_client::Error> {
     /// use metastore_client::concurrency::Mutex;
     ///
@@ -72,6 +75,7 @@ impl Mutex {
     /// lock.unlock().await?;
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.session().await).await);
     /// ```
     ///
     /// # Errors
@@ -86,7 +90,7 @@ impl Mutex {
 
     /// Gets the lock if it is free, and `None` otherwise.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(session: metastore_client::concurrency::Session) -> Result<(), metastore_client::Error> {
     /// use metastore_client::concurrency::Mutex;
     ///
@@ -97,6 +101,7 @@ impl Mutex {
     /// }
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.session().await).await);
     /// ```
     ///
     /// # Errors
@@ -112,7 +117,7 @@ impl Mutex {
 
     /// Waits for the lock, and returns `None` after the time limit.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(session: metastore_client::concurrency::Session) -> Result<(), metastore_client::Error> {
     /// use std::time::Duration;
     ///
@@ -125,6 +130,7 @@ impl Mutex {
     /// }
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.session().await).await);
     /// ```
     ///
     /// # Errors
@@ -151,11 +157,12 @@ impl Lock {
     /// The fencing revision: it is greater than that of everybody who had the lock before. A service that remembers the
     /// greatest one can refuse requests of a former owner.
     ///
-    /// ```no_run
+    /// ```
     /// # fn example(lock: &metastore_client::concurrency::Lock) {
     /// // The file server refuses a number that is lower than the last one.
     /// let request = format!("PUT /report?fence={}", lock.revision());
     /// # }
+    /// # test_cluster::run(async |given| example(&given.lock().await));
     /// ```
     #[must_use]
     pub fn revision(&self) -> i64 {
@@ -164,10 +171,11 @@ impl Lock {
 
     /// The key that represents the lock.
     ///
-    /// ```no_run
+    /// ```
     /// # fn example(lock: &metastore_client::concurrency::Lock) {
     /// println!("this program has the lock with the key {}", lock.key());
     /// # }
+    /// # test_cluster::run(async |given| example(&given.lock().await));
     /// ```
     #[must_use]
     pub fn key(&self) -> &str {
@@ -176,7 +184,7 @@ impl Lock {
 
     /// A condition for transactions that must only be executed while the lock is held.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(
     /// #     client: metastore_client::Client,
     /// #     lock: metastore_client::concurrency::Lock,
@@ -187,6 +195,7 @@ impl Lock {
     /// assert!(client.txn(save).await?.succeeded, "another program may change the balance now");
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client(), given.lock().await).await);
     /// ```
     #[must_use]
     pub fn is_held(&self) -> Compare {
@@ -195,11 +204,12 @@ impl Lock {
 
     /// Waits until the lock may be lost, because the session has ended.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(lock: &metastore_client::concurrency::Lock) {
     /// lock.lost().await;
     /// println!("close the file: another program may write to it");
     /// # }
+    /// # test_cluster::run_until_it_waits(async |given| example(&given.lock().await).await);
     /// ```
     pub async fn lost(&self) {
         self.0.session().ended().await;
@@ -207,12 +217,13 @@ impl Lock {
 
     /// Releases the lock, and waits until this is done.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(lock: metastore_client::concurrency::Lock) -> Result<(), metastore_client::Error> {
     /// // In contrast to `drop(lock)`, the next owner has it when this returns.
     /// lock.unlock().await?;
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.lock().await).await);
     /// ```
     ///
     /// # Errors

@@ -9,7 +9,7 @@ use crate::watch::{EventKind, Watch, Watcher};
 
 /// Returns each leader, and each value that a leader proclaims. See [`Election::observe`](super::Election::observe).
 ///
-/// ```no_run
+/// ```
 /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
 /// use metastore_client::concurrency::Election;
 ///
@@ -18,6 +18,7 @@ use crate::watch::{EventKind, Watch, Watcher};
 ///     println!("the leader is {}", observer.next().await?.value_str());
 /// }
 /// # }
+/// # test_cluster::run_until_it_waits(async |given| example(given.client()).await);
 /// ```
 #[derive(Debug)]
 pub struct Observer {
@@ -38,7 +39,7 @@ impl Observer {
     /// The current leader at first, then the next change. It waits while there is no leader. Of several changes in a short
     /// time, only the last may be returned. Nothing is lost when it is cancelled.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// use metastore_client::concurrency::Election;
     ///
@@ -48,6 +49,7 @@ impl Observer {
     /// println!("{} has replaced {}", second.value_str(), first.value_str());
     /// # Ok(())
     /// # }
+    /// # test_cluster::run_until_it_waits(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors

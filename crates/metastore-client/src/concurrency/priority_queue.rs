@@ -10,7 +10,7 @@ use crate::txn::{Compare, Txn};
 
 /// A queue that returns the value with the lowest number first, and of the same number the oldest.
 ///
-/// ```no_run
+/// ```
 /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
 /// use metastore_client::concurrency::PriorityQueue;
 ///
@@ -20,6 +20,7 @@ use crate::txn::{Compare, Txn};
 /// assert_eq!(queue.dequeue().await?, "password");
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug)]
 pub struct PriorityQueue {
@@ -30,11 +31,12 @@ pub struct PriorityQueue {
 impl PriorityQueue {
     /// The queue with this name.
     ///
-    /// ```no_run
+    /// ```
     /// # fn example(client: &metastore_client::Client) {
     /// # use metastore_client::concurrency::PriorityQueue;
     /// let tickets = PriorityQueue::new(client, "support-tickets");
     /// # }
+    /// # test_cluster::run(async |given| example(&given.client()));
     /// ```
     pub fn new(client: &Client, name: impl Into<String>) -> PriorityQueue {
         PriorityQueue { client: client.clone(), name: name.into() }
@@ -42,12 +44,13 @@ impl PriorityQueue {
 
     /// Adds a value.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(tickets: metastore_client::concurrency::PriorityQueue) -> Result<(), metastore_client::Error> {
     /// tickets.enqueue("the logo has the wrong color", 50).await?;
     /// tickets.enqueue("nobody can log in", 0).await?;
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(metastore_client::concurrency::PriorityQueue::new(&given.client(), "a")).await);
     /// ```
     ///
     /// # Errors
@@ -79,13 +82,14 @@ impl PriorityQueue {
 
     /// Removes the first value, and waits for one if the queue is empty.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(tickets: metastore_client::concurrency::PriorityQueue) -> Result<(), metastore_client::Error> {
     /// loop {
     ///     let most_urgent = tickets.dequeue().await?;
     ///     println!("{}", String::from_utf8_lossy(&most_urgent));
     /// }
     /// # }
+    /// # test_cluster::run_until_it_waits(async |given| example(metastore_client::concurrency::PriorityQueue::new(&given.client(), "a")).await);
     /// ```
     ///
     /// # Errors

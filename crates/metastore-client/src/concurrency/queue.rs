@@ -11,7 +11,7 @@ use crate::watch::{EventKind, Watch};
 
 /// A queue: each value goes to one program, the oldest first.
 ///
-/// ```no_run
+/// ```
 /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
 /// use metastore_client::concurrency::Queue;
 ///
@@ -20,6 +20,7 @@ use crate::watch::{EventKind, Watch};
 /// let email = queue.dequeue().await?;
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug)]
 pub struct Queue {
@@ -30,11 +31,12 @@ pub struct Queue {
 impl Queue {
     /// The queue with this name.
     ///
-    /// ```no_run
+    /// ```
     /// # fn example(client: &metastore_client::Client) {
     /// # use metastore_client::concurrency::Queue;
     /// let uploads = Queue::new(client, "uploads");
     /// # }
+    /// # test_cluster::run(async |given| example(&given.client()));
     /// ```
     pub fn new(client: &Client, name: impl Into<String>) -> Queue {
         Queue { client: client.clone(), name: name.into() }
@@ -42,13 +44,14 @@ impl Queue {
 
     /// Adds a value.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(uploads: metastore_client::concurrency::Queue) -> Result<(), metastore_client::Error> {
     /// for name in ["beach.jpg", "dog.jpg"] {
     ///     uploads.enqueue(name).await?;
     /// }
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(metastore_client::concurrency::Queue::new(&given.client(), "a")).await);
     /// ```
     ///
     /// # Errors
@@ -68,7 +71,7 @@ impl Queue {
 
     /// Removes the oldest value, and waits for one if the queue is empty.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(uploads: metastore_client::concurrency::Queue) -> Result<(), metastore_client::Error> {
     /// // Several programs can do this: each file goes to one of them.
     /// loop {
@@ -76,6 +79,7 @@ impl Queue {
     ///     println!("create a thumbnail of {}", String::from_utf8_lossy(&name));
     /// }
     /// # }
+    /// # test_cluster::run_until_it_waits(async |given| example(metastore_client::concurrency::Queue::new(&given.client(), "a")).await);
     /// ```
     ///
     /// # Errors

@@ -8,7 +8,7 @@ use crate::error::Error;
 
 /// A lock that many readers can have at a time, or one writer. Nobody overtakes a waiting writer.
 ///
-/// ```no_run
+/// ```
 /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
 /// use metastore_client::concurrency::{RwMutex, Session};
 ///
@@ -20,6 +20,7 @@ use crate::error::Error;
 /// writing.unlock().await?;
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug)]
 pub struct RwMutex {
@@ -30,11 +31,12 @@ pub struct RwMutex {
 impl RwMutex {
     /// The lock with this name.
     ///
-    /// ```no_run
+    /// ```
     /// # fn example(session: &metastore_client::concurrency::Session) {
     /// # use metastore_client::concurrency::RwMutex;
     /// let index = RwMutex::new(session, "locks/search-index");
     /// # }
+    /// # test_cluster::run(async |given| example(&given.session().await));
     /// ```
     pub fn new(session: &Session, name: impl Into<String>) -> RwMutex {
         RwMutex { session: session.clone(), name: name.into() }
@@ -42,13 +44,14 @@ impl RwMutex {
 
     /// Waits until there is no older writer.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(index: metastore_client::concurrency::RwMutex) -> Result<(), metastore_client::Error> {
     /// let reading = index.read().await?;
     /// println!("others search as well, but nobody changes the index");
     /// reading.unlock().await?;
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(metastore_client::concurrency::RwMutex::new(given.kept_session().await, "a")).await);
     /// ```
     ///
     /// # Errors
@@ -59,13 +62,14 @@ impl RwMutex {
 
     /// Waits until there is no older reader or writer.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(index: metastore_client::concurrency::RwMutex) -> Result<(), metastore_client::Error> {
     /// let writing = index.write().await?;
     /// println!("the index is built again, and searches wait");
     /// writing.unlock().await?;
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(metastore_client::concurrency::RwMutex::new(given.kept_session().await, "a")).await);
     /// ```
     ///
     /// # Errors

@@ -14,7 +14,7 @@ use crate::limits::SESSION_TTL;
 ///
 /// Tasks that compete for the same lock need one session each.
 ///
-/// ```no_run
+/// ```
 /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
 /// use metastore_client::Put;
 /// use metastore_client::concurrency::Session;
@@ -25,6 +25,7 @@ use crate::limits::SESSION_TTL;
 /// session.close().await?;
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug)]
 pub struct Session(Arc<Shared>);
@@ -40,7 +41,7 @@ struct Shared {
 impl Session {
     /// Starts a session. If its program fails, its locks end after 60 seconds.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// use metastore_client::concurrency::{Mutex, Session};
     ///
@@ -50,6 +51,7 @@ impl Session {
     /// let transfer = (first.lock().await?, second.lock().await?);
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -60,7 +62,7 @@ impl Session {
 
     /// Starts a session whose locks end after this time if its program fails.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// use std::time::Duration;
     ///
@@ -70,6 +72,7 @@ impl Session {
     /// let session = Session::with_ttl(&client, Duration::from_secs(5)).await?;
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -81,7 +84,7 @@ impl Session {
 
     /// Continues a session with its lease, for example that of [`Session::orphan`]. The lease ends with the session.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(
     /// #     client: metastore_client::Client,
     /// #     lease: metastore_client::LeaseId,
@@ -93,6 +96,7 @@ impl Session {
     /// let leadership = Election::new(&session, "billing").campaign("version 2").await?;
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client(), given.lease().await.id).await);
     /// ```
     ///
     /// # Errors
@@ -105,7 +109,7 @@ impl Session {
 
     /// The lease. Keys with it disappear with the session.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(
     /// #     client: metastore_client::Client,
     /// #     session: metastore_client::concurrency::Session,
@@ -116,6 +120,7 @@ impl Session {
     /// client.put_with(address).await?;
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client(), given.session().await).await);
     /// ```
     #[must_use]
     pub fn lease(&self) -> LeaseId {
@@ -124,12 +129,13 @@ impl Session {
 
     /// The client of this session.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(session: metastore_client::concurrency::Session) -> Result<(), metastore_client::Error> {
     /// // A function that gets the session needs no client as well.
     /// session.client().put("last-start", "today").await?;
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.session().await).await);
     /// ```
     #[must_use]
     pub fn client(&self) -> &Client {
@@ -138,10 +144,11 @@ impl Session {
 
     /// Whether the locks of this session are held for certain.
     ///
-    /// ```no_run
+    /// ```
     /// # fn example(session: &metastore_client::concurrency::Session) {
     /// let health = if session.is_alive() { "200 OK" } else { "503 Service Unavailable" };
     /// # }
+    /// # test_cluster::run(async |given| example(&given.session().await));
     /// ```
     #[must_use]
     pub fn is_alive(&self) -> bool {
@@ -150,11 +157,12 @@ impl Session {
 
     /// Waits for the end of the session. Then other programs can get its locks.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(session: &metastore_client::concurrency::Session) {
     /// session.ended().await;
     /// println!("all locks are lost, and the program stops");
     /// # }
+    /// # test_cluster::run_until_it_waits(async |given| example(&given.session().await).await);
     /// ```
     pub async fn ended(&self) {
         self.0.alive.ended().await;
@@ -162,12 +170,13 @@ impl Session {
 
     /// Ends the session, and releases all its locks.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(session: metastore_client::concurrency::Session) -> Result<(), metastore_client::Error> {
     /// // At the end of the program, so that nobody waits for its locks.
     /// session.close().await?;
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.session().await).await);
     /// ```
     ///
     /// # Errors
@@ -185,12 +194,13 @@ impl Session {
     /// Does not end the lease when the session is dropped, so that another program can continue with it and with the locks that
     /// are held. First waits until the locks that were dropped are released.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(session: metastore_client::concurrency::Session) -> Result<(), metastore_client::Error> {
     /// let lease = session.orphan().await?;
     /// println!("start the new version with --lease={}", lease.0);
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.session().await).await);
     /// ```
     ///
     /// # Errors

@@ -11,7 +11,7 @@ use crate::txn::{Compare, Txn, TxnAnswer, TxnResponse};
 
 /// What other programs may change while a transaction runs. The names are those of the Go client.
 ///
-/// ```no_run
+/// ```
 /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
 /// use metastore_client::concurrency::Isolation;
 ///
@@ -22,6 +22,7 @@ use crate::txn::{Compare, Txn, TxnAnswer, TxnResponse};
 /// println!("committed: {}", stm.commit().await?);
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Isolation {
@@ -45,7 +46,7 @@ impl Isolation {
 
 /// A running transaction. See [`Client::stm`].
 ///
-/// ```no_run
+/// ```
 /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
 /// use metastore_client::concurrency::{Isolation, Stm};
 ///
@@ -60,6 +61,7 @@ impl Isolation {
 /// println!("committed: {}", stm.commit().await?);
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Debug)]
 pub struct Stm {
@@ -83,7 +85,7 @@ impl Client {
     /// Begins a transaction that reads first and writes then. It is committed only if no other program has changed the keys in
     /// the meantime, and repeated otherwise:
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// use metastore_client::concurrency::Isolation;
     ///
@@ -98,6 +100,7 @@ impl Client {
     /// };
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     #[must_use]
     pub fn stm(&self, isolation: Isolation) -> Stm {
@@ -109,12 +112,13 @@ impl Client {
 impl Stm {
     /// The value of a key, as this transaction sees it.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(mut stm: metastore_client::concurrency::Stm) -> Result<(), metastore_client::Error> {
     /// let balance = stm.get("balance/alice").await?;
     /// let has_account = balance.is_some();
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client().stm(Default::default())).await);
     /// ```
     ///
     /// # Errors
@@ -153,12 +157,13 @@ impl Stm {
 
     /// Writes a value when the transaction is committed.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(mut stm: metastore_client::concurrency::Stm) -> Result<(), metastore_client::Error> {
     /// stm.put("greeting", "hello");
     /// assert!(stm.get("greeting").await?.is_some(), "the transaction sees what it writes");
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client().stm(Default::default())).await);
     /// ```
     pub fn put(&mut self, key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>) {
         self.put_with(Put::new(key, value));
@@ -166,7 +171,7 @@ impl Stm {
 
     /// The same with a lease or other options.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(
     /// #     mut stm: metastore_client::concurrency::Stm,
     /// #     lease: metastore_client::Lease,
@@ -176,6 +181,7 @@ impl Stm {
     /// stm.put_with(Put::new("seats/17", "reserved").lease(lease.id));
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client().stm(Default::default()), given.lease().await).await);
     /// ```
     pub fn put_with(&mut self, put: Put) {
         self.writes.insert(put.0.key.to_vec(), Some(put));
@@ -183,7 +189,7 @@ impl Stm {
 
     /// Deletes a key when the transaction is committed.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(mut stm: metastore_client::concurrency::Stm) -> Result<(), metastore_client::Error> {
     /// // Moves a value to another key.
     /// if let Some(seat) = stm.get("seats/alice").await? {
@@ -192,6 +198,7 @@ impl Stm {
     /// }
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client().stm(Default::default())).await);
     /// ```
     pub fn delete(&mut self, key: impl Into<Vec<u8>>) {
         self.writes.insert(key.into(), None);
@@ -200,7 +207,7 @@ impl Stm {
     /// Writes everything, in one revision. Returns `false` if another program was faster. Then nothing is written, and the
     /// transaction begins again: read the keys and write the new values.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(mut stm: metastore_client::concurrency::Stm) -> Result<(), metastore_client::Error> {
     /// loop {
     ///     let open = stm.get("orders/open").await?.unwrap_or_default();
@@ -211,6 +218,7 @@ impl Stm {
     /// }
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client().stm(Default::default())).await);
     /// ```
     ///
     /// # Errors

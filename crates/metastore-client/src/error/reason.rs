@@ -5,7 +5,7 @@ macro_rules! reasons {
     ($($name:ident = $text:literal,)*) => {
         /// Why the cluster refused a request. The names are those of etcd.
         ///
-        /// ```no_run
+        /// ```
         /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
         /// use metastore_client::Reason;
         ///
@@ -18,6 +18,7 @@ macro_rules! reasons {
         /// }
         /// # Ok(())
         /// # }
+        /// # test_cluster::run(async |given| example(given.client()).await);
         /// ```
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         #[non_exhaustive]

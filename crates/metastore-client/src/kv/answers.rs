@@ -10,13 +10,14 @@ use crate::namespace::Namespace;
 
 /// A key with its value.
 ///
-/// ```no_run
+/// ```
 /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
 /// for kv in client.get("users/alice").await?.kvs {
 ///     println!("{} = {}, changed {} times", kv.key_str(), kv.value_str(), kv.version);
 /// }
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -38,7 +39,7 @@ pub struct KeyValue {
 impl KeyValue {
     /// The key as text. Invalid bytes are replaced.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// use metastore_client::KeyRange;
     ///
@@ -47,6 +48,7 @@ impl KeyValue {
     /// }
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client_with_history().await).await);
     /// ```
     #[must_use]
     pub fn key_str(&self) -> Cow<'_, str> {
@@ -55,12 +57,13 @@ impl KeyValue {
 
     /// The value as text. Invalid bytes are replaced.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// let answer = client.get("settings/port").await?;
     /// let port: u16 = answer.first().and_then(|kv| kv.value_str().parse().ok()).unwrap_or(8080);
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     #[must_use]
     pub fn value_str(&self) -> Cow<'_, str> {
@@ -79,7 +82,7 @@ impl KeyValue {
 
 /// The answer to a [`Get`](crate::Get).
 ///
-/// ```no_run
+/// ```
 /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
 /// let answer = client.get("users/alice").await?;
 /// match answer.first() {
@@ -88,6 +91,7 @@ impl KeyValue {
 /// }
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -105,11 +109,12 @@ pub struct GetResponse {
 impl GetResponse {
     /// The first key, which is the only one if a single key was asked for.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// let is_in_maintenance = client.get("maintenance").await?.first().is_some();
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     #[must_use]
     pub fn first(&self) -> Option<&KeyValue> {
@@ -127,7 +132,7 @@ impl GetResponse {
 
 /// The answer to a [`Put`](crate::Put).
 ///
-/// ```no_run
+/// ```
 /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
 /// use metastore_client::Put;
 ///
@@ -135,6 +140,7 @@ impl GetResponse {
 /// println!("revision {} has replaced {:?}", answer.revision, answer.previous);
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -154,13 +160,14 @@ impl PutResponse {
 
 /// The answer to a [`Delete`](crate::Delete).
 ///
-/// ```no_run
+/// ```
 /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
 /// use metastore_client::KeyRange;
 ///
 /// println!("{} users deleted", client.delete(KeyRange::prefix("users/")).await?.deleted);
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]

@@ -83,13 +83,14 @@ impl KeyRange {
 
     /// All keys.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// use metastore_client::{Get, KeyRange};
     ///
     /// let key_count = client.get(Get::range(KeyRange::all()).count_only()).await?.count;
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     #[must_use]
     pub fn all() -> KeyRange {

@@ -10,7 +10,7 @@ use crate::limits::PAGE_ENTRIES;
 
 /// Reads a range in parts, all of them in the same revision. See [`Client::pages`].
 ///
-/// ```no_run
+/// ```
 /// # async fn example(mut pages: metastore_client::Pages) -> Result<(), metastore_client::Error> {
 /// let mut total_bytes = 0;
 /// while let Some(page) = pages.next().await? {
@@ -19,6 +19,7 @@ use crate::limits::PAGE_ENTRIES;
 /// println!("the values have {total_bytes} bytes");
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.client_with_history().await.pages(metastore_client::KeyRange::all())).await);
 /// ```
 #[derive(Debug)]
 pub struct Pages {
@@ -33,7 +34,7 @@ impl Client {
     ///
     /// A [`Get`] reads the range at another revision, or without values. Its limit and its order are ignored.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// use metastore_client::KeyRange;
     ///
@@ -43,6 +44,7 @@ impl Client {
     /// }
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client_with_history().await).await);
     /// ```
     pub fn pages(&self, get: impl Into<Get>) -> Pages {
         let Get(request) = get.into();
@@ -60,7 +62,7 @@ impl Client {
 impl Pages {
     /// The next keys; `None` at the end. It can be called again after an error.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// use metastore_client::KeyRange;
     ///
@@ -72,6 +74,7 @@ impl Pages {
     /// }
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -95,7 +98,7 @@ impl Pages {
 
     /// The revision of all parts; 0 before the first one.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// use metastore_client::{KeyRange, Watch};
     ///
@@ -106,6 +109,7 @@ impl Pages {
     /// let watcher = client.watch(watch).await?;
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client()).await);
     /// ```
     #[must_use]
     pub fn revision(&self) -> i64 {

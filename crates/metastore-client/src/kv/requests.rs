@@ -211,7 +211,7 @@ impl<R: Into<KeyRange>> From<R> for Get {
 
 /// Writes a key.
 ///
-/// ```no_run
+/// ```
 /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
 /// use std::time::Duration;
 ///
@@ -222,6 +222,7 @@ impl<R: Into<KeyRange>> From<R> for Get {
 /// println!("before: {:?}", answer.previous);
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug, PartialEq)]
 #[must_use = "a request does nothing until it is sent"]

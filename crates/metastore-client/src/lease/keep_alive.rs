@@ -13,7 +13,7 @@ use crate::limits::{DURATION_MAX, RENEWALS_PER_TTL};
 
 /// Renews a lease until it is dropped. See [`Client::keep_alive`].
 ///
-/// ```no_run
+/// ```
 /// # async fn example(
 /// #     client: metastore_client::Client,
 /// #     lease: metastore_client::Lease,
@@ -24,6 +24,7 @@ use crate::limits::{DURATION_MAX, RENEWALS_PER_TTL};
 /// // Now they disappear after the time to live.
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.client(), given.lease().await).await);
 /// ```
 #[derive(Debug)]
 pub struct KeepAlive {
@@ -35,7 +36,7 @@ pub struct KeepAlive {
 impl Client {
     /// Renews a lease in the background as long as the returned value exists.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// use std::time::Duration;
     ///
@@ -48,6 +49,7 @@ impl Client {
     /// println!("the service must be registered again");
     /// # Ok(())
     /// # }
+    /// # test_cluster::run_until_it_waits(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -65,12 +67,13 @@ impl KeepAlive {
     /// Whether the lease lives for certain. If the cluster cannot be reached for too long, this becomes `false` before the
     /// cluster deletes the keys.
     ///
-    /// ```no_run
+    /// ```
     /// # fn example(alive: &metastore_client::KeepAlive) {
     /// if alive.is_alive() {
     ///     println!("the other programs still see this one");
     /// }
     /// # }
+    /// # test_cluster::run(async |given| example(&given.keep_alive().await));
     /// ```
     #[must_use]
     pub fn is_alive(&self) -> bool {
@@ -79,7 +82,7 @@ impl KeepAlive {
 
     /// Waits for the end of the lease: it was revoked, or could not be renewed in time.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn work() {}
     /// # async fn example(alive: metastore_client::KeepAlive) {
     /// tokio::select! {
@@ -87,6 +90,7 @@ impl KeepAlive {
     ///     () = alive.ended() => println!("another program may do it now"),
     /// }
     /// # }
+    /// # test_cluster::run(async |given| example(given.keep_alive().await).await);
     /// ```
     pub async fn ended(&self) {
         let mut valid_until = self.valid_until.clone();

@@ -15,7 +15,7 @@ const CHECKSUM_BYTES: usize = 32;
 
 /// A snapshot that is being received. See [`Maintenance::snapshot`].
 ///
-/// ```no_run
+/// ```
 /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
 /// let snapshot = client.maintenance().snapshot().await?;
 /// let mut file = Vec::new();
@@ -23,6 +23,7 @@ const CHECKSUM_BYTES: usize = 32;
 /// println!("the backup has {} bytes", file.len());
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Debug)]
 pub struct Snapshot {
@@ -34,7 +35,7 @@ pub struct Snapshot {
 
 /// How much of a snapshot has been written.
 ///
-/// ```no_run
+/// ```
 /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
 /// let report = |progress: metastore_client::SnapshotProgress| {
 ///     println!("{} of {} bytes", progress.written_bytes, progress.total_bytes);
@@ -43,6 +44,7 @@ pub struct Snapshot {
 /// client.maintenance().snapshot().await?.write_to(&mut file, report).await?;
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -85,7 +87,7 @@ impl Maintenance {
 impl Snapshot {
     /// The next part; `None` after the last one.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(
     /// #     client: metastore_client::Client,
     /// #     upload: tokio::sync::mpsc::Sender<bytes::Bytes>,
@@ -99,6 +101,7 @@ impl Snapshot {
     /// }
     /// # Ok(())
     /// # }
+    /// # test_cluster::run(async |given| example(given.client(), tokio::sync::mpsc::channel(1000).0).await);
     /// ```
     ///
     /// # Errors

@@ -8,13 +8,14 @@ use crate::namespace::Namespace;
 
 /// A change of a key.
 ///
-/// ```no_run
+/// ```
 /// # async fn example(mut watcher: metastore_client::Watcher) -> Result<(), metastore_client::Error> {
 /// for event in watcher.next().await? {
 ///     println!("revision {}: {:?} {}", event.kv.mod_revision, event.kind, event.kv.key_str());
 /// }
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.watcher().await).await);
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -29,7 +30,7 @@ pub struct Event {
 
 /// What happened to a key.
 ///
-/// ```no_run
+/// ```
 /// # async fn example(mut watcher: metastore_client::Watcher) -> Result<(), metastore_client::Error> {
 /// use metastore_client::EventKind;
 ///
@@ -38,6 +39,7 @@ pub struct Event {
 /// println!("{deleted} keys were deleted");
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.watcher().await).await);
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EventKind {

@@ -8,7 +8,7 @@ use crate::kv::{KeyRange, KeyValue};
 
 /// Keeps a copy of a range current. See [`Client::mirror`].
 ///
-/// ```no_run
+/// ```
 /// # async fn example(mut mirror: metastore_client::Mirror) -> Result<(), metastore_client::Error> {
 /// use metastore_client::Update;
 ///
@@ -19,6 +19,7 @@ use crate::kv::{KeyRange, KeyValue};
 ///     }
 /// }
 /// # }
+/// # test_cluster::run_until_it_waits(async |given| example(given.client().mirror("a")).await);
 /// ```
 #[derive(Debug)]
 pub struct Mirror {
@@ -30,7 +31,7 @@ pub struct Mirror {
 
 /// What a copy of a range must do to be current.
 ///
-/// ```no_run
+/// ```
 /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
 /// use metastore_client::Update;
 ///
@@ -40,6 +41,7 @@ pub struct Mirror {
 /// }
 /// # Ok(())
 /// # }
+/// # test_cluster::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Update {
@@ -58,7 +60,7 @@ pub enum Update {
 impl Client {
     /// Returns the state of a range, and then all its changes. In contrast to a [`Watcher`], it continues after a compaction.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// use std::collections::HashMap;
     ///
@@ -82,6 +84,7 @@ impl Client {
     ///     }
     /// }
     /// # }
+    /// # test_cluster::run_until_it_waits(async |given| example(given.client()).await);
     /// ```
     pub fn mirror(&self, range: impl Into<KeyRange>) -> Mirror {
         Mirror { client: self.clone(), range: range.into(), watcher: None }
@@ -91,7 +94,7 @@ impl Client {
 impl Mirror {
     /// Waits for the next update. If no member can be reached, it waits for one. Nothing is lost when it is cancelled.
     ///
-    /// ```no_run
+    /// ```
     /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
     /// // Each update is a reason to read the file again, whatever it contains.
     /// let mut mirror = client.mirror("settings/version");
@@ -100,6 +103,7 @@ impl Mirror {
     ///     println!("reload the settings");
     /// }
     /// # }
+    /// # test_cluster::run_until_it_waits(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors

@@ -1,8 +1,7 @@
 //! Members: list, add, change, remove, and the transfer of the leadership.
 
 use metastore_client::Reason;
-
-use crate::server::Cluster;
+use test_cluster::Cluster;
 
 #[tokio::test]
 async fn learners_are_added_changed_and_removed() {

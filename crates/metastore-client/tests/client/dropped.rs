@@ -3,10 +3,9 @@
 use child::PATIENCE;
 use metastore_client::KeyRange;
 use metastore_client::concurrency::{Election, Mutex, Session};
+use test_cluster::Cluster;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
-
-use crate::server::Cluster;
 
 #[tokio::test]
 async fn no_task_is_left_behind() {

@@ -6,7 +6,7 @@ use metastore_client::{Error, Txn};
 use tokio::time::timeout;
 
 use crate::locks::wait_for_keys;
-use crate::server::Cluster;
+use test_cluster::Cluster;
 
 async fn next(observer: &mut Observer) -> String {
     let leader = timeout(PATIENCE, observer.next()).await.expect("a leader in time");

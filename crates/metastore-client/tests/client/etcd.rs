@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::process::Command;
 
 use crate::go::go_program;
-use crate::server::SUBJECT;
+use test_cluster::SUBJECT;
 
 #[test]
 fn the_client_works_with_etcd() {

@@ -4,8 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use child::finished::run;
-
-use crate::server::{Cluster, build_folder};
+use test_cluster::{Cluster, build_folder};
 
 const PAGE: &str = include_str!("../../../../docs/examples.md");
 

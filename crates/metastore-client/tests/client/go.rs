@@ -13,7 +13,7 @@ use metastore_client::concurrency::{
 use tokio::time::timeout;
 
 use crate::locks::wait_for_keys;
-use crate::server::Cluster;
+use test_cluster::Cluster;
 
 /// The exit status of `compat/build` without Go.
 const TOOL_IS_MISSING: i32 = 3;

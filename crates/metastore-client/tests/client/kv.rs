@@ -7,8 +7,7 @@ use metastore_client::{
     Client, Compare, Config, Delete, Error, Get, KeyRange, Put, Reason, SortOrder, SortTarget, Txn,
     TxnAnswer,
 };
-
-use crate::server::Cluster;
+use test_cluster::Cluster;
 
 #[tokio::test]
 async fn keys_are_written_read_and_deleted() {

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use child::PATIENCE;
-use metastore_client::{EventKind, Put, Reason};
+use metastore_client::{Client, EventKind, Put, Reason};
+use test_cluster::Cluster;
+use tokio::io::{copy, copy_bidirectional};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, timeout};
-
-use crate::server::Cluster;
 
 #[tokio::test]
 async fn keys_live_as_long_as_their_lease() {
@@ -64,4 +65,43 @@ async fn without_a_cluster_the_lease_is_given_up_in_time() {
     cluster.kill(0);
     // Long before the time limit of the renewal itself.
     timeout(PATIENCE / 4, alive.ended()).await.expect("it ends by the own clock");
+}
+
+#[tokio::test]
+async fn a_grant_whose_answer_is_lost_creates_one_lease() {
+    let cluster = Cluster::single(&[]);
+    let direct = cluster.client().await;
+    let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = proxy.local_addr().unwrap().to_string();
+    let (connected, is_connected) = tokio::sync::oneshot::channel();
+    let relay = async {
+        let accept = async || {
+            (
+                proxy.accept().await.unwrap().0,
+                TcpStream::connect(cluster.endpoint(0)).await.unwrap(),
+            )
+        };
+        let (mut client, mut member) = accept().await;
+        tokio::select! {
+            biased;
+            _ = is_connected => {}
+            _ = copy_bidirectional(&mut client, &mut member) => {}
+        }
+        tokio::select! {
+            _ = copy(&mut client, &mut member) => {}
+            () = async { while direct.leases().await.unwrap().is_empty() {} } => {}
+        }
+        drop((client, member));
+        let (mut client, mut member) = accept().await;
+        copy_bidirectional(&mut client, &mut member).await
+    };
+    let grant = async {
+        let client = Client::connect(address.as_str()).await.unwrap();
+        connected.send(()).unwrap();
+        client.grant(Duration::from_secs(600)).await.unwrap()
+    };
+    tokio::select! {
+        lease = grant => assert_eq!(direct.leases().await.unwrap(), [lease.id]),
+        ended = relay => panic!("the second connection has ended: {ended:?}"),
+    }
 }

@@ -7,12 +7,11 @@ use std::time::Duration;
 use child::PATIENCE;
 use metastore_client::concurrency::{Lock, Mutex, RwMutex, Session};
 use metastore_client::{Client, Error, KeyRange, Put, Txn};
+use test_cluster::Cluster;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-
-use crate::server::Cluster;
 
 async fn session(client: &Client) -> Session {
     Session::start(client).await.unwrap()

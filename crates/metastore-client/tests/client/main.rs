@@ -21,7 +21,6 @@ mod members;
 mod mirror;
 mod namespace;
 mod recipes;
-mod server;
 mod stm;
 mod tls;
 mod watch;

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use metastore_client::{AlarmKind, Downgrade, Reason};
-
-use crate::server::Cluster;
+use test_cluster::Cluster;
 
 #[tokio::test]
 async fn a_snapshot_arrives_completely_and_reports_its_progress() {

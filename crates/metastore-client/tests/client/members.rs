@@ -3,10 +3,9 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use metastore_client::Client;
-
-use crate::server::Cluster;
 use crate::watch::values;
+use metastore_client::Client;
+use test_cluster::Cluster;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_write_happens_twice_while_members_fail() {

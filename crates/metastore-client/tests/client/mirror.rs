@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use child::PATIENCE;
 use metastore_client::{Client, Error, EventKind, KeyRange, Mirror, Update};
+use test_cluster::Cluster;
 use tokio::time::{sleep, timeout};
-
-use crate::server::Cluster;
 
 const CHANGES: u32 = 200;
 const RANGE: &str = "k/";

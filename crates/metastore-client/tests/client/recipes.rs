@@ -6,7 +6,7 @@ use metastore_client::{Error, KeyRange};
 use tokio::time::timeout;
 
 use crate::locks::wait_for_keys;
-use crate::server::Cluster;
+use test_cluster::Cluster;
 
 async fn in_time<T>(work: impl Future<Output = Result<T, Error>>) -> T {
     timeout(PATIENCE, work).await.expect("in time").expect("no error")

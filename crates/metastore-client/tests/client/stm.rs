@@ -2,8 +2,7 @@
 
 use metastore_client::concurrency::Isolation;
 use metastore_client::{Client, KeyRange};
-
-use crate::server::Cluster;
+use test_cluster::Cluster;
 
 const LEVELS: [Isolation; 4] = [
     Isolation::SerializableSnapshot,

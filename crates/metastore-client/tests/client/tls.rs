@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use metastore_client::{Client, Config, Error, Tls};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
-
-use crate::server::Cluster;
+use test_cluster::Cluster;
 
 /// Writes `ca.pem`, and the certificates and keys of `server` and `client`.
 fn write_certificates(folder: &Path) {

@@ -6,9 +6,8 @@ use child::PATIENCE;
 use metastore_client::{
     Client, Compare, Error, Event, EventKind, KeyRange, Put, Txn, Update, Watch, Watcher,
 };
+use test_cluster::Cluster;
 use tokio::time::timeout;
-
-use crate::server::Cluster;
 
 async fn next(watcher: &mut Watcher) -> Vec<Event> {
     timeout(PATIENCE, watcher.next()).await.expect("an event in time").expect("events")

@@ -17,8 +17,8 @@ use state::{ClusterTime, RequestId};
 
 use super::{Applier, ApplierOutputs};
 use crate::limits::{
-    LEASE_TIME_MARK_MS, LEASE_TIME_MARK_MS_MIN, LEASE_TIME_MARKS_PER_TERM, OWN_COMMAND_PAUSE_MS,
-    OWN_COMMAND_RETRY_MS,
+    LEASE_TIME_MARK_MS, LEASE_TIME_MARK_MS_MAX, LEASE_TIME_MARK_MS_MIN, LEASE_TIME_MARKS_PER_TERM,
+    OWN_COMMAND_PAUSE_MS, OWN_COMMAND_RETRY_MS,
 };
 use crate::messages::{ApplierOutput, ConsensusInput};
 
@@ -79,10 +79,10 @@ impl Applier {
     /// Whether the last entry is so old that a restart would prolong leases and tokens by too much: time after it is lost.
     fn is_time_due(&self, now: ClusterTime) -> bool {
         let Some(leads_for_ms) = self.lessor.leads_for_ms(now) else { return false };
-        // Each change of the leader loses this time, and changes come in series. So a new leader logs it more often.
+        // A member that is elected right after its start loses this time, and restarts come in series. So a new leader logs it more often.
         let interval_ms = if self.state.tables().members.iter().count() > 1 {
             (leads_for_ms / LEASE_TIME_MARKS_PER_TERM)
-                .clamp(LEASE_TIME_MARK_MS_MIN, LEASE_TIME_MARK_MS)
+                .clamp(LEASE_TIME_MARK_MS_MIN, LEASE_TIME_MARK_MS_MAX)
         } else {
             LEASE_TIME_MARK_MS
         };

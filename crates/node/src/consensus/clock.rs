@@ -5,8 +5,8 @@
 //! last time in the log 5000 ms, read at 70 ms of this process ─▶ at 90 ms it is 5020 ms
 //! ```
 //!
-//! A leader continues from the time of the last batch in its log with its own monotonic clock, so no
-//! wall clock matters. The code that creates a batch ensures that its time is not below that of the
+//! A leader continues from the time of the last batch in its log, plus the time since then (`unlogged_time.rs`). It uses
+//! its own monotonic clock, so no wall clock matters. The code that creates a batch ensures that its time is not below that of the
 //! last one.
 
 use state::ClusterTime;
@@ -45,9 +45,9 @@ impl Clock {
         self.now_ms = self.now_ms.max(now_ms);
     }
 
-    /// Continues from the last time in the log as of now: time without a leader does not count.
-    pub(super) fn continue_from(&mut self, log_time: ClusterTime) {
-        self.anchor = Anchor { cluster_time: log_time, process_ms: self.now_ms };
+    /// Sets the clock.
+    pub(super) fn continue_from(&mut self, cluster_time: ClusterTime) {
+        self.anchor = Anchor { cluster_time, process_ms: self.now_ms };
     }
 
     /// The same clock, but it never shows an earlier time than `lowest`.
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leader_does_not_count_the_time_without_one() {
+    fn a_new_leader_can_set_its_clock_back() {
         let mut clock = Clock::new(ClusterTime(1000));
         clock.advance(0);
         clock.advance(60_000);

@@ -30,6 +30,7 @@ pub struct Config {
     /// Log writes in flight.
     pub writes_in_flight_max: usize,
     pub second_write_bytes_min: usize,
+    pub tick_ms: u64,
     pub heartbeat_ticks: usize,
     pub election_ticks: usize,
     pub segment_bytes: u64,
@@ -56,6 +57,7 @@ impl Config {
             seed,
             writes_in_flight_max: limits::WRITES_IN_FLIGHT_MAX,
             second_write_bytes_min: limits::SECOND_WRITE_BYTES_MIN,
+            tick_ms: limits::TICK_MS,
             heartbeat_ticks: limits::HEARTBEAT_TICKS,
             election_ticks: limits::ELECTION_TICKS,
             segment_bytes: limits::SEGMENT_BYTES,

@@ -10,7 +10,7 @@ use crate::wal::{LogRecord, SnapshotMark, Writer};
 
 use super::committed::{CommittedWork, Work};
 use super::pipeline::{HeldMessages, TermReady};
-use super::wire::{self, Entry, Message, MessageType};
+use super::wire::{self, Entry, EntryType, Message, MessageType};
 use super::{Consensus, Emit, reads};
 
 impl Consensus {
@@ -27,6 +27,12 @@ impl Consensus {
         if let Some(first) = entries.first() {
             if first.index <= storage.last() {
                 pipeline.truncated = number;
+            }
+            let is_batch = |entry: &Entry| {
+                entry.get_entry_type() == EntryType::EntryNormal && !entry.data.is_empty()
+            };
+            if pipeline.truncated == number || entries.iter().any(is_batch) {
+                self.unlogged_time.log_changed();
             }
             storage.append(&entries);
             log_entries(&mut pipeline.pending, first.index, &entries);
@@ -111,6 +117,7 @@ impl Consensus {
     /// A snapshot of the leader replaces log and data.
     fn begin_install(&mut self, number: u64, snapshot: &wire::Snapshot) {
         let index = self.raw.mut_store().reset(snapshot);
+        self.unlogged_time.log_changed();
         let is_dropped = self.installing > 0 && mutants::is(Mutant::SecondSnapshotDropped);
         (self.installing, self.sent_to_applier) = (index, index);
         (self.scanned_through, self.membership_index) = (index, index);

@@ -36,6 +36,7 @@ use super::raft_storage::{RaftStorage, StorageStart};
 use super::reads::Reads;
 use super::removed_members::RemovedMembers;
 use super::replacement::Replacement;
+use super::unlogged_time::UnloggedTime;
 use super::wire::{self, ConfState, Entry, EntryType};
 use super::{Consensus, FirstWrite, force_new_cluster, log_bridge};
 
@@ -234,11 +235,7 @@ fn start(
         storage.remove_from_disk(mark.index);
     }
     let time = storage.last_time();
-    let mut raw = RawNode::new(&raft_config(&config, applied), storage, &log_bridge::logger())?;
-    if config.early_election {
-        // If there is a leader, the others do not vote for this member.
-        raw.raft.election_elapsed = config.election_ticks - 1;
-    }
+    let raw = start_raft(&config, applied, storage)?;
     let mut pipeline = Pipeline::new(hard.term);
     pipeline.durable_commit = hard.commit;
     Ok(Consensus {
@@ -256,6 +253,8 @@ fn start(
         stopped_leader: None,
         reads: Reads::new(config.member, config.seed, config.queues.reads),
         clock: Clock::new(time),
+        unlogged_time: UnloggedTime::new(config.tick_ms),
+        silent_ticks: Default::default(),
         disk_watch: DiskWatch::default(),
         replacement: Replacement::default(),
         committed_work: VecDeque::new(),
@@ -283,6 +282,19 @@ fn start(
     })
 }
 
+fn start_raft(
+    config: &Config,
+    applied: u64,
+    storage: RaftStorage,
+) -> Result<RawNode<RaftStorage>, OpenError> {
+    let mut raw = RawNode::new(&raft_config(config, applied), storage, &log_bridge::logger())?;
+    if config.early_election {
+        // If there is a leader, the others do not vote for this member.
+        raw.raft.election_elapsed = config.election_ticks - 1;
+    }
+    Ok(raw)
+}
+
 /// The log as raft reads it.
 fn storage_of(
     recovered: &Recovered,
@@ -292,7 +304,7 @@ fn storage_of(
     replayed: &EngineState,
 ) -> RaftStorage {
     let applied = replayed.index.0;
-    let (removed_through, terms) = known_terms(recovered, replayed);
+    let KnownTerms { removed_through, terms } = known_terms(recovered, replayed);
     let base = (recovered.first_index - 1).max(removed_through);
     assert!(base <= applied, "the memory begins after {base}, the engine holds {applied}");
     let start = StorageStart {
@@ -310,9 +322,14 @@ fn storage_of(
     RaftStorage::new(start, entries)
 }
 
+struct KnownTerms {
+    removed_through: u64,
+    terms: Terms,
+}
+
 /// The terms of the entries on disk, and the last index that is not there. The entry before the first counts as such: raft
 /// must know its term.
-fn known_terms(recovered: &Recovered, replayed: &EngineState) -> (u64, Terms) {
+fn known_terms(recovered: &Recovered, replayed: &EngineState) -> KnownTerms {
     let begins_at = recovered.begins_at;
     let mark = recovered.snapshot.as_ref().filter(|mark| mark.index + 1 == begins_at);
     let before = match mark {
@@ -322,8 +339,11 @@ fn known_terms(recovered: &Recovered, replayed: &EngineState) -> (u64, Terms) {
         None => None,
     };
     match before {
-        Some(term) => (begins_at - 1, recovered.terms.with_first(begins_at - 1, term)),
-        None => (begins_at, recovered.terms.clone()),
+        Some(term) => KnownTerms {
+            removed_through: begins_at - 1,
+            terms: recovered.terms.with_first(begins_at - 1, term),
+        },
+        None => KnownTerms { removed_through: begins_at, terms: recovered.terms.clone() },
     }
 }
 

@@ -1,18 +1,19 @@
 //! How much of the log stays on disk and in memory.
 //!
 //! ```text
-//!       needed by the slowest member            needed by a start        in memory
+//!       needed by the slowest live member       needed by a start        in memory
 //!   ──────┴──────────────────────────────────────────┴─────────────────────┴──────▶
 //!   never more than `follower_log_bytes_max` for other members
 //! ```
 //!
-//! A member that was away gets the entries it lacks from the log. Beyond the limit it gets a snapshot instead, which costs as
+//! A member that was away gets the entries it lacks from the log. Beyond the limit, or after a long silence, it gets a snapshot instead, which costs as
 //! much as the whole data. Only the leader knows how far the others are; a follower, which may lead soon, keeps as much as the
 //! limit allows.
 
 use raft::StateRole;
 use state::mutants::{self, Mutant};
 
+use crate::limits::SILENT_MEMBER_ELECTIONS;
 use crate::messages::Fatal;
 
 use super::Consensus;
@@ -68,18 +69,29 @@ impl Consensus {
         }
     }
 
-    /// The last entry that all other members have, as far as this member knows.
+    /// The last entry that all other live members have, as far as this member knows.
     fn needed_by_others(&self) -> u64 {
         let raft = &self.raw.raft;
         if raft.state != StateRole::Leader {
             return 0;
         }
-        let others = raft.prs().iter().filter(|(id, _)| **id != raft.id);
+        let ticks_max = SILENT_MEMBER_ELECTIONS * self.config.election_ticks;
+        let is_live = |id: &u64| self.silent_ticks.get(id).is_none_or(|ticks| *ticks < ticks_max);
+        let others = raft.prs().iter().filter(|(id, _)| **id != raft.id && is_live(id));
         // A snapshot on its way is of use only with the entries after it.
         others
             .map(|(_, progress)| progress.matched.max(progress.pending_snapshot))
             .min()
-            .unwrap_or(0)
+            .unwrap_or(u64::MAX)
+    }
+
+    /// Counts a tick for each member that has not answered this leader lately.
+    pub(super) fn count_silent_ticks(&mut self) {
+        let raft = &self.raw.raft;
+        let is_leader = raft.state == StateRole::Leader;
+        let silent = raft.prs().iter().filter(|(_, progress)| is_leader && !progress.recent_active);
+        let ticks = |id| self.silent_ticks.get(id).map_or(1, |ticks| ticks + 1);
+        self.silent_ticks = silent.map(|(id, _)| (*id, ticks(id))).collect();
     }
 
     /// Whether the cluster has no other member, as far as this one knows.

@@ -414,3 +414,28 @@ fn the_keys_that_one_expiry_deletes_are_limited() {
     assert_eq!(world.due(), 1);
     assert_eq!(expired(&world.proposed[0]), 2);
 }
+
+#[test]
+fn a_lease_that_ends_during_an_election_can_be_renewed_and_elections_do_not_add_up() {
+    let mut world = World::new();
+    for (term, elected_ms, late_ms) in [(3, 1, 1000), (4, TTL_MS, 3000), (5, TTL_MS + 2500, 4000)] {
+        world.lessor.set_leadership(Some(Term(term)), ClusterTime(elected_ms));
+        world.lessor.set_has_peers(true);
+        let lease = world.state.leases().get(ID).expect("granted");
+        assert_eq!(world.lessor.ends(ID, lease), ClusterTime(TTL_MS + late_ms));
+    }
+}
+
+#[test]
+fn a_leader_with_peers_logs_every_renewal() {
+    let mut world = World::new();
+    world.lessor.set_has_peers(true);
+    for asked in [10, 20] {
+        world.now = asked;
+        assert_eq!(world.keep_alive(), KeepAlive::Logging);
+        assert_eq!((world.due(), world.logged(asked)), (1, KeepAlive::Logging));
+        let proposed = std::mem::take(&mut world.proposed);
+        world.apply(proposed);
+        assert_eq!(world.logged(asked), KeepAlive::Renewed { ttl_s: 60 });
+    }
+}

@@ -1,7 +1,5 @@
 //! Describes each request for the audit log.
 
-use std::net::SocketAddr;
-
 use metastore_proto::etcdserverpb as pb;
 use node::messages::Query;
 use state::KeyRange;
@@ -10,10 +8,10 @@ use state::command::{Operation, Principal, Range, Txn, TxnOperation};
 use state::members::MemberChange;
 use state::types::RangeEnd;
 
-use super::authorize::{
-    AuthStatus, LongWait, Maintenance, MemberList, PasswordHash, RoleDetails, RootOnly, UserDetails,
+use super::permissions::{
+    AuthStatus, LongWait, Maintenance, MemberList, OverQuota, PasswordHash, RoleDetails, RootOnly,
+    UserDetails,
 };
-use super::caller::RemoteAddress;
 use super::{Api, Caller, EtcdError};
 use crate::audit::{Access, Action};
 use crate::config::AuditLevel;
@@ -56,7 +54,7 @@ impl Api {
         audit.record(
             action(),
             user_of(principal),
-            address_of(caller),
+            caller.connection.peer.tcp(),
             result.map_err(EtcdError::text),
         );
     }
@@ -66,13 +64,6 @@ fn user_of(principal: Option<&Principal>) -> Option<&str> {
     match principal {
         Some(Principal::Client(Some(user))) => Some(&user.name),
         _ => None,
-    }
-}
-
-fn address_of(caller: &Caller) -> Option<SocketAddr> {
-    match caller.connection.peer {
-        RemoteAddress::Tcp(address) => Some(address),
-        RemoteAddress::Local => None,
     }
 }
 
@@ -106,7 +97,12 @@ impl Drop for PendingRecord<'_> {
         if audit.wants(action.level) {
             let result =
                 Err("the client has left before the answer; the change may have been made");
-            audit.record(action, user_of(self.principal.as_ref()), address_of(self.caller), result);
+            audit.record(
+                action,
+                user_of(self.principal.as_ref()),
+                self.caller.connection.peer.tcp(),
+                result,
+            );
         }
     }
 }
@@ -208,6 +204,12 @@ fn txn_action(txn: &Txn, level: AuditLevel) -> Action {
     let mut action = Action::new(level, "Txn");
     add(&mut action, txn);
     action
+}
+
+impl Audited for OverQuota {
+    fn action(&self) -> Action {
+        Action::new(AuditLevel::Write, "QuotaExceeded")
+    }
 }
 
 impl Audited for LongWait {

@@ -12,10 +12,10 @@ use state::command::auth::{
 use state::command::{Operation, Principal, User};
 
 use super::audit::Audited;
-use super::authorize::{AuthStatus, PasswordHash, RoleDetails, RootOnly, UserDetails};
 use super::identity::digest;
 use super::limits::TOKEN_RENEWALS_PER_LIFETIME;
 use super::passwords::{self, new_token};
+use super::permissions::{AuthStatus, PasswordHash, RoleDetails, RootOnly, UserDetails};
 use super::{Api, Caller, EtcdError, Reply};
 
 /// Whether authentication is on, and how often users and roles have changed.
@@ -133,7 +133,7 @@ impl Api {
 
     /// Hashing takes long: only those who may set passwords make the member do it.
     async fn check_root(&self, caller: &Caller, call: &'static str) -> Result<Caller, EtcdError> {
-        if self.store.inspect(|published| published.tables.auth.is_enabled) {
+        if self.is_auth_enabled() {
             // Another member may have granted the role a moment ago, or have turned authentication off.
             self.store.read_barrier().await?;
         }
@@ -154,8 +154,8 @@ impl Api {
     ) -> Result<Reply<UserRow>, EtcdError> {
         self.store.read_barrier().await?;
         let request = self.authorize(caller, UserDetails(name)).await?;
-        let published = self.store.published();
-        let user = published.tables.auth.user(&request.request().0);
+        let auth = self.store.users_and_roles(&request);
+        let user = auth.user(&request.request().0);
         let outcome = user.ok_or(EtcdError::UserNotFound)?.row.clone();
         Ok(Reply { header: self.header(), outcome })
     }
@@ -163,9 +163,9 @@ impl Api {
     /// The names of all users, sorted.
     pub async fn user_list(&self, caller: &Caller) -> Result<Reply<Vec<String>>, EtcdError> {
         self.store.read_barrier().await?;
-        let _ = self.authorize(caller, RootOnly("UserList")).await?;
-        let published = self.store.published();
-        let outcome = published.tables.auth.user_names().map(str::to_owned).collect();
+        let request = self.authorize(caller, RootOnly("UserList")).await?;
+        let auth = self.store.users_and_roles(&request);
+        let outcome = auth.user_names().map(str::to_owned).collect();
         Ok(Reply { header: self.header(), outcome })
     }
 
@@ -208,8 +208,8 @@ impl Api {
         self.store.read_barrier().await?;
         let request = self.authorize(caller, RoleDetails(name)).await?;
         let name = &request.request().0;
-        let published = self.store.published();
-        let role = published.tables.auth.role(name).ok_or(EtcdError::RoleNotFound)?;
+        let auth = self.store.users_and_roles(&request);
+        let role = auth.role(name).ok_or(EtcdError::RoleNotFound)?;
         let outcome = if name == ROOT {
             let (key, range_end) = (Default::default(), vec![0].into());
             RoleRow { permissions: vec![Permission { kind: 2, key, range_end }] }
@@ -222,9 +222,9 @@ impl Api {
     /// The names of all roles, sorted.
     pub async fn role_list(&self, caller: &Caller) -> Result<Reply<Vec<String>>, EtcdError> {
         self.store.read_barrier().await?;
-        let _ = self.authorize(caller, RootOnly("RoleList")).await?;
-        let published = self.store.published();
-        let outcome = published.tables.auth.role_names().map(str::to_owned).collect();
+        let request = self.authorize(caller, RootOnly("RoleList")).await?;
+        let auth = self.store.users_and_roles(&request);
+        let outcome = auth.role_names().map(str::to_owned).collect();
         Ok(Reply { header: self.header(), outcome })
     }
 

@@ -96,7 +96,8 @@ impl Api {
     ) -> Result<Reply<Vec<TxnResponse>>, EtcdError> {
         let success = operations.map(op).collect();
         let txn = pb::TxnRequest { success, ..pb::TxnRequest::default() };
-        let Reply { header, outcome } = self.txn_with_limit(caller, txn, BATCH_KEYS_MAX).await?;
+        let Reply { header, outcome } =
+            self.txn_with_limit(caller, txn, BATCH_KEYS_MAX.into()).await?;
         Ok(Reply { header, outcome: outcome.responses })
     }
 

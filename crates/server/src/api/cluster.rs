@@ -19,7 +19,7 @@ use state::members::{Member, MemberChange};
 use state::outcome::Outcome;
 use state::{MemberId, Revision};
 
-use super::authorize::MemberList;
+use super::permissions::MemberList;
 use super::{Api, Caller, EtcdError, Reply, mismatched};
 use crate::config::{Url, member_id};
 
@@ -142,7 +142,7 @@ impl Api {
         &self,
         change: super::authorize::Authorized<MemberChange>,
     ) -> Result<Reply<Vec<Member>>, EtcdError> {
-        if self.store.inspect(|published| published.tables.auth.is_enabled) {
+        if self.is_auth_enabled() {
             // A change of the membership is not checked again when it is applied.
             self.store.read_barrier().await?;
             self.check_permission(&change)?;

@@ -6,15 +6,16 @@
 //! Cancel ───────▶ the log
 //! ```
 //!
-//! MetaStore only records the announcement, because it has no older data format to change to.
+//! The leader then lowers the version of the cluster ([`crate::member::cluster_version`]), and snapshots are written for that version of etcd.
 
 use metastore_proto::etcdserverpb::DowngradeRequest;
 use metastore_proto::etcdserverpb::downgrade_request::DowngradeAction;
 use prost::Message;
 use state::command::{Downgrade, Operation};
 
-use super::authorize::Maintenance;
+use super::permissions::Maintenance;
 use super::{Api, Caller, EtcdError, Reply};
+use crate::member::status::MEMBER_VERSION;
 
 impl Api {
     /// Checks, begins or cancels a downgrade, and returns the version of the cluster without its patch number.
@@ -46,6 +47,11 @@ impl Api {
         Ok(Reply { header: self.header(), outcome: format!("{major}.{minor}") })
     }
 
+    /// The version of etcd for which snapshots are written.
+    pub fn storage_version(&self) -> String {
+        self.store.status().storage_version().to_owned()
+    }
+
     /// The version to which the cluster can be downgraded, if it is the one that `text` names.
     async fn downgrade_target(&self, text: &str) -> Result<String, EtcdError> {
         let target = MinorVersion::parse_target(text).ok_or(EtcdError::WrongDowngradeVersion)?;
@@ -55,7 +61,9 @@ impl Api {
         if target != (MinorVersion { major, minor: minor - 1 }) {
             return Err(EtcdError::InvalidDowngradeTarget);
         }
-        if self.store.status().downgrade_target.is_some() {
+        let status = self.store.status();
+        // After a cancellation, the version takes some seconds to rise again.
+        if status.downgrade_target.is_some() || status.storage_version() != MEMBER_VERSION {
             return Err(EtcdError::DowngradeInProgress);
         }
         Ok(format!("{}.{}.0", target.major, target.minor))

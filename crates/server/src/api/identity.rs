@@ -18,8 +18,8 @@ use state::auth::Auth;
 use state::command::auth::{self, AuthOperation, RenewTokens};
 use state::command::{Operation, Principal, User};
 
-use super::authorize::LongWait;
 use super::limits::TOKEN_RENEWALS_PER_LIFETIME;
+use super::permissions::LongWait;
 use super::{Api, Caller, EtcdError};
 
 /// Tokens whose renewal is on its way to the log.
@@ -52,7 +52,7 @@ impl Api {
         }
         let name = match (&caller.token, &self.jwt) {
             (Some(token), Some(jwt)) => {
-                let user = jwt.verify(token.as_bytes()).ok_or(EtcdError::InvalidAuthToken)?;
+                let user = jwt.verify(token).ok_or(EtcdError::InvalidAuthToken)?;
                 let is_outdated = user.auth_revision < auth.revision;
                 let principal = Principal::Client(Some(user));
                 if is_outdated {
@@ -62,7 +62,7 @@ impl Api {
                 return Ok(principal);
             }
             (Some(token), None) => {
-                Some(self.user_of_token(auth, token.as_bytes(), self.store.cluster_time())?)
+                Some(self.user_of_token(auth, token, self.store.cluster_time())?)
             }
             (None, _) if caller.ignores_certificate => None,
             (None, _) => caller.connection.certificate.clone(),
@@ -76,7 +76,7 @@ impl Api {
         token: &[u8],
         now: ClusterTime,
     ) -> Result<String, EtcdError> {
-        let digest = digest(token);
+        let digest = Sha256::digest(token);
         let token = auth.tokens.get(&digest).ok_or(EtcdError::InvalidAuthToken)?;
         let left_ms = token.deadline_ms.saturating_sub(now.0);
         if left_ms == 0 {
@@ -84,7 +84,7 @@ impl Api {
             return Err(EtcdError::InvalidAuthToken);
         }
         if token.ttl_ms - left_ms.min(token.ttl_ms) >= token.ttl_ms / TOKEN_RENEWALS_PER_LIFETIME {
-            self.renew_token(digest);
+            self.renew_token(Bytes::copy_from_slice(&digest));
         }
         Ok(token.user)
     }
@@ -92,7 +92,7 @@ impl Api {
     /// Stores the user in the caller before a long wait, during which the token may expire.
     pub async fn with_principal(&self, caller: Caller) -> Result<Caller, EtcdError> {
         let (_, principal) = self.authorize(&caller, LongWait).await?.into_parts();
-        Ok(Caller { identified: Some(principal), ..caller })
+        Ok(Caller { identified: Some(Box::new(principal)), ..caller })
     }
 
     /// Puts the renewal of a token into the log, unless one is on its way. No client waits for it: the next use of the token

@@ -11,7 +11,9 @@ use state::command::{Compact, Operation, Replay};
 use state::outcome::{DeleteOutcome, Outcome, PutOutcome, RangeOutcome, TxnOutcome, TxnResponse};
 
 use super::caller::RequestNotes;
-use super::validate::{self, TxnKind};
+use super::limits::{BATCH_KEYS_MAX, TXN_OPS_FACTOR};
+use super::validate::{self, TxnKind, TxnOpsMax};
+use crate::config::Limits;
 use crate::telemetry::metrics::METRICS;
 
 use super::{Api, Caller, EtcdError, List, Reply, mismatched};
@@ -111,23 +113,36 @@ impl Api {
         caller: &Caller,
         request: TxnRequest,
     ) -> Result<Reply<TxnOutcome>, EtcdError> {
-        let ops_max = match caller.replay_revision {
-            // The end of a lease, for example, may delete many keys at one revision.
-            Some(_) if self.store.is_following() => usize::MAX,
-            _ => self.config().limits.txn_ops,
-        };
-        self.txn_with_limit(caller, request, ops_max).await
+        self.txn_with_limit(caller, request, self.txn_ops_max(caller)).await
     }
 
-    /// Like [`Api::txn`], with at most `ops_max` operations in each list.
+    /// No valid request has more operations, conditions or keys. Adapters count them before they decode a large request.
+    pub fn request_parts_max(&self, caller: &Caller) -> usize {
+        // Conditions and the branches that are not executed do not count for the limit on operations.
+        self.txn_ops_max(caller).total.saturating_mul(TXN_OPS_FACTOR).max(2 * BATCH_KEYS_MAX)
+    }
+
+    fn txn_ops_max(&self, caller: &Caller) -> TxnOpsMax {
+        match caller.replay_revision {
+            // The end of a lease, for example, may delete many keys at one revision.
+            Some(_) if self.store.is_following() => usize::MAX.into(),
+            _ => {
+                let Limits { txn_ops: list, txn_total_ops, .. } = self.config().limits;
+                txn_total_ops.map_or(list.into(), |total| TxnOpsMax { list, total: total.get() })
+            }
+        }
+    }
+
+    /// Like [`Api::txn`], with another limit.
     pub(super) async fn txn_with_limit(
         &self,
         caller: &Caller,
         request: TxnRequest,
-        ops_max: usize,
+        ops_max: TxnOpsMax,
     ) -> Result<Reply<TxnOutcome>, EtcdError> {
         note_first_range(&request, &caller.notes);
         let request_bytes = request.encoded_len();
+        let _memory = caller.connection.memory.hold(validate::txn_memory_bytes(&request) as u64)?;
         let operation = || validate::txn(request.clone(), ops_max).map(Operation::Txn);
         self.check_quota(caller, validate::txn_cost(&request), operation).await?;
         let txn = validate::txn(request, ops_max).inspect_err(|error| {
@@ -143,6 +158,11 @@ impl Api {
             let txn = self.authorize(caller, txn).await?;
             let outcome = self.read_txn(&txn).await?;
             self.check_permission(&txn)?;
+            for response in &outcome.responses {
+                if let TxnResponse::Range(list) = response {
+                    self.pause_after(&txn, list).await;
+                }
+            }
             count(&outcome);
             return Ok(Reply { header: self.header().at(outcome.revision), outcome });
         }

@@ -125,7 +125,7 @@ impl Api {
     }
 
     async fn lease_query(&self, caller: &Caller, query: Query) -> Result<QueryReply, EtcdError> {
-        if self.store.inspect(|published| published.tables.auth.is_enabled) {
+        if self.is_auth_enabled() {
             // This member checks the permission, so it must know the latest ones.
             self.store.read_barrier().await?;
         }

@@ -21,7 +21,7 @@ pub(super) const REQUEST_OVERHEAD_BYTES: u64 = 512;
 pub(super) const TXN_DEPTH_MAX: usize = 40;
 const _: () = assert!(2 * TXN_DEPTH_MAX + 4 < 100);
 
-/// The operations on all levels of a transaction may be this many times `--max-txn-ops`, which limits each list.
+/// By default, the operations on all levels of a transaction may be this many times `--max-txn-ops`, which limits each list.
 pub(super) const TXN_OPS_FACTOR: usize = 8;
 
 /// Keys, live or not, that a read may look at on the thread of its connection: some 50 µs. Beyond, others come
@@ -68,6 +68,11 @@ pub(super) const ATTEMPT_WAIT_FIRST: Duration = Duration::from_millis(100);
 /// Shorter than the timeouts of clients: somebody who guesses must not lock out the user, who may have the same address.
 pub(super) const ATTEMPT_WAIT_MAX: Duration = Duration::from_secs(2);
 
+/// The wrong passwords of an address get one part in so many of the time of a processor.
+pub(super) const FAILURE_TIME_FACTOR: u32 = 20;
+/// An address may use its part of this time at once: some ten checks.
+pub(super) const FAILURE_BURST: Duration = Duration::from_secs(15);
+
 /// Wrong passwords no longer count after this time without another one.
 pub(super) const FAILURES_FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
 
@@ -92,3 +97,26 @@ pub(super) const SNAPSHOT_BLOCK_BYTES: u64 = 512;
 pub(super) const LOCK_CLEANUP_PAUSE: Duration = Duration::from_secs(1);
 /// These attempts continue for an hour at least.
 pub(super) const LOCK_CLEANUP_ATTEMPTS_MAX: u32 = 3600;
+
+/// How long the member waits for a write of a lock request that has timed out, to undo it: longer than most outages.
+pub(super) const LATE_OUTCOME_MAX: Duration = Duration::from_secs(600);
+/// Charged for the task that waits for it.
+pub(super) const LOCK_TASK_BYTES: usize = 4 << 10;
+/// Bytes of all such tasks. Further ones end with their timeout.
+pub(super) const LATE_OUTCOMES_BYTES_MAX: usize = 32 << 20;
+
+/// A user counts as active for so many milliseconds after a request.
+pub(super) const USER_ACTIVE_MS: u64 = 500;
+/// A user may list at full speed what the allowed rate gives in this time.
+pub(super) const LIST_BURST: Duration = Duration::from_millis(50);
+/// The longest pause of a list, shorter than the timeouts of clients.
+pub(super) const LIST_PAUSE_MAX: Duration = Duration::from_secs(4);
+/// Charged for each key of a list on top of its bytes: finding it takes as long as sending these.
+pub(super) const LIST_KEY_BYTES: u64 = 128;
+/// Lists of up to so many bytes cost little more than a get, and never pause.
+pub(super) const UNPACED_LIST_BYTES: u64 = 16 << 10;
+/// Users whose pace is remembered: a hundred bytes each.
+pub(super) const LISTING_USERS_MAX: usize = 10_000;
+
+/// Keys of a watcher above this size are charged to its connection.
+pub(super) const UNCHARGED_KEY_BYTES_MAX: usize = 512;

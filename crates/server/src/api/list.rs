@@ -9,6 +9,7 @@ use state::outcome::RangeOutcome;
 
 use super::authorize::Authorized;
 use super::limits::WHOLE_LIST_BYTES;
+use super::list_pace::ListPace;
 use super::memory_budget::ResponseReservation;
 use super::threads::ReadThreads;
 use super::{Api, EtcdError};
@@ -17,11 +18,11 @@ use crate::member::handle::Header;
 use crate::memory;
 use crate::telemetry::metrics::METRICS;
 
-/// See the module.
 pub struct List {
     header: Header,
     source: Source,
     threads: ReadThreads,
+    pace: Option<ListPace>,
 }
 
 /// Where the keys come from.
@@ -72,18 +73,28 @@ impl Api {
             let memory = (bytes > 0).then(|| self.lists.hold(bytes)).transpose()?;
             let kvs = std::mem::take(&mut totals.kvs).into_iter();
             let source = Source::Sorted { kvs, totals, _memory: memory };
-            return Ok(List { header: self.header(), source, threads: self.readers.clone() });
+            return Ok(List {
+                header: self.header(),
+                source,
+                threads: self.readers.clone(),
+                pace: None,
+            });
         }
         let cursor = RangeCursor::open(self.store.reader(request), request.request().clone())?;
-        Ok(List::new(self.header(), cursor, self.readers.clone()))
+        Ok(self.list_from(cursor, request))
+    }
+
+    pub(super) fn list_from(&self, cursor: RangeCursor, request: &Authorized<Range>) -> List {
+        let (source, pace) = (Source::Cursor(Some(Box::new(cursor))), self.list_pace(request));
+        List { header: self.header(), source, threads: self.readers.clone(), pace }
+    }
+
+    pub(super) fn list_pace<T>(&self, request: &Authorized<T>) -> Option<ListPace> {
+        self.list_paces.of(request.principal(), self.config().limits.user_list_rate?)
     }
 }
 
 impl List {
-    pub(super) fn new(header: Header, cursor: RangeCursor, threads: ReadThreads) -> List {
-        List { header, source: Source::Cursor(Some(Box::new(cursor))), threads }
-    }
-
     /// The header of the answer; its revision comes with the last chunk.
     pub fn header(&self) -> Header {
         self.header
@@ -109,8 +120,12 @@ impl List {
             };
             self.threads.run(step).await?
         };
+        let chunk = chunk?;
+        if let Some(pace) = &self.pace {
+            pace.pause_after(&chunk.kvs).await;
+        }
         *place = Some(cursor);
-        Ok(chunk?)
+        Ok(chunk)
     }
 }
 

@@ -13,6 +13,7 @@
 //! and deletes it only if no other request has written it since.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use metastore_proto::etcdserverpb as pb;
@@ -25,7 +26,7 @@ use state::KeyRange;
 use state::command::Operation;
 use state::outcome::{TxnOutcome, TxnResponse};
 
-use super::limits::{LOCK_CLEANUP_ATTEMPTS_MAX, LOCK_CLEANUP_PAUSE};
+use super::limits::{LOCK_CLEANUP_ATTEMPTS_MAX, LOCK_CLEANUP_PAUSE, LOCK_TASK_BYTES};
 use super::range_changes::RangeChanges;
 use super::{Api, Caller, EtcdError, Reply, validate};
 use crate::member::handle::Header;
@@ -49,9 +50,6 @@ pub(super) struct QueuedKey {
 
 impl QueuedKey {
     /// Creates the key for a name and a lease, or writes it again.
-    ///
-    /// A client may leave at any moment. So the key is created by a task of its own, which drops the result if nobody waits
-    /// for it any more.
     pub(super) async fn join(
         api: Arc<Api>,
         caller: Caller,
@@ -60,34 +58,48 @@ impl QueuedKey {
         value: Bytes,
     ) -> Result<QueuedKey, EtcdError> {
         let caller = api.with_principal(caller).await?;
-        let name = Bytes::copy_from_slice(name);
-        let created = tokio::spawn(QueuedKey::create(api, caller, name, lease, value));
-        // It ends early only with the runtime.
-        created.await.unwrap_or(Err(EtcdError::Stopped))
-    }
-
-    async fn create(
-        api: Arc<Api>,
-        caller: Caller,
-        name: Bytes,
-        lease: i64,
-        value: Bytes,
-    ) -> Result<QueuedKey, EtcdError> {
         let lease = api.lease_or_new(&caller, lease).await?;
-        let key = key_of(&name, lease);
+        let key = key_of(name, lease);
         let get = pb::RangeRequest { key: key.clone(), ..pb::RangeRequest::default() };
         let put = pb::PutRequest { key: key.clone(), value, lease, ..pb::PutRequest::default() };
         let put = Request::RequestPut(put);
-        let again =
-            [put.clone(), Request::RequestRange(get), Request::RequestRange(first_created(&name))];
-        let txn =
-            pb::TxnRequest { failure: again.map(op).into(), ..if_created_at(key.clone(), 0, put) };
-        let Reply { header, outcome } = api.txn_with_limit(&caller, txn, usize::MAX).await?;
-        let create_revision =
+        let create = if_created_at(key.clone(), 0, put.clone());
+        let header = Header::default();
+        let queued =
+            QueuedKey { api, caller, key, lease, create_revision: 0, header, is_temporary: false };
+        // An existing key takes a second transaction. So requests that were abandoned during a stall do not write it, and the
+        // first of them can delete it.
+        let queued = queued.write_in_task(create.clone()).await?;
+        if queued.is_temporary {
+            return Ok(queued);
+        }
+        let again = [put, Request::RequestRange(get), Request::RequestRange(first_created(name))];
+        queued.write_in_task(pb::TxnRequest { failure: again.map(op).into(), ..create }).await
+    }
+
+    /// A client may leave at any moment, and a write may be applied after its timeout. So a task writes the key, and drops the
+    /// result if nobody waits for it any more.
+    async fn write_in_task(self, txn: pb::TxnRequest) -> Result<QueuedKey, EtcdError> {
+        let (api, begun) = (Arc::clone(&self.api), Instant::now());
+        let time_max = api.config().raft.request_timeout();
+        let written = tokio::time::timeout(time_max, tokio::spawn(self.write(txn))).await;
+        // The task ends early only with the runtime.
+        written.map_err(|_| api.store.timeout_cause(begun))?.unwrap_or(Err(EtcdError::Stopped))
+    }
+
+    async fn write(mut self, txn: pb::TxnRequest) -> Result<QueuedKey, EtcdError> {
+        let bytes = u32::try_from(LOCK_TASK_BYTES + txn.encoded_len()).unwrap_or(u32::MAX);
+        let memory = Arc::clone(&self.api.late_outcomes).try_acquire_many_owned(bytes);
+        let caller = Caller { awaits_late_outcome: memory.is_ok(), ..self.caller.clone() };
+        let Reply { header, outcome } =
+            self.api.txn_with_limit(&caller, txn, usize::MAX.into()).await?;
+        self.header = header;
+        self.create_revision =
             first_key(&outcome, 1).map_or(header.revision, |own| own.create_revision);
-        // Another request of the same client may hold the lock already.
-        let is_temporary = first_key(&outcome, 2).is_none_or(|first| first.key != key);
-        Ok(QueuedKey { api, caller, key, lease, create_revision, header, is_temporary })
+        // If the key existed and is the first, another request of the same client may hold the lock.
+        self.is_temporary =
+            outcome.succeeded || first_key(&outcome, 2).is_some_and(|first| first.key != self.key);
+        Ok(self)
     }
 
     /// Waits until no older key exists under `name`. Then the key stays when this is dropped.
@@ -106,8 +118,10 @@ impl QueuedKey {
         let reads = pb::TxnRequest { success: reads, ..pb::TxnRequest::default() };
         let mut has_waited = false;
         loop {
-            let Reply { header, outcome } =
-                self.api.txn_with_limit(&self.caller, reads.clone(), reads.success.len()).await?;
+            let Reply { header, outcome } = self
+                .api
+                .txn_with_limit(&self.caller, reads.clone(), reads.success.len().into())
+                .await?;
             let own = first_key(&outcome, 0);
             let own = own.filter(|own| own.create_revision == self.create_revision);
             let own = own.ok_or(EtcdError::SessionExpired)?;

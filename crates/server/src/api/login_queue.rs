@@ -9,27 +9,44 @@
 //! Connections take turns, and so do addresses. A flood of wrong passwords delays the login of somebody else by one hash for
 //! each connection of the same address, and by one for each other address.
 //!
+//! Connections whose last password was wrong wait for each other as well, and for a pause once their address has sent many wrong
+//! ones. So somebody who tries many names gets a small part of a processor.
+//!
 //! A login that gets no turn is refused after a while, and not at once: clients that repeat refused logins without a pause
 //! would take more processor time than the hashes.
 
+use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use quick_cache::sync::Cache;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 use super::EtcdError;
-use super::limits::{LOGIN_WAIT_MAX, LOGINS_REMEMBERED, LOGINS_WAITING_MAX};
+use super::limits::{
+    FAILURE_BURST, FAILURE_TIME_FACTOR, LOGIN_WAIT_MAX, LOGINS_REMEMBERED, LOGINS_WAITING_MAX,
+};
+use crate::pace::Pace;
 use crate::telemetry::metrics::METRICS;
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct LoginQueue {
     threads: Arc<Semaphore>,
-    /// By network: what remains of its half of the threads.
-    by_address: Cache<[u8; 16], Arc<Semaphore>>,
+    by_address: Cache<[u8; 16], Arc<AddressLogins>>,
     address_threads: usize,
     new_passwords: Semaphore,
+}
+
+/// The logins of one network.
+#[derive(Debug)]
+struct AddressLogins {
+    /// What remains of its half of the threads.
+    threads: Arc<Semaphore>,
+    /// One permit, for the connections whose last password was wrong.
+    next_retry: Arc<Semaphore>,
+    failures: Pace,
 }
 
 /// The logins of one connection.
@@ -37,18 +54,24 @@ pub(super) struct LoginQueue {
 pub struct ConnectionLogins {
     waiting: Semaphore,
     next: Semaphore,
+    has_failed: AtomicBool,
 }
 
 /// The right to use a thread; released when dropped.
 #[derive(Debug)]
 pub(super) struct LoginPermit {
+    _of_retries: Option<OwnedSemaphorePermit>,
     _of_address: Option<OwnedSemaphorePermit>,
     _of_all: OwnedSemaphorePermit,
 }
 
 impl Default for ConnectionLogins {
     fn default() -> ConnectionLogins {
-        ConnectionLogins { waiting: Semaphore::new(LOGINS_WAITING_MAX), next: Semaphore::new(1) }
+        ConnectionLogins {
+            waiting: Semaphore::new(LOGINS_WAITING_MAX),
+            next: Semaphore::new(1),
+            has_failed: false.into(),
+        }
     }
 }
 
@@ -75,10 +98,33 @@ impl LoginQueue {
         let _waiting = connection.waiting.try_acquire().map_err(|_| refused())?;
         let turn = async {
             let _next = connection.next.acquire().await;
-            let of_address = take(&self.of_address(network)).await;
-            LoginPermit { _of_address: Some(of_address), _of_all: take(&self.threads).await }
+            let (address, mut of_retries) = (self.of_address(network), None);
+            if connection.has_failed.load(Ordering::Relaxed) {
+                of_retries = Some(take(&address.next_retry).await);
+                tokio::time::sleep(address.failures.add(Duration::ZERO)).await;
+            }
+            let of_address = Some(take(&address.threads).await);
+            LoginPermit {
+                _of_retries: of_retries,
+                _of_address: of_address,
+                _of_all: take(&self.threads).await,
+            }
         };
         timeout(LOGIN_WAIT_MAX, turn).await.map_err(|_| refused())
+    }
+
+    /// Takes note of a check that took `time`.
+    pub(super) fn checked(
+        &self,
+        connection: &ConnectionLogins,
+        network: [u8; 16],
+        is_right: bool,
+        time: Duration,
+    ) {
+        connection.has_failed.store(!is_right, Ordering::Relaxed);
+        if !is_right {
+            self.of_address(network).failures.add(FAILURE_TIME_FACTOR * time);
+        }
     }
 
     /// Waits for a thread that hashes a new password, for as long as it takes: only administrators set passwords, and some set
@@ -88,16 +134,18 @@ impl LoginQueue {
     /// As [`LoginQueue::wait`].
     pub(super) async fn wait_for_new_password(&self) -> Result<LoginPermit, EtcdError> {
         let _waiting = self.new_passwords.try_acquire().map_err(|_| refused())?;
-        Ok(LoginPermit { _of_address: None, _of_all: take(&self.threads).await })
+        Ok(LoginPermit { _of_retries: None, _of_address: None, _of_all: take(&self.threads).await })
     }
 
-    fn of_address(&self, network: [u8; 16]) -> Arc<Semaphore> {
-        let create =
-            || Ok::<_, std::convert::Infallible>(Arc::new(Semaphore::new(self.address_threads)));
-        match self.by_address.get_or_insert_with(&network, create) {
-            Ok(threads) => threads,
-            Err(never) => match never {},
-        }
+    fn of_address(&self, network: [u8; 16]) -> Arc<AddressLogins> {
+        let Ok(logins) = self.by_address.get_or_insert_with(&network, || {
+            Ok::<_, Infallible>(Arc::new(AddressLogins {
+                threads: Arc::new(Semaphore::new(self.address_threads)),
+                next_retry: Arc::new(Semaphore::new(1)),
+                failures: Pace::new(FAILURE_BURST, LOGIN_WAIT_MAX / 2),
+            }))
+        });
+        logins
     }
 }
 
@@ -162,5 +210,17 @@ mod tests {
         assert_eq!(begun.elapsed(), LOGIN_WAIT_MAX);
         drop(taken);
         queue.wait(&connection, HERE).await.expect("the thread is free again");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn after_many_wrong_passwords_only_their_connections_pause() {
+        let (queue, guesser) = (LoginQueue::new(2), ConnectionLogins::default());
+        let waits = async |connection: &ConnectionLogins| {
+            timeout(LOGIN_WAIT_MAX / 4, queue.wait(connection, [0; 16])).await.is_err()
+        };
+        queue.checked(&guesser, [0; 16], false, Duration::from_millis(60));
+        assert!(!waits(&guesser).await, "people mistype");
+        queue.checked(&guesser, [0; 16], false, FAILURE_BURST);
+        assert!(waits(&guesser).await && !waits(&ConnectionLogins::default()).await);
     }
 }

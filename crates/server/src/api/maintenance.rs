@@ -9,7 +9,7 @@ use state::outcome::{AlarmMember, Outcome};
 use state::{MemberId, Revision};
 use tokio::time::Instant;
 
-use super::authorize::Maintenance;
+use super::permissions::Maintenance;
 use super::{Api, Caller, EtcdError, Reply, SnapshotReader, mismatched};
 use crate::limits::LEADER_POLL;
 use crate::member::status::NodeStatus;

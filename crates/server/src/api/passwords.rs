@@ -30,7 +30,6 @@ use super::threads::ReadThreads;
 /// bcrypt ignores all bytes after these, so longer passwords are refused, as by etcd.
 const BCRYPT_BYTES_MAX: usize = 72;
 
-/// See the module.
 pub(super) struct Passwords {
     threads: ReadThreads,
     queue: LoginQueue,
@@ -115,8 +114,11 @@ impl Passwords {
             return Ok(());
         }
         let (password, checked) = (password.to_owned(), hash.clone());
+        let begun = Instant::now();
         let is_right = self.run(turn, move || bcrypt::verify(password, &checked)).await?;
-        if user.is_none() || !is_right.unwrap_or(false) {
+        let is_right = user.is_some() && is_right.unwrap_or(false);
+        self.queue.checked(&connection.logins, address, is_right, begun.elapsed());
+        if !is_right {
             let failures = self.recent_failures(&attempt);
             let count = failures.count.saturating_add(1);
             self.failures.insert(attempt, Failures { count, last: Instant::now(), ..failures });

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use state::KeyRange;
 use state::watch::{HubInput, HubRequestId, StreamInput};
 
-use super::{Api, EtcdError, HubSubscription};
+use super::watch::HubSubscription;
+use super::{Api, EtcdError};
 use crate::member::watch_queue::WatchQueue;
 
 /// The changes of a range of keys, without their content.

@@ -19,7 +19,6 @@ use super::EtcdError;
 use crate::config::Limits;
 use crate::telemetry::metrics::METRICS;
 
-/// See the module.
 pub(super) struct RequestRates {
     all: Option<DefaultDirectRateLimiter>,
     by_user: Option<UserRates>,

@@ -47,7 +47,7 @@ impl Api {
         let (reader, query) = (self.store.reader(request), request.request());
         let is_list = !query.range_end.is_empty() && in_key_order(query) && !is_filtered(query);
         let outcome = if is_list && !query.count_only {
-            Box::pin(self.read_list(reader, query)).await?
+            Box::pin(self.read_list(request)).await?
         } else if let Some(outcome) = answer_at_once(reader, |reader| range(reader, query)) {
             outcome?
         } else {
@@ -56,18 +56,33 @@ impl Api {
             Box::pin(self.readers.run(read)).await??
         };
         slow::read(begun, self.config().slow_apply, query, &outcome);
+        if !is_list {
+            self.pause_after(request, &outcome).await;
+        }
         Ok(outcome)
     }
 
     /// Reads keys in their order. Short steps need no budget, so that a long list is not begun twice.
-    async fn read_list(&self, reader: &Reader, query: &Range) -> Result<RangeOutcome, EtcdError> {
+    async fn read_list(&self, request: &Authorized<Range>) -> Result<RangeOutcome, EtcdError> {
+        let (reader, query) = (self.store.reader(request), request.request());
         let cursor = RangeCursor::open(reader, query.clone())?;
         if !cursor.has_short_steps()
             && let Some(outcome) = answer_at_once(reader, |reader| range(reader, query))
         {
-            return Ok(outcome?);
+            let outcome = outcome?;
+            self.pause_after(request, &outcome).await;
+            return Ok(outcome);
         }
-        read_steps(List::new(self.header(), cursor, self.readers.clone())).await
+        read_steps(self.list_from(cursor, request)).await
+    }
+
+    /// Pauses after a list that was read at once. One that is read in steps pauses between them.
+    pub(super) async fn pause_after<T>(&self, request: &Authorized<T>, list: &RangeOutcome) {
+        if list.kvs.len() > 1
+            && let Some(pace) = self.list_pace(request)
+        {
+            pace.pause_after(&list.kvs).await;
+        }
     }
 
     /// Evaluates a transaction that only reads.

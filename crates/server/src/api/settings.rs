@@ -2,7 +2,7 @@
 
 use tokio::sync::{mpsc, oneshot};
 
-use super::authorize::Maintenance;
+use super::permissions::Maintenance;
 use super::rates::RequestRates;
 use super::{Api, Caller, EtcdError};
 use crate::config::{Changes, Config, LogLevels};

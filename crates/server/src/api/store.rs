@@ -1,15 +1,17 @@
 //! The only way from a request to the data of the member.
 //!
 //! Methods that read or change data take an [`Authorized`] request. The others return what every answer, health check and
-//! metric shows: ids, the configuration, the leader, the number of keys.
+//! metric shows: ids, the configuration, the leader, the number of keys. They also serve authorization itself, which needs the
+//! users and roles, and the commands of the member itself.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
 use node::messages::{ConsensusInput, Query, QueryReply};
-use state::command::{Operation, Principal, Range};
+use state::auth::Auth;
+use state::command::{Operation, Range};
 use state::engine::EngineView;
 use state::members::{Member, MemberChange};
 use state::mvcc::range::{ReadError, range};
@@ -19,19 +21,19 @@ use state::view::{Published, Reader};
 use state::watch::StreamId;
 use state::{ClusterId, ClusterTime, KeyRange, LeaseId, MemberId, Revision};
 
-use super::authorize::{Authorized, Maintenance, MemberList};
-use super::caller::RequestNotes;
+use super::authorize::Authorized;
+use super::limits::LATE_OUTCOME_MAX;
+use super::permissions::{Maintenance, MemberList, OverQuota, ReadsKeys, ReadsUsers};
 use super::watch::HubSubscription;
-use super::{EtcdError, Reply};
+use super::{Caller, EtcdError, Reply};
 use crate::config::Config;
-use crate::member::handle::{CurrentConfig, Header, MemberHandle};
+use crate::member::handle::{CurrentConfig, Header, MemberHandle, Proposer};
 use crate::member::messages::{ApplierMessage, CoreInput};
 use crate::member::replies::RequestError;
 use crate::member::status::NodeStatus;
 use crate::member::watch_queue::WatchQueue;
 use crate::telemetry::stages::RequestTimes;
 
-/// See the module.
 pub(super) struct AuthorizedStore {
     member: MemberHandle,
 }
@@ -128,8 +130,11 @@ impl AuthorizedStore {
         self.member.quota_available(cost_bytes)
     }
 
-    /// Raises this member's NOSPACE alarm, and waits until it is active. No client needs a permission for that.
-    pub(super) async fn raise_nospace(&self) -> Result<(), EtcdError> {
+    /// Raises this member's NOSPACE alarm, and waits until it is active.
+    pub(super) async fn raise_nospace(
+        &self,
+        _request: Authorized<OverQuota>,
+    ) -> Result<(), EtcdError> {
         Ok(self.member.raise_nospace().await?)
     }
 
@@ -137,10 +142,17 @@ impl AuthorizedStore {
     pub(super) fn propose(
         &self,
         operation: Authorized<Operation>,
-        notes: &RequestNotes,
+        caller: &Caller,
     ) -> impl Future<Output = Result<Reply<Outcome>, EtcdError>> {
         let (operation, principal) = operation.into_parts();
-        self.member.propose_for(principal, operation, notes.span()).map(|applied| {
+        let timeout = match caller.awaits_late_outcome {
+            true => LATE_OUTCOME_MAX,
+            false => self.config().raft.request_timeout(),
+        };
+        let notes = &caller.notes;
+        let proposer =
+            Proposer { principal, client_info: caller.client_info(), span: notes.span(), timeout };
+        self.member.propose_for(proposer, operation).map(|applied| {
             let applied = applied?;
             if let Some(times) = applied.times {
                 notes.set_times(RequestTimes::Write(times));
@@ -156,9 +168,14 @@ impl AuthorizedStore {
     ) -> impl Future<Output = Result<Reply<Outcome>, EtcdError>> + Send + use<> {
         let member = self.member.clone();
         async move {
-            let applied = member.propose_for(Principal::Member, operation, None).await?;
+            let applied = member.propose(operation).await?;
             Ok(Reply { header: applied.header, outcome: applied.result? })
         }
+    }
+
+    /// Why a command that was proposed at `begun` has timed out.
+    pub(super) fn timeout_cause(&self, begun: Instant) -> EtcdError {
+        self.member.timeout_cause(begun).into()
     }
 
     /// Sends a query to the applier, and waits for its reply.
@@ -181,8 +198,12 @@ impl AuthorizedStore {
     }
 
     /// Opens views for a request that reads.
-    pub(super) fn reader<T>(&self, _request: &Authorized<T>) -> &Reader {
+    pub(super) fn reader<T: ReadsKeys>(&self, _request: &Authorized<T>) -> &Reader {
         self.member.reader()
+    }
+
+    pub(super) fn users_and_roles<T: ReadsUsers>(&self, _request: &Authorized<T>) -> Auth {
+        self.inspect(|published| published.tables.auth.clone())
     }
 
     /// A view of all data, including leases, users and members.

@@ -14,7 +14,7 @@ use super::EtcdError;
 use super::limits::{BACKGROUND_THREADS, READER_THREADS};
 use crate::background;
 
-/// See the module. Clones share the threads.
+/// Clones share the threads.
 #[derive(Clone)]
 pub(super) struct ReadThreads(Arc<Pool>);
 

@@ -46,7 +46,7 @@ pub fn range(request: pb::RangeRequest) -> Result<command::Range, EtcdError> {
     })
 }
 
-/// A read that is answered in pieces.
+/// A read that is answered in chunks.
 ///
 /// # Errors
 /// As [`range`]; or it asks for an order other than that of the keys, or leaves out keys by their revisions.
@@ -102,14 +102,34 @@ pub fn delete_range(request: pb::DeleteRangeRequest) -> Result<command::DeleteRa
     })
 }
 
-/// A transaction of at most `ops_max` operations in each of its lists.
+/// The most operations of a transaction.
+#[derive(Clone, Copy, Debug)]
+pub struct TxnOpsMax {
+    /// In each of its lists.
+    pub list: usize,
+    /// On all levels together.
+    pub total: usize,
+}
+
+/// From the limit for each list.
+impl From<usize> for TxnOpsMax {
+    fn from(list: usize) -> TxnOpsMax {
+        TxnOpsMax { list, total: TXN_OPS_FACTOR.saturating_mul(list) }
+    }
+}
+
+/// A transaction of at most `ops_max` operations.
 ///
 /// # Errors
 /// The first thing wrong with it: size, compares, operations in order, and last whether a list
 /// writes a key twice.
-pub fn txn(request: pb::TxnRequest, ops_max: usize) -> Result<command::Txn, EtcdError> {
-    let txn = nested_txn(request, ops_max, TXN_DEPTH_MAX)?;
-    if operations(&txn) > TXN_OPS_FACTOR.saturating_mul(ops_max) {
+pub fn txn(
+    request: pb::TxnRequest,
+    ops_max: impl Into<TxnOpsMax>,
+) -> Result<command::Txn, EtcdError> {
+    let TxnOpsMax { list, total } = ops_max.into();
+    let txn = nested_txn(request, list, TXN_DEPTH_MAX)?;
+    if operations(&txn) > total {
         return Err(EtcdError::TooManyOps);
     }
     overlap::check(&txn.success)?;
@@ -205,11 +225,23 @@ pub fn txn_cost(request: &pb::TxnRequest) -> u64 {
             .map(|op| match &op.request {
                 Some(Request::RequestPut(put)) => put_cost(put),
                 Some(Request::RequestTxn(txn)) => txn_cost(txn),
-                _ => 0,
+                Some(Request::RequestRange(_) | Request::RequestDeleteRange(_)) | None => 0,
             })
             .sum()
     };
     sum(&request.success).max(sum(&request.failure))
+}
+
+/// The memory of a decoded transaction without its keys and values. It can be dozens of times the encoded size.
+pub(super) fn txn_memory_bytes(request: &pb::TxnRequest) -> usize {
+    let ops = request.success.iter().chain(&request.failure).map(|op| match &op.request {
+        Some(Request::RequestTxn(txn)) => size_of_val(op) + txn_memory_bytes(txn),
+        Some(
+            Request::RequestRange(_) | Request::RequestPut(_) | Request::RequestDeleteRange(_),
+        )
+        | None => size_of_val(op),
+    });
+    size_of_val(&request.compare[..]) + ops.sum::<usize>()
 }
 
 /// How a transaction gets its answer.
@@ -230,7 +262,8 @@ pub fn txn_kind(txn: &command::Txn) -> TxnKind {
     for op in txn.success.iter().chain(&txn.failure) {
         match &op.operation {
             Some(TxnOperation::Range(range)) => stale &= range.serializable,
-            _ => return TxnKind::Writes,
+            Some(TxnOperation::Put(_) | TxnOperation::DeleteRange(_) | TxnOperation::Txn(_))
+            | None => return TxnKind::Writes,
         }
     }
     if stale { TxnKind::ReadsStale } else { TxnKind::Reads }

@@ -20,7 +20,7 @@ impl Api {
     ///
     /// # Errors
     /// The member is stopping.
-    pub fn open_watch(&self, queue: Arc<WatchQueue>) -> Result<HubSubscription, EtcdError> {
+    pub(super) fn open_watch(&self, queue: Arc<WatchQueue>) -> Result<HubSubscription, EtcdError> {
         let stream = StreamId(self.last_stream.fetch_add(1, Ordering::Relaxed) + 1);
         self.store.subscribe(stream, queue, Arc::clone(&self.watches))
     }
@@ -38,18 +38,18 @@ impl Api {
     }
 
     /// The permissions of `caller` for new watchers.
-    pub fn watch_rights<'a>(&'a self, caller: &'a Caller) -> WatchRights<'a> {
+    pub(super) fn watch_rights<'a>(&'a self, caller: &'a Caller) -> WatchRights<'a> {
         WatchRights { api: self, principal: self.identify_now(caller), creator: Some(caller) }
     }
 
     /// The permissions of a client after users or roles have changed. `principal` was identified before that.
-    pub fn watch_rights_again(&self, principal: &Principal) -> WatchRights<'_> {
+    pub(super) fn watch_rights_again(&self, principal: &Principal) -> WatchRights<'_> {
         let principal = self.store.published().tables.auth.identify_again(principal);
         WatchRights { api: self, principal: principal.map_err(EtcdError::from), creator: None }
     }
 
     /// The term for the headers of watch responses, and the state of authentication on which they depend.
-    pub fn watch_context(&self) -> WatchContext {
+    pub(super) fn watch_context(&self) -> WatchContext {
         self.store.inspect(|published| WatchContext {
             term: published.term,
             auth: AuthState::of(&published.tables.auth),
@@ -59,16 +59,16 @@ impl Api {
 
 /// See [`Api::watch_context`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct WatchContext {
-    pub term: Term,
-    pub auth: AuthState,
+pub(super) struct WatchContext {
+    pub(super) term: Term,
+    pub(super) auth: AuthState,
 }
 
 /// See [`Api::watch_rights`].
-pub struct WatchRights<'a> {
+pub(super) struct WatchRights<'a> {
     api: &'a Api,
     /// The user, or why the client could not be identified.
-    pub principal: Result<Principal, EtcdError>,
+    pub(super) principal: Result<Principal, EtcdError>,
     /// The caller that creates a watcher, for the audit log. `None` if existing watchers are checked again.
     creator: Option<&'a Caller>,
 }
@@ -110,7 +110,7 @@ impl WatchRights<'_> {
 
 /// The subscription of one watch stream to the hub. Dropping it ends the subscription. `reader` checks no permission:
 /// the range of each watcher was authorized when it was created.
-pub struct HubSubscription {
+pub(super) struct HubSubscription {
     member: MemberHandle,
     stream: StreamId,
     /// How many watchers the stream has, and how many all streams have.
@@ -131,7 +131,7 @@ impl HubSubscription {
     ///
     /// # Errors
     /// [`EtcdError::TooManyWatches`]
-    pub fn check_limits(&self) -> Result<(), EtcdError> {
+    pub(super) fn check_limits(&self) -> Result<(), EtcdError> {
         let limits = self.member.config().limits;
         if self.watches < limits.stream_watches
             && self.all_watches.load(Ordering::Relaxed) < limits.watches
@@ -143,7 +143,7 @@ impl HubSubscription {
     }
 
     /// Counts the watchers that the stream has now.
-    pub fn set_watches(&mut self, count: usize) {
+    pub(super) fn set_watches(&mut self, count: usize) {
         if count != self.watches {
             // Wraps around for a smaller number, and so subtracts.
             self.all_watches.fetch_add(count.wrapping_sub(self.watches), Ordering::Relaxed);
@@ -151,7 +151,7 @@ impl HubSubscription {
         }
     }
 
-    pub fn stream(&self) -> StreamId {
+    pub(super) fn stream(&self) -> StreamId {
         self.stream
     }
 
@@ -159,12 +159,12 @@ impl HubSubscription {
     ///
     /// # Errors
     /// The member is stopping.
-    pub fn send(&self, input: HubInput) -> Result<(), EtcdError> {
+    pub(super) fn send(&self, input: HubInput) -> Result<(), EtcdError> {
         Ok(self.member.send(CoreInput::Applier(ApplierMessage::Watch(input)))?)
     }
 
     /// Opens views of the history.
-    pub fn reader(&self) -> &Reader {
+    pub(super) fn reader(&self) -> &Reader {
         self.member.reader()
     }
 }

@@ -10,9 +10,10 @@ use std::time::Duration;
 
 use super::record::{Action, Chain, Line, Record};
 use super::{AuditError, AuditState};
+use crate::config::Rotation;
 use crate::config::{AuditLevel, AuditSettings};
 use crate::limits::{AUDIT_RECORDS_TOGETHER, AUDIT_RETRY_INTERVAL};
-use crate::telemetry::rotation::{RotatingFile, Rotation, rotated};
+use crate::telemetry::rotation::{RotatingFile, rotated};
 
 pub(super) struct Writer {
     file: RotatingFile,

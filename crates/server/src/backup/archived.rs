@@ -19,7 +19,7 @@ use storage::restore::{Backup, BackupFormat, Progress};
 use tokio::runtime::{Builder, Runtime};
 
 use super::arguments::{Arguments, BadArguments, Flag};
-use super::source::{KEY_FLAGS, Opened};
+use super::opened::{Copies, KEY_FLAGS, Opened};
 use crate::archive::store::{BackupFolder, BackupStore};
 
 /// The flags of `snapshot list`. It accepts those with a key, as a restore does, and needs none: names are not encrypted.
@@ -33,16 +33,6 @@ pub(super) struct Archive {
     /// Necessary if the store has backups of several clusters.
     cluster: Option<ClusterId>,
     moment: Moment,
-}
-
-/// A folder with copies of backups, which is deleted with this value.
-pub(super) struct Copies(PathBuf);
-
-impl Drop for Copies {
-    fn drop(&mut self) {
-        // What remains is in the way of nothing, and has a name that says what it is.
-        let _ = std::fs::remove_dir_all(&self.0);
-    }
 }
 
 impl Archive {

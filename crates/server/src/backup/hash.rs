@@ -12,7 +12,7 @@ use state::{ClusterId, State};
 use storage::restore::{Backup, Digest};
 
 use super::arguments::{Arguments, BadArguments, Flag};
-use super::source::{KEY_FLAGS, master_keys};
+use super::opened::{KEY_FLAGS, master_keys};
 use super::write_out::{Column, Format};
 
 pub(super) const FLAGS: &[Flag] = &[

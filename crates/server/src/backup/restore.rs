@@ -16,9 +16,10 @@ use storage::data_dir::{DataDir, Stamp};
 use storage::restore::{BackupFormat, Digest, NewMember, RestoredState, RevisionBump, restore};
 
 use super::arguments::{Arguments, BadArguments, Flag};
+use super::opened::Opened;
 use super::progress::Reporter;
 use super::replay::Replayed;
-use super::source::{Opened, Source};
+use super::source::Source;
 use crate::config::Config;
 use crate::member::{encryption_key, engines};
 
@@ -171,7 +172,6 @@ fn server_config(arguments: &Arguments) -> Result<Config> {
     Ok(Config::from_flags(&words)?.config)
 }
 
-/// See the module.
 fn cluster_id(
     computed: ClusterId,
     opened: &Opened,

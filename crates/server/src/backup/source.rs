@@ -11,33 +11,18 @@
 use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use anyhow::{Context as _, Result, bail};
-use state::Revision;
-use state::engine::EngineView;
 use storage::archive::BackupName;
 use storage::encryption::MasterKeys;
 use storage::etcd;
 use storage::restore::{Backup, Digest, Progress};
 
-use super::archived::{Archive, Copies};
+use super::archived::Archive;
 use super::arguments::{Arguments, BadArguments};
-use super::replay::{Replayed, replay};
+use super::opened::Opened;
+use super::replay::replay;
 use crate::archive::store;
-use crate::config::Config;
-use crate::member::encryption_key;
-
-/// The flags that give a key. They mean the same to the server.
-pub(super) const KEY_FLAGS: [&str; 2] = ["encryption-key-file", "encryption-key-command"];
-
-/// The keys for encrypted backups, if there are any.
-pub(super) fn master_keys(arguments: &Arguments) -> Result<Option<MasterKeys>> {
-    let given = KEY_FLAGS.iter().filter_map(|name| Some((name, arguments.get(name)?)));
-    let words: Vec<String> = given.map(|(name, value)| format!("--{name}={value}")).collect();
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    encryption_key::read(Config::from_flags(&words)?.config.encryption_key.as_ref())
-}
 
 #[derive(Debug)]
 pub(super) enum Source {
@@ -48,33 +33,6 @@ pub(super) enum Source {
         wal_dir: PathBuf,
     },
     Archive(Archive),
-}
-
-/// An open backup.
-pub(super) struct Opened {
-    pub(super) backup: Backup,
-    /// The same with the log, if it has more than the backup.
-    pub(super) replayed: Option<Replayed>,
-    /// Keeps etcd from starting while its database is read.
-    pub(super) _lock: Option<File>,
-    /// Files that were copied from S3. They are deleted with this value.
-    pub(super) _copies: Option<Copies>,
-    /// When the state was current, if the source says it.
-    pub(super) as_of: Option<SystemTime>,
-    /// The newest revision of the old cluster, if the source says it.
-    pub(super) newest: Option<Revision>,
-}
-
-impl Opened {
-    fn new(backup: Backup) -> Opened {
-        Opened { backup, replayed: None, _lock: None, _copies: None, as_of: None, newest: None }
-    }
-
-    /// All data of the source.
-    pub(super) fn view(&self) -> Arc<dyn EngineView> {
-        let replayed = self.replayed.as_ref().map(|replayed| &replayed.view);
-        Arc::clone(replayed.unwrap_or(&self.backup.view))
-    }
 }
 
 impl Source {

@@ -14,7 +14,7 @@ use storage::etcd::EtcdStatus;
 use storage::restore::{Backup, Digest};
 
 use super::arguments::{Arguments, Flag};
-use super::source::{KEY_FLAGS, master_keys};
+use super::opened::{KEY_FLAGS, master_keys};
 use super::write_out::{Column, Format};
 
 pub(super) const FLAGS: &[Flag] = &[

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::build::{Bounds, bounded, positive};
 use super::error::InvalidConfig;
+use super::numbers::{Bounds, bounded, positive};
 use super::settings::Settings;
 
 /// A smaller file would be renamed after a few records.

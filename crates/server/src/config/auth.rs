@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use jsonwebtoken::Algorithm;
 
-use super::build::{Bounds, bounded};
 use super::duration::GoDuration;
-use super::error::InvalidConfig;
+use super::error::{InvalidConfig, TokenSettingsError};
+use super::numbers::{Bounds, bounded};
 use super::settings::Settings;
 
 /// What bcrypt accepts.
@@ -68,24 +68,6 @@ impl fmt::Display for TokenAlgorithm {
             TokenAlgorithm::Es512 => f.write_str("ES512"),
         }
     }
-}
-
-/// Why `--auth-token` is refused.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum TokenSettingsError {
-    #[error("{0:?} is neither simple nor jwt")]
-    Kind(String),
-    #[error("{0:?} is not an option with a value")]
-    Option(String),
-    #[error("jwt has no option {0:?}: it has sign-method, pub-key, priv-key and ttl")]
-    Name(String),
-    #[error(
-        "sign-method {0:?} is not available: choose one of RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, \
-         ES512, EdDSA, HS256, HS384, HS512"
-    )]
-    Algorithm(String),
-    #[error("ttl {0:?} is not a positive duration like 5m")]
-    Ttl(String),
 }
 
 pub(super) fn read(settings: &Settings) -> Result<AuthSettings, InvalidConfig> {

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use storage::archive::Retention;
 
-use super::build::positive;
 use super::error::InvalidConfig;
+use super::numbers::positive;
 use super::settings::Settings;
 
 /// See [`crate::archive`].

@@ -9,6 +9,7 @@ use super::discovery::{self, Discovery};
 use super::encryption;
 use super::error::InvalidConfig;
 use super::notice::Notice;
+use super::numbers::{Bounds, bounded, positive};
 use super::settings::Settings;
 use super::{audit, auth, backup, logging};
 use super::{tls, traces};
@@ -59,13 +60,6 @@ const ROCKSDB_BLOOM_BITS: Bounds = Bounds { min: 0, max: 30 };
 #[cfg(feature = "rocksdb")]
 const ROCKSDB_JOBS: Bounds = Bounds { min: 2, max: 64 };
 
-/// The values that a numeric setting accepts, both included.
-#[derive(Clone, Copy)]
-pub(super) struct Bounds {
-    pub(super) min: u64,
-    pub(super) max: u64,
-}
-
 pub(super) fn build(mut settings: Settings) -> Result<Loaded, InvalidConfig> {
     let logging = logging::read(&mut settings)?;
     let listen = listeners(&settings)?;
@@ -102,6 +96,7 @@ pub(super) fn build(mut settings: Settings) -> Result<Loaded, InvalidConfig> {
         adopt_etcd_data: path(&settings, "adopt-etcd-data"),
         rebuild: settings.switch("rebuild"),
         comparisons: comparisons(&settings),
+        downgrade_check: positive(&settings, "downgrade-check-time"),
         log: log_files(&mut settings)?,
         limits: limits(&mut settings)?,
         auto_compaction: auto_compaction(&settings)?,
@@ -298,6 +293,8 @@ fn limits(settings: &mut Settings) -> Result<Limits, InvalidConfig> {
         streams: u32::try_from(streams).expect("the row says 32 bits"),
         header_bytes: u32::try_from(header_bytes).expect("the bound fits"),
         reset_streams: usize::try_from(reset_streams).expect("the bound fits"),
+        useless_frame_rate: rate(settings, "max-useless-frames-per-second"),
+        txn_total_ops: NonZeroUsize::new(count(settings, "max-txn-total-ops")),
         request_receive: positive(settings, "request-receive-timeout").unwrap_or(Duration::MAX),
         memory_bytes: NonZeroU64::new(settings.uint("max-memory-bytes")),
         in_flight_bytes: NonZeroU64::new(memory("max-in-flight-bytes")?),
@@ -310,6 +307,7 @@ fn limits(settings: &mut Settings) -> Result<Limits, InvalidConfig> {
         leases: count(settings, "max-leases"),
         request_rate: rate(settings, "max-requests-per-second"),
         user_request_rate: rate(settings, "max-user-requests-per-second"),
+        user_list_rate: NonZeroU64::new(settings.uint("max-user-list-bytes-per-second")),
         unread_view: UNREAD_VIEW_MAX,
     })
 }
@@ -373,20 +371,4 @@ fn progress_interval(settings: &mut Settings) -> Duration {
         settings.note(Notice::ProgressInterval { used_ms: 100 });
     }
     used
-}
-
-/// The value of a duration flag for which zero means never.
-pub(super) fn positive(settings: &Settings, name: &str) -> Option<Duration> {
-    Some(settings.duration(name).as_std()).filter(|duration| !duration.is_zero())
-}
-
-pub(super) fn bounded(
-    settings: &Settings,
-    flag: &'static str,
-    Bounds { min, max }: Bounds,
-) -> Result<u64, InvalidConfig> {
-    match settings.uint(flag) {
-        value if (min..=max).contains(&value) => Ok(value),
-        value => Err(InvalidConfig::OutOfBounds { flag, value, min, max }),
-    }
 }

@@ -9,8 +9,8 @@ use std::fmt;
 use std::time::Duration;
 
 use super::Keepalive;
-use super::build::positive;
 use super::error::InvalidConfig;
+use super::numbers::positive;
 use super::settings::Settings;
 use super::tls::{TlsConfig, pair};
 use super::urls::Url;

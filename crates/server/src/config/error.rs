@@ -7,10 +7,9 @@
 use std::error::Error;
 use std::path::PathBuf;
 
-use super::auth::TokenSettingsError;
+use super::cipher_suites::TLS12_SUITES;
 use super::duration::GoDuration;
 use super::repeated_key::RepeatedKey;
-use super::tls::TLS12_SUITES;
 use super::urls::{NotBindable, UrlError};
 use super::value::ValueError;
 
@@ -181,6 +180,24 @@ pub enum InvalidConfig {
 /// A list as Go prints it.
 fn quoted(names: &[String]) -> String {
     names.iter().map(|name| format!("{name:?}")).collect::<Vec<_>>().join(" ")
+}
+
+/// Why `--auth-token` is refused.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TokenSettingsError {
+    #[error("{0:?} is neither simple nor jwt")]
+    Kind(String),
+    #[error("{0:?} is not an option with a value")]
+    Option(String),
+    #[error("jwt has no option {0:?}: it has sign-method, pub-key, priv-key and ttl")]
+    Name(String),
+    #[error(
+        "sign-method {0:?} is not available: choose one of RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, \
+         ES512, EdDSA, HS256, HS384, HS512"
+    )]
+    Algorithm(String),
+    #[error("ttl {0:?} is not a positive duration like 5m")]
+    Ttl(String),
 }
 
 /// An error and its causes on one line.

@@ -5,17 +5,15 @@
 //! --log-outputs=member.log --enable-log-rotation --log-rotation-config-json='{"maxsize":100,"maxbackups":5}'
 //! ```
 
-use std::collections::BTreeMap;
-use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use serde::Deserialize;
 
 use super::error::InvalidConfig;
+use super::log_levels::LogLevels;
 use super::notice::Notice;
 use super::settings::Settings;
-use crate::telemetry::rotation::Rotation;
 
 /// lumberjack's number, which etcd uses if `maxsize` is zero.
 const FILE_MEGABYTES_DEFAULT: u64 = 100;
@@ -30,27 +28,6 @@ pub struct Logging {
     pub outputs: Vec<LogOutput>,
     /// `None`: files grow for ever.
     pub rotation: Option<Rotation>,
-}
-
-/// The lowest level that is logged, for each module.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LogLevels {
-    /// For events of all other modules.
-    pub default: LogLevel,
-    /// By the beginning of the target of an event, such as `server::peer`. The longest one counts.
-    pub modules: BTreeMap<String, LogLevel>,
-}
-
-/// Severity, lowest first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum LogLevel {
-    Debug,
-    Info,
-    Warn,
-    Error,
-    Panic,
-    /// The member stops.
-    Fatal,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,62 +46,18 @@ pub enum LogOutput {
     File(PathBuf),
 }
 
-const LEVELS: [(&str, LogLevel); 7] = [
-    ("debug", LogLevel::Debug),
-    ("info", LogLevel::Info),
-    ("warn", LogLevel::Warn),
-    ("error", LogLevel::Error),
-    ("panic", LogLevel::Panic),
-    // It differs from `panic` only in development builds of etcd.
-    ("dpanic", LogLevel::Panic),
-    ("fatal", LogLevel::Fatal),
-];
-
-impl LogLevel {
-    fn parse(text: &str) -> Option<LogLevel> {
-        LEVELS.iter().find(|(name, _)| *name == text).map(|(_, level)| *level)
-    }
-
-    fn name(self) -> &'static str {
-        let found = LEVELS.iter().find(|(_, level)| *level == self);
-        found.expect("each level has a name").0
-    }
-}
-
-/// This level for all modules.
-impl From<LogLevel> for LogLevels {
-    fn from(default: LogLevel) -> LogLevels {
-        LogLevels { default, modules: BTreeMap::new() }
-    }
-}
-
-impl LogLevels {
-    /// Parses `info,server::peer=debug`. `None` if a level or a module cannot be one.
-    pub fn parse(text: &str) -> Option<LogLevels> {
-        let mut levels = LogLevels::from(LogLevel::Info);
-        for part in text.split(',').map(str::trim) {
-            match part.split_once('=') {
-                None => levels.default = LogLevel::parse(part)?,
-                Some((module, level)) if is_module(module) => {
-                    levels.modules.insert(module.to_owned(), LogLevel::parse(level)?);
-                }
-                Some(_) => return None,
-            }
-        }
-        Some(levels)
-    }
-}
-
-fn is_module(name: &str) -> bool {
-    !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "_-:".contains(c))
-}
-
-/// As in `--log-level`.
-impl fmt::Display for LogLevels {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.default.name())?;
-        self.modules.iter().try_for_each(|(module, level)| write!(f, ",{module}={}", level.name()))
-    }
+/// When a file is renamed, and which renamed files are deleted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Rotation {
+    pub file_bytes_max: u64,
+    /// The first line after this time begins a new file; `None`: never.
+    pub file_age_max: Option<Duration>,
+    /// `None`: for ever.
+    pub kept_for: Option<Duration>,
+    /// How many renamed files are kept; `None`: all.
+    pub files_max: Option<usize>,
+    /// Whether renamed files are compressed.
+    pub is_compressed: bool,
 }
 
 /// The value of `--log-rotation-config-json`, with etcd's names.
@@ -207,20 +140,4 @@ fn rotation(
         files_max: (options.maxbackups > 0).then_some(options.maxbackups),
         is_compressed: options.compress,
     }))
-}
-
-#[test]
-fn levels_of_modules_are_read_and_written() {
-    for (text, same) in [
-        ("warn", "warn"),
-        ("info,server::peer=debug", "info,server::peer=debug"),
-        ("h2=debug, error", "error,h2=debug"),
-        ("server=dpanic", "info,server=panic"),
-    ] {
-        let levels = LogLevels::parse(text).unwrap_or_else(|| panic!("{text} is refused"));
-        assert_eq!(levels.to_string(), same);
-    }
-    for text in ["", "loud", "info,", "=debug", "server=loud", "a b=debug", "server=info=debug"] {
-        assert_eq!(LogLevels::parse(text), None, "{text}");
-    }
 }

@@ -63,6 +63,7 @@ impl Config {
             streams: self.limits.streams,
             header_bytes: self.limits.header_bytes,
             reset_streams: self.limits.reset_streams,
+            useless_frame_rate: self.limits.useless_frame_rate,
             memory_bytes: self.limits.memory_bytes,
             in_flight_bytes: self.limits.in_flight_bytes,
             connection_in_flight_bytes: self.limits.connection_in_flight_bytes,

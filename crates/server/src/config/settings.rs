@@ -16,7 +16,7 @@ use super::duration::GoDuration;
 use super::error::InvalidConfig;
 use super::flags::{self, Flag, FlagSupport, RETIRED};
 use super::gates::FeatureGates;
-use super::logging::LogLevels;
+use super::log_levels::LogLevels;
 use super::notice::Notice;
 use super::reload::Changes;
 use super::urls::Url;

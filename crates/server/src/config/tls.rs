@@ -5,9 +5,10 @@
 use std::path::{Path, PathBuf};
 
 use super::Listeners;
-use super::build::{Bounds, bounded};
+use super::cipher_suites::{TLS12_SUITES, TLS13_SUITES};
 use super::error::InvalidConfig;
 use super::notice::Notice;
+use super::numbers::{Bounds, bounded};
 use super::settings::Settings;
 use super::urls::Url;
 
@@ -80,19 +81,6 @@ pub enum CipherSuites {
     /// These, with their names in [`TLS12_SUITES`].
     Only(Vec<&'static str>),
 }
-
-/// The cipher suites of TLS 1.2 that MetaStore has, with Go's names.
-pub const TLS12_SUITES: [&str; 6] = [
-    "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256",
-    "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384",
-    "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256",
-    "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256",
-    "TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384",
-    "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256",
-];
-/// Those of TLS 1.3.
-const TLS13_SUITES: [&str; 3] =
-    ["TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256"];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Certificate {

@@ -6,7 +6,7 @@
 
 use super::duration::GoDuration;
 use super::gates::{FeatureGates, GateError};
-use super::logging::LogLevels;
+use super::log_levels::LogLevels;
 use super::urls::{Url, UrlError};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

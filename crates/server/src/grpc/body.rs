@@ -16,7 +16,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::{BufMut, Bytes, BytesMut};
-use http::{HeaderMap, HeaderValue};
+use http::{HeaderMap, HeaderName, HeaderValue};
 use http_body::Frame;
 use prost::Message;
 use tokio::time::{Instant, Sleep};
@@ -28,8 +28,8 @@ use super::limits::UNCHARGED_BYTES_MAX;
 use super::status::deadline_exceeded;
 use crate::api::EtcdError;
 use crate::api::memory_budget::{MemoryBudget, MemoryReservation};
+use crate::header_names;
 
-/// See the module.
 #[derive(Default)]
 pub struct GrpcBody {
     content: Content,
@@ -47,7 +47,8 @@ enum Content {
     Empty,
     Message(Bytes),
     Stream(MessageStream),
-    Status(Status),
+    /// The message was sent.
+    Success,
 }
 
 /// Framed messages, one or several an item. Its end means success.
@@ -163,29 +164,36 @@ impl http_body::Body for GrpcBody {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        let status = match std::mem::take(&mut self.content) {
+        let trailers = match std::mem::take(&mut self.content) {
             Content::Empty => return Poll::Ready(None),
             Content::Message(message) => {
-                self.content = Content::Status(Status::ok(""));
+                self.content = Content::Success;
                 return Poll::Ready(Some(Ok(Frame::data(message))));
             }
-            Content::Status(status) => status,
+            Content::Success => one_header(header_names::GRPC_STATUS.clone(), "0"),
             stream @ Content::Stream(_) => {
                 self.content = stream;
                 match ready!(self.poll_stream(context)).and_then(|messages| self.charge(messages)) {
                     Ok(messages) => return Poll::Ready(Some(Ok(Frame::data(messages)))),
-                    Err(status) => status,
+                    Err(status) => trailers(&status),
                 }
             }
         };
         // Dropping the stream also releases its views and queues.
         (self.content, self.reservation, self.deadline) = (Content::Empty, None, None);
-        Poll::Ready(Some(Ok(Frame::trailers(trailers(&status)))))
+        Poll::Ready(Some(Ok(Frame::trailers(trailers))))
     }
 
     fn is_end_stream(&self) -> bool {
         matches!(self.content, Content::Empty)
     }
+}
+
+/// A map with little room for further headers, which would take most of the memory of a small response.
+pub(super) fn one_header(name: HeaderName, value: &'static str) -> HeaderMap {
+    let mut headers = HeaderMap::with_capacity(2);
+    headers.insert(name, HeaderValue::from_static(value));
+    headers
 }
 
 fn trailers(status: &Status) -> HeaderMap {

@@ -37,7 +37,7 @@ impl CallOptions {
 
 /// How long the client waits; the error is what is wrong with the header.
 pub(super) fn timeout(headers: &HeaderMap) -> Result<Option<Duration>, String> {
-    headers.get(&header_names::GRPC_TIMEOUT).map(timeout_of).transpose()
+    header_names::find(headers, &header_names::GRPC_TIMEOUT).map(timeout_of).transpose()
 }
 
 /// The same, of the header's value.

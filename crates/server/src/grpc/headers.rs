@@ -81,7 +81,7 @@ fn content_type(headers: &HeaderMap) -> &[u8] {
 }
 
 fn encoding(headers: &HeaderMap) -> &[u8] {
-    headers.get(&header_names::GRPC_ENCODING).map_or(b"", |value| value.as_bytes())
+    header_names::find(headers, &header_names::GRPC_ENCODING).map_or(b"", |value| value.as_bytes())
 }
 
 #[cfg(test)]

@@ -52,3 +52,6 @@ pub const WATCH_REQUESTS_TOGETHER: usize = 64;
 
 /// Bytes in front of each message: whether it is compressed, and its length.
 pub const PREFIX_BYTES: usize = 5;
+
+/// A request of up to so many bytes cannot have too many parts: each takes two bytes at least.
+pub(super) const UNCOUNTED_REQUEST_BYTES: usize = 32 << 10;

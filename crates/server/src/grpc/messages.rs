@@ -64,7 +64,6 @@ pub(super) enum MessageError {
     TooManyRequests,
 }
 
-/// See the module.
 pub(super) struct MessageReader<B> {
     body: B,
     accepts_gzip: bool,
@@ -108,10 +107,10 @@ impl<B: RequestBody> MessageReader<B> {
 
     /// The only message of a call, and the reservation for it. What follows it is ignored for a unary call and refused
     /// for others, as by etcd.
-    pub(super) async fn only<M: Message + Default>(
+    pub(super) async fn only(
         mut self,
         kind: RpcKind,
-    ) -> Result<(M, MemoryReservation), MessageError> {
+    ) -> Result<(Bytes, MemoryReservation), MessageError> {
         let message = self.next_bytes().await?.ok_or(MessageError::Missing)?;
         // A stream that is answered before its client has ended it is reset, which some clients take for a
         // failure.
@@ -121,8 +120,7 @@ impl<B: RequestBody> MessageReader<B> {
             }
             self.received.clear();
         }
-        // A message may take many times its encoded size, so nothing is waited for once it is decoded.
-        Ok((decode(message)?, self.reservation))
+        Ok((message, self.reservation))
     }
 
     /// The next message; `None` when the client has ended its side. Cancel safe.
@@ -234,7 +232,7 @@ impl<B: RequestBody> MessageReader<B> {
     }
 }
 
-fn decode<M: Message + Default>(bytes: Bytes) -> Result<M, MessageError> {
+pub(super) fn decode<M: Message + Default>(bytes: Bytes) -> Result<M, MessageError> {
     M::decode(bytes).map_err(|error| {
         // Nothing but transactions is nested.
         let is_too_deep = error.to_string().ends_with("recursion limit reached");

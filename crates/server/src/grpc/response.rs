@@ -12,7 +12,7 @@ use state::outcome::{
 };
 use state::{LeaseId, Revision};
 
-use crate::api::{AddedMember, GrantedLease, MemberStatus, Reply, STORAGE_VERSION, SnapshotPart};
+use crate::api::{AddedMember, GrantedLease, MemberStatus, Reply, SnapshotPart};
 use crate::config::ETCD_VERSION;
 use crate::member::handle::Header;
 
@@ -168,7 +168,7 @@ pub(super) fn status(reply: Reply<MemberStatus>, quota_setting: i64) -> pb::Stat
         errors,
         db_size_in_use: signed(node.db_size_in_use),
         is_learner,
-        storage_version: STORAGE_VERSION.to_owned(),
+        storage_version: node.storage_version().to_owned(),
         db_size_quota: if quota_setting == 0 { QUOTA_BYTES_DEFAULT } else { quota_setting },
         downgrade_info: Some(pb::DowngradeInfo {
             enabled: node.downgrade_target.is_some(),
@@ -194,12 +194,12 @@ pub(super) fn hash_kv(reply: Reply<HashKv>) -> pb::HashKvResponse {
     pb::HashKvResponse { header: header(reply.header), hash, compact_revision, hash_revision }
 }
 
-pub(super) fn snapshot(part: SnapshotPart) -> pb::SnapshotResponse {
+pub(super) fn snapshot(part: SnapshotPart, version: &str) -> pb::SnapshotResponse {
     pb::SnapshotResponse {
         header: None,
         remaining_bytes: part.remaining_bytes,
         blob: part.bytes,
-        version: STORAGE_VERSION.to_owned(),
+        version: version.to_owned(),
     }
 }
 

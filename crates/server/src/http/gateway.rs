@@ -55,7 +55,7 @@ pub(super) async fn answer(services: Services, mut request: Request) -> Response
     let Some(Caller { connection, notes, .. }) = caller else {
         return failure(&Status::internal("the connection of the request is unknown"));
     };
-    if services.is_auth_enabled() && connection.certificate.is_some() {
+    if services.api().is_auth_enabled() && connection.certificate.is_some() {
         return (StatusCode::BAD_REQUEST, CERTIFICATE_IGNORED).into_response();
     }
     let Some(route) = routes::find(request.uri().path()) else {

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 type Conversation = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// See the module. Each request that wants to switch has a clone as an extension.
+/// Each request that wants to switch has a clone as an extension.
 #[derive(Clone, Default)]
 pub struct NextProtocol(Arc<Mutex<Option<Conversation>>>);
 

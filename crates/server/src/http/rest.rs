@@ -103,7 +103,9 @@ async fn open(
     let caller: Option<Caller> = request.extensions_mut().remove();
     let caller =
         caller.ok_or_else(|| Problem::internal("the connection of the request is unknown"))?;
-    if access == Access::Refused || (access == Access::WithoutUsers && services.is_auth_enabled()) {
+    if access == Access::Refused
+        || (access == Access::WithoutUsers && services.api().is_auth_enabled())
+    {
         return Err(Problem::forbidden(
             "this member is secured: start it with --enable-rest=on to allow these requests",
         ));

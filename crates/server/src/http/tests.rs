@@ -193,12 +193,7 @@ async fn a_request_that_does_not_end_is_given_up() {
     let services = Services::new(Arc::clone(&api), member.shutdown.clone());
     let router = router(api, Origins::all(), Some(services));
     let (peer, memory) = (RemoteAddress::Local, MemoryBudget::default());
-    let connection = Arc::new(Connection {
-        peer,
-        certificate: None,
-        memory: memory.clone(),
-        logins: Default::default(),
-    });
+    let connection = Arc::new(Connection::new(peer, None, memory.clone()));
     // From now on, the clock of this test jumps to the next timer.
     tokio::time::pause();
     for (method, path) in [("POST", "/v3/kv/put"), ("PUT", "/kv/a")] {

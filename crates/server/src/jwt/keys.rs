@@ -10,7 +10,7 @@ use p521::ecdsa::{SigningKey, VerifyingKey};
 use super::{Claims, es512, signatures};
 use crate::config::{JwtSettings, TokenAlgorithm};
 
-/// See the module. Without a private key, a member issues no tokens.
+/// Without a private key, a member issues no tokens.
 pub(super) enum Keys {
     Common { algorithm: Algorithm, signing: Option<EncodingKey>, verifying: DecodingKey },
     Es512 { signing: Option<SigningKey>, verifying: VerifyingKey },

@@ -34,7 +34,7 @@ thread_local! {
     static SPARE_BUFFER: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
-/// See the module. Clones share the socket.
+/// Clones share the socket.
 #[derive(Debug)]
 pub(super) struct CoalescingWriter<S>(Arc<Mutex<Buffered<S>>>);
 

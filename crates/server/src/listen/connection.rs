@@ -10,6 +10,7 @@
 use std::convert::Infallible;
 use std::error::Error;
 use std::io::{self, ErrorKind};
+use std::num::NonZeroU32;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -35,6 +36,7 @@ use super::opening::OpenedSocket;
 use super::requests::{MeasuredBody, RequestMeasurement};
 use super::slots::ConnectionSlot;
 use super::sources::Sources;
+use super::throttle::ThrottledSocket;
 use super::{ListenSettings, Routes};
 use crate::api::caller::{Caller, Connection, RemoteAddress};
 use crate::api::memory_budget::MemoryBudget;
@@ -89,6 +91,7 @@ pub(super) struct Server {
     protocols: Builder<TokioExecutor>,
     memory: MemoryBudget,
     sources: Sources,
+    useless_frame_rate: Option<NonZeroU32>,
 }
 
 impl Server {
@@ -100,7 +103,7 @@ impl Server {
         memory: MemoryBudget,
         sources: Sources,
     ) -> Server {
-        let header_bytes_max = usize::try_from(settings.header_bytes_max).unwrap_or(usize::MAX);
+        let header_bytes_max = usize::try_from(settings.limits.header_bytes).unwrap_or(usize::MAX);
         let mut protocols = Builder::new(TokioExecutor::new());
         protocols
             .http1()
@@ -111,15 +114,16 @@ impl Server {
             .timer(TokioTimer::new())
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            .max_concurrent_streams(settings.max_concurrent_streams)
-            .max_header_list_size(settings.header_bytes_max)
-            .max_pending_accept_reset_streams(settings.reset_streams_max)
+            .max_concurrent_streams(settings.limits.streams)
+            .max_header_list_size(settings.limits.header_bytes)
+            .max_pending_accept_reset_streams(settings.limits.reset_streams)
             .max_local_error_reset_streams(LATE_FRAMES_MAX)
             .keep_alive_interval(settings.keepalive_interval)
             .keep_alive_timeout(settings.keepalive_timeout)
             // gRPC has no use for it.
             .auto_date_header(false);
-        Server { routes, tls, shutdown, grace: settings.grace, protocols, memory, sources }
+        let (grace, useless_frame_rate) = (settings.grace, settings.limits.useless_frame_rate);
+        Server { routes, tls, shutdown, grace, protocols, memory, sources, useless_frame_rate }
     }
 
     /// Waits for the handshake and the first bytes of the client, then serves the connection until it ends.
@@ -189,6 +193,8 @@ impl Server {
             }
             handle(Arc::clone(&routes), Arc::clone(&connection), request)
         });
+        let pace = self.sources.frame_pace(peer.ip());
+        let socket = ThrottledSocket::new(socket, pace, self.useless_frame_rate);
         let mut socket = CoalescingWriter::new(AuthorityRewriter::new(socket));
         let io = TokioIo::new(socket.clone());
         let connection = protocols.serve_connection_with_upgrades(io, service);

@@ -50,7 +50,7 @@ impl RequestMeasurement {
         let begun = Instant::now();
         let span = match is_open_ended(uri.path()) {
             true => None,
-            false => traces::begin(caller.trace, uri.path(), begun),
+            false => traces::begin(caller.trace.as_deref().copied(), uri.path(), begun),
         };
         if let Some(span) = &span {
             caller.notes.set_span(span.id());
@@ -91,7 +91,7 @@ impl RequestMeasurement {
             span.end(self.grpc_status, sent, &self.stages(sent));
         }
         if self.answered > self.slow {
-            let trace = self.caller.trace.map(|trace| format!("{:032x}", trace.trace_id));
+            let trace = self.caller.trace.as_ref().map(|trace| format!("{:032x}", trace.trace_id));
             slow::unary(&SlowCall {
                 stages: self.stages(sent),
                 begun: self.begun,
@@ -139,7 +139,7 @@ fn is_open_ended(path: &str) -> bool {
 }
 
 fn grpc_status(headers: &HeaderMap) -> Option<u16> {
-    headers.get(&header_names::GRPC_STATUS)?.to_str().ok()?.parse().ok()
+    header_names::find(headers, &header_names::GRPC_STATUS)?.to_str().ok()?.parse().ok()
 }
 
 /// The body of an answer, which completes the record of its request.

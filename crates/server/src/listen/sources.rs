@@ -6,14 +6,19 @@
 //!
 //! The memory of requests is limited for each address, too; see [`memory_budget`](crate::api::memory_budget).
 //!
-//! Clients on the same machine that use a unix socket have no address, and no limit of their own.
+//! Clients on the same machine that use a unix socket have no address, and no such limits. They share one rate of useless frames.
 
 use std::collections::HashMap;
+use std::convert::Infallible;
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use quick_cache::sync::Cache;
+
 use crate::api::memory_budget::AddressBytes;
+use crate::limits::{THROTTLE_BURST, THROTTLE_PAUSE_MAX, THROTTLED_ADDRESSES_MAX};
+use crate::pace::Pace;
 
 /// The connections to one endpoint by their address. Clones share them.
 #[derive(Clone, Debug)]
@@ -23,6 +28,7 @@ pub(super) struct Sources(Arc<Inner>);
 struct Inner {
     connections_max: AtomicUsize,
     addresses: Mutex<HashMap<IpAddr, Source>>,
+    frame_paces: Cache<Option<IpAddr>, Pace>,
 }
 
 /// What one address has.
@@ -45,7 +51,15 @@ impl Sources {
     /// Each address may have `connections_max`.
     pub(super) fn new(connections_max: usize) -> Sources {
         let connections_max = AtomicUsize::new(connections_max);
-        Sources(Arc::new(Inner { connections_max, addresses: Mutex::default() }))
+        let frame_paces = Cache::new(THROTTLED_ADDRESSES_MAX);
+        Sources(Arc::new(Inner { connections_max, addresses: Mutex::default(), frame_paces }))
+    }
+
+    /// The pace of an address for useless frames, which outlives its connections.
+    pub(super) fn frame_pace(&self, address: Option<IpAddr>) -> Pace {
+        let new = || Ok::<_, Infallible>(Pace::new(THROTTLE_BURST, THROTTLE_PAUSE_MAX));
+        let Ok(pace) = self.0.frame_paces.get_or_insert_with(&address.map(network), new);
+        pace
     }
 
     /// The same for further connections.

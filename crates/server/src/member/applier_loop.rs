@@ -218,6 +218,7 @@ impl ApplierLoop {
                 outputs.pending.add_proposal(request, reply);
             }
             ApplierMessage::Traced(traced) => outputs.pending.add_traced(traced),
+            ApplierMessage::Release(memory) => drop(memory),
             ApplierMessage::Refused { request, why } => outputs.pending.refuse(request, why),
             ApplierMessage::Query { request, principal, query, reply } => {
                 outputs.pending.add_query(request, reply);

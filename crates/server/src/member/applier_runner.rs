@@ -20,7 +20,6 @@ use crate::member::applier_loop::ApplierLoop;
 use crate::member::error::CoreError;
 use crate::member::messages::{ApplierMessage, CoreInput, CoreSender};
 
-/// See the module.
 pub enum ApplierRunner {
     CoreThread(Box<ApplierLoop>),
     OwnThread(ApplierThread),

@@ -23,8 +23,8 @@ use node::consensus::Consensus;
 use node::messages::{ApplierInput, ConsensusInput, ConsensusOutput, Fatal, PeerLane, Query};
 use node::peer::{PeerMessage, TracedRequest};
 use node::request_ids::is_own;
-use state::LogIndex;
 use state::command::Principal;
+use state::{LogIndex, MemberId};
 use storage::log_disk::{LogDisk, LogEvent};
 
 use crate::limits::{ALLOCATOR_RELEASE_BYTES, CORE_INPUTS_PER_TURN, DEADLINE_CHECK_INTERVAL};
@@ -35,6 +35,7 @@ use crate::member::entry_times::EntryTimes;
 use crate::member::error::CoreError;
 use crate::member::log_reader::LogReader;
 use crate::member::messages::{ApplierMessage, CoreInput, CoreReceiver, CoreSender};
+use crate::member::peer_inbox::InboxReservation;
 use crate::member::pending_reads::PendingReads;
 use crate::member::replies::{ReplyBatcher, RequestError};
 use crate::member::status::SharedStatus;
@@ -64,6 +65,7 @@ pub struct Core {
     entry_times: EntryTimes,
     applier: ApplierRunner,
     consensus_inbox: VecDeque<ConsensusInput>,
+    consensus_inbox_memory: Vec<InboxReservation>,
     to_applier: Vec<ApplierMessage>,
     tick: Duration,
     started: Instant,
@@ -113,6 +115,7 @@ impl Core {
             entry_times: EntryTimes::default(),
             applier: ApplierRunner::CoreThread(Box::new(parts.applier)),
             consensus_inbox: VecDeque::new(),
+            consensus_inbox_memory: Vec::new(),
             to_applier: Vec::new(),
             tick: parts.tick,
             started: parts.started,
@@ -164,6 +167,7 @@ impl Core {
     /// Waits for an input or the next deadline, and takes all inputs that have come.
     fn wait(&mut self) {
         if self.consensus_inbox.is_empty() {
+            self.consensus_inbox_memory.clear();
             let now = Instant::now();
             let until = self.applier.due().map_or(self.next_tick, |due| due.min(self.next_tick));
             match self.inbox.recv_timeout(until.saturating_duration_since(now)) {
@@ -199,9 +203,6 @@ impl Core {
         self.applier.had_input();
         let Some(input) = self.refuse_while_installing(input) else { return };
         match input {
-            // New entries would have to be written, and the stop would never end. Another member leads, and no
-            // client waits.
-            CoreInput::Peer { message: PeerMessage::Consensus(_), .. } if self.is_stopping => {}
             CoreInput::Propose { request, command, reply, span } => {
                 if let Some(SpanId { trace_id, span_id }) = span {
                     // The span arrives before the command, because both use the same lane.
@@ -221,17 +222,7 @@ impl Core {
             CoreInput::ReadBarrier { reply } => self.reads.add(reply),
             CoreInput::Applier(message) => self.to_applier.push(message),
             CoreInput::Log(event) => self.log_event(event),
-            CoreInput::Peer { from, message: PeerMessage::Consensus(message) } => {
-                self.consensus_inbox.push_back(ConsensusInput::Peer { from, message });
-            }
-            CoreInput::Peer { from, message: PeerMessage::Applier(message) } => {
-                self.to_applier.push(ApplierInput::Peer { from, message }.into());
-            }
-            CoreInput::Peer { message: PeerMessage::Traced(traced), .. } => {
-                if traces::are_on() {
-                    self.to_applier.push(ApplierMessage::Traced(traced));
-                }
-            }
+            CoreInput::Peer { from, message, memory } => self.take_from_peer(from, message, memory),
             CoreInput::Consensus(inputs) => {
                 let is_installed = |input: &ConsensusInput| matches!(input, ConsensusInput::Applied { index } if Some(*index) >= self.installing);
                 if inputs.iter().any(is_installed) {
@@ -246,6 +237,22 @@ impl Core {
             }
             CoreInput::Stop => self.is_stopping = true,
         }
+    }
+
+    fn take_from_peer(&mut self, from: MemberId, message: PeerMessage, memory: InboxReservation) {
+        let message = match message {
+            // New entries would have to be written, and the stop would never end. Another member leads, and no
+            // client waits.
+            PeerMessage::Consensus(_) if self.is_stopping => return,
+            PeerMessage::Consensus(message) => {
+                self.consensus_inbox.push_back(ConsensusInput::Peer { from, message });
+                return self.consensus_inbox_memory.push(memory);
+            }
+            PeerMessage::Applier(message) => ApplierInput::Peer { from, message }.into(),
+            PeerMessage::Traced(traced) if traces::are_on() => ApplierMessage::Traced(traced),
+            PeerMessage::Traced(_) => return,
+        };
+        self.to_applier.extend([message, ApplierMessage::Release(memory)]);
     }
 
     /// Refuses a request that would wait for the applier while that replaces all data, which may take minutes. Clients

@@ -11,10 +11,11 @@
 //! The first change after a quiet time does not wait, nor does one that few streams watch.
 
 use std::task::Waker;
+use std::time::Instant;
 
 use tokio::sync::mpsc;
 
-use crate::limits::{FAN_OUT_PAUSE_MAX, FAN_OUT_PAUSE_PER_STREAM, FAN_OUT_STREAMS_MIN};
+use crate::limits::{FAN_OUT_PAUSE_FACTOR, FAN_OUT_PAUSE_MAX, FAN_OUT_STREAMS_MIN};
 
 /// Wakes the watch streams of one thread.
 pub(super) struct FanOut {
@@ -31,9 +32,12 @@ impl FanOut {
                 while let Ok(more) = waiting.try_recv() {
                     streams.extend(more);
                 }
-                let count = u32::try_from(streams.len()).unwrap_or(u32::MAX);
+                let begun = Instant::now();
                 streams.into_iter().for_each(Waker::wake);
-                tokio::time::sleep(FAN_OUT_PAUSE_MAX.min(FAN_OUT_PAUSE_PER_STREAM * count)).await;
+                // This task continues after the streams have run.
+                tokio::task::yield_now().await;
+                tokio::time::sleep(FAN_OUT_PAUSE_MAX.min(FAN_OUT_PAUSE_FACTOR * begun.elapsed()))
+                    .await;
             }
         });
         FanOut { large }
@@ -80,6 +84,7 @@ mod tests {
         };
         assert_eq!(delay(100_000).await, Duration::ZERO);
         assert_eq!(delay(FAN_OUT_STREAMS_MIN - 1).await, Duration::ZERO);
-        assert_eq!(delay(FAN_OUT_STREAMS_MIN).await, FAN_OUT_PAUSE_MAX);
+        let pause = delay(FAN_OUT_STREAMS_MIN).await;
+        assert!(!pause.is_zero() && pause <= FAN_OUT_PAUSE_MAX, "{pause:?}");
     }
 }

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use arc_swap::{ArcSwap, Guard};
+use bytes::Bytes;
 use node::messages::{ConsensusInput, Query, QueryReply};
 use node::request_ids::RequestIds;
 use prost::Message;
@@ -57,10 +58,20 @@ pub struct AppliedCommand {
     pub times: Option<CommandTimes>,
 }
 
+/// Who proposes a command.
+pub struct Proposer {
+    pub principal: Principal,
+    /// See [`Command::client_info`].
+    pub client_info: Bytes,
+    /// The span of the request, if it is traced.
+    pub span: Option<SpanId>,
+    /// How long it waits for the outcome.
+    pub timeout: Duration,
+}
+
 /// The settings at this moment. Take them again for each request: some change while the member runs.
 pub type CurrentConfig = Guard<Arc<Config>>;
 
-/// See the module.
 #[derive(Clone)]
 pub struct MemberHandle(Arc<Inner>);
 
@@ -171,34 +182,51 @@ impl MemberHandle {
     /// # Errors
     /// See [`RequestError`].
     pub async fn propose(&self, operation: Operation) -> Result<AppliedCommand, RequestError> {
-        self.propose_for(Principal::Member, operation, None).await
+        let (principal, timeout) = (Principal::Member, self.config().raft.request_timeout());
+        let proposer = Proposer { principal, client_info: Bytes::new(), span: None, timeout };
+        self.propose_for(proposer, operation).await
     }
 
-    /// The same on behalf of `principal`. The command in the log contains the user. `span` is that of the request, if it
-    /// is traced.
+    /// The same on behalf of a client. The command in the log contains its user and its client.
+    ///
+    /// The command is sent at once, so that the future does not contain it.
     ///
     /// # Errors
     /// See [`RequestError`].
-    pub async fn propose_for(
+    pub fn propose_for(
         &self,
-        principal: Principal,
+        proposer: Proposer,
         operation: Operation,
-        span: Option<SpanId>,
-    ) -> Result<AppliedCommand, RequestError> {
+    ) -> impl Future<Output = Result<AppliedCommand, RequestError>> {
+        let Proposer { principal, client_info, span, timeout } = proposer;
         let request = self.next_request_id();
         let command = match principal {
             Principal::Member => Command::of_member(request, operation),
-            Principal::Client(user) => Command { user, ..Command::new(request, operation) },
+            Principal::Client(user) => {
+                Command { user, client_info, ..Command::new(request, operation) }
+            }
+        };
+        let (reply, receiver) = ReplySender::new(timeout);
+        let begun = reply.submitted();
+        let command = self.0.commands.reserve(command.encode_to_vec());
+        let sent = command
+            .and_then(|command| self.send(CoreInput::Propose { request, command, reply, span }));
+        async move {
+            sent?;
+            self.wait_for_outcome(receiver, begun).await
         }
-        .encode_to_vec();
-        let command = self.0.commands.reserve(command)?;
-        let (reply, receiver) = ReplySender::new(self.config().raft.request_timeout());
-        let (begun, _pending) = (reply.submitted(), Counted::new(&METRICS.raft.proposals_pending));
-        self.send(CoreInput::Propose { request, command, reply, span })?;
+    }
+
+    async fn wait_for_outcome(
+        &self,
+        receiver: oneshot::Receiver<Result<ProposalReply, RequestError>>,
+        begun: Instant,
+    ) -> Result<AppliedCommand, RequestError> {
+        let _pending = Counted::new(&METRICS.raft.proposals_pending);
         let ProposalReply { reply, times } = wait(receiver).await.map_err(|error| {
             METRICS.raft.proposals_failed.inc();
             match error {
-                RequestError::Timeout => self.wait_since(begun).timeout_cause(),
+                RequestError::Timeout => self.timeout_cause(begun),
                 error => error,
             }
         })?;
@@ -209,7 +237,8 @@ impl MemberHandle {
         })
     }
 
-    fn wait_since(&self, begun: Instant) -> Wait {
+    /// Why a command that was proposed at `begun` has timed out.
+    pub fn timeout_cause(&self, begun: Instant) -> RequestError {
         let is_connected = |member: MemberId| {
             let since = self.0.peers.as_ref().and_then(|peers| peers.connected_since(member));
             member == self.0.member || since.is_some_and(|since| since <= begun)
@@ -230,6 +259,7 @@ impl MemberHandle {
             has_leader: leader.is_some(),
             is_connected,
         }
+        .timeout_cause()
     }
 
     /// Changes the membership, and waits until this member has applied that. It takes as long as it needs a leader and a
@@ -311,7 +341,7 @@ impl MemberHandle {
 
     /// Whether an operation of this cost still fits under the quota.
     pub fn quota_available(&self, cost: u64) -> bool {
-        let size = self.0.reader.published().size;
+        let size = self.0.reader.inspect(|published| published.size);
         Quota(self.config().limits.quota_bytes).admits(size.total_bytes, cost)
     }
 

@@ -8,7 +8,6 @@ use state::outcome::{CommandResult, Outcome};
 use crate::telemetry::metrics::METRICS;
 use crate::telemetry::metrics::data::DataMetrics;
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct LeaseCounts {
     /// After the last turn.

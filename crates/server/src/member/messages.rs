@@ -23,6 +23,7 @@ use storage::log_disk::LogEvent;
 use tokio::sync::oneshot;
 
 use crate::limits::COMMANDS_BYTES_MAX;
+use crate::member::peer_inbox::InboxReservation;
 use crate::member::replies::{ProposalReply, ReplySender, RequestError};
 use crate::member::watch_queue::WatchQueue;
 use crate::telemetry::stages::LogTimes;
@@ -48,7 +49,7 @@ pub enum CoreInput {
     /// The log disk reports.
     Log(LogEvent),
     /// Another member has sent something.
-    Peer { from: MemberId, message: PeerMessage },
+    Peer { from: MemberId, message: PeerMessage, memory: InboxReservation },
     /// From the applier, the log reader and the peers.
     Consensus(VecDeque<ConsensusInput>),
     /// The data cannot be read.
@@ -76,6 +77,8 @@ pub enum ApplierMessage {
     },
     /// The request of this command is traced. Another member got it.
     Traced(TracedRequest),
+    /// The memory of the previous message, which another member has sent.
+    Release(InboxReservation),
     /// The command has not entered the log.
     Refused {
         request: RequestId,
@@ -125,7 +128,12 @@ impl From<ApplierInput> for ApplierMessage {
 impl ApplierMessage {
     /// Whether nothing has to be done before another message comes.
     pub fn can_wait(&self) -> bool {
-        matches!(self, ApplierMessage::Proposal { .. } | ApplierMessage::Traced(_))
+        matches!(
+            self,
+            ApplierMessage::Proposal { .. }
+                | ApplierMessage::Traced(_)
+                | ApplierMessage::Release(_)
+        )
     }
 }
 

@@ -20,7 +20,7 @@ use node::replay::ReplayedState;
 use node::request_ids::RequestIds;
 use node::wal::{CheckedLog, ReplayError};
 use state::alarms::Quota;
-use state::command::{ClusterVersion, Operation};
+use state::command::Operation;
 use state::members::Member;
 use state::view::Reader;
 use state::{LogIndex, State, Term};
@@ -42,14 +42,13 @@ use crate::member::handle::{HandleParts, MemberHandle};
 use crate::member::identity::{self, FirstStart, Restarted};
 use crate::member::log_reader::LogReader;
 use crate::member::messages::{CoreInput, CoreSender};
-use crate::member::progress;
+use crate::member::peer_inbox::PeerInbox;
 use crate::member::state_saver::{SaveMethod, StateSaver};
 use crate::member::status::SharedStatus;
+use crate::member::{cluster_version, progress};
 use crate::peer::dial::Dialer;
 use crate::peer::{PeerEvent, PeerParts, Peers};
-
-/// The cluster version that a new cluster decides on: that of the API it speaks.
-pub const CLUSTER_VERSION: &str = "3.7.0";
+use crate::telemetry::metrics::METRICS;
 
 /// A member whose core thread runs.
 pub struct Running {
@@ -216,10 +215,13 @@ fn start_peers(
     core: &CoreSender,
     reader: &Reader,
 ) -> Result<Peers> {
-    let core = core.clone();
+    let (core, inbox) = (core.clone(), PeerInbox::default());
     let events = move |event| {
         let input = match event {
-            PeerEvent::Message { from, message } => CoreInput::Peer { from, message },
+            PeerEvent::Message { from, message, bytes } => match inbox.reserve(&message, bytes) {
+                Some(memory) => CoreInput::Peer { from, message, memory },
+                None => return METRICS.refused("memory"),
+            },
             PeerEvent::Input(input) => CoreInput::Consensus([input].into()),
             PeerEvent::EngineFailed(error) => CoreInput::EngineFailed(error),
         };
@@ -380,9 +382,8 @@ impl Running {
     /// The core thread has ended.
     pub async fn become_ready(&self, config: &Config) -> Result<()> {
         self.until_applied(config, progress::publish(&self.handle)).await?;
-        if self.handle.status().cluster_version.is_none() {
-            let version = ClusterVersion { version: CLUSTER_VERSION.to_owned() };
-            self.until_applied(config, Operation::ClusterVersion(version)).await?;
+        if let Some(correction) = cluster_version::correction(&self.handle) {
+            self.until_applied(config, correction).await?;
         }
         Ok(())
     }
@@ -428,6 +429,7 @@ fn engine_state(state: &State) -> Result<EngineState> {
 fn consensus_config(config: &Config, data_dir: &DataDir) -> consensus::Config {
     let stamp = data_dir.stamp();
     let mut consensus = consensus::Config::new(stamp.cluster, stamp.member, unix_ms());
+    consensus.tick_ms = u64::try_from(config.raft.heartbeat.as_millis()).expect("at most 10 s");
     consensus.election_ticks = config.raft.election_ticks() as usize;
     consensus.segment_bytes = config.log.segment_bytes;
     consensus.has_encrypted_log = data_dir.keys().is_some();

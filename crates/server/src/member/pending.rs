@@ -1,8 +1,9 @@
 //! The requests that wait for the applier.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::time::Instant;
 
+use foldhash::HashMap;
 use node::messages::{ProposalError, QueryReply};
 use node::peer::TracedRequest;
 use state::apply::CommandReply;

@@ -17,7 +17,6 @@ use tokio_util::sync::CancellationToken;
 use crate::limits::{REVISION_TIMES_INTERVAL, REVISION_TIMES_MAX};
 use crate::member::handle::MemberHandle;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct RevisionTimes(Mutex<VecDeque<Sample>>);
 

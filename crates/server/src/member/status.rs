@@ -10,6 +10,9 @@ use state::ClusterTime;
 use crate::telemetry::flight;
 use crate::telemetry::metrics::METRICS;
 
+/// The version of etcd that this member speaks, with the patch number 0.
+pub const MEMBER_VERSION: &str = "3.7.0";
+
 /// The content of a reply to `Status`.
 #[derive(Clone, Debug, Default)]
 pub struct NodeStatus {
@@ -28,6 +31,13 @@ pub struct NodeStatus {
     pub cluster_version: Option<String>,
     /// Version to which the cluster is downgraded, if it is.
     pub downgrade_target: Option<String>,
+}
+
+impl NodeStatus {
+    /// The version of etcd for which snapshots are written.
+    pub fn storage_version(&self) -> &str {
+        self.cluster_version.as_deref().unwrap_or(MEMBER_VERSION)
+    }
 }
 
 /// When the leadership has changed, as this member knows it; `None` if it has not since the start.

@@ -29,7 +29,6 @@ use crate::member::replies::{ReplyBatcher, ReplyRoute};
 use crate::telemetry::metrics::METRICS;
 use crate::telemetry::metrics::data::signed;
 
-/// See the module.
 #[derive(Debug)]
 pub struct WatchQueue {
     waiting: Mutex<Waiting>,

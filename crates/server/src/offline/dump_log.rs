@@ -1,16 +1,18 @@
 //! `metastore dump-log`: the entries of a log, one command a line.
 //!
 //! ```text
-//! 12 term=2 time=2675ms header:<ID:8 > put:<key:"a" value_size:6 >
+//! 12 term=2 time=2675ms from=10.0.0.7:41320 header:<ID:8 > put:<key:"a" value_size:6 >
 //! ```
 //!
-//! The time is that of the cluster: it passes only while there is a leader.
+//! The time is that of the cluster: it stands still during an outage.
 
 use std::io::{BufWriter, Write};
 
 use anyhow::{Context as _, Result};
 use node::wal::{Entry, EntryKind};
+use prost::Message as _;
 use state::LogIndex;
+use state::command::client_info::ClientInfo;
 use state::command::decode_batch;
 
 use super::StoppedMember;
@@ -60,7 +62,10 @@ fn print(output: &mut impl Write, index: u64, entry: &Entry) -> std::io::Result<
         Err(error) => return writeln!(output, "{index} term={term} cannot be read: {error}"),
     };
     commands.iter().try_for_each(|command| {
+        let client_info = ClientInfo::decode(&command.client_info[..]).unwrap_or_default();
+        let user =
+            command.user.as_ref().map(|user| format!(" user={:?}", user.name)).unwrap_or_default();
         let (time, command) = (time.0, slow::describe(command));
-        writeln!(output, "{index} term={term} time={time}ms {command}")
+        writeln!(output, "{index} term={term} time={time}ms{user}{client_info} {command}")
     })
 }

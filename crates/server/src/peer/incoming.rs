@@ -121,8 +121,14 @@ async fn stream(
         reader.push(bytes);
         loop {
             match reader.next() {
-                Ok(Some(message)) => match PeerMessage::decode(&message) {
-                    Ok(message) => (peers.0.events)(PeerEvent::Message { from, message }),
+                Ok(Some(encoded)) => match PeerMessage::decode(&encoded) {
+                    Ok(message) => {
+                        (peers.0.events)(PeerEvent::Message {
+                            from,
+                            message,
+                            bytes: encoded.len(),
+                        });
+                    }
                     Err(error) => {
                         METRICS.peers.invalid_messages.inc();
                         tracing::debug!(%from, %error, "dropped a message");

@@ -3,10 +3,10 @@
 //! Counters and histograms are here, and cost a few atomic additions for each request. Values that can be looked up, such as the
 //! size of the data, are read for each request to `/metrics`: see `http/metrics.rs`.
 
-use std::collections::HashMap;
 use std::sync::LazyLock;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use foldhash::HashMap;
 use prometheus::core::Collector;
 use prometheus::process_collector::ProcessCollector;
 use prometheus::{
@@ -27,7 +27,6 @@ pub mod inner_calls;
 pub mod peers;
 pub mod raft;
 
-/// See the module.
 pub static METRICS: LazyLock<Metrics> = LazyLock::new(Metrics::new);
 
 pub struct Metrics {
@@ -173,7 +172,7 @@ impl Builder {
         let options = HistogramOpts::new("grpc_server_handling_seconds", "Time until calls end.");
         let seconds = self.add(HistogramVec::new(options, &method));
         let pool = DescriptorPool::decode(metastore_proto::DESCRIPTORS).expect("it was generated");
-        let mut calls = HashMap::new();
+        let mut calls = HashMap::default();
         for service in pool.services() {
             for method in service.methods() {
                 let kind = match (method.is_client_streaming(), method.is_server_streaming()) {

@@ -26,8 +26,9 @@ use tracing_subscriber::{Layer, Registry};
 
 use super::format::EventFormat;
 use super::repeats::Repeats;
-use super::rotation::{RotatingFile, Rotation};
+use super::rotation::RotatingFile;
 use super::{FATAL, PANIC, TelemetryError, line};
+use crate::config::Rotation;
 use crate::config::{LogFormat, LogOutput};
 use crate::limits::{LOG_QUEUE_LINES, LOG_REPEAT_INTERVAL_MIN};
 

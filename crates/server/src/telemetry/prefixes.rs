@@ -17,7 +17,6 @@ use crate::limits::{PREFIX_BYTES_MAX, PREFIX_SAMPLING, PREFIXES_MAX, PREFIXES_SH
 /// Parts of a path that a prefix has.
 const PARTS: usize = 2;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct Prefixes(Mutex<Vec<PrefixCount>>);
 

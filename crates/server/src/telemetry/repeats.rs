@@ -17,7 +17,6 @@ use std::time::{Duration, Instant};
 use crate::config::LogFormat;
 use crate::limits::{LOG_LINES_REMEMBERED, LOG_REPEAT_INTERVAL_MAX, LOG_REPEAT_INTERVAL_MIN};
 
-/// See the module.
 pub(super) struct Repeats {
     format: LogFormat,
     /// By the hash of the line without its time.

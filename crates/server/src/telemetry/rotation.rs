@@ -11,7 +11,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread::JoinHandle;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use arc_swap::ArcSwap;
 use flate2::Compression;
@@ -21,6 +21,7 @@ use time::format_description::BorrowedFormatItem;
 use time::macros::format_description;
 
 use crate::background;
+use crate::config::Rotation;
 
 /// Sorts by time, and is a file name on every system.
 pub(super) const FILE_TIME: &[BorrowedFormatItem<'_>] =
@@ -28,21 +29,6 @@ pub(super) const FILE_TIME: &[BorrowedFormatItem<'_>] =
 /// The endings of a compressed file, and of one that is not complete.
 const COMPRESSED: [&str; 2] = ["gz", "part"];
 
-/// When a file is renamed, and which renamed files are deleted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Rotation {
-    pub file_bytes_max: u64,
-    /// The first line after this time begins a new file; `None`: never.
-    pub file_age_max: Option<Duration>,
-    /// `None`: for ever.
-    pub kept_for: Option<Duration>,
-    /// How many renamed files are kept; `None`: all.
-    pub files_max: Option<usize>,
-    /// Whether renamed files are compressed.
-    pub is_compressed: bool,
-}
-
-/// See the module.
 pub struct RotatingFile {
     path: PathBuf,
     rotation: Rotation,
@@ -245,7 +231,7 @@ fn a_large_file_is_renamed_and_an_old_one_deleted() {
     let old = rotated(&path).expect("a folder");
     assert_eq!(old.iter().map(|path| read(path)).collect::<Vec<_>>(), ["1234567\n2\n"]);
     assert_eq!(read(&path), "3\n");
-    rotation.kept_for = Some(Duration::ZERO);
+    rotation.kept_for = Some(std::time::Duration::ZERO);
     let mut file = RotatingFile::open(&path, rotation).expect("it continues");
     file.append(b"123456789\n").expect("written");
     assert_eq!(rotated(&path).expect("a folder"), Vec::<PathBuf>::new());
@@ -286,7 +272,7 @@ fn the_newest_files_are_kept_and_compressed() {
 #[test]
 fn an_old_file_is_renamed() {
     let folder = tempfile::tempdir().expect("a folder");
-    let (path, hour) = (folder.path().join("log"), Duration::from_secs(3600));
+    let (path, hour) = (folder.path().join("log"), std::time::Duration::from_secs(3600));
     let rotation = Rotation {
         file_bytes_max: u64::MAX,
         file_age_max: Some(hour),

@@ -31,7 +31,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::metrics::METRICS;
 use super::stages::{CommandTimes, StageTime};
-use crate::api::caller::TraceContext;
+use super::trace_context::TraceContext;
 use crate::config::{METASTORE_VERSION, TraceSettings};
 use crate::limits::TRACES_FLUSH_MAX;
 

@@ -103,7 +103,7 @@ fn a_member_stops_soon_although_the_others_go_on_writing() {
 }
 
 /// Compiles the library that delays syncs. Rust needs a C compiler as well.
-fn build_sync_delay(library: &Path) {
+pub(crate) fn build_sync_delay(library: &Path) {
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/sync_delay.c");
     let mut compiler = Command::new("cc");
     compiler.args(["-shared", "-fPIC", "-O", "-o"]).arg(library).arg(source).arg("-ldl");

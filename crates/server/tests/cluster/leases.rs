@@ -23,7 +23,7 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 
-use crate::cluster::{Endpoints, block_on};
+use crate::cluster::{Cluster, Endpoints, Settings, block_on, until};
 
 const HOLDERS: u64 = 3;
 /// The pause between two looks at a lease.
@@ -115,7 +115,7 @@ impl Holder {
         let is_revoked = self.rng.bool();
         let mut pause = interval(PAUSE);
         pause.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        // Each new leader begins the time of a lease anew.
+        // The time of a lease stands still during an outage.
         let deadline = Instant::now() + 3 * PATIENCE;
         while Instant::now() < deadline {
             pause.tick().await;
@@ -216,4 +216,32 @@ async fn answer<T>(
 ) -> Result<T, NoAnswer> {
     let answer = timeout(ANSWER_MAX, request).await;
     answer.ok().and_then(Result::ok).map(tonic::Response::into_inner).ok_or(NoAnswer)
+}
+
+#[test]
+fn the_remaining_time_of_a_lease_survives_many_leaders() {
+    const TTL_S: u64 = 600;
+    let mut cluster = Cluster::start(Settings { election_ms: 1000, ..Settings::quick() });
+    let (begun, id) = until("a lease", async || {
+        let (begun, grant) =
+            (Instant::now(), pb::LeaseGrantRequest { ttl: TTL_S.cast_signed(), id: 0 });
+        Some((
+            begun,
+            answer(LeaseClient::new(cluster.channel(1)).lease_grant(grant)).await.ok()?.id,
+        ))
+    });
+    // Most of this time, the cluster has no leader.
+    while begun.elapsed() < Duration::from_secs(12) {
+        let leader = cluster.wait_for_leader();
+        cluster.member(leader).pause();
+        cluster.wait_for_leader_other_than(leader);
+        cluster.member(leader).resume();
+    }
+    let remaining_s = until("the remaining time", async || {
+        let request = pb::LeaseTimeToLiveRequest { id, keys: false };
+        let mut client = LeaseClient::new(cluster.channel(1));
+        Some(answer(client.lease_time_to_live(request)).await.ok()?.ttl.unsigned_abs())
+    });
+    let lifetime_s = begun.elapsed().as_secs() + remaining_s;
+    assert!((TTL_S - 1..=TTL_S + 5).contains(&lifetime_s), "it lives for {lifetime_s} s");
 }

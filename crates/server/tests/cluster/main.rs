@@ -30,6 +30,7 @@ mod disks;
 mod judge;
 mod leases;
 mod local;
+mod locks;
 mod member;
 mod membership;
 mod memory;

@@ -69,6 +69,7 @@ fn the_log_is_printed_without_values() {
     assert_eq!(code, 0, "{text}");
     let puts: Vec<&str> = text.lines().filter(|line| line.contains("put:<key:\"k")).collect();
     assert_eq!(puts.len(), 8, "{text}");
+    assert!(puts[0].contains(" from=127.0.0.1:"), "{text}");
     let last = puts[7].split(' ').next().expect("the index of the entry");
     let (_, rest) = offline(&copy, "dump-log", &["--from", last], &[]);
     assert!(rest.starts_with(puts[7]), "{rest}");

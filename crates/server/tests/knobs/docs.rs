@@ -70,24 +70,26 @@ const LIMITS: (&str, &str) = (
     "Limits of MetaStore",
     "
 Limits keep one client from using up what all clients share. A refused request changes nothing, and can be repeated.
-`metastore_refused_total` counts it, unless its headers were too long.
+`metastore_refused_total` counts it. Requests with too long headers are counted only when they exceed the rate of useless frames.
 
 | limit | reason | what a client gets above it |
 |---|---|---|
 | `--max-connections` | each needs an open file, and memory | it waits until another connection ends; the oldest one that has sent no request is closed |
 | `--max-connections-per-source` | one machine must not take all connections | the connection is closed |
-| `--max-concurrent-streams` | each needs memory. The default is that of etcd, and the limits on memory apply first | it waits until another request ends |
+| `--max-concurrent-streams` | each needs memory. etcd has no limit by default | it waits until another request ends |
 | `--max-request-bytes` | a request is copied, logged and sent to all members as a whole | `InvalidArgument`, `etcdserver: request is too large` |
-| `--max-txn-ops` | others wait while a transaction is applied. Lists inside of lists may have eight times as many operations together | `InvalidArgument`, `etcdserver: too many operations in txn request` |
+| `--max-txn-ops`, `--max-txn-total-ops` | others wait while a transaction is applied | `InvalidArgument`, `etcdserver: too many operations in txn request` |
 | `--max-in-flight-bytes`, `--max-in-flight-bytes-per-connection` | requests and answers need memory until they are sent | `etcdserver: too many requests`, as in etcd |
 | `--max-unread-bytes` | clients may read slowly, or not at all | the same for a large list |
 | `--max-memory-bytes` | the system ends a process that needs too much | the same for what grows the data, and for requests and lists above 64 KiB, from seven eighths on |
 | `--max-watches`, `--max-watches-per-stream` | each needs memory, and time at each change | the watch is canceled with the reason `etcdserver: too many watches` |
 | `--max-leases` | all members keep all leases in memory | `ResourceExhausted`, `etcdserver: too many leases` |
 | `--max-requests-per-second`, `--max-user-requests-per-second` | one client must not use all processor time | `ResourceExhausted`, `etcdserver: too many requests per second` |
+| `--max-user-list-bytes-per-second` | one list costs as much as thousands of gets | no error: its lists above 16 KiB take longer |
 | `--max-header-bytes` | headers are in memory before the client is identified; tokens can be long | the HTTP status 431 |
 | `--request-receive-timeout` | half a request needs memory | `DeadlineExceeded` |
 | `--max-reset-streams` | a client can cancel requests faster than the member looks at them (*rapid reset*) | the connection is closed |
+| `--max-useless-frames-per-second` | rapid resets, floods of empty frames, continuations or pings, and headers above 10 KiB take processor time and serve no request | no error: the connection is read at this rate |
 
 One address can use half of the memory for requests in progress if no other address uses any, and less otherwise. One connection can use half of
 that. A member always has room for its largest request, whatever the flags say. `--max-unread-bytes` applies to large lists, and once more to the messages
@@ -103,6 +105,7 @@ These limits have no flag:
 | 60 s to begin with the protocol, and 10 s for the handshake of TLS | a connection that says nothing needs a file | the connection is closed |
 | headers in more frames than their size needs, and 100 empty frames on a connection | no client sends them, and each takes time | the connection is closed |
 | a password that was not used before is checked on half of the processors, with low priority. Connections take turns, and so do addresses | a check takes tens of milliseconds | `etcdserver: too many requests` after 2 s |
+| some ten wrong passwords of any users from an address | guessing passwords | connections whose last password was wrong share one check a second |
 | 5 wrong passwords of a user from an address | guessing passwords | the next answers take up to 2 s |
 ",
 );

@@ -121,7 +121,8 @@ async fn next_kind(socket: &mut TcpStream) -> io::Result<u8> {
 
 #[tokio::test]
 async fn floods_of_frames_end_the_connection_and_others_are_served() {
-    let member = Member::start(&[&format!("--max-reset-streams={RESET_STREAMS_MAX}")]);
+    let resets = format!("--max-reset-streams={RESET_STREAMS_MAX}");
+    let member = Member::start(&[&resets, "--max-useless-frames-per-second=0"]);
     let port = member.client_port;
     let honest = Connection::open(([127, 0, 0, 1], port).into(), 1 << 20).await.expect("connect");
     for kind in [Kind::Continuations, Kind::EmptyFrames, Kind::Resets] {
@@ -149,4 +150,17 @@ async fn floods_of_frames_end_the_connection_and_others_are_served() {
         }
         assert!(Instant::now() < deadline, "no {count} in\n{metrics}");
     }
+}
+
+#[tokio::test]
+async fn a_flood_below_the_limits_of_a_connection_is_slowed_down() {
+    let member = Member::start(&["--max-useless-frames-per-second=1"]);
+    assert!(is_served_after(member.client_port, Kind::EmptyFrames, 90).await);
+    let is_throttled = || {
+        let (_, metrics) = http::get(member.client_port, "/metrics");
+        metrics.lines().any(|line| line.contains("useless_frames") && !line.ends_with(" 0"))
+    };
+    assert!(!is_throttled());
+    assert!(is_served_after(member.client_port, Kind::EmptyFrames, 90).await);
+    assert!(is_throttled());
 }

@@ -9,7 +9,7 @@
 //!
 //! # The latest end
 //!
-//! Time without a leader does not count: a new leader goes on from the last time in its log. No renewal in the log is newer
+//! An outage does not count: a new leader goes on from the last time in its log, or a later one. No renewal in the log is newer
 //! than that, so whatever went wrong before, no lease lives for more than its lifetime after an election. How long it takes to
 //! elect a leader does not matter here; `cluster/recovery.rs` has a limit for it.
 

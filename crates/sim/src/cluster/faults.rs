@@ -219,7 +219,7 @@ impl Cluster {
     /// fault.
     pub(super) fn end_pauses(&mut self) {
         let postponed = std::mem::take(&mut self.postponed);
-        let waiting = self.events.extract_if(.., |(_, number), _| postponed.contains(number));
+        let waiting = self.events.extract_if(.., |order, _| postponed.contains(&order.number));
         for (_, event) in waiting.collect::<Vec<_>>() {
             self.after(0, event);
         }

@@ -273,7 +273,7 @@ impl Member {
         });
         let row = engine.view().get(Table::Meta, meta::APPLIED);
         let row = row.expect("the memory engine does not fail").unwrap_or_default();
-        let Some((index, term)) = meta::decode_applied(&row) else { return };
+        let Some(EntryId { index, term }) = meta::decode_applied(&row) else { return };
         if index <= running.saved_index {
             return;
         }

@@ -21,6 +21,8 @@ pub struct RangeSet(Vec<Interval>);
 /// Half-open. Without an end it has all keys from the first on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Interval {
+    /// The [`head`] of `start`: most steps of a search need nothing else.
+    head: u128,
     start: Bytes,
     end: Option<Bytes>,
 }
@@ -33,7 +35,7 @@ impl Interval {
             RangeEnd::Before(end) => Some(end.clone()),
             RangeEnd::Unbounded => None,
         };
-        Interval { start, end }
+        Interval { head: head(&start), start, end }
     }
 
     /// Whether the interval goes beyond `key`, which may be the next one after it.
@@ -86,9 +88,18 @@ impl RangeSet {
 
     /// The interval that has `key`.
     fn interval_at(&self, key: &[u8]) -> Option<&Interval> {
-        let after = self.0.partition_point(|interval| interval.start <= key);
+        let sought = (head(key), key);
+        let after =
+            self.0.partition_point(|interval| (interval.head, &interval.start[..]) <= sought);
         self.0[..after].last().filter(|interval| interval.ends_after(key))
     }
+}
+
+/// The first bytes of a key, padded with zeros. Of two keys, the one with the smaller head is the smaller one.
+fn head(key: &[u8]) -> u128 {
+    let (mut head, length) = ([0; 16], key.len().min(16));
+    head[..length].copy_from_slice(&key[..length]);
+    u128::from_be_bytes(head)
 }
 
 #[cfg(test)]

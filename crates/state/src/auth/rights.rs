@@ -12,7 +12,7 @@ pub enum Access {
     Write,
 }
 
-/// See the module. Each method returns etcd's refusal if the caller lacks the right.
+/// Each method returns etcd's refusal if the caller lacks the right.
 #[derive(Clone, Copy, Debug)]
 pub struct Rights<'a>(Subject<'a>);
 

@@ -41,7 +41,7 @@ impl std::fmt::Debug for Tokens {
 impl Tokens {
     pub fn get(&self, digest: &[u8]) -> Option<Token> {
         let row = self.0.get(digest)?;
-        Some(Token::decode(row.value.clone()).expect("only tokens are inserted"))
+        Some(Token::decode(&row.value[..]).expect("only tokens are inserted"))
     }
 
     pub fn len(&self) -> usize {
@@ -83,7 +83,7 @@ impl Tokens {
 
     fn scan(&self, visit: &mut dyn FnMut(&Bytes, Token)) {
         let _: ControlFlow<()> = self.0.scan(b"", &mut |row| {
-            visit(&row.key, Token::decode(row.value.clone()).expect("only tokens are inserted"));
+            visit(&row.key, Token::decode(&row.value[..]).expect("only tokens are inserted"));
             ControlFlow::Continue(())
         });
     }

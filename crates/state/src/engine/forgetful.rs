@@ -45,7 +45,6 @@ pub enum Values {
     OnDisk,
 }
 
-/// See the module.
 #[derive(Clone)]
 pub struct ForgetfulEngine {
     values: Values,
@@ -112,9 +111,7 @@ impl Engine for ForgetfulEngine {
         match row.expect("the memory engine has nothing that can fail") {
             None => LogIndex(0),
             Some(row) => {
-                let (index, _term) =
-                    meta::decode_applied(&row).expect("APPLIED is a log index and a term");
-                index
+                meta::decode_applied(&row).expect("APPLIED is a log index and a term").index
             }
         }
     }

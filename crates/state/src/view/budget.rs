@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use crate::engine::EngineError;
 
-/// See the module. Used by one read at a time; any thread may cancel it.
+/// Used by one read at a time; any thread may cancel it.
 #[derive(Debug)]
 pub struct ReadBudget {
     /// Keys that may still be visited, existing or not.

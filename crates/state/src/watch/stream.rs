@@ -74,7 +74,7 @@ pub struct StreamConfig {
 pub struct WatchStream {
     pub(super) config: StreamConfig,
     pub(super) watchers: Watchers,
-    /// See the module. While lagging: the last revision of the current pass over history.
+    /// While lagging: the last revision of the current pass over history.
     pub(super) position: Revision,
     pub(super) state: StreamState,
     /// What is being sent.

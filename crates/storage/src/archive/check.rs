@@ -13,7 +13,6 @@ pub(super) const DIGEST_BYTES: usize = 32;
 /// The reader of a checkpoint takes pieces of this size without using much memory.
 const PIECE_BYTES: usize = 128 << 10;
 
-/// See the module.
 pub struct BackupCheck {
     total_bytes: u64,
     master: Option<MasterKeys>,

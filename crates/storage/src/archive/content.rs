@@ -17,7 +17,6 @@ use super::heading::{HEADING_BYTES, Heading};
 use super::name::BackupName;
 use crate::encryption::{MasterKeys, NoRandomness, SealedWriter, sealed_bytes};
 
-/// See the module.
 pub struct BackupContent {
     checkpoint: CheckpointWriter,
     /// Of what the checkpoint has given so far. `None` at the end.

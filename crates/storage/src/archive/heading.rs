@@ -25,7 +25,6 @@ const MAGIC: &str = "metastore encrypted backup";
 /// The format that is written, and the newest one that can be read.
 const FORMAT: u32 = 1;
 
-/// See the module.
 pub(crate) struct Heading {
     /// The name under which the backup was stored.
     pub(crate) name: BackupName,

@@ -44,7 +44,6 @@ pub enum ArchiveError {
     Content(#[from] EngineError),
 }
 
-/// See the module.
 pub struct ArchivedState {
     pieces: Vec<Piece>,
     size: SectionSize,

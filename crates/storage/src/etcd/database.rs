@@ -47,7 +47,6 @@ pub enum EtcdError {
     Rows(#[from] EngineError),
 }
 
-/// See the module.
 pub struct EtcdDatabase {
     database: Database,
     history: Bucket,

@@ -31,7 +31,6 @@ use super::{
 };
 use crate::limits::ETCD_IMAGE_CHUNK_BYTES;
 
-/// See the module.
 pub struct EtcdImage {
     source: Source,
     position: Position,
@@ -232,12 +231,9 @@ fn small_buckets(
     header: &CheckpointHeader,
 ) -> Result<BTreeMap<&'static str, BTreeMap<Bytes, Bytes>>, EngineError> {
     let malformed = |table| EngineError::Row { table };
-    let mut alarms = BTreeMap::new();
-    for Row { key, value } in convert_all(view, Table::Alarm, alarm_to_etcd)? {
-        if value.is_empty() {
-            alarms.insert(key, value);
-        }
-    }
+    let alarms = convert_all(view, Table::Alarm, alarm_to_etcd)?.into_iter();
+    let alarms =
+        alarms.filter(|row| row.value.is_empty()).map(|row| (row.key, row.value)).collect();
     let (mut members, mut removed) = (BTreeMap::new(), BTreeMap::new());
     let mut conf_state = ConfStateJson::default();
     for Row { value, .. } in
@@ -269,11 +265,13 @@ fn small_buckets(
     };
     let number = |number: u64| Bytes::copy_from_slice(&number.to_be_bytes());
     let text = Bytes::from_static;
+    // A downgrade lowers it, so that an older etcd accepts the file.
+    let version = view.get(Table::Meta, meta::CLUSTER_VERSION)?.unwrap_or(text(VERSION.as_bytes()));
     // etcd takes a database without an index or a term for one of an old version.
     let mut meta_rows = BTreeMap::from([
         (text(CONF_STATE), json(&conf_state)),
         (text(CONSISTENT_INDEX), number(header.applied_index.0.max(1))),
-        (text(STORAGE_VERSION), text(VERSION.as_bytes())),
+        (text(STORAGE_VERSION), version.clone()),
         (text(TERM), number(header.applied_term.0.max(1))),
     ]);
     if let Some(compacted) = view.get(Table::Meta, meta::COMPACTED)? {
@@ -287,7 +285,7 @@ fn small_buckets(
         (text(AUTH_ENABLED), Bytes::from(vec![u8::from(is_enabled)])),
         (text(AUTH_REVISION), number(auth_revision)),
     ]);
-    let cluster = BTreeMap::from([(text(CLUSTER_VERSION), text(VERSION.as_bytes()))]);
+    let cluster = BTreeMap::from([(text(CLUSTER_VERSION), version)]);
     Ok(BTreeMap::from([
         (ALARM, alarms),
         (AUTH, auth),

@@ -11,7 +11,6 @@ use crate::archive::BackupName;
 use crate::archive::heading::{HEADING_BYTES, Heading};
 use crate::encryption::{self, DataKeys, MasterKeys, SealedReader};
 
-/// See the module.
 pub(super) struct BackupFile {
     pub(super) file: File,
     /// The length of what [`BackupFile::read`] gives.

@@ -25,7 +25,6 @@ use state::schema::Table;
 use super::backup_file::BackupFile;
 use crate::limits::BACKUP_READ_BYTES;
 
-/// See the module.
 pub(super) struct CheckpointFile {
     content: Content,
     /// Everything but the history.

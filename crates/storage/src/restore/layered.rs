@@ -19,7 +19,6 @@ use state::mvcc::record::Record;
 use state::schema::Table;
 use state::{LogIndex, Version};
 
-/// See the module.
 pub struct LayeredEngine {
     backup: Arc<dyn EngineView>,
     added: MemoryEngine,

@@ -18,7 +18,7 @@ use state::{ClusterId, MemberId, Revision, Version};
 
 use super::{FIRST_ENTRY, LayeredEngine, RevisionBump, conf_state};
 
-/// See the module. Its history is that of the backup, and is not copied.
+/// Its history is that of the backup, and is not copied.
 #[derive(Clone)]
 pub struct RestoredState {
     history: Arc<dyn EngineView>,

@@ -5,7 +5,7 @@ use rocksdb::properties;
 use super::Shared;
 use super::layout::{FAMILIES, HISTORY};
 
-/// See the module. A value that RocksDB does not tell is 0.
+/// A value that RocksDB does not tell is 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RocksActivity {
     pub value_cache_bytes: u64,

@@ -174,8 +174,7 @@ impl Metadata<'_> {
         let row = self.db.get_cf(self.family(TABLES), &key).map_err(|error| self.rocks(error))?;
         let Some(row) = row else { return Ok(LogIndex(0)) };
         let row = self.rows.open(TABLES, &key, &row).map_err(|error| self.unreadable(error))?;
-        let (index, _term) = meta::decode_applied(&row).ok_or(self.damaged("applied"))?;
-        Ok(index)
+        Ok(meta::decode_applied(&row).ok_or(self.damaged("applied"))?.index)
     }
 
     /// Reads the sizes of all rows, and adds them to the sizes of their tables.

@@ -11,7 +11,6 @@ use crate::failure::{Exit, Failure};
 /// Answers of the watch that wait to be copied.
 const ANSWERS_WAITING_MAX: usize = 16;
 
-/// See the module.
 pub(in crate::command) struct Changes(Receiver<Result<Vec<Event>, Error>>);
 
 impl Changes {

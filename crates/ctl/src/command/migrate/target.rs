@@ -52,7 +52,6 @@ impl Answer {
     }
 }
 
-/// See the module.
 pub(in crate::command) struct Target {
     client: Client,
     /// Of the last change that was copied.

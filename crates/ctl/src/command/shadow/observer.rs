@@ -45,7 +45,6 @@ const READS_AT_ONCE: usize = 32;
 /// Reads, and writes, that wait for their revision. Those that come when there are more are not compared.
 const CALLS_WAITING_MAX: usize = 10_000;
 
-/// See the module.
 pub(super) struct Observer {
     primary: Client,
     secondary: Target,

@@ -69,7 +69,6 @@ pub(super) struct Exchange {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Unreadable;
 
-/// See the module.
 pub(super) struct Tap {
     /// Bytes of the preface that are still expected.
     preface: &'static [u8],

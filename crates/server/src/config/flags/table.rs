@@ -50,8 +50,8 @@ const MEMBER: &[Flag] = &[
     warned("backend-batch-limit", Int, "0", NO_BBOLT, "Operations between two commits of etcd's database file."),
     reloaded("max-txn-ops", Uint, "128", "Maximum number of operations in a transaction."),
     reloaded("max-request-bytes", Uint, "1572864", "Maximum size of a client request in bytes."),
-    works("max-concurrent-streams", Uint32, "4294967295", "Maximum number of open streams per client connection."),
-    warned("grpc-keepalive-min-time", Duration, "5s", "pings of clients are not limited", "Minimum time between two pings of a client."),
+    works("max-concurrent-streams", Uint32, "100000", "Maximum number of open streams per client connection."),
+    warned("grpc-keepalive-min-time", Duration, "5s", "only floods of pings are limited, by --max-useless-frames-per-second", "Minimum time between two pings of a client."),
     works("grpc-keepalive-interval", Duration, "2h", "Idle time after which a client is pinged. 0s disables pings."),
     works("grpc-keepalive-timeout", Duration, "20s", "Time to wait for the answer to a ping before the connection is closed. 0s disables pings."),
     works("socket-reuse-port", Bool, "false", "Let several processes listen on one port."),
@@ -72,7 +72,7 @@ const STORAGE: &[Flag] = &[
     works("log-segment-bytes", Uint, "16777216", "Size of a log file. Files are preallocated."),
     works("snapshot-log-bytes", Uint, "134217728", "Minimum size of the log before a snapshot (memory engine) or a flush (rocksdb) allows to delete it. With much data snapshots are less frequent."),
     works("snapshot-format", Choice(&["etcd", "metastore"]), "etcd", "Format of the snapshots that clients save: a database file of etcd, or a smaller checkpoint of MetaStore. `metastore snapshot restore` reads both."),
-    works("follower-log-bytes", Uint, "1073741824", "Maximum size of the log that is kept for members that are behind. A member that was away for longer gets a snapshot."),
+    works("follower-log-bytes", Uint, "1073741824", "Maximum size of the log that is kept for members that are behind. A member that lacks more, or was silent for 900 election timeouts, gets a snapshot."),
     works("snapshot-bytes-per-second", Uint, "0", "Maximum speed of sending a snapshot to another member. 0 means no limit."),
     works("rocksdb-cache-bytes", Uint, "100663296", "Memory of the rocksdb engine for values, file blocks and write buffers."),
     works("rocksdb-write-buffer-bytes", Uint, "33554432", "Size of a write buffer of the rocksdb engine, which is part of its cache."),
@@ -102,12 +102,15 @@ const LIMITS: &[Flag] = &[
     works("max-unread-bytes", Uint, "536870912", "Memory of large answers that clients have not read, above which no further one begins. Streams have as much again."),
     works("max-header-bytes", Uint32, "65536", "Maximum size of the headers of a request."),
     works("max-reset-streams", Uint32, "1000", "Maximum number of requests on a connection that are cancelled before the member has looked at them."),
+    works("max-useless-frames-per-second", Uint32, "100", "Rate of early resets, empty frames, continuations and KiB of overlong headers from one IP address, after a burst of 100 times as many. 0 means no limit."),
+    reloaded("max-txn-total-ops", Uint, "0", "Maximum number of operations on all levels of a transaction. 0 means eight times --max-txn-ops."),
     reloaded("request-receive-timeout", Duration, "1m0s", "Time in which a client must send the whole of a request. 0s means no limit."),
     reloaded("max-watches", Uint, "10000000", "Maximum number of watches of this member, each a few hundred bytes of memory."),
     reloaded("max-watches-per-stream", Uint, "1000000", "Maximum number of watches on one stream."),
     reloaded("max-leases", Uint, "10000000", "Number of leases in the cluster above which no further one is granted."),
     reloaded("max-requests-per-second", Uint32, "2000000", "Maximum rate of requests to this member. 0 means no limit. Lease renewals are always served."),
     reloaded("max-user-requests-per-second", Uint32, "1000000", "Maximum rate of requests of each user to this member. 0 means no limit."),
+    reloaded("max-user-list-bytes-per-second", Uint, "67108864", "Speed of the lists of each user while other users send requests to this member. 0 means no limit."),
 ];
 
 #[rustfmt::skip]
@@ -231,7 +234,7 @@ const FEATURES: &[Flag] = &[
     met("bootstrap-defrag-threshold-megabytes", Uint, "0", "Not used: there is nothing to defragment at a start."),
     works("max-learners", Int, "1", "Maximum number of learners in a cluster."),
     warned("compaction-sleep-interval", Duration, "10ms", "the pause is determined automatically", "Pause between two compaction steps."),
-    warned("downgrade-check-time", Duration, "5s", "it is checked when a member starts or stops", "Time between two checks whether a downgrade has finished."),
+    works("downgrade-check-time", Duration, "5s", "Time between two checks whether a downgrade changes the version of the cluster."),
     met("snapshot-catchup-entries", Uint, "5000", "Not used: the log that is kept for slow members is limited in bytes."),
 ];
 

@@ -213,3 +213,13 @@ async fn the_rate_limit_applies_to_new_watchers_and_not_to_health_checks() {
         health.check(HealthCheckRequest::default()).await.expect("it is answered");
     }
 }
+
+#[tokio::test]
+async fn a_forbidden_write_does_not_enter_the_log() {
+    let (member, _) = member_with_users().await;
+    let mut kv = KvClient::new(member.channel().await);
+    let applied = member.handle.status().applied;
+    let put = pb::PutRequest { key: "a".into(), ..Default::default() };
+    assert_eq!(refused(kv.put(put).await), is(EtcdError::UserEmpty));
+    assert_eq!(member.handle.status().applied, applied);
+}

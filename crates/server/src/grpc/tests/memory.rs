@@ -28,7 +28,7 @@ async fn call(services: &Services, path: &'static str, request: &impl Message) -
     let mut call = http::Request::new(Full::new(frame(request)));
     (*call.method_mut(), *call.uri_mut()) = (Method::POST, Uri::from_static(path));
     let (peer, memory) = (RemoteAddress::Local, MemoryBudget::default());
-    let connection = Connection { peer, certificate: None, memory, logins: Default::default() };
+    let connection = Connection::new(peer, None, memory);
     let caller = Caller::new(Arc::new(connection), &HeaderMap::new());
     let answer = services.call(call, caller).await;
     let status = Status::from_header_map(answer.headers()).unwrap_or_else(|| Status::ok(""));

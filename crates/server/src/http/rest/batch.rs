@@ -94,11 +94,14 @@ fn changed<'a>(
 ) -> Answer {
     let revision = done.header.unwrap_or_default().revision;
     let mut body = json!({ "revision": revision, "changed": done.changed });
-    let failed = keys.zip(done.results).filter(|(_, result)| result.code != 0);
-    let errors: Vec<Value> =
-        failed.map(|(key, result)| with_key(key, json!({ "detail": result.message }))).collect();
-    if !errors.is_empty() {
-        body["errors"] = json!(errors);
+    let results = keys.zip(done.results).map(|(key, result)| match result.code {
+        0 => with_key(key, json!({ "revision": result.revision })),
+        _ => with_key(key, json!({ "error": result.message })),
+    });
+    let results: Vec<Value> = results.collect();
+    // An atomic batch has none.
+    if !results.is_empty() {
+        body["results"] = results.into();
     }
     let text = format!("{body}\n");
     // Keys have changed, so the answer must not be refused for its size.

@@ -11,6 +11,8 @@ use crate::api::memory_budget::MemoryReservation;
 use crate::grpc::Services;
 use crate::http::answer::AnswerMessages;
 
+pub(super) const RANGE: &str = "/etcdserverpb.KV/Range";
+
 /// The services, and who calls them.
 #[derive(Clone)]
 pub(super) struct Calls {
@@ -30,7 +32,7 @@ impl Calls {
 
     /// Uses this token from now on.
     pub(super) fn set_token(&mut self, token: &str) {
-        self.caller.token = HeaderValue::from_str(token).ok();
+        self.caller.token = Some(token.as_bytes().into());
     }
 
     /// Identifies the user once for all further calls, during which the token may expire.

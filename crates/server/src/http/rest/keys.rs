@@ -15,14 +15,13 @@ use metastore_proto::etcdserverpb::response_op::Response as Done;
 use serde_json::{Value, json};
 use tonic::Status;
 
-use super::calls::Calls;
+use super::calls::{Calls, RANGE};
 use super::items::{charge_items, charged, items_body, json_body};
 use super::leases::{grant_for, revoke_lease};
 use super::parameters::{Parameters, Version, condition, path_of, rest_of_path};
 use super::{Answer, Problem, watch};
 use crate::api::memory_budget::MemoryReservation;
 
-pub(super) const RANGE: &str = "/etcdserverpb.KV/Range";
 const PUT: &str = "/etcdserverpb.KV/Put";
 const DELETE: &str = "/etcdserverpb.KV/DeleteRange";
 const TXN: &str = "/etcdserverpb.KV/Txn";

@@ -12,9 +12,8 @@ use metastore_proto::{etcdserverpb as pb, v3electionpb, v3lockpb};
 use serde_json::json;
 use tokio::runtime::Handle;
 
-use super::calls::Calls;
+use super::calls::{Calls, RANGE};
 use super::items::{json_body, with_key};
-use super::keys::RANGE;
 use super::leases::{grant_for, renew_lease, revoke_lease};
 use super::parameters::{Parameters, path_of, rest_of_path};
 use super::{Answer, Problem};

@@ -19,9 +19,8 @@ use metastore_proto::mvccpb::event::EventType;
 use prost::Message as _;
 use tonic::Status;
 
-use super::calls::{Calls, Messages};
+use super::calls::{Calls, Messages, RANGE};
 use super::items::item;
-use super::keys::RANGE;
 use super::{Answer, Problem};
 
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");

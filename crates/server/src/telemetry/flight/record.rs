@@ -20,7 +20,6 @@ samples: commands that wait, log writes in flight, entries that are committed an
 then for each stage how often it was passed, its mean and its longest time in milliseconds
 ";
 
-/// See the module.
 #[derive(Clone)]
 pub(super) struct Record {
     samples: VecDeque<Sample>,

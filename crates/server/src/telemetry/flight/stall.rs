@@ -10,7 +10,6 @@ pub struct Progress {
     pub applied: u64,
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct StallWatch {
     time: Duration,

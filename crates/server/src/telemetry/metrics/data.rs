@@ -6,7 +6,6 @@ use prometheus::{Histogram, IntCounter, IntGauge, IntGaugeVec, Opts};
 
 use super::{Builder, options};
 
-/// See the module.
 pub struct DataMetrics {
     pub leases_granted: IntCounter,
     pub leases_renewed: IntCounter,

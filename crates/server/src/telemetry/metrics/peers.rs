@@ -5,7 +5,6 @@ use state::MemberId;
 
 use super::{Builder, options};
 
-/// See the module.
 pub struct PeerMetrics {
     pub sent_bytes: IntCounterVec,
     pub received_bytes: IntCounterVec,

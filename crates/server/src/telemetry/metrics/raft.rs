@@ -4,7 +4,6 @@ use prometheus::{IntCounter, IntGauge};
 
 use super::Builder;
 
-/// See the module.
 pub struct RaftMetrics {
     pub proposals_failed: IntCounter,
     pub proposals_pending: IntGauge,

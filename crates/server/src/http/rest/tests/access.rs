@@ -91,12 +91,7 @@ async fn a_page_of_another_origin_does_not_act_with_the_certificate_of_its_user(
     let services = Services::new(Arc::clone(&api), member.shutdown.clone());
     let router = router(api, Origins::all(), Some(services));
     let (certificate, memory) = (Some("root".to_owned()), MemoryBudget::default());
-    let connection = Arc::new(Connection {
-        peer: RemoteAddress::Local,
-        certificate,
-        memory,
-        logins: Default::default(),
-    });
+    let connection = Arc::new(Connection::new(RemoteAddress::Local, certificate, memory));
     for (origin, status) in [("https://a", 201), ("https://elsewhere", 401)] {
         let caller = Caller::new(Arc::clone(&connection), &HeaderMap::new());
         let request = http::Request::post("https://a/kv/jobs").header("origin", origin);

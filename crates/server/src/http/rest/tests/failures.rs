@@ -44,11 +44,12 @@ async fn overload_and_wrong_methods_are_problems_with_their_own_status() {
 }
 
 #[tokio::test]
-async fn a_batch_names_the_keys_that_failed() {
+async fn a_batch_answers_key_by_key() {
     let member = TestMember::start().await;
     member.refuse_next_command();
     let put = send(&member, "POST /batch/put", &[], r#"{"a":"1","b":"2"}"#).await.json();
-    assert_eq!(put["errors"], json!([{ "key": "a", "detail": "etcdserver: too many requests" }]));
+    let refused = json!({ "key": "a", "error": "etcdserver: too many requests" });
+    assert_eq!(put["results"], json!([refused, { "key": "b", "revision": 2 }]));
     assert_eq!(put["changed"], 1);
 }
 

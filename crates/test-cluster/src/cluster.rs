@@ -8,10 +8,10 @@ use child::{PATIENCE, Running, ServeError};
 use metastore_client::{Client, Config};
 
 /// The environment variable with the path of another server.
-pub(crate) const SUBJECT: &str = "METASTORE_SESSION_SUBJECT";
+pub const SUBJECT: &str = "METASTORE_SESSION_SUBJECT";
 
 /// The server of this build, which cargo puts beside the folder of the tests.
-pub(crate) fn binary() -> PathBuf {
+pub fn binary() -> PathBuf {
     if let Some(other) = std::env::var_os(SUBJECT) {
         return other.into();
     }
@@ -21,13 +21,12 @@ pub(crate) fn binary() -> PathBuf {
 }
 
 /// The folder of the profile, for example `target/debug`.
-pub(crate) fn build_folder() -> PathBuf {
-    let test = std::env::current_exe().expect("the path of this test");
-    test.ancestors().nth(2).expect("it is in `deps`").to_owned()
+pub fn build_folder() -> PathBuf {
+    Path::new(env!("OUT_DIR")).ancestors().nth(3).expect("it is `build/NAME/out`").to_owned()
 }
 
 /// A member, or several. Dropping it kills them and removes their data.
-pub(crate) struct Cluster {
+pub struct Cluster {
     members: Vec<Member>,
     folder: tempfile::TempDir,
 }
@@ -40,12 +39,12 @@ struct Member {
 
 impl Cluster {
     /// A cluster of one member.
-    pub(crate) fn single(flags: &[&str]) -> Cluster {
+    pub fn single(flags: &[&str]) -> Cluster {
         let started = on_free_ports(|[client, peer]| Cluster::start(&[[client, peer]], flags));
         started.unwrap_or_else(|error| panic!("{error}"))
     }
 
-    pub(crate) fn three() -> Cluster {
+    pub fn three() -> Cluster {
         let started =
             on_free_ports(|[a, b, c, d, e, f]| Cluster::start(&[[a, b], [c, d], [e, f]], &[]));
         started.unwrap_or_else(|error| panic!("{error}"))
@@ -98,12 +97,12 @@ impl Cluster {
     }
 
     /// `kill -9`.
-    pub(crate) fn kill(&mut self, index: usize) {
+    pub fn kill(&mut self, index: usize) {
         self.members[index].running.take().expect("it runs").kill();
     }
 
     /// Starts a killed member with the same data.
-    pub(crate) fn start_again(&mut self, index: usize) {
+    pub fn start_again(&mut self, index: usize) {
         let served = Running::serve(&mut self.command(index, &[]), PATIENCE);
         let (mut running, _) = served.unwrap_or_else(|error| panic!("{error}"));
         running.ignore_lines();
@@ -112,37 +111,37 @@ impl Cluster {
 
     /// Kills a single member, and starts it again. A read then finds that the connection is broken, and is repeated; a write
     /// would be interrupted.
-    pub(crate) async fn restart(&mut self, client: &Client) {
+    pub async fn restart(&mut self, client: &Client) {
         self.kill(0);
         self.start_again(0);
         client.maintenance().status().await.expect("the member is ready again");
     }
 
     /// The member keeps its connections and does nothing.
-    pub(crate) fn pause(&self, index: usize) {
+    pub fn pause(&self, index: usize) {
         self.members[index].running.as_ref().expect("it runs").pause().expect("it runs");
     }
 
-    pub(crate) fn resume(&self, index: usize) {
+    pub fn resume(&self, index: usize) {
         self.members[index].running.as_ref().expect("it runs").resume().expect("it runs");
     }
 
-    pub(crate) fn endpoint(&self, index: usize) -> String {
+    pub fn endpoint(&self, index: usize) -> String {
         format!("127.0.0.1:{}", self.members[index].client_port)
     }
 
     /// All members.
-    pub(crate) fn config(&self) -> Config {
+    pub fn config(&self) -> Config {
         Config::new((0..self.members.len()).map(|index| self.endpoint(index)))
             .request_timeout(PATIENCE)
     }
 
     /// A client of all members.
-    pub(crate) async fn client(&self) -> Client {
+    pub async fn client(&self) -> Client {
         Client::connect(self.config()).await.expect("the members are ready")
     }
 
-    pub(crate) fn folder(&self) -> &Path {
+    pub fn folder(&self) -> &Path {
         self.folder.path()
     }
 }

@@ -1,0 +1,29 @@
+//! Reads numeric settings.
+
+use std::time::Duration;
+
+use super::error::InvalidConfig;
+use super::settings::Settings;
+
+/// The values that a numeric setting accepts, both included.
+#[derive(Clone, Copy)]
+pub(super) struct Bounds {
+    pub(super) min: u64,
+    pub(super) max: u64,
+}
+
+/// The value of a duration flag for which zero means never.
+pub(super) fn positive(settings: &Settings, name: &str) -> Option<Duration> {
+    Some(settings.duration(name).as_std()).filter(|duration| !duration.is_zero())
+}
+
+pub(super) fn bounded(
+    settings: &Settings,
+    flag: &'static str,
+    Bounds { min, max }: Bounds,
+) -> Result<u64, InvalidConfig> {
+    match settings.uint(flag) {
+        value if (min..=max).contains(&value) => Ok(value),
+        value => Err(InvalidConfig::OutOfBounds { flag, value, min, max }),
+    }
+}
