@@ -34,7 +34,10 @@ fn lock_requests_that_are_applied_after_their_timeout_leave_no_key() {
     let lock = async || {
         let request = LockRequest { name: "a".into(), lease };
         let locked = LockClient::new(cluster.channel(leader)).lock(request).await;
-        assert_eq!(locked.expect_err("nothing is committed").code(), Code::Unavailable);
+        let error = locked.expect_err("nothing is committed");
+        // The lock service of etcd sends every error as `Unknown`, with the usual text.
+        assert_eq!(error.code(), Code::Unknown, "{error}");
+        assert!(error.message().starts_with("etcdserver: request timed out"), "{error}");
     };
     block_on(async { tokio::join!(lock(), lock()) });
     followers.for_each(|number| cluster.delay_syncs(number, 0));
