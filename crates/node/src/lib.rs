@@ -1,5 +1,4 @@
 //! How members agree on the data: raft, its log, and applying committed entries.
-#![allow(missing_docs, reason = "only what a name does not say needs a comment")]
 
 // In reading order.
 pub mod messages;

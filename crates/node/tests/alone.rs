@@ -1,6 +1,5 @@
 //! A member of three goes on alone: with all of its log, and as the only member.
 #![allow(clippy::unwrap_used, reason = "tests")]
-#![allow(missing_docs, reason = "a test binary")]
 
 mod support;
 

@@ -1,7 +1,6 @@
 //! One member whose peers are the test: each guard around the `raft` crate has a test that fails without
 //! it.
 #![allow(clippy::unwrap_used, reason = "tests")]
-#![allow(missing_docs, reason = "a test binary")]
 
 mod support;
 

@@ -4,7 +4,6 @@
 //! until the script makes them durable, tears them or loses them. It reads as a tutorial of what
 //! survives. `UPDATE_GOLDENFILES=1` records the answers anew.
 #![allow(clippy::unwrap_used, reason = "tests")]
-#![allow(missing_docs, reason = "a test binary")]
 
 mod support;
 

@@ -1,7 +1,6 @@
 //! Raft must not keep a record of each Ready that writes nothing. Alone in its binary, because it
 //! measures the memory of the process.
 #![allow(clippy::unwrap_used, reason = "tests")]
-#![allow(missing_docs, reason = "a test binary")]
 
 mod support;
 

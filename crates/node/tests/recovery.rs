@@ -1,7 +1,6 @@
 //! Cuts and damages a recorded log in many ways: replay returns a prefix of it with everything that was
 //! acknowledged, or refuses.
 #![allow(clippy::unwrap_used, reason = "tests")]
-#![allow(missing_docs, reason = "a test binary")]
 
 mod support;
 

@@ -1,6 +1,5 @@
 //! A single member: proposes, persists, applies, and starts again from its log.
 #![allow(clippy::unwrap_used, reason = "tests")]
-#![allow(missing_docs, reason = "a test binary")]
 
 mod support;
 

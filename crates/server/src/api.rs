@@ -5,8 +5,9 @@
 //!                   │ validate ─▶ authorize ─▶ AuthorizedStore ─▶ the running member
 //! ```
 //!
-//! An adapter reads the request and writes the response. It decides nothing. The order of the checks, the error texts and
-//! what a caller may do are decided here, once.
+//! An adapter reads the request and writes the response. The order of the checks, the error texts and what a caller may do
+//! are decided here, once. The gRPC adapter checks only what precedes decoding: headers, sizes, and the methods of a learner.
+//! JSON and REST share these checks, because they call it.
 //!
 //! For example `put` without a key: the quota has room, [`validate::put`] says
 //! [`EtcdError::EmptyKey`], and every adapter tells its client `etcdserver: key is not provided`.
@@ -98,7 +99,7 @@ pub struct Api {
     background: ReadThreads,
     lists: ResponseMemory,
     /// The memory of lock requests that wait beyond their timeout, in bytes.
-    late_outcomes: Arc<Semaphore>,
+    late_lock_memory: Arc<Semaphore>,
     list_paces: ListPaces,
     passwords: Passwords,
     audit: Option<AuditLog>,
@@ -148,7 +149,7 @@ impl Api {
             readers: ReadThreads::for_requests()?,
             background: ReadThreads::in_background()?,
             lists,
-            late_outcomes: Arc::new(Semaphore::new(limits::LATE_OUTCOMES_BYTES_MAX)),
+            late_lock_memory: Arc::new(Semaphore::new(limits::LATE_LOCK_BYTES_MAX)),
             list_paces: ListPaces::default(),
             passwords,
             audit,

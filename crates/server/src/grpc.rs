@@ -47,13 +47,13 @@ pub mod body;
 mod call_options;
 mod chunked_list;
 mod fair_stream;
+mod field_count;
 pub mod headers;
 mod health;
 mod idle_timeout;
 pub mod limits;
 mod lock_and_election;
 mod messages;
-mod parts;
 mod range_stream;
 mod response;
 mod shutdown_stream;
@@ -435,7 +435,7 @@ impl<B: RequestBody> Call<B> {
                 .map_err(|error| error.status(kind))?
             };
             if request.len() > UNCOUNTED_REQUEST_BYTES
-                && parts::exceeds::<M>(&request, services.api.request_parts_max(&caller))
+                && field_count::exceeds::<M>(&request, services.api.request_fields_max(&caller))
             {
                 METRICS.refused("txn_ops");
                 return Err(EtcdError::TooManyOps.into());

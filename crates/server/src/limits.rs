@@ -118,7 +118,7 @@ pub const TLS_HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 pub const THROTTLE_BURST: Duration = Duration::from_secs(100);
 /// The longest pause of a connection for useless frames. Another client at its address may have sent most of them.
 pub const THROTTLE_PAUSE_MAX: Duration = Duration::from_secs(1);
-/// Bytes that a connection reads between two such pauses: some twenty requests.
+/// Bytes that a connection reads between two such pauses: about twenty requests.
 pub const THROTTLED_READ_BYTES: usize = 512;
 /// Addresses whose useless frames are remembered, also without a connection: a hundred bytes each.
 pub const THROTTLED_ADDRESSES_MAX: usize = 10_000;

@@ -1,4 +1,4 @@
-//! Slows work down to a rate: who has done more than a burst pauses.
+//! A rate limiter: a caller that exceeds the burst must pause.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;

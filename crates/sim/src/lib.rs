@@ -9,7 +9,6 @@
 //!
 //! One thread, no clock, and no random numbers except those of the seed: a failed run can be repeated with
 //! the seed that it prints. Everything around the machine is simulated; the machine itself is not changed.
-#![allow(missing_docs, reason = "only what a name does not say needs a comment")]
 
 pub mod checks;
 pub mod cluster;

@@ -41,7 +41,7 @@ impl UnloggedTime {
         self.allowed_ms = LEADERLESS_MS_MAX;
     }
 
-    /// The log has another last batch.
+    /// The last batch of the log has changed.
     pub(super) fn log_changed(&mut self) {
         self.counted_ms = 0;
     }

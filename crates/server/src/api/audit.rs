@@ -54,7 +54,7 @@ impl Api {
         audit.record(
             action(),
             user_of(principal),
-            caller.connection.peer.tcp(),
+            caller.connection.remote_address.tcp(),
             result.map_err(EtcdError::text),
         );
     }
@@ -100,7 +100,7 @@ impl Drop for PendingRecord<'_> {
             audit.record(
                 action,
                 user_of(self.principal.as_ref()),
-                self.caller.connection.peer.tcp(),
+                self.caller.connection.remote_address.tcp(),
                 result,
             );
         }

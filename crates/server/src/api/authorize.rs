@@ -21,7 +21,8 @@ use super::audit::Audited;
 use super::permissions::RequiresPermission;
 use super::{Api, Caller, EtcdError};
 
-/// A request whose caller may do what it asks for.
+/// A request whose caller may do what it asks for. For a command it proves only who the caller is: [`Api::check_command`] and the
+/// state machine check the permission.
 pub(super) struct Authorized<T> {
     request: T,
     principal: Principal,

@@ -1,4 +1,4 @@
-//! One watch stream. It keeps the events and the history to itself: an adapter gets only the responses of authorized watchers.
+//! One watch stream. An adapter cannot read its events or the history: it gets only the responses of authorized watchers.
 
 use std::pin::Pin;
 use std::sync::Arc;

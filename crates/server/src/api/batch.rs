@@ -22,6 +22,13 @@ pub struct BatchOutcome {
     pub results: Vec<Result<i64, EtcdError>>,
 }
 
+/// The result for one key of a batch that is not atomic.
+struct KeyResult {
+    revision: i64,
+    /// 0 or 1.
+    changed: i64,
+}
+
 impl Api {
     pub async fn batch_put(
         &self,
@@ -36,7 +43,8 @@ impl Api {
             return Ok(Reply { header, outcome: BatchOutcome { changed, results: Vec::new() } });
         }
         let puts = request.puts.into_iter().map(|put| async {
-            self.put(caller, put).await.map(|reply| (reply.header.revision, 1))
+            let reply = self.put(caller, put).await?;
+            Ok(KeyResult { revision: reply.header.revision, changed: 1 })
         });
         Ok(self.one_by_one(join_in_groups(puts).await))
     }
@@ -61,7 +69,7 @@ impl Api {
         }
         let deletes = deletes.map(|delete| async {
             let reply = self.delete_range(caller, delete).await?;
-            Ok((reply.header.revision, reply.outcome.deleted))
+            Ok(KeyResult { revision: reply.header.revision, changed: reply.outcome.deleted })
         });
         Ok(self.one_by_one(join_in_groups(deletes).await))
     }
@@ -101,9 +109,9 @@ impl Api {
         Ok(Reply { header, outcome: outcome.responses })
     }
 
-    fn one_by_one(&self, done: Vec<Result<(i64, i64), EtcdError>>) -> Reply<BatchOutcome> {
-        let changed = done.iter().flatten().map(|(_, changed)| changed).sum();
-        let results = done.into_iter().map(|done| done.map(|(revision, _)| revision)).collect();
+    fn one_by_one(&self, done: Vec<Result<KeyResult, EtcdError>>) -> Reply<BatchOutcome> {
+        let changed = done.iter().flatten().map(|key| key.changed).sum();
+        let results = done.into_iter().map(|done| done.map(|key| key.revision)).collect();
         Reply { header: self.header(), outcome: BatchOutcome { changed, results } }
     }
 }

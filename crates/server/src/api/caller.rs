@@ -88,7 +88,7 @@ impl RequestNotes {
 
     /// The request is traced. Later calls have no effect.
     pub fn set_span(&self, span: SpanId) {
-        // A request has one record, which begins once.
+        // A request has one measurement, which begins once.
         let _ = self.0.span.set(span);
     }
 
@@ -100,8 +100,7 @@ impl RequestNotes {
 /// What all requests of a connection have in common.
 #[derive(Debug)]
 pub struct Connection {
-    /// The other end.
-    pub peer: RemoteAddress,
+    pub remote_address: RemoteAddress,
     /// The common name in the certificate of the client, which `--client-cert-auth` has verified. Without this flag it is
     /// `None`.
     pub certificate: Option<String>,
@@ -124,12 +123,18 @@ pub enum RemoteAddress {
 
 impl Connection {
     pub fn new(
-        peer: RemoteAddress,
+        remote_address: RemoteAddress,
         certificate: Option<String>,
         memory: MemoryBudget,
     ) -> Connection {
-        let client_info = encode_client_info(peer, certificate.as_deref(), None);
-        Connection { peer, certificate, memory, logins: ConnectionLogins::default(), client_info }
+        let client_info = encode_client_info(remote_address, certificate.as_deref(), None);
+        Connection {
+            remote_address,
+            certificate,
+            memory,
+            logins: ConnectionLogins::default(),
+            client_info,
+        }
     }
 }
 
@@ -159,20 +164,22 @@ impl Caller {
 
     /// The encoded [`ClientInfo`] of its commands.
     pub(super) fn client_info(&self) -> Bytes {
-        let Connection { peer, certificate, client_info, .. } = &*self.connection;
+        let Connection { remote_address, certificate, client_info, .. } = &*self.connection;
         match &self.trace {
             None => client_info.clone(),
-            Some(trace) => encode_client_info(*peer, certificate.as_deref(), Some(trace.trace_id)),
+            Some(trace) => {
+                encode_client_info(*remote_address, certificate.as_deref(), Some(trace.trace_id))
+            }
         }
     }
 }
 
 fn encode_client_info(
-    peer: RemoteAddress,
+    remote_address: RemoteAddress,
     certificate: Option<&str>,
     trace_id: Option<u128>,
 ) -> Bytes {
-    ClientInfo::new(peer.tcp(), certificate, trace_id).encode_to_vec().into()
+    ClientInfo::new(remote_address.tcp(), certificate, trace_id).encode_to_vec().into()
 }
 
 /// The token in a header, which may begin with `Bearer `. It is a copy: a stream would otherwise keep all its headers.

@@ -22,7 +22,6 @@ macro_rules! errors {
     ($($name:ident = $code:ident, $text:literal;)*) => {
         /// A row of the table.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-        #[allow(missing_docs, reason = "the table says what each one means")]
         pub enum EtcdError {
             $($name),*
         }

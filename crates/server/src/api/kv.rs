@@ -117,7 +117,7 @@ impl Api {
     }
 
     /// No valid request has more operations, conditions or keys. Adapters count them before they decode a large request.
-    pub fn request_parts_max(&self, caller: &Caller) -> usize {
+    pub fn request_fields_max(&self, caller: &Caller) -> usize {
         // Conditions and the branches that are not executed do not count for the limit on operations.
         self.txn_ops_max(caller).total.saturating_mul(TXN_OPS_FACTOR).max(2 * BATCH_KEYS_MAX)
     }

@@ -68,9 +68,9 @@ pub(super) const ATTEMPT_WAIT_FIRST: Duration = Duration::from_millis(100);
 /// Shorter than the timeouts of clients: somebody who guesses must not lock out the user, who may have the same address.
 pub(super) const ATTEMPT_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// The wrong passwords of an address get one part in so many of the time of a processor.
+/// The wrong passwords of an address may use 1/20 of a processor.
 pub(super) const FAILURE_TIME_FACTOR: u32 = 20;
-/// An address may use its part of this time at once: some ten checks.
+/// An address may use its part of this time at once: about ten checks.
 pub(super) const FAILURE_BURST: Duration = Duration::from_secs(15);
 
 /// Wrong passwords no longer count after this time without another one.
@@ -103,7 +103,7 @@ pub(super) const LATE_OUTCOME_MAX: Duration = Duration::from_secs(600);
 /// Charged for the task that waits for it.
 pub(super) const LOCK_TASK_BYTES: usize = 4 << 10;
 /// Bytes of all such tasks. Further ones end with their timeout.
-pub(super) const LATE_OUTCOMES_BYTES_MAX: usize = 32 << 20;
+pub(super) const LATE_LOCK_BYTES_MAX: usize = 32 << 20;
 
 /// A user counts as active for so many milliseconds after a request.
 pub(super) const USER_ACTIVE_MS: u64 = 500;

@@ -93,7 +93,7 @@ impl Passwords {
         let digest: [u8; 32] =
             Sha256::new_with_prefix(self.key).chain_update(password).finalize().into();
         let hash = user.map_or_else(|| dummy_hash(self.cost), |user| user.password_hash.clone());
-        let address = connection.peer.ip().map(network_of).unwrap_or_default();
+        let address = connection.remote_address.ip().map(network_of).unwrap_or_default();
         let attempt = Sha256::new_with_prefix(self.key).chain_update(address);
         let attempt: [u8; 32] = attempt.chain_update("/").chain_update(name).finalize().into();
         let failures = self.recent_failures(&attempt);

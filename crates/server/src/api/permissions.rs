@@ -38,7 +38,7 @@ impl ReadsUsers for RootOnly {}
 impl ReadsUsers for UserDetails {}
 impl ReadsUsers for RoleDetails {}
 
-/// A command of the log. It is checked when it is applied.
+/// A command of the log. It is checked before it is proposed, and when it is applied.
 impl RequiresPermission for Operation {
     const IS_AUDITED_LATER: bool = true;
 

@@ -130,36 +130,36 @@ impl Server {
     pub(super) async fn accept(
         self,
         socket: PlainSocket,
-        peer: RemoteAddress,
+        address: RemoteAddress,
         slot: &ConnectionSlot,
     ) {
         // Refuses before the handshake, which costs far more than this check. The connection is counted below.
-        if self.tls.is_some() && self.sources.take(peer.ip()).is_none() {
+        if self.tls.is_some() && self.sources.take(address.ip()).is_none() {
             METRICS.refused("connections");
             return;
         }
         // An established connection does not need the memory of the handshake.
-        let opening = Box::pin(self.open(socket, peer));
+        let opening = Box::pin(self.open(socket, address));
         let opened = slot.until_opened(opening, &self.shutdown.draining).await;
         let Some(opened) = opened else { return };
-        let Some(source) = self.sources.take(peer.ip()) else {
+        let Some(source) = self.sources.take(address.ip()) else {
             METRICS.refused("connections");
-            tracing::debug!(%peer, "rejected connection: too many from this address");
+            tracing::debug!(%address, "rejected connection: too many from this address");
             return;
         };
         let memory = self.memory.for_connection(source.bytes.clone());
         let _counted = Counted::new(&METRICS.connections);
-        self.serve(opened, peer, memory).await;
+        self.serve(opened, address, memory).await;
     }
 
     /// Waits for the handshake of TLS, if the endpoint has it, and until the client has begun its protocol.
-    async fn open(&self, socket: PlainSocket, peer: RemoteAddress) -> Option<Opened> {
+    async fn open(&self, socket: PlainSocket, address: RemoteAddress) -> Option<Opened> {
         readable(&socket).await.ok()?;
         let Some(tls) = &self.tls else {
             let socket = OpenedSocket::open(Either::Left(socket)).await.ok()?;
             return Some(Opened { socket, certificate: None, member: None });
         };
-        let handshake = tokio::time::timeout(TLS_HANDSHAKE_MAX, tls.accept(socket, peer.ip()));
+        let handshake = tokio::time::timeout(TLS_HANDSHAKE_MAX, tls.accept(socket, address.ip()));
         match handshake.await.unwrap_or_else(|late| Err(late.into())) {
             Ok(Accepted { stream, user, member }) => {
                 let socket = OpenedSocket::open(Either::Right(Box::new(stream))).await.ok()?;
@@ -167,20 +167,20 @@ impl Server {
             }
             // Probes connect and send nothing.
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => {
-                tracing::debug!(%peer, "a connection ended before its TLS handshake");
+                tracing::debug!(%address, "a connection ended before its TLS handshake");
                 None
             }
             Err(error) => {
-                tracing::warn!("remote-addr" = %peer, %error, "rejected connection");
+                tracing::warn!("remote-addr" = %address, %error, "rejected connection");
                 None
             }
         }
     }
 
-    async fn serve(self, opened: Opened, peer: RemoteAddress, memory: MemoryBudget) {
+    async fn serve(self, opened: Opened, address: RemoteAddress, memory: MemoryBudget) {
         let Opened { socket, certificate, member } = opened;
         let Server { protocols, shutdown, grace, .. } = &self;
-        let connection = Arc::new(Connection::new(peer, certificate, memory));
+        let connection = Arc::new(Connection::new(address, certificate, memory));
         let routes = Arc::new(self.routes.clone());
         let next_protocol = NextProtocol::default();
         let next = next_protocol.clone();
@@ -193,7 +193,7 @@ impl Server {
             }
             handle(Arc::clone(&routes), Arc::clone(&connection), request)
         });
-        let pace = self.sources.frame_pace(peer.ip());
+        let pace = self.sources.frame_pace(address.ip());
         let socket = ThrottledSocket::new(socket, pace, self.useless_frame_rate);
         let mut socket = CoalescingWriter::new(AuthorityRewriter::new(socket));
         let io = TokioIo::new(socket.clone());
@@ -317,8 +317,8 @@ async fn handle(
     connection: Arc<Connection>,
     request: Request<Incoming>,
 ) -> Result<Response<MeasuredBody<ResponseBody>>, Infallible> {
-    let (record, response) = begin(&routes, connection, request);
-    Ok(record.answer(response.await))
+    let (measurement, response) = begin(&routes, connection, request);
+    Ok(measurement.answer(response.await))
 }
 
 fn begin(
@@ -328,7 +328,7 @@ fn begin(
 ) -> (Box<RequestMeasurement>, impl Future<Output = Response<ResponseBody>>) {
     let caller = Caller::new(connection, request.headers());
     let slow = routes.grpc.as_ref().map_or(Duration::MAX, Services::slow_request);
-    let record = RequestMeasurement::begin(caller.clone(), request.uri().clone(), slow);
+    let measurement = RequestMeasurement::begin(caller.clone(), request.uri().clone(), slow);
     let response = match grpc_services(routes, &request) {
         Some(services) if headers::is_grpc(request.headers()) && names_its_host(&request) => {
             let response = services.call(request, caller);
@@ -336,7 +336,7 @@ fn begin(
         }
         _ => Either::Right(Box::pin(respond_to_http(routes, caller, request))),
     };
-    (record, response)
+    (measurement, response)
 }
 
 /// The gRPC services, if the endpoint has them and the protocol of the request can carry a call.

@@ -1,11 +1,11 @@
-//! One record for each request, from its headers to the last byte of its response.
+//! One measurement for each request, from its headers to the last byte of its response.
 //!
 //! ```text
 //! request ─▶ RequestMeasurement::begin ─▶ handler ─▶ MeasuredBody ─▶ client
-//!                                                    └─ ended, or given up ─▶ the record is complete
+//!                                                    └─ ended, or given up ─▶ the measurement is complete
 //! ```
 //!
-//! Unary calls, streams, plain HTTP and refused requests all have a record. It is used for the metrics, and for the log of slow requests.
+//! Unary calls, streams, plain HTTP and refused requests all have a measurement. It is used for the metrics, and for the log of slow requests.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -68,12 +68,12 @@ impl RequestMeasurement {
         })
     }
 
-    /// Records the start of the response. The returned body completes the record when it is dropped.
+    /// Records the start of the response. The returned body completes the measurement when it is dropped.
     pub fn answer<B>(mut self: Box<Self>, response: Response<B>) -> Response<MeasuredBody<B>> {
         self.answered = self.begun.elapsed();
         self.http_status = response.status();
         self.grpc_status = grpc_status(response.headers());
-        response.map(|body| MeasuredBody { body, record: self })
+        response.map(|body| MeasuredBody { body, measurement: self })
     }
 
     fn complete(&mut self) {
@@ -96,7 +96,7 @@ impl RequestMeasurement {
                 stages: self.stages(sent),
                 begun: self.begun,
                 answered: self.answered,
-                remote: &self.caller.connection.peer,
+                remote: &self.caller.connection.remote_address,
                 path: self.uri.path(),
                 response_bytes: self.response_bytes,
                 trace,
@@ -142,11 +142,11 @@ fn grpc_status(headers: &HeaderMap) -> Option<u16> {
     header_names::find(headers, &header_names::GRPC_STATUS)?.to_str().ok()?.parse().ok()
 }
 
-/// The body of an answer, which completes the record of its request.
+/// The body of an answer, which completes the measurement of its request.
 #[derive(Debug)]
 pub struct MeasuredBody<B> {
     body: B,
-    record: Box<RequestMeasurement>,
+    measurement: Box<RequestMeasurement>,
 }
 
 impl<B: Body<Data = Bytes> + Unpin> Body for MeasuredBody<B> {
@@ -160,9 +160,9 @@ impl<B: Body<Data = Bytes> + Unpin> Body for MeasuredBody<B> {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
         if let Some(Ok(frame)) = &frame {
             if let Some(data) = frame.data_ref() {
-                self.record.response_bytes += data.remaining() as u64;
+                self.measurement.response_bytes += data.remaining() as u64;
             } else if let Some(trailers) = frame.trailers_ref() {
-                self.record.grpc_status = grpc_status(trailers);
+                self.measurement.grpc_status = grpc_status(trailers);
             }
         }
         Poll::Ready(frame)
@@ -200,13 +200,13 @@ mod tests {
         let memory = MemoryBudget::default();
         let connection = Connection::new(RemoteAddress::Local, None, memory);
         let caller = Caller::new(Arc::new(connection), &HeaderMap::new());
-        let record = RequestMeasurement::begin(caller, Uri::from_static("/x"), Duration::MAX);
+        let measurement = RequestMeasurement::begin(caller, Uri::from_static("/x"), Duration::MAX);
         let trailers = async { Some(Ok(HeaderMap::from_iter([("grpc-status", "5")].map(header)))) };
         let body = Full::new(Bytes::from("12345678")).with_trailers(trailers);
-        let mut answer = record.answer(Response::new(Box::pin(body)));
+        let mut answer = measurement.answer(Response::new(Box::pin(body)));
         while answer.body_mut().frame().await.is_some() {}
-        let record = &answer.body().record;
-        assert_eq!((record.response_bytes, record.grpc_status), (8, Some(5)));
+        let measurement = &answer.body().measurement;
+        assert_eq!((measurement.response_bytes, measurement.grpc_status), (8, Some(5)));
     }
 
     #[test]

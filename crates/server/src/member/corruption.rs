@@ -57,11 +57,11 @@ impl Verdict {
 
 /// Compares the hashes of all members with that of `own`. The hash of a member that has not answered is `None`.
 fn judge(own: DataHash, hashes: &BTreeMap<MemberId, Option<DataHash>>) -> Verdict {
-    let mut groups: BTreeMap<(i64, u32), Vec<MemberId>> = BTreeMap::new();
+    let mut groups: BTreeMap<DataHash, Vec<MemberId>> = BTreeMap::new();
     for (member, hash) in hashes {
         let comparable = hash.filter(|hash| hash.compact_revision == own.compact_revision);
-        if let Some(DataHash { hash, revision, .. }) = comparable {
-            groups.entry((revision, hash)).or_default().push(*member);
+        if let Some(hash) = comparable {
+            groups.entry(hash).or_default().push(*member);
         }
     }
     let is_complete = groups.values().map(Vec::len).sum::<usize>() == hashes.len();

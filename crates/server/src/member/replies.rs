@@ -178,7 +178,13 @@ impl From<PendingReply<QueryReply>> for AnyReply {
 
 /// Replies and wake-ups that have not been sent yet, by thread.
 #[derive(Debug, Default)]
-pub struct ReplyBatcher(Vec<(ReplyRoute, ReplyBatch)>);
+pub struct ReplyBatcher(Vec<ThreadBatch>);
+
+#[derive(Debug)]
+struct ThreadBatch {
+    route: ReplyRoute,
+    batch: ReplyBatch,
+}
 
 impl ReplyBatcher {
     /// Replies to a request, now or with the next [`ReplyBatcher::send`].
@@ -188,7 +194,7 @@ impl ReplyBatcher {
     {
         let reply = PendingReply { request: sender.request, result };
         let Some(route) = sender.route else { return reply.send() };
-        let (route, batch) = self.batch(&route);
+        let ThreadBatch { route, batch } = self.batch(&route);
         batch.replies.push(reply.into());
         if batch.replies.len() == REPLIES_PER_MESSAGE {
             // The connection thread handles these replies while this thread collects more.
@@ -199,25 +205,25 @@ impl ReplyBatcher {
     /// Wakes the task of a watch stream, now or with the next [`ReplyBatcher::send`].
     pub fn wake(&mut self, route: Option<&ReplyRoute>, watch_stream: Waker) {
         match route {
-            Some(route) => self.batch(route).1.watch_streams.push(watch_stream),
+            Some(route) => self.batch(route).batch.watch_streams.push(watch_stream),
             None => watch_stream.wake(),
         }
     }
 
     /// Sends what has not been sent.
     pub fn send(&mut self) {
-        for (route, batch) in self.0.drain(..) {
+        for ThreadBatch { route, batch } in self.0.drain(..) {
             if !batch.replies.is_empty() || !batch.watch_streams.is_empty() {
                 route.send(batch);
             }
         }
     }
 
-    fn batch(&mut self, route: &ReplyRoute) -> &mut (ReplyRoute, ReplyBatch) {
+    fn batch(&mut self, route: &ReplyRoute) -> &mut ThreadBatch {
         // There are about as many threads as processors.
-        let index = self.0.iter().position(|(to, _)| to.thread == route.thread);
+        let index = self.0.iter().position(|batch| batch.route.thread == route.thread);
         let index = index.unwrap_or_else(|| {
-            self.0.push((route.clone(), ReplyBatch::default()));
+            self.0.push(ThreadBatch { route: route.clone(), batch: ReplyBatch::default() });
             self.0.len() - 1
         });
         &mut self.0[index]

@@ -30,7 +30,7 @@ use crate::config::Url;
 use crate::limits::{HASH_ANSWER_MAX, HASH_APPLY_MAX, HASH_POLL};
 
 /// A hash of the history, as HashKV computes it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct DataHash {
     pub hash: u32,
     /// Hashes can be compared if this is equal.

@@ -26,7 +26,7 @@ use crate::watch::job::{Job, Recipients};
 use crate::watch::outbox::Outbox;
 use crate::watch::send::Sending;
 use crate::watch::stream::WatchStream;
-use crate::watch::watchers::WatcherState;
+use crate::watch::watchers::{BehindWatcher, WatcherState};
 
 /// The revisions of a slice of history.
 #[derive(Clone, Copy, Debug)]
@@ -47,7 +47,9 @@ impl WatchStream {
         let target = self.target(history);
         self.position = target;
         self.cancel_compacted(history, out);
-        let Some((first, _)) = self.watchers.farthest_behind() else { return Ok(()) };
+        let Some(BehindWatcher { next: first, .. }) = self.watchers.farthest_behind() else {
+            return Ok(());
+        };
         if first > target || out.is_full() {
             return Ok(());
         }
@@ -91,7 +93,7 @@ impl WatchStream {
     /// Cancels watchers whose next revision is compacted.
     fn cancel_compacted(&mut self, history: &dyn History, out: &mut Outbox) {
         let Some(compacted) = history.compacted() else { return };
-        while let Some((next, slot)) = self.watchers.farthest_behind() {
+        while let Some(BehindWatcher { next, slot }) = self.watchers.farthest_behind() {
             if next >= compacted || out.is_full() {
                 return;
             }

@@ -107,6 +107,12 @@ pub(super) enum StreamState {
     Lagging { rejoin: Option<HubRequestId> },
 }
 
+struct CreatedWatcher {
+    watch_id: i64,
+    /// The revision of the store at its creation.
+    revision: Revision,
+}
+
 impl WatchStream {
     /// A stream without watchers.
     pub fn new(config: StreamConfig, now_ms: u64) -> WatchStream {
@@ -141,7 +147,7 @@ impl WatchStream {
     ) {
         match request {
             WatchRequest::Create(create) => match self.create(&create, history, permission) {
-                Ok((watch_id, revision)) => {
+                Ok(CreatedWatcher { watch_id, revision }) => {
                     let created = Control { watch_id, created: true, ..Control::default() };
                     self.control(created, revision, out);
                 }
@@ -166,7 +172,7 @@ impl WatchStream {
         create: &WatchCreate,
         history: &dyn History,
         permission: &dyn ReadPermission,
-    ) -> Result<(i64, Revision), String> {
+    ) -> Result<CreatedWatcher, String> {
         if create.start_revision < 0 {
             return Err(REASON_COMPACTED.to_owned());
         }
@@ -188,7 +194,7 @@ impl WatchStream {
         let slot = self.watchers.insert(Watcher::new(create, id, next, request_id));
         self.awaiting.push_back(AwaitedWatcher { request_id, slot });
         self.to_hub.push(HubInput::Watch { stream: self.config.stream, range, request_id });
-        Ok((id, revision))
+        Ok(CreatedWatcher { watch_id: id, revision })
     }
 
     fn end_watcher(
@@ -327,7 +333,7 @@ impl WatchStream {
         }
         let rejoins = self.state == StreamState::Lagging { rejoin: None };
         let target = self.target(history);
-        rejoins || self.watchers.farthest_behind().is_some_and(|(next, _)| next <= target)
+        rejoins || self.watchers.farthest_behind().is_some_and(|behind| behind.next <= target)
     }
 
     /// The revision up to which history is to be read. Only a stream without deliveries reads up to the
@@ -360,7 +366,7 @@ impl WatchStream {
     fn rejoin_if_caught_up(&mut self) {
         let StreamState::Lagging { rejoin: None } = self.state else { return };
         let near = match self.watchers.farthest_behind() {
-            Some((next, _)) => next > self.position,
+            Some(behind) => behind.next > self.position,
             None => true,
         };
         if near && self.job.is_none() {

@@ -93,11 +93,19 @@ pub(super) struct Watchers {
     ids: BTreeMap<i64, u32>,
     next_id: i64,
     /// Those that are [`WatcherState::Behind`], by what they need next.
-    behind: BTreeSet<(Revision, u32)>,
+    behind: BTreeSet<BehindWatcher>,
     live_count: usize,
     progress_notify_count: usize,
     /// Ranges of all watchers except compacted ones.
     interest: Interest,
+}
+
+/// A watcher that reads the history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct BehindWatcher {
+    /// The revision that it needs next.
+    pub(super) next: Revision,
+    pub(super) slot: u32,
 }
 
 impl Watchers {
@@ -156,7 +164,7 @@ impl Watchers {
             }
         };
         self.interest.add(&watcher.range, slot);
-        self.behind.insert((next, slot));
+        self.behind.insert(BehindWatcher { next, slot });
         let taken = self.ids.insert(watcher.id, slot);
         assert!(taken.is_none(), "watch id {} is used twice", watcher.id);
         self.progress_notify_count += usize::from(watcher.progress_notify);
@@ -190,14 +198,15 @@ impl Watchers {
         (0u32..).zip(&mut self.slots).filter_map(|(slot, watcher)| Some((slot, watcher.as_mut()?)))
     }
 
-    /// The watcher that is farthest behind, and the revision it needs.
-    pub(super) fn farthest_behind(&self) -> Option<(Revision, u32)> {
+    pub(super) fn farthest_behind(&self) -> Option<BehindWatcher> {
         self.behind.first().copied()
     }
 
     /// The watchers whose next revision is in `first..=last`.
     pub(super) fn behind_between(&self, first: Revision, last: Revision) -> Vec<u32> {
-        self.behind.range((first, 0)..=(last, u32::MAX)).map(|&(_, slot)| slot).collect()
+        let first = BehindWatcher { next: first, slot: 0 };
+        let last = BehindWatcher { next: last, slot: u32::MAX };
+        self.behind.range(first..=last).map(|behind| behind.slot).collect()
     }
 
     /// Starts a search for the watchers of several keys; see [`Interest::search`].
@@ -225,12 +234,14 @@ impl Watchers {
         let watcher = self.slots[slot as usize].as_mut().expect("the watcher exists");
         let before = std::mem::replace(&mut watcher.state, state);
         match before {
-            WatcherState::Behind { next } => drop(self.behind.remove(&(next, slot))),
+            WatcherState::Behind { next } => {
+                drop(self.behind.remove(&BehindWatcher { next, slot }))
+            }
             WatcherState::Live { .. } => self.live_count -= 1,
             WatcherState::Compacted => unreachable!("a compacted watcher does not come back"),
         }
         match state {
-            WatcherState::Behind { next } => drop(self.behind.insert((next, slot))),
+            WatcherState::Behind { next } => drop(self.behind.insert(BehindWatcher { next, slot })),
             WatcherState::Live { .. } => self.live_count += 1,
             WatcherState::Compacted => unreachable!("`set_compacted` does this"),
         }
@@ -239,7 +250,9 @@ impl Watchers {
     fn leave_state(&mut self, slot: u32) -> Option<KeyRange> {
         let watcher = self.slots[slot as usize].as_ref().expect("the watcher exists");
         match watcher.state {
-            WatcherState::Behind { next } => drop(self.behind.remove(&(next, slot))),
+            WatcherState::Behind { next } => {
+                drop(self.behind.remove(&BehindWatcher { next, slot }))
+            }
             WatcherState::Live { .. } => self.live_count -= 1,
             WatcherState::Compacted => return None,
         }

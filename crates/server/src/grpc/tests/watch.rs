@@ -187,7 +187,7 @@ async fn of_requests_that_come_together_those_before_one_that_fails_are_answered
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(PATIENCE, others_left).await.expect("they give up their seats");
+    tokio::time::timeout(PATIENCE, others_left).await.expect("their subscriptions end");
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! Counts the parts of a request before it is decoded.
+//! Counts the fields of a request before it is decoded.
 //!
 //! An empty operation of a transaction is two bytes of a message, and more than a hundred in memory. So the limit on the size of a
 //! message does not limit the memory and the time to decode it.
@@ -12,18 +12,18 @@ use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_f
 const BRANCHES: [u32; 2] = [2, 3];
 const NESTED_TXN: u32 = 4;
 
-/// Whether an encoded `M` has more than `parts_max` fields, including those of nested transactions.
-pub(super) fn exceeds<M: 'static>(message: &[u8], parts_max: usize) -> bool {
+/// Whether an encoded `M` has more than `fields_max` fields, including those of nested transactions.
+pub(super) fn exceeds<M: 'static>(message: &[u8], fields_max: usize) -> bool {
     let is_txn = TypeId::of::<M>() == TypeId::of::<TxnRequest>();
-    let (mut messages, mut parts) = (vec![message], 0);
+    let (mut messages, mut count) = (vec![message], 0);
     while let Some(message) = messages.pop() {
         for field in fields(message) {
-            parts += 1;
+            count += 1;
             if is_txn && BRANCHES.contains(&field.number) {
                 let nested = fields(field.content).filter(|field| field.number == NESTED_TXN);
-                messages.extend(nested.map(|txn| txn.content).take(parts_max));
+                messages.extend(nested.map(|txn| txn.content).take(fields_max));
             }
-            if parts + messages.len() > parts_max {
+            if count + messages.len() > fields_max {
                 return true;
             }
         }
