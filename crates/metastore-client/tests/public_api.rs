@@ -47,15 +47,22 @@ fn public_items(text: &str) -> Vec<String> {
     let code = text.split("#[cfg(test)]").next().unwrap_or_default();
     let code = code.split("\n#[test]").next().unwrap_or_default();
     let lines = code.lines().map(str::trim_end);
-    // Comments, attributes, and the bodies of macros.
+    // Comments, most attributes, and the bodies of macros.
     let is_item = |line: &&str| {
-        !line.is_empty() && !line.trim_start().starts_with(['/', '#']) && !line.contains('$')
+        let is_other = line.trim_start().starts_with(['/', '#']) && !is_promise(line);
+        !line.is_empty() && !is_other && !line.contains('$')
     };
     let mut lines = lines.filter(is_item);
     let (mut items, mut block) = (Vec::<String>::new(), Block::Other);
     // It is listed with its first public method.
     let mut implementation = None;
+    let mut attributes = Vec::new();
     while let Some(line) = lines.next() {
+        if is_promise(line) {
+            attributes.push(finished(line));
+            continue;
+        }
+        let attributes = std::mem::take(&mut attributes);
         if !line.starts_with(' ') {
             block = Block::of(line);
             implementation = line.strip_prefix("impl").map(|_| line);
@@ -79,6 +86,7 @@ fn public_items(text: &str) -> Vec<String> {
         }
         let block_line = implementation.take().filter(|block_line| *block_line != line);
         items.extend(block_line.map(finished));
+        items.extend(attributes);
         let mut item = line.to_owned();
         if matches!(block, Block::Macro) {
             // Behind it is how the macro implements it.
@@ -92,6 +100,11 @@ fn public_items(text: &str) -> Vec<String> {
         items.push(finished(&item));
     }
     items
+}
+
+/// Whether the line is an attribute on which the code of users depends.
+fn is_promise(line: &str) -> bool {
+    ["#[derive(", "#[non_exhaustive"].iter().any(|start| line.trim_start().starts_with(start))
 }
 
 fn is_open(item: &str, open: char, close: char) -> bool {
@@ -164,10 +177,11 @@ fn items_without_an_example_are_found() {
 
 #[test]
 fn public_items_are_found_without_their_bodies() {
-    let text = "/// A key.\npub struct Key {\n    pub name: String,\n    hidden: u8,\n}\n\nimpl Key {\n    \
+    let text = "/// A key.\n#[derive(Clone)]\npub struct Key {\n    pub name: String,\n    hidden: u8,\n}\n\nimpl Key {\n    \
                 pub fn long(\n        &self,\n    ) -> u8 {\n        1\n    }\n    fn own() {}\n}\n\n\
                 impl Other {\n    fn own() {}\n}\n\npub enum Kind {\n    /// One.\n    One,\n}\n\n#[test]\npub fn a() {}\n";
     let expected = [
+        "#[derive(Clone)]",
         "pub struct Key",
         "    pub name: String",
         "impl Key",

@@ -28,6 +28,7 @@ pub fn build_folder() -> PathBuf {
 /// A member, or several. Dropping it kills them and removes their data.
 pub struct Cluster {
     members: Vec<Member>,
+    flags: Vec<String>,
     folder: tempfile::TempDir,
 }
 
@@ -54,9 +55,9 @@ impl Cluster {
         let folder = tempfile::tempdir().expect("make a folder");
         let member =
             |&[client_port, peer_port]: &[u16; 2]| Member { client_port, peer_port, running: None };
-        let mut cluster = Cluster { members: ports.iter().map(member).collect(), folder };
-        let commands: Vec<Command> =
-            (0..ports.len()).map(|index| cluster.command(index, flags)).collect();
+        let flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
+        let mut cluster = Cluster { members: ports.iter().map(member).collect(), flags, folder };
+        let commands: Vec<Command> = (0..ports.len()).map(|index| cluster.command(index)).collect();
         // None is ready before most of them have started.
         let started: Vec<_> = std::thread::scope(|scope| {
             let serve = |mut command| scope.spawn(move || Running::serve(&mut command, PATIENCE));
@@ -71,10 +72,10 @@ impl Cluster {
         Ok(cluster)
     }
 
-    fn command(&self, index: usize, flags: &[&str]) -> Command {
+    fn command(&self, index: usize) -> Command {
         let Member { client_port, peer_port, .. } = self.members[index];
         let peer_url = |port| format!("http://127.0.0.1:{port}");
-        let is_secure = flags.iter().any(|flag| flag.starts_with("--cert-file"));
+        let is_secure = self.flags.iter().any(|flag| flag.starts_with("--cert-file"));
         let client = format!("http{}://127.0.0.1:{client_port}", if is_secure { "s" } else { "" });
         let members = self.members.iter().enumerate();
         let members: Vec<String> = members
@@ -92,7 +93,7 @@ impl Cluster {
             .args([format!("--initial-cluster={}", members.join(","))])
             // The tests end processes, and not the machine: what was written is there again.
             .arg("--unsafe-no-fsync")
-            .args(flags);
+            .args(&self.flags);
         command
     }
 
@@ -103,7 +104,7 @@ impl Cluster {
 
     /// Starts a killed member with the same data.
     pub fn start_again(&mut self, index: usize) {
-        let served = Running::serve(&mut self.command(index, &[]), PATIENCE);
+        let served = Running::serve(&mut self.command(index), PATIENCE);
         let (mut running, _) = served.unwrap_or_else(|error| panic!("{error}"));
         running.ignore_lines();
         self.members[index].running = Some(running);

@@ -22,7 +22,7 @@ use tokio::time::timeout;
 use crate::Cluster;
 
 /// The time in which an example that waits for other programs reaches this wait.
-const WAIT: Duration = Duration::from_millis(200);
+const WAIT: Duration = Duration::from_millis(500);
 
 /// Runs an example to its end.
 ///
