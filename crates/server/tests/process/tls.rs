@@ -91,8 +91,13 @@ pub(crate) async fn version(dialer: &Dialer, url: &Url) -> io::Result<String> {
 }
 
 async fn status_line(dialer: &Dialer, url: &Url, path: &str, headers: &str) -> io::Result<String> {
+    exchange(dialer, url, &format!("GET {path}"), headers).await
+}
+
+/// Sends a request without a body, and returns the status line.
+async fn exchange(dialer: &Dialer, url: &Url, request: &str, headers: &str) -> io::Result<String> {
     let mut socket = dialer.dial(url).await?;
-    let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{headers}\r\n");
+    let request = format!("{request} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{headers}\r\n");
     socket.write_all(request.as_bytes()).await?;
     let mut answer = String::new();
     socket.read_to_string(&mut answer).await?;
@@ -126,6 +131,8 @@ async fn clients_show_their_certificates() {
     let read = kv_client.range(range).await.expect("range").into_inner();
     assert_eq!(read.kvs.len(), 1);
     assert_eq!(version(&client, &member.client).await.expect("served"), "HTTP/1.1 200 OK");
+    let in_json = exchange(&client, &member.client, "POST /v3/maintenance/status", "").await;
+    assert_eq!(in_json.expect("served"), "HTTP/1.1 200 OK");
 
     for own in [None, Some("stranger")] {
         let refused = dialer(folder.path(), "server.pem", own);

@@ -14,6 +14,7 @@ use metastore_proto::metastore::v1::{
 };
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use tonic::Status;
 
 use super::calls::Calls;
 use super::items::{charge_items, items_body, with_key};
@@ -29,8 +30,8 @@ pub(super) async fn answer(calls: Calls, request: Request) -> Answer {
     // A read is always at one revision.
     let known: &[&str] = if path == "/batch/get" { &["base64"] } else { &["atomic", "base64"] };
     let parameters = Parameters::read(&head.uri, known)?;
-    let atomic = parameters.has("atomic");
-    let bytes_of: BytesOf = if parameters.has("base64") { decoded } else { as_text };
+    let atomic = parameters.has("atomic")?;
+    let bytes_of: BytesOf = if parameters.has("base64")? { decoded } else { as_text };
     let (body, mut reservation) = value(&calls, body).await?;
     match path {
         "/batch/put" => {
@@ -96,7 +97,10 @@ fn changed<'a>(
     let mut body = json!({ "revision": revision, "changed": done.changed });
     let results = keys.zip(done.results).map(|(key, result)| match result.code {
         0 => with_key(key, json!({ "revision": result.revision })),
-        _ => with_key(key, json!({ "error": result.message })),
+        code => {
+            let status = Problem::from(Status::new(code.into(), &result.message)).status().as_u16();
+            with_key(key, json!({ "error": result.message, "status": status }))
+        }
     });
     let results: Vec<Value> = results.collect();
     // An atomic batch has none.

@@ -39,20 +39,21 @@ pub(super) async fn answer(calls: Calls, request: Request) -> Answer {
     let (head, body) = request.into_parts();
     let key = rest_of_path(&head.uri, "/kv/");
     match head.method {
-        Method::GET => get(calls, key, &head.uri, &head.headers).await,
+        Method::GET | Method::HEAD => get(calls, key, &head.uri, &head.headers).await,
         Method::PUT => put(&calls, key, &head.uri, &head.headers, body).await,
         Method::POST => create(&calls, &key, &head.uri, body).await,
         Method::DELETE => delete(&calls, key, &head.uri, &head.headers).await,
-        method => Err(Problem::new(
-            StatusCode::METHOD_NOT_ALLOWED,
-            format!("{method} is none of GET, PUT, POST and DELETE"),
-        )),
+        method => {
+            let detail = format!("{method} is none of GET, PUT, POST and DELETE");
+            let problem = Problem::new(StatusCode::METHOD_NOT_ALLOWED, detail);
+            Ok(([(header::ALLOW, "GET,HEAD,PUT,POST,DELETE")], problem).into_response())
+        }
     }
 }
 
 /// The end of the range that a request asks for; empty for a single key.
 pub(super) fn range_end(key: &Bytes, parameters: &Parameters) -> Result<Bytes, Problem> {
-    match (parameters.has("prefix"), parameters.has("from")) {
+    match (parameters.has("prefix")?, parameters.has("from")?) {
         (true, true) => Err(Problem::invalid("prefix and from exclude each other")),
         (true, false) => Ok(prefix_end(key)),
         (false, true) => Ok(Bytes::from_static(b"\0")),
@@ -85,21 +86,22 @@ async fn get(calls: Calls, key: Bytes, uri: &Uri, headers: &HeaderMap) -> Answer
         &["prefix", "from", "limit", "continue", "rev", "keys", "serializable", "history", "watch"];
     let parameters = Parameters::read(uri, KNOWN)?;
     let range_end = range_end(&key, &parameters)?;
-    let revision = parameters.number("rev")?.unwrap_or(0);
-    if parameters.has("watch") {
+    let revision = parameters.at_least("rev", 0)?.unwrap_or(0);
+    if parameters.has("watch")? {
         return watch::answer(calls, first_key(key), range_end, revision, headers).await;
     }
     let range = pb::RangeRequest {
         key: first_key(key),
         range_end,
         revision,
-        serializable: parameters.has("serializable"),
-        keys_only: parameters.has("keys"),
+        serializable: parameters.has("serializable")?,
+        keys_only: parameters.has("keys")?,
         ..pb::RangeRequest::default()
     };
-    let limit = parameters.number("limit")?.unwrap_or(ITEMS_DEFAULT);
-    if parameters.has("history") {
-        return history(&calls, range, limit).await;
+    let limit = parameters.at_least("limit", 1)?.unwrap_or(ITEMS_DEFAULT);
+    if parameters.has("history")? {
+        let revision = parameters.at_least("continue", 1)?.unwrap_or(revision);
+        return history(&calls, pb::RangeRequest { revision, ..range }, limit).await;
     }
     if !range.range_end.is_empty() {
         return list(&calls, range, limit, parameters.text("continue")).await;
@@ -112,7 +114,8 @@ async fn get(calls: Calls, key: Bytes, uri: &Uri, headers: &HeaderMap) -> Answer
     {
         return Err(Problem::unmet_condition());
     }
-    if condition(headers, &header::IF_NONE_MATCH)? == Some(Version::Revision(kv.mod_revision)) {
+    let unwanted = condition(headers, &header::IF_NONE_MATCH)?;
+    if unwanted == Some(Version::Any) || unwanted == Some(Version::Revision(kv.mod_revision)) {
         return Ok(
             (StatusCode::NOT_MODIFIED, [(header::ETAG, tag(kv.mod_revision))]).into_response()
         );
@@ -136,9 +139,6 @@ async fn list(
     limit: i64,
     continued: Option<&str>,
 ) -> Answer {
-    if limit <= 0 {
-        return Err(Problem::invalid("the parameter limit must be positive"));
-    }
     if let Some(continued) = continued {
         // All pages show the same revision.
         let (revision, key) = continued.split_once('-').unwrap_or_default();
@@ -147,7 +147,7 @@ async fn list(
             let detail = "the parameter continue needs the text of the previous answer";
             return Err(Problem::invalid(detail));
         };
-        (range.revision, range.key) = (revision, key.into());
+        (range.revision, range.key) = (revision, range.key.max(key.into()));
     }
     range.limit = limit;
     let found: pb::RangeResponse = calls.call(RANGE, &range).await?;
@@ -164,9 +164,7 @@ async fn list(
     });
     let body = move |mut items: Vec<Value>| {
         if range.keys_only {
-            for item in items.iter_mut().filter_map(Value::as_object_mut) {
-                item.remove("value");
-            }
+            remove_values(&mut items);
         }
         let mut body = json!({ "revision": revision, "items": items });
         if let Some(next) = next {
@@ -208,8 +206,24 @@ async fn history(calls: &Calls, mut range: pb::RangeRequest, limit: i64) -> Answ
     if versions.is_empty() {
         return Err(Problem::not_found("there is no such key"));
     }
-    let body = move |items: Vec<Value>| json!({ "items": items, "is_compacted": !is_complete });
+    let has_more = is_complete && versions.last().is_some_and(|oldest| oldest.version > 1);
+    let body = move |mut items: Vec<Value>| {
+        if range.keys_only {
+            remove_values(&mut items);
+        }
+        let mut body = json!({ "items": items, "is_compacted": !is_complete });
+        if has_more {
+            body["continue"] = range.revision.to_string().into();
+        }
+        body
+    };
     items_body(reservation, versions, body).await
+}
+
+fn remove_values(items: &mut [Value]) {
+    for item in items.iter_mut().filter_map(Value::as_object_mut) {
+        item.remove("value");
+    }
 }
 
 async fn put(calls: &Calls, key: Bytes, uri: &Uri, headers: &HeaderMap, body: Body) -> Answer {
@@ -266,7 +280,7 @@ async fn create(calls: &Calls, key: &Bytes, uri: &Uri, body: Body) -> Answer {
 }
 
 async fn create_with(calls: &Calls, key: &Bytes, value: Bytes, lease: i64) -> Answer {
-    let prefix = Bytes::from([&key[..], b"/"].concat());
+    let prefix = Bytes::from([key.strip_suffix(b"/").unwrap_or(key), b"/"].concat());
     let range = pb::RangeRequest { key: prefix.clone(), keys_only: true, ..Default::default() };
     for _ in 0..CREATE_ATTEMPTS {
         let now: pb::RangeResponse = calls.call(RANGE, &range).await?;
@@ -389,10 +403,9 @@ struct KeyLease {
 
 impl KeyLease {
     async fn of(calls: &Calls, parameters: &Parameters) -> Result<KeyLease, Problem> {
-        match (parameters.number("ttl")?, parameters.number("lease")?) {
+        match (parameters.at_least("ttl", 1)?, parameters.number("lease")?) {
             (Some(_), Some(_)) => Err(Problem::invalid("ttl and lease exclude each other")),
             (None, lease) => Ok(KeyLease { id: lease.unwrap_or(0), is_new: false }),
-            (Some(ttl), None) if ttl < 1 => Err(Problem::invalid("ttl must be at least 1 second")),
             (Some(ttl), None) => Ok(KeyLease { id: grant_for(calls, ttl).await?.id, is_new: true }),
         }
     }

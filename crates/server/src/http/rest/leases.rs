@@ -22,7 +22,7 @@ pub(super) async fn list(calls: Calls, _request: Request) -> Answer {
 
 pub(super) async fn grant(calls: Calls, request: Request) -> Answer {
     let parameters = Parameters::read(request.uri(), &["ttl"])?;
-    let ttl = parameters.number("ttl")?;
+    let ttl = parameters.at_least("ttl", 1)?;
     let ttl =
         ttl.ok_or_else(|| Problem::invalid("the parameter ttl says how many seconds it lives"))?;
     let granted = grant_for(&calls, ttl).await?;

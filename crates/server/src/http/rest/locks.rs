@@ -32,7 +32,7 @@ const RENEWAL_INTERVAL_MAX: Duration = Duration::from_secs(3);
 pub(super) async fn lock(calls: Calls, request: Request) -> Answer {
     let parameters = Parameters::read(request.uri(), &["ttl", "wait"])?;
     let name = rest_of_path(request.uri(), "/locks/");
-    let ttl = parameters.number("ttl")?.unwrap_or(LOCK_TTL_DEFAULT);
+    let ttl = parameters.at_least("ttl", 1)?.unwrap_or(LOCK_TTL_DEFAULT);
     let wait = parameters.number("wait")?.unwrap_or(LOCK_WAIT_MAX).min(LOCK_WAIT_MAX);
     let calls = calls.with_principal().await?;
     let pb::LeaseGrantResponse { id: lease, ttl, .. } = grant_for(&calls, ttl).await?;

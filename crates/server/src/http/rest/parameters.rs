@@ -33,8 +33,17 @@ impl Parameters {
     }
 
     /// Whether a switch is on.
-    pub(super) fn has(&self, name: &str) -> bool {
-        self.0.get(name).is_some_and(|value| value != "false")
+    ///
+    /// # Errors
+    /// It has another value than `true` or `false`: `?prefix=0` must not delete a prefix.
+    pub(super) fn has(&self, name: &str) -> Result<bool, Problem> {
+        match self.text(name) {
+            None | Some("false") => Ok(false),
+            Some("" | "true") => Ok(true),
+            Some(text) => Err(Problem::invalid(format!(
+                "the parameter {name} needs true, false or no value, not {text:?}"
+            ))),
+        }
     }
 
     pub(super) fn text(&self, name: &str) -> Option<&str> {
@@ -47,6 +56,16 @@ impl Parameters {
             Problem::invalid(format!("the parameter {name} needs a number, not {text:?}"))
         });
         number.map(Some)
+    }
+
+    /// A number of at least `min`.
+    pub(super) fn at_least(&self, name: &str, min: i64) -> Result<Option<i64>, Problem> {
+        match self.number(name)? {
+            Some(number) if number < min => {
+                Err(Problem::invalid(format!("the parameter {name} must be at least {min}")))
+            }
+            number => Ok(number),
+        }
     }
 }
 

@@ -36,6 +36,10 @@ impl Problem {
         Problem::new(StatusCode::PRECONDITION_FAILED, detail)
     }
 
+    pub(super) fn status(&self) -> StatusCode {
+        self.status
+    }
+
     /// Whether only the state of the key was wrong.
     pub(super) fn is_unmet_condition(&self) -> bool {
         self.status == StatusCode::PRECONDITION_FAILED

@@ -48,7 +48,7 @@ async fn a_batch_answers_key_by_key() {
     let member = TestMember::start().await;
     member.refuse_next_command();
     let put = send(&member, "POST /batch/put", &[], r#"{"a":"1","b":"2"}"#).await.json();
-    let refused = json!({ "key": "a", "error": "etcdserver: too many requests" });
+    let refused = json!({ "key": "a", "error": "etcdserver: too many requests", "status": 429 });
     assert_eq!(put["results"], json!([refused, { "key": "b", "revision": 2 }]));
     assert_eq!(put["changed"], 1);
 }
@@ -106,4 +106,38 @@ async fn a_watch_ends_on_a_member_without_a_leader() {
     let events = tokio::time::timeout(PATIENCE, events.collect()).await.expect("it ends");
     let end = b"event: error\ndata: {\"detail\":\"etcdserver: no leader\"}\n\n";
     assert!(events.expect("the whole body").to_bytes().ends_with(end));
+}
+
+#[tokio::test]
+async fn a_parameter_with_a_wrong_value_is_refused() {
+    let member = TestMember::start().await;
+    send(&member, "PUT /kv/apple", &[], "1").await;
+    for request in [
+        "DELETE /kv/app?prefix=0",
+        "DELETE /kv/app?prefix=False",
+        "GET /kv/app?prefix&rev=-1",
+        "GET /kv/apple?history&limit=0",
+        "POST /leases?ttl=-5",
+        "POST /locks/a?ttl=0",
+    ] {
+        assert_eq!(ask(&member, request).await.status, 400, "{request}");
+    }
+    assert_eq!(ask(&member, "DELETE /kv/app?prefix=false").await.status, 404);
+    assert_eq!(ask(&member, "PATCH /kv/apple").await.header("allow"), "GET,HEAD,PUT,POST,DELETE");
+    assert_eq!(ask(&member, "HEAD /kv/apple").await.header("etag"), "\"2\"");
+    assert_eq!(send(&member, "GET /kv/apple", &[("if-none-match", "*")], "").await.status, 304);
+    let outside = ask(&member, "GET /kv/b?prefix&continue=2-YQ").await;
+    assert_eq!(outside.json()["items"], json!([]));
+}
+
+#[tokio::test]
+async fn a_history_above_the_limit_has_a_continuation() {
+    let member = TestMember::start().await;
+    for value in ["1", "2", "3"] {
+        send(&member, "PUT /kv/a", &[], value).await;
+    }
+    assert_eq!(ask(&member, "GET /kv/a?history&limit=2").await.json()["continue"], "2");
+    let oldest = json!({ "key": "a", "create_revision": 2, "mod_revision": 2, "version": 1 });
+    let rest = ask(&member, "GET /kv/a?history&keys&limit=2&continue=2").await.json();
+    assert_eq!(rest, json!({ "items": [oldest], "is_compacted": false }));
 }
