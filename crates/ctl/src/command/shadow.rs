@@ -46,12 +46,8 @@ pub(crate) struct Shadow {
 
 impl Shadow {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
-        let primary = context.connect_to(std::slice::from_ref(&self.primary)).await?.client;
-        let secondary = context.connect_to(std::slice::from_ref(&self.secondary)).await?.client;
-        let secondary = Target::open(secondary).await?;
-        compare(&primary, secondary.client(), secondary.revision()).await?;
         let (copies, parts) = mpsc::channel();
-        let (listen, address) = (self.listen, plain_address(&self.primary)?);
+        let (listen, address) = (self.listen.clone(), plain_address(&self.primary)?);
         let (started, starts) = tokio::sync::oneshot::channel();
         let run = move || -> std::io::Result<()> {
             let runtime = Builder::new_current_thread().enable_all().build()?;
@@ -71,10 +67,7 @@ impl Shadow {
             return ended.map_err(|error| Failure::io("listen for clients", &error));
         }
         lower_priority();
-        let compared = match Observer::new(primary, secondary, parts).await {
-            Ok(observer) => observer.run().await,
-            Err(failure) => Err(failure),
-        };
+        let compared = self.observe(context, parts).await;
         if let Err(failure) = &compared {
             let mut text = Text::default();
             let why = failure.message();
@@ -86,6 +79,19 @@ impl Shadow {
             let _ = signal::ctrl_c().await;
         }
         compared
+    }
+
+    /// Compares until it is interrupted. The relay runs already: a secondary that is down or differs must not keep clients out.
+    async fn observe(
+        &self,
+        context: &Context,
+        parts: mpsc::Receiver<relay::Part>,
+    ) -> Result<(), Failure> {
+        let primary = context.connect_to(std::slice::from_ref(&self.primary)).await?.client;
+        let secondary = context.connect_to(std::slice::from_ref(&self.secondary)).await?.client;
+        let secondary = Target::open(secondary).await?;
+        compare(&primary, secondary.client(), secondary.revision()).await?;
+        Observer::new(primary, secondary, parts).await?.run().await
     }
 }
 

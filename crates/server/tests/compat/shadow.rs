@@ -38,11 +38,11 @@ fn metastore_answers_as_etcd_in_its_shadow() {
 
     let [port] = free_ports::<1>();
     let listen: SocketAddr = ([127, 0, 0, 1], port).into();
-    let mut shadow = Command::new(&binaries.subject);
-    shadow.args(["shadow", "--user=root:pw"]);
-    shadow.args(["--listen", &listen.to_string(), "--primary", &etcd.address.to_string()]);
-    shadow.args(["--secondary", &subject.address.to_string()]);
-    let shadow = Running::start(&mut shadow, Follow::Stdout).expect("it starts");
+    let mut command = Command::new(&binaries.subject);
+    command.args(["shadow", "--user=root:pw"]);
+    command.args(["--listen", &listen.to_string(), "--primary", &etcd.address.to_string()]);
+    command.args(["--secondary", &subject.address.to_string()]);
+    let shadow = Running::start(&mut command, Follow::Stdout).expect("it starts");
     let next = || shadow.next_line(Instant::now() + PATIENCE).expect("another line");
     next();
     let ask = |line: &str| {
@@ -60,4 +60,10 @@ fn metastore_answers_as_etcd_in_its_shadow() {
     let is_end = |line: &String| line.starts_with("the comparison has ended");
     std::iter::repeat_with(next).take(100).find(is_end).expect("it says so");
     ask("put alone 2");
+
+    // Nor do they after a new start.
+    drop(shadow);
+    let shadow = Running::start(&mut command, Follow::Stdout).expect("it starts");
+    assert!(is_end(&shadow.next_line(Instant::now() + PATIENCE).expect("it says so")));
+    ask("put alone 3");
 }
