@@ -371,6 +371,18 @@ fn the_error_of_a_damaged_page_says_what_can_be_read() {
     }
     assert!(readable_revisions.len() > 10, "{readable_revisions:?}");
     assert!(readable_revisions.iter().all(|revision| (1..199).contains(revision)));
+
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = save(&folder, &image);
+    let whole = fs::read(&path).expect("a backup");
+    let names_its_page = |page: usize| {
+        let mut damaged = whole.clone();
+        damaged[page * PAGE_BYTES] ^= 1;
+        fs::write(&path, damaged).expect("write a backup");
+        let opened = Backup::open(&path, Digest::Required);
+        matches!(opened, Err(BackupError::Digest { source: Some(_), .. }))
+    };
+    assert!((2..image.len() / PAGE_BYTES).any(names_its_page), "also beside a wrong SHA-256");
 }
 
 /// Each server had the same requests: a lease, puts, deletions, a compaction, users and roles.

@@ -53,7 +53,13 @@ pub enum BackupError {
     )]
     NoDigest { path: PathBuf },
     #[error("{} is damaged: its SHA-256 is {found}, but was {expected}", path.display())]
-    Digest { path: PathBuf, expected: String, found: String },
+    Digest {
+        path: PathBuf,
+        expected: String,
+        found: String,
+        /// The first damaged page of a database of etcd, unless only keys or values are damaged.
+        source: Option<Box<EtcdError>>,
+    },
     #[error("{} {reason}", path.display())]
     Key { path: PathBuf, reason: KeyError },
     #[error("read {}", path.display())]
@@ -103,7 +109,17 @@ impl Backup {
             Digest::Required if !has_digest => {
                 return Err(BackupError::NoDigest { path: path.to_path_buf() });
             }
-            Digest::Required => check_digest(path, &file, size_bytes, report)?,
+            Digest::Required => {
+                if let Err(mut error) = check_digest(path, &file, size_bytes, report) {
+                    if let BackupError::Digest { source, .. } = &mut error {
+                        let damage = EtcdDatabase::open_with(file.file, &mut |_| {}).err();
+                        *source = damage
+                            .filter(|damage| matches!(damage, EtcdError::History { .. }))
+                            .map(Box::new);
+                    }
+                    return Err(error);
+                }
+            }
             Digest::Ignored => {}
         }
         let mut report_read =
@@ -158,5 +174,5 @@ fn check_digest(
     }
     let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect();
     let (expected, found) = (hex(&expected), hex(&found));
-    Err(BackupError::Digest { path: path.to_path_buf(), expected, found })
+    Err(BackupError::Digest { path: path.to_path_buf(), expected, found, source: None })
 }
