@@ -17,7 +17,8 @@
 //!
 //! A member with peers logs every renewal (`docs/adr/2026-12-25-time-across-leaders.md`).
 //!
-//! An inherited lease may end late by up to four seconds, never early. `docs/adr/2026-11-21-lease-renewals.md` has
+//! An inherited lease may end late by up to four seconds, plus the time without a leader beyond three seconds. It never
+//! ends early. `docs/adr/2026-11-21-lease-renewals.md` has
 //! the proof, and why nothing cheaper is safe.
 //!
 //! However many leases end together, one command at a time ends a limited number of them: other

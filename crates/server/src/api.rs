@@ -100,7 +100,7 @@ pub struct Api {
     lists: ResponseMemory,
     /// The memory of lock requests that wait beyond their timeout, in bytes.
     late_lock_memory: Arc<Semaphore>,
-    list_paces: ListPaces,
+    list_paces: Arc<ListPaces>,
     passwords: Passwords,
     audit: Option<AuditLog>,
     /// `None` if tokens are simple ones.
@@ -150,7 +150,7 @@ impl Api {
             background: ReadThreads::in_background()?,
             lists,
             late_lock_memory: Arc::new(Semaphore::new(limits::LATE_LOCK_BYTES_MAX)),
-            list_paces: ListPaces::default(),
+            list_paces: Arc::default(),
             passwords,
             audit,
             jwt,

@@ -85,7 +85,8 @@ impl AuditLog {
         let (queue, records) = sync_channel(AUDIT_RECORDS_WAITING);
         let writer = writer::Writer::open(settings, Arc::clone(&state))?;
         let thread = std::thread::Builder::new().name("audit".to_owned());
-        let thread = thread.spawn(move || writer.run(&records)).map_err(AuditError::Thread)?;
+        let run = move || crate::supervised::vital_thread("audit", || writer.run(&records));
+        let thread = thread.spawn(run).map_err(AuditError::Thread)?;
         Ok(AuditLog {
             policy: ArcSwap::from_pointee(AuditPolicy::new(settings)),
             queue: Some(queue),

@@ -144,8 +144,8 @@ pub struct Config {
     /// Whether the data of this member is replaced by that of the leader.
     pub rebuild: bool,
     pub comparisons: Comparisons,
-    /// Time between two checks of the version of the cluster; `None` means never.
-    pub downgrade_check: Option<Duration>,
+    /// Time between two checks of the version of the cluster.
+    pub downgrade_check: Duration,
     pub log: LogFiles,
     pub limits: Limits,
     pub auto_compaction: AutoCompaction,

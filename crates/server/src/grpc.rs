@@ -20,13 +20,13 @@ use http::{HeaderMap, Request, Response, header};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::grpc::health::v1 as health_pb;
 use prost::Message;
-use state::LeaseId;
 use state::outcome::{TxnOutcome, TxnResponse};
 use tokio::time::{Instant, timeout_at};
 use tokio_stream::{Stream, StreamExt as _};
 use tokio_util::either::Either;
 use tonic::Status;
 
+use crate::api::memory_budget::Priority;
 use crate::api::{Api, Caller, EtcdError};
 use crate::shutdown::Shutdown;
 use crate::telemetry::metrics::METRICS;
@@ -51,6 +51,7 @@ mod field_count;
 pub mod headers;
 mod health;
 mod idle_timeout;
+mod keep_alive;
 pub mod limits;
 mod lock_and_election;
 mod messages;
@@ -187,7 +188,12 @@ impl Services {
         };
         let accepts_gzip = headers::accepts_gzip(&head.headers);
         let bytes_max = self.request_bytes_max();
-        let reservation = caller.connection.memory.take()?;
+        let reservation = caller.connection.memory.take_with(match path {
+            "/grpc.health.v1.Health/Check" | "/etcdserverpb.Lease/LeaseKeepAlive" => {
+                Priority::Liveness
+            }
+            _ => Priority::Normal,
+        })?;
         let messages = MessageReader::new(body, accepts_gzip, bytes_max, reservation);
         let call = Call { services: self.clone(), caller, messages, needs_leader };
         match service {
@@ -474,16 +480,9 @@ impl<B: RequestBody> Call<B> {
         })
     }
 
-    /// Each request is answered before the next one is taken.
     fn lease_keep_alive(self) -> ResponseFuture {
         let end = self.ends().draining;
-        let answers = try_unfold(Box::new(self), async |mut call| {
-            let request = call.messages.next::<pb::LeaseKeepAliveRequest>().await;
-            let request = request.map_err(|error| error.status(RpcKind::BidirectionalStream))?;
-            let Some(pb::LeaseKeepAliveRequest { id }) = request else { return Ok(None) };
-            let lease = call.services.api.lease_keep_alive(&call.caller, LeaseId(id)).await?;
-            Ok(Some((frame(&response::lease_keep_alive(id, lease)), call)))
-        });
+        let answers = keep_alive::answers(self.services.api, self.caller, self.messages);
         let body = GrpcBody::stream(ShutdownStream::new(answers, end));
         Box::pin(ready(Ok(body)))
     }

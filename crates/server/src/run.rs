@@ -106,11 +106,11 @@ async fn serve(
     let mut terminate = signal(SignalKind::terminate()).context("watch for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("watch for SIGINT")?;
     let mut record = signal(SignalKind::user_defined1()).context("watch for SIGUSR1")?;
-    tokio::spawn(async move {
+    tokio::spawn(supervised::vital("signals", async move {
         while record.recv().await.is_some() {
             flight::write(Reason::Signal);
         }
-    });
+    }));
     let mut sockets = sockets;
     let members = PeerListener::start(config, &member, std::mem::take(&mut sockets.peers), &tls)?;
     let shutdown = Shutdown::default();
@@ -121,6 +121,7 @@ async fn serve(
         _ = terminate.recv() => Ok(None),
         _ = interrupt.recv() => Ok(None),
     };
+    let mut served = Ok(());
     if let Ok(Some(_)) = started {
         systemd::ready(member.handle.core().clone());
         tokio::select! {
@@ -128,11 +129,12 @@ async fn serve(
             _ = interrupt.recv() => tracing::info!("received SIGINT, stopping"),
             // The member has failed: its own error says why.
             _ = &mut member.ended => {}
+            () = supervised::failure() => served = Err(anyhow::anyhow!("a vital part has panicked")),
         }
     }
     systemd::stopping();
     let (frontend, failed) = match started {
-        Ok(frontend) => (frontend, Ok(())),
+        Ok(frontend) => (frontend, served),
         Err(error) => (None, Err(error)),
     };
     // If the core thread has failed, its error is the cause of the others.
@@ -210,7 +212,8 @@ async fn start_serving(
         connections: frontend.limits(),
         compaction,
     };
-    tokio::spawn(reloader.run(hangups, settings_requests, shutdown.draining.clone()));
+    let reloading = reloader.run(hangups, settings_requests, shutdown.draining.clone());
+    tokio::spawn(supervised::vital("reload", reloading));
     if let Some(source) = config.encryption_key.clone() {
         let (data_dir, stop) = (Arc::clone(&member.data_dir), shutdown.draining.clone());
         supervised::spawn("encryption-key", move || {

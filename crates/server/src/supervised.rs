@@ -4,14 +4,16 @@
 //! |---|---|
 //! | a request | its client gets an error ([`contain`]) |
 //! | a task beside the requests, such as the automatic compaction | it starts again ([`spawn`]) |
-//! | the consensus, the applier or the log | the member stops, and the reason is in its log and its flight record |
+//! | the consensus, the applier, the log, and tasks that own a socket or a queue ([`vital`]) | the member stops, and the reason is in its log and its flight record |
 //!
 //! For each, the log has a line with the place and the functions.
 
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
+use std::sync::LazyLock;
 
 use futures_util::FutureExt;
+use tokio_util::sync::CancellationToken;
 
 use crate::limits::TASK_RESTART_PAUSE;
 
@@ -28,6 +30,26 @@ pub async fn run<T: Future<Output = ()>>(name: &str, mut start: impl FnMut() -> 
     while contain(name, start()).await.is_none() {
         tokio::time::sleep(TASK_RESTART_PAUSE).await;
     }
+}
+
+/// Cancelled when a vital part has panicked.
+static FAILED: LazyLock<CancellationToken> = LazyLock::new(CancellationToken::new);
+
+/// Runs a task that cannot start again, because its socket or its queue ends with it. If it panics, the member stops.
+pub async fn vital<T>(name: &str, work: impl Future<Output = T>) {
+    if contain(name, work).await.is_none() {
+        FAILED.cancel();
+    }
+}
+
+/// The same for the work of a thread.
+pub fn vital_thread(name: &str, work: impl FnOnce()) {
+    vital(name, async { work() }).now_or_never().expect("it does not wait");
+}
+
+/// Waits until a [`vital`] part has panicked.
+pub async fn failure() {
+    FAILED.cancelled().await;
 }
 
 /// The result of `work`, or `None` if it panics. It must leave nothing half done that others use.
@@ -53,5 +75,13 @@ mod tests {
         run("test", start).await;
         assert_eq!(starts.get(), 3);
         assert_eq!(contain("test", async { 7 }).await, Some(7));
+    }
+
+    #[test]
+    fn a_vital_part_that_panics_is_a_failure_of_the_member() {
+        vital_thread("test", || {});
+        assert_eq!(failure().now_or_never(), None);
+        vital_thread("test", || panic!("a defect, made on purpose"));
+        assert_eq!(failure().now_or_never(), Some(()));
     }
 }

@@ -19,7 +19,10 @@ pub(crate) fn ready(core: CoreSender) {
     notify(NotifyState::Ready);
     if let Some(timeout) = sd_notify::watchdog_enabled().filter(|timeout| !timeout.is_zero()) {
         let pause = timeout / WATCHDOG_MESSAGES;
-        tokio::spawn(async move { watch(&core, pause, || notify(NotifyState::Watchdog)).await });
+        crate::supervised::spawn("watchdog", move || {
+            let core = core.clone();
+            async move { watch(&core, pause, || notify(NotifyState::Watchdog)).await }
+        });
     }
 }
 

@@ -1,5 +1,6 @@
 //! One watch stream. An adapter cannot read its events or the history: it gets only the responses of authorized watchers.
 
+use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -29,8 +30,8 @@ pub struct AuthorizedWatch {
     subscription: HubSubscription,
     stream: WatchStream,
     queue: Arc<WatchQueue>,
-    /// For the memory of large keys that are watched. Kept until the stream ends.
-    large_keys: Vec<MemoryReservation>,
+    /// The memory of large keys, by the id of their watcher. Kept until the client cancels it.
+    large_keys: BTreeMap<i64, MemoryReservation>,
     opened: Instant,
     /// Wakes the task for the next progress notification.
     timer: Option<Pin<Box<Sleep>>>,
@@ -63,7 +64,7 @@ impl AuthorizedWatch {
             subscription,
             stream: WatchStream::new(config, 0),
             queue,
-            large_keys: Vec::new(),
+            large_keys: BTreeMap::new(),
             opened: Instant::now(),
             timer: None,
         })
@@ -72,20 +73,19 @@ impl AuthorizedWatch {
     /// Creates or cancels a watcher, or asks for progress.
     pub fn request(&mut self, request: WatchRequest, outbox: &mut Outbox) -> Result<(), EtcdError> {
         self.check_fence()?;
-        if let WatchRequest::Create(WatchCreate { key, range_end, .. }) = &request
-            && key.len() + range_end.len() > UNCHARGED_KEY_BYTES_MAX
-        {
-            let bytes = (key.len() + range_end.len()) as u64;
-            self.large_keys.push(self.caller.connection.memory.hold(bytes)?);
-        }
         self.check_permissions(outbox);
         let mut rights = self.api.watch_rights(&self.caller);
-        if matches!(request, WatchRequest::Create(_))
-            && let Err(error) = self.subscription.check_limits()
-        {
-            rights.principal = Err(error);
+        let mut memory = None;
+        match &request {
+            WatchRequest::Create(create) => match self.reserve(create) {
+                Ok(reserved) => memory = reserved,
+                Err(error) => rights.principal = Err(error),
+            },
+            WatchRequest::Cancel { watch_id } => drop(self.large_keys.remove(watch_id)),
+            WatchRequest::Progress => {}
         }
-        self.stream.request(request, self.subscription.reader(), &rights, outbox);
+        let created = self.stream.request(request, self.subscription.reader(), &rights, outbox);
+        self.large_keys.extend(created.zip(memory));
         if let Ok(principal) = rights.principal {
             self.principal = principal;
         }
@@ -99,8 +99,11 @@ impl AuthorizedWatch {
         outbox: &mut Outbox,
     ) -> Poll<Result<(), EtcdError>> {
         self.check_fence()?;
-        if !self.has_work() && self.poll_tick(context).is_pending() {
-            self.stream.receive(ready!(self.queue.poll_pop(context)));
+        if !self.has_work()
+            && self.poll_tick(context).is_pending()
+            && let Some(input) = ready!(self.queue.poll_pop(context))
+        {
+            self.stream.receive(input);
         }
         Poll::Ready(self.step(outbox))
     }
@@ -113,6 +116,14 @@ impl AuthorizedWatch {
     /// Whether new events wait for a step.
     pub fn has_events(&self) -> bool {
         !self.queue.is_empty()
+    }
+
+    /// Checks the limits for one more watcher, and reserves the memory of its range if that is large.
+    fn reserve(&self, create: &WatchCreate) -> Result<Option<MemoryReservation>, EtcdError> {
+        self.subscription.check_limits()?;
+        let bytes = create.key.len() + create.range_end.len();
+        let memory = &self.caller.connection.memory;
+        (bytes > UNCHARGED_KEY_BYTES_MAX).then(|| memory.hold(bytes as u64)).transpose()
     }
 
     fn check_fence(&self) -> Result<(), EtcdError> {

@@ -9,6 +9,7 @@ use metastore_proto::etcdserverpb::request_op::Request;
 use metastore_proto::metastore::v1::{BatchDeleteRequest, BatchGetRequest, BatchPutRequest};
 use state::Revision;
 use state::outcome::{RangeOutcome, TxnResponse};
+use tonic::Code;
 
 use super::limits::{BATCH_KEYS_MAX, JOINED_REQUESTS};
 use super::lock_queue::op;
@@ -46,7 +47,7 @@ impl Api {
             let reply = self.put(caller, put).await?;
             Ok(KeyResult { revision: reply.header.revision, changed: 1 })
         });
-        Ok(self.one_by_one(join_in_groups(puts).await))
+        self.one_by_one(join_in_groups(puts).await)
     }
 
     pub async fn batch_delete(
@@ -71,7 +72,7 @@ impl Api {
             let reply = self.delete_range(caller, delete).await?;
             Ok(KeyResult { revision: reply.header.revision, changed: reply.outcome.deleted })
         });
-        Ok(self.one_by_one(join_in_groups(deletes).await))
+        self.one_by_one(join_in_groups(deletes).await)
     }
 
     /// Reads keys at one revision. Those that do not exist are missing in the answer.
@@ -109,11 +110,32 @@ impl Api {
         Ok(Reply { header, outcome: outcome.responses })
     }
 
-    fn one_by_one(&self, done: Vec<Result<KeyResult, EtcdError>>) -> Reply<BatchOutcome> {
+    fn one_by_one(
+        &self,
+        done: Vec<Result<KeyResult, EtcdError>>,
+    ) -> Result<Reply<BatchOutcome>, EtcdError> {
+        if let Some(error) = login_error(&done) {
+            return Err(error);
+        }
         let changed = done.iter().flatten().map(|key| key.changed).sum();
         let results = done.into_iter().map(|done| done.map(|key| key.revision)).collect();
-        Reply { header: self.header(), outcome: BatchOutcome { changed, results } }
+        Ok(Reply { header: self.header(), outcome: BatchOutcome { changed, results } })
     }
+}
+
+/// The error of the whole batch, if the caller must log in and nothing was written. Clients then log in and send it again.
+fn login_error(done: &[Result<KeyResult, EtcdError>]) -> Option<EtcdError> {
+    let mut found = None;
+    for result in done {
+        match *result.as_ref().err()? {
+            error @ (EtcdError::UserEmpty
+            | EtcdError::InvalidAuthToken
+            | EtcdError::AuthOldRevision) => found = Some(error),
+            error if error.row().0 == Code::InvalidArgument => {}
+            _ => return None,
+        }
+    }
+    found
 }
 
 /// Executes all requests at the same time, as `join_all` does for half the processor time: many answers come at once, and

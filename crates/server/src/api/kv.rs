@@ -7,11 +7,12 @@ use metastore_proto::etcdserverpb::{
 };
 use node::messages::Query;
 use prost::Message;
-use state::command::{Compact, Operation, Replay};
+use state::command::{Compact, Operation, Principal, Replay};
 use state::outcome::{DeleteOutcome, Outcome, PutOutcome, RangeOutcome, TxnOutcome, TxnResponse};
 
 use super::caller::RequestNotes;
 use super::limits::{BATCH_KEYS_MAX, TXN_OPS_FACTOR};
+use super::list_pace::{ListCost, has_scan};
 use super::validate::{self, TxnKind, TxnOpsMax};
 use crate::config::Limits;
 use crate::telemetry::metrics::METRICS;
@@ -125,12 +126,18 @@ impl Api {
     fn txn_ops_max(&self, caller: &Caller) -> TxnOpsMax {
         match caller.replay_revision {
             // The end of a lease, for example, may delete many keys at one revision.
-            Some(_) if self.store.is_following() => usize::MAX.into(),
+            Some(_) if self.store.is_following() && self.is_known(caller) => usize::MAX.into(),
             _ => {
                 let Limits { txn_ops: list, txn_total_ops, .. } = self.config().limits;
                 txn_total_ops.map_or(list.into(), |total| TxnOpsMax { list, total: total.get() })
             }
         }
+    }
+
+    /// Whether the caller is a user, or there are no users.
+    fn is_known(&self, caller: &Caller) -> bool {
+        !self.is_auth_enabled()
+            || matches!(self.identify_now(caller), Ok(Principal::Client(Some(_))))
     }
 
     /// Like [`Api::txn`], with another limit.
@@ -150,7 +157,7 @@ impl Api {
                 METRICS.refused("txn_ops");
             }
         })?;
-        let kind = validate::txn_kind(&txn);
+        let (kind, has_scan) = (validate::txn_kind(&txn), has_scan(&txn));
         if kind != TxnKind::Writes {
             if kind == TxnKind::Reads {
                 self.read_barrier(caller).await?;
@@ -158,11 +165,7 @@ impl Api {
             let txn = self.authorize(caller, txn).await?;
             let outcome = self.read_txn(&txn).await?;
             self.check_permission(&txn)?;
-            for response in &outcome.responses {
-                if let TxnResponse::Range(list) = response {
-                    self.pause_after(&txn, list).await;
-                }
-            }
+            self.pause_after(txn.principal(), ListCost::of_txn(&outcome, has_scan)).await?;
             count(&outcome);
             return Ok(Reply { header: self.header().at(outcome.revision), outcome });
         }
@@ -176,6 +179,13 @@ impl Api {
         match self.propose(caller, operation, request_bytes).await? {
             Reply { header, outcome: Outcome::Txn(outcome) } => {
                 count(&outcome);
+                let cost = ListCost::of_txn(&outcome, has_scan);
+                if cost.is_list()
+                    && let Ok(principal) = self.identify_now(caller)
+                {
+                    // It was executed, so the client gets the answer even if there is no memory for a pause.
+                    let _ = self.pause_after(&principal, cost).await;
+                }
                 Ok(Reply { header: header.at(outcome.revision), outcome })
             }
             Reply { outcome, .. } => mismatched(&outcome),

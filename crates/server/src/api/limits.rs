@@ -15,6 +15,9 @@ pub(crate) const WHOLE_LIST_BYTES: usize = 512 << 10;
 /// Charged for each request on top of its own bytes: what a task and its answer take.
 pub(super) const REQUEST_OVERHEAD_BYTES: u64 = 512;
 
+/// A connection that uses no more than this may always check the health and renew leases. Its buffers are much larger.
+pub(super) const LIVENESS_BYTES_MAX: u64 = 2 << 10;
+
 /// Levels of transactions inside transactions. A log entry nests one message deeper than the
 /// request, and both decoders stop at 100 messages, two per level: what is accepted here can be
 /// read back from the log.
@@ -106,7 +109,7 @@ pub(super) const LOCK_TASK_BYTES: usize = 4 << 10;
 pub(super) const LATE_LOCK_BYTES_MAX: usize = 32 << 20;
 
 /// A user counts as active for so many milliseconds after a request.
-pub(super) const USER_ACTIVE_MS: u64 = 500;
+pub(super) const USER_ACTIVE_MS: u32 = 500;
 /// A user may list at full speed what the allowed rate gives in this time.
 pub(super) const LIST_BURST: Duration = Duration::from_millis(50);
 /// The longest pause of a list, shorter than the timeouts of clients.

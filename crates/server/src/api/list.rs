@@ -9,7 +9,7 @@ use state::outcome::RangeOutcome;
 
 use super::authorize::Authorized;
 use super::limits::WHOLE_LIST_BYTES;
-use super::list_pace::ListPace;
+use super::list_pace::{ListCost, ListPace};
 use super::memory_budget::ResponseReservation;
 use super::threads::ReadThreads;
 use super::{Api, EtcdError};
@@ -40,21 +40,23 @@ impl Api {
     /// # Errors
     /// Memory is scarce, or other clients read their lists too slowly.
     pub fn hold_list(&self, list: &RangeOutcome) -> Result<Option<ResponseReservation>, EtcdError> {
-        let bytes = self.list_bytes(list)?;
+        self.hold_list_bytes(self.list_bytes(&list.kvs))
+    }
+
+    pub(super) fn hold_list_bytes(
+        &self,
+        bytes: u64,
+    ) -> Result<Option<ResponseReservation>, EtcdError> {
+        check_memory(bytes)?;
         (bytes > WHOLE_LIST_BYTES as u64).then(|| self.lists.hold(bytes)).transpose()
     }
 
     /// The memory that a list takes. With an engine that keeps all values in memory, it takes none of its own.
-    fn list_bytes(&self, list: &RangeOutcome) -> Result<u64, EtcdError> {
+    pub(super) fn list_bytes(&self, kvs: &[Bytes]) -> u64 {
         if self.store.keeps_values_resident() {
-            return Ok(0);
+            return 0;
         }
-        let bytes = list.kvs.iter().map(|kv| kv.len() as u64).sum();
-        if memory::is_scarce() && bytes > SCARCE_REQUEST_BYTES_MAX {
-            METRICS.refused("memory");
-            return Err(EtcdError::TooManyRequests);
-        }
-        Ok(bytes)
+        kvs.iter().map(|kv| kv.len() as u64).sum()
     }
 
     /// Holds the memory of a large answer, which has copies of all values, until it has been sent.
@@ -69,7 +71,8 @@ impl Api {
     pub(super) async fn list(&self, request: &Authorized<Range>) -> Result<List, EtcdError> {
         if !in_key_order(request.request()) {
             let mut totals = self.read(request).await?;
-            let bytes = self.list_bytes(&totals)?;
+            let bytes = self.list_bytes(&totals.kvs);
+            check_memory(bytes)?;
             let memory = (bytes > 0).then(|| self.lists.hold(bytes)).transpose()?;
             let kvs = std::mem::take(&mut totals.kvs).into_iter();
             let source = Source::Sorted { kvs, totals, _memory: memory };
@@ -85,12 +88,9 @@ impl Api {
     }
 
     pub(super) fn list_from(&self, cursor: RangeCursor, request: &Authorized<Range>) -> List {
-        let (source, pace) = (Source::Cursor(Some(Box::new(cursor))), self.list_pace(request));
+        let (source, pace) =
+            (Source::Cursor(Some(Box::new(cursor))), self.list_pace(request.principal()));
         List { header: self.header(), source, threads: self.readers.clone(), pace }
-    }
-
-    pub(super) fn list_pace<T>(&self, request: &Authorized<T>) -> Option<ListPace> {
-        self.list_paces.of(request.principal(), self.config().limits.user_list_rate?)
     }
 }
 
@@ -122,11 +122,20 @@ impl List {
         };
         let chunk = chunk?;
         if let Some(pace) = &self.pace {
-            pace.pause_after(&chunk.kvs).await;
+            pace.pause_after(ListCost::of_kvs(&chunk.kvs)).await?;
         }
         *place = Some(cursor);
         Ok(chunk)
     }
+}
+
+/// Refuses a large list while the memory of the process is scarce.
+fn check_memory(list_bytes: u64) -> Result<(), EtcdError> {
+    if list_bytes > SCARCE_REQUEST_BYTES_MAX && memory::is_scarce() {
+        METRICS.refused("memory");
+        return Err(EtcdError::TooManyRequests);
+    }
+    Ok(())
 }
 
 fn next_sorted(

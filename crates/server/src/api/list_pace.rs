@@ -4,41 +4,96 @@
 //! lists at full speed, and so does everybody without authentication.
 
 use std::convert::Infallible;
+use std::hash::{BuildHasher as _, RandomState};
 use std::num::NonZeroU64;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use quick_cache::sync::Cache;
-use state::command::Principal;
+use state::command::{Principal, Txn, TxnOperation};
+use state::mvcc::range::needs_whole_range;
+use state::outcome::{RangeOutcome, TxnOutcome, TxnResponse};
 use tokio::time::Instant;
 
 use super::limits::{
     LIST_BURST, LIST_KEY_BYTES, LIST_PAUSE_MAX, LISTING_USERS_MAX, UNPACED_LIST_BYTES,
     USER_ACTIVE_MS,
 };
+use super::memory_budget::ResponseMemory;
+use super::{Api, EtcdError};
 use crate::pace::Pace;
 
 /// The paces of all users.
 pub(super) struct ListPaces {
     by_user: Cache<String, Pace>,
-    /// A hash of the user of the last request; 0 before the first.
-    last_user: AtomicU64,
-    /// Several users are active until this time after `started`.
-    shared_until_ms: AtomicU64,
+    /// The last two different users, the later one first, as [`Activity`]. Races between threads change a pause at most.
+    last_users: [AtomicU64; 2],
+    hasher: foldhash::fast::FixedState,
     started: Instant,
+}
+
+/// The last request of a user.
+#[derive(Clone, Copy)]
+struct Activity {
+    /// A hash of the name; 0 before the first request.
+    user: u32,
+    /// Since the start. It wraps around after 49 days.
+    time_ms: u32,
 }
 
 /// The pace of one user.
 pub(super) struct ListPace {
-    pace: Pace,
+    paces: Arc<ListPaces>,
+    user: String,
     bytes_per_second: NonZeroU64,
+    /// Counts what a list holds during a pause; `None` if the engine keeps all values in memory anyway.
+    memory: Option<ResponseMemory>,
+}
+
+/// What was read for an answer.
+#[derive(Clone, Copy, Default)]
+pub(super) struct ListCost {
+    /// Of the key-values in the answer.
+    bytes: u64,
+    /// Including those that a filter or a limit has dropped.
+    keys: u64,
+}
+
+impl Api {
+    /// `None` if the lists of this principal never pause.
+    pub(super) fn list_pace(&self, principal: &Principal) -> Option<ListPace> {
+        let Principal::Client(Some(user)) = principal else { return None };
+        Some(ListPace {
+            bytes_per_second: self.config().limits.user_list_rate?,
+            paces: Arc::clone(&self.list_paces),
+            user: user.name.clone(),
+            memory: (!self.store.keeps_values_resident()).then(|| self.lists.clone()),
+        })
+    }
+
+    /// Pauses after an answer that was read at once. A list that is read in steps pauses between them.
+    pub(super) async fn pause_after(
+        &self,
+        principal: &Principal,
+        cost: ListCost,
+    ) -> Result<(), EtcdError> {
+        match cost.is_list().then(|| self.list_pace(principal)).flatten() {
+            Some(pace) => Box::pin(async move { pace.pause_after(cost).await }).await,
+            None => Ok(()),
+        }
+    }
 }
 
 impl Default for ListPaces {
     fn default() -> ListPaces {
-        let (by_user, started) = (Cache::new(LISTING_USERS_MAX), Instant::now());
-        ListPaces { by_user, last_user: 0.into(), shared_until_ms: 0.into(), started }
+        ListPaces {
+            by_user: Cache::new(LISTING_USERS_MAX),
+            last_users: Default::default(),
+            hasher: foldhash::fast::FixedState::with_seed(RandomState::new().hash_one(())),
+            started: Instant::now(),
+        }
     }
 }
 
@@ -46,62 +101,158 @@ impl ListPaces {
     /// Takes note of a request of any kind.
     pub(super) fn note_request(&self, principal: &Principal) {
         let Principal::Client(Some(user)) = principal else { return };
-        let hash =
-            user.name.bytes().fold(1_u64, |hash, byte| hash.wrapping_mul(257) ^ u64::from(byte));
-        if self.last_user.load(Ordering::Relaxed) != hash
-            && self.last_user.swap(hash, Ordering::Relaxed) != 0
-        {
-            self.shared_until_ms.store(self.now_ms() + USER_ACTIVE_MS, Ordering::Relaxed);
+        let (now, [latest, previous]) = (self.activity_now(&user.name), &self.last_users);
+        let last = latest.load(Ordering::Relaxed);
+        if Activity::decode(last).user != now.user {
+            previous.store(last, Ordering::Relaxed);
+        }
+        // The threads share this memory, so most requests only read it.
+        if last != now.encode() {
+            latest.store(now.encode(), Ordering::Relaxed);
         }
     }
 
-    /// `None` if a list that begins now runs at full speed.
-    pub(super) fn of(
-        &self,
-        principal: &Principal,
-        bytes_per_second: NonZeroU64,
-    ) -> Option<ListPace> {
-        let Principal::Client(Some(user)) = principal else { return None };
-        (self.now_ms() < self.shared_until_ms.load(Ordering::Relaxed)).then(|| {
-            let new = || Ok::<_, Infallible>(Pace::new(LIST_BURST, LIST_PAUSE_MAX));
-            let Ok(pace) = self.by_user.get_or_insert_with(&user.name, new);
-            ListPace { pace, bytes_per_second }
+    fn is_another_user_active(&self, name: &str) -> bool {
+        let now = self.activity_now(name);
+        self.last_users.iter().any(|last| {
+            let Activity { user, time_ms } = Activity::decode(last.load(Ordering::Relaxed));
+            user != 0 && user != now.user && now.time_ms.abs_diff(time_ms) < USER_ACTIVE_MS
         })
     }
 
-    fn now_ms(&self) -> u64 {
-        u64::try_from(self.started.elapsed().as_millis()).expect("runs for less than 2^64 ms")
+    #[expect(clippy::cast_possible_truncation, reason = "a hash, and a time that wraps around")]
+    fn activity_now(&self, name: &str) -> Activity {
+        let user = self.hasher.hash_one(name) as u32 | 1;
+        Activity { user, time_ms: self.started.elapsed().as_millis() as u32 }
+    }
+}
+
+impl Activity {
+    fn encode(self) -> u64 {
+        u64::from(self.user) << 32 | u64::from(self.time_ms)
+    }
+
+    #[expect(clippy::cast_possible_truncation, reason = "it takes the lower half")]
+    fn decode(bits: u64) -> Activity {
+        Activity { user: (bits >> 32) as u32, time_ms: bits as u32 }
     }
 }
 
 impl ListPace {
-    /// Pauses after these key-values were read, if the user has read too many.
-    pub(super) async fn pause_after(&self, kvs: &[Bytes]) {
-        let bytes: u64 = kvs.iter().map(|kv| kv.len() as u64 + LIST_KEY_BYTES).sum();
-        if bytes <= UNPACED_LIST_BYTES {
-            return;
+    /// Pauses if the user has read too much while another one was active.
+    ///
+    /// # Errors
+    /// There is no memory to keep the answer during the pause.
+    pub(super) async fn pause_after(&self, cost: ListCost) -> Result<(), EtcdError> {
+        if !cost.is_list() || !self.paces.is_another_user_active(&self.user) {
+            return Ok(());
         }
-        let pause = self.pace.add(Duration::from_micros(bytes * 1_000_000 / self.bytes_per_second));
+        let new = || Ok::<_, Infallible>(Pace::new(LIST_BURST, LIST_PAUSE_MAX));
+        let Ok(pace) = self.paces.by_user.get_or_insert_with(&self.user, new);
+        let pause = pace.add(Duration::from_micros(
+            cost.charged_bytes().saturating_mul(1_000_000) / self.bytes_per_second,
+        ));
         if !pause.is_zero() {
-            Box::pin(tokio::time::sleep(pause)).await;
+            let _held = self.memory.as_ref().map(|memory| memory.hold(cost.bytes)).transpose()?;
+            tokio::time::sleep(pause).await;
         }
+        Ok(())
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn lists_pause_only_while_another_user_is_active() {
-    let paces = ListPaces::default();
-    let seconds_to_list = async |name: &str, bytes| {
+impl ListCost {
+    pub(super) fn of_kvs(kvs: &[Bytes]) -> ListCost {
+        ListCost { bytes: kvs.iter().map(|kv| kv.len() as u64).sum(), keys: kvs.len() as u64 }
+    }
+
+    /// `is_scan`: the read has visited all keys of its range.
+    pub(super) fn of_range(range: &RangeOutcome, is_scan: bool) -> ListCost {
+        let cost = ListCost::of_kvs(&range.kvs);
+        if is_scan { ListCost { keys: range.count.unsigned_abs(), ..cost } } else { cost }
+    }
+
+    /// The sum of all reads, on all levels. If it [`has_scan`], all of them count as scans.
+    pub(super) fn of_txn(txn: &TxnOutcome, has_scan: bool) -> ListCost {
+        txn.responses.iter().fold(ListCost::default(), |sum, response| {
+            let ListCost { bytes, keys } = match response {
+                TxnResponse::Range(range) => ListCost::of_range(range, has_scan),
+                TxnResponse::Txn(nested) => ListCost::of_txn(nested, has_scan),
+                TxnResponse::Put(_) | TxnResponse::DeleteRange(_) => ListCost::default(),
+            };
+            ListCost { bytes: sum.bytes + bytes, keys: sum.keys + keys }
+        })
+    }
+
+    /// Whether it is more than a get.
+    pub(super) fn is_list(self) -> bool {
+        self.keys > 1 && self.charged_bytes() > UNPACED_LIST_BYTES
+    }
+
+    fn charged_bytes(self) -> u64 {
+        self.bytes + self.keys * LIST_KEY_BYTES
+    }
+}
+
+/// Whether a read on any level visits all keys of its range.
+pub(super) fn has_scan(txn: &Txn) -> bool {
+    txn.success.iter().chain(&txn.failure).any(|op| match &op.operation {
+        Some(TxnOperation::Range(range)) => needs_whole_range(range),
+        Some(TxnOperation::Txn(nested)) => has_scan(nested),
+        Some(TxnOperation::Put(_) | TxnOperation::DeleteRange(_)) | None => false,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Sends a request as this user, and returns the pace of its list: 100,000 bytes per second.
+    fn begin(paces: &Arc<ListPaces>, name: &str) -> ListPace {
         let user = state::command::User { name: name.to_owned(), auth_revision: 1 };
-        let (principal, begun) = (Principal::Client(Some(user)), Instant::now());
-        paces.note_request(&principal);
-        if let Some(pace) = paces.of(&principal, NonZeroU64::new(100_000).expect("not zero")) {
-            pace.pause_after(&[vec![0; bytes].into()]).await;
-        }
+        paces.note_request(&Principal::Client(Some(user)));
+        let bytes_per_second = NonZeroU64::new(100_000).expect("not zero");
+        ListPace { paces: Arc::clone(paces), user: name.to_owned(), bytes_per_second, memory: None }
+    }
+
+    const LIST: ListCost = ListCost { bytes: 350_000, keys: 2 };
+
+    async fn pause_s(pace: &ListPace) -> u64 {
+        let begun = Instant::now();
+        pace.pause_after(LIST).await.expect("it needs no memory");
         begun.elapsed().as_secs()
-    };
-    assert_eq!(seconds_to_list("ada", 350_000).await, 0);
-    assert_eq!(seconds_to_list("bob", 100).await, 0);
-    assert_eq!(seconds_to_list("ada", 350_000).await, 3);
-    assert_eq!(seconds_to_list("ada", 350_000).await, 0, "bob is gone");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_list_pauses_only_while_another_user_is_active() {
+        let paces = Arc::default();
+        let list = begin(&paces, "ada");
+        assert_eq!(pause_s(&list).await, 0);
+        begin(&paces, "bob");
+        assert_eq!(pause_s(&list).await, 3);
+        assert_eq!(pause_s(&list).await, 0, "bob is gone");
+        assert_eq!(pause_s(&begin(&paces, "ada")).await, 0, "his request was long ago");
+        begin(&paces, "bob");
+        assert_eq!(pause_s(&begin(&paces, "ada")).await, 3);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_paused_list_counts_as_memory() {
+        let (paces, memory) = (Arc::default(), ResponseMemory::new(1000));
+        let list = ListPace { memory: Some(memory.clone()), ..begin(&paces, "ada") };
+        begin(&paces, "bob");
+        let paused = tokio::join!(biased; list.pause_after(LIST), list.pause_after(LIST));
+        assert_eq!(paused, (Ok(()), Err(EtcdError::TooManyRequests)));
+        assert_eq!(memory.bytes(), 0);
+    }
+
+    #[test]
+    fn dropped_keys_and_nested_reads_count() {
+        let txn =
+            |responses| TxnOutcome { revision: state::Revision(1), succeeded: true, responses };
+        let read = |count| TxnResponse::Range(RangeOutcome { count, ..Default::default() });
+        let is_list = |responses| ListCost::of_txn(&txn(responses), true).is_list();
+        assert!(!is_list(vec![read(1)]));
+        assert!(is_list((0..1000).map(|_| read(1)).collect()), "a batch");
+        assert!(is_list(vec![TxnResponse::Txn(txn(vec![read(1000)]))]));
+    }
 }

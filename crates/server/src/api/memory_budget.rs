@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::error::EtcdError;
-use super::limits::{IN_FLIGHT_BYTES_MAX, REQUEST_OVERHEAD_BYTES};
+use super::limits::{IN_FLIGHT_BYTES_MAX, LIVENESS_BYTES_MAX, REQUEST_OVERHEAD_BYTES};
 use crate::config::{Limits, RECOMMENDED_REQUEST_BYTES};
 use crate::limits::SCARCE_REQUEST_BYTES_MAX;
 use crate::memory;
@@ -76,6 +76,14 @@ struct Account {
 pub struct MemoryReservation {
     accounts: Arc<Accounts>,
     bytes: u64,
+    priority: Priority,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Priority {
+    Normal,
+    /// A health check or a stream of keep-alives. It gets a little memory even if other connections have used up theirs.
+    Liveness,
 }
 
 /// A message of a stream that has not been sent. Its bytes are released when it is dropped.
@@ -203,8 +211,14 @@ impl MemoryBudget {
     /// # Errors
     /// [`EtcdError::TooManyRequests`] if too much is in flight.
     pub fn take(&self) -> Result<MemoryReservation, EtcdError> {
+        self.take_with(Priority::Normal)
+    }
+
+    /// Like [`MemoryBudget::take`].
+    pub fn take_with(&self, priority: Priority) -> Result<MemoryReservation, EtcdError> {
         self.0.member.requests.fetch_add(1, Ordering::Relaxed);
-        let mut reservation = MemoryReservation { accounts: Arc::clone(&self.0), bytes: 0 };
+        let mut reservation =
+            MemoryReservation { accounts: Arc::clone(&self.0), bytes: 0, priority };
         reservation.charge(REQUEST_OVERHEAD_BYTES)?;
         Ok(reservation)
     }
@@ -214,7 +228,11 @@ impl MemoryBudget {
     /// # Errors
     /// [`EtcdError::TooManyRequests`] if too much is in flight.
     pub fn hold(&self, bytes: u64) -> Result<MemoryReservation, EtcdError> {
-        let mut reservation = MemoryReservation { accounts: Arc::clone(&self.0), bytes: 0 };
+        let mut reservation = MemoryReservation {
+            accounts: Arc::clone(&self.0),
+            bytes: 0,
+            priority: Priority::Normal,
+        };
         reservation.charge(bytes)?;
         Ok(reservation)
     }
@@ -281,6 +299,9 @@ impl MemoryReservation {
         // Twenty addresses that take all they can leave nothing. Who needs little gets an eighth on top.
         let is_modest = of_address <= member.bytes_max / 1024;
         if is_modest && of_all <= member.bytes_max + member.bytes_max / 8 {
+            return true;
+        }
+        if self.priority == Priority::Liveness && of_connection <= LIVENESS_BYTES_MAX {
             return true;
         }
         // What is free for this address is half of the difference, because it leaves as much to the others.
@@ -354,6 +375,18 @@ mod tests {
         let third = request(&memory).expect("room again");
         drop((second, third));
         assert_eq!((memory.taken_bytes(), memory.requests()), (0, 4));
+    }
+
+    #[test]
+    fn a_connection_keeps_its_leases_alive_although_its_address_has_no_memory_left() {
+        let (member, address) = (budget(1 << 20), AddressBytes::default());
+        let connection = || member.for_connection(address.clone());
+        let flood: Vec<_> = std::iter::from_fn(|| connection().take().ok()).collect();
+        assert!(flood.len() > 100);
+        let other = connection();
+        let streams: Vec<_> =
+            std::iter::from_fn(|| other.take_with(Priority::Liveness).ok()).collect();
+        assert_eq!(streams.len() as u64, LIVENESS_BYTES_MAX / REQUEST_OVERHEAD_BYTES);
     }
 
     #[test]

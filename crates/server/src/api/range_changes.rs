@@ -27,11 +27,11 @@ impl RangeChanges {
         Ok(RangeChanges { queue, hub, request_id })
     }
 
-    /// Returns once at the start, and then after changes. Every change is followed by a return, but one return may stand for
+    /// Returns once at the start, and then after changes of the keys or of permissions. Every change is followed by a return, but one return may stand for
     /// several changes.
     pub(super) async fn next(&mut self) -> Result<(), EtcdError> {
         let input = poll_fn(|context| self.queue.poll_pop(context)).await;
-        if let StreamInput::Lagged { .. } = input {
+        if let Some(StreamInput::Lagged { .. }) = input {
             self.request_id.0 += 1;
             let (stream, request_id) = (self.hub.stream(), self.request_id);
             self.hub.send(HubInput::Rejoin { stream, request_id })?;

@@ -30,6 +30,8 @@ const LARGE_QUOTA_BYTES: u64 = 8 * 1024 * 1024 * 1024;
 const PROGRESS_INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// etcd's value when the flag is zero.
 const PROGRESS_INTERVAL_DEFAULT: Duration = Duration::from_secs(600);
+/// The value when the flag is zero: without checks, the version would stay low after a cancelled downgrade.
+const DOWNGRADE_CHECK: Duration = Duration::from_secs(5);
 /// The longest duration of Go: 292 years.
 const PERIOD_SECONDS_MAX: u64 = i64::MAX.unsigned_abs() / 1_000_000_000;
 /// A lost leader must be noticed within this.
@@ -96,7 +98,7 @@ pub(super) fn build(mut settings: Settings) -> Result<Loaded, InvalidConfig> {
         adopt_etcd_data: path(&settings, "adopt-etcd-data"),
         rebuild: settings.switch("rebuild"),
         comparisons: comparisons(&settings),
-        downgrade_check: positive(&settings, "downgrade-check-time"),
+        downgrade_check: positive(&settings, "downgrade-check-time").unwrap_or(DOWNGRADE_CHECK),
         log: log_files(&mut settings)?,
         limits: limits(&mut settings)?,
         auto_compaction: auto_compaction(&settings)?,

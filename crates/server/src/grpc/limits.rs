@@ -50,8 +50,14 @@ pub const WATCH_OUTBOX_RESPONSES: usize = 1024;
 /// [`WATCH_OUTBOX_BYTES`], and the thread serves others after some 50 µs.
 pub const WATCH_REQUESTS_TOGETHER: usize = 64;
 
+/// Keep-alives of one stream that are renewed together if they have arrived. The thread serves others after some 200 µs.
+pub const KEEP_ALIVES_TOGETHER: usize = 256;
+
+/// Charged for each of them: its future and its query.
+pub const KEEP_ALIVE_BYTES: u64 = 1 << 10;
+
 /// Bytes in front of each message: whether it is compressed, and its length.
 pub const PREFIX_BYTES: usize = 5;
 
-/// A request of up to so many bytes cannot have too many parts: each takes two bytes at least.
+/// A request of up to so many bytes cannot have too many fields: each takes two bytes at least.
 pub(super) const UNCOUNTED_REQUEST_BYTES: usize = 32 << 10;

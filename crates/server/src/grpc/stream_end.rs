@@ -70,7 +70,10 @@ impl LeaderLoss {
         let tokens = Arc::new(Mutex::new(children(&shutdown)));
         let loss = LeaderLoss { shutdown, tokens };
         let (watching, closed) = (loss.clone().run(api), loss.shutdown.closed.clone());
-        tokio::spawn(async move { closed.run_until_cancelled(watching).await });
+        tokio::spawn(crate::supervised::vital(
+            "leader-loss",
+            closed.run_until_cancelled_owned(watching),
+        ));
         loss
     }
 

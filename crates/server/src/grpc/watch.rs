@@ -143,8 +143,9 @@ fn watch_request(request: RequestUnion) -> WatchRequest {
     match request {
         RequestUnion::CreateRequest(create) => WatchRequest::Create(
             WatchCreate {
-                key: create.key,
-                range_end: create.range_end,
+                // A part of the message would keep all of it in memory, for as long as the watcher lives.
+                key: Bytes::copy_from_slice(&create.key),
+                range_end: Bytes::copy_from_slice(&create.range_end),
                 start_revision: create.start_revision,
                 progress_notify: create.progress_notify,
                 prev_kv: create.prev_kv,
@@ -157,4 +158,13 @@ fn watch_request(request: RequestUnion) -> WatchRequest {
         RequestUnion::CancelRequest(cancel) => WatchRequest::Cancel { watch_id: cancel.watch_id },
         RequestUnion::ProgressRequest(_) => WatchRequest::Progress,
     }
+}
+
+#[test]
+fn a_watcher_does_not_keep_its_message_in_memory() {
+    let message = Bytes::from(vec![b'k'; 1000]);
+    let (key, range_end) = (message.slice(..1), message.slice(..2));
+    let create = pb::WatchCreateRequest { key, range_end, ..Default::default() };
+    let _watcher = watch_request(RequestUnion::CreateRequest(create));
+    assert!(message.is_unique());
 }

@@ -70,13 +70,9 @@ impl Frontend {
             let run = move || {
                 if let Some((listeners, dispatcher)) = accepting {
                     for (endpoint, (bound, slots)) in listeners.into_iter().enumerate() {
-                        runtime.spawn(accept(
-                            bound,
-                            endpoint,
-                            slots,
-                            dispatcher.clone(),
-                            draining.clone(),
-                        ));
+                        let accepting =
+                            accept(bound, endpoint, slots, dispatcher.clone(), draining.clone());
+                        runtime.spawn(crate::supervised::vital("accept", accepting));
                     }
                 }
                 serve(runtime, &servers, connections);

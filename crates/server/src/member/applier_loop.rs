@@ -193,6 +193,11 @@ impl ApplierLoop {
             let old = std::mem::replace(&mut self.tables, Arc::clone(tables));
             table_changes::log(&old, &self.tables);
             self.publish_members();
+            let auth = &self.tables.auth;
+            if (old.auth.is_enabled, old.auth.revision) != (auth.is_enabled, auth.revision) {
+                self.outputs.streams.permissions_changed(self.outputs.pending.batcher());
+                self.outputs.pending.send_replies();
+            }
         }
         Ok(())
     }

@@ -18,7 +18,7 @@ pub fn correction(handle: &MemberHandle) -> Option<Operation> {
 
 /// Corrects the version at the interval of `--downgrade-check-time` while this member leads.
 pub async fn run(handle: MemberHandle, draining: CancellationToken) {
-    let Some(interval) = handle.config().downgrade_check else { return };
+    let interval = handle.config().downgrade_check;
     while draining.run_until_cancelled(tokio::time::sleep(interval)).await.is_some() {
         if let Some(correction) = correction(&handle).filter(|_| handle.leads()) {
             // After a failure, the next check proposes it again.
@@ -34,7 +34,7 @@ async fn the_version_follows_a_downgrade_and_its_cancellation() {
     use state::command::Downgrade;
 
     let member = crate::test_member::TestMember::with(|config| {
-        config.downgrade_check = Some(Duration::from_millis(1));
+        config.downgrade_check = Duration::from_millis(1);
     })
     .await;
     tokio::spawn(run(member.handle.clone(), member.shutdown.draining.clone()));

@@ -27,7 +27,7 @@ impl FanOut {
     /// Starts a task on the current thread, which ends when the result is dropped.
     pub(super) fn start() -> FanOut {
         let (large, mut waiting) = mpsc::unbounded_channel::<Vec<Waker>>();
-        tokio::spawn(async move {
+        tokio::spawn(crate::supervised::vital("fan-out", async move {
             while let Some(mut streams) = waiting.recv().await {
                 while let Ok(more) = waiting.try_recv() {
                     streams.extend(more);
@@ -39,7 +39,7 @@ impl FanOut {
                 tokio::time::sleep(FAN_OUT_PAUSE_MAX.min(FAN_OUT_PAUSE_FACTOR * begun.elapsed()))
                     .await;
             }
-        });
+        }));
         FanOut { large }
     }
 

@@ -30,7 +30,7 @@ impl LogReader {
     /// The thread cannot be started.
     pub fn start(log: LogDir, core: CoreSender) -> io::Result<LogReader> {
         let (ranges, orders) = mpsc::channel::<LogRange>();
-        background::spawn("log-reader", move || {
+        let run = move || {
             let mut last: Option<LastSegment> = None;
             while let Ok(range) = orders.recv() {
                 let newest = range.segments.last().copied();
@@ -43,7 +43,8 @@ impl LogReader {
                 // The core thread may have ended.
                 let _ = core.send(CoreInput::Consensus([input].into()));
             }
-        })?;
+        };
+        background::spawn("log-reader", || crate::supervised::vital_thread("log-reader", run))?;
         Ok(LogReader(ranges))
     }
 

@@ -115,12 +115,12 @@ pub fn start_reply_task() {
         .with(|route| route.set(ReplyRoute { thread, task }))
         .expect("a thread has one reply task");
     let fan_out = FanOut::start();
-    tokio::spawn(async move {
+    tokio::spawn(crate::supervised::vital("replies", async move {
         while let Some(ReplyBatch { replies, watch_streams }) = batches.recv().await {
             replies.into_iter().for_each(AnyReply::send);
             fan_out.wake(watch_streams);
         }
-    });
+    }));
 }
 
 /// A reply and the request that it belongs to.

@@ -42,6 +42,8 @@ struct Waiting {
     events_bytes: usize,
     /// The task of the stream, if it waits for an input.
     task: Option<Waker>,
+    /// Users or roles have changed, and the stream has not been told.
+    has_new_permissions: bool,
 }
 
 #[derive(Debug)]
@@ -98,8 +100,8 @@ impl WatchQueue {
         }
     }
 
-    /// The next input. If there is none, the task is woken when one arrives.
-    pub fn poll_pop(&self, context: &mut Context<'_>) -> Poll<StreamInput> {
+    /// The next input, or `None` after a change of users or roles. If there is neither, the task is woken for the next one.
+    pub fn poll_pop(&self, context: &mut Context<'_>) -> Poll<Option<StreamInput>> {
         let mut waiting = self.waiting();
         if let Some(Queued { input, events_bytes, timed_since }) = waiting.inputs.pop_front() {
             waiting.events_bytes -= events_bytes;
@@ -107,7 +109,10 @@ impl WatchQueue {
             if let Some(since) = timed_since {
                 METRICS.data.watch_delay.observe(since.elapsed().as_secs_f64());
             }
-            return Poll::Ready(input);
+            return Poll::Ready(Some(input));
+        }
+        if std::mem::take(&mut waiting.has_new_permissions) {
+            return Poll::Ready(None);
         }
         match &mut waiting.task {
             Some(task) => task.clone_from(context.waker()),
@@ -181,6 +186,15 @@ impl WatchQueues {
     /// A turn begins, at this time if it applies commands.
     pub fn begin_turn(&mut self, now: Option<Instant>) {
         self.timed.turn = now;
+    }
+
+    /// Wakes all streams, so that they end the watchers that are no longer permitted.
+    pub fn permissions_changed(&self, batcher: &mut ReplyBatcher) {
+        for queue in self.queues.values() {
+            let mut waiting = queue.waiting();
+            waiting.has_new_permissions = true;
+            queue.wake(waiting, batcher);
+        }
     }
 
     /// Updates the metrics.
@@ -334,7 +348,7 @@ mod tests {
         fn pop(&self) -> Option<StreamInput> {
             let waker = Waker::from(Arc::clone(&self.woken));
             match self.queue.poll_pop(&mut Context::from_waker(&waker)) {
-                Poll::Ready(input) => Some(input),
+                Poll::Ready(input) => input,
                 Poll::Pending => None,
             }
         }

@@ -100,7 +100,7 @@ impl Link {
             };
             let closed = closed.clone();
             peers.0.runtime.spawn(async move {
-                closed.run_until_cancelled(task.run()).await;
+                crate::supervised::vital("peer", closed.run_until_cancelled(task.run())).await;
             });
             Lane { queue, state }
         };

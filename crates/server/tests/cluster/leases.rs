@@ -16,10 +16,12 @@ use futures_util::future::try_join_all;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::lease_client::LeaseClient;
+use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use sim::checks::Violation;
 use sim::checks::leases::{LeasePromises, Promise};
 use state::LeaseId;
 use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio_stream::StreamExt as _;
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 
@@ -244,4 +246,28 @@ fn the_remaining_time_of_a_lease_survives_many_leaders() {
     });
     let lifetime_s = begun.elapsed().as_secs() + remaining_s;
     assert!((TTL_S - 1..=TTL_S + 5).contains(&lifetime_s), "it lives for {lifetime_s} s");
+}
+
+#[test]
+fn the_keep_alives_of_one_stream_share_entries_of_the_log() {
+    const LEASES: i64 = 200;
+    let cluster = Cluster::start(Settings { election_ms: 1000, ..Settings::quick() });
+    let leader = cluster.wait_for_leader();
+    block_on(async {
+        let mut leases = LeaseClient::new(cluster.channel(leader));
+        for id in 1..=LEASES {
+            leases.lease_grant(pb::LeaseGrantRequest { ttl: 600 + id, id }).await.expect("a lease");
+        }
+        let mut maintenance = MaintenanceClient::new(cluster.channel(leader));
+        let mut index = async || {
+            maintenance.status(pb::StatusRequest {}).await.expect("a status").get_ref().raft_index
+        };
+        let before = index().await;
+        let requests = tokio_stream::iter(1..=LEASES).map(|id| pb::LeaseKeepAliveRequest { id });
+        let answers = leases.lease_keep_alive(requests).await.expect("a stream").into_inner();
+        let ttls: Vec<i64> = answers.map(|answer| answer.expect("renewed").ttl).collect().await;
+        assert_eq!(ttls, Vec::from_iter(601..=600 + LEASES));
+        let entries = index().await - before;
+        assert!(entries < LEASES.unsigned_abs() / 4, "{entries} entries");
+    });
 }

@@ -131,8 +131,9 @@ pub fn is_filtered(query: &Range) -> bool {
         || query.max_create_revision != 0
 }
 
-/// Without an explicit order the limit applies *before* the sort, as in etcd.
-fn needs_whole_range(query: &Range) -> bool {
+/// Whether a read visits all keys of its range, whatever its limit. Without an explicit order the limit applies *before* the
+/// sort, as in etcd.
+pub fn needs_whole_range(query: &Range) -> bool {
     (query.sort_order != sort_order::NONE && !in_key_order(query)) || is_filtered(query)
 }
 

@@ -138,18 +138,21 @@ impl WatchStream {
 
     /// Handles a request of the client and writes the answer into `out`. To keep the outbox bounded, the
     /// task must not read requests while it is full.
+    ///
+    /// Returns the id of the watcher, if it has created one.
     pub fn request(
         &mut self,
         request: WatchRequest,
         history: &dyn History,
         permission: &dyn ReadPermission,
         out: &mut Outbox,
-    ) {
+    ) -> Option<i64> {
         match request {
             WatchRequest::Create(create) => match self.create(&create, history, permission) {
                 Ok(CreatedWatcher { watch_id, revision }) => {
                     let created = Control { watch_id, created: true, ..Control::default() };
                     self.control(created, revision, out);
+                    return Some(watch_id);
                 }
                 Err(reason) => {
                     let refused = Control {
@@ -165,6 +168,7 @@ impl WatchStream {
             WatchRequest::Cancel { watch_id } => self.end_watcher(watch_id, "", history, out),
             WatchRequest::Progress => self.request_progress(history),
         }
+        None
     }
 
     fn create(

@@ -235,7 +235,7 @@ impl Watchers {
         let before = std::mem::replace(&mut watcher.state, state);
         match before {
             WatcherState::Behind { next } => {
-                drop(self.behind.remove(&BehindWatcher { next, slot }))
+                self.behind.remove(&BehindWatcher { next, slot });
             }
             WatcherState::Live { .. } => self.live_count -= 1,
             WatcherState::Compacted => unreachable!("a compacted watcher does not come back"),
@@ -251,7 +251,7 @@ impl Watchers {
         let watcher = self.slots[slot as usize].as_ref().expect("the watcher exists");
         match watcher.state {
             WatcherState::Behind { next } => {
-                drop(self.behind.remove(&BehindWatcher { next, slot }))
+                self.behind.remove(&BehindWatcher { next, slot });
             }
             WatcherState::Live { .. } => self.live_count -= 1,
             WatcherState::Compacted => return None,

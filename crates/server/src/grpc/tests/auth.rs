@@ -9,6 +9,8 @@ use metastore_proto::etcdserverpb::watch_client::WatchClient;
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
 use metastore_proto::grpc::health::v1::HealthCheckRequest;
 use metastore_proto::grpc::health::v1::health_client::HealthClient;
+use metastore_proto::metastore::v1::BatchPutRequest;
+use metastore_proto::metastore::v1::batch_client::BatchClient;
 use tonic::metadata::MetadataValue;
 
 use super::*;
@@ -156,13 +158,13 @@ async fn watchers_end_with_the_permission() {
         range_end: "c".into(),
     };
     auth.role_revoke_permission(with(&root, revoke)).await.expect("revoked");
+    let canceled = tokio::time::timeout(child::PATIENCE, next()).await.expect("without an event");
+    assert_eq!((canceled.watch_id, canceled.canceled, canceled.events.len()), (2, true, 0));
     let mut kv = KvClient::new(member.channel().await);
     for key in ["b", "a"] {
         let put = pb::PutRequest { key: key.into(), ..Default::default() };
         kv.put(with(&root, put)).await.expect("root may do everything");
     }
-    let canceled = next().await;
-    assert_eq!((canceled.watch_id, canceled.canceled, canceled.events.len()), (2, true, 0));
     let event = next().await;
     assert_eq!((event.watch_id, event.events.len()), (1, 1), "the other one goes on");
 }
@@ -222,4 +224,14 @@ async fn a_forbidden_write_does_not_enter_the_log() {
     let put = pb::PutRequest { key: "a".into(), ..Default::default() };
     assert_eq!(refused(kv.put(put).await), is(EtcdError::UserEmpty));
     assert_eq!(member.handle.status().applied, applied);
+}
+
+#[tokio::test]
+async fn a_batch_with_an_old_token_fails_as_a_whole() {
+    let (member, _) = member_with_users().await;
+    let mut batches = BatchClient::new(member.channel().await);
+    let batch = BatchPutRequest { puts: vec![put("a", "1"), put("", "2")], atomic: false };
+    let answer = batches.batch_put(with("old", batch.clone())).await;
+    assert_eq!(refused(answer), is(EtcdError::InvalidAuthToken));
+    assert_eq!(refused(batches.batch_put(batch).await), is(EtcdError::UserEmpty));
 }

@@ -212,16 +212,29 @@ async fn a_watcher_that_does_not_read_holds_nobody_up_and_loses_nothing() {
 }
 
 #[tokio::test]
-async fn large_keys_of_watchers_are_limited() {
+async fn large_keys_of_watchers_are_limited_until_they_are_cancelled() {
     let member = TestMember::start().await;
     let mut watching = Watching::begin(member.channel().await).await;
     let key = bytes::Bytes::from(vec![b'k'; 3 << 19]);
+    let create = watch(pb::WatchCreateRequest { key, ..Default::default() });
+    for watch_id in 0..200 {
+        let cancel = pb::WatchCancelRequest { watch_id };
+        let request_union = Some(pb::watch_request::RequestUnion::CancelRequest(cancel));
+        watching.send(create.clone()).await;
+        assert!(!watching.next().await.expect("created").canceled);
+        watching.send(pb::WatchRequest { request_union }).await;
+        assert!(watching.next().await.expect("cancelled").canceled);
+    }
     let refused_at = async {
         for count in 0..200 {
-            let create = pb::WatchCreateRequest { key: key.clone(), ..Default::default() };
-            watching.send(watch(create)).await;
-            if let Err(status) = watching.next().await {
-                assert_eq!(refused::<()>(Err(status)), is(EtcdError::TooManyRequests));
+            watching.send(create.clone()).await;
+            let reason = match watching.next().await {
+                Ok(response) => response.cancel_reason,
+                // There is not even memory to read the request.
+                Err(status) => status.message().to_owned(),
+            };
+            if !reason.is_empty() {
+                assert!(reason.ends_with(EtcdError::TooManyRequests.text()), "{reason}");
                 return count;
             }
         }
