@@ -39,8 +39,10 @@ const STREAMS: usize = 10_000;
 const STREAMS_PER_CONNECTION: usize = 1000;
 /// A little less than is allowed.
 const HEADER_BYTES: usize = 60_000;
-/// The time in which the server opens or closes thousands of connections. Without it, the run "alone" would measure the latter.
+/// The time in which the server opens or closes thousands of connections.
 const SETTLE: Duration = Duration::from_secs(1);
+/// The longest wait for an idle server, in such times.
+const SETTLE_COUNT_MAX: u32 = 60;
 /// How often a thread looks whether it should end.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -123,9 +125,10 @@ pub(super) async fn measure(
             let beside_us = loaded.paced(pace).run().await?.p99_us();
             held_mib = held_mib.max(resident_mib(&loaded.server)? - before_mib);
             attack.stop()?;
-            tokio::time::sleep(SETTLE).await;
+            wait_until_idle(loaded).await?;
             let after_us = alone_us(loaded, pace).await?;
-            ratios.push(beside_us / before_us.midpoint(after_us));
+            // The lower one: a disturbed run alone must not excuse the attack.
+            ratios.push(beside_us / before_us.min(after_us));
             before_us = after_us;
         }
         let what = format!("p99 of {} put/s beside {}", options.rate, kind.name());
@@ -137,6 +140,18 @@ pub(super) async fn measure(
         };
         let what = format!("memory for {}", kind.name());
         report.add(&Row::at_most(&what, held_mib, mib_max, " MiB", "maximum"))?;
+    }
+    Ok(())
+}
+
+/// Waits until the server has closed the connections of an attack. Otherwise the run "alone" would measure that.
+async fn wait_until_idle(loaded: &Loaded) -> Result<()> {
+    for _ in 0..SETTLE_COUNT_MAX {
+        let before = loaded.server.processor_time()?;
+        tokio::time::sleep(SETTLE).await;
+        if loaded.server.processor_time()?.saturating_sub(before) < SETTLE / 10 {
+            break;
+        }
     }
     Ok(())
 }
