@@ -37,6 +37,7 @@ pub mod authority;
 mod bind;
 mod coalescing;
 mod connection;
+mod handshakes;
 mod opening;
 pub mod requests;
 mod shares;

@@ -32,6 +32,7 @@ use tower::ServiceExt;
 
 use super::authority::AuthorityRewriter;
 use super::coalescing::CoalescingWriter;
+use super::handshakes::HandshakeThreads;
 use super::opening::OpenedSocket;
 use super::requests::{MeasuredBody, RequestMeasurement};
 use super::slots::ConnectionSlot;
@@ -81,11 +82,18 @@ struct Opened {
     member: Option<MemberCertificate>,
 }
 
+/// TLS of an endpoint.
+#[derive(Clone)]
+pub(super) struct Tls {
+    pub(super) acceptor: ServerTls,
+    pub(super) threads: HandshakeThreads,
+}
+
 /// Serves connections. Cheap to clone: each connection has its own.
 #[derive(Clone)]
 pub(super) struct Server {
     routes: Routes,
-    tls: Option<ServerTls>,
+    tls: Option<Tls>,
     shutdown: Shutdown,
     grace: Duration,
     protocols: Builder<TokioExecutor>,
@@ -97,7 +105,7 @@ pub(super) struct Server {
 impl Server {
     pub(super) fn new(
         routes: Routes,
-        tls: Option<ServerTls>,
+        tls: Option<Tls>,
         shutdown: Shutdown,
         settings: &ListenSettings,
         memory: MemoryBudget,
@@ -155,11 +163,12 @@ impl Server {
     /// Waits for the handshake of TLS, if the endpoint has it, and until the client has begun its protocol.
     async fn open(&self, socket: PlainSocket, address: RemoteAddress) -> Option<Opened> {
         readable(&socket).await.ok()?;
-        let Some(tls) = &self.tls else {
+        let Some(Tls { acceptor, threads }) = self.tls.clone() else {
             let socket = OpenedSocket::open(Either::Left(socket)).await.ok()?;
             return Some(Opened { socket, certificate: None, member: None });
         };
-        let handshake = tokio::time::timeout(TLS_HANDSHAKE_MAX, tls.accept(socket, address.ip()));
+        let handshake = threads.run(async move { acceptor.accept(socket, address.ip()).await });
+        let handshake = tokio::time::timeout(TLS_HANDSHAKE_MAX, handshake);
         match handshake.await.unwrap_or_else(|late| Err(late.into())) {
             Ok(Accepted { stream, user, member }) => {
                 let socket = OpenedSocket::open(Either::Right(Box::new(stream))).await.ok()?;

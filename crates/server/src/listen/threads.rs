@@ -10,7 +10,8 @@ use tokio::sync::mpsc;
 use tokio_util::either::Either;
 
 use super::accept::{AcceptedConnection, Dispatcher, Socket, accept};
-use super::connection::{PlainSocket, Server};
+use super::connection::{PlainSocket, Server, Tls};
+use super::handshakes::HandshakeThreads;
 use super::shares::ConnectionLimits;
 use super::slots::ConnectionSlots;
 use super::{Bound, Endpoint, ListenSettings};
@@ -42,12 +43,17 @@ impl Frontend {
         assert!(settings.threads > 0, "no thread would serve");
         let memory = MemoryBudget::new(settings.memory);
         let limits = ConnectionLimits::new(&endpoints, settings);
+        let has_tls = endpoints.iter().any(|endpoint| endpoint.tls.is_some());
+        let handshakes = has_tls.then(|| HandshakeThreads::start(settings.threads)).transpose()?;
         let (listeners, servers): (Vec<(Bound, ConnectionSlots)>, Vec<_>) = endpoints
             .into_iter()
             .zip(limits.iter())
             .map(|(Endpoint { bound, routes, tls }, limits)| {
                 let (shutdown, memory) = (shutdown.clone(), memory.clone());
                 let sources = limits.sources.clone();
+                let tls = tls
+                    .zip(handshakes.clone())
+                    .map(|(acceptor, threads)| Tls { acceptor, threads });
                 let server = Server::new(routes, tls, shutdown, settings, memory, sources);
                 ((bound, limits.slots.clone()), server)
             })
