@@ -216,7 +216,7 @@ impl Subject {
         let range = pb::RangeRequest { limit: LIST_KEYS, ..all_keys(&data) };
         // On a thread of their own, so that the other client does not wait for them.
         let others = std::thread::spawn(move || {
-            // Real ones have processors of their own. On Linux, this affects only the thread.
+            // Real clients run on other machines. On Linux, this affects only the thread.
             #[cfg(target_os = "linux")]
             rustix::process::nice(10)?;
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

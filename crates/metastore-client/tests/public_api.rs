@@ -49,7 +49,7 @@ fn public_items(text: &str) -> Vec<String> {
     let lines = code.lines().map(str::trim_end);
     // Comments, most attributes, and the bodies of macros.
     let is_item = |line: &&str| {
-        let is_other = line.trim_start().starts_with(['/', '#']) && !is_promise(line);
+        let is_other = line.trim_start().starts_with(['/', '#']) && !is_api_attribute(line);
         !line.is_empty() && !is_other && !line.contains('$')
     };
     let mut lines = lines.filter(is_item);
@@ -58,7 +58,7 @@ fn public_items(text: &str) -> Vec<String> {
     let mut implementation = None;
     let mut attributes = Vec::new();
     while let Some(line) = lines.next() {
-        if is_promise(line) {
+        if is_api_attribute(line) {
             attributes.push(finished(line));
             continue;
         }
@@ -103,7 +103,7 @@ fn public_items(text: &str) -> Vec<String> {
 }
 
 /// Whether the line is an attribute on which the code of users depends.
-fn is_promise(line: &str) -> bool {
+fn is_api_attribute(line: &str) -> bool {
     ["#[derive(", "#[non_exhaustive"].iter().any(|start| line.trim_start().starts_with(start))
 }
 

@@ -26,7 +26,7 @@ use tokio_stream::{Stream, StreamExt as _};
 use tokio_util::either::Either;
 use tonic::Status;
 
-use crate::api::memory_budget::Priority;
+use crate::api::memory_budget::MemoryPriority;
 use crate::api::{Api, Caller, EtcdError};
 use crate::shutdown::Shutdown;
 use crate::telemetry::metrics::METRICS;
@@ -190,9 +190,9 @@ impl Services {
         let bytes_max = self.request_bytes_max();
         let reservation = caller.connection.memory.take_with(match path {
             "/grpc.health.v1.Health/Check" | "/etcdserverpb.Lease/LeaseKeepAlive" => {
-                Priority::Liveness
+                MemoryPriority::Liveness
             }
-            _ => Priority::Normal,
+            _ => MemoryPriority::Normal,
         })?;
         let messages = MessageReader::new(body, accepts_gzip, bytes_max, reservation);
         let call = Call { services: self.clone(), caller, messages, needs_leader };

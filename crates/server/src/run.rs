@@ -120,6 +120,7 @@ async fn serve(
         }
         _ = terminate.recv() => Ok(None),
         _ = interrupt.recv() => Ok(None),
+        error = supervised::failure() => Err(error),
     };
     let mut served = Ok(());
     if let Ok(Some(_)) = started {
@@ -129,7 +130,7 @@ async fn serve(
             _ = interrupt.recv() => tracing::info!("received SIGINT, stopping"),
             // The member has failed: its own error says why.
             _ = &mut member.ended => {}
-            () = supervised::failure() => served = Err(anyhow::anyhow!("a vital part has panicked")),
+            error = supervised::failure() => served = Err(error),
         }
     }
     systemd::stopping();

@@ -48,8 +48,9 @@ pub fn vital_thread(name: &str, work: impl FnOnce()) {
 }
 
 /// Waits until a [`vital`] part has panicked.
-pub async fn failure() {
+pub async fn failure() -> anyhow::Error {
     FAILED.cancelled().await;
+    anyhow::anyhow!("a part that the member needs has panicked: the log names it")
 }
 
 /// The result of `work`, or `None` if it panics. It must leave nothing half done that others use.
@@ -80,8 +81,8 @@ mod tests {
     #[test]
     fn a_vital_part_that_panics_is_a_failure_of_the_member() {
         vital_thread("test", || {});
-        assert_eq!(failure().now_or_never(), None);
+        assert!(failure().now_or_never().is_none());
         vital_thread("test", || panic!("a defect, made on purpose"));
-        assert_eq!(failure().now_or_never(), Some(()));
+        assert!(failure().now_or_never().is_some());
     }
 }

@@ -41,7 +41,7 @@ const STREAMS_PER_CONNECTION: usize = 1000;
 const HEADER_BYTES: usize = 60_000;
 /// The time in which the server opens or closes thousands of connections.
 const SETTLE: Duration = Duration::from_secs(1);
-/// The longest wait for an idle server, in such times.
+/// The longest wait for an idle server, in multiples of [`SETTLE`].
 const SETTLE_COUNT_MAX: u32 = 60;
 /// How often a thread looks whether it should end.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -127,7 +127,7 @@ pub(super) async fn measure(
             attack.stop()?;
             wait_until_idle(loaded).await?;
             let after_us = alone_us(loaded, pace).await?;
-            // The lower one: a disturbed run alone must not excuse the attack.
+            // The lower one: a noisy baseline must not hide the effect of the attack.
             ratios.push(beside_us / before_us.min(after_us));
             before_us = after_us;
         }
@@ -169,7 +169,7 @@ impl Attack {
         let (is_ready, ready) = oneshot::channel();
         let is_stopped = Arc::clone(&stop);
         let thread = std::thread::spawn(move || {
-            // Real ones have processors of their own. On Linux, this affects only the thread.
+            // Real clients run on other machines. On Linux, this affects only the thread.
             #[cfg(target_os = "linux")]
             rustix::process::nice(10)?;
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

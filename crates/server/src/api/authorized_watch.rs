@@ -132,9 +132,10 @@ impl AuthorizedWatch {
 
     fn step(&mut self, outbox: &mut Outbox) -> Result<(), EtcdError> {
         self.check_permissions(outbox);
+        let responses = outbox.count();
         let done = self.stream.step(self.subscription.reader(), outbox);
         done.map_err(EtcdError::from)?;
-        if self.api.watch_context().auth != self.context.auth {
+        if outbox.count() > responses && self.api.watch_context().auth != self.context.auth {
             // The step may have read changes that were made after a permission was revoked.
             outbox.take();
             return Err(EtcdError::PermissionsChanged);

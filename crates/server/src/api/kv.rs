@@ -48,7 +48,7 @@ impl Api {
             self.read_barrier(caller).await?;
         }
         let range = self.authorize(caller, range).await?;
-        let outcome = self.read(&range).await?;
+        let outcome = self.read(caller, &range).await?;
         self.check_permission(&range)?;
         METRICS.requests.ranges.inc();
         // The header has the revision of the store, even if the request reads an older one.
@@ -66,7 +66,7 @@ impl Api {
             self.read_barrier(caller).await?;
         }
         let range = self.authorize(caller, range).await?;
-        let list = self.list(&range).await?;
+        let list = self.list(caller, &range).await?;
         // From here on the list shows one view of the data.
         self.check_permission(&range)?;
         Ok(list)
@@ -126,7 +126,9 @@ impl Api {
     fn txn_ops_max(&self, caller: &Caller) -> TxnOpsMax {
         match caller.replay_revision {
             // The end of a lease, for example, may delete many keys at one revision.
-            Some(_) if self.store.is_following() && self.is_known(caller) => usize::MAX.into(),
+            Some(_) if self.store.is_following() && self.is_authenticated(caller) => {
+                usize::MAX.into()
+            }
             _ => {
                 let Limits { txn_ops: list, txn_total_ops, .. } = self.config().limits;
                 txn_total_ops.map_or(list.into(), |total| TxnOpsMax { list, total: total.get() })
@@ -135,7 +137,7 @@ impl Api {
     }
 
     /// Whether the caller is a user, or there are no users.
-    fn is_known(&self, caller: &Caller) -> bool {
+    fn is_authenticated(&self, caller: &Caller) -> bool {
         !self.is_auth_enabled()
             || matches!(self.identify_now(caller), Ok(Principal::Client(Some(_))))
     }
@@ -165,7 +167,7 @@ impl Api {
             let txn = self.authorize(caller, txn).await?;
             let outcome = self.read_txn(&txn).await?;
             self.check_permission(&txn)?;
-            self.pause_after(txn.principal(), ListCost::of_txn(&outcome, has_scan)).await?;
+            self.pause_after(caller, txn.principal(), ListCost::of_txn(&outcome, has_scan)).await?;
             count(&outcome);
             return Ok(Reply { header: self.header().at(outcome.revision), outcome });
         }
@@ -180,11 +182,11 @@ impl Api {
             Reply { header, outcome: Outcome::Txn(outcome) } => {
                 count(&outcome);
                 let cost = ListCost::of_txn(&outcome, has_scan);
-                if cost.is_list()
+                if cost.is_paced()
                     && let Ok(principal) = self.identify_now(caller)
                 {
                     // It was executed, so the client gets the answer even if there is no memory for a pause.
-                    let _ = self.pause_after(&principal, cost).await;
+                    let _ = self.pause_after(caller, &principal, cost).await;
                 }
                 Ok(Reply { header: header.at(outcome.revision), outcome })
             }

@@ -15,7 +15,8 @@ pub(crate) const WHOLE_LIST_BYTES: usize = 512 << 10;
 /// Charged for each request on top of its own bytes: what a task and its answer take.
 pub(super) const REQUEST_OVERHEAD_BYTES: u64 = 512;
 
-/// A connection that uses no more than this may always check the health and renew leases. Its buffers are much larger.
+/// A connection that uses no more than this may always check the health and renew leases. It is little beside the
+/// buffers that each connection has anyway.
 pub(super) const LIVENESS_BYTES_MAX: u64 = 2 << 10;
 
 /// Levels of transactions inside transactions. A log entry nests one message deeper than the
@@ -118,6 +119,8 @@ pub(super) const LIST_PAUSE_MAX: Duration = Duration::from_secs(4);
 pub(super) const LIST_KEY_BYTES: u64 = 128;
 /// Lists of up to so many bytes cost little more than a get, and never pause.
 pub(super) const UNPACED_LIST_BYTES: u64 = 16 << 10;
+/// Keys that a sorted or filtered read may drop without a charge: each waiter of a lock reads the whole queue.
+pub(super) const UNPACED_SCAN_KEYS: u64 = 10_000;
 /// Users whose pace is remembered: a hundred bytes each.
 pub(super) const LISTING_USERS_MAX: usize = 10_000;
 

@@ -12,7 +12,7 @@ use super::limits::WHOLE_LIST_BYTES;
 use super::list_pace::{ListCost, ListPace};
 use super::memory_budget::ResponseReservation;
 use super::threads::ReadThreads;
-use super::{Api, EtcdError};
+use super::{Api, Caller, EtcdError};
 use crate::limits::SCARCE_REQUEST_BYTES_MAX;
 use crate::member::handle::Header;
 use crate::memory;
@@ -68,9 +68,13 @@ impl Api {
     }
 
     /// Begins a list.
-    pub(super) async fn list(&self, request: &Authorized<Range>) -> Result<List, EtcdError> {
+    pub(super) async fn list(
+        &self,
+        caller: &Caller,
+        request: &Authorized<Range>,
+    ) -> Result<List, EtcdError> {
         if !in_key_order(request.request()) {
-            let mut totals = self.read(request).await?;
+            let mut totals = self.read(caller, request).await?;
             let bytes = self.list_bytes(&totals.kvs);
             check_memory(bytes)?;
             let memory = (bytes > 0).then(|| self.lists.hold(bytes)).transpose()?;
@@ -84,12 +88,17 @@ impl Api {
             });
         }
         let cursor = RangeCursor::open(self.store.reader(request), request.request().clone())?;
-        Ok(self.list_from(cursor, request))
+        Ok(self.list_from(caller, cursor, request))
     }
 
-    pub(super) fn list_from(&self, cursor: RangeCursor, request: &Authorized<Range>) -> List {
+    pub(super) fn list_from(
+        &self,
+        caller: &Caller,
+        cursor: RangeCursor,
+        request: &Authorized<Range>,
+    ) -> List {
         let (source, pace) =
-            (Source::Cursor(Some(Box::new(cursor))), self.list_pace(request.principal()));
+            (Source::Cursor(Some(Box::new(cursor))), self.list_pace(caller, request.principal()));
         List { header: self.header(), source, threads: self.readers.clone(), pace }
     }
 }

@@ -19,10 +19,10 @@ use tokio::time::Instant;
 
 use super::limits::{
     LIST_BURST, LIST_KEY_BYTES, LIST_PAUSE_MAX, LISTING_USERS_MAX, UNPACED_LIST_BYTES,
-    USER_ACTIVE_MS,
+    UNPACED_SCAN_KEYS, USER_ACTIVE_MS,
 };
-use super::memory_budget::ResponseMemory;
-use super::{Api, EtcdError};
+use super::memory_budget::MemoryBudget;
+use super::{Api, Caller, EtcdError};
 use crate::pace::Pace;
 
 /// The paces of all users.
@@ -49,7 +49,7 @@ pub(super) struct ListPace {
     user: String,
     bytes_per_second: NonZeroU64,
     /// Counts what a list holds during a pause; `None` if the engine keeps all values in memory anyway.
-    memory: Option<ResponseMemory>,
+    memory: Option<MemoryBudget>,
 }
 
 /// What was read for an answer.
@@ -63,23 +63,24 @@ pub(super) struct ListCost {
 
 impl Api {
     /// `None` if the lists of this principal never pause.
-    pub(super) fn list_pace(&self, principal: &Principal) -> Option<ListPace> {
+    pub(super) fn list_pace(&self, caller: &Caller, principal: &Principal) -> Option<ListPace> {
         let Principal::Client(Some(user)) = principal else { return None };
         Some(ListPace {
             bytes_per_second: self.config().limits.user_list_rate?,
             paces: Arc::clone(&self.list_paces),
             user: user.name.clone(),
-            memory: (!self.store.keeps_values_resident()).then(|| self.lists.clone()),
+            memory: (!self.store.keeps_values_resident()).then(|| caller.connection.memory.clone()),
         })
     }
 
     /// Pauses after an answer that was read at once. A list that is read in steps pauses between them.
     pub(super) async fn pause_after(
         &self,
+        caller: &Caller,
         principal: &Principal,
         cost: ListCost,
     ) -> Result<(), EtcdError> {
-        match cost.is_list().then(|| self.list_pace(principal)).flatten() {
+        match cost.is_paced().then(|| self.list_pace(caller, principal)).flatten() {
             Some(pace) => Box::pin(async move { pace.pause_after(cost).await }).await,
             None => Ok(()),
         }
@@ -144,7 +145,9 @@ impl ListPace {
     /// # Errors
     /// There is no memory to keep the answer during the pause.
     pub(super) async fn pause_after(&self, cost: ListCost) -> Result<(), EtcdError> {
-        if !cost.is_list() || !self.paces.is_another_user_active(&self.user) {
+        if cost.charged_bytes() <= UNPACED_LIST_BYTES
+            || !self.paces.is_another_user_active(&self.user)
+        {
             return Ok(());
         }
         let new = || Ok::<_, Infallible>(Pace::new(LIST_BURST, LIST_PAUSE_MAX));
@@ -153,7 +156,8 @@ impl ListPace {
             cost.charged_bytes().saturating_mul(1_000_000) / self.bytes_per_second,
         ));
         if !pause.is_zero() {
-            let _held = self.memory.as_ref().map(|memory| memory.hold(cost.bytes)).transpose()?;
+            let _held =
+                self.memory.as_ref().map(|memory| memory.hold_stream(cost.bytes)).transpose()?;
             tokio::time::sleep(pause).await;
         }
         Ok(())
@@ -168,7 +172,8 @@ impl ListCost {
     /// `is_scan`: the read has visited all keys of its range.
     pub(super) fn of_range(range: &RangeOutcome, is_scan: bool) -> ListCost {
         let cost = ListCost::of_kvs(&range.kvs);
-        if is_scan { ListCost { keys: range.count.unsigned_abs(), ..cost } } else { cost }
+        let scanned = if is_scan { range.count.unsigned_abs() } else { 0 };
+        ListCost { keys: cost.keys.max(scanned.saturating_sub(UNPACED_SCAN_KEYS)), ..cost }
     }
 
     /// The sum of all reads, on all levels. If it [`has_scan`], all of them count as scans.
@@ -183,8 +188,8 @@ impl ListCost {
         })
     }
 
-    /// Whether it is more than a get.
-    pub(super) fn is_list(self) -> bool {
+    /// Whether an answer of this cost can pause. That of a get never does.
+    pub(super) fn is_paced(self) -> bool {
         self.keys > 1 && self.charged_bytes() > UNPACED_LIST_BYTES
     }
 
@@ -205,6 +210,7 @@ pub(super) fn has_scan(txn: &Txn) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::api::memory_budget::MemoryLimits;
 
     /// Sends a request as this user, and returns the pace of its list: 100,000 bytes per second.
     fn begin(paces: &Arc<ListPaces>, name: &str) -> ListPace {
@@ -214,7 +220,7 @@ mod tests {
         ListPace { paces: Arc::clone(paces), user: name.to_owned(), bytes_per_second, memory: None }
     }
 
-    const LIST: ListCost = ListCost { bytes: 350_000, keys: 2 };
+    const LIST: ListCost = ListCost { bytes: 350_000, keys: 1 };
 
     async fn pause_s(pace: &ListPace) -> u64 {
         let begun = Instant::now();
@@ -237,22 +243,31 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_paused_list_counts_as_memory() {
-        let (paces, memory) = (Arc::default(), ResponseMemory::new(1000));
+        let (paces, memory) = (
+            Arc::default(),
+            MemoryBudget::new(MemoryLimits {
+                in_flight_bytes: 0,
+                connection_bytes: 0,
+                unread_bytes: 400_000,
+            }),
+        );
         let list = ListPace { memory: Some(memory.clone()), ..begin(&paces, "ada") };
         begin(&paces, "bob");
         let paused = tokio::join!(biased; list.pause_after(LIST), list.pause_after(LIST));
         assert_eq!(paused, (Ok(()), Err(EtcdError::TooManyRequests)));
-        assert_eq!(memory.bytes(), 0);
+        assert_eq!(memory.unread_bytes(), 0);
     }
 
     #[test]
     fn dropped_keys_and_nested_reads_count() {
         let txn =
             |responses| TxnOutcome { revision: state::Revision(1), succeeded: true, responses };
-        let read = |count| TxnResponse::Range(RangeOutcome { count, ..Default::default() });
-        let is_list = |responses| ListCost::of_txn(&txn(responses), true).is_list();
-        assert!(!is_list(vec![read(1)]));
-        assert!(is_list((0..1000).map(|_| read(1)).collect()), "a batch");
-        assert!(is_list(vec![TxnResponse::Txn(txn(vec![read(1000)]))]));
+        let read = |count| {
+            TxnResponse::Range(RangeOutcome { count, kvs: vec!["a".into()], ..Default::default() })
+        };
+        let is_paced = |responses| ListCost::of_txn(&txn(responses), true).is_paced();
+        assert!(!is_paced(vec![read(1), read(1000)]), "the queue of a lock");
+        assert!(is_paced((0..1000).map(|_| read(1)).collect()), "a batch");
+        assert!(is_paced(vec![TxnResponse::Txn(txn(vec![read(100_000)]))]));
     }
 }

@@ -76,11 +76,11 @@ struct Account {
 pub struct MemoryReservation {
     accounts: Arc<Accounts>,
     bytes: u64,
-    priority: Priority,
+    priority: MemoryPriority,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Priority {
+pub enum MemoryPriority {
     Normal,
     /// A health check or a stream of keep-alives. It gets a little memory even if other connections have used up theirs.
     Liveness,
@@ -211,11 +211,11 @@ impl MemoryBudget {
     /// # Errors
     /// [`EtcdError::TooManyRequests`] if too much is in flight.
     pub fn take(&self) -> Result<MemoryReservation, EtcdError> {
-        self.take_with(Priority::Normal)
+        self.take_with(MemoryPriority::Normal)
     }
 
-    /// Like [`MemoryBudget::take`].
-    pub fn take_with(&self, priority: Priority) -> Result<MemoryReservation, EtcdError> {
+    /// Like [`MemoryBudget::take`], for a request that may have another priority.
+    pub fn take_with(&self, priority: MemoryPriority) -> Result<MemoryReservation, EtcdError> {
         self.0.member.requests.fetch_add(1, Ordering::Relaxed);
         let mut reservation =
             MemoryReservation { accounts: Arc::clone(&self.0), bytes: 0, priority };
@@ -231,7 +231,7 @@ impl MemoryBudget {
         let mut reservation = MemoryReservation {
             accounts: Arc::clone(&self.0),
             bytes: 0,
-            priority: Priority::Normal,
+            priority: MemoryPriority::Normal,
         };
         reservation.charge(bytes)?;
         Ok(reservation)
@@ -301,7 +301,7 @@ impl MemoryReservation {
         if is_modest && of_all <= member.bytes_max + member.bytes_max / 8 {
             return true;
         }
-        if self.priority == Priority::Liveness && of_connection <= LIVENESS_BYTES_MAX {
+        if self.priority == MemoryPriority::Liveness && of_connection <= LIVENESS_BYTES_MAX {
             return true;
         }
         // What is free for this address is half of the difference, because it leaves as much to the others.
@@ -385,7 +385,7 @@ mod tests {
         assert!(flood.len() > 100);
         let other = connection();
         let streams: Vec<_> =
-            std::iter::from_fn(|| other.take_with(Priority::Liveness).ok()).collect();
+            std::iter::from_fn(|| other.take_with(MemoryPriority::Liveness).ok()).collect();
         assert_eq!(streams.len() as u64, LIVENESS_BYTES_MAX / REQUEST_OVERHEAD_BYTES);
     }
 

@@ -3,6 +3,7 @@
 //! A renewal waits for the log, and clients send those of all their leases on one stream. So the requests that have arrived are
 //! renewed together, and share an entry. One after the other, a thousand leases would take a thousand syncs.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -26,7 +27,7 @@ pub(super) fn answers<B: RequestBody>(
     caller: Caller,
     requests: MessageReader<B>,
 ) -> impl Stream<Item = Result<Bytes, Status>> + Send {
-    let stream = KeepAlives { api, caller, requests, end: None };
+    let stream = KeepAlives { api, caller, requests, waiting: VecDeque::new(), end: None };
     try_unfold(Box::new(stream), async |mut stream| {
         Ok(stream.next().await?.map(|answers| (answers, stream)))
     })
@@ -36,31 +37,36 @@ struct KeepAlives<B> {
     api: Arc<Api>,
     caller: Caller,
     requests: MessageReader<B>,
-    /// How the stream ends after the answers so far.
+    /// Leases whose requests were read.
+    waiting: VecDeque<LeaseId>,
+    /// How the stream ends after them.
     end: Option<Result<(), Status>>,
 }
 
 impl<B: RequestBody> KeepAlives<B> {
     /// The answers to one request or more.
     async fn next(&mut self) -> Result<Option<Bytes>, Status> {
-        let Some(first) = self.request().await else {
-            return self.end.take().transpose().map(|_| None);
-        };
-        let (mut others, mut memory) = (Vec::new(), Vec::new());
-        while others.len() + 1 < KEEP_ALIVES_TOGETHER
-            && let Some(Some(lease)) = self.request().now_or_never()
-        {
-            others.push(lease);
-            // If memory is short, the groups are small.
-            let Ok(held) = self.caller.connection.memory.hold(KEEP_ALIVE_BYTES) else { break };
-            memory.push(held);
+        if self.waiting.is_empty() {
+            let Some(first) = self.request().await else {
+                return self.end.take().transpose().map(|_| None);
+            };
+            self.waiting.push_back(first);
+            while self.waiting.len() < KEEP_ALIVES_TOGETHER
+                && let Some(Some(lease)) = self.request().now_or_never()
+            {
+                self.waiting.push_back(lease);
+            }
         }
         let renew = |lease| renew(&self.api, &self.caller, lease);
-        if others.is_empty() {
+        let bytes = self.waiting.len() as u64 * KEEP_ALIVE_BYTES;
+        let memory = (self.waiting.len() > 1).then(|| self.caller.connection.memory.hold(bytes));
+        let Some(Ok(_memory)) = memory else {
+            // Without memory for the group, one is renewed after the other.
+            let first = self.waiting.pop_front().expect("one has arrived");
             return Ok(Some(renew(first).await?));
-        }
+        };
         let mut answers = Vec::new();
-        for answer in join_all(std::iter::once(first).chain(others).map(renew)).await {
+        for answer in join_all(self.waiting.drain(..).map(renew)).await {
             match answer {
                 Ok(answer) => answers.extend_from_slice(&answer),
                 Err(error) if answers.is_empty() => return Err(error.into()),

@@ -53,7 +53,7 @@ pub const WATCH_REQUESTS_TOGETHER: usize = 64;
 /// Keep-alives of one stream that are renewed together if they have arrived. The thread serves others after some 200 µs.
 pub const KEEP_ALIVES_TOGETHER: usize = 256;
 
-/// Charged for each of them: its future and its query.
+/// Memory that is charged for each keep-alive of such a group: its future and its query.
 pub const KEEP_ALIVE_BYTES: u64 = 1 << 10;
 
 /// Bytes in front of each message: whether it is compressed, and its length.

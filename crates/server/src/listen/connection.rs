@@ -139,7 +139,7 @@ impl Server {
         self,
         socket: PlainSocket,
         address: RemoteAddress,
-        slot: &ConnectionSlot,
+        slot: &Arc<ConnectionSlot>,
     ) {
         // Refuses before the handshake, which costs far more than this check. The connection is counted below.
         if self.tls.is_some() && self.sources.take(address.ip()).is_none() {
@@ -147,7 +147,7 @@ impl Server {
             return;
         }
         // An established connection does not need the memory of the handshake.
-        let opening = Box::pin(self.open(socket, address));
+        let opening = Box::pin(self.open(socket, address, Arc::clone(slot)));
         let opened = slot.until_opened(opening, &self.shutdown.draining).await;
         let Some(opened) = opened else { return };
         let Some(source) = self.sources.take(address.ip()) else {
@@ -161,13 +161,22 @@ impl Server {
     }
 
     /// Waits for the handshake of TLS, if the endpoint has it, and until the client has begun its protocol.
-    async fn open(&self, socket: PlainSocket, address: RemoteAddress) -> Option<Opened> {
+    async fn open(
+        &self,
+        socket: PlainSocket,
+        address: RemoteAddress,
+        slot: Arc<ConnectionSlot>,
+    ) -> Option<Opened> {
         readable(&socket).await.ok()?;
         let Some(Tls { acceptor, threads }) = self.tls.clone() else {
             let socket = OpenedSocket::open(Either::Left(socket)).await.ok()?;
             return Some(Opened { socket, certificate: None, member: None });
         };
-        let handshake = threads.run(async move { acceptor.accept(socket, address.ip()).await });
+        let handshake = threads.run(async move {
+            // A cancelled handshake closes its socket only when its thread gets to it. So long the socket counts.
+            let _slot = slot;
+            acceptor.accept(socket, address.ip()).await
+        });
         let handshake = tokio::time::timeout(TLS_HANDSHAKE_MAX, handshake);
         match handshake.await.unwrap_or_else(|late| Err(late.into())) {
             Ok(Accepted { stream, user, member }) => {

@@ -120,6 +120,7 @@ fn serve(
             connections.recv().await
         {
             let (server, running) = (servers[endpoint].clone(), running.clone());
+            let slot = Arc::new(slot);
             tokio::spawn(async move {
                 match register(socket) {
                     Ok(socket) => server.accept(socket, peer, &slot).await,

@@ -43,7 +43,7 @@ struct Waiting {
     /// The task of the stream, if it waits for an input.
     task: Option<Waker>,
     /// Users or roles have changed, and the stream has not been told.
-    has_new_permissions: bool,
+    permissions_changed: bool,
 }
 
 #[derive(Debug)]
@@ -111,7 +111,7 @@ impl WatchQueue {
             }
             return Poll::Ready(Some(input));
         }
-        if std::mem::take(&mut waiting.has_new_permissions) {
+        if std::mem::take(&mut waiting.permissions_changed) {
             return Poll::Ready(None);
         }
         match &mut waiting.task {
@@ -192,7 +192,7 @@ impl WatchQueues {
     pub fn permissions_changed(&self, batcher: &mut ReplyBatcher) {
         for queue in self.queues.values() {
             let mut waiting = queue.waiting();
-            waiting.has_new_permissions = true;
+            waiting.permissions_changed = true;
             queue.wake(waiting, batcher);
         }
     }

@@ -20,6 +20,7 @@ use super::items::{charge_items, charged, items_body, json_body};
 use super::leases::{grant_for, revoke_lease};
 use super::parameters::{Parameters, Version, condition, path_of, rest_of_path};
 use super::{Answer, Problem, watch};
+use crate::api::EtcdError;
 use crate::api::memory_budget::MemoryReservation;
 
 const PUT: &str = "/etcdserverpb.KV/Put";
@@ -100,8 +101,7 @@ async fn get(calls: Calls, key: Bytes, uri: &Uri, headers: &HeaderMap) -> Answer
     };
     let limit = parameters.at_least("limit", 1)?.unwrap_or(ITEMS_DEFAULT);
     if parameters.has("history")? {
-        let revision = parameters.at_least("continue", 1)?.unwrap_or(revision);
-        return history(&calls, pb::RangeRequest { revision, ..range }, limit).await;
+        return history(&calls, range, limit, parameters.at_least("continue", 1)?).await;
     }
     if !range.range_end.is_empty() {
         return list(&calls, range, limit, parameters.text("continue")).await;
@@ -176,11 +176,17 @@ async fn list(
 }
 
 /// The versions of a key since it was created, the newest first.
-async fn history(calls: &Calls, mut range: pb::RangeRequest, limit: i64) -> Answer {
+async fn history(
+    calls: &Calls,
+    mut range: pb::RangeRequest,
+    limit: i64,
+    continued: Option<i64>,
+) -> Answer {
     if !range.range_end.is_empty() {
         return Err(Problem::invalid("only a single key has a history"));
     }
     let mut reservation = calls.reservation()?;
+    range.revision = continued.unwrap_or(range.revision);
     let mut versions = Vec::new();
     let mut is_complete = true;
     while i64::try_from(versions.len()).unwrap_or(i64::MAX) < limit {
@@ -188,7 +194,10 @@ async fn history(calls: &Calls, mut range: pb::RangeRequest, limit: i64) -> Answ
         let kv = match found {
             Ok(found) => found.kvs.into_iter().next(),
             // Older versions have been compacted.
-            Err(status) if status.code() == tonic::Code::OutOfRange && !versions.is_empty() => {
+            Err(status)
+                if status.message() == EtcdError::Compacted.text()
+                    && (continued.is_some() || !versions.is_empty()) =>
+            {
                 is_complete = false;
                 None
             }
@@ -203,7 +212,7 @@ async fn history(calls: &Calls, mut range: pb::RangeRequest, limit: i64) -> Answ
             break;
         }
     }
-    if versions.is_empty() {
+    if versions.is_empty() && is_complete {
         return Err(Problem::not_found("there is no such key"));
     }
     let has_more = is_complete && versions.last().is_some_and(|oldest| oldest.version > 1);

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use state::command::{Compact, Operation};
 
 use super::super::calls::Calls;
 use super::super::keys;
@@ -140,4 +141,7 @@ async fn a_history_above_the_limit_has_a_continuation() {
     let oldest = json!({ "key": "a", "create_revision": 2, "mod_revision": 2, "version": 1 });
     let rest = ask(&member, "GET /kv/a?history&keys&limit=2&continue=2").await.json();
     assert_eq!(rest, json!({ "items": [oldest], "is_compacted": false }));
+    member.propose(Operation::Compact(Compact { revision: 3 })).await;
+    let rest = ask(&member, "GET /kv/a?history&continue=2").await.json();
+    assert_eq!(rest, json!({ "items": [], "is_compacted": true }));
 }
