@@ -35,7 +35,7 @@ The flags under *Storage of MetaStore*, *Backups of MetaStore*, *Limits of MetaS
 
 The member writes a snapshot in the background when the log has grown by twice the size of the last snapshot,
 and by at least `--snapshot-log-bytes`. Then it deletes the log before the previous snapshot,
-except for what other members still lack, up to `--follower-log-bytes`.
+except for what other members still lack, up to `--follower-log-bytes` and until the member has been silent for 900 election timeouts.
 With `--engine=rocksdb` a flush replaces the snapshot. The number of log entries (`--snapshot-count`) does not
 matter.
 ";
@@ -105,7 +105,7 @@ These limits have no flag:
 | 60 s to begin with the protocol, and 10 s for the handshake of TLS | a connection that says nothing needs a file | the connection is closed |
 | headers in more frames than their size needs, and 100 empty frames on a connection | no client sends them, and each takes time | the connection is closed |
 | a password that was not used before is checked on half of the processors, with low priority. Connections take turns, and so do addresses | a check takes tens of milliseconds | `etcdserver: too many requests` after 2 s |
-| some ten wrong passwords of any users from an address | guessing passwords | connections whose last password was wrong share one check a second |
+| about ten wrong passwords of any users from an address | guessing passwords | connections whose last password was wrong share one check a second |
 | 5 wrong passwords of a user from an address | guessing passwords | the next answers take up to 2 s |
 ",
 );
