@@ -25,7 +25,7 @@ use tokio_stream::StreamExt as _;
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 
-use crate::cluster::{Cluster, Endpoints, Settings, block_on, until};
+use crate::cluster::{Cluster, Endpoints, FOUNDERS, Settings, block_on, until};
 
 const HOLDERS: u64 = 3;
 /// The pause between two looks at a lease.
@@ -234,6 +234,13 @@ fn the_remaining_time_of_a_lease_survives_many_leaders() {
     });
     // Most of this time, the cluster has no leader.
     while begun.elapsed() < Duration::from_secs(12) {
+        // The member that was paused has not counted its pause. It learns the time from the next batch.
+        for number in FOUNDERS {
+            until("a write", async || {
+                let put = pb::PutRequest { key: "a".into(), ..pb::PutRequest::default() };
+                answer(KvClient::new(cluster.channel(number)).put(put)).await.ok()
+            });
+        }
         let leader = cluster.wait_for_leader();
         cluster.member(leader).pause();
         cluster.wait_for_leader_other_than(leader);
