@@ -15,8 +15,8 @@ pub(crate) const WHOLE_LIST_BYTES: usize = 512 << 10;
 /// Charged for each request on top of its own bytes: what a task and its answer take.
 pub(super) const REQUEST_OVERHEAD_BYTES: u64 = 512;
 
-/// A connection that uses no more than this may always check the health and renew leases. It is little beside the
-/// buffers that each connection has anyway.
+/// A connection that uses no more than this may always check the health and renew leases. The HTTP/2 buffers of each
+/// connection are much larger, so this adds little memory.
 pub(super) const LIVENESS_BYTES_MAX: u64 = 2 << 10;
 
 /// Levels of transactions inside transactions. A log entry nests one message deeper than the

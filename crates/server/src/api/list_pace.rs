@@ -188,7 +188,7 @@ impl ListCost {
         })
     }
 
-    /// Whether an answer of this cost can pause. That of a get never does.
+    /// Whether an answer of this cost can pause. A single key never pauses.
     pub(super) fn is_paced(self) -> bool {
         self.keys > 1 && self.charged_bytes() > UNPACED_LIST_BYTES
     }

@@ -173,7 +173,7 @@ impl Server {
             return Some(Opened { socket, certificate: None, member: None });
         };
         let handshake = threads.run(async move {
-            // A cancelled handshake closes its socket only when its thread gets to it. So long the socket counts.
+            // The slot must outlive the socket, and a cancelled handshake closes that only when its thread polls it.
             let _slot = slot;
             acceptor.accept(socket, address.ip()).await
         });

@@ -85,7 +85,7 @@ Limits keep one client from using up what all clients share. A refused request c
 | `--max-watches`, `--max-watches-per-stream` | each needs memory, and time at each change | the watch is canceled with the reason `etcdserver: too many watches` |
 | `--max-leases` | all members keep all leases in memory | `ResourceExhausted`, `etcdserver: too many leases` |
 | `--max-requests-per-second`, `--max-user-requests-per-second` | one client must not use all processor time | `ResourceExhausted`, `etcdserver: too many requests per second` |
-| `--max-user-list-bytes-per-second` | one list costs as much as thousands of gets | no error: its lists above 16 KiB take longer |
+| `--max-user-list-bytes-per-second` | one list costs as much as thousands of gets | its lists above 16 KiB take longer. With RocksDB, paused lists count for `--max-unread-bytes` |
 | `--max-header-bytes` | headers are in memory before the client is identified; tokens can be long | the HTTP status 431 |
 | `--request-receive-timeout` | half a request needs memory | `DeadlineExceeded` |
 | `--max-reset-streams` | a client can cancel requests faster than the member looks at them (*rapid reset*) | the connection is closed |
