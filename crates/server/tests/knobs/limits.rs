@@ -66,9 +66,13 @@ async fn a_connection_has_a_limited_part_of_the_memory_for_requests() {
         stream.send(&megabyte);
         unfinished.push(stream);
     }
-    let last = unfinished.last_mut().unwrap();
-    tokio::time::timeout(child::PATIENCE, last.next()).await.expect("it is refused");
-    assert_eq!(last.reply.text, "etcdserver: too many requests", "{:?}", last.reply);
+    // The streams are read side by side, so any of them can be the one that exceeds the limit.
+    let answers = unfinished.iter_mut().map(|stream| Box::pin(stream.next()));
+    let first_answer = futures_util::future::select_all(answers);
+    let (_, index, _) =
+        tokio::time::timeout(child::PATIENCE, first_answer).await.expect("one is refused");
+    let reply = &unfinished[index].reply;
+    assert_eq!(reply.text, "etcdserver: too many requests", "{reply:?}");
     member.kv().await.put(put("a", "1")).await.expect("another connection has its own part");
 }
 
