@@ -112,6 +112,8 @@ pub(crate) mod method {
     pub(crate) const BATCH_PUT: &str = "/metastore.v1.Batch/BatchPut";
     pub(crate) const RANGE: &str = "/etcdserverpb.KV/Range";
     pub(crate) const RANGE_STREAM: &str = "/etcdserverpb.KV/RangeStream";
+    pub(crate) const DELETE_RANGE: &str = "/etcdserverpb.KV/DeleteRange";
+    pub(crate) const TXN: &str = "/etcdserverpb.KV/Txn";
     pub(crate) const COMPACT: &str = "/etcdserverpb.KV/Compact";
     pub(crate) const WATCH: &str = "/etcdserverpb.Watch/Watch";
     pub(crate) const LEASE_GRANT: &str = "/etcdserverpb.Lease/LeaseGrant";

@@ -13,6 +13,8 @@
 //!                                     ─▶ what authentication and encryption cost
 //! bench interfaces --server bin/metastore
 //!                                     ─▶ gets and puts over gRPC, in JSON and in batches
+//! bench migration --server memory=bin/metastore --beside etcd=PATH
+//!                                     ─▶ from etcd and back: hashes, the import, snapshots
 //! ```
 //!
 //! The exit code is 1 if a limit is exceeded. `docs/performance.md` explains the numbers. What it does not do: it
@@ -31,6 +33,7 @@ mod latency;
 mod limits;
 mod load;
 mod loaded;
+mod migration;
 mod process;
 mod report;
 mod security;
@@ -66,6 +69,8 @@ enum Command {
     Security(security::Options),
     /// Gets and puts over gRPC, in JSON and in batches
     Interfaces(interfaces::Options),
+    /// From etcd and back with equal hashes: the time of the import, and what snapshots cost
+    Migration(migration::Options),
 }
 
 /// Runs a command line, whose first word is the program, and writes the table to `out` line by line. An invalid
@@ -85,5 +90,6 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, out: &mut dyn Write) -
         Command::CatchUp(options) => runtime.block_on(catch_up::run(&options, out)),
         Command::Security(options) => runtime.block_on(security::run(&options, out)),
         Command::Interfaces(options) => runtime.block_on(interfaces::run(&options, out)),
+        Command::Migration(options) => runtime.block_on(migration::run(&options, out)),
     }
 }

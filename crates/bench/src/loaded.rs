@@ -110,6 +110,7 @@ impl Loaded {
     }
 }
 
-fn data_dir(folder: &TempDir) -> std::path::PathBuf {
+/// Where the server of this folder has its data.
+pub(crate) fn data_dir(folder: &TempDir) -> std::path::PathBuf {
     folder.path().join("data")
 }

@@ -37,6 +37,10 @@ impl FromStr for Program {
 }
 
 impl Program {
+    pub(crate) fn binary(&self) -> &Path {
+        &self.binary
+    }
+
     /// The same with one more flag.
     pub(crate) fn with_flag(mut self, flag: &str) -> Program {
         self.flags.push(flag.to_owned());

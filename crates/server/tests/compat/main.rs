@@ -22,6 +22,7 @@ mod interrupted_migration;
 mod killed;
 mod live_migration;
 mod markdown;
+mod measured_migration;
 mod migration;
 mod normalise;
 mod packages;

@@ -1,0 +1,189 @@
+//! The way from etcd to MetaStore and back: equal hashes, the time of the import, and snapshots in etcd's format.
+//!
+//! ```text
+//! etcd with history ─ snapshot ─▶ import ─▶ MetaStore ─ snapshot ─▶ etcdutl snapshot restore ─▶ etcd
+//!        hashes                  its time    hashes      its time, its memory,                  hashes
+//!                                                        the p99 of puts meanwhile
+//! ```
+//!
+//! One server runs at a time. Different hashes are an error, also with `--report-only`.
+
+mod history;
+mod snapshots;
+
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+
+use crate::load::Data;
+use crate::loaded::{Loaded, Pace, data_dir};
+use crate::process::load_average;
+use crate::report::{Report, Row};
+use crate::servers::{Servers, Subject};
+use crate::values::Values;
+use history::Hashes;
+use snapshots::Snapshots;
+
+const KEY_BYTES: usize = 32;
+/// The limits: of an import, of the time of a snapshot compared with etcd's, of the p99 of puts compared with puts alone, and of
+/// the memory that a snapshot takes.
+const IMPORT_SECONDS_PER_GB_MAX: f64 = 30.0;
+const DURATION_RATIO_MAX: f64 = 1.0;
+const LATENCY_RATIO_MAX: f64 = 1.5;
+const GROWTH_MIB_MAX: f64 = 64.0;
+/// The member that both tools restore. It has the name of a single [`Server`](crate::process::Server).
+const MEMBER_FLAGS: [&str; 2] = ["--name=bench", "--initial-cluster=bench=http://localhost:2380"];
+
+#[derive(clap::Args, Clone, Debug)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    servers: Servers,
+    /// The program etcdutl; the default is that in the folder of the server after --beside
+    #[arg(long)]
+    etcdutl: Option<PathBuf>,
+    /// Keys in etcd; a quarter of them has two versions. The defaults lead to a snapshot of 1 GB
+    #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(100..))]
+    keys: u64,
+    /// Bytes of a value
+    #[arg(long, default_value_t = 640, value_parser = clap::value_parser!(u32).range(8..=10_000))]
+    value_bytes: u32,
+    /// Puts per second when their latency is measured
+    #[arg(long, default_value_t = 5000, value_parser = clap::value_parser!(u64).range(1..))]
+    rate: u64,
+    /// Milliseconds of each run of these puts
+    #[arg(long, default_value_t = 2000, value_parser = clap::value_parser!(u64).range(1..))]
+    run_ms: u64,
+    /// Runs with snapshots, each between two without
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
+    rounds: u32,
+    /// Seconds to wait at most until a server has ended its background writes
+    #[arg(long, default_value_t = 10)]
+    settle: u64,
+}
+
+/// Measures and writes the table to `out` line by line.
+///
+/// # Errors
+/// A limit is exceeded, hashes differ, or a measurement has failed.
+pub(crate) async fn run(options: &Options, out: &mut dyn Write) -> Result<()> {
+    let etcd = options.servers.reference.as_ref().context("--beside must name an etcd")?;
+    writeln!(out, "load average before: {}\n", load_average())?;
+    let mut report = Report::with_columns(out, &["what", "server", "measured"])?;
+    let folder = options.servers.folder()?;
+    let origin = Origin::create(options, etcd, folder.path().join("etcd.db")).await;
+    let origin = origin.with_context(|| etcd.name.clone())?;
+    for row in snapshot_rows(etcd, &origin.snapshots, None) {
+        report.add(&row)?;
+    }
+    for subject in &options.servers.compared {
+        let measured = origin.round_trip(subject, &mut report).await;
+        measured.with_context(|| subject.name.clone())?;
+    }
+    let missed = report.missed();
+    options.servers.finish(missed, out)
+}
+
+/// What etcd has left when it was stopped.
+struct Origin<'a> {
+    options: &'a Options,
+    etcd: &'a Subject,
+    data: Data,
+    /// Its snapshot.
+    file: PathBuf,
+    hashes: Hashes,
+    snapshots: Snapshots,
+}
+
+impl<'a> Origin<'a> {
+    async fn create(options: &'a Options, etcd: &'a Subject, file: PathBuf) -> Result<Origin<'a>> {
+        let values = Values::like_objects(usize::try_from(options.value_bytes)?);
+        let data = Data::new(options.keys, KEY_BYTES, values);
+        let loaded = Loaded::empty(&etcd.program, options.servers.folder()?, data.clone())?;
+        let hashes = history::write(loaded.server.address, &data).await?;
+        let snapshots = options.measure_snapshots(&loaded, &file).await?;
+        Ok(Origin { options, etcd, data, file, hashes, snapshots })
+    }
+
+    async fn round_trip(&self, subject: &Subject, report: &mut Report<'_>) -> Result<()> {
+        let loaded = self.import(subject, report)?;
+        self.hashes.compare(loaded.server.address).await.context("after the import")?;
+        let folder = self.options.servers.folder()?;
+        let file = folder.path().join("metastore.db");
+        let snapshots = self.options.measure_snapshots(&loaded, &file).await?;
+        drop(loaded);
+        for row in snapshot_rows(subject, &snapshots, Some(&self.snapshots)) {
+            report.add(&row)?;
+        }
+
+        let beside_etcd = || self.etcd.program.binary().with_file_name("etcdutl");
+        let mut restore = Command::new(self.options.etcdutl.clone().unwrap_or_else(beside_etcd));
+        create_data_dir(restore.args(["snapshot", "restore"]).arg(file), &data_dir(&folder))?;
+        let back = Loaded::empty(&self.etcd.program, folder, self.data.clone())?;
+        self.hashes.compare(back.server.address).await.context("back in etcd")?;
+        let what = format!("hashes of {} keys with history, there and back", self.data.keys);
+        report.add(&row(&what, subject, format!("equal at the revisions {}", self.hashes)))
+    }
+
+    /// Starts the subject with the data of etcd.
+    fn import(&self, subject: &Subject, report: &mut Report<'_>) -> Result<Loaded> {
+        let folder = self.options.servers.folder()?;
+        let engine = if subject.program.is_rocksdb() { "rocksdb" } else { "memory" };
+        let mut import = Command::new(subject.program.binary());
+        import.args(["import", "--engine", engine, "--from-snapshot"]).arg(&self.file);
+        let took = create_data_dir(&mut import, &data_dir(&folder))?;
+        let seconds_per_gb = took.as_secs_f64() / (self.snapshots.megabytes() / 1000.0);
+        let measured = format!("{took:.2?}, {seconds_per_gb:.1} s for 1 GB");
+        let limit = format!("≤ {IMPORT_SECONDS_PER_GB_MAX} s for 1 GB");
+        let imported = row("the import of etcd's snapshot", subject, measured);
+        report.add(&imported.limited(seconds_per_gb, IMPORT_SECONDS_PER_GB_MAX, &limit))?;
+        let loaded = Loaded::empty(&subject.program, folder, self.data.clone())?;
+        report.add(&row(
+            "the first start",
+            subject,
+            format!("{:.2?}", loaded.server.started_in),
+        ))?;
+        Ok(loaded)
+    }
+}
+
+impl Options {
+    /// Saves a snapshot first: the puts of the measurement are not in it.
+    async fn measure_snapshots(&self, loaded: &Loaded, file: &Path) -> Result<Snapshots> {
+        loaded.wait_idle(Duration::from_secs(self.settle)).await?;
+        let pace = Pace { rate: self.rate, lasting: Duration::from_millis(self.run_ms) };
+        Snapshots::measure(loaded, file, pace, self.rounds).await
+    }
+}
+
+/// Runs a command that restores a snapshot, and returns its time.
+fn create_data_dir(command: &mut Command, data_dir: &Path) -> Result<Duration> {
+    command.args(MEMBER_FLAGS).arg("--data-dir").arg(data_dir);
+    let begin = Instant::now();
+    let output = command.output().with_context(|| format!("run {command:?}"))?;
+    let errors = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{command:?} has failed: {errors}");
+    Ok(begin.elapsed())
+}
+
+/// The rows have limits if there is a reference.
+fn snapshot_rows(subject: &Subject, found: &Snapshots, reference: Option<&Snapshots>) -> [Row; 3] {
+    let Snapshots { took, growth_mib, trials, .. } = found;
+    let duration = row("a snapshot", subject, format!("{took:.2?}, {:.0} MB", found.megabytes()));
+    let memory = row("memory for a snapshot", subject, format!("{growth_mib:.1} MiB"));
+    let ratio = trials.ratio();
+    let latency = row("p99 of puts during snapshots", subject, format!("{ratio:.2}× ({trials})"));
+    let Some(reference) = reference else { return [duration, memory, latency] };
+    let duration_ratio = took.div_duration_f64(reference.took);
+    [
+        duration.limited(duration_ratio, DURATION_RATIO_MAX, "≤ etcd's time"),
+        memory.limited(*growth_mib, GROWTH_MIB_MAX, &format!("≤ {GROWTH_MIB_MAX} MiB")),
+        latency.limited(ratio, LATENCY_RATIO_MAX, &format!("≤ {LATENCY_RATIO_MAX}× itself")),
+    ]
+}
+
+fn row(what: &str, subject: &Subject, measured: String) -> Row {
+    Row::of(vec![what.to_owned(), subject.name.clone(), measured])
+}

@@ -1,0 +1,51 @@
+//! Runs `bench migration` with little data. The tests check its hashes and its table, not the numbers.
+
+use std::ffi::OsString;
+use std::os::unix::fs::PermissionsExt as _;
+
+use crate::binaries::{self, Binaries};
+
+#[test]
+fn the_way_to_metastore_and_back_is_measured() {
+    let Some(binaries) = binaries::find() else { return };
+    let table = measure(binaries, &[]).expect("the hashes are equal");
+    for what in [
+        "a snapshot | etcd",
+        "the import of etcd's snapshot | ours",
+        "a snapshot | ours",
+        "memory for a snapshot | ours",
+        "p99 of puts during snapshots | ours",
+        "hashes of 1000 keys with history, there and back | ours | equal",
+    ] {
+        assert!(table.contains(&format!("\n| {what} ")), "no line {what}\n{table}");
+    }
+}
+
+#[test]
+fn other_data_after_the_way_back_is_found() {
+    let Some(binaries) = binaries::find() else { return };
+    let folder = tempfile::tempdir().expect("a folder");
+    // It compacts one revision more than the history has, so that the first hash is gone.
+    let faulty = folder.path().join("etcdutl");
+    let etcdutl = binaries.folder.join("etcdutl");
+    let script = format!(
+        "#!/bin/sh\nexec {} \"$@\" --bump-revision=1 --mark-compacted\n",
+        etcdutl.display()
+    );
+    std::fs::write(&faulty, script).expect("a script");
+    std::fs::set_permissions(&faulty, std::fs::Permissions::from_mode(0o755)).expect("a mode");
+    let error = measure(binaries, &[&format!("--etcdutl={}", faulty.display())]);
+    let error = error.expect_err("the history is lost");
+    assert!(error.starts_with("ours: back in etcd: "), "{error}");
+}
+
+fn measure(binaries: &Binaries, flags: &[&str]) -> Result<String, String> {
+    let etcd = format!("--beside=etcd={}", binaries.etcd.display());
+    let ours = format!("--server=ours={}", binaries.subject.display());
+    let small = ["--keys=1000", "--rate=200", "--run-ms=100", "--rounds=1", "--settle=0"];
+    let line = [&["bench", "migration", &etcd, &ours, "--report-only"], &small[..], flags].concat();
+    let mut table = Vec::new();
+    let run = bench::run(line.into_iter().map(OsString::from), &mut table);
+    run.map_err(|error| format!("{error:#}"))?;
+    Ok(String::from_utf8(table).expect("a table is text"))
+}
