@@ -39,6 +39,10 @@ pub struct Config {
     pub cached_log_bytes: u64,
     /// Log on disk that is kept for other members.
     pub follower_log_bytes_max: u64,
+    /// Log on disk that is kept although nobody needs it.
+    pub kept_log_bytes: u64,
+    /// Election timeouts after which a command that has not reached the log is dropped.
+    pub proposal_elections_max: usize,
     pub rewrite_bytes: u64,
     /// Entries that may wait for the disk or the applier of a follower.
     pub backlog_bytes_max: u64,
@@ -64,6 +68,8 @@ impl Config {
             has_encrypted_log: false,
             cached_log_bytes: limits::CACHED_LOG_BYTES,
             follower_log_bytes_max: limits::FOLLOWER_LOG_BYTES_MAX,
+            kept_log_bytes: 0,
+            proposal_elections_max: limits::PROPOSAL_ELECTIONS_MAX,
             rewrite_bytes: limits::REWRITE_BYTES_MAX,
             backlog_bytes_max: limits::BACKLOG_BYTES_MAX,
             queues: QueueLimits::default(),

@@ -9,7 +9,7 @@ use state::command::{begin_batch, push_command};
 use state::mutants::{self, Mutant};
 use state::{ClusterTime, MemberId, RequestId};
 
-use crate::limits::{BATCH_BYTES_MAX, PROPOSAL_ELECTIONS_MAX};
+use crate::limits::BATCH_BYTES_MAX;
 use crate::messages::{ConsensusOutput, ProposalError};
 
 use super::wire::{self, EntryType};
@@ -232,7 +232,7 @@ impl Consensus {
     }
 
     pub(super) fn proposal_ticks_max(&self) -> usize {
-        PROPOSAL_ELECTIONS_MAX * self.config.election_ticks
+        self.config.proposal_elections_max * self.config.election_ticks
     }
 }
 

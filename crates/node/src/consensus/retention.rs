@@ -56,7 +56,8 @@ impl Consensus {
     fn release_segments(&mut self) {
         let raft_applied = self.raw.raft.raft_log.applied;
         let for_start = self.log_kept_after.min(raft_applied) + 1;
-        let mut needed = self.writer.needed_from(for_start);
+        let kept = self.writer.newest_within(self.config.kept_log_bytes);
+        let mut needed = self.writer.needed_from(for_start).min(kept);
         if !self.is_alone() {
             let for_others = self.writer.needed_from(self.needed_by_others().saturating_add(1));
             let affordable = self.writer.newest_within(self.config.follower_log_bytes_max);
