@@ -67,6 +67,9 @@ pub mod meta {
     pub const REVISION: &[u8] = b"revision";
     /// Lowest revision that may be read; absent before the first compaction.
     pub const COMPACTED: &[u8] = b"compacted";
+    /// The revision to which a restore was bumped; absent if there was none. etcd keeps an entry without a key and a value
+    /// there for ever. No client sees it, but it is a part of every hash and snapshot.
+    pub const BUMPED: &[u8] = b"bumped";
     /// Cluster version as text, `3.7.0`.
     pub const CLUSTER_VERSION: &[u8] = b"cluster-version";
     /// Version to which the cluster is downgraded, as text; absent if it is not.
@@ -102,7 +105,7 @@ pub mod meta {
         Some((*is_enabled != 0, u64::from_be_bytes(revision.try_into().ok()?)))
     }
 
-    /// A row that is a revision: [`REVISION`], [`COMPACTED`].
+    /// A row that is a revision: [`REVISION`], [`COMPACTED`], [`BUMPED`].
     pub fn encode_revision(revision: Revision) -> [u8; 8] {
         revision.0.to_be_bytes()
     }

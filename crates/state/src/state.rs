@@ -487,8 +487,12 @@ fn load_history(
     let index = KeyIndex::new(Revision::FIRST, compacted);
     let mut loaded = Loaded { index, hashes: HashWriter::default(), newest: Revision::FIRST };
     let Loaded { index, hashes, newest } = &mut loaded;
+    let mut bumped = read_revision(view, meta::BUMPED)?;
     view.scan_changes(Version::default(), Version::first_of(Revision::MAX), &mut |change| {
         let record = change.record;
+        if let Some(bumped) = bumped.take_if(|bumped| *bumped < record.revision()) {
+            hashes.add_bump(bumped);
+        }
         if record.is_put() || !mutants::is(Mutant::RevisionInferred) {
             *newest = record.revision();
         }
@@ -504,5 +508,8 @@ fn load_history(
         hashes.add(change, superseded);
         ControlFlow::Continue(())
     })?;
+    if let Some(bumped) = bumped {
+        hashes.add_bump(bumped);
+    }
     Ok(loaded)
 }

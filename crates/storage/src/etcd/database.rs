@@ -55,6 +55,8 @@ pub struct EtcdDatabase {
     size: SectionSize,
     newest: Version,
     applied: u64,
+    /// The revision of the newest marker. It supersedes the older ones.
+    bumped: Option<Revision>,
 }
 
 impl EtcdDatabase {
@@ -91,6 +93,7 @@ impl EtcdDatabase {
             size: SectionSize::default(),
             newest: Version::default(),
             applied,
+            bumped: None,
         };
         let revision = opened.check_history(report)?;
         opened.rows = opened.read_rows(revision)?;
@@ -119,7 +122,9 @@ impl EtcdDatabase {
         while let Some(entry) = cursor.next().map_err(|source| damaged(last, source))? {
             let (version, is_tombstone) = read_key(entry.key)?;
             // A put and a deletion have different keys, but never the same version.
-            if version <= last {
+            let is_first_of_revision = version.main > last.main && version.sub == 0;
+            let is_bad_marker = is_marker(entry.value) && (is_tombstone || !is_first_of_revision);
+            if version <= last || is_bad_marker || self.bumped == Some(version.main) {
                 let key = Bytes::copy_from_slice(entry.key);
                 return Err(EtcdError::Row { bucket: KEY, key });
             }
@@ -129,7 +134,9 @@ impl EtcdDatabase {
                 reported_bytes = read_bytes;
                 report(read_bytes);
             }
-            if !is_marker(entry.value) {
+            if is_marker(entry.value) {
+                self.bumped = Some(version.main);
+            } else {
                 Record::from_wire(version, is_tombstone, entry.value)?;
                 self.size.add(entry.value.len() as u64);
                 self.newest = version;
@@ -174,6 +181,9 @@ impl EtcdDatabase {
         let compacted = scheduled?.max(finished?);
         if let Some(compacted) = compacted {
             writes.push(put(meta::COMPACTED, &meta::encode_revision(compacted)));
+        }
+        if let Some(bumped) = self.bumped {
+            writes.push(put(meta::BUMPED, &meta::encode_revision(bumped)));
         }
         let revision = newest.max(compacted.unwrap_or_default());
         writes.push(put(meta::REVISION, &meta::encode_revision(revision)));
@@ -248,7 +258,8 @@ fn failed(error: impl std::error::Error + Send + Sync + 'static) -> EngineError 
     EngineError::Storage { operation: "read etcd's database", source: std::io::Error::other(error) }
 }
 
-/// `etcdutl snapshot restore --bump-revision` puts an entry without a key at the new revision, which reserves it.
+/// `etcdutl snapshot restore --bump-revision` puts an entry without a key at the new revision, which reserves it. It becomes
+/// the row [`meta::BUMPED`].
 pub(super) fn is_marker(value: &[u8]) -> bool {
     value.is_empty()
 }

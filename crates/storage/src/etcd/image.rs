@@ -45,6 +45,8 @@ struct Source {
     view: Arc<dyn EngineView>,
     /// The buckets that are small, whole.
     small: BTreeMap<&'static str, BTreeMap<Bytes, Bytes>>,
+    /// See [`meta::BUMPED`].
+    bumped: Option<Revision>,
 }
 
 /// The entry that comes next.
@@ -92,7 +94,10 @@ impl EtcdImage {
     pub fn new(view: Arc<dyn EngineView>) -> Result<EtcdImage, EngineError> {
         let header = CheckpointHeader::of(&*view, ClusterId::default())?;
         let small = small_buckets(&*view, &header)?;
-        let source = Source { view, small };
+        let decode =
+            |row: Bytes| meta::decode_revision(&row).ok_or(EngineError::Row { table: Table::Meta });
+        let bumped = view.get(Table::Meta, meta::BUMPED)?.map(decode).transpose()?;
+        let source = Source { view, small, bumped };
         let mut measured = ImageWriter::measuring();
         let mut position = Position { bucket: 0, from: From::Start };
         while source.fill(&mut measured, &mut position, Pass::Measure)? {}
@@ -198,8 +203,12 @@ impl Source {
         let end = Version { main: Revision::MAX, sub: u32::MAX };
         let from = if let From::Version(from) = from { *from } else { Version::default() };
         let mut rest = None;
+        let mut bumped = self.bumped.filter(|bumped| Version::first_of(*bumped) >= from);
         let mut add = |record: &Record, value: Value<'_>| {
             let Version { main, sub } = record.version();
+            if let Some(bumped) = bumped.take_if(|bumped| *bumped < main) {
+                add_marker(writer, bumped);
+            }
             let (key, key_bytes) = storage_key(record.version(), !record.is_put());
             writer.add(&key[..key_bytes], value);
             if writer.output_bytes() < ETCD_IMAGE_CHUNK_BYTES {
@@ -221,8 +230,16 @@ impl Source {
                 .view
                 .scan_history(from, end, &mut |record| add(record, Value::Bytes(record.bytes())))?,
         }
+        if let (Some(bumped), None) = (bumped, &rest) {
+            add_marker(writer, bumped);
+        }
         Ok(rest)
     }
+}
+
+fn add_marker(writer: &mut ImageWriter, bumped: Revision) {
+    let (key, key_bytes) = storage_key(Version::first_of(bumped), false);
+    writer.add(&key[..key_bytes], Value::Bytes(b""));
 }
 
 /// The buckets whose order differs from that of our rows, or that have no rows.

@@ -54,6 +54,7 @@ impl RestoredState {
         if let Some(bumped) = bump.apply(revision) {
             revision = bumped;
             put(meta::COMPACTED, copy(&meta::encode_revision(bumped)));
+            put(meta::BUMPED, copy(&meta::encode_revision(bumped)));
         }
         put(meta::REVISION, copy(&meta::encode_revision(revision)));
         let mut rows = MemoryEngine::new();
@@ -100,7 +101,7 @@ fn copy_rows(
         let value = match table {
             Table::Member | Table::Token => return ControlFlow::Break(()),
             Table::Meta => {
-                let kept = [meta::AUTH, meta::CLUSTER_TIME, meta::COMPACTED];
+                let kept = [meta::AUTH, meta::BUMPED, meta::CLUSTER_TIME, meta::COMPACTED];
                 kept.contains(&key).then(|| Bytes::copy_from_slice(value))
             }
             // The others are about the disk of a member that is gone, or say that the old cluster followed another one.

@@ -21,6 +21,7 @@ use std::ops::ControlFlow;
 use arrayvec::ArrayVec;
 
 use super::checksum::Checksum;
+use super::storage_key;
 use crate::engine::StoredChange;
 use crate::engine::cow_tree::{CowTree, Keyed, guess_by_revision};
 use crate::types::{Revision, Version};
@@ -82,6 +83,15 @@ impl HistorySums {
             let entry = Superseded { main: old.main, sub: old.sub, by_main: main, by_sub: sub };
             newest.superseded.insert(entry);
         }
+    }
+
+    /// Adds a put without bytes, which nothing supersedes.
+    pub(super) fn add_bump(&mut self, main: Revision) {
+        let version = Version::first_of(main);
+        let (key, key_bytes) = storage_key(version, false);
+        let checksum = Checksum::of_change(version, true, 0, crc32c::crc32c(&key[..key_bytes]));
+        let newest = self.parts.last_mut().expect("there is a part for new changes");
+        newest.changes.insert(ChangeSum { main, sub: 0, is_put: true, checksum });
     }
 
     /// Returns the checksums so far. Until [`HistorySums::finish_compaction`] they stay as they are.

@@ -56,6 +56,11 @@ impl HashWriter {
         self.sums.add(change, superseded);
     }
 
+    /// Adds etcd's entry for a [bumped revision](crate::schema::meta::BUMPED), in its place among the changes.
+    pub(crate) fn add_bump(&mut self, revision: Revision) {
+        self.sums.add_bump(revision);
+    }
+
     /// Remembers the hash of a revision that is compacted to, and the compacted revision before.
     pub(crate) fn compact(&mut self, revision: Revision, before: Option<Revision>) {
         let compactions = Arc::make_mut(&mut self.compactions);
