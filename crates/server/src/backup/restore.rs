@@ -88,6 +88,9 @@ pub(super) fn create_data_dir(
 ) -> Result<String> {
     let bootstrap = config.initial_cluster.bootstrap()?;
     let master = encryption_key::read(config.encryption_key.as_ref())?;
+    if !is_dry_run {
+        DataDir::remove_unfinished(&config.data_dir)?;
+    }
     // Before the backup is read, which may take long.
     DataDir::refuse_content(&config.data_dir)?;
     let mut reporter = Reporter::new();

@@ -56,7 +56,8 @@ impl DataDir {
             return Ok(());
         }
         let path_buf = || path.to_path_buf();
-        if path.join(UNFINISHED).exists() {
+        // With the manifest the directory is whole, and a member may have written to it since.
+        if path.join(UNFINISHED).exists() && !path.join(MANIFEST).exists() {
             return Err(DataDirError::Unfinished { path: path_buf() });
         }
         let is_content = |name: &String| name != LOCK && name != "lost+found";
@@ -76,6 +77,10 @@ impl DataDir {
             return Ok(());
         }
         let _lock = lock(path)?;
+        // Another process may have finished it before it was locked.
+        if path.join(MANIFEST).exists() {
+            return Ok(());
+        }
         let remove = |path: &Path| match path.is_dir() {
             true => fs::remove_dir_all(path),
             false => fs::remove_file(path),
