@@ -12,6 +12,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, ensure};
 use storage::data_dir::DataDir;
+use storage::etcd::FoundDatabase;
 use storage::restore::{Digest, RevisionBump};
 
 use super::restore::{Purpose, create_data_dir};
@@ -42,6 +43,16 @@ pub fn adopt_etcd_data(config: &Config) -> Result<()> {
         "--adopt-etcd-data is for a cluster of one member, and --initial-cluster has {members}: the directories of \
          several members end at different entries. Start one member, and add the others with `member add`, or \
          restore all from one snapshot"
+    );
+    // The flags do not say it: those of the first member of a cluster name no other one.
+    let found = FoundDatabase::in_data_dir(etcd);
+    // The import explains why a database cannot be read.
+    let members = found.map_or(1, |found| found.members_count);
+    ensure!(
+        members <= 1,
+        "{} belongs to a cluster of {members} members: the others would go on without this one, with other data. Stop all of them and \
+         restore them from one snapshot, or use `metastore import --from-data-dir` if the others are gone",
+        etcd.display()
     );
     tracing::info!("importing the data of etcd from {}", etcd.display());
     let source = Source::etcd(etcd, None);

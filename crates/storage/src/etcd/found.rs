@@ -13,7 +13,7 @@ use state::mvcc::hash::storage_key;
 use state::{Revision, Version};
 
 use super::database::{EtcdError, get};
-use super::{CLUSTER, CLUSTER_VERSION, KEY};
+use super::{CLUSTER, CLUSTER_VERSION, KEY, MEMBERS};
 
 /// The database of an etcd that may have more in its log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,6 +22,7 @@ pub struct FoundDatabase {
     pub version: String,
     pub revision: i64,
     pub size_bytes: u64,
+    pub members_count: usize,
 }
 
 impl FoundDatabase {
@@ -38,8 +39,18 @@ impl FoundDatabase {
             version: String::from_utf8_lossy(&version).into_owned(),
             revision: newest_revision(&database)?,
             size_bytes: database.size_bytes(),
+            members_count: count_members(&database)?,
         })
     }
+}
+
+fn count_members(database: &Database) -> Result<usize, EtcdError> {
+    let Some(members) = database.bucket(MEMBERS.as_bytes())? else { return Ok(0) };
+    let (mut cursor, mut count) = (members.first()?, 0);
+    while cursor.next()?.is_some() {
+        count += 1;
+    }
+    Ok(count)
 }
 
 /// Finds the end of the history by bisection: a bucket can only be read forwards.
@@ -59,7 +70,7 @@ fn newest_revision(database: &Database) -> Result<i64, EtcdError> {
 
 impl fmt::Display for FoundDatabase {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let FoundDatabase { version, revision, size_bytes } = self;
+        let FoundDatabase { version, revision, size_bytes, .. } = self;
         if let Some((minor, _)) = version.rsplit_once('.') {
             write!(f, "version {minor}, ")?;
         }
