@@ -116,7 +116,8 @@ impl Context {
         }
     }
 
-    fn config(&self, endpoints: &[String]) -> Result<Config, Failure> {
+    /// The settings of the options, for these members. Asks for the password if there is none.
+    pub(crate) fn config(&self, endpoints: &[String]) -> Result<Config, Failure> {
         let options = &self.options;
         let files =
             [("cert", &options.cert), ("key", &options.private_key), ("cacert", &options.cacert)];

@@ -1,6 +1,7 @@
 //! `migrate`: follows a cluster with a copy of it, until the copy takes its place.
 //!
 //! ```text
+//! --data-dir: source ── snapshot ──▶ the directory of the target
 //! source ── watch ──▶ one transaction for each revision ──▶ target, which was restored from a snapshot of the source
 //!                                                           the same revisions, leases and hashes
 //! --cutover: caught up ─▶ the source refuses writes ─▶ last revisions ─▶ leases, hashes ─▶ the target takes writes
@@ -12,8 +13,12 @@
 mod alarm;
 mod changes;
 mod comparison;
+mod ends;
+mod seed;
 mod target;
+mod users;
 
+use std::fmt::Display;
 use std::time::Duration;
 
 use clap::Args;
@@ -29,7 +34,11 @@ use crate::output::Text;
 use alarm::{FOLLOWING, has_alarm, set_alarm};
 pub(super) use changes::Changes;
 pub(super) use comparison::compare;
+use comparison::{Keys, compare_keys};
+use ends::check_ends;
+use seed::Seed;
 pub(super) use target::{Target, request_of, revision_of};
+use users::{compare_users, counts_changes};
 
 /// The interval in which the lag is printed.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
@@ -40,34 +49,49 @@ const REPORTS_PER_COMPARISON: u32 = 60;
 /// With fewer revisions to copy, the source is told to refuse writes.
 const CUTOVER_LAG_MAX: i64 = 1000;
 
-/// Follows a cluster with one that was restored from its snapshot, until it is interrupted.
+/// Copies a cluster to a new one and follows it, until it is interrupted or the new one takes its place.
 #[derive(Args, Debug)]
 pub(crate) struct Migrate {
     /// The addresses of the members that have the data.
     #[arg(long, value_name = "ENDPOINTS", value_delimiter = ',', required = true)]
     from: Vec<String>,
-    /// The address of the new member.
+    /// The addresses of the new members.
     #[arg(long, value_name = "ENDPOINTS", value_delimiter = ',', required = true)]
     to: Vec<String>,
     /// Stop writes at the source, copy the last ones, compare both, and let the new cluster take writes.
     #[arg(long)]
     cutover: bool,
+    /// Check both clusters, print what would be done, and change nothing.
+    #[arg(long = "dry-run")]
+    is_dry_run: bool,
+    #[command(flatten)]
+    seed: Seed,
 }
 
 impl Migrate {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
-        let source = context.connect_to(&self.from).await?.client;
-        let target = Target::open(context.connect_to(&self.to).await?.client).await?;
-        let (newest, copied) = (newest_revision(&source).await?, target.revision());
-        if copied > newest {
-            return Err(Failure::new(
-                Exit::Error,
-                format!("the new cluster has revision {copied}, and the source only {newest}"),
-            )
-            .advise(
-                "Clients write to the new cluster already, or it is the copy of another one.",
-            ));
+        // Before the leases of the target need renewals, which would wait for the answer.
+        if self.cutover && !self.is_dry_run {
+            let mut of_source = context.clone();
+            of_source.options.endpoints.clone_from(&self.from);
+            let to = self.to.join(",");
+            of_source
+                .confirm(&format!("This stops all writes, and lets {to} take them instead"))?;
         }
+        let source = context.connect_to(&self.from).await?;
+        if !counts_changes(&source.client).await? {
+            print_line(
+                "the source is older than etcd 3.5: a change of a password after the snapshot is not noticed",
+            )?;
+        }
+        if self.is_dry_run {
+            return self.dry_run(context, &source.client).await;
+        }
+        let target = self.seed.start(context, &source, &self.to).await?;
+        let source = source.client;
+        check_ends(&source, &target).await?;
+        let target = Target::open(target).await?;
+        let copied = target.revision();
         compare(&source, target.client(), copied).await?;
         let changes = Changes::after(&source, copied).await?;
         let mut report = interval_at(Instant::now() + REPORT_INTERVAL, REPORT_INTERVAL);
@@ -76,6 +100,34 @@ impl Migrate {
         match self.cutover {
             true => migration.cut_over().await,
             false => migration.follow(None).await,
+        }
+    }
+
+    /// Makes the checks that change nothing, and prints what a real run would do.
+    async fn dry_run(&self, context: &Context, source: &Client) -> Result<(), Failure> {
+        if let Some(data_dir) = self.seed.missing_dir() {
+            let (data_dir, newest) = (data_dir.display(), newest_revision(source).await?);
+            print_line(format_args!(
+                "would create {data_dir} from a snapshot at revision {newest}"
+            ))?;
+        } else {
+            let target = context.connect_to(&self.to).await?.client;
+            let copied = check_ends(source, &target).await?;
+            compare_users(source, &target).await?;
+            match compare_keys(source, &target, copied).await? {
+                Keys::Equal { hash } => print_line(format_args!("both have the hash {hash}"))?,
+                Keys::NeedCompaction { revision } => print_line(format_args!(
+                    "would compact the new cluster at revision {revision}, to compare the hashes"
+                ))?,
+            }
+            let newest = newest_revision(source).await?;
+            print_line(format_args!("would follow from revision {copied} of {newest}"))?;
+        }
+        match self.cutover {
+            true => {
+                print_line("would stop the writes of the source, and let the new cluster take them")
+            }
+            false => Ok(()),
         }
     }
 }
@@ -108,9 +160,7 @@ impl Migration {
 
     async fn report(&mut self) -> Result<(), Failure> {
         let (newest, copied) = (newest_revision(&self.source).await?, self.target.revision());
-        let mut text = Text::default();
-        text.line(format_args!("revision {copied} of {newest}, {} behind", newest - copied));
-        text.print()?;
+        print_line(format_args!("revision {copied} of {newest}, {} behind", newest - copied))?;
         self.reports_count += 1;
         if self.reports_count.is_multiple_of(REPORTS_PER_COMPARISON) {
             self.target.match_leases(&self.source).await?;
@@ -167,6 +217,12 @@ impl Migration {
         self.target.match_leases(&self.source).await?;
         compare(&self.source, self.target.client(), last).await
     }
+}
+
+fn print_line(line: impl Display) -> Result<(), Failure> {
+    let mut text = Text::default();
+    text.line(line);
+    text.print()
 }
 
 /// The revision after all acknowledged writes.

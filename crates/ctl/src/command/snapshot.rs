@@ -52,7 +52,7 @@ impl Snapshot {
 }
 
 /// Writes a snapshot, and returns the version in it. The file appears when it is complete and durable.
-async fn save(cluster: &Cluster, file: &Path) -> Result<String, Failure> {
+pub(super) async fn save(cluster: &Cluster, file: &Path) -> Result<String, Failure> {
     let mut partial = file.as_os_str().to_owned();
     partial.push(".part");
     let partial = PathBuf::from(partial);

@@ -18,6 +18,7 @@ fn people_are_asked_before_something_is_lost() {
             (revoke.as_str(), "This deletes the lease"),
             (remove.as_str(), "This removes the member"),
             ("user delete ada", "This deletes the user ada"),
+            ("migrate --from old --to new --cutover", "new take them instead. The cluster is old."),
             ("role delete reader", "This deletes the role reader"),
         ] {
             let text = member.run_on_terminal(line, "n\n");

@@ -1,53 +1,80 @@
 //! Proves that two clusters have the same data.
 
+use std::cmp::Ordering;
 use std::time::Duration;
 
-use metastore_client::{Client, Error, HashKv, Reason, Rpc};
-use metastore_proto::etcdserverpb as pb;
-use metastore_proto::etcdserverpb::auth_client::AuthClient;
+use metastore_client::{Client, Error, HashKv, Reason};
 
 use super::not_a_copy;
-use crate::cluster::send;
+use super::users::compare_users;
 use crate::failure::{Exit, Failure};
 
 /// The source may be compacted again while the hashes are computed.
-const ATTEMPTS_MAX: u32 = 5;
+const ATTEMPTS_MAX: u32 = 10;
 
 /// How often a member that is behind is asked for a hash.
 const HASH_ATTEMPTS_MAX: u32 = 100;
 /// The time between two attempts.
 const HASH_PAUSE: Duration = Duration::from_millis(50);
 
-/// Compares the hashes of all keys, values and revisions up to `revision`, and returns them. Users and roles are compared by
-/// the number of their changes.
+/// Compares users, roles, and the hashes of all keys, values and revisions up to `revision`. Returns the hash. The target is
+/// compacted like the source for that.
 pub(in crate::command) async fn compare(
     source: &Client,
     target: &Client,
     revision: i64,
 ) -> Result<u32, Failure> {
     compare_users(source, target).await?;
-    let mut attempts_count = 0;
-    loop {
-        attempts_count += 1;
-        let expected = hash(source, revision).await?;
-        let found = hash(target, revision).await?;
-        if found == expected {
-            return Ok(found.hash);
+    for _ in 0..ATTEMPTS_MAX {
+        let compacted = match compare_keys(source, target, revision).await? {
+            Keys::Equal { hash } => return Ok(hash),
+            Keys::NeedCompaction { revision } => target.compact(revision).await,
+        };
+        match compacted {
+            // The hash was that of a member that had not applied the compaction yet.
+            Err(Error::Refused { reason: Reason::Compacted, .. }) => {
+                tokio::time::sleep(HASH_PAUSE).await;
+            }
+            compacted => drop(compacted?),
         }
-        let (target_compacted, source_compacted) =
-            (found.compact_revision, expected.compact_revision);
-        if target_compacted == source_compacted || attempts_count > ATTEMPTS_MAX {
-            let message = format!("the clusters have different data at revision {revision}");
-            return Err(not_a_copy(message));
+    }
+    let failure = Failure::new(Exit::Error, "the source is compacted too often to be compared");
+    Err(failure.advise("Run the command again."))
+}
+
+/// Keys that are not known to differ.
+pub(super) enum Keys {
+    Equal {
+        hash: u32,
+    },
+    /// The hashes can be compared when the target is compacted at this revision.
+    NeedCompaction {
+        revision: i64,
+    },
+}
+
+/// Compares the hashes once, and changes nothing.
+pub(super) async fn compare_keys(
+    source: &Client,
+    target: &Client,
+    revision: i64,
+) -> Result<Keys, Failure> {
+    let expected = hash(source, revision).await?;
+    let found = hash(target, revision).await?;
+    let (target_compacted, source_compacted) = (found.compact_revision, expected.compact_revision);
+    match target_compacted.cmp(&source_compacted) {
+        Ordering::Equal if found == expected => Ok(Keys::Equal { hash: found.hash }),
+        Ordering::Equal => {
+            Err(not_a_copy(format!("the clusters have different data at revision {revision}")))
         }
-        if target_compacted > source_compacted {
+        Ordering::Less => Ok(Keys::NeedCompaction { revision: source_compacted }),
+        Ordering::Greater => {
             let message = format!(
                 "the new cluster is compacted at revision {target_compacted}, and the source at {source_compacted}: they cannot be compared"
             );
             let advice = "Start the new cluster without `--auto-compaction-retention`, or compact the source.";
-            return Err(Failure::new(Exit::Error, message).advise(advice));
+            Err(Failure::new(Exit::Error, message).advise(advice))
         }
-        target.compact(source_compacted).await?;
     }
 }
 
@@ -69,27 +96,5 @@ async fn hash(client: &Client, revision: i64) -> Result<HashKv, Failure> {
             }
             _ => return Err(error.into()),
         }
-    }
-}
-
-/// Changes of users and roles are not among the events.
-async fn compare_users(source: &Client, target: &Client) -> Result<(), Failure> {
-    let (source, target) = (auth_revision(source).await?, auth_revision(target).await?);
-    match (source, target) {
-        (Some(source), Some(target)) if source != target => {
-            Err(not_a_copy("users or roles were changed after the snapshot"))
-        }
-        _ => Ok(()),
-    }
-}
-
-/// How often users and roles have changed; `None` if the server does not tell it, as before etcd 3.5.
-async fn auth_revision(client: &Client) -> Result<Option<u64>, Failure> {
-    let rpc = Rpc::repeatable("AuthStatus");
-    let status = client.call(rpc, pb::AuthStatusRequest {}, send!(AuthClient.auth_status)).await;
-    match status {
-        Ok(status) => Ok(Some(status.auth_revision)),
-        Err(Error::Refused { message, .. }) if message.starts_with("unknown method") => Ok(None),
-        Err(error) => Err(error.into()),
     }
 }

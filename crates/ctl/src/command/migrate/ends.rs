@@ -1,0 +1,60 @@
+//! Refuses two clusters between which a migration would do harm, before anything is changed.
+
+use metastore_client::{Client, Error, Rpc};
+use metastore_proto::etcdserverpb as pb;
+use metastore_proto::etcdserverpb::AlarmType;
+use metastore_proto::etcdserverpb::cluster_client::ClusterClient;
+
+use super::alarm::{FOLLOWING, has_alarm};
+use super::newest_revision;
+use crate::cluster::send;
+use crate::failure::{Exit, Failure};
+
+/// Returns the revision of the target.
+pub(super) async fn check_ends(source: &Client, target: &Client) -> Result<i64, Failure> {
+    let refuse = |message: &str, advice| Err(Failure::new(Exit::Error, message).advise(advice));
+    // Each change would be written a second time, perhaps after a newer one.
+    if Identity::of(source).await? == Identity::of(target).await? {
+        return refuse("--from and --to are the same cluster", "Check both addresses.");
+    }
+    if has_alarm(source, FOLLOWING).await? {
+        return refuse("the source follows another cluster", "Are --from and --to exchanged?");
+    }
+    // A snapshot contains the alarms. After a cut-over, neither cluster would take writes.
+    for alarm in [AlarmType::Corrupt, AlarmType::Nospace] {
+        if has_alarm(target, alarm.into()).await? {
+            return refuse(
+                &format!(
+                    "the new cluster has the alarm {}, and takes no writes",
+                    alarm.as_str_name()
+                ),
+                "Remove its cause, and restore the new cluster from a snapshot without the alarm.",
+            );
+        }
+    }
+    // In this order, because the source goes on.
+    let (copied, newest) = (newest_revision(target).await?, newest_revision(source).await?);
+    if copied > newest {
+        return refuse(
+            &format!("the new cluster has revision {copied}, and the source only {newest}"),
+            "Clients write to the new cluster already, or it is the copy of another one.",
+        );
+    }
+    Ok(copied)
+}
+
+/// The id alone is not enough: etcd computes the same one for all clusters with the same flags.
+#[derive(PartialEq)]
+struct Identity {
+    cluster_id: u64,
+    members: Vec<pb::Member>,
+}
+
+impl Identity {
+    async fn of(client: &Client) -> Result<Identity, Error> {
+        let (rpc, request) = (Rpc::repeatable("MemberList"), pb::MemberListRequest::default());
+        let answer = client.call(rpc, request, send!(ClusterClient.member_list)).await?;
+        let cluster_id = answer.header.map_or(0, |header| header.cluster_id);
+        Ok(Identity { cluster_id, members: answer.members })
+    }
+}

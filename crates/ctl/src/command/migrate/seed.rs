@@ -1,0 +1,138 @@
+//! The first data of the new member: a snapshot of the source.
+//!
+//! ```text
+//! source ─▶ DIR.migrate-snapshot ─▶ metastore snapshot restore --follow ─▶ DIR ─▶ the operator starts a member
+//! ```
+//!
+//! The program of the new member creates the directory. The member is not started here: it must outlive the command.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use metastore_client::Client;
+use tokio::process::Command;
+use tokio::time::{Duration, sleep};
+
+use super::{newest_revision, print_line};
+use crate::cluster::{Cluster, Context};
+use crate::command::snapshot;
+use crate::failure::{Exit, Failure};
+
+/// The time between two attempts to reach the new member.
+const CONNECT_PAUSE: Duration = Duration::from_millis(200);
+
+#[derive(Args, Debug)]
+pub(super) struct Seed {
+    /// Create the data directory of the new member from a snapshot of the source, unless it has data, and wait for the member.
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+    /// The new member is etcd: `etcdutl` creates its directory.
+    #[arg(long, requires = "data_dir")]
+    to_etcd: bool,
+    /// Flags for `snapshot restore`, such as --name and --engine.
+    #[arg(last = true, value_name = "RESTORE_FLAGS", requires = "data_dir")]
+    restore_flags: Vec<OsString>,
+}
+
+impl Seed {
+    /// The directory, if it must still be created.
+    pub(super) fn missing_dir(&self) -> Option<&Path> {
+        // A restore creates it last.
+        let last = if self.to_etcd { "member/wal" } else { "MANIFEST" };
+        self.data_dir.as_deref().filter(|data_dir| !data_dir.join(last).exists())
+    }
+
+    /// Creates the directory if it is missing, and connects to the new member when it runs.
+    pub(super) async fn start(
+        &self,
+        context: &Context,
+        source: &Cluster,
+        to: &[String],
+    ) -> Result<Client, Failure> {
+        if let Some(data_dir) = self.missing_dir() {
+            let file = snapshot_path(data_dir)?;
+            snapshot::save(source, &file).await?;
+            let restored = self.restore(&file, data_dir).await;
+            // It contains all secrets of the cluster.
+            let removed = tokio::fs::remove_file(&file).await;
+            restored?;
+            removed.map_err(|error| Failure::io(&format!("remove {}", file.display()), &error))?;
+        }
+        match &self.data_dir {
+            Some(data_dir) => wait_for_member(context, to, data_dir).await,
+            None => Ok(context.connect_to(to).await?.client),
+        }
+    }
+
+    async fn restore(&self, file: &Path, data_dir: &Path) -> Result<(), Failure> {
+        let program = if self.to_etcd { PathBuf::from("etcdutl") } else { metastore() };
+        let mut command = Command::new(&program);
+        command.args(["snapshot", "restore"]).arg(file).arg("--data-dir").arg(data_dir);
+        command.args((!self.to_etcd).then_some("--follow")).args(&self.restore_flags);
+        let program = program.display();
+        let status = command.status().await.map_err(|error| {
+            let advice = format!(
+                "Run the command on the machine of the new member, with {program} in PATH."
+            );
+            Failure::io(&format!("run {program}"), &error).advise(advice)
+        })?;
+        match status.success() {
+            true => Ok(()),
+            false => {
+                Err(Failure::new(Exit::Error, format!("{program} has not restored the snapshot")))
+            }
+        }
+    }
+}
+
+/// Beside the directory, whose disk has room for the data. The directory itself must be empty.
+fn snapshot_path(data_dir: &Path) -> Result<PathBuf, Failure> {
+    let whole = std::path::absolute(data_dir);
+    let whole = whole.map_err(|error| Failure::io("find --data-dir", &error))?;
+    // Without a slash at its end.
+    let mut path = whole.components().as_path().as_os_str().to_owned();
+    path.push(".migrate-snapshot");
+    Ok(path.into())
+}
+
+/// The server in the folder of this program, or else that in `PATH`.
+fn metastore() -> PathBuf {
+    let beside = std::env::current_exe().map(|program| program.with_file_name("metastore"));
+    beside.ok().filter(|server| server.is_file()).unwrap_or_else(|| "metastore".into())
+}
+
+async fn wait_for_member(
+    context: &Context,
+    to: &[String],
+    data_dir: &Path,
+) -> Result<Client, Failure> {
+    let (endpoints, data_dir) = (to.join(","), data_dir.display());
+    print_line(format_args!("waiting for a member with --data-dir {data_dir} at {endpoints}"))?;
+    let config = context.config(to)?;
+    let mut reported = None;
+    loop {
+        let answered = async {
+            let client = context.open(config.clone()).await?.client;
+            newest_revision(&client).await.map(|_| client)
+        };
+        let failure = match answered.await {
+            Err(failure) if failure.is_temporary() => failure,
+            result => return result,
+        };
+        // A wrong certificate, for example, would otherwise look like a member that does not run.
+        if let Some(cause) = failure.cause().filter(|cause| reported.as_deref() != Some(*cause)) {
+            print_line(format_args!("no answer yet: {cause}"))?;
+            reported = Some(cause.to_owned());
+        }
+        sleep(CONNECT_PAUSE).await;
+    }
+}
+
+#[test]
+fn the_snapshot_is_beside_the_directory() {
+    for data_dir in ["/data/new", "/data/new/", "/data/new/."] {
+        let path = snapshot_path(Path::new(data_dir)).expect("a path");
+        assert_eq!(path, Path::new("/data/new.migrate-snapshot"));
+    }
+}
