@@ -27,11 +27,22 @@ pub struct Finished {
 /// # Panics
 /// If a thread cannot be started.
 pub fn run(command: &mut Command, stdin: &[u8]) -> io::Result<Finished> {
+    run_within(command, stdin, PATIENCE)
+}
+
+/// The same with another timeout.
+///
+/// # Errors
+/// If it cannot be run.
+///
+/// # Panics
+/// If a thread cannot be started.
+pub fn run_within(command: &mut Command, stdin: &[u8], timeout: Duration) -> io::Result<Finished> {
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     keep_coverage(command);
     let mut child = command.spawn()?;
     let mut input = child.stdin.take().expect("piped above");
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + timeout;
     // With threads for the pipes, a full pipe cannot block the others.
     std::thread::scope(|scope| {
         scope.spawn(move || {

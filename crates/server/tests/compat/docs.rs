@@ -16,7 +16,8 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process;
 
-use child::finished::run;
+use child::PATIENCE;
+use child::finished::run_within;
 use child::ports::free_ports;
 use compat::process::Server;
 
@@ -109,7 +110,9 @@ fn try_page(binaries: &Binaries, page: &str) -> Result<usize, String> {
         .env("PATH", format!("{}:{}:{path}", replacements.display(), binaries.folder.display()))
         .env("CHECKOUT", checkout())
         .env("ETCDCTL_ENDPOINTS", &endpoint);
-    let finished = run(&mut shell, script.as_bytes()).map_err(|error| format!("bash: {error}"))?;
+    // A page may start a dozen servers, one after the other.
+    let finished = run_within(&mut shell, script.as_bytes(), 3 * PATIENCE);
+    let finished = finished.map_err(|error| format!("bash: {error}"))?;
     let output = String::from_utf8_lossy(&finished.stdout);
     let output = output.replace(&endpoint, ADDRESS_ON_PAGES);
     for (index, command) in commands.iter().enumerate() {

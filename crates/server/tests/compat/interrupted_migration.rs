@@ -1,4 +1,4 @@
-//! Kills `metastore migrate --cutover` at every message that it sends, and starts it again.
+//! Kills `metastore migrate --cutover` and the new member at every message that the command sends, and starts both again.
 //!
 //! ```text
 //! metastore migrate ─▶ relays ─▶ etcd, MetaStore
@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 
 use child::{Follow, Running};
-use compat::process::Server;
+use compat::process::{End, Server};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::binaries;
@@ -28,7 +28,8 @@ const MESSAGES_MAX: usize = 500;
 struct Run {
     /// Messages that still reach a server.
     messages_left: usize,
-    process: Option<Pid>,
+    /// The command, then the new member.
+    processes: Vec<Pid>,
 }
 
 type SharedRun = Arc<Mutex<Run>>;
@@ -40,7 +41,7 @@ fn a_migration_that_is_killed_at_any_message_continues() {
     let tools = Tools { binaries, folder: folder.path() };
     let etcd = Server::start(&binaries.etcd, &[]).expect("it starts");
     tools.etcdctl(&etcd, "snapshot save etcd.db");
-    let subject = tools.follower("etcd.db");
+    let mut subject = tools.follower("etcd.db");
     let run = SharedRun::default();
     let (from, to) = (relay(etcd.address, &run), relay(subject.address, &run));
 
@@ -57,15 +58,19 @@ fn a_migration_that_is_killed_at_any_message_continues() {
             let mut run = lock(&run);
             let running = Running::start(command.arg("--cutover"), Follow::Stdout);
             let running = running.expect("it can be run");
-            let process = Pid::from_raw(running.id().cast_signed());
-            *run = Run { messages_left: killed_count + 1, process };
+            let processes = [running.id(), subject.pid()].into_iter();
+            let processes = processes.filter_map(|id| Pid::from_raw(id.cast_signed())).collect();
+            *run = Run { messages_left: killed_count + 1, processes };
             running
         };
         let mut output = String::new();
         while let Some(line) = running.next_line(std::time::Instant::now() + child::PATIENCE) {
             output += &line;
         }
-        match running.wait().and_then(|status| status.code()) {
+        let code = running.wait().and_then(|status| status.code());
+        lock(&run).processes.clear();
+        subject.restart(End::Killed).expect("it starts again");
+        match code {
             Some(0) => break output,
             Some(code) => panic!("it ended with {code} after {killed_count} messages: {output}"),
             None => killed_count += 1,
@@ -121,9 +126,11 @@ fn pass((mut from, mut to): (TcpStream, TcpStream), run: &SharedRun, is_request:
         if to.write_all(&bytes[..count]).is_err() {
             break;
         }
-        if let Some(process) = lock(run).process.filter(|_| is_last) {
-            // An error means that it has just ended.
-            let _ = kill_process(process, Signal::KILL);
+        if is_last {
+            for process in lock(run).processes.drain(..) {
+                // An error means that it has just ended.
+                let _ = kill_process(process, Signal::KILL);
+            }
         }
     }
     // Errors mean that the connection has ended already.

@@ -22,7 +22,8 @@ use crate::binaries;
 use crate::migration::{Tools, data_dir, replace_data, with_content};
 
 /// Keeps changes out of the database.
-const LATE_COMMITS: [&str; 2] = ["--backend-batch-interval=1h", "--backend-batch-limit=1000000"];
+pub(crate) const LATE_COMMITS: [&str; 2] =
+    ["--backend-batch-interval=1h", "--backend-batch-limit=1000000"];
 
 /// Changes after all other content: each kind of request that the log can contain.
 const LAST_CHANGES: &[&str] = &[

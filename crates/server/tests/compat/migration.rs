@@ -5,9 +5,11 @@
 //!        etcdctl snapshot save ─▶ etcdutl snapshot restore ───▶ etcd
 //! ```
 
+use std::fmt::Display;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::slice;
 use std::sync::Arc;
 
 use child::finished::run;
@@ -107,13 +109,21 @@ impl Tools<'_> {
 
     /// Lets `metastore migrate` end the way from one server to another, and returns its output.
     pub(crate) fn cut_over(&self, from: &Server, to: &Server, flags: &[&str]) -> String {
-        let mut command = self.migrate(from.address, to.address);
+        self.cut_over_all(slice::from_ref(from), slice::from_ref(to), flags)
+    }
+
+    /// The same for clusters.
+    pub(crate) fn cut_over_all(&self, from: &[Server], to: &[Server], flags: &[&str]) -> String {
+        let addresses = |members: &[Server]| {
+            members.iter().map(|member| member.address.to_string()).collect::<Vec<_>>().join(",")
+        };
+        let mut command = self.migrate(addresses(from), addresses(to));
         let finished = run(command.arg("--cutover").args(flags), b"");
         let finished = finished.expect("it can be run");
         String::from_utf8_lossy(&[finished.stdout, finished.stderr].concat()).into_owned()
     }
 
-    pub(crate) fn migrate(&self, from: SocketAddr, to: SocketAddr) -> Command {
+    pub(crate) fn migrate(&self, from: impl Display, to: impl Display) -> Command {
         let mut command = Command::new(&self.binaries.subject);
         command.args(["migrate", &format!("--from={from}"), &format!("--to={to}")]);
         command.arg("--command-timeout=30s");
@@ -130,6 +140,39 @@ impl Tools<'_> {
             ))
         });
         subject
+    }
+
+    /// Three members with these flags of the engine. `restore` is the snapshot, and more flags for its restore.
+    pub(crate) fn restored_cluster(&self, restore: &str, flags: &[String]) -> Vec<Server> {
+        let ports = Arc::new(PortBlock::reserve().expect("free ports"));
+        let mut members =
+            Server::start_cluster(&self.binaries.subject, flags, &ports).expect("they start");
+        let url = |index| peer_url(index, &ports);
+        let all = format!("m1={},m2={},m3={}", url(0), url(1), url(2));
+        std::thread::scope(|scope| {
+            for (index, member) in (0_u16..).zip(&mut members) {
+                let all = &all;
+                let create = move |data_dir: &Path| {
+                    let (data_dir, number) = (data_dir.display(), index + 1);
+                    let line = format!(
+                        "snapshot restore {restore} --data-dir {data_dir} --name m{number} --initial-cluster {all} \
+                         --initial-advertise-peer-urls {} {}",
+                        url(index),
+                        flags.concat()
+                    );
+                    self.metastore(line.trim())
+                };
+                scope.spawn(move || replace_data(member, create));
+            }
+        });
+        members
+    }
+
+    /// The hash of all keys, with its revision.
+    pub(crate) fn hash_at(&self, address: SocketAddr) -> String {
+        let answer = self.etcdctl_at(address, "endpoint hashkv --command-timeout=30s", "");
+        let hash = answer.strip_prefix(&format!("{address}, "));
+        hash.unwrap_or_else(|| panic!("{answer}")).to_owned()
     }
 
     /// The answers to all questions, without ids of cluster and members, times and terms.
@@ -288,6 +331,72 @@ fn a_directory_of_etcd_is_imported_after_it_was_stopped() {
 }
 
 #[test]
+fn a_bumped_revision_has_the_same_hash_on_every_side() {
+    let Some(binaries) = binaries::find() else { return };
+    let folder = tempfile::tempdir().expect("a folder");
+    let tools = Tools { binaries, folder: folder.path() };
+    let mut etcd = Server::start(&binaries.etcd, &[]).expect("it starts");
+    for line in ["put a 1", "put a 2", "snapshot save first.db"] {
+        tools.etcdctl(&etcd, line);
+    }
+    let restore = |file: &str, data_dir: &Path| {
+        format!("snapshot restore {file} --data-dir {}", data_dir.display())
+    };
+    let bump = "first.db --bump-revision 1000 --mark-compacted";
+    replace_data(&mut etcd, |data_dir| tools.etcdutl(&restore(bump, data_dir)));
+    let mut subject = Server::start(&binaries.subject, &[]).expect("it starts");
+    replace_data(&mut subject, |data_dir| tools.metastore(&restore(bump, data_dir)));
+    assert_eq!(tools.hash_at(subject.address), tools.hash_at(etcd.address));
+    // No change has the revision, and etcd's tools find it.
+    tools.etcdctl(&subject, "snapshot save bumped.db");
+    let status = tools.etcdutl("snapshot status bumped.db");
+    assert!(status.contains(", 1003, "), "{status}");
+
+    // The entry of the bump is between two changes now, and outlives a compaction.
+    for line in ["put b 1", "snapshot save second.db", "put b 2", "compaction 1004", "put b 3"] {
+        tools.etcdctl(&etcd, line);
+    }
+    let mut subject = tools.follower("second.db");
+    let output = tools.cut_over(&etcd, &subject, &[]);
+    assert!(output.contains("cut over at revision 1006"), "{output}");
+    let expected = tools.hash_at(etcd.address);
+    subject.restart(End::Graceful).expect("it starts again");
+    assert_eq!(tools.hash_at(subject.address), expected);
+    tools.etcdctl(&subject, "snapshot save third.db");
+    replace_data(&mut etcd, |data_dir| tools.etcdutl(&restore("third.db", data_dir)));
+    assert_eq!(tools.hash_at(etcd.address), expected);
+}
+
+#[test]
+fn an_alarm_of_etcd_goes_to_metastore_and_back() {
+    let Some(binaries) = binaries::find() else { return };
+    let folder = tempfile::tempdir().expect("a folder");
+    let tools = Tools { binaries, folder: folder.path() };
+    let is_full = |server: &Server| tools.etcdctl(server, "put a 1").contains("space exceeded");
+    let full = Server::start(&binaries.etcd, &["--quota-backend-bytes=1".to_owned()]);
+    let full = full.expect("it starts");
+    assert!(is_full(&full));
+    let alarms = tools.etcdctl(&full, "alarm list");
+    assert!(alarms.contains("alarm:NOSPACE"), "{alarms}");
+    tools.etcdctl(&full, "snapshot save etcd.db");
+    let output = tools.cut_over(&full, &tools.follower("etcd.db"), &[]);
+    assert!(output.contains("the new cluster has the alarm NOSPACE"), "{output}");
+
+    for (binary, file) in [(&binaries.subject, "etcd.db"), (&binaries.etcd, "next.db")] {
+        let mut server = Server::start(binary, &[]).expect("it starts");
+        replace_data(&mut server, |data_dir| {
+            let line = format!("snapshot restore {file} --data-dir {}", data_dir.display());
+            if *binary == binaries.etcd { tools.etcdutl(&line) } else { tools.metastore(&line) }
+        });
+        assert_eq!(tools.etcdctl(&server, "alarm list"), alarms);
+        assert!(is_full(&server));
+        tools.etcdctl(&server, "snapshot save next.db");
+        tools.etcdctl(&server, "alarm disarm");
+        assert_eq!(tools.etcdctl(&server, "put a 1"), "OK\n");
+    }
+}
+
+#[test]
 fn a_checkpoint_restores_to_the_same_data() {
     let Some(binaries) = binaries::find() else { return };
     let folder = tempfile::tempdir().expect("a folder");
@@ -318,27 +427,7 @@ fn all_members_of_a_cluster_are_restored_from_one_snapshot() {
     let expected = tools.answers(&etcd);
     tools.etcdctl(&etcd, "--user=root:pw snapshot save etcd.db");
     for flags in binaries.engines() {
-        let ports = Arc::new(PortBlock::reserve().expect("free ports"));
-        let mut members =
-            Server::start_cluster(&binaries.subject, flags, &ports).expect("they start");
-        let url = |index| peer_url(index, &ports);
-        let all = format!("m1={},m2={},m3={}", url(0), url(1), url(2));
-        std::thread::scope(|scope| {
-            for (index, member) in (0_u16..).zip(&mut members) {
-                let (all, tools) = (&all, &tools);
-                let restore = move |data_dir: &Path| {
-                    let (data_dir, number) = (data_dir.display(), index + 1);
-                    let line = format!(
-                        "snapshot restore etcd.db --data-dir {data_dir} --name m{number} --initial-cluster {all} \
-                         --initial-advertise-peer-urls {} {}",
-                        url(index),
-                        flags.concat()
-                    );
-                    tools.metastore(line.trim())
-                };
-                scope.spawn(move || replace_data(member, restore));
-            }
-        });
+        let members = tools.restored_cluster("etcd.db", flags);
         for member in &members {
             tools.compare(member, &expected);
         }

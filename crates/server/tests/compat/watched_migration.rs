@@ -4,11 +4,15 @@
 //! writers ─▶ etcd ───────────▶ cut-over: refused      ─▶ MetaStore
 //! watcher ─▶ etcd ── until it is killed, at revision n ─▶ MetaStore, from n + 1
 //! ```
+//!
+//! Both clusters have three members, and the new ones use RocksDB if the build has it.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::thread;
 
 use bytes::Bytes;
+use compat::ports::PortBlock;
 use compat::process::{End, Server};
 use futures_util::future::join_all;
 use metastore_proto::etcdserverpb as pb;
@@ -25,7 +29,7 @@ use tonic::metadata::MetadataValue;
 use tonic::transport::{Channel, Endpoint};
 
 use crate::binaries;
-use crate::migration::Tools;
+use crate::migration::{Tools, data_dir};
 
 /// Clients that write at the same time.
 const WRITERS: usize = 8;
@@ -37,19 +41,31 @@ fn a_watcher_sees_each_change_once_while_the_cluster_is_replaced() {
     let Some(binaries) = binaries::find() else { return };
     let folder = tempfile::tempdir().expect("a folder");
     let tools = Tools { binaries, folder: folder.path() };
-    let mut etcd = Server::start(&binaries.etcd, &[]).expect("it starts");
-    tools.etcdctl(&etcd, "snapshot save etcd.db");
-    let subject = tools.follower("etcd.db");
+    let ports = Arc::new(PortBlock::reserve().expect("free ports"));
+    let mut old = Server::start_cluster(&binaries.etcd, &[], &ports).expect("they start");
+    tools.etcdctl(&old[0], "snapshot save etcd.db");
+    let engine = binaries.engines().last().expect("an engine");
+    let new = tools.restored_cluster("etcd.db --follow", engine);
+    let subject = &new[2];
 
-    let old_address = etcd.address;
+    let old_address = old[1].address;
     let writers = thread::spawn(move || write_all(old_address, usize::MAX));
     let watcher = thread::spawn(move || block_on(watch(old_address, 2, i64::MAX)));
-    let output = tools.cut_over(&etcd, &subject, &[]);
+    let output = tools.cut_over_all(&old, &new, &[]);
     assert!(output.contains("both have the hash"), "{output}");
     let mut written = writers.join().expect("no panic");
-    etcd.stop(End::Killed).expect("it is killed");
+    for etcd in &mut old {
+        etcd.stop(End::Killed).expect("it is killed");
+    }
     let mut seen = watcher.join().expect("no panic");
 
+    // One member of the old cluster cannot become a cluster of its own by mistake.
+    let adopt = [format!("--adopt-etcd-data={}", data_dir(&old[0]).display())];
+    let refused = Server::start(&binaries.subject, &adopt).expect_err("there are others");
+    assert!(format!("{refused:#}").contains("a cluster of 3 members"), "{refused:#}");
+
+    // After a linearizable read, the member knows of the cut-over.
+    assert_eq!(tools.etcdctl(subject, "get none --command-timeout=30s"), "");
     let refused = block_on(replay(subject.address, seen.len()));
     assert!(refused.message().contains("follows no other one"), "{refused}");
     written.extend(write_all(subject.address, LATER_PUTS));
