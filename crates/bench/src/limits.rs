@@ -13,6 +13,7 @@
 
 mod compaction;
 mod counting;
+mod flood;
 mod hostile;
 mod readers;
 mod stalled;

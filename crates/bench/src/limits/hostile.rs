@@ -9,16 +9,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
-use bytes::Bytes;
+use anyhow::Result;
 use child::ports::free_ports;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 
-use super::Options;
 use super::stalled::resident_mib;
+use super::{Options, flood};
 use crate::client::method;
 use crate::disturbed::alone_us;
 use crate::latency::median;
@@ -81,8 +80,10 @@ fn client_hello() -> Result<Vec<u8>> {
     Ok(message)
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Hostile {
+    /// Shows the noise of the measurement.
+    Nobody,
     IdleConnections,
     HalfOpenConnections,
     HalfHandshakes,
@@ -91,7 +92,8 @@ enum Hostile {
     LongHeaders,
 }
 
-const ALL: [Hostile; 6] = [
+const ALL: [Hostile; 7] = [
+    Hostile::Nobody,
     Hostile::IdleConnections,
     Hostile::HalfOpenConnections,
     Hostile::HalfHandshakes,
@@ -189,6 +191,7 @@ impl Attack {
 impl Hostile {
     fn name(self) -> String {
         match self {
+            Hostile::Nobody => "no attack".to_owned(),
             Hostile::IdleConnections => format!("{} idle connections", connection_count()),
             Hostile::HalfOpenConnections => {
                 format!("{} connections that do not begin", connection_count())
@@ -210,6 +213,7 @@ impl Hostile {
     ) -> Result<()> {
         let open = || raw_grpc::Connection::open(address, 1 << 16);
         match self {
+            Hostile::Nobody => wait(stop, is_ready).await,
             Hostile::IdleConnections => {
                 let mut connections = Vec::new();
                 for _ in 0..connection_count() {
@@ -238,10 +242,12 @@ impl Hostile {
                 }
                 wait(stop, is_ready).await;
             }
-            Hostile::CancelledRequests => repeat(address, stop, is_ready, &[]).await?,
-            Hostile::LongHeaders => {
-                let header = ("x-long".to_owned(), Bytes::from(vec![b'x'; HEADER_BYTES]));
-                repeat(address, stop, is_ready, &[header]).await?;
+            Hostile::CancelledRequests | Hostile::LongHeaders => {
+                let header_bytes = if self == Hostile::LongHeaders { HEADER_BYTES } else { 0 };
+                tokio::select! {
+                    error = flood::cancelled_requests(address, header_bytes) => return Err(error),
+                    () = wait(stop, is_ready) => {}
+                }
             }
         }
         Ok(())
@@ -266,27 +272,4 @@ async fn wait(stop: &AtomicBool, is_ready: oneshot::Sender<()>) {
     while !stop.load(Ordering::Relaxed) {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-}
-
-/// Begins requests and drops them, on a new connection each time that the server closes the last one.
-async fn repeat(
-    address: SocketAddr,
-    stop: &AtomicBool,
-    is_ready: oneshot::Sender<()>,
-    headers: &[(String, Bytes)],
-) -> Result<()> {
-    // The receiver waits for it.
-    let _ = is_ready.send(());
-    while !stop.load(Ordering::Relaxed) {
-        let connection = raw_grpc::Connection::open(address, 1 << 16).await.context("connect")?;
-        while !stop.load(Ordering::Relaxed) {
-            match connection.begin(method::RANGE, headers).await {
-                Ok(stream) => drop(stream),
-                Err(_) => break,
-            }
-            // The cancellation is sent before the next request.
-            tokio::task::yield_now().await;
-        }
-    }
-    Ok(())
 }
