@@ -4,12 +4,12 @@
 //! |---|---|
 //! | the reset of a new request that cannot have been answered (*rapid reset*) | one |
 //! | more resets than requests, more window updates than answers can need | one each |
-//! | data without bytes that does not end its stream | one |
+//! | data without bytes, or with padding only, that does not end its stream | one |
 //! | headers above the usual size | one for each further KiB |
 //! | a continuation of headers | one, and one for each KiB |
 //! | pings, settings, priorities and unknown frames | one, after the first few of a read |
 //!
-//! It reads only the heads of frames, and leaves all errors to the HTTP/2 library.
+//! It reads only the heads of frames and the length of padding, and leaves all errors to the HTTP/2 library.
 
 use std::time::Instant;
 
@@ -22,8 +22,9 @@ const HEADERS: u8 = 1;
 const RESET: u8 = 3;
 const WINDOW_UPDATE: u8 = 8;
 const CONTINUATION: u8 = 9;
-/// A flag of `DATA`.
+/// Flags of `DATA`.
 const END_STREAM: u8 = 1;
+const PADDED: u8 = 8;
 
 #[derive(Debug, Default)]
 pub(super) struct UselessFrames {
@@ -35,6 +36,8 @@ pub(super) struct UselessFrames {
     head_bytes: usize,
     /// The rest of the last frame.
     payload_bytes: usize,
+    /// The next byte is the length of the padding in a `DATA` frame that does not end its stream.
+    is_before_padding_length: bool,
     newest_stream: u32,
     /// Streams up to this one may have been answered, or are old enough for a deadline.
     cancellable_stream: u32,
@@ -62,6 +65,9 @@ impl UselessFrames {
         self.control_frames = 0;
         let mut count = 0;
         while !self.is_http1 && !bytes.is_empty() {
+            if std::mem::take(&mut self.is_before_padding_length) {
+                count += u32::from(usize::from(bytes[0]) + 1 >= self.payload_bytes);
+            }
             let skipped = self.payload_bytes.min(bytes.len());
             self.payload_bytes -= skipped;
             let taken = (FRAME_HEAD_BYTES - self.head_bytes).min(bytes.len() - skipped);
@@ -88,7 +94,11 @@ impl UselessFrames {
         let stream = u32::from_be_bytes(stream) & (u32::MAX >> 1);
         (self.head_bytes, self.payload_bytes) = (0, length as usize);
         match kind {
-            DATA => u32::from(length == 0 && flags & END_STREAM == 0),
+            DATA if flags & END_STREAM != 0 => 0,
+            DATA => {
+                self.is_before_padding_length = length > 0 && flags & PADDED != 0;
+                u32::from(length == 0)
+            }
             HEADERS => {
                 self.newest_stream = self.newest_stream.max(stream);
                 self.resets_left += 1;
@@ -130,6 +140,19 @@ mod tests {
         for piece in 1..100 {
             let (mut frames, now) = (UselessFrames::default(), Instant::now());
             assert_eq!(bytes.chunks(piece).map(|read| frames.count(read, now)).sum::<u32>(), 5);
+        }
+    }
+
+    #[test]
+    fn padding_is_no_data() {
+        for (payload, expected) in [(&[0][..], 1), (&[2, 0, 0], 1), (&[1, b'x', 0], 0)] {
+            let length = u8::try_from(payload.len()).expect("it is short");
+            let bytes = [PREFACE, &[0, 0, length, DATA, PADDED, 0, 0, 0, 1], payload].concat();
+            for piece in [1, bytes.len()] {
+                let (mut frames, now) = (UselessFrames::default(), Instant::now());
+                let count: u32 = bytes.chunks(piece).map(|read| frames.count(read, now)).sum();
+                assert_eq!(count, expected, "{payload:?}");
+            }
         }
     }
 
