@@ -14,10 +14,11 @@ use std::time::{Duration, Instant};
 use bytes::{Buf, Bytes};
 use http::{HeaderMap, Response, StatusCode, Uri};
 use http_body::{Body, Frame, SizeHint};
+use tonic::Code;
 
 use crate::api::Caller;
 use crate::header_names;
-use crate::telemetry::metrics::METRICS;
+use crate::telemetry::metrics::{CallMetrics, METRICS};
 use crate::telemetry::slow::{self, SlowCall};
 use crate::telemetry::stages::{RequestTimes, Stage, StageTime};
 use crate::telemetry::traces::{self, CallSpan};
@@ -39,6 +40,9 @@ pub struct RequestMeasurement {
     pub response_bytes: u64,
     /// The duration above which a unary call is logged as slow.
     slow: Duration,
+    /// `None` for plain HTTP.
+    metrics: Option<&'static CallMetrics>,
+    is_open_ended: bool,
     /// `None` if the request is not traced.
     span: Option<Box<CallSpan>>,
 }
@@ -46,9 +50,10 @@ pub struct RequestMeasurement {
 impl RequestMeasurement {
     /// A request arrives. A unary call that takes longer than `slow` is logged.
     pub fn begin(caller: Caller, uri: Uri, slow: Duration) -> Box<RequestMeasurement> {
-        METRICS.call_started(uri.path());
+        let metrics = METRICS.call_started(uri.path());
         let begun = Instant::now();
-        let span = match is_open_ended(uri.path()) {
+        let is_open_ended = is_open_ended(uri.path());
+        let span = match is_open_ended {
             true => None,
             false => traces::begin(caller.trace.as_deref().copied(), uri.path(), begun),
         };
@@ -64,6 +69,8 @@ impl RequestMeasurement {
             grpc_status: None,
             response_bytes: 0,
             slow,
+            metrics,
+            is_open_ended,
             span,
         })
     }
@@ -78,9 +85,12 @@ impl RequestMeasurement {
 
     fn complete(&mut self) {
         let sent = Instant::now();
-        let time = sent.saturating_duration_since(self.begun);
-        METRICS.call_ended(self.uri.path(), self.grpc_status, time, self.response_bytes);
-        if is_open_ended(self.uri.path()) {
+        if let Some(metrics) = self.metrics {
+            // A call without a status was given up by its client.
+            let code = self.grpc_status.map_or(Code::Cancelled as usize, usize::from);
+            metrics.ended(code, sent.saturating_duration_since(self.begun), self.response_bytes);
+        }
+        if self.is_open_ended {
             return;
         }
         METRICS.prefixes.count(|| self.caller.notes.range().map(|range| &*range.key));

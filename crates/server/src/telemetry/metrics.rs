@@ -14,7 +14,6 @@ use prometheus::{
     Registry, exponential_buckets,
 };
 use prost_reflect::DescriptorPool;
-use tonic::Code;
 
 use super::prefixes::Prefixes;
 use super::stages::StageMetrics;
@@ -60,7 +59,8 @@ pub struct RequestMetrics {
 }
 
 /// Metrics of one gRPC method.
-struct CallMetrics {
+#[derive(Debug)]
+pub struct CallMetrics {
     started: IntCounter,
     /// By code.
     handled: Vec<IntCounter>,
@@ -70,7 +70,9 @@ struct CallMetrics {
 }
 
 impl CallMetrics {
-    fn ended(&self, code: usize, time: Duration) {
+    /// A call has ended after `time`, and `bytes` of its answer were sent.
+    pub fn ended(&self, code: usize, time: Duration, bytes: u64) {
+        METRICS.sent_bytes.inc_by(bytes);
         if let Some(handled) = self.handled.get(code) {
             handled.inc();
         }
@@ -301,18 +303,9 @@ impl Metrics {
         }
     }
 
-    pub fn call_started(&self, path: &str) {
-        if let Some(call) = self.calls.get(path) {
-            call.started.inc();
-        }
-    }
-
-    /// A call has ended after `time`, and `bytes` of its answer were sent. One without a status was given up by its client.
-    /// Requests that are not gRPC are not counted here; see [`inner_calls`].
-    pub fn call_ended(&self, path: &str, status: Option<u16>, time: Duration, bytes: u64) {
-        let Some(call) = self.calls.get(path) else { return };
-        self.sent_bytes.inc_by(bytes);
-        call.ended(status.map_or(Code::Cancelled as usize, usize::from), time);
+    /// Counts the start of a call. `None` if the path is not that of a gRPC method; for JSON and REST see [`inner_calls`].
+    pub fn call_started(&self, path: &str) -> Option<&CallMetrics> {
+        self.calls.get(path).inspect(|call| call.started.inc())
     }
 
     /// A sync of the log has ended. It took no time if syncs are off.

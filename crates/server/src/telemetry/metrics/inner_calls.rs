@@ -19,10 +19,7 @@ pub struct InnerCall {
 impl InnerCall {
     /// A call with this path begins.
     pub fn begin(path: &str) -> InnerCall {
-        let metrics = METRICS.calls.get(path);
-        if let Some(metrics) = metrics {
-            metrics.started.inc();
-        }
+        let metrics = METRICS.call_started(path);
         InnerCall { metrics, begun: Instant::now(), status: Code::Cancelled, answer_bytes: 0 }
     }
 
@@ -43,8 +40,7 @@ impl InnerCall {
 impl Drop for InnerCall {
     fn drop(&mut self) {
         if let Some(metrics) = self.metrics {
-            METRICS.sent_bytes.inc_by(self.answer_bytes);
-            metrics.ended(self.status as usize, self.begun.elapsed());
+            metrics.ended(self.status as usize, self.begun.elapsed(), self.answer_bytes);
         }
     }
 }
