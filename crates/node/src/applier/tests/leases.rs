@@ -1,0 +1,178 @@
+//! Keep-alives, expiry, and the time in the log.
+
+use super::*;
+
+#[test]
+fn a_keep_alive_is_answered_when_its_renewal_has_been_applied() {
+    let mut world = World::new().leads();
+    world.apply(&[(1, grant(7, 60))]);
+    world.ask(2, Query::KeepAlive(LeaseId(7)));
+    assert_eq!(world.answer(2), Some(&QueryReply::KeepAlive(Some(60))), "it was just granted");
+    world.now += LEASE_RENEWAL_GRACE_MS + 1;
+    world.ask(3, Query::KeepAlive(LeaseId(7)));
+    assert_eq!(world.answer(3), None);
+    world.apply(&[(4, put(1))]);
+    assert_eq!(world.answer(3), None, "that was something else");
+    world.apply_own();
+    assert_eq!(world.answer(3), Some(&QueryReply::KeepAlive(Some(60))));
+    world.ask(5, Query::KeepAlive(LeaseId(8)));
+    assert_eq!(world.answer(5), Some(&QueryReply::KeepAlive(None)));
+}
+
+#[test]
+fn a_refused_renewal_is_proposed_again_after_a_pause() {
+    let mut world = World::new().leads();
+    world.apply(&[(1, grant(7, 60))]);
+    world.now = 20_000;
+    world.ask(2, Query::KeepAlive(LeaseId(7)));
+    world.refuse_own();
+    assert_eq!(world.outputs.proposed, []);
+    world.now += OWN_COMMAND_PAUSE_MS;
+    world.turn();
+    world.apply_own();
+    assert_eq!(world.answer(2), Some(&QueryReply::KeepAlive(Some(60))));
+}
+
+#[test]
+fn the_keep_alive_of_an_ending_lease_is_answered_when_it_is_gone() {
+    let mut world = World::new().leads();
+    world.apply(&[(1, grant(7, 60))]);
+    world.now += 60_000;
+    world.turn();
+    world.ask(2, Query::KeepAlive(LeaseId(7)));
+    assert_eq!(world.answer(2), None);
+    world.apply_own();
+    assert_eq!(world.answer(2), Some(&QueryReply::KeepAlive(None)));
+}
+
+#[test]
+fn a_new_leader_expires_nothing_before_it_has_applied_all_entries_of_earlier_terms() {
+    let mut world = World::new();
+    let earlier = Term(TERM.0 - 1);
+    let granted = CommittedEntry { term: earlier, ..world.decide(&[(1, grant(7, 60))]) };
+    world.now = 50_000;
+    let renew = Operation::LeaseRenew(LeaseRenew { ids: vec![7], at_ms: vec![50_000] });
+    let renewed = CommittedEntry { term: earlier, ..world.decide(&[(2, renew)]) };
+
+    world.now = 70_000;
+    world.inbox.push_back(ApplierInput::Apply(vec![granted]));
+    world.status(true);
+    assert_eq!(world.outputs.proposed, [], "the renewal is committed and not applied");
+    world.inbox.push_back(ApplierInput::Apply(vec![renewed]));
+    world.apply(&[(3, put(1))]);
+    world.ask(4, Query::KeepAlive(LeaseId(7)));
+    world.apply_own();
+    assert_eq!(world.answer(4), Some(&QueryReply::KeepAlive(Some(60))));
+}
+
+#[test]
+fn a_keep_alive_that_another_member_repeats_waits_once() {
+    let mut world = World::new().leads();
+    world.apply(&[(1, grant(7, 60))]);
+    world.now = 70_000;
+    world.turn();
+    for _ in 0..3 {
+        let message =
+            ToApplier::Query { request: RequestId(9), query: Query::KeepAlive(LeaseId(7)) };
+        world.inbox.push_back(ApplierInput::Peer { from: OTHER, message });
+        world.turn();
+    }
+    assert_eq!(world.applier.keep_alives.len(), 1);
+    world.apply_own();
+    let ended = ToApplier::Reply { request: RequestId(9), reply: QueryReply::KeepAlive(None) };
+    assert_eq!(world.outputs.sent, [(OTHER, ended)]);
+}
+
+#[test]
+fn a_lease_that_the_old_leader_has_logged_in_the_same_moment_is_inherited() {
+    let mut world = World::new();
+    world.now = 5000;
+    let earlier = Term(TERM.0 - 1);
+    let granted = CommittedEntry { term: earlier, ..world.decide(&[(1, grant(7, 60))]) };
+    world.inbox.push_back(ApplierInput::Apply(vec![granted]));
+    world.status(true);
+    world.apply(&[(2, put(1))]);
+    let lease = world.applier.state().leases().get(LeaseId(7)).expect("granted");
+    let ends = world.applier.lessor.ends(LeaseId(7), lease);
+    assert_eq!(ends, ClusterTime(lease.deadline.0 + LEASE_RENEWAL_GRACE_MS));
+}
+
+#[test]
+fn with_a_token_the_log_learns_the_time_so_that_a_restart_does_not_prolong_it() {
+    let mut world = World::new().leads();
+    let auth = |operation| Operation::Auth(Auth { operation: Some(operation) });
+    let user = AddUser { name: "root".to_owned(), ..AddUser::default() };
+    let role = UserRole { user: "root".to_owned(), role: "root".to_owned() };
+    world.apply(&[
+        (1, auth(AuthOperation::AddUser(user))),
+        (2, auth(AuthOperation::AddRole("root".to_owned()))),
+        (3, auth(AuthOperation::GrantRole(role))),
+        (4, auth(AuthOperation::Enable(true))),
+    ]);
+    let auth_revision = world.applier.state().tables().auth.revision;
+    let (digest, user) = (Bytes::from_static(b"digest"), "root".to_owned());
+    let token = IssueToken { digest, user, ttl_ms: 300_000, auth_revision };
+    let issue = Command::of_member(RequestId(5), auth(AuthOperation::IssueToken(token)));
+    let issued = world.decide_encoded(&[issue.encode_to_vec().into()]);
+    world.inbox.push_back(ApplierInput::Apply(vec![issued]));
+    world.turn();
+    assert_eq!(world.reply(5), Some(Ok(())));
+    world.now += LEASE_TIME_MARK_MS;
+    world.turn();
+    assert_eq!(world.outputs.proposed.len(), 1);
+}
+
+#[test]
+fn with_a_lease_the_log_learns_the_time_however_idle_the_member() {
+    let mut world = World::new().leads();
+    world.now = 2 * LEASE_TIME_MARK_MS;
+    world.turn();
+    assert_eq!(world.outputs.proposed, [], "without a lease nobody asks for the time");
+    world.apply(&[(1, grant(7, 600))]);
+
+    world.now += LEASE_TIME_MARK_MS - 1;
+    world.turn();
+    assert_eq!(world.outputs.proposed, [], "the log has heard it lately");
+    world.now += 1;
+    world.turn();
+    world.turn();
+    assert_eq!(world.outputs.proposed.len(), 1, "one is on its way");
+    world.apply_own();
+    assert_eq!(world.applier.state().time(), ClusterTime(world.now));
+    world.turn();
+    assert_eq!(world.outputs.proposed, []);
+
+    world.status(false);
+    world.now += 2 * LEASE_TIME_MARK_MS;
+    world.turn();
+    assert_eq!(world.outputs.proposed, [], "it is the leader's clock that counts");
+}
+
+#[test]
+fn a_keep_alive_that_has_waited_for_a_stalled_applier_renews_its_lease() {
+    let mut world = World::new().leads();
+    world.apply(&[(1, grant(7, 5))]);
+    world.now += 10_000;
+    world.ask(2, Query::KeepAlive(LeaseId(7)));
+    world.apply_own();
+    assert_eq!(world.answer(2), Some(&QueryReply::KeepAlive(Some(5))));
+}
+
+#[test]
+fn leaders_that_change_each_second_do_not_stop_the_time_of_leases() {
+    let mut world = World::new().leads();
+    world.change(1, &add(1));
+    world.change(2, &add(2));
+    world.apply(&[(3, grant(7, 600))]);
+    for _ in 0..10 {
+        world.status(false);
+        world.now = world.applier.state().time().0;
+        world.status(true);
+        for _ in 0..4 {
+            world.now += 250;
+            world.turn();
+            world.apply_own();
+        }
+    }
+    assert!(world.applier.state().time() >= ClusterTime(10_000));
+}
