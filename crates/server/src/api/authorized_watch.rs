@@ -18,7 +18,7 @@ use super::limits::UNCHARGED_KEY_BYTES_MAX;
 use super::memory_budget::MemoryReservation;
 use super::watch::{HubSubscription, WatchContext};
 use super::{Api, Caller, EtcdError};
-use crate::member::watch_queue::WatchQueue;
+use crate::member::watch_queue::{QueueItem, WatchQueue};
 
 pub struct AuthorizedWatch {
     api: Arc<Api>,
@@ -101,7 +101,7 @@ impl AuthorizedWatch {
         self.check_fence()?;
         if !self.has_work()
             && self.poll_tick(context).is_pending()
-            && let Some(input) = ready!(self.queue.poll_pop(context))
+            && let QueueItem::Input(input) = ready!(self.queue.poll_pop(context))
         {
             self.stream.receive(input);
         }

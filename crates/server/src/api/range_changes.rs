@@ -8,7 +8,7 @@ use state::watch::{HubInput, HubRequestId, StreamInput};
 
 use super::watch::HubSubscription;
 use super::{Api, EtcdError};
-use crate::member::watch_queue::WatchQueue;
+use crate::member::watch_queue::{QueueItem, WatchQueue};
 
 /// The changes of a range of keys, without their content.
 pub(super) struct RangeChanges {
@@ -30,8 +30,8 @@ impl RangeChanges {
     /// Returns once at the start, and then after changes of the keys or of permissions. Every change is followed by a return, but one return may stand for
     /// several changes.
     pub(super) async fn next(&mut self) -> Result<(), EtcdError> {
-        let input = poll_fn(|context| self.queue.poll_pop(context)).await;
-        if let Some(StreamInput::Lagged { .. }) = input {
+        let item = poll_fn(|context| self.queue.poll_pop(context)).await;
+        if let QueueItem::Input(StreamInput::Lagged { .. }) = item {
             self.request_id.0 += 1;
             let (stream, request_id) = (self.hub.stream(), self.request_id);
             self.hub.send(HubInput::Rejoin { stream, request_id })?;

@@ -100,8 +100,8 @@ impl WatchQueue {
         }
     }
 
-    /// The next input, or `None` after a change of users or roles. If there is neither, the task is woken for the next one.
-    pub fn poll_pop(&self, context: &mut Context<'_>) -> Poll<Option<StreamInput>> {
+    /// The next item. If there is none, the task is woken when one arrives.
+    pub fn poll_pop(&self, context: &mut Context<'_>) -> Poll<QueueItem> {
         let mut waiting = self.waiting();
         if let Some(Queued { input, events_bytes, timed_since }) = waiting.inputs.pop_front() {
             waiting.events_bytes -= events_bytes;
@@ -109,10 +109,10 @@ impl WatchQueue {
             if let Some(since) = timed_since {
                 METRICS.data.watch_delay.observe(since.elapsed().as_secs_f64());
             }
-            return Poll::Ready(Some(input));
+            return Poll::Ready(QueueItem::Input(input));
         }
         if std::mem::take(&mut waiting.permissions_changed) {
-            return Poll::Ready(None);
+            return Poll::Ready(QueueItem::PermissionsChanged);
         }
         match &mut waiting.task {
             Some(task) => task.clone_from(context.waker()),
@@ -130,6 +130,14 @@ impl WatchQueue {
         // A poisoned lock guards a queue that is whole: no operation on it can panic half-way.
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// What a stream takes from its queue.
+#[derive(Debug)]
+pub enum QueueItem {
+    Input(StreamInput),
+    /// Users or roles have changed.
+    PermissionsChanged,
 }
 
 /// The queues of all open streams, owned by the applier.
@@ -348,8 +356,8 @@ mod tests {
         fn pop(&self) -> Option<StreamInput> {
             let waker = Waker::from(Arc::clone(&self.woken));
             match self.queue.poll_pop(&mut Context::from_waker(&waker)) {
-                Poll::Ready(input) => input,
-                Poll::Pending => None,
+                Poll::Ready(QueueItem::Input(input)) => Some(input),
+                Poll::Ready(QueueItem::PermissionsChanged) | Poll::Pending => None,
             }
         }
 
