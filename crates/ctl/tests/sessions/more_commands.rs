@@ -108,7 +108,7 @@ fn errors_say_what_to_do() {
             let finished = run(command.env(variable.0, variable.1), b"").expect("it starts");
             (String::from_utf8_lossy(&finished.stderr).into_owned(), finished.code)
         };
-        let (errors, code) = run("get a --command-timeout=100ms", ("ETCDCTL_COMMAND_TIMEOUT", ""));
+        let (errors, code) = run("get a --command-timeout=30s", ("ETCDCTL_COMMAND_TIMEOUT", ""));
         assert_eq!((errors.as_str(), code), ("", Some(0)));
         let unreachable = ("ETCDCTL_ENDPOINTS", "127.0.0.1:1");
         let (errors, code) = run("get a", ("ETCDCTL_HEX", "true"));

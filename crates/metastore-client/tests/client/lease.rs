@@ -13,10 +13,12 @@ use tokio::time::{Instant, timeout};
 async fn keys_live_as_long_as_their_lease() {
     let cluster = Cluster::single(&[]);
     let client = cluster.client().await;
-    let [renewed, forgotten] =
-        [client.grant(Duration::from_millis(1500)).await, client.grant(Duration::ZERO).await]
-            .map(Result::unwrap);
-    assert_eq!(renewed.ttl, Duration::from_secs(2));
+    let [renewed, forgotten] = [
+        client.grant(Duration::from_millis(5500)).await,
+        client.grant(Duration::from_secs(6)).await,
+    ]
+    .map(Result::unwrap);
+    assert_eq!(renewed.ttl, Duration::from_secs(6));
     let alive = client.keep_alive(renewed.id).await.unwrap();
     client.put_with(Put::new("renewed", "").lease(renewed.id)).await.unwrap();
     client.put_with(Put::new("forgotten", "").lease(forgotten.id)).await.unwrap();
@@ -37,6 +39,8 @@ async fn keys_live_as_long_as_their_lease() {
     assert_eq!(client.get("renewed").await.unwrap().count, 0);
     let gone = client.keep_alive(renewed.id).await.unwrap_err();
     assert_eq!(gone.reason(), Some(Reason::LeaseNotFound));
+    let shortest = client.grant(Duration::ZERO).await.unwrap();
+    assert!(shortest.ttl > Duration::ZERO);
 }
 
 #[tokio::test]

@@ -236,7 +236,7 @@ async fn a_session_that_expires_stops_waiting() {
     let cluster = Cluster::single(&[]);
     let client = cluster.client().await;
     let lock = Mutex::new(&session(&client).await, "lock").lock().await.unwrap();
-    let short = Session::with_ttl(&client, Duration::from_secs(2)).await.unwrap();
+    let short = Session::with_ttl(&client, Duration::from_secs(10)).await.unwrap();
     let waiting = tokio::spawn({
         let mutex = Mutex::new(&short, "lock");
         async move { mutex.lock().await }

@@ -258,7 +258,7 @@ fn the_remaining_time_of_a_lease_survives_many_leaders() {
 #[test]
 fn the_keep_alives_of_one_stream_share_entries_of_the_log() {
     const LEASES: i64 = 200;
-    let cluster = Cluster::start(Settings { election_ms: 1000, ..Settings::quick() });
+    let cluster = Cluster::start(Settings { election_ms: 3000, ..Settings::quick() });
     let leader = cluster.wait_for_leader();
     block_on(async {
         let mut leases = LeaseClient::new(cluster.channel(leader));

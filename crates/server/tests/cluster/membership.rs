@@ -60,7 +60,8 @@ fn a_member_finds_the_others_although_they_have_moved_while_it_was_away() {
 
 #[test]
 fn a_member_confirms_its_own_removal() {
-    let mut settings = Settings::quick();
+    // An election would fail the call.
+    let mut settings = Settings { election_ms: 3000, ..Settings::quick() };
     settings.flags.push("--strict-reconfig-check=false");
     let cluster = Cluster::start(settings);
     let follower = cluster.wait_for_leader() % 3 + 1;

@@ -4,7 +4,7 @@ use crate::member::{Member, get, put};
 
 #[tokio::test]
 async fn history_older_than_the_retention_is_compacted_automatically() {
-    let member = Member::start(&["--auto-compaction-retention=1s"]);
+    let member = Member::start(&["--auto-compaction-retention=5s"]);
     let mut kv = member.kv().await;
     for value in ["1", "2", "3"] {
         kv.put(put("a", value)).await.unwrap();

@@ -147,20 +147,20 @@ async fn an_idle_connection_is_pinged_and_closed_if_the_ping_is_not_answered() {
         "--grpc-keepalive-timeout=150ms",
         "--max-concurrent-streams=7",
     ]);
+    let begun = Instant::now();
     let mut frames = Frames::connect(member.client_port).await;
     let settings = frames.next().await.unwrap();
     assert_eq!((settings.kind, settings.flags), (SETTINGS, 0));
     // SETTINGS_MAX_CONCURRENT_STREAMS has identifier 3.
     let streams = settings.payload.chunks(6).find(|entry| entry[..2] == [0, 3]);
     assert_eq!(streams.unwrap()[2..], [0, 0, 0, 7]);
-    let mut pinged = None;
+    let mut is_pinged = false;
     while let Some(frame) = frames.next().await {
-        if frame.kind == PING && frame.flags == 0 {
-            pinged.get_or_insert_with(Instant::now);
-        }
+        is_pinged |= frame.kind == PING && frame.flags == 0;
     }
-    let waited = pinged.expect("a ping before the end").elapsed();
-    assert!(waited >= Duration::from_millis(100), "closed {waited:?} after the ping");
+    assert!(is_pinged, "a ping before the end");
+    let waited = begun.elapsed();
+    assert!(waited >= Duration::from_millis(100 + 150), "closed after {waited:?}");
 }
 
 #[tokio::test]

@@ -26,10 +26,10 @@ async fn an_idle_watcher_gets_progress_notifications_at_the_interval() {
         tokio_stream::once(request),
         tokio_stream::pending::<WatchRequest>(),
     );
+    let begun = Instant::now();
     let mut watch = WatchClient::new(channel).watch(requests).await.unwrap().into_inner();
     let created = watch.message().await.unwrap().unwrap();
     assert!(created.created);
-    let begun = Instant::now();
     for round in 1..=5u32 {
         // The watcher does not watch this key: the notification says that it has missed nothing.
         let written = kv.put(put("other", "1")).await.unwrap().into_inner();

@@ -92,10 +92,13 @@ async fn requests_that_are_never_finished_take_bounded_memory() {
         stream.send(&request);
         unfinished.push(stream);
     }
-    // Those that do not fit are refused, in the order in which they have come.
-    let last = unfinished.last_mut().expect("there are some");
-    tokio::time::timeout(PATIENCE, last.next()).await.expect("it is refused");
-    assert_eq!(last.reply.text, "etcdserver: too many requests", "{:?}", last.reply);
+    // A refused stream frees some memory, so a few of the last ones may fit.
+    let last = &mut unfinished[UNFINISHED_COUNT - 200..];
+    let answers = last.iter_mut().map(|stream| Box::pin(stream.next()));
+    let first_answer = futures_util::future::select_all(answers);
+    let (_, index, _) = tokio::time::timeout(PATIENCE, first_answer).await.expect("one is refused");
+    let reply = &last[index].reply;
+    assert_eq!(reply.text, "etcdserver: too many requests", "{reply:?}");
     let grown_mib = resident_mib() - before_mib;
     assert!(grown_mib <= GROWTH_MIB_MAX, "{grown_mib} MiB");
     member.kv().await.put(put("a", "1")).await.expect("others are served");

@@ -26,7 +26,7 @@ fn signal(member: &Member, name: &str) {
 }
 
 async fn streams_end_with_unavailable(name: &str) {
-    let mut member = Member::start(&[]);
+    let member = Member::start(&[]);
     let mut watches = Vec::new();
     for number in 0..20 {
         let create = pb::WatchCreateRequest {
@@ -58,8 +58,7 @@ async fn streams_end_with_unavailable(name: &str) {
     }
     let status = renewals.message().await.expect_err("the stream ends");
     assert_eq!(status.code(), Code::Unavailable, "{status:?}");
-    let status = member.running.wait().expect("it ends in time");
-    assert_eq!(status.code(), Some(0));
+    let member = member.ended().await;
     assert!(begun.elapsed() < STOP_TIME_MAX, "it took {:?}", begun.elapsed());
     let refused = TcpStream::connect(("127.0.0.1", member.client_port));
     assert!(refused.is_err(), "the port is closed");

@@ -146,7 +146,7 @@ async fn clients_show_their_certificates() {
 /// Handshakes that stop half way.
 const STALLED_COUNT: usize = 100;
 
-/// Sends the first message of a handshake.
+/// Sends the first message of a handshake, and waits for the answer.
 #[expect(deprecated, reason = "the provider with post-quantum algorithms needs a C library")]
 fn begin_handshake(member: &SecureMember) -> TcpStream {
     let provider = rustls::crypto::ring::default_provider().into();
@@ -158,6 +158,8 @@ fn begin_handshake(member: &SecureMember) -> TcpStream {
     let mut client = rustls::ClientConnection::new(config, name).expect("a client");
     let mut socket = TcpStream::connect(member.client.address()).expect("the member listens");
     client.write_tls(&mut socket).expect("sent");
+    socket.set_read_timeout(Some(PATIENCE)).expect("set");
+    socket.peek(&mut [0]).expect("the member answers");
     socket
 }
 
@@ -173,7 +175,6 @@ async fn ghsa_6vch_q96h_7gc3_a_handshake_that_stops_half_way_ends_in_time_and_ho
     let served = tokio::time::timeout(PATIENCE, served).await.expect("others are served");
     assert_eq!(served.expect("served"), "HTTP/1.1 200 OK");
     for mut socket in stalled {
-        socket.set_read_timeout(Some(PATIENCE)).expect("set");
         // The answer of the member, and then the end.
         let mut answer = Vec::new();
         socket.read_to_end(&mut answer).expect("the member closes it");

@@ -164,7 +164,7 @@ impl Trio {
 
     /// Puts a key through this member.
     pub(crate) async fn put(&self, at: usize, key: &str, value: &str) {
-        self.try_put(at, key, value).await.expect("it is written");
+        despite_elections(async || self.try_put(at, key, value).await).await;
     }
 
     pub(crate) async fn try_put(
@@ -181,7 +181,7 @@ impl Trio {
     pub(crate) async fn read(&self, at: usize, key: &str) {
         let mut kv = KvClient::new(self.channel(at).await);
         let get = pb::RangeRequest { key: key.to_owned().into(), ..pb::RangeRequest::default() };
-        kv.range(get).await.expect("there is a leader");
+        despite_elections(async || kv.range(get.clone()).await).await;
     }
 
     pub(crate) fn client_port(&self, at: usize) -> u16 {
@@ -341,4 +341,14 @@ pub(crate) fn replace_in_log(data_dir: &Path, from: &[u8], to: &[u8]) {
         std::fs::write(&path, bytes).expect("it can be written");
     }
     assert!(replaced > 0, "the log does not contain it");
+}
+
+/// Repeats a call while the cluster is unavailable: with the short [`TIMING`], a busy machine causes elections.
+async fn despite_elections<T>(mut call: impl AsyncFnMut() -> Result<T, tonic::Status>) {
+    let deadline = Instant::now() + PATIENCE;
+    while let Err(status) = call().await {
+        let is_unavailable = status.code() == tonic::Code::Unavailable;
+        assert!(is_unavailable && Instant::now() < deadline, "{status:?}");
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
 }

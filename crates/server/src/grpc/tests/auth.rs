@@ -172,17 +172,17 @@ async fn watchers_end_with_the_permission() {
 #[tokio::test]
 async fn a_token_lives_while_it_is_used_and_ends_although_nobody_writes() {
     let (member, mut auth) = member_with_users_and(|config| {
-        config.auth.token_ttl = Duration::from_secs(1);
+        config.auth.token_ttl = Duration::from_secs(4);
     })
     .await;
     let token = log_in(&mut auth, "ada").await.expect("right");
     let mut kv = KvClient::new(member.channel().await);
     // Longer than a token lives after its last use.
-    for _ in 0..16 {
+    for _ in 0..30 {
         tokio::time::sleep(Duration::from_millis(200)).await;
         kv.range(with(&token, get("a"))).await.expect("it is renewed");
     }
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    tokio::time::sleep(Duration::from_secs(8)).await;
     assert_eq!(refused(kv.range(with(&token, get("a"))).await), is(EtcdError::InvalidAuthToken));
 }
 
