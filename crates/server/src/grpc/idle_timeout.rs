@@ -14,10 +14,11 @@
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
-use std::task::{Context, Poll};
-use std::time::{Duration, Instant};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use tokio::task::AbortHandle;
+use tokio::time::Instant;
 use tokio_stream::Stream;
 use tonic::Status;
 
@@ -35,6 +36,8 @@ struct Held<S> {
     /// `None` once it has ended or was dropped by the watchdog.
     stream: Option<Pin<Box<S>>>,
     last_read: Instant,
+    /// Of the task that polls the stream. A dropped stream no longer wakes it.
+    waker: Waker,
 }
 
 struct Shared<S>(Arc<Mutex<Held<S>>>);
@@ -52,7 +55,8 @@ fn lock<S>(held: &Mutex<Held<S>>) -> MutexGuard<'_, Held<S>> {
 
 impl<S: Send + 'static> IdleTimeoutStream<S> {
     pub(crate) fn new(stream: S, unread_max: Duration) -> IdleTimeoutStream<S> {
-        let held = Held { stream: Some(Box::pin(stream)), last_read: Instant::now() };
+        let waker = Waker::noop().clone();
+        let held = Held { stream: Some(Box::pin(stream)), last_read: Instant::now(), waker };
         let held = Shared(Arc::new(Mutex::new(held)));
         IdleTimeoutStream { held, unread_max, watchdog: None, ended: false }
     }
@@ -69,7 +73,7 @@ impl<S: Send + 'static> IdleTimeoutStream<S> {
 async fn watch<S>(held: Weak<Mutex<Held<S>>>, unread_max: Duration) {
     loop {
         let Some(until) = take_if_unread(&held, unread_max) else { return };
-        tokio::time::sleep_until(until.into()).await;
+        tokio::time::sleep_until(until).await;
     }
 }
 
@@ -81,6 +85,7 @@ fn take_if_unread<S>(held: &Weak<Mutex<Held<S>>>, unread_max: Duration) -> Optio
         if held.stream.is_some() && Instant::now() < until {
             return Err(until);
         }
+        held.waker.wake_by_ref();
         Ok(held.stream.take())
     });
     match taken {
@@ -103,6 +108,7 @@ where
         }
         let item = self.held.with(|held| {
             held.last_read = Instant::now();
+            held.waker.clone_from(context.waker());
             let Some(stream) = &mut held.stream else {
                 return Poll::Ready(Some(Err(EtcdError::Timeout.into())));
             };
@@ -191,11 +197,14 @@ mod tests {
         let mut client = MaintenanceClient::new(member.channel().await);
         let mut snapshot = client.snapshot(SnapshotRequest {}).await.expect("begun").into_inner();
         snapshot.message().await.expect("a message").expect("not the end");
-        // Reading nothing for a while is what this is about.
-        tokio::time::sleep(3 * UNREAD_MAX).await;
+        let mut parts = 0_u32;
         let error = loop {
+            // Again and again, because a busy member may still be filling the window of the client.
+            if parts.is_multiple_of(32) {
+                tokio::time::sleep(3 * UNREAD_MAX).await;
+            }
             match snapshot.message().await {
-                Ok(Some(_)) => {}
+                Ok(Some(_)) => parts += 1,
                 Ok(None) => panic!("a snapshot that was cut looks whole"),
                 Err(status) => break status,
             }
@@ -203,7 +212,7 @@ mod tests {
         assert_eq!(error.code(), Code::Unavailable);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_slow_reader_keeps_its_stream_and_a_stopped_one_loses_it() {
         let view = Arc::new(());
         let kept = Arc::downgrade(&view);
@@ -221,12 +230,22 @@ mod tests {
         }
         let taken = async {
             while kept.upgrade().is_some() {
-                tokio::task::yield_now().await;
+                tokio::time::sleep(UNREAD_MAX / 10).await;
             }
         };
         tokio::time::timeout(PATIENCE, taken).await.expect("the view is gone");
         let error = stream.next().await.expect("an item").expect_err("an error");
         assert_eq!(error.code(), Code::Unavailable);
         assert!(stream.next().await.is_none(), "an error is the end");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_that_waits_for_a_dropped_stream_gets_the_error() {
+        let items = tokio_stream::once(Ok::<_, Status>(1)).chain(tokio_stream::pending());
+        let mut stream = IdleTimeoutStream::new(items, UNREAD_MAX);
+        stream.next().await.expect("an item").expect("no error");
+        let next = tokio::spawn(async move { stream.next().await });
+        let next = tokio::time::timeout(PATIENCE, next).await.expect("it is woken");
+        next.expect("no panic").expect("an item").expect_err("an error");
     }
 }
