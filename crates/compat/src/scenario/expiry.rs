@@ -24,7 +24,7 @@ const RENEWED_EVERY: Duration = Duration::from_millis(250);
 /// The lease that is renewed until the others have expired.
 const RENEWED: i64 = 6;
 /// Ids and TTLs in seconds.
-const LEASES: [(i64, i64); 6] = [(1, 1), (2, 1), (3, 5), (4, 3), (5, 3), (RENEWED, 2)];
+const LEASES: [(i64, i64); 6] = [(1, 3), (2, 3), (3, 7), (4, 5), (5, 5), (RENEWED, 4)];
 
 pub(super) async fn run(servers: &mut Servers) -> Result<()> {
     let (etcd, subject) = servers.connections();

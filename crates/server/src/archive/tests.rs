@@ -181,6 +181,7 @@ async fn take_turns(engine: Engine) {
     let interval = |settings: &mut BackupSettings| settings.interval = Duration::ZERO;
     let mut archived = Archived::with_member(|config| config.engine = engine, interval).await;
     let mut archivers = [archived.archiver(), archived.archiver(), archived.archiver()];
+    archivers[0].write_full_if_due().await.expect("written");
     for turn in 0..150 {
         archived.write_and_compact().await;
         let archiver = &archivers[fastrand::usize(..archivers.len())];
