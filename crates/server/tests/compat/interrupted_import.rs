@@ -24,6 +24,8 @@ use crate::migration::{Tools, data_dir};
 const STEPS_MAX: usize = 500;
 /// Fewer than an import has: otherwise the library has no effect.
 const STEPS_MIN: usize = 15;
+/// After the adoption comes an ordinary first start with more than a hundred steps. To try all of them takes too long.
+const START_STRIDE: usize = 16;
 
 #[test]
 fn an_import_that_is_killed_at_any_step_can_be_repeated() {
@@ -37,7 +39,7 @@ fn an_import_that_is_killed_at_any_step_can_be_repeated() {
         let first = run(trial.kill_at(step, &mut import()), b"").expect("it can be run");
         if first.code.is_some() {
             assert_eq!(first.code, Some(0), "{}", String::from_utf8_lossy(&first.stderr));
-            return false;
+            return None;
         }
         let was_whole = trial.data_dir.join("MANIFEST").exists();
         let second = run(&mut import(), b"").expect("it can be run");
@@ -46,7 +48,7 @@ fn an_import_that_is_killed_at_any_step_can_be_repeated() {
         // Nobody is told to remove a directory with which a member may have run.
         assert!(!errors.contains("interrupted"), "step {step}: {errors}");
         trial.check(step, &mut trial.member());
-        true
+        Some(step + 1)
     });
 }
 
@@ -64,8 +66,10 @@ fn an_adoption_that_is_killed_at_any_step_continues() {
             Err(ServeError::NotReady { .. }) => true,
             Err(error) => panic!("{error}"),
         };
+        let is_adopted =
+            trial.data_dir.join("MANIFEST").exists() && !trial.data_dir.join("restoring").exists();
         trial.check(step, &mut adopt());
-        is_killed
+        is_killed.then_some(step + if is_adopted { START_STRIDE } else { 1 })
     });
 }
 
@@ -80,8 +84,8 @@ struct Trial<'a> {
     hash: String,
 }
 
-/// Calls `is_killed` with one step after the other, until the command has no more.
-fn at_every_step(is_killed: impl Fn(&Trial<'_>, usize) -> bool) {
+/// `kill` returns the next step, or `None` if the command has ended before this one.
+fn at_every_step(kill: impl Fn(&Trial<'_>, usize) -> Option<usize>) {
     let Some(binaries) = binaries::find() else { return };
     let folder = tempfile::tempdir().expect("a folder");
     let tools = Tools { binaries, folder: folder.path() };
@@ -102,12 +106,13 @@ fn at_every_step(is_killed: impl Fn(&Trial<'_>, usize) -> bool) {
         hash,
     };
     let before = checksums(&trial.source);
-    let last = (1..STEPS_MAX).find(|step| {
-        let is_killed = is_killed(&trial, *step);
+    let mut step = 1;
+    while let Some(next) = kill(&trial, step) {
         fs::remove_dir_all(&trial.data_dir).expect("the copy exists");
-        !is_killed
-    });
-    assert!(last > Some(STEPS_MIN), "the last step is {last:?}");
+        assert!(next < STEPS_MAX, "it never gets to its end");
+        step = next;
+    }
+    assert!(step > STEPS_MIN, "it has ended before step {step}");
     assert_eq!(checksums(&trial.source), before, "the directory of etcd was changed");
 }
 
