@@ -57,6 +57,9 @@ impl Reloader {
 
     async fn reload(&mut self) -> Result<Changes, String> {
         let Some(file) = self.file.clone() else {
+            tracing::info!(
+                "nothing to reload without a configuration file; changed certificates need no reload"
+            );
             return Err("this member has no configuration file, and flags cannot change".to_owned());
         };
         let path = file.display().to_string();

@@ -9,6 +9,7 @@
 //! member that runs. Then addresses are bound, before a long start and before a new directory is created;
 //! clients that connect early wait until the member serves.
 
+use std::io::IsTerminal as _;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -75,11 +76,12 @@ pub fn run(loaded: &Loaded) -> Result<()> {
     ended
 }
 
-/// Expects SIGHUP from now on, which would otherwise end a member that starts. Without a configuration file there is nothing
-/// to reload, and the signal means that the terminal was closed.
+/// Expects SIGHUP from now on, which would otherwise end a member that starts. A member on a terminal without a configuration
+/// file is the exception: it has nothing to reload, and the signal means that the terminal was closed.
 fn expect_hangups(loaded: &Loaded, runtime: &Runtime) -> Result<Option<Signal>> {
     let _runtime = runtime.enter();
-    let hangups = loaded.file.is_some().then(|| signal(SignalKind::hangup()));
+    let ends_with_terminal = loaded.file.is_none() && std::io::stdin().is_terminal();
+    let hangups = (!ends_with_terminal).then(|| signal(SignalKind::hangup()));
     hangups.transpose().context("watch for SIGHUP")
 }
 

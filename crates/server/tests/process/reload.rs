@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use tonic::transport::{Channel, Endpoint};
 
 use crate::http;
-use crate::member::{await_ready, bare, binary, put};
+use crate::member::{Member, await_ready, bare, binary, put};
 
 /// A member with a configuration file, which the test changes.
 struct Configured {
@@ -195,4 +195,16 @@ async fn only_root_changes_the_levels_of_the_log() {
     assert_eq!(set(&authorization, "info"), (200, "ok\n".to_owned()));
     let (status, settings) = http::send(member.port, "GET /config", &authorization, "");
     assert!(status == 200 && settings.starts_with("# Member\n"), "{settings}");
+}
+
+#[test]
+fn a_member_without_a_file_continues_after_a_signal() {
+    let mut member = Member::start(&[]);
+    let process = Pid::from_raw(member.running.id().cast_signed()).expect("not 0");
+    kill_process(process, Signal::HUP).expect("it runs");
+    let deadline = Instant::now() + PATIENCE;
+    let mut lines = std::iter::from_fn(|| member.running.next_line(deadline));
+    assert!(lines.any(|line| line.contains("nothing to reload")), "the member has ended");
+    assert_eq!(http::get(member.client_port, "/livez").0, 200);
+    member.stop();
 }
