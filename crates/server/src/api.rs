@@ -57,6 +57,7 @@ use arc_swap::ArcSwap;
 use state::command::Operation;
 use state::outcome::Outcome;
 use tokio::sync::{Semaphore, mpsc};
+use tokio_util::sync::CancellationToken;
 
 pub use auth::AuthState;
 pub use authorized_watch::AuthorizedWatch;
@@ -100,6 +101,8 @@ pub struct Api {
     lists: ResponseMemory,
     /// The memory of lock requests that wait beyond their timeout, in bytes.
     late_lock_memory: Arc<Semaphore>,
+    /// Ends the wait for locks: the member stops.
+    draining: CancellationToken,
     list_paces: Arc<ListPaces>,
     passwords: Passwords,
     audit: Option<AuditLog>,
@@ -150,6 +153,7 @@ impl Api {
             background: ReadThreads::in_background()?,
             lists,
             late_lock_memory: Arc::new(Semaphore::new(limits::LATE_LOCK_BYTES_MAX)),
+            draining: CancellationToken::new(),
             list_paces: Arc::default(),
             passwords,
             audit,

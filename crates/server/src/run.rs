@@ -196,7 +196,8 @@ async fn start_serving(
     }
     corruption::check_at_start(handle).await?;
     let (settings, settings_requests) = mpsc::channel(RELOADS_WAITING);
-    let api = Arc::new(Api::new(handle.clone(), jwt.clone())?.with_settings(settings));
+    let api = Api::new(handle.clone(), jwt.clone())?.with_settings(settings);
+    let api = Arc::new(api.with_draining(shutdown.draining.clone()));
     let revision_times = Arc::clone(&api.revision_times);
     let services = Services::new(Arc::clone(&api), shutdown.clone());
     let endpoints = sockets.endpoints(&api, services, Origins(config.cors.clone().into()), &tls);

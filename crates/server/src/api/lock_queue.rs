@@ -25,6 +25,7 @@ use prost::Message;
 use state::KeyRange;
 use state::command::Operation;
 use state::outcome::{TxnOutcome, TxnResponse};
+use tokio_util::sync::CancellationToken;
 
 use super::limits::{LOCK_CLEANUP_ATTEMPTS_MAX, LOCK_CLEANUP_PAUSE, LOCK_TASK_BYTES};
 use super::range_changes::RangeChanges;
@@ -106,6 +107,7 @@ impl QueuedKey {
     ///
     /// # Errors
     /// [`EtcdError::SessionExpired`] if the own key was deleted meanwhile, for example because its lease has ended.
+    /// [`EtcdError::Stopped`] if the member stops.
     pub(super) async fn wait_for_turn(&mut self, name: &[u8]) -> Result<Header, EtcdError> {
         let own = pb::RangeRequest { key: self.key.clone(), ..pb::RangeRequest::default() };
         let older = pb::RangeRequest {
@@ -132,8 +134,23 @@ impl QueuedKey {
                 }
                 return Ok(if has_waited { header } else { self.header });
             };
-            wait_for_deletion(&self.api, &self.caller, &previous).await?;
+            let deletion = wait_for_deletion(&self.api, &self.caller, &previous);
+            let Some(deleted) = self.api.draining.run_until_cancelled(deletion).await else {
+                self.leave().await;
+                return Err(EtcdError::Stopped);
+            };
+            deleted?;
             has_waited = true;
+        }
+    }
+
+    /// Deletes the key before the client gets its answer: a member that stops ends its tasks with the last connection. The wait
+    /// is short, because the other members may have stopped already.
+    async fn leave(&mut self) {
+        if self.is_temporary {
+            let time_max = self.api.config().raft.election;
+            let delete = Arc::clone(&self.api).delete_own(self.key.clone(), self.header.revision);
+            self.is_temporary = tokio::time::timeout(time_max, delete).await.is_err();
         }
     }
 
@@ -160,6 +177,12 @@ impl Drop for QueuedKey {
 }
 
 impl Api {
+    /// Requests that wait for a lock end when this token is cancelled.
+    pub fn with_draining(mut self, draining: CancellationToken) -> Api {
+        self.draining = draining;
+        self
+    }
+
     /// The lease of a request, or a new one if it has none.
     pub(super) async fn lease_or_new(&self, caller: &Caller, lease: i64) -> Result<i64, EtcdError> {
         if lease != 0 {

@@ -70,7 +70,11 @@ async fn wait<T>(
     turn: impl Future<Output = Result<T, EtcdError>>,
     end: StreamEnd,
 ) -> Result<T, Status> {
-    end.token.run_until_cancelled(turn).await.ok_or_else(|| end.reason())?.map_err(status)
+    match end.token.run_until_cancelled(turn).await.ok_or_else(|| end.reason())? {
+        // After `Unavailable`, a client continues on another member.
+        Err(EtcdError::Stopped) => Err(EtcdError::Stopped.into()),
+        turn => turn.map_err(status),
+    }
 }
 
 fn leader(reply: Reply<bytes::Bytes>) -> server_pb::LeaderResponse {

@@ -7,6 +7,10 @@ use std::time::{Duration, Instant};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::lease_client::LeaseClient;
 use metastore_proto::etcdserverpb::watch_client::WatchClient;
+use metastore_proto::v3electionpb::CampaignRequest;
+use metastore_proto::v3electionpb::election_client::ElectionClient;
+use metastore_proto::v3lockpb::LockRequest;
+use metastore_proto::v3lockpb::lock_client::LockClient;
 use tokio_stream::StreamExt;
 use tonic::Code;
 
@@ -72,6 +76,45 @@ async fn sigterm_ends_open_streams_with_unavailable() {
 #[tokio::test]
 async fn sigint_ends_open_streams_with_unavailable() {
     streams_end_with_unavailable("INT").await;
+}
+
+#[tokio::test]
+async fn calls_that_wait_for_a_lock_end_at_once_and_leave_the_queue() {
+    /// Requests in flight may then take 105 seconds.
+    const LONG_TIMEOUT: &str = "--election-timeout=50000";
+    async fn queued(member: &Member) -> i64 {
+        let all =
+            pb::RangeRequest { key: "l/".into(), range_end: "l0".into(), ..Default::default() };
+        member.kv().await.range(all).await.expect("range").into_inner().count
+    }
+    let member = Member::start(&[LONG_TIMEOUT]);
+    let mut leases = LeaseClient::new(member.channel().await);
+    for id in 1..=3 {
+        leases.lease_grant(pb::LeaseGrantRequest { ttl: 3600, id }).await.expect("grant");
+    }
+    let mut locks = LockClient::new(member.channel().await);
+    let mut elections = ElectionClient::new(member.channel().await);
+    locks.lock(LockRequest { name: "l".into(), lease: 1 }).await.expect("locked");
+    let mut waiting = tokio::task::JoinSet::new();
+    waiting.spawn(
+        async move { locks.lock(LockRequest { name: "l".into(), lease: 2 }).await.map(drop) },
+    );
+    let campaign = CampaignRequest { name: "l".into(), lease: 3, value: "v".into() };
+    waiting.spawn(async move { elections.campaign(campaign).await.map(drop) });
+    let deadline = Instant::now() + child::PATIENCE;
+    while queued(&member).await < 3 {
+        assert!(Instant::now() < deadline, "the calls do not wait");
+    }
+
+    signal(&member, "TERM");
+    let ended = tokio::time::timeout(Duration::from_secs(60), waiting.join_all()).await;
+    for call in ended.expect("the calls end before the timeout of requests") {
+        let status = call.expect_err("the first client holds the lock");
+        assert_eq!(status.code(), Code::Unavailable, "{status:?}");
+    }
+    let mut member = member.ended().await;
+    member.start_again();
+    assert_eq!(queued(&member).await, 1);
 }
 
 #[tokio::test]
