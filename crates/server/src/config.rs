@@ -9,9 +9,8 @@
 //! ```
 //!
 //! The flags, the environment variables and the file format are etcd's, so that MetaStore's binary can
-//! replace etcd's and nothing else changes. All 113 flags of etcd 3.7 are known. A flag whose feature
-//! is missing is accepted with a warning if ignoring it is harmless; otherwise the member refuses to
-//! start.
+//! replace etcd's and nothing else changes. Each of the 113 flags of etcd 3.7 works, or has a
+//! purpose that is always met. With a value that promises something else, the member refuses to start.
 //!
 //! ```
 //! let config = server::config::Config::from_flags(&["--name=a", "--max-txn-ops=256"])?.config;
@@ -29,6 +28,7 @@ mod backup;
 mod build;
 mod cipher_suites;
 pub mod cluster;
+mod compaction;
 mod discovery;
 pub mod duration;
 mod encryption;
@@ -62,11 +62,12 @@ pub use auth::{AuthSettings, JwtSettings, TokenAlgorithm};
 pub use backup::BackupSettings;
 pub use cipher_suites::TLS12_SUITES;
 pub use cluster::{Bootstrap, BootstrapError, InitialCluster, InitialState, member_id};
+pub use compaction::CompactionBatches;
 pub use discovery::{Discovery, DiscoveryService, DnsDiscovery, Login};
 pub use encryption::KeySource;
 pub use environment::Variables;
 pub use error::{ConfigError, InvalidConfig, TokenSettingsError, UsageError, chain};
-pub use gates::{FeatureGates, GATES, Gate, Stage};
+pub use gates::{FeatureGates, GATES, Gate, GateSupport, Stage};
 pub use log_levels::{LogLevel, LogLevels};
 pub use logging::{LogFormat, LogOutput, Logging, Rotation};
 pub use notice::Notice;
@@ -148,7 +149,11 @@ pub struct Config {
     pub downgrade_check: Duration,
     pub log: LogFiles,
     pub limits: Limits,
+    /// Whether the memory of the process is kept from being swapped out.
+    pub locks_memory: bool,
     pub auto_compaction: AutoCompaction,
+    /// `None` means that a compaction pauses only for requests.
+    pub compaction_batches: Option<CompactionBatches>,
     /// Passwords and tokens.
     pub auth: AuthSettings,
     /// `None` means no audit log.
@@ -165,6 +170,7 @@ pub struct Config {
     pub slow_request: Duration,
     /// The flight record is written after so much time without progress; `None` means never.
     pub stall: Option<Duration>,
+    pub diagnosis: Diagnosis,
     pub keepalive: Keepalive,
     /// Whether JSON is served under `/v3/`.
     pub json_gateway: bool,
@@ -178,6 +184,13 @@ pub struct Config {
     pub share_ports: bool,
     pub logging: Logging,
     pub gates: FeatureGates,
+}
+
+/// What a member shows about itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Diagnosis {
+    /// Whether the stacks of its threads are served.
+    pub shows_stacks: bool,
 }
 
 /// Who is served by the REST API.
@@ -226,6 +239,10 @@ pub struct RaftTiming {
     pub heartbeat: Duration,
     /// Time without a heartbeat after which a follower starts an election.
     pub election: Duration,
+    /// A connection from another member is closed after this time without a sign of life.
+    pub incoming_silence: Duration,
+    /// The same for a connection to another member.
+    pub outgoing_silence: Duration,
 }
 
 impl RaftTiming {
@@ -253,6 +270,10 @@ pub struct LogFiles {
     pub segment_bytes: u64,
     /// A snapshot is due after so many bytes of log.
     pub snapshot_after_bytes: u64,
+    /// Snapshot files that are kept: the newest, and at least one to fall back to.
+    pub snapshots_kept: usize,
+    /// Log that is kept although nobody needs it.
+    pub kept_bytes: u64,
     /// Log that is kept for members that are behind.
     pub follower_log_bytes_max: u64,
     /// The most bytes of a snapshot that are sent to another member in a second.
@@ -279,6 +300,8 @@ pub struct Limits {
     pub reset_streams: usize,
     /// Useless HTTP/2 frames per second from one address; `None` means no limit.
     pub useless_frame_rate: Option<NonZeroU32>,
+    /// The time between two pings of a client that gets no data; zero means no limit.
+    pub ping_interval_min: Duration,
     /// The time to send a request; `Duration::MAX` means no limit.
     pub request_receive: Duration,
     /// Memory of the process; `None` means what its container or machine has.

@@ -7,6 +7,7 @@
 //! GET /livez/CHECK, /readyz/CHECK  the same for one check
 //! GET /metrics                     the metrics for Prometheus
 //! GET /debug/flight-recorder       what the member did in the last minute: see `telemetry/flight`
+//! GET /debug/pprof/…               the stacks of its threads: see `stacks`
 //! GET /revision/300                the newest revision 300 seconds ago, for everybody: `/metrics` shows the revision, too
 //! GET /members                     the list of members, on the peer port only
 //! POST /v3/…                       every call of the API as JSON: see `gateway`
@@ -45,6 +46,7 @@ mod metrics;
 pub mod next_protocol;
 mod rest;
 mod settings;
+mod stacks;
 
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
@@ -66,6 +68,7 @@ pub fn router(api: Arc<Api>, origins: Origins, services: Option<Services>) -> Ro
         .route("/revision/{seconds}", get(revision))
         .merge(health::routes())
         .merge(settings::routes())
+        .merge(stacks::routes(api.config().diagnosis.shows_stacks))
         .merge(gateway)
         .merge(rest)
         .fallback(not_found)

@@ -72,8 +72,8 @@ const _: () = assert!(WATCH_EVENTS_BYTES_SCARCE < WATCH_EVENTS_BYTES_MAX);
 /// fraction of a millisecond.
 pub const WATCH_EVENTS_BYTES_PRUNED: usize = 2 << 20;
 
-/// Snapshot files kept: the newest, and one to fall back to.
-pub const SNAPSHOT_FILES_KEPT: usize = 2;
+/// The fewest snapshot files that are kept: the newest, and one to fall back to.
+pub const SNAPSHOT_FILES_MIN: usize = 2;
 
 /// Deleted versions in the memory of RocksDB before it is flushed. Readers of the history skip each of them, which
 /// takes 10 ms for this many.
@@ -130,6 +130,9 @@ pub const RAPID_RESET_TIME: Duration = Duration::from_millis(50);
 pub const USUAL_HEADER_BYTES: u32 = 10 << 10;
 /// Pings, settings and priorities that honest clients send together.
 pub const CONTROL_FRAMES_PER_READ: u32 = 8;
+
+/// Pings that may come too early before a connection is closed; the number of gRPC for Go.
+pub const EARLY_PINGS_MAX: u32 = 2;
 
 /// How often the files of TLS are compared with those that were read. A change is used after two looks.
 pub const TLS_FILES_INTERVAL: Duration = Duration::from_secs(1);
@@ -207,6 +210,9 @@ pub const FLIGHT_FILES_PAUSE: Duration = Duration::from_secs(10);
 /// How long the end of the process waits for the last of them.
 pub const FLIGHT_WRITE_MAX: Duration = Duration::from_secs(2);
 
+/// The longest time that reading the stacks of all threads may take. A thread that waits for a broken disk cannot be stopped.
+pub const STACKS_TIME_MAX: Duration = Duration::from_secs(30);
+
 /// How long the end of the process waits until the last traces are sent.
 pub const TRACES_FLUSH_MAX: Duration = Duration::from_secs(3);
 
@@ -256,8 +262,9 @@ pub const PEER_RECONNECT_MAX: Duration = Duration::from_millis(500);
 /// How often the time of an answer from another member is measured. An alert needs some dozens of them in five minutes.
 pub const PEER_ROUND_TRIP_INTERVAL: Duration = Duration::from_secs(2);
 
-/// A connection to another member is closed after twice this time without a sign of life.
-pub const PEER_SILENCE_MAX: Duration = Duration::from_secs(2);
+/// A connection between members is closed after this time without a sign of life, unless a flag allows more. A ping is sent
+/// after half of it.
+pub const PEER_SILENCE_MIN: Duration = Duration::from_secs(4);
 
 /// Attempts to send a snapshot before the consensus is told that it failed. Each goes on where the last one broke.
 pub const SNAPSHOT_ATTEMPTS: usize = 3;

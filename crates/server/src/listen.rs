@@ -28,7 +28,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use crate::api::memory_budget::MemoryLimits;
 use crate::config::{Config, Keepalive, Limits};
 use crate::grpc::Services;
-use crate::limits::{PEER_CONNECTIONS_MAX, PEER_SILENCE_MAX, PEER_STREAMS_MAX};
+use crate::limits::{PEER_CONNECTIONS_MAX, PEER_STREAMS_MAX};
 use crate::memory;
 use crate::tls::ServerTls;
 
@@ -39,6 +39,7 @@ mod coalescing;
 mod connection;
 mod handshakes;
 mod opening;
+mod pings;
 pub mod requests;
 mod shares;
 mod slots;
@@ -120,13 +121,18 @@ impl ListenSettings {
     pub fn for_peers(config: &Config) -> ListenSettings {
         ListenSettings {
             threads: 1,
-            keepalive_interval: Some(PEER_SILENCE_MAX),
-            keepalive_timeout: PEER_SILENCE_MAX,
+            keepalive_interval: Some(config.raft.incoming_silence / 2),
+            keepalive_timeout: config.raft.incoming_silence / 2,
             // An address gets one of so many shares, as the others that are not for clients.
             connections_max: connections_max().min(shares::SHARES_MIN * PEER_CONNECTIONS_MAX),
             source_connections_max: Some(PEER_CONNECTIONS_MAX),
             // A pause would delay heartbeats.
-            limits: Limits { streams: PEER_STREAMS_MAX, useless_frame_rate: None, ..config.limits },
+            limits: Limits {
+                streams: PEER_STREAMS_MAX,
+                useless_frame_rate: None,
+                ping_interval_min: Duration::ZERO,
+                ..config.limits
+            },
             ..ListenSettings::new(config)
         }
     }

@@ -11,11 +11,14 @@
 //! A member applies what the leader has committed, whatever it takes. So all members should have the same limit.
 
 mod limit;
+mod lock;
 
 use std::num::NonZeroU64;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::limits::{MEMORY_EIGHTHS_ENOUGH, MEMORY_EIGHTHS_SCARCE, MEMORY_SAMPLE_INTERVAL};
+
+pub use lock::lock;
 
 static IS_SCARCE: AtomicBool = AtomicBool::new(false);
 

@@ -19,7 +19,7 @@ use std::io;
 use std::num::NonZeroU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use node::messages::{ConsensusInput, EntryId, PeerLane};
@@ -79,6 +79,7 @@ struct Shared {
     cluster: ClusterId,
     member: MemberId,
     dialer: Dialer,
+    silence: Duration,
     runtime: Handle,
     thread: Mutex<Option<JoinHandle<()>>>,
     events: PeerEvents,
@@ -107,6 +108,8 @@ pub struct PeerParts {
     pub cluster: ClusterId,
     pub member: MemberId,
     pub dialer: Dialer,
+    /// A connection is closed after this time without a sign of life.
+    pub silence: Duration,
     pub events: PeerEvents,
     /// The folder for snapshots of other members.
     pub snapshots: SnapshotFiles,
@@ -139,6 +142,7 @@ impl Peers {
             cluster: parts.cluster,
             member: parts.member,
             dialer: parts.dialer,
+            silence: parts.silence,
             runtime: handle,
             thread: Mutex::new(Some(thread)),
             events: parts.events,

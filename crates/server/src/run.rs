@@ -53,6 +53,9 @@ pub fn run(loaded: &Loaded) -> Result<()> {
         Builder::new_current_thread().enable_all().build().context("start the runtime")?;
     let hangups = expect_hangups(loaded, &runtime)?;
     listen::raise_files_limit();
+    if config.locks_memory {
+        memory::lock().context("--memory-mlock")?;
+    }
     let _traces = config.traces.as_ref().map(Traces::start).transpose()?;
     let jwt = config.auth.jwt.clone().map(JwtTokens::new).transpose().context("--auth-token")?;
     backup::adopt_etcd_data(config)?;

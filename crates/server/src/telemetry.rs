@@ -30,6 +30,7 @@ pub mod prefixes;
 mod repeats;
 pub mod rotation;
 pub mod slow;
+pub mod stacks;
 pub mod stages;
 pub mod trace_context;
 pub mod traces;

@@ -119,11 +119,11 @@ fn command(words: &[&str], variables: &[(&str, &str)]) -> (String, String, u8) {
 #[test]
 fn a_configuration_is_checked_without_a_start() {
     let valid = "the configuration is valid\n".to_owned();
-    let good = file("name: a\nmax-wals: 7\n");
+    let good = file("name: a\nmax-wals: 7\nunsafe-no-fsync: true\n");
     let path = good.path.to_str().expect("text");
     let (stdout, stderr, code) = command(&["check", "--config-file", path], &[]);
     assert_eq!((stdout, code), (valid.clone(), 0));
-    assert!(stderr.starts_with("WARN setting has no effect flag=--max-wals "), "{stderr}");
+    assert!(stderr.starts_with("WARN writes are not synced to disk"), "{stderr}");
     assert_eq!(stderr.lines().count(), 1, "{stderr}");
     assert_eq!(command(&["check"], &[("ETCD_NAME", "a")]), (valid, String::new(), 0));
 
@@ -288,7 +288,7 @@ fn unknown_keys_cause_a_notice_and_old_sample_files_are_accepted() {
     let notices = notices(old);
     let unknown = notices.iter().filter(|notice| matches!(notice, Notice::UnknownKey(_))).count();
     let not_yet = notices.iter().filter(|notice| matches!(notice, Notice::NotYet { .. })).count();
-    assert_eq!((unknown, not_yet, notices.len()), (5, 1, 6), "{notices:?}");
+    assert_eq!((unknown, not_yet, notices.len()), (5, 0, 5), "{notices:?}");
 }
 
 #[test]

@@ -147,6 +147,37 @@ fn each_flag_behaves_as_its_support_says() {
 }
 
 #[test]
+fn no_flag_and_no_gate_of_etcd_only_warns() {
+    for flag in flags::all() {
+        assert!(matches!(flag.support, FlagSupport::Works | FlagSupport::Met), "--{}", flag.name);
+    }
+    let others = "etcd --feature-gates=AllAlpha=true,AllBeta=false,PriorityRequest=false";
+    assert_eq!(started(others, &[]).notices, []);
+    let (code, message) = refused("etcd --feature-gates=PriorityRequest=true", &[]);
+    assert!(code == 1 && message.contains("PriorityRequest=true cannot be used"), "{message}");
+}
+
+#[test]
+fn some_defaults_of_etcd_apply_only_if_they_are_given() {
+    let values = |flags: &str| {
+        let Config { log, raft, compaction_batches, .. } =
+            started(&format!("etcd {flags}"), &[]).config;
+        let batches =
+            compaction_batches.map(|batches| (batches.versions, batches.pause.as_millis()));
+        let silence = [raft.incoming_silence, raft.outgoing_silence].map(|time| time.as_secs());
+        (log.snapshots_kept, log.kept_bytes / log.segment_bytes, silence, batches)
+    };
+    assert_eq!(values(""), (2, 1, [4, 4], None));
+    let given =
+        "--max-snapshots=5 --max-wals=5 --raft-read-timeout=5s --compaction-batch-limit=1000";
+    assert_eq!(values(given), (5, 5, [5, 4], Some((1000, 10))));
+    let low = "--max-snapshots=1 --raft-read-timeout=0s --raft-write-timeout=1m --compaction-batch-limit=0";
+    assert_eq!(values(low), (2, 1, [4, 60], None));
+    let all = values("--max-snapshots=0 --max-wals=0 --compaction-sleep-interval=1s");
+    assert_eq!(all, (usize::MAX, u64::MAX >> 24, [4, 4], Some((1000, 1000))));
+}
+
+#[test]
 fn security_flags_work_or_are_refused_but_are_never_ignored() {
     let harmless = ["client-cert-file", "client-key-file"];
     let security = flags::GROUPS.iter().filter(|group| group.title == "Security");
@@ -474,7 +505,7 @@ fn flags_set_the_configuration() {
     assert_eq!(config.logging.outputs, [file, LogOutput::Stderr, LogOutput::Stdout]);
     assert_eq!((config.keepalive.interval, config.raft.election_ticks()), (None, 5));
     assert!(config.gates.is_on("LeaseCheckpoint"));
-    assert_eq!(notices, [Notice::Gate("LeaseCheckpoint"), Notice::NoSync]);
+    assert_eq!(notices, [Notice::NoSync]);
 }
 
 #[test]

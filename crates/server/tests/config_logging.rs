@@ -13,7 +13,7 @@ fn every_output_gets_every_line_and_panics_are_lines_too() {
     let names = paths.each_ref().map(|path| path.display().to_string());
     let outputs = format!("--log-outputs={}", names.join(","));
     let rotation = "--log-rotation-config-json={\"maxsize\": 1}";
-    let flags = [&*outputs, "--max-wals=9", "--enable-log-rotation", rotation];
+    let flags = [&*outputs, "--enable-v2", "--enable-log-rotation", rotation];
     let loaded = Config::from_flags(&flags).expect("good flags");
 
     let lost = Config::from_flags(&["--log-outputs=/nonexistent/a.log"]).expect("good flags");
@@ -54,7 +54,7 @@ fn every_output_gets_every_line_and_panics_are_lines_too() {
         let seen = lines.iter().map(|line| (text(line, "level"), text(line, "msg")));
         let expected = expected.map(|(level, msg)| (level.to_owned(), msg.to_owned()));
         assert_eq!(seen.collect::<Vec<_>>(), expected);
-        assert_eq!(lines[0]["flag"], "--max-wals");
+        assert_eq!(lines[0]["flag"], "--enable-v2");
         assert_eq!(lines[2]["thread"], "worker");
         let place = lines[2]["place"].as_str().expect("a place");
         assert!(place.contains("config_logging.rs:"), "{place}");

@@ -78,8 +78,11 @@ pub(crate) struct Diagnose {
 const LOG_LINES: usize = 1000;
 
 /// What a report contains of each member. None of these pages shows keys or passwords.
-const PAGES: [&str; 5] =
-    ["/version", "/config", "/readyz?verbose", "/metrics", "/debug/flight-recorder"];
+const PAGES: [&str; 6] =
+    ["/version", "/config", "/readyz?verbose", "/metrics", "/debug/flight-recorder", STACKS];
+
+/// With `debug=2`, etcd would show the arguments of functions.
+const STACKS: &str = "/debug/pprof/goroutine?debug=1";
 
 impl Diagnose {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
@@ -161,6 +164,9 @@ impl Report {
         self.answer(&title("hash"), hash);
         for page in PAGES {
             match http::fetch_as_user(context, endpoint, page).await {
+                Err(failure) if page == STACKS && failure.message().contains(": 404 ") => {
+                    self.section(&title(page), "no stacks: the member runs without --enable-pprof");
+                }
                 // etcd and older members do not have all of them.
                 Err(failure) if failure.message().contains(": 404 ") => {}
                 answer => self.answer(&title(page), answer.map(|page| without_keys(&page))),

@@ -281,6 +281,7 @@ impl Audited for Maintenance {
             Maintenance::MoveLeader => (AuditLevel::Admin, "MoveLeader"),
             Maintenance::Downgrade => (AuditLevel::Admin, "Downgrade"),
             Maintenance::ShowSettings => (AuditLevel::All, "ShowSettings"),
+            Maintenance::ShowStacks => (AuditLevel::All, "ShowStacks"),
             Maintenance::Reload => (AuditLevel::Admin, "Reload"),
             Maintenance::SetLogLevels => (AuditLevel::Admin, "SetLogLevels"),
         };

@@ -27,6 +27,16 @@ pub struct MemberStatus {
 }
 
 impl Api {
+    /// The stacks of all threads of the member, as a text.
+    ///
+    /// # Errors
+    /// The caller may not read them, or the member stops.
+    pub async fn stacks(&self, caller: &Caller) -> Result<String, EtcdError> {
+        let _ = self.authorize(caller, Maintenance::ShowStacks).await?;
+        let stacks = tokio::task::spawn_blocking(crate::telemetry::stacks::text);
+        stacks.await.map_err(|_| EtcdError::Stopped)
+    }
+
     /// Lists, raises or clears alarms. Listing goes through the log too: it shows every alarm raised
     /// before it.
     pub async fn alarm(

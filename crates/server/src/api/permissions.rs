@@ -157,6 +157,7 @@ pub(super) enum Maintenance {
     MoveLeader,
     Downgrade,
     ShowSettings,
+    ShowStacks,
     Reload,
     SetLogLevels,
 }
@@ -175,6 +176,7 @@ impl RequiresPermission for Maintenance {
             | Maintenance::MoveLeader
             | Maintenance::Downgrade
             | Maintenance::ShowSettings
+            | Maintenance::ShowStacks
             | Maintenance::Reload
             | Maintenance::SetLogLevels => rights.root(),
         }

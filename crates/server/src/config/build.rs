@@ -8,22 +8,21 @@ use super::cluster::{InitialCluster, InitialState};
 use super::discovery::{self, Discovery};
 use super::encryption;
 use super::error::InvalidConfig;
+use super::gates::GateSupport;
 use super::notice::Notice;
 use super::numbers::{Bounds, bounded, positive};
 use super::settings::Settings;
-use super::{audit, auth, backup, logging};
+use super::{audit, auth, backup, compaction, logging};
 use super::{tls, traces};
 
 use super::{
-    AutoCompaction, Comparisons, Config, Engine, Keepalive, Limits, Listeners, Loaded, LogFiles,
-    RECOMMENDED_REQUEST_BYTES, REQUEST_BYTES_MAX, RaftTiming, RestAccess, SnapshotFormat,
+    AutoCompaction, Comparisons, Config, Diagnosis, Engine, Keepalive, Limits, Listeners, Loaded,
+    LogFiles, RECOMMENDED_REQUEST_BYTES, REQUEST_BYTES_MAX, RaftTiming, RestAccess, SnapshotFormat,
 };
-use crate::limits::{COMPARISON_INTERVAL, UNREAD_VIEW_MAX};
+use crate::limits::{COMPARISON_INTERVAL, PEER_SILENCE_MIN, SNAPSHOT_FILES_MIN, UNREAD_VIEW_MAX};
 
 /// etcd's default.
 const DEFAULT_QUOTA_BYTES: u64 = 2 * 1024 * 1024 * 1024;
-/// Gates that do not only exist for compatibility.
-const GATES_WITH_EFFECT: [&str; 2] = ["CompactHashCheck", "InitialCorruptCheck"];
 /// etcd warns above this quota.
 const LARGE_QUOTA_BYTES: u64 = 8 * 1024 * 1024 * 1024;
 /// With a shorter interval most messages of a watcher would be progress notifications.
@@ -72,7 +71,7 @@ pub(super) fn build(mut settings: Settings) -> Result<Loaded, InvalidConfig> {
     };
     let tls = tls::read(&mut settings, &listen, &data_dir)?;
     let raft = raft_timing(&settings)?;
-    check_unused_settings(&mut settings)?;
+    check_unused_settings(&settings)?;
     let config = Config {
         data_dir,
         log_dir: path(&settings, "wal-dir"),
@@ -101,7 +100,9 @@ pub(super) fn build(mut settings: Settings) -> Result<Loaded, InvalidConfig> {
         downgrade_check: positive(&settings, "downgrade-check-time").unwrap_or(DOWNGRADE_CHECK),
         log: log_files(&mut settings)?,
         limits: limits(&mut settings)?,
+        locks_memory: settings.switch("memory-mlock"),
         auto_compaction: auto_compaction(&settings)?,
+        compaction_batches: compaction::batches(&settings),
         auth: auth::read(&settings)?,
         audit: audit::read(&settings)?,
         traces: traces::read(&settings),
@@ -110,17 +111,13 @@ pub(super) fn build(mut settings: Settings) -> Result<Loaded, InvalidConfig> {
         slow_apply: settings.duration("warning-apply-duration").as_std(),
         stall: positive(&settings, "warning-stall-duration"),
         slow_request: settings.duration("warning-unary-request-duration").as_std(),
+        diagnosis: Diagnosis { shows_stacks: settings.switch("enable-pprof") },
         keepalive: Keepalive {
             interval: positive(&settings, "grpc-keepalive-interval"),
             timeout: positive(&settings, "grpc-keepalive-timeout"),
         },
         json_gateway: settings.switch("enable-grpc-gateway"),
-        rest: match settings.text("enable-rest") {
-            "on" => RestAccess::On,
-            "off" => RestAccess::Off,
-            // The flag accepts no other word.
-            _ => RestAccess::Auto,
-        },
+        rest: rest(&settings),
         cors: settings.texts("cors").to_vec(),
         host_names: settings.texts("host-whitelist").to_vec(),
         share_ports: settings.switch("socket-reuse-port"),
@@ -135,6 +132,15 @@ pub(super) fn build(mut settings: Settings) -> Result<Loaded, InvalidConfig> {
 fn path(settings: &Settings, flag: &str) -> Option<PathBuf> {
     let path = settings.text(flag);
     (!path.is_empty()).then(|| path.into())
+}
+
+fn rest(settings: &Settings) -> RestAccess {
+    match settings.text("enable-rest") {
+        "on" => RestAccess::On,
+        "off" => RestAccess::Off,
+        // The flag accepts no other word.
+        _ => RestAccess::Auto,
+    }
 }
 
 fn engine(settings: &Settings) -> Result<Engine, InvalidConfig> {
@@ -205,11 +211,20 @@ fn raft_timing(settings: &Settings) -> Result<RaftTiming, InvalidConfig> {
         return Err(InvalidConfig::ElectionLong(election));
     }
     let (heartbeat, election) = (Duration::from_millis(heartbeat), Duration::from_millis(election));
-    Ok(RaftTiming { heartbeat, election })
+    let silence = |flag| match settings.is_set(flag) {
+        true => settings.duration(flag).as_std().max(PEER_SILENCE_MIN),
+        false => PEER_SILENCE_MIN,
+    };
+    Ok(RaftTiming {
+        heartbeat,
+        election,
+        incoming_silence: silence("raft-read-timeout"),
+        outgoing_silence: silence("raft-write-timeout"),
+    })
 }
 
 /// Checks settings that the configuration does not contain.
-fn check_unused_settings(settings: &mut Settings) -> Result<(), InvalidConfig> {
+fn check_unused_settings(settings: &Settings) -> Result<(), InvalidConfig> {
     if settings.text("discovery-fallback") == "proxy" {
         return Err(InvalidConfig::ProxyFallback);
     }
@@ -221,10 +236,10 @@ fn check_unused_settings(settings: &mut Settings) -> Result<(), InvalidConfig> {
     if gates.is_on("LeaseCheckpointPersist") && !gates.is_on("LeaseCheckpoint") {
         return Err(InvalidConfig::GateNeeds("LeaseCheckpointPersist", "LeaseCheckpoint"));
     }
-    let defaults = super::FeatureGates::default();
     for (gate, on) in gates.iter() {
-        if on != defaults.is_on(gate.name) && !GATES_WITH_EFFECT.contains(&gate.name) {
-            settings.note(Notice::Gate(gate.name));
+        if let (GateSupport::Refused(why), true) = (gate.support, on) {
+            let setting = format!("--feature-gates={}=true", gate.name);
+            return Err(InvalidConfig::Unsafe { setting, why });
         }
     }
     Ok(())
@@ -260,8 +275,16 @@ fn log_files(settings: &mut Settings) -> Result<LogFiles, InvalidConfig> {
     if !sync {
         settings.note(Notice::NoSync);
     }
+    let segment_bytes = bounded(settings, "log-segment-bytes", SEGMENT_BYTES)?;
+    let files_kept = |flag, least: usize| match count(settings, flag) {
+        _ if !settings.is_set(flag) => least,
+        0 => usize::MAX,
+        files => files.max(least),
+    };
     Ok(LogFiles {
-        segment_bytes: bounded(settings, "log-segment-bytes", SEGMENT_BYTES)?,
+        segment_bytes,
+        snapshots_kept: files_kept("max-snapshots", SNAPSHOT_FILES_MIN),
+        kept_bytes: segment_bytes.saturating_mul(files_kept("max-wals", 1) as u64),
         snapshot_after_bytes: bounded(settings, "snapshot-log-bytes", SNAPSHOT_BYTES)?,
         follower_log_bytes_max: bounded(settings, "follower-log-bytes", FOLLOWER_LOG_BYTES)?,
         snapshot_rate: NonZeroU64::new(settings.uint("snapshot-bytes-per-second")),
@@ -296,6 +319,10 @@ fn limits(settings: &mut Settings) -> Result<Limits, InvalidConfig> {
         header_bytes: u32::try_from(header_bytes).expect("the bound fits"),
         reset_streams: usize::try_from(reset_streams).expect("the bound fits"),
         useless_frame_rate: rate(settings, "max-useless-frames-per-second"),
+        ping_interval_min: match settings.is_set("grpc-keepalive-min-time") {
+            true => settings.duration("grpc-keepalive-min-time").as_std(),
+            false => Duration::ZERO,
+        },
         txn_total_ops: NonZeroUsize::new(count(settings, "max-txn-total-ops")),
         request_receive: positive(settings, "request-receive-timeout").unwrap_or(Duration::MAX),
         memory_bytes: NonZeroU64::new(settings.uint("max-memory-bytes")),

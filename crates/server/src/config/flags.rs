@@ -49,7 +49,7 @@ pub enum FlagSupport {
     Works,
     /// Accepted without a warning: its purpose is met in another way, which the help explains.
     Met,
-    /// Accepted with a warning. The text says what happens instead.
+    /// A removed flag that is accepted with a warning. The text says what happens instead.
     Warned(&'static str),
     /// The member refuses to start, because ignoring the flag would be unsafe. The text says why.
     Refused(&'static str),
@@ -112,16 +112,6 @@ const fn reloaded(
 
 const fn met(name: &'static str, kind: Kind, default: &'static str, help: &'static str) -> Flag {
     row(name, kind, default, FlagSupport::Met, help)
-}
-
-const fn warned(
-    name: &'static str,
-    kind: Kind,
-    default: &'static str,
-    instead: &'static str,
-    help: &'static str,
-) -> Flag {
-    row(name, kind, default, FlagSupport::Warned(instead), help)
 }
 
 const fn retired(

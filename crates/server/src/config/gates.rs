@@ -1,15 +1,17 @@
 //! Feature gates: `--feature-gates=LeaseCheckpoint=true,AllBeta=false`.
 //!
 //! etcd enables unfinished features by named gates. All of its names are known here, so that a
-//! misspelled one is refused. The code that calls [`FeatureGates::is_on`] documents what a gate
-//! changes.
+//! misspelled one is refused. [`GATES`] says what each does here.
 
 use std::fmt;
+
+use GateSupport::{Met, Refused, Works};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gate {
     pub name: &'static str,
     pub stage: Stage,
+    pub support: GateSupport,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,17 +22,29 @@ pub enum Stage {
     Beta,
 }
 
+/// What a gate does here.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GateSupport {
+    /// The text says what it changes.
+    Works(&'static str),
+    /// Its purpose is always met. The text says how.
+    Met(&'static str),
+    /// The member does not start if it is on. The text says why.
+    Refused(&'static str),
+}
+
 /// The gates of etcd 3.7, sorted by name.
+#[rustfmt::skip] // One gate, one row.
 pub const GATES: [Gate; 9] = [
-    Gate { name: "CompactHashCheck", stage: Stage::Alpha },
-    Gate { name: "FastLeaseKeepAlive", stage: Stage::Beta },
-    Gate { name: "InitialCorruptCheck", stage: Stage::Alpha },
-    Gate { name: "LeaseCheckpoint", stage: Stage::Alpha },
-    Gate { name: "LeaseCheckpointPersist", stage: Stage::Alpha },
-    Gate { name: "PriorityRequest", stage: Stage::Alpha },
-    Gate { name: "SetMemberLocalAddr", stage: Stage::Alpha },
-    Gate { name: "StopGRPCServiceOnDefrag", stage: Stage::Alpha },
-    Gate { name: "TxnModeWriteWithSharedBuffer", stage: Stage::Beta },
+    Gate { name: "CompactHashCheck", stage: Stage::Alpha, support: Works("the data of the members is compared every `--compact-hash-check-time`") },
+    Gate { name: "FastLeaseKeepAlive", stage: Stage::Beta, support: Met("it selects one of two implementations in etcd with the same answers, and MetaStore has one") },
+    Gate { name: "InitialCorruptCheck", stage: Stage::Alpha, support: Works("a member whose data differs does not start") },
+    Gate { name: "LeaseCheckpoint", stage: Stage::Alpha, support: Met("a lease always keeps its remaining time when the leader changes") },
+    Gate { name: "LeaseCheckpointPersist", stage: Stage::Alpha, support: Met("a lease always keeps its remaining time after a restart") },
+    Gate { name: "PriorityRequest", stage: Stage::Alpha, support: Refused("an overloaded member refuses the revocation of a lease like any other write") },
+    Gate { name: "SetMemberLocalAddr", stage: Stage::Alpha, support: Works("connections to other members come from the first IP address in `--initial-advertise-peer-urls` that is not a loopback address") },
+    Gate { name: "StopGRPCServiceOnDefrag", stage: Stage::Alpha, support: Met("a member serves during a defragmentation, so clients need not avoid it") },
+    Gate { name: "TxnModeWriteWithSharedBuffer", stage: Stage::Beta, support: Met("a transaction never copies a read buffer") },
 ];
 
 #[derive(Clone, Debug, PartialEq, Eq)]

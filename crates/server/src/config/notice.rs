@@ -24,12 +24,10 @@ pub enum Notice {
     UnknownKey(String),
     /// A key that stands twice in the file.
     RepeatedKey(RepeatedKey),
-    /// A flag that has no effect yet.
+    /// A removed flag that has no effect.
     NotYet { flag: &'static str, instead: &'static str },
     /// A flag that has a new name, which was set.
     Renamed { flag: &'static str, now: String },
-    /// A feature gate that has no effect here.
-    Gate(&'static str),
     /// Large requests delay small ones.
     LargeRequests(u64),
     /// More data than etcd supports: it could not be moved back to etcd.
@@ -74,7 +72,6 @@ impl Notice {
             Notice::Renamed { flag, now } => {
                 warn!(flag = format!("--{flag}"), use_instead = %now, "setting has another name now");
             }
-            Notice::Gate(gate) => warn!(%gate, "feature gate has no effect"),
             Notice::LargeRequests(bytes) => warn!(
                 "max-request-bytes" = bytes,
                 "recommended-request-bytes" = super::RECOMMENDED_REQUEST_BYTES,

@@ -64,6 +64,7 @@ impl Config {
             header_bytes: self.limits.header_bytes,
             reset_streams: self.limits.reset_streams,
             useless_frame_rate: self.limits.useless_frame_rate,
+            ping_interval_min: self.limits.ping_interval_min,
             memory_bytes: self.limits.memory_bytes,
             in_flight_bytes: self.limits.in_flight_bytes,
             connection_in_flight_bytes: self.limits.connection_in_flight_bytes,

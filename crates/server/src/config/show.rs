@@ -15,7 +15,7 @@ use super::file::NOT_IN_FILES;
 use super::flags::{Flag, FlagSupport, GROUPS};
 use super::settings::{Settings, Source};
 use super::value::{Kind, Value};
-use crate::limits::COMPARISON_INTERVAL;
+use crate::limits::{COMPARISON_INTERVAL, SNAPSHOT_FILES_MIN};
 
 impl Settings {
     /// The settings as a configuration file, each with its source.
@@ -57,7 +57,7 @@ impl Settings {
         Some(format!("{}: {}", flag.name, yaml(&value, flag.kind)))
     }
 
-    /// The values that other settings determine if they are not given.
+    /// The values of settings that are not given, if they are not the default of the row.
     fn derived(&self, name: &str) -> Option<Value> {
         if self.is_set(name) {
             return None;
@@ -74,6 +74,12 @@ impl Settings {
             "corrupt-check-time" => {
                 let nanos = i64::try_from(COMPARISON_INTERVAL.as_nanos());
                 Some(Value::Duration(GoDuration(nanos.expect("a minute"))))
+            }
+            "max-snapshots" => Some(Value::Uint(SNAPSHOT_FILES_MIN as u64)),
+            "max-wals" => Some(Value::Uint(1)),
+            "compaction-batch-limit" => Some(Value::Int(0)),
+            "compaction-sleep-interval" | "grpc-keepalive-min-time" => {
+                Some(Value::Duration(GoDuration(0)))
             }
             _ => None,
         }
@@ -131,7 +137,7 @@ mod tests {
             assert!(text.lines().any(|shown| shown == line), "{line} in\n{text}");
         }
         assert!(!text.contains("vault"));
-        assert!(!text.contains("max-wals"), "it has no effect");
+        assert!(!text.contains("backend-batch-limit"), "it has no effect");
     }
 
     #[test]

@@ -62,7 +62,7 @@ async fn set_log_levels(
     }
 }
 
-fn refuse(refusal: EtcdError) -> Response {
+pub(super) fn refuse(refusal: EtcdError) -> Response {
     let (code, text) = refusal.row();
     error(http_status(code), format!("{text}\n"))
 }

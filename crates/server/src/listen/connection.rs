@@ -10,7 +10,6 @@
 use std::convert::Infallible;
 use std::error::Error;
 use std::io::{self, ErrorKind};
-use std::num::NonZeroU32;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -41,6 +40,7 @@ use super::throttle::ThrottledSocket;
 use super::{ListenSettings, Routes};
 use crate::api::caller::{Caller, Connection, RemoteAddress};
 use crate::api::memory_budget::MemoryBudget;
+use crate::config::Limits;
 use crate::grpc::body::GrpcBody;
 use crate::grpc::{Services, headers};
 use crate::http::next_protocol::NextProtocol;
@@ -99,7 +99,7 @@ pub(super) struct Server {
     protocols: Builder<TokioExecutor>,
     memory: MemoryBudget,
     sources: Sources,
-    useless_frame_rate: Option<NonZeroU32>,
+    limits: Arc<Limits>,
 }
 
 impl Server {
@@ -130,8 +130,8 @@ impl Server {
             .keep_alive_timeout(settings.keepalive_timeout)
             // gRPC has no use for it.
             .auto_date_header(false);
-        let (grace, useless_frame_rate) = (settings.grace, settings.limits.useless_frame_rate);
-        Server { routes, tls, shutdown, grace, protocols, memory, sources, useless_frame_rate }
+        let (grace, limits) = (settings.grace, Arc::new(settings.limits));
+        Server { routes, tls, shutdown, grace, protocols, memory, sources, limits }
     }
 
     /// Waits for the handshake and the first bytes of the client, then serves the connection until it ends.
@@ -212,7 +212,8 @@ impl Server {
             handle(Arc::clone(&routes), Arc::clone(&connection), request)
         });
         let pace = self.sources.frame_pace(address.ip());
-        let socket = ThrottledSocket::new(socket, pace, self.useless_frame_rate);
+        let socket = ThrottledSocket::new(socket, pace, self.limits.useless_frame_rate)
+            .with_ping_interval(self.limits.ping_interval_min);
         let mut socket = CoalescingWriter::new(AuthorityRewriter::new(socket));
         let io = TokioIo::new(socket.clone());
         let connection = protocols.serve_connection_with_upgrades(io, service);

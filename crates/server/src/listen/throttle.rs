@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 
+use super::pings;
 use super::useless_frames::UselessFrames;
 use crate::limits::{FREE_USELESS_FRAMES, THROTTLED_READ_BYTES};
 use crate::pace::Pace;
@@ -48,9 +49,15 @@ impl<S> ThrottledSocket<S> {
             pause: None,
         }
     }
+
+    /// Closes the connection of a client that pings more often; see [`pings`].
+    pub(super) fn with_ping_interval(mut self, interval_min: Duration) -> ThrottledSocket<S> {
+        self.frames.pings.interval_min = interval_min;
+        self
+    }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for ThrottledSocket<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for ThrottledSocket<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -71,6 +78,15 @@ impl<S: AsyncRead + Unpin> AsyncRead for ThrottledSocket<S> {
             ready!(Pin::new(&mut self.socket).poll_read(context, buffer))?;
         }
         let count = self.frames.count(&buffer.filled()[before..], Instant::now());
+        if self.frames.pings.are_too_many() {
+            METRICS.refused("pings");
+            // The HTTP/2 library cannot send this reason. A client that does not read loses the connection without it.
+            let refusal = pings::refusal(self.frames.newest_stream);
+            let _ = Pin::new(&mut self.socket).poll_write(context, &refusal);
+            let _ = Pin::new(&mut self.socket).poll_flush(context);
+            buffer.set_filled(before);
+            return Poll::Ready(Err(io::Error::other("too many pings")));
+        }
         let free = count.min(self.free_frames);
         self.free_frames -= free;
         let count = count - free;
@@ -113,7 +129,8 @@ async fn a_flood_is_read_at_the_allowed_rate_and_other_connections_at_once() {
             tokio::time::Instant::now(),
             [super::authority::PREFACE, &frame.repeat(count)].concat(),
         );
-        let mut socket = ThrottledSocket::new(&bytes[..], pace.clone(), NonZeroU32::new(1000));
+        let socket = tokio::io::join(&bytes[..], tokio::io::sink());
+        let mut socket = ThrottledSocket::new(socket, pace.clone(), NonZeroU32::new(1000));
         let mut read = Vec::new();
         tokio::io::copy(&mut socket, &mut read).await.expect("memory");
         assert!(read == bytes);

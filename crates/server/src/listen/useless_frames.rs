@@ -14,17 +14,21 @@
 use std::time::Instant;
 
 use super::authority::{FRAME_HEAD_BYTES, PREFACE};
+use super::pings::Pings;
 use crate::limits::{CONTROL_FRAMES_PER_READ, RAPID_RESET_TIME, USUAL_HEADER_BYTES};
 
 /// Types of frames.
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
 const RESET: u8 = 3;
+const PING: u8 = 6;
 const WINDOW_UPDATE: u8 = 8;
 const CONTINUATION: u8 = 9;
 /// Flags of `DATA`.
 const END_STREAM: u8 = 1;
 const PADDED: u8 = 8;
+/// A flag of `PING`.
+const ACK: u8 = 1;
 
 #[derive(Debug, Default)]
 pub(super) struct UselessFrames {
@@ -38,7 +42,7 @@ pub(super) struct UselessFrames {
     payload_bytes: usize,
     /// The next byte is the length of the padding in a `DATA` frame that does not end its stream.
     is_before_padding_length: bool,
-    newest_stream: u32,
+    pub(super) newest_stream: u32,
     /// Streams up to this one may have been answered, or are old enough for a deadline.
     cancellable_stream: u32,
     /// When it was last raised for the age of the streams.
@@ -49,6 +53,7 @@ pub(super) struct UselessFrames {
     window_updates_left: u64,
     /// In this read.
     control_frames: u32,
+    pub(super) pings: Pings,
 }
 
 impl UselessFrames {
@@ -75,7 +80,7 @@ impl UselessFrames {
             self.head_bytes += taken;
             bytes = &bytes[skipped + taken..];
             if self.head_bytes == FRAME_HEAD_BYTES {
-                count += self.begin_frame();
+                count += self.begin_frame(now);
             }
         }
         count
@@ -84,10 +89,11 @@ impl UselessFrames {
     pub(super) fn server_has_written(&mut self, bytes: usize) {
         self.cancellable_stream = self.newest_stream;
         self.window_updates_left += bytes as u64 / 4;
+        self.pings.server_has_written(bytes);
     }
 
     /// Returns what the frame in `head` counts as.
-    fn begin_frame(&mut self) -> u32 {
+    fn begin_frame(&mut self, now: Instant) -> u32 {
         let [high, middle, low, kind, flags, stream @ ..] = self.head;
         let length = u32::from_be_bytes([0, high, middle, low]);
         // The first bit is reserved.
@@ -111,6 +117,9 @@ impl UselessFrames {
             }
             WINDOW_UPDATE => u32::from(!take_one(&mut self.window_updates_left)),
             _ => {
+                if kind == PING && flags & ACK == 0 {
+                    self.pings.received(now);
+                }
                 self.control_frames += 1;
                 u32::from(self.control_frames > CONTROL_FRAMES_PER_READ)
             }

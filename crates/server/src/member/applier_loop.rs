@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use node::applier::{Applier, ApplierOutputs, Garbage};
+use node::applier::{Applier, ApplierOutputs};
 use node::consensus::Clock;
 use node::messages::{ApplierInput, ApplierOutput, ConsensusInput, EntryId, Fatal, PeerLane};
 use state::outcome::{AlarmMember, AlarmType};
@@ -22,6 +22,7 @@ use state::view::Tables;
 use state::watch::{StreamId, StreamInput};
 use state::{ClusterTime, LogIndex, MemberId};
 
+use crate::config::CompactionBatches;
 use crate::limits::DEADLINE_CHECK_INTERVAL;
 use crate::member::engines::{self, Installer};
 use crate::member::error::CoreError;
@@ -73,6 +74,7 @@ pub struct ApplierParts {
     pub member: MemberId,
     /// Applying commands for longer than this is logged as a warning.
     pub slow_apply: Duration,
+    pub compaction_batches: Option<CompactionBatches>,
     /// When the clock of the machines started.
     pub started: Instant,
 }
@@ -135,7 +137,7 @@ impl ApplierLoop {
             time,
             started: parts.started,
             next_check: Instant::now() + DEADLINE_CHECK_INTERVAL,
-            sweep_pace: SweepPace::new(),
+            sweep_pace: SweepPace::new(parts.compaction_batches),
             is_log_full: false,
             is_disk_full: false,
             is_installing: false,
@@ -372,7 +374,7 @@ impl ApplierLoop {
         loop {
             self.applier.sweep(&mut self.outputs)?;
             let now = Instant::now();
-            if self.applier.garbage() != Garbage::Removable || now >= run.until() {
+            if !self.sweep_pace.step(&run, now, self.applier.garbage()) {
                 self.sweep_pace.end(&run, now, self.applier.garbage());
                 break;
             }

@@ -153,6 +153,7 @@ fn open(config: &Config, directory: MemberDir) -> Result<Opened> {
         status: Arc::clone(&status),
         member,
         slow_apply: config.slow_apply,
+        compaction_batches: config.compaction_batches,
         started,
     });
     let core = Core::new(CoreParts {
@@ -233,6 +234,7 @@ fn start_peers(
         cluster,
         member,
         dialer: Dialer::new(config)?,
+        silence: config.raft.outgoing_silence,
         events: Arc::new(events),
         snapshots: SnapshotFiles::of(data_dir)?,
         snapshot_rate: config.log.snapshot_rate,
@@ -434,6 +436,7 @@ fn consensus_config(config: &Config, data_dir: &DataDir) -> consensus::Config {
     consensus.segment_bytes = config.log.segment_bytes;
     consensus.has_encrypted_log = data_dir.keys().is_some();
     consensus.follower_log_bytes_max = config.log.follower_log_bytes_max;
+    consensus.kept_log_bytes = config.log.kept_bytes;
     consensus.pre_vote = config.pre_vote;
     consensus.early_election = config.initial_election_tick_advance;
     consensus

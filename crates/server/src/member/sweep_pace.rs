@@ -13,12 +13,16 @@
 //! only 1 ms after that, the pause was 1 ms too long: the next run takes a third of it, 333 µs, without a
 //! pause for that time.
 //!
+//! An operator can ask for [`CompactionBatches`]: then a pause follows each batch as well.
+//!
 //! The caller reads the clock. The state machine knows what can be removed, and in which steps.
 
 use std::time::{Duration, Instant};
 
 use node::applier::Garbage;
+use state::limits::SWEEP_VERSIONS_PER_SLICE;
 
+use crate::config::CompactionBatches;
 use crate::limits::{SWEEP_LATE_MAX, SWEEP_PAUSE_FACTOR, SWEEP_RETRY, SWEEP_RETRY_MAX};
 
 /// Tells when superseded versions are removed and for how long.
@@ -30,6 +34,9 @@ pub struct SweepPace {
     retry: Duration,
     /// Since the last run.
     has_had_inputs: bool,
+    batches: Option<CompactionBatches>,
+    /// Versions that the steps of this batch may have removed.
+    batch_versions: usize,
 }
 
 /// One uninterrupted run of removing versions.
@@ -44,15 +51,21 @@ pub struct SweepRun {
 
 impl SweepRun {
     /// When it should end. It makes at least one step, even if that takes longer.
-    pub fn until(&self) -> Instant {
+    fn until(&self) -> Instant {
         self.begin + self.late / SWEEP_PAUSE_FACTOR
     }
 }
 
 impl SweepPace {
     /// Nothing has to be removed yet.
-    pub fn new() -> SweepPace {
-        SweepPace { due: None, retry: SWEEP_RETRY, has_had_inputs: false }
+    pub fn new(batches: Option<CompactionBatches>) -> SweepPace {
+        SweepPace {
+            due: None,
+            retry: SWEEP_RETRY,
+            has_had_inputs: false,
+            batches,
+            batch_versions: 0,
+        }
     }
 
     /// A request or another input has come.
@@ -77,11 +90,29 @@ impl SweepPace {
         Some(SweepRun { begin: now, late: late.min(SWEEP_LATE_MAX), is_idle })
     }
 
+    /// Counts a step, and returns whether the run makes another one.
+    pub fn step(&mut self, run: &SweepRun, now: Instant, garbage: Garbage) -> bool {
+        if garbage != Garbage::Removable {
+            return false;
+        }
+        self.batch_versions += SWEEP_VERSIONS_PER_SLICE;
+        now < run.until() && self.batch_pause().is_none()
+    }
+
+    /// The pause after the batch, if that is complete.
+    fn batch_pause(&self) -> Option<Duration> {
+        let complete = self.batches.filter(|batches| self.batch_versions >= batches.versions);
+        complete.map(|batches| batches.pause)
+    }
+
     /// Ends a run, with what is left to remove.
     pub fn end(&mut self, run: &SweepRun, now: Instant, garbage: Garbage) {
         let pause = match garbage {
             Garbage::None => {
-                *self = SweepPace { has_had_inputs: self.has_had_inputs, ..SweepPace::new() };
+                *self = SweepPace {
+                    has_had_inputs: self.has_had_inputs,
+                    ..SweepPace::new(self.batches)
+                };
                 return;
             }
             // Most views are held for microseconds, some for minutes.
@@ -99,13 +130,11 @@ impl SweepPace {
                 if run.is_idle { Duration::ZERO } else { rest.saturating_sub(run.late) }
             }
         };
-        self.due = Some(now + pause);
-    }
-}
-
-impl Default for SweepPace {
-    fn default() -> SweepPace {
-        SweepPace::new()
+        let batch_pause = self.batch_pause();
+        if batch_pause.is_some() {
+            self.batch_versions = 0;
+        }
+        self.due = Some(now + pause.max(batch_pause.unwrap_or_default()));
     }
 }
 
@@ -131,7 +160,7 @@ mod tests {
     impl Thread {
         fn with_garbage(garbage: Duration) -> Thread {
             Thread {
-                pace: SweepPace::new(),
+                pace: SweepPace::new(None),
                 now: Instant::now(),
                 garbage,
                 is_held: false,
@@ -166,7 +195,7 @@ mod tests {
                 if !self.is_held {
                     self.garbage = self.garbage.saturating_sub(STEP);
                 }
-                if self.garbage() != Garbage::Removable || self.now >= run.until() {
+                if !self.pace.step(&run, self.now, self.garbage()) {
                     break;
                 }
             }
@@ -203,6 +232,19 @@ mod tests {
         assert_eq!(thread.garbage(), Garbage::None);
         assert_eq!(thread.now - begin, 1000 * STEP, "no pause");
         assert_eq!(thread.longest_run, STEP, "a request waits for one step at most");
+    }
+
+    #[test]
+    fn a_pause_follows_each_batch() {
+        let pause = Duration::from_millis(10);
+        let batches = CompactionBatches { versions: 2 * SWEEP_VERSIONS_PER_SLICE + 1, pause };
+        let mut thread = Thread::with_garbage(PLENTY);
+        thread.pace = SweepPace::new(Some(batches));
+        thread.sweep();
+        let pauses: Vec<Duration> = (0..6).map(|_| thread.idle()).collect();
+        assert_eq!(pauses, [Duration::ZERO, Duration::ZERO, pause].repeat(2));
+        thread.turn(Duration::from_secs(1), Duration::ZERO);
+        assert_eq!(thread.longest_run, 2 * STEP, "a late run ends with its batch");
     }
 
     #[test]
@@ -286,7 +328,7 @@ mod tests {
 
     #[test]
     fn a_pause_of_the_process_during_a_run_does_not_count_as_work() {
-        let mut pace = SweepPace::new();
+        let mut pace = SweepPace::new(None);
         let begin = Instant::now();
         pace.had_input();
         let run = pace.begin(begin, Garbage::Removable).expect("it is time");

@@ -28,7 +28,7 @@ use super::{PATH, Peers, frames, lock, parse};
 use crate::config::Url;
 use crate::limits::{
     PEER_BODY_BYTES, PEER_QUEUE_BYTES_MAX, PEER_RECONNECT_MAX, PEER_RECONNECT_MIN,
-    PEER_ROUND_TRIP_INTERVAL, PEER_SILENCE_MAX,
+    PEER_ROUND_TRIP_INTERVAL,
 };
 use crate::supervised;
 use crate::telemetry::metrics::METRICS;
@@ -335,8 +335,8 @@ where
     let mut protocol = http2::Builder::new(TokioExecutor::new());
     protocol
         .timer(TokioTimer::new())
-        .keep_alive_interval(PEER_SILENCE_MAX)
-        .keep_alive_timeout(PEER_SILENCE_MAX)
+        .keep_alive_interval(peers.0.silence / 2)
+        .keep_alive_timeout(peers.0.silence / 2)
         .keep_alive_while_idle(true);
     Ok(protocol.handshake(TokioIo::new(socket)).await?)
 }

@@ -11,7 +11,7 @@
 
 mod record;
 mod stall;
-mod threads;
+pub(super) mod threads;
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -4,6 +4,7 @@
 use std::fmt::Write;
 
 use server::config::flags::{self, Flag, FlagSupport, GROUPS, RETIRED};
+use server::config::{GATES, GateSupport, Stage};
 
 const INTRODUCTION: &str = "\
 # Configuration
@@ -23,8 +24,8 @@ The default of a flag is always accepted. For other values the last column says 
 |---|---|
 | works | The flag is implemented. |
 | reloaded | The flag is implemented, and a running member uses a new value [without a restart](operations/configure.md#change-settings-without-a-restart). |
-| accepted | The flag has no effect, because its purpose is met in another way or does not exist here. |
-| warned | The flag has no effect. The member starts and logs a warning that says what happens instead. |
+| accepted | The flag has no effect, because its purpose is always met. Its row says how. |
+| warned | etcd 3.7 has removed the flag. The member starts and logs a warning that says what happens instead. |
 | refused | The member does not start, because ignoring the flag would be unsafe. |
 
 `metastore config check` checks the settings without a start, and `metastore config show` prints them with their
@@ -89,6 +90,7 @@ Limits keep one client from using up what all clients share. A refused request c
 | `--max-header-bytes` | headers are in memory before the client is identified; tokens can be long | the HTTP status 431 |
 | `--request-receive-timeout` | half a request needs memory | `DeadlineExceeded` |
 | `--max-reset-streams` | a client can cancel requests faster than the member looks at them (*rapid reset*) | the connection is closed |
+| `--grpc-keepalive-min-time` | each ping needs an answer | `GOAWAY` with `too_many_pings`, as in etcd |
 | `--max-useless-frames-per-second` | rapid resets, floods of empty frames, continuations or pings, and headers above 10 KiB take processor time and serve no request | no error: the connection is read at this rate |
 
 One address can use half of the memory for requests in progress if no other address uses any, and less otherwise. One connection can use half of
@@ -157,6 +159,16 @@ fn page() -> String {
         for (_, text) in [ENGINES, LIMITS, PEER_PORT].iter().filter(|(of, _)| *of == title) {
             page.push_str(text);
         }
+    }
+    page.push_str("\n## Feature gates\n\n| gate | default | |\n|---|---|---|\n");
+    for gate in GATES {
+        let support = match gate.support {
+            GateSupport::Works(effect) => format!("works: {effect}"),
+            GateSupport::Met(how) => format!("accepted: {how}"),
+            GateSupport::Refused(why) => format!("refused if it is on, also by `AllAlpha`: {why}"),
+        };
+        writeln!(page, "| `{}` | `{}` | {support} |", gate.name, gate.stage == Stage::Beta)
+            .unwrap();
     }
     page.push_str(
         "\n## Former flags\n\netcd 3.7 refuses or ignores these flags. `--strict-flags` refuses those that \

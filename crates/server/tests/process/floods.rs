@@ -164,3 +164,29 @@ async fn a_flood_below_the_limits_of_a_connection_is_slowed_down() {
     assert!(is_served_after(member.client_port, Kind::EmptyFrames, 90).await);
     assert!(is_throttled());
 }
+
+#[tokio::test]
+async fn a_client_that_pings_too_often_is_told_so_if_a_flag_limits_pings() {
+    const PING: u8 = 6;
+    const GOAWAY: u8 = 7;
+    for (flags, expected) in [(&[][..], PING), (&["--grpc-keepalive-min-time=1h"], GOAWAY)] {
+        let member = Member::start(flags);
+        let mut socket =
+            TcpStream::connect(("127.0.0.1", member.client_port)).await.expect("connect");
+        socket.write_all(PREFACE_AND_SETTINGS).await.expect("sent");
+        let last_answer = async {
+            for _ in 0..10 {
+                socket.write_all(&frame(PING, 0, 0, &[0; 8])).await.expect("sent");
+                loop {
+                    match next_kind(&mut socket).await.expect("a whole frame") {
+                        PING => break,
+                        GOAWAY => return GOAWAY,
+                        _ => {}
+                    }
+                }
+            }
+            PING
+        };
+        assert_eq!(tokio::time::timeout(PATIENCE, last_answer).await, Ok(expected), "{flags:?}");
+    }
+}

@@ -18,6 +18,7 @@ mod backups;
 mod cluster;
 mod connections;
 mod engines;
+mod flags;
 mod flight;
 mod floods;
 mod guesses;

@@ -4,12 +4,10 @@ use super::FlagSupport::{BecameGate, Ignored, Implies, Refused, Renamed, Warned}
 use super::Kind::{
     Bool, Choice, Duration, Gates, Int, Levels, Sequence, Text, Texts, Uint, Uint32, Urls,
 };
-use super::{Flag, Group, met, reloaded, retired, warned, works};
+use super::{Flag, Group, met, reloaded, retired, works};
 
 const NO_V2_DISCOVERY: &str =
     "there is no v2 API, and without discovery the member would bootstrap a separate cluster";
-const OWN_FILES: &str = "log and snapshot files are kept as long as recovery needs them";
-const NO_BBOLT: &str = "there is no bbolt file";
 
 /// The flags of etcd 3.7 and of MetaStore in the order of the help text.
 pub const GROUPS: &[Group] = &[
@@ -34,30 +32,30 @@ const MEMBER: &[Flag] = &[
     works("name", Text, "default", "Name of this member, which selects its entry in --initial-cluster."),
     works("data-dir", Text, "${name}.etcd", "Directory of all files of the member."),
     works("wal-dir", Text, "", "Separate directory for the log. The data directory then has a link to it."),
-    met("snapshot-count", Uint, "10000", "Not used: snapshots depend on the bytes of the log, see --snapshot-log-bytes."),
+    met("snapshot-count", Uint, "10000", "Not used: the log is limited in bytes, by --snapshot-log-bytes. A snapshot contains all data, and one after so many entries would slow down writes."),
     works("heartbeat-interval", Uint, "100", "Milliseconds between two heartbeats of a leader."),
     works("election-timeout", Uint, "1000", "Milliseconds without a heartbeat before an election; at least 5 heartbeats, at most 50000."),
     works("initial-election-tick-advance", Bool, "true", "Shorten the first election after a start. A single member does not wait for one."),
     works("listen-peer-urls", Urls, "http://localhost:2380", "URLs to listen on for other members."),
     works("listen-client-urls", Urls, "http://localhost:2379", "URLs to listen on for clients: gRPC, and HTTP unless --listen-client-http-urls is set."),
     works("listen-client-http-urls", Urls, "", "URLs to listen on for HTTP only. --listen-client-urls then serves gRPC only."),
-    warned("max-snapshots", Uint, "5", OWN_FILES, "Snapshot files to keep."),
-    warned("max-wals", Uint, "5", OWN_FILES, "Log files to keep."),
-    warned("memory-mlock", Bool, "false", NO_BBOLT, "Lock the pages of etcd's database file in memory."),
+    works("max-snapshots", Uint, "5", "Snapshot files of the memory engine to keep, at least 2. Each contains all data, so without this flag it is 2. 0 means all."),
+    works("max-wals", Uint, "5", "Log files that a running member keeps even if it does not need them. Without this flag it is 1. 0 means all."),
+    works("memory-mlock", Bool, "false", "Keep the memory of the process from being swapped out. Needs CAP_IPC_LOCK or no limit on locked memory. Freed memory then stays with the process."),
     reloaded("quota-backend-bytes", Int, "0", "Size of the data above which writes are refused (alarm NOSPACE). 0 means 2 GiB, a negative value no limit."),
-    warned("backend-bbolt-freelist-type", Text, "map", NO_BBOLT, "Data structure for free pages of etcd's database file."),
-    warned("backend-batch-interval", Duration, "0s", NO_BBOLT, "Longest time between two commits of etcd's database file."),
-    warned("backend-batch-limit", Int, "0", NO_BBOLT, "Operations between two commits of etcd's database file."),
+    met("backend-bbolt-freelist-type", Text, "map", "Not used: no engine has a list of free pages that could become slow."),
+    met("backend-batch-interval", Duration, "0s", "Not used: no change waits for a commit of the engine. Each log entry is committed to it before its answers."),
+    met("backend-batch-limit", Int, "0", "Not used, like --backend-batch-interval."),
     reloaded("max-txn-ops", Uint, "128", "Maximum number of operations in a transaction."),
     reloaded("max-request-bytes", Uint, "1572864", "Maximum size of a client request in bytes."),
     works("max-concurrent-streams", Uint32, "100000", "Maximum number of open streams per client connection."),
-    warned("grpc-keepalive-min-time", Duration, "5s", "only floods of pings are limited, by --max-useless-frames-per-second", "Minimum time between two pings of a client."),
+    works("grpc-keepalive-min-time", Duration, "5s", "Minimum time between two pings of a client that gets no data. The third early one closes its connection. Without this flag it is 0s: only floods are limited."),
     works("grpc-keepalive-interval", Duration, "2h", "Idle time after which a client is pinged. 0s disables pings."),
     works("grpc-keepalive-timeout", Duration, "20s", "Time to wait for the answer to a ping before the connection is closed. 0s disables pings."),
     works("socket-reuse-port", Bool, "false", "Let several processes listen on one port."),
     met("socket-reuse-address", Bool, "false", "Bind a port whose last connections are still closing. Always on."),
-    met("raft-read-timeout", Duration, "5s", "Not used: silent connections between members are noticed within 4 seconds."),
-    met("raft-write-timeout", Duration, "5s", "Not used, like --raft-read-timeout."),
+    works("raft-read-timeout", Duration, "5s", "Time without a sign of life after which a connection from another member is closed, at least 4s. Without this flag it is 4s."),
+    works("raft-write-timeout", Duration, "5s", "The same for a connection to another member."),
     works("enable-grpc-gateway", Bool, "true", "Serve JSON under /v3/."),
     works("feature-gates", Gates, "", "Features to enable or disable, as Name=true,Other=false, with etcd's names."),
 ];
@@ -198,7 +196,7 @@ const AUDIT: &[Flag] = &[
 
 #[rustfmt::skip]
 const MONITORING: &[Flag] = &[
-    warned("enable-pprof", Bool, "false", "profiles are not available", "Serve profiles under /debug/pprof/."),
+    works("enable-pprof", Bool, "false", "Serve the stacks of all threads at /debug/pprof/goroutine?debug=1. Needs eu-stack of elfutils. The other profiles of Go do not exist."),
     met("metrics", Text, "basic", "Not used: all metrics are served, those of extensive as well."),
     works("listen-metrics-urls", Urls, "", "URLs to listen on for metrics and health checks only."),
     works("warning-stall-duration", Duration, "5s", "Time without progress after which the flight record is written; at least an election timeout. 0s: never."),
@@ -228,14 +226,14 @@ const TRACING: &[Flag] = &[
 const FEATURES: &[Flag] = &[
     works("corrupt-check-time", Duration, "0s", "Time between two comparisons of the data of all members. Without this flag it is 1m; 0s disables them."),
     works("compact-hash-check-time", Duration, "1m", "The same for the feature gate CompactHashCheck; the shorter time counts."),
-    warned("compaction-batch-limit", Int, "1000", "the size of a compaction step is determined automatically", "Revisions that a compaction step removes."),
+    works("compaction-batch-limit", Int, "1000", "Versions that a compaction removes between two pauses, rounded up to a multiple of 128. Without this flag and --compaction-sleep-interval, or if both are 0, it pauses only for requests."),
     works("watch-progress-notify-interval", Duration, "10m", "Time between two progress notifications to an idle watcher."),
     reloaded("warning-apply-duration", Duration, "100ms", "Time after which applying a command is logged as slow."),
-    met("bootstrap-defrag-threshold-megabytes", Uint, "0", "Not used: there is nothing to defragment at a start."),
+    met("bootstrap-defrag-threshold-megabytes", Uint, "0", "Not used: both engines free the space of compacted data while the member runs."),
     works("max-learners", Int, "1", "Maximum number of learners in a cluster."),
-    warned("compaction-sleep-interval", Duration, "10ms", "the pause is determined automatically", "Pause between two compaction steps."),
+    works("compaction-sleep-interval", Duration, "10ms", "Pause of a compaction after each --compaction-batch-limit versions."),
     works("downgrade-check-time", Duration, "5s", "Time between two checks whether a downgrade changes the version of the cluster."),
-    met("snapshot-catchup-entries", Uint, "5000", "Not used: the log that is kept for slow members is limited in bytes."),
+    met("snapshot-catchup-entries", Uint, "5000", "Not used: the log is kept for as long as a slow member lacks it, up to --follower-log-bytes."),
 ];
 
 #[rustfmt::skip]

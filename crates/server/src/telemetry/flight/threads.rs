@@ -10,7 +10,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 /// A table with all threads, in the order of their numbers.
-pub(super) fn text() -> String {
+pub(in crate::telemetry) fn text() -> String {
     let mut text = format!(
         "\nthreads: S sleeps, R runs, D waits for a disk\n{:>8} {:16} {:5} {:>12}  waits in\n",
         "thread", "name", "state", "busy"

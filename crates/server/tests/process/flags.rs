@@ -1,0 +1,114 @@
+//! Flags whose effect shows outside the answers: in files, in memory, in time.
+
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use child::PATIENCE;
+use child::ports::on_free_ports;
+use metastore_proto::etcdserverpb as pb;
+
+use crate::http;
+use crate::member::{Member, await_ready, bare, binary, command, put};
+
+/// The files with this extension in a folder of the data directory, oldest first.
+fn files(member: &Member, folder: &str, extension: &str) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(member.data_dir().join(folder)).into_iter().flatten();
+    let mut files: Vec<PathBuf> = entries.map(|entry| entry.expect("a file").path()).collect();
+    files.retain(|file| file.extension().is_some_and(|found| found == extension));
+    files.sort();
+    files
+}
+
+#[tokio::test]
+async fn old_snapshots_and_log_files_are_deleted_only_beyond_their_number() {
+    let small =
+        ["--log-segment-bytes=1048576", "--snapshot-log-bytes=1048576", "--unsafe-no-fsync"];
+    let member = Member::start(&[&small[..], &["--max-snapshots=4", "--max-wals=12"]].concat());
+    let (mut kv, value) = (member.kv().await, "x".repeat(200_000));
+    let deadline = Instant::now() + PATIENCE;
+    // The newest log file may not exist yet when the oldest is deleted.
+    let mut kinds = vec![("snap", "snap", 4, None), ("log", "wal", 11, None)];
+    while !kinds.is_empty() {
+        assert!(Instant::now() < deadline, "nothing is deleted: {kinds:?}");
+        let header = kv.put(put("a", &value)).await.expect("put").into_inner().header;
+        let revision = header.expect("a header").revision;
+        kv.compact(pb::CompactionRequest { revision, physical: true }).await.expect("compact");
+        kinds.retain_mut(|(folder, extension, kept, first)| {
+            let files = files(&member, folder, extension);
+            let Some(oldest) = files.first() else { return true };
+            let has_first = first.get_or_insert_with(|| oldest.clone()) == oldest;
+            assert!(has_first || files.len() >= *kept, "{files:?}");
+            has_first
+        });
+    }
+}
+
+/// Writes 600 versions that a compaction removes, and returns the request for it.
+pub(crate) async fn supersede_versions(
+    channel: tonic::transport::Channel,
+) -> pb::CompactionRequest {
+    let write = |key| pb::request_op::Request::RequestPut(put(&format!("{key}"), "1"));
+    let success = (0..100).map(|key| pb::RequestOp { request: Some(write(key)) }).collect();
+    let txn = pb::TxnRequest { success, ..pb::TxnRequest::default() };
+    let mut kv = pb::kv_client::KvClient::new(channel);
+    for _ in 0..7 {
+        kv.txn(txn.clone()).await.expect("written");
+    }
+    pb::CompactionRequest { revision: 8, physical: true }
+}
+
+#[tokio::test]
+async fn a_compaction_pauses_after_each_batch() {
+    let member =
+        Member::start(&["--compaction-batch-limit=100", "--compaction-sleep-interval=100ms"]);
+    let compaction = supersede_versions(member.channel().await).await;
+    let begun = Instant::now();
+    member.kv().await.compact(compaction).await.expect("compacted");
+    assert!(begun.elapsed() >= Duration::from_millis(400), "five batches: {:?}", begun.elapsed());
+}
+
+#[test]
+fn memory_is_locked_or_the_start_is_refused() {
+    let started = on_free_ports(|[client, peer]| {
+        let folder = tempfile::tempdir().expect("make a folder");
+        let (running, _) = await_ready(command(folder.path(), client, peer).arg("--memory-mlock"))?;
+        let status = std::fs::read_to_string(format!("/proc/{}/status", running.id()));
+        Ok::<_, child::ServeError>(status.expect("it runs"))
+    });
+    // The rights of whoever runs the test decide.
+    match started {
+        Ok(status) => {
+            let locked = status.lines().find_map(|line| line.strip_prefix("VmLck:"));
+            assert_ne!(locked.expect("a line").trim(), "0 kB");
+        }
+        Err(error) => assert!(error.to_string().contains("--memory-mlock: "), "{error}"),
+    }
+}
+
+#[test]
+fn a_report_contains_the_stacks_of_a_member_that_shows_them() {
+    let report = |member: &Member| {
+        let mut diagnose = bare(binary(), member.folder.path());
+        diagnose.args(["ctl", "diagnose", "--dial-timeout=60s", "--command-timeout=60s"]);
+        diagnose.arg(format!("--endpoints=127.0.0.1:{}", member.client_port));
+        let finished = child::finished::run(&mut diagnose, b"").expect("it runs");
+        let report = String::from_utf8_lossy(&finished.stdout).into_owned();
+        report.split_once("/debug/pprof/goroutine").expect("a section").1.to_owned()
+    };
+    let stacks = report(&Member::start(&[]));
+    assert!(stacks.contains("the member runs without --enable-pprof"), "{stacks}");
+
+    let member = Member::start(&["--enable-pprof"]);
+    for path in ["/debug/pprof/", "/debug/pprof/heap", "/debug/pprof/goroutine"] {
+        assert_eq!(http::get(member.client_port, path).0, 501, "{path}");
+    }
+    let stacks = report(&member);
+    assert!(stacks.contains("\nthreads: "), "{stacks}");
+    let has_tool = std::process::Command::new("eu-stack").arg("--version").output().is_ok();
+    assert!(has_tool || std::env::var_os("METASTORE_REQUIRE_TOOLS").is_none(), "no eu-stack");
+    // Some systems forbid ptrace.
+    let expected =
+        if has_tool && !stacks.contains("not permitted") { "Core" } else { "no stacks: " };
+    assert!(stacks.contains(expected), "{stacks}");
+    assert_eq!(http::get(member.client_port, "/livez").0, 200);
+}
