@@ -24,6 +24,10 @@
 # Milliseconds without a heartbeat before an election; at least 5 heartbeats, at most 50000.
 #election-timeout: 1000
 
+# Time after which a write or a linearizable read fails, and that a stop waits for requests. 0s means
+# 5s and two election timeouts, as in etcd.
+#request-timeout: "0s"
+
 # Shorten the first election after a start. A single member does not wait for one.
 #initial-election-tick-advance: true
 
@@ -35,6 +39,18 @@
 
 # URLs to listen on for HTTP only. --listen-client-urls then serves gRPC only.
 #listen-client-http-urls: ""
+
+# Snapshot files of the memory engine to keep, at least 2. Each contains all data, so without this
+# flag it is 2. 0 means all.
+#max-snapshots: 2
+
+# Log files that a running member keeps even if it does not need them. Without this flag it is 1. 0
+# means all.
+#max-wals: 1
+
+# Keep the memory of the process from being swapped out. Needs CAP_IPC_LOCK or no limit on locked
+# memory. Freed memory then stays with the process.
+#memory-mlock: false
 
 # Size of the data above which writes are refused (alarm NOSPACE). 0 means 2 GiB, a negative value no
 # limit.
@@ -48,6 +64,10 @@
 
 # Maximum number of open streams per client connection.
 #max-concurrent-streams: 100000
+
+# Minimum time between two pings of a client that gets no data. The third early one closes its
+# connection. Without this flag it is 0s: only floods are limited.
+#grpc-keepalive-min-time: "0s"
 
 # Idle time after which a client is pinged. 0s disables pings.
 #grpc-keepalive-interval: "2h0m0s"
@@ -83,6 +103,12 @@
 
 # Shell command that prints what --encryption-key-file would contain.
 #encryption-key-command: ""
+
+# Time after which that command is killed.
+#encryption-key-command-timeout: "30s"
+
+# Time between two runs of that command, which find a new key.
+#encryption-key-command-interval: "10m0s"
 
 # Size of a log file. Files are preallocated.
 #log-segment-bytes: 16777216
@@ -138,6 +164,12 @@
 # Longest time for which compacted revisions stay in the data until they are in a backup.
 #backup-compaction-delay: "10m0s"
 
+# Longest time until S3 answers a request, and between two parts of its answer.
+#backup-request-timeout: "1m0s"
+
+# Time for which a failed request to S3 is repeated, at most ten times. Then the backup has failed.
+#backup-retry-timeout: "1m0s"
+
 # Who writes: the leader of the moment, or always this member, for a directory that only this member
 # has.
 #backup-writer: "leader"
@@ -147,6 +179,10 @@
 # Memory that the process may use. Near it, new data and large requests are refused. 0 means the
 # limit of the container, or the memory of the machine.
 #max-memory-bytes: 0
+
+# Free part of that memory below which they are refused, until twice as much is free. 0 means an
+# eighth; more than a third counts as a third.
+#memory-reserve-bytes: 0
 
 # Maximum number of client connections. 0 derives it from the limit on open files.
 #max-connections: 0
@@ -182,11 +218,28 @@
 # Time in which a client must send the whole of a request. 0s means no limit.
 #request-receive-timeout: "1m0s"
 
+# Time after which a large list or a snapshot ends if its client reads nothing. Until then,
+# compactions cannot free its data.
+#unread-stream-timeout: "10m0s"
+
+# Time in which a client must complete the handshake of TLS.
+#tls-handshake-timeout: "10s"
+
+# Maximum number of keys in a batch. Others wait while an atomic one is applied.
+#max-batch-keys: 10000
+
 # Maximum number of watches of this member, each a few hundred bytes of memory.
 #max-watches: 10000000
 
 # Maximum number of watches on one stream.
 #max-watches-per-stream: 1000000
+
+# Maximum memory of events that wait for all watch streams. Above half of it, slow streams continue
+# from the history.
+#max-watch-queue-bytes: 67108864
+
+# Maximum memory of events that wait for one watch stream. Above, it continues from the history.
+#max-watch-queue-bytes-per-stream: 8388608
 
 # Number of leases in the cluster above which no further one is granted.
 #max-leases: 10000000
@@ -340,6 +393,9 @@
 # Validity of generated certificates in years.
 #self-signed-cert-validity: 1
 
+# Time before the end of a certificate from which the log has a daily warning.
+#cert-expiry-warning: "336h0m0s"
+
 # Allowed cipher suites of TLS 1.2, with Go's names. Those of TLS 1.3 are always allowed.
 #cipher-suites: []
 
@@ -391,12 +447,22 @@
 
 # --- Profiling and monitoring ------------------------------------------------------------
 
+# Serve the stacks of all threads at /debug/pprof/goroutine?debug=1. Needs eu-stack of elfutils. The
+# other profiles of Go do not exist.
+#enable-pprof: false
+
 # URLs to listen on for metrics and health checks only.
 #listen-metrics-urls: ""
 
 # Time without progress after which the flight record is written; at least an election timeout. 0s:
 # never.
 #warning-stall-duration: "5s"
+
+# Number of files with flight records to keep, of about 150 kB each.
+#flight-records-keep: 10
+
+# Number of prefixes with the most requests that the metrics show, at most 100.
+#metrics-prefixes: 20
 
 # --- Logging ------------------------------------------------------------
 
@@ -449,6 +515,10 @@
 # The same for the feature gate CompactHashCheck; the shorter time counts.
 #compact-hash-check-time: "1m0s"
 
+# Versions that a compaction removes between two pauses, rounded up to a multiple of 128. Without
+# this flag and --compaction-sleep-interval, or if both are 0, it pauses only for requests.
+#compaction-batch-limit: 0
+
 # Time between two progress notifications to an idle watcher.
 #watch-progress-notify-interval: "10m0s"
 
@@ -457,6 +527,9 @@
 
 # Maximum number of learners in a cluster.
 #max-learners: 1
+
+# Pause of a compaction after each --compaction-batch-limit versions.
+#compaction-sleep-interval: "0s"
 
 # Time between two checks whether a downgrade changes the version of the cluster.
 #downgrade-check-time: "5s"

@@ -73,7 +73,8 @@ pub fn start(
     data_dir: Arc<DataDir>,
     stop: CancellationToken,
 ) -> Result<()> {
-    let store = BackupStore::create(&settings.store).context("--backup-store")?;
+    let store =
+        BackupStore::create(&settings.store, settings.timeouts).context("--backup-store")?;
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let settings = settings.clone();
     background::spawn("backup", move || {

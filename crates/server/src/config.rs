@@ -59,12 +59,12 @@ use std::time::Duration;
 pub use arguments::{Arguments, Request};
 pub use audit::{AuditLevel, AuditSettings};
 pub use auth::{AuthSettings, JwtSettings, TokenAlgorithm};
-pub use backup::BackupSettings;
+pub use backup::{BackupSettings, StoreTimeouts};
 pub use cipher_suites::TLS12_SUITES;
 pub use cluster::{Bootstrap, BootstrapError, InitialCluster, InitialState, member_id};
 pub use compaction::CompactionBatches;
 pub use discovery::{Discovery, DiscoveryService, DnsDiscovery, Login};
-pub use encryption::KeySource;
+pub use encryption::{KeyCommand, KeySource};
 pub use environment::Variables;
 pub use error::{ConfigError, InvalidConfig, TokenSettingsError, UsageError, chain};
 pub use gates::{FeatureGates, GATES, Gate, GateSupport, Stage};
@@ -191,6 +191,12 @@ pub struct Config {
 pub struct Diagnosis {
     /// Whether the stacks of its threads are served.
     pub shows_stacks: bool,
+    /// Files with flight records that are kept.
+    pub flight_files: usize,
+    /// Prefixes with the most requests that the metrics show.
+    pub prefixes: usize,
+    /// How long before its end a certificate is reported.
+    pub certificate_notice: Duration,
 }
 
 /// Who is served by the REST API.
@@ -239,6 +245,8 @@ pub struct RaftTiming {
     pub heartbeat: Duration,
     /// Time without a heartbeat after which a follower starts an election.
     pub election: Duration,
+    /// The timeout of requests, if a flag sets it.
+    pub request: Option<Duration>,
     /// A connection from another member is closed after this time without a sign of life.
     pub incoming_silence: Duration,
     /// The same for a connection to another member.
@@ -251,9 +259,9 @@ impl RaftTiming {
         u32::try_from(ticks).expect("an election takes at most 50,000 ticks")
     }
 
-    /// The timeout of a proposal or a linearizable read: 5 s and two elections, as in etcd.
+    /// The timeout of a proposal or a linearizable read: by default 5 s and two elections, as in etcd.
     pub fn request_timeout(&self) -> Duration {
-        Duration::from_secs(5) + 2 * self.election
+        self.request.unwrap_or(Duration::from_secs(5) + 2 * self.election)
     }
 
     /// The shortest lease in seconds: 1.5 election timeouts. As in etcd, ticks are rounded down, then
@@ -291,6 +299,7 @@ pub struct Limits {
     pub txn_ops: usize,
     /// Operations on all levels of a transaction; `None` means a multiple of `txn_ops`.
     pub txn_total_ops: Option<NonZeroUsize>,
+    pub batch_keys: usize,
     pub request_bytes: usize,
     /// Open HTTP/2 streams of one connection.
     pub streams: u32,
@@ -304,8 +313,12 @@ pub struct Limits {
     pub ping_interval_min: Duration,
     /// The time to send a request; `Duration::MAX` means no limit.
     pub request_receive: Duration,
+    /// The time to complete the handshake of TLS.
+    pub tls_handshake: Duration,
     /// Memory of the process; `None` means what its container or machine has.
     pub memory_bytes: Option<NonZeroU64>,
+    /// Memory is scarce when less of it is free; `None` means a fixed part.
+    pub memory_reserve_bytes: Option<NonZeroU64>,
     /// Memory of requests and answers in progress: of all, and of one connection. `None` means a quarter of the memory of the
     /// process, and a quarter of that.
     pub in_flight_bytes: Option<NonZeroU64>,
@@ -319,15 +332,22 @@ pub struct Limits {
     /// Watches on all streams, and on one.
     pub watches: usize,
     pub stream_watches: usize,
+    pub watch_queues: WatchQueueLimits,
     pub leases: usize,
     /// Requests per second, of all clients and of each user; `None` means no limit.
     pub request_rate: Option<NonZeroU32>,
     pub user_request_rate: Option<NonZeroU32>,
     /// Bytes of lists per second of each user while others are active; `None` means no limit.
     pub user_list_rate: Option<NonZeroU64>,
-    /// A stream that holds a view of the data ends if its client reads nothing for this long. No flag
-    /// sets it.
+    /// A stream that holds a view of the data ends if its client reads nothing for this long.
     pub unread_view: Duration,
+}
+
+/// Bytes of events that wait for watch streams. Above, streams read the history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct WatchQueueLimits {
+    pub total_bytes: usize,
+    pub stream_bytes: usize,
 }
 
 impl Limits {

@@ -56,17 +56,8 @@ pub const FAN_OUT_PAUSE_FACTOR: u32 = 2;
 /// The longest such pause, and so the longest delay of an event.
 pub const FAN_OUT_PAUSE_MAX: Duration = Duration::from_millis(8);
 
-/// Bytes of events in the queue of one watch stream: several turns under full load.
-pub const WATCH_QUEUE_BYTES_MAX: usize = 8 << 20;
-
-/// Bytes of events in all watch queues. Above, only short queues receive more.
-pub const WATCH_EVENTS_BYTES_SCARCE: usize = 32 << 20;
 /// Bytes of events in a short queue. A stream that keeps up collects some during the pause of a fan-out.
 pub const WATCH_QUEUE_BYTES_SHORT: usize = 64 << 10;
-/// The most bytes of events in all watch queues. Above, streams read the history.
-pub const WATCH_EVENTS_BYTES_MAX: usize = 64 << 20;
-const _: () = assert!(WATCH_QUEUE_BYTES_MAX < WATCH_EVENTS_BYTES_SCARCE);
-const _: () = assert!(WATCH_EVENTS_BYTES_SCARCE < WATCH_EVENTS_BYTES_MAX);
 
 /// After this many bytes of new events, the core thread checks which older ones are still in memory. That takes a
 /// fraction of a millisecond.
@@ -92,27 +83,14 @@ pub const FREE_SPACE_CHECK_BYTES: u64 = 256 << 10;
 /// Bytes of a file with encryption keys that are read: a thousand keys.
 pub const KEY_FILE_BYTES_MAX: u64 = 64 << 10;
 
-/// The longest time that a command may take to print the encryption key: a start waits for it.
-pub const KEY_COMMAND_TIME_MAX: Duration = Duration::from_secs(30);
-
 /// How often the file with the encryption key is read again. An operator who has replaced it waits for the result.
 pub const KEY_FILE_INTERVAL: Duration = Duration::from_secs(2);
-
-/// The same for the command. It may ask a service that costs money.
-pub const KEY_COMMAND_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Bytes of a snapshot file read at a time.
 pub const SNAPSHOT_READ_BYTES: usize = 1 << 20;
 
-/// A stream from a view of the data is dropped when its client has not read for this long: compaction cannot remove
-/// what the view shows.
-pub const UNREAD_VIEW_MAX: Duration = Duration::from_secs(600);
-
 /// Pause between two attempts to publish a member that has just started.
 pub const READY_POLL: Duration = Duration::from_millis(20);
-
-/// A client that has begun a TLS handshake must end it within this time; etcd's number.
-pub const TLS_HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 
 /// An address may send a burst of useless frames, the allowed rate times this duration: a client that gives up cancels all its requests together.
 pub const THROTTLE_BURST: Duration = Duration::from_secs(100);
@@ -137,11 +115,8 @@ pub const EARLY_PINGS_MAX: u32 = 2;
 /// How often the files of TLS are compared with those that were read. A change is used after two looks.
 pub const TLS_FILES_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long before its end a certificate is reported: enough time to get a new one.
-pub const CERTIFICATE_END_NOTICE: Duration = Duration::from_secs(14 * 24 * 60 * 60);
-/// How often it is reported.
+/// How often a certificate is reported that ends soon.
 pub const CERTIFICATE_END_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
-const _: () = assert!(CERTIFICATE_END_INTERVAL.as_secs() < CERTIFICATE_END_NOTICE.as_secs());
 
 /// Another member must accept a connection within this time and an election timeout; etcd's number.
 pub const PEER_DIAL_MAX: Duration = Duration::from_secs(1);
@@ -188,9 +163,6 @@ pub const DISCOVERY_RETRY_MAX: Duration = Duration::from_secs(64);
 pub const PREFIX_SAMPLING: u64 = 64;
 /// Prefixes that are counted.
 pub const PREFIXES_MAX: usize = 100;
-/// Those of them that the metrics show: each is a time series in Prometheus.
-pub const PREFIXES_SHOWN: usize = 20;
-const _: () = assert!(PREFIXES_SHOWN < PREFIXES_MAX);
 /// Bytes of a prefix. Longer ones are not counted.
 pub const PREFIX_BYTES_MAX: usize = 100;
 
@@ -203,9 +175,7 @@ pub const FLIGHT_SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 pub const FLIGHT_SAMPLES_MAX: usize = 600;
 /// Decisions in memory. There are few in a minute, unless something is wrong.
 pub const FLIGHT_DECISIONS_MAX: usize = 500;
-/// Files of the flight recorder that are kept, of 150 kB each.
-pub const FLIGHT_FILES_KEPT: usize = 10;
-/// The pause between two of them, unless an operator wants one: a client may be able to cause a panic with each request.
+/// The pause between two files of the flight recorder, unless an operator wants one: a client may be able to cause a panic with each request.
 pub const FLIGHT_FILES_PAUSE: Duration = Duration::from_secs(10);
 /// How long the end of the process waits for the last of them.
 pub const FLIGHT_WRITE_MAX: Duration = Duration::from_secs(2);
@@ -315,10 +285,11 @@ pub const CONNECTIONS_FEW: usize = 4000;
 /// 50 MB in this time.
 pub const MEMORY_SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Eighths of the limit above which memory is scarce. The rest is for requests that are served already.
-pub const MEMORY_EIGHTHS_SCARCE: u64 = 7;
-/// Eighths of the limit below which there is enough again. Without a distance, it would be scarce and enough in turn.
-pub const MEMORY_EIGHTHS_ENOUGH: u64 = 6;
+/// Memory is scarce when less than the limit divided by this is free, unless a flag sets the reserve. The reserve is for requests
+/// that are served already.
+pub const MEMORY_RESERVE_DIVISOR: u64 = 8;
+/// The same for the largest reserve: twice as much must become free again.
+pub const MEMORY_RESERVE_DIVISOR_MIN: u64 = 3;
 
 /// Bytes of a request that is served although memory is scarce: what frees memory is smaller.
 pub const SCARCE_REQUEST_BYTES_MAX: u64 = 64 << 10;
@@ -345,9 +316,10 @@ pub const BACKUP_PARTS_MAX: u64 = 9000;
 pub const BACKUP_PARTS_IN_FLIGHT: usize = 2;
 
 /// The longest time until S3 answers a request, and between two parts of its answer. Then the request is repeated.
+/// It applies to commands such as a restore. A member has a flag.
 pub const BACKUP_REQUEST_MAX: Duration = Duration::from_secs(60);
 
-/// For how long a request to S3 is repeated until the backup has failed.
+/// For how long such a command repeats a request to S3.
 pub const BACKUP_REPEAT_MAX: Duration = Duration::from_secs(60);
 
 /// An incomplete backup in a directory is deleted if nobody has written to it for this time.

@@ -16,7 +16,7 @@ mod lock;
 use std::num::NonZeroU64;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::limits::{MEMORY_EIGHTHS_ENOUGH, MEMORY_EIGHTHS_SCARCE, MEMORY_SAMPLE_INTERVAL};
+use crate::limits::{MEMORY_RESERVE_DIVISOR, MEMORY_RESERVE_DIVISOR_MIN, MEMORY_SAMPLE_INTERVAL};
 
 pub use lock::lock;
 
@@ -33,10 +33,10 @@ pub fn limit(configured: Option<NonZeroU64>) -> Option<u64> {
 }
 
 /// Compares the memory of the process with this limit again and again.
-pub async fn watch(limit: u64) {
+pub async fn watch(limit: u64, reserve: Option<NonZeroU64>) {
     while let Some(used) = used() {
         let was_scarce = is_scarce();
-        let is_scarce = is_above(used, limit, was_scarce);
+        let is_scarce = is_above(used, limit, reserve, was_scarce);
         IS_SCARCE.store(is_scarce, Ordering::Relaxed);
         match (was_scarce, is_scarce) {
             (false, true) => tracing::warn!(
@@ -51,9 +51,11 @@ pub async fn watch(limit: u64) {
     }
 }
 
-fn is_above(used: u64, limit: u64, was_scarce: bool) -> bool {
-    let eighths = if was_scarce { MEMORY_EIGHTHS_ENOUGH } else { MEMORY_EIGHTHS_SCARCE };
-    used > limit / 8 * eighths
+fn is_above(used: u64, limit: u64, reserve: Option<NonZeroU64>, was_scarce: bool) -> bool {
+    let reserve = reserve.map_or(limit / MEMORY_RESERVE_DIVISOR, NonZeroU64::get);
+    let reserve = reserve.min(limit / MEMORY_RESERVE_DIVISOR_MIN);
+    // Without a distance, memory would be scarce and enough in turn.
+    used > limit - if was_scarce { 2 * reserve } else { reserve }
 }
 
 /// The bytes of this process that the kernel cannot take back. `None` on systems that do not say.
@@ -74,8 +76,17 @@ mod tests {
             (601, true, true),
             (600, true, false),
         ] {
-            assert_eq!(is_above(used, 800, was_scarce), expected, "{used}, {was_scarce}");
+            assert_eq!(is_above(used, 800, None, was_scarce), expected, "{used}, {was_scarce}");
         }
+    }
+
+    #[test]
+    fn a_configured_reserve_counts_up_to_a_third_of_the_limit() {
+        let most = |reserve, was_scarce| {
+            (0..=900).rfind(|used| !is_above(*used, 900, NonZeroU64::new(reserve), was_scarce))
+        };
+        assert_eq!((most(10, false), most(10, true)), (Some(890), Some(880)));
+        assert_eq!((most(u64::MAX, false), most(u64::MAX, true)), (Some(600), Some(300)));
     }
 
     #[test]

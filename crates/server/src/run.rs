@@ -93,10 +93,15 @@ fn record_flight(config: &Config, member: &Running) -> std::io::Result<FlightRec
     let handle = member.handle.clone();
     // Without other inputs, the core thread takes a turn for each heartbeat.
     let stall = config.stall.map(|stall| stall.max(config.raft.election));
-    FlightRecorder::start(config.data_dir.join("flight"), stall, move || {
-        let NodeStatus { committed, applied, .. } = handle.status();
-        Progress { committed, applied }
-    })
+    FlightRecorder::start(
+        config.data_dir.join("flight"),
+        config.diagnosis.flight_files,
+        stall,
+        move || {
+            let NodeStatus { committed, applied, .. } = handle.status();
+            Progress { committed, applied }
+        },
+    )
 }
 
 async fn serve(
@@ -210,7 +215,8 @@ async fn start_serving(
     let (compaction, changes) = watch::channel(config.auto_compaction);
     spawn_tasks(member, changes, shutdown);
     if let Some(limit) = memory::limit(config.limits.memory_bytes) {
-        supervised::spawn("memory", move || memory::watch(limit));
+        let reserve = config.limits.memory_reserve_bytes;
+        supervised::spawn("memory", move || memory::watch(limit, reserve));
     }
     let reloader = Reloader {
         file: loaded.file.clone(),

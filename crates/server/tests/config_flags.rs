@@ -4,7 +4,7 @@ use server::cli::{Outcome, decide};
 use server::config::flags::{self, FlagSupport};
 use server::config::{
     AutoCompaction, Certificate, CertificateFiles, Config, Discovery, DiscoveryService,
-    GeneratedCertificate, Kind, Loaded, LogFormat, LogLevel, LogOutput, Notice, Program,
+    GeneratedCertificate, KeySource, Kind, Loaded, LogFormat, LogLevel, LogOutput, Notice, Program,
     TlsVersion, TlsVersions,
 };
 
@@ -186,7 +186,7 @@ fn security_flags_work_or_are_refused_but_are_never_ignored() {
     names.retain(|name| !harmless.contains(name));
     names.extend(["auth-token", "force-new-cluster", "wal-dir", "unsafe-no-fsync", "proxy"]);
     names.extend(["discovery", "discovery-token", "discovery-endpoints", "discovery-srv"]);
-    assert_eq!(names.len(), 33);
+    assert_eq!(names.len(), 34);
     for name in names {
         assert!(matches!(find(name), FlagSupport::Works | FlagSupport::Refused(_)), "--{name}");
     }
@@ -506,6 +506,34 @@ fn flags_set_the_configuration() {
     assert_eq!((config.keepalive.interval, config.raft.election_ticks()), (None, 5));
     assert!(config.gates.is_on("LeaseCheckpoint"));
     assert_eq!(notices, [Notice::NoSync]);
+}
+
+#[test]
+fn flags_set_the_timeouts_and_sizes_of_metastore() {
+    let line = "etcd --request-timeout=1s --unread-stream-timeout=2s --tls-handshake-timeout=3s \
+                --cert-expiry-warning=4s --backup-store=b --backup-request-timeout=5s \
+                --backup-retry-timeout=6s --encryption-key-command=c --encryption-key-command-interval=7s \
+                --flight-records-keep=8 --metrics-prefixes=9 --memory-reserve-bytes=10 \
+                --max-watch-queue-bytes=11000000 --max-watch-queue-bytes-per-stream=120000";
+    let Config { raft, limits, diagnosis, backup, encryption_key, .. } = started(line, &[]).config;
+    let store = backup.expect("a store").timeouts;
+    let Some(KeySource::Command(command)) = encryption_key else { panic!("no command") };
+    let times = [
+        raft.request_timeout(),
+        limits.unread_view,
+        limits.tls_handshake,
+        diagnosis.certificate_notice,
+        store.answer,
+        store.retry,
+        command.interval,
+    ];
+    assert_eq!(times.map(|time| time.as_secs()), [1, 2, 3, 4, 5, 6, 7]);
+    assert_eq!((diagnosis.flight_files, diagnosis.prefixes), (8, 9));
+    assert_eq!(limits.memory_reserve_bytes.map(u64::from), Some(10));
+    let queues = limits.watch_queues;
+    assert_eq!((queues.total_bytes, queues.stream_bytes), (11_000_000, 120_000));
+    let (_, message) = refused("etcd --tls-handshake-timeout=0s", &[]);
+    assert!(message.contains("--tls-handshake-timeout must be above 0s"), "{message}");
 }
 
 #[test]

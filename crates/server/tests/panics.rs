@@ -30,7 +30,8 @@ async fn a_request_that_panics_leaves_no_secret_in_the_log_and_the_flight_record
     let outputs = format!("--log-outputs={}", log_file.display());
     let config = Config::from_flags(&[&*outputs, "--log-level=debug"]).expect("good flags").config;
     let log = telemetry::start(&config.logging, Program::Metastore, &[]).expect("a log");
-    let recorder = FlightRecorder::start(flight.clone(), None, Progress::default).expect("started");
+    let recorder =
+        FlightRecorder::start(flight.clone(), 10, None, Progress::default).expect("started");
 
     let any = ListenAddress::Tcp(([127, 0, 0, 1], 0).into());
     let bound = Bound::bind(&any, SocketOptions::default()).expect("a free port");

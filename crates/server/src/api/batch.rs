@@ -11,7 +11,7 @@ use state::Revision;
 use state::outcome::{RangeOutcome, TxnResponse};
 use tonic::Code;
 
-use super::limits::{BATCH_KEYS_MAX, JOINED_REQUESTS};
+use super::limits::JOINED_REQUESTS;
 use super::lock_queue::op;
 use super::{Api, Caller, EtcdError, Reply};
 
@@ -36,7 +36,7 @@ impl Api {
         caller: &Caller,
         request: BatchPutRequest,
     ) -> Result<Reply<BatchOutcome>, EtcdError> {
-        check_count(request.puts.len())?;
+        self.check_batch_keys(request.puts.len())?;
         if request.atomic {
             let changed = i64::try_from(request.puts.len()).expect("it was checked");
             let puts = request.puts.into_iter().map(Request::RequestPut);
@@ -55,7 +55,7 @@ impl Api {
         caller: &Caller,
         request: BatchDeleteRequest,
     ) -> Result<Reply<BatchOutcome>, EtcdError> {
-        check_count(request.keys.len())?;
+        self.check_batch_keys(request.keys.len())?;
         let deletes = request.keys.into_iter();
         let deletes = deletes.map(|key| pb::DeleteRangeRequest { key, ..Default::default() });
         if request.atomic {
@@ -81,7 +81,7 @@ impl Api {
         caller: &Caller,
         request: BatchGetRequest,
     ) -> Result<Reply<RangeOutcome>, EtcdError> {
-        check_count(request.keys.len())?;
+        self.check_batch_keys(request.keys.len())?;
         let BatchGetRequest { keys, revision, serializable } = request;
         let gets = keys.into_iter().map(|key| {
             let get = pb::RangeRequest { key, revision, serializable, ..Default::default() };
@@ -98,15 +98,19 @@ impl Api {
         Ok(Reply { header, outcome: RangeOutcome { revision, kvs, more: false, count } })
     }
 
+    fn check_batch_keys(&self, keys: usize) -> Result<(), EtcdError> {
+        if keys <= self.config().limits.batch_keys { Ok(()) } else { Err(EtcdError::TooManyOps) }
+    }
+
     async fn all_at_once(
         &self,
         caller: &Caller,
         operations: impl Iterator<Item = Request>,
     ) -> Result<Reply<Vec<TxnResponse>>, EtcdError> {
+        let keys_max = self.config().limits.batch_keys;
         let success = operations.map(op).collect();
         let txn = pb::TxnRequest { success, ..pb::TxnRequest::default() };
-        let Reply { header, outcome } =
-            self.txn_with_limit(caller, txn, BATCH_KEYS_MAX.into()).await?;
+        let Reply { header, outcome } = self.txn_with_limit(caller, txn, keys_max.into()).await?;
         Ok(Reply { header, outcome: outcome.responses })
     }
 
@@ -149,8 +153,4 @@ async fn join_in_groups<R: Future>(
     let groups = 0..requests.len().div_ceil(JOINED_REQUESTS);
     let groups = groups.map(|_| join_all(requests.by_ref().take(JOINED_REQUESTS)));
     join_all(groups).await.into_iter().flatten().collect()
-}
-
-fn check_count(keys: usize) -> Result<(), EtcdError> {
-    if keys <= BATCH_KEYS_MAX { Ok(()) } else { Err(EtcdError::TooManyOps) }
 }

@@ -48,7 +48,9 @@ impl Api {
         let principal = self.identify_now(caller);
         let permitted =
             principal.and_then(|principal| self.authorize_principal(principal, KeyRange::all()));
-        permitted.map(|_| METRICS.prefixes.highest()).unwrap_or_default()
+        permitted
+            .map(|_| METRICS.prefixes.highest(self.config().diagnosis.prefixes))
+            .unwrap_or_default()
     }
 
     pub fn gauges(&self) -> Vec<Gauge> {

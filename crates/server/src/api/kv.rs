@@ -11,7 +11,7 @@ use state::command::{Compact, Operation, Principal, Replay};
 use state::outcome::{DeleteOutcome, Outcome, PutOutcome, RangeOutcome, TxnOutcome, TxnResponse};
 
 use super::caller::RequestNotes;
-use super::limits::{BATCH_KEYS_MAX, TXN_OPS_FACTOR};
+use super::limits::TXN_OPS_FACTOR;
 use super::list_pace::{ListCost, has_scan};
 use super::validate::{self, TxnKind, TxnOpsMax};
 use crate::config::Limits;
@@ -120,7 +120,10 @@ impl Api {
     /// No valid request has more operations, conditions or keys. Adapters count them before they decode a large request.
     pub fn request_fields_max(&self, caller: &Caller) -> usize {
         // Conditions and the branches that are not executed do not count for the limit on operations.
-        self.txn_ops_max(caller).total.saturating_mul(TXN_OPS_FACTOR).max(2 * BATCH_KEYS_MAX)
+        self.txn_ops_max(caller)
+            .total
+            .saturating_mul(TXN_OPS_FACTOR)
+            .max(2 * self.config().limits.batch_keys)
     }
 
     fn txn_ops_max(&self, caller: &Caller) -> TxnOpsMax {

@@ -43,9 +43,6 @@ pub(super) const READER_THREADS: usize = 16;
 /// Bytes of a token in a request. JSON web tokens of other programs can be long.
 pub(super) const TOKEN_BYTES_MAX: usize = 8 << 10;
 
-/// Keys in one batch. A list of as many operations holds up the applier for some milliseconds.
-pub(super) const BATCH_KEYS_MAX: usize = 10_000;
-
 /// The requests of a batch that wait together. `join_all` gives each request a waker of its own if there are more.
 pub(super) const JOINED_REQUESTS: usize = 30;
 

@@ -25,6 +25,7 @@ use storage::archive::{BackupCheck, BackupContent, BackupName, BadBackup};
 use storage::encryption::MasterKeys;
 
 use super::http::Connector;
+use crate::config::StoreTimeouts;
 use crate::limits::{
     BACKUP_ABANDONED, BACKUP_HEADING_BYTES, BACKUP_PART_BYTES, BACKUP_PARTS_IN_FLIGHT,
     BACKUP_PARTS_MAX, BACKUP_REPEAT_MAX, BACKUP_REQUEST_MAX,
@@ -72,11 +73,11 @@ impl BackupStore {
     ///
     /// # Errors
     /// It is not an address, or the directory cannot be created.
-    pub fn create(address: &str) -> Result<BackupStore> {
+    pub fn create(address: &str, timeouts: StoreTimeouts) -> Result<BackupStore> {
         if !address.starts_with(S3) {
             std::fs::create_dir_all(address).with_context(|| format!("create {address}"))?;
         }
-        BackupStore::open(address)
+        BackupStore::open_with(address, timeouts)
     }
 
     /// Opens a store that exists.
@@ -84,6 +85,13 @@ impl BackupStore {
     /// # Errors
     /// It is not an address, or the directory does not exist.
     pub fn open(address: &str) -> Result<BackupStore> {
+        BackupStore::open_with(
+            address,
+            StoreTimeouts { answer: BACKUP_REQUEST_MAX, retry: BACKUP_REPEAT_MAX },
+        )
+    }
+
+    fn open_with(address: &str, timeouts: StoreTimeouts) -> Result<BackupStore> {
         let Some(place) = address.strip_prefix(S3) else {
             ensure!(Path::new(address).is_dir(), "there is no folder {address}");
             let files = LocalFileSystem::new_with_prefix(address)?.with_fsync(true);
@@ -96,8 +104,8 @@ impl BackupStore {
         }
         let store = AmazonS3Builder::from_env()
             .with_bucket_name(bucket)
-            .with_http_connector(Connector { answer_max: BACKUP_REQUEST_MAX })
-            .with_retry(RetryConfig { retry_timeout: BACKUP_REPEAT_MAX, ..RetryConfig::default() })
+            .with_http_connector(Connector { answer_max: timeouts.answer })
+            .with_retry(RetryConfig { retry_timeout: timeouts.retry, ..RetryConfig::default() })
             // Not every store can delete several objects with one request.
             .with_disable_bulk_delete(true)
             .build()?;

@@ -16,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 use super::store::{BackupFolder, BackupStore};
 use super::{Archiver, start};
 use crate::config::{BackupSettings, Config, Engine, KeySource};
+use crate::config::{KeyCommand, StoreTimeouts};
 use crate::limits::BACKUP_ABANDONED;
 use crate::test_member::TestMember;
 
@@ -29,6 +30,7 @@ fn settings(store: &Path) -> BackupSettings {
         retention: Retention { fulls_max: None, age_max: None, interval: Duration::ZERO },
         compaction_delay_max: PATIENCE,
         writes_always: false,
+        timeouts: StoreTimeouts { answer: PATIENCE, retry: PATIENCE },
     }
 }
 
@@ -86,7 +88,7 @@ impl Archived {
         let member = TestMember::with(configure).await;
         let mut settings = settings(directory.path());
         change(&mut settings);
-        let store = BackupStore::create(&settings.store).expect("created");
+        let store = BackupStore::create(&settings.store, settings.timeouts).expect("created");
         let folder = store.folder(ClusterId(member.handle.header().cluster_id));
         let (seen, master) = (BTreeMap::new(), None);
         Archived { member, settings, folder, _directory: directory, seen, master }
@@ -366,7 +368,11 @@ fn keys(numbers: &[u8]) -> MasterKeys {
 
 #[tokio::test]
 async fn backups_go_on_after_a_key_was_replaced_and_removed() {
-    let key = KeySource::Command("printf %064d 1".to_owned());
+    let key = KeySource::Command(KeyCommand {
+        line: "printf %064d 1".to_owned(),
+        timeout: PATIENCE,
+        interval: PATIENCE,
+    });
     let mut archived = Archived::with_member(
         |config| config.encryption_key = Some(key),
         |settings| settings.interval = Duration::from_secs(3600),

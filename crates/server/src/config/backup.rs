@@ -5,7 +5,7 @@ use std::time::Duration;
 use storage::archive::Retention;
 
 use super::error::InvalidConfig;
-use super::numbers::positive;
+use super::numbers::{nonzero, positive};
 use super::settings::Settings;
 
 /// See [`crate::archive`].
@@ -22,6 +22,16 @@ pub struct BackupSettings {
     pub compaction_delay_max: Duration,
     /// Whether this member writes backups even if it does not lead.
     pub writes_always: bool,
+    pub timeouts: StoreTimeouts,
+}
+
+/// Timeouts of requests to S3.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StoreTimeouts {
+    /// Until an answer begins, and between two parts of it.
+    pub answer: Duration,
+    /// For how long a failed request is repeated.
+    pub retry: Duration,
 }
 
 pub(super) fn read(settings: &Settings) -> Result<Option<BackupSettings>, InvalidConfig> {
@@ -29,9 +39,7 @@ pub(super) fn read(settings: &Settings) -> Result<Option<BackupSettings>, Invali
     if store.is_empty() {
         return Ok(None);
     }
-    let Some(interval) = positive(settings, "backup-interval") else {
-        return Err(InvalidConfig::BackupInterval);
-    };
+    let interval = nonzero(settings, "backup-interval")?;
     let fulls_max = usize::try_from(settings.uint("backup-keep")).unwrap_or(usize::MAX);
     Ok(Some(BackupSettings {
         store: store.to_owned(),
@@ -44,5 +52,9 @@ pub(super) fn read(settings: &Settings) -> Result<Option<BackupSettings>, Invali
         },
         compaction_delay_max: settings.duration("backup-compaction-delay").as_std(),
         writes_always: settings.text("backup-writer") == "member",
+        timeouts: StoreTimeouts {
+            answer: nonzero(settings, "backup-request-timeout")?,
+            retry: settings.duration("backup-retry-timeout").as_std(),
+        },
     }))
 }

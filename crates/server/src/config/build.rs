@@ -10,7 +10,7 @@ use super::encryption;
 use super::error::InvalidConfig;
 use super::gates::GateSupport;
 use super::notice::Notice;
-use super::numbers::{Bounds, bounded, positive};
+use super::numbers::{Bounds, bounded, bounded_size, nonzero, positive};
 use super::settings::Settings;
 use super::{audit, auth, backup, compaction, logging};
 use super::{tls, traces};
@@ -18,8 +18,12 @@ use super::{tls, traces};
 use super::{
     AutoCompaction, Comparisons, Config, Diagnosis, Engine, Keepalive, Limits, Listeners, Loaded,
     LogFiles, RECOMMENDED_REQUEST_BYTES, REQUEST_BYTES_MAX, RaftTiming, RestAccess, SnapshotFormat,
+    WatchQueueLimits,
 };
-use crate::limits::{COMPARISON_INTERVAL, PEER_SILENCE_MIN, SNAPSHOT_FILES_MIN, UNREAD_VIEW_MAX};
+use crate::limits::{
+    COMPARISON_INTERVAL, PEER_SILENCE_MIN, PREFIXES_MAX, SNAPSHOT_FILES_MIN,
+    WATCH_EVENTS_BYTES_PRUNED, WATCH_QUEUE_BYTES_SHORT,
+};
 
 /// etcd's default.
 const DEFAULT_QUOTA_BYTES: u64 = 2 * 1024 * 1024 * 1024;
@@ -48,6 +52,14 @@ const UNREAD_BYTES: Bounds = Bounds { min: 1 << 20, ..MEMORY_BYTES };
 const HEADER_BYTES: Bounds = Bounds { min: 8 << 10, max: 16 << 20 };
 /// Without any, a client that gives up a call could lose its connection.
 const RESET_STREAMS: Bounds = Bounds { min: 1, max: u32::MAX as u64 };
+/// Each key of a batch that is not atomic is a request in memory.
+const BATCH_KEYS: Bounds = Bounds { min: 1, max: 100_000 };
+/// Events that all streams have sent count until they are pruned, and must not make memory scarce.
+const WATCH_QUEUES_BYTES: Bounds =
+    Bounds { min: 4 * WATCH_EVENTS_BYTES_PRUNED as u64, ..MEMORY_BYTES };
+const WATCH_QUEUE_BYTES: Bounds = Bounds { min: WATCH_QUEUE_BYTES_SHORT as u64, ..MEMORY_BYTES };
+const FLIGHT_FILES: Bounds = Bounds { min: 1, max: 100_000 };
+const PREFIXES: Bounds = Bounds { min: 0, max: PREFIXES_MAX as u64 };
 
 #[cfg(feature = "rocksdb")]
 const ROCKSDB_CACHE_BYTES: Bounds = Bounds { min: 8 << 20, max: 1 << 44 };
@@ -111,7 +123,7 @@ pub(super) fn build(mut settings: Settings) -> Result<Loaded, InvalidConfig> {
         slow_apply: settings.duration("warning-apply-duration").as_std(),
         stall: positive(&settings, "warning-stall-duration"),
         slow_request: settings.duration("warning-unary-request-duration").as_std(),
-        diagnosis: Diagnosis { shows_stacks: settings.switch("enable-pprof") },
+        diagnosis: diagnosis(&settings)?,
         keepalive: Keepalive {
             interval: positive(&settings, "grpc-keepalive-interval"),
             timeout: positive(&settings, "grpc-keepalive-timeout"),
@@ -132,6 +144,15 @@ pub(super) fn build(mut settings: Settings) -> Result<Loaded, InvalidConfig> {
 fn path(settings: &Settings, flag: &str) -> Option<PathBuf> {
     let path = settings.text(flag);
     (!path.is_empty()).then(|| path.into())
+}
+
+fn diagnosis(settings: &Settings) -> Result<Diagnosis, InvalidConfig> {
+    Ok(Diagnosis {
+        shows_stacks: settings.switch("enable-pprof"),
+        flight_files: bounded_size(settings, "flight-records-keep", FLIGHT_FILES)?,
+        prefixes: bounded_size(settings, "metrics-prefixes", PREFIXES)?,
+        certificate_notice: settings.duration("cert-expiry-warning").as_std(),
+    })
 }
 
 fn rest(settings: &Settings) -> RestAccess {
@@ -218,6 +239,7 @@ fn raft_timing(settings: &Settings) -> Result<RaftTiming, InvalidConfig> {
     Ok(RaftTiming {
         heartbeat,
         election,
+        request: positive(settings, "request-timeout"),
         incoming_silence: silence("raft-read-timeout"),
         outgoing_silence: silence("raft-write-timeout"),
     })
@@ -337,7 +359,18 @@ fn limits(settings: &mut Settings) -> Result<Limits, InvalidConfig> {
         request_rate: rate(settings, "max-requests-per-second"),
         user_request_rate: rate(settings, "max-user-requests-per-second"),
         user_list_rate: NonZeroU64::new(settings.uint("max-user-list-bytes-per-second")),
-        unread_view: UNREAD_VIEW_MAX,
+        unread_view: nonzero(settings, "unread-stream-timeout")?,
+        tls_handshake: nonzero(settings, "tls-handshake-timeout")?,
+        batch_keys: bounded_size(settings, "max-batch-keys", BATCH_KEYS)?,
+        memory_reserve_bytes: NonZeroU64::new(settings.uint("memory-reserve-bytes")),
+        watch_queues: WatchQueueLimits {
+            total_bytes: bounded_size(settings, "max-watch-queue-bytes", WATCH_QUEUES_BYTES)?,
+            stream_bytes: bounded_size(
+                settings,
+                "max-watch-queue-bytes-per-stream",
+                WATCH_QUEUE_BYTES,
+            )?,
+        },
     })
 }
 

@@ -169,8 +169,8 @@ pub enum InvalidConfig {
     LogRotationOutput,
     #[error("improperly formatted log rotation config")]
     LogRotation(#[source] serde_json::Error),
-    #[error("--backup-interval must be above 0s")]
-    BackupInterval,
+    #[error("--{0} must be above 0s")]
+    NoTime(&'static str),
     #[error("--auth-token")]
     AuthToken(#[source] TokenSettingsError),
     #[error("--{flag} must be between {min} and {max} (set to {value})")]

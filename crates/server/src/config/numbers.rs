@@ -17,6 +17,20 @@ pub(super) fn positive(settings: &Settings, name: &str) -> Option<Duration> {
     Some(settings.duration(name).as_std()).filter(|duration| !duration.is_zero())
 }
 
+/// The value of a duration flag that must not be zero.
+pub(super) fn nonzero(settings: &Settings, flag: &'static str) -> Result<Duration, InvalidConfig> {
+    positive(settings, flag).ok_or(InvalidConfig::NoTime(flag))
+}
+
+/// The value of a flag that counts things in memory.
+pub(super) fn bounded_size(
+    settings: &Settings,
+    flag: &'static str,
+    bounds: Bounds,
+) -> Result<usize, InvalidConfig> {
+    Ok(usize::try_from(bounded(settings, flag, bounds)?).unwrap_or(usize::MAX))
+}
+
 pub(super) fn bounded(
     settings: &Settings,
     flag: &'static str,

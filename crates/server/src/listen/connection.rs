@@ -45,7 +45,6 @@ use crate::grpc::body::GrpcBody;
 use crate::grpc::{Services, headers};
 use crate::http::next_protocol::NextProtocol;
 use crate::http::route;
-use crate::limits::TLS_HANDSHAKE_MAX;
 use crate::shutdown::Shutdown;
 use crate::supervised;
 use crate::telemetry::metrics::{Counted, METRICS};
@@ -177,7 +176,7 @@ impl Server {
             let _slot = slot;
             acceptor.accept(socket, address.ip()).await
         });
-        let handshake = tokio::time::timeout(TLS_HANDSHAKE_MAX, handshake);
+        let handshake = tokio::time::timeout(self.limits.tls_handshake, handshake);
         match handshake.await.unwrap_or_else(|late| Err(late.into())) {
             Ok(Accepted { stream, user, member }) => {
                 let socket = OpenedSocket::open(Either::Right(Box::new(stream))).await.ok()?;

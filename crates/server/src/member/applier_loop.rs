@@ -22,7 +22,7 @@ use state::view::Tables;
 use state::watch::{StreamId, StreamInput};
 use state::{ClusterTime, LogIndex, MemberId};
 
-use crate::config::CompactionBatches;
+use crate::config::{CompactionBatches, WatchQueueLimits};
 use crate::limits::DEADLINE_CHECK_INTERVAL;
 use crate::member::engines::{self, Installer};
 use crate::member::error::CoreError;
@@ -75,6 +75,7 @@ pub struct ApplierParts {
     /// Applying commands for longer than this is logged as a warning.
     pub slow_apply: Duration,
     pub compaction_batches: Option<CompactionBatches>,
+    pub watch_queues: WatchQueueLimits,
     /// When the clock of the machines started.
     pub started: Instant,
 }
@@ -123,7 +124,7 @@ impl ApplierLoop {
                 state_saver: parts.state_saver,
                 slow: SlowApply::new(parts.slow_apply),
                 pending: PendingRequests::default(),
-                streams: WatchQueues::default(),
+                streams: WatchQueues::new(parts.watch_queues),
                 peers: parts.peers,
                 applied,
                 times: TurnTimes::default(),

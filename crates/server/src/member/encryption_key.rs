@@ -19,10 +19,8 @@ use storage::data_dir::DataDir;
 use storage::encryption::MasterKeys;
 use tokio_util::sync::CancellationToken;
 
-use crate::config::KeySource;
-use crate::limits::{
-    KEY_COMMAND_INTERVAL, KEY_COMMAND_TIME_MAX, KEY_FILE_BYTES_MAX, KEY_FILE_INTERVAL,
-};
+use crate::config::{KeyCommand, KeySource};
+use crate::limits::{KEY_FILE_BYTES_MAX, KEY_FILE_INTERVAL};
 
 /// Reads the keys. `None` if none are configured.
 ///
@@ -53,18 +51,18 @@ fn read_file(path: &Path) -> Result<String> {
     Ok(text)
 }
 
-fn run(command: &str) -> Result<String> {
+fn run(command: &KeyCommand) -> Result<String> {
     let mut shell = Command::new("/bin/sh");
-    let shell = shell.args(["-c", command]).stdin(Stdio::null()).stdout(Stdio::piped());
+    let shell = shell.args(["-c", &command.line]).stdin(Stdio::null()).stdout(Stdio::piped());
     let child = shell.spawn().context("start /bin/sh")?;
     let id = Pid::from_child(&child);
     let (sender, output) = mpsc::channel();
     // It ends with the command. After a timeout nobody receives its result.
     std::thread::spawn(move || drop(sender.send(child.wait_with_output())));
-    let Ok(output) = output.recv_timeout(KEY_COMMAND_TIME_MAX) else {
+    let Ok(output) = output.recv_timeout(command.timeout) else {
         // It may have ended just now.
         let _ = kill_process(id, Signal::KILL);
-        bail!("the command takes longer than {KEY_COMMAND_TIME_MAX:?}");
+        bail!("the command takes longer than {:?}", command.timeout);
     };
     let output = output?;
     ensure!(output.status.success(), "the command has failed: {}", output.status);
@@ -73,9 +71,9 @@ fn run(command: &str) -> Result<String> {
 
 /// Reads the keys again from time to time, and replaces the key in use when there is a new one.
 pub async fn watch(source: KeySource, data_dir: Arc<DataDir>, stop: CancellationToken) {
-    let interval = match source {
+    let interval = match &source {
         KeySource::File(_) => KEY_FILE_INTERVAL,
-        KeySource::Command(_) => KEY_COMMAND_INTERVAL,
+        KeySource::Command(command) => command.interval,
     };
     let source = Arc::new(source);
     let mut is_readable = true;

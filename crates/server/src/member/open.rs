@@ -154,6 +154,7 @@ fn open(config: &Config, directory: MemberDir) -> Result<Opened> {
         member,
         slow_apply: config.slow_apply,
         compaction_batches: config.compaction_batches,
+        watch_queues: config.limits.watch_queues,
         started,
     });
     let core = Core::new(CoreParts {
@@ -437,6 +438,12 @@ fn consensus_config(config: &Config, data_dir: &DataDir) -> consensus::Config {
     consensus.has_encrypted_log = data_dir.keys().is_some();
     consensus.follower_log_bytes_max = config.log.follower_log_bytes_max;
     consensus.kept_log_bytes = config.log.kept_bytes;
+    if let Some(timeout) = config.raft.request {
+        // A command must not be dropped while its client waits.
+        let elections = timeout.as_millis().div_ceil(config.raft.election.as_millis()) + 1;
+        let elections = u32::try_from(elections).unwrap_or(u32::MAX) as usize;
+        consensus.proposal_elections_max = consensus.proposal_elections_max.max(elections);
+    }
     consensus.pre_vote = config.pre_vote;
     consensus.early_election = config.initial_election_tick_advance;
     consensus

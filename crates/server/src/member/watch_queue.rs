@@ -20,9 +20,9 @@ use std::time::Instant;
 use state::Revision;
 use state::watch::{EventBatch, HubInput, StreamId, StreamInput};
 
+use crate::config::WatchQueueLimits;
 use crate::limits::{
-    WATCH_DELAY_INTERVAL, WATCH_EVENTS_BYTES_MAX, WATCH_EVENTS_BYTES_PRUNED,
-    WATCH_EVENTS_BYTES_SCARCE, WATCH_QUEUE_BYTES_MAX, WATCH_QUEUE_BYTES_SHORT,
+    WATCH_DELAY_INTERVAL, WATCH_EVENTS_BYTES_PRUNED, WATCH_QUEUE_BYTES_SHORT,
     WATCH_QUEUE_INPUTS_MAX,
 };
 use crate::member::replies::{ReplyBatcher, ReplyRoute};
@@ -141,8 +141,9 @@ pub enum QueueItem {
 }
 
 /// The queues of all open streams, owned by the applier.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct WatchQueues {
+    limits: WatchQueueLimits,
     queues: HashMap<StreamId, Arc<WatchQueue>>,
     held: HeldEvents,
     /// Streams whose queue was full, and which have not rejoined.
@@ -172,6 +173,16 @@ impl TimedTurns {
 }
 
 impl WatchQueues {
+    pub fn new(limits: WatchQueueLimits) -> WatchQueues {
+        WatchQueues {
+            limits,
+            queues: HashMap::new(),
+            held: HeldEvents::default(),
+            lagging: HashSet::new(),
+            timed: TimedTurns::default(),
+        }
+    }
+
     /// Adds the queue of a new stream.
     pub fn open(&mut self, stream: StreamId, queue: Arc<WatchQueue>) {
         self.queues.insert(stream, queue);
@@ -226,9 +237,9 @@ impl WatchQueues {
             StreamInput::Events(batch) => (self.held.add(batch), self.timed.since()),
             StreamInput::Reached { .. } | StreamInput::Lagged { .. } => (0, None),
         };
-        let events_bytes_max = if self.held.bytes <= WATCH_EVENTS_BYTES_SCARCE {
-            WATCH_QUEUE_BYTES_MAX
-        } else if self.held.bytes <= WATCH_EVENTS_BYTES_MAX || events_bytes == 0 {
+        let events_bytes_max = if self.held.bytes <= self.limits.total_bytes / 2 {
+            self.limits.stream_bytes
+        } else if self.held.bytes <= self.limits.total_bytes || events_bytes == 0 {
             // Only streams that keep up get more, so that the others do not slow them down.
             WATCH_QUEUE_BYTES_SHORT
         } else {
@@ -303,6 +314,8 @@ mod tests {
 
     const STREAM: StreamId = StreamId(1);
     const KIB: usize = 1 << 10;
+    const LIMITS: WatchQueueLimits =
+        WatchQueueLimits { total_bytes: 48 << 20, stream_bytes: 1 << 20 };
 
     fn reached(request_id: u64) -> StreamInput {
         StreamInput::Reached { request_id: HubRequestId(request_id), revision: Revision(1) }
@@ -338,7 +351,7 @@ mod tests {
 
     impl Pair {
         fn new() -> Pair {
-            let mut queues = WatchQueues::default();
+            let mut queues = WatchQueues::new(LIMITS);
             let queue = Arc::new(WatchQueue::of_current_thread());
             queues.open(STREAM, Arc::clone(&queue));
             Pair { queues, batcher: ReplyBatcher::default(), queue, woken: Arc::default() }
@@ -386,7 +399,7 @@ mod tests {
     #[test]
     fn a_queue_is_bounded_in_bytes_but_takes_one_batch_of_any_size() {
         let mut pair = Pair::new();
-        assert!(pair.push(events(WATCH_QUEUE_BYTES_MAX)));
+        assert!(pair.push(events(LIMITS.stream_bytes)));
         assert!(!pair.push(events(1)));
         assert!(pair.push(reached(1)), "an answer holds no events");
         assert!(pair.pop().is_some());
@@ -411,7 +424,7 @@ mod tests {
             }
             pair.queues.held.prune();
             let held_bytes = pair.queues.held.bytes;
-            assert!(held_bytes <= WATCH_EVENTS_BYTES_MAX + 1000 * KIB, "{held_bytes} bytes");
+            assert!(held_bytes <= LIMITS.total_bytes + 1000 * KIB, "{held_bytes} bytes");
         }
         assert!(pair.push(events(100 * KIB)), "an empty queue takes more");
         assert!(pair.pop().is_some());

@@ -24,9 +24,7 @@ use time::OffsetDateTime;
 
 use super::metrics::METRICS;
 use super::rotation::FILE_TIME;
-use crate::limits::{
-    FLIGHT_FILES_KEPT, FLIGHT_FILES_PAUSE, FLIGHT_SAMPLE_INTERVAL, FLIGHT_WRITE_MAX,
-};
+use crate::limits::{FLIGHT_FILES_PAUSE, FLIGHT_SAMPLE_INTERVAL, FLIGHT_WRITE_MAX};
 use record::Record;
 pub use stall::Progress;
 use stall::StallWatch;
@@ -108,12 +106,13 @@ fn record() -> MutexGuard<'static, Record> {
 }
 
 impl FlightRecorder {
-    /// Starts to take samples. Files go to `folder`. After `stall_time` without progress, one is written.
+    /// Starts to take samples. Files go to `folder`, which keeps the newest `files_kept`. After `stall_time` without progress, one is written.
     ///
     /// # Errors
     /// The thread cannot be started.
     pub fn start(
         folder: PathBuf,
+        files_kept: usize,
         stall_time: Option<Duration>,
         progress: impl Fn() -> Progress + Send + 'static,
     ) -> io::Result<FlightRecorder> {
@@ -121,6 +120,7 @@ impl FlightRecorder {
         let (alive, ended) = mpsc::channel();
         let thread = Thread {
             folder,
+            files_kept,
             stall_watch: stall_time.map(StallWatch::new),
             last_file: None,
             _alive: alive,
@@ -145,6 +145,7 @@ impl Drop for FlightRecorder {
 
 struct Thread {
     folder: PathBuf,
+    files_kept: usize,
     stall_watch: Option<StallWatch>,
     /// When a file was written for a reason that is limited.
     last_file: Option<Instant>,
@@ -190,7 +191,7 @@ impl Thread {
         }
         let now = OffsetDateTime::now_utc();
         let text = text_for(now, reason.name());
-        match write_file(&self.folder, now, reason, &text) {
+        match write_file(&self.folder, self.files_kept, now, reason, &text) {
             Ok(path) => {
                 let file = path.display().to_string();
                 tracing::info!(file, reason = reason.name(), "wrote the flight record");
@@ -206,6 +207,7 @@ impl Thread {
 /// Writes a file, and deletes the oldest if there are too many.
 fn write_file(
     folder: &Path,
+    files_kept: usize,
     now: OffsetDateTime,
     reason: Reason,
     text: &str,
@@ -222,7 +224,7 @@ fn write_file(
     files.retain(|file| file.extension().is_some_and(|extension| extension == "txt"));
     // Their names begin with the time.
     files.sort();
-    for old in files.iter().rev().skip(FLIGHT_FILES_KEPT) {
+    for old in files.iter().rev().skip(files_kept) {
         std::fs::remove_file(old)?;
     }
     Ok(path)
@@ -232,7 +234,8 @@ fn write_file(
 fn a_panic_writes_a_file_and_many_panics_do_not_write_many() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("flight");
-    let recorder = FlightRecorder::start(path.clone(), None, Progress::default).expect("a thread");
+    let recorder =
+        FlightRecorder::start(path.clone(), 10, None, Progress::default).expect("a thread");
     decided("a decision".to_owned());
     for reason in [Reason::Panic, Reason::Panic, Reason::Signal] {
         write(reason);
@@ -254,9 +257,9 @@ fn the_newest_files_are_kept() {
     let folder = tempfile::tempdir().expect("a folder");
     let write = |second| {
         let time = OffsetDateTime::UNIX_EPOCH + Duration::from_secs(second);
-        write_file(folder.path(), time, Reason::Signal, "text").expect("written")
+        write_file(folder.path(), 3, time, Reason::Signal, "text").expect("written")
     };
-    let files: Vec<PathBuf> = (0..FLIGHT_FILES_KEPT as u64 + 2).map(write).collect();
+    let files: Vec<PathBuf> = (0..5).map(write).collect();
     assert_eq!(files.iter().position(|file| file.exists()), Some(2));
     assert!(files[0].ends_with("1970-01-01T00-00-00.000000-signal.txt"), "{files:?}");
 }

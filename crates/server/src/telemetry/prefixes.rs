@@ -12,7 +12,7 @@
 
 use std::sync::{Mutex, PoisonError};
 
-use crate::limits::{PREFIX_BYTES_MAX, PREFIX_SAMPLING, PREFIXES_MAX, PREFIXES_SHOWN};
+use crate::limits::{PREFIX_BYTES_MAX, PREFIX_SAMPLING, PREFIXES_MAX};
 
 /// Parts of a path that a prefix has.
 const PARTS: usize = 2;
@@ -49,11 +49,11 @@ impl Prefixes {
         }
     }
 
-    /// Those with the most requests, highest first.
-    pub fn highest(&self) -> Vec<PrefixCount> {
+    /// The `count` prefixes with the most requests, highest first.
+    pub fn highest(&self, count: usize) -> Vec<PrefixCount> {
         let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
         counts.sort_by(|a, b| b.requests.cmp(&a.requests).then_with(|| a.prefix.cmp(&b.prefix)));
-        counts.truncate(PREFIXES_SHOWN);
+        counts.truncate(count);
         counts
     }
 }
@@ -101,9 +101,9 @@ mod tests {
                 assert!(before.is_none_or(|before| before <= *requests), "{before:?} {requests}");
             }
         }
-        let highest = prefixes.highest();
+        let highest = prefixes.highest(7);
         let often = PrefixCount { prefix: b"often/".to_vec(), requests: 20 * PREFIXES_MAX as u64 };
-        assert_eq!((highest.len(), &highest[0]), (PREFIXES_SHOWN, &often));
+        assert_eq!((highest.len(), &highest[0]), (7, &often));
         assert_eq!(prefixes.0.lock().expect("no panic").len(), PREFIXES_MAX);
     }
 }

@@ -1,21 +1,21 @@
 //! Says when certificates end.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use time::OffsetDateTime;
 use x509_parser::parse_x509_certificate;
 
 use super::read_certificates;
-use crate::limits::CERTIFICATE_END_NOTICE;
 
-/// Logs a line for each file with a certificate that has ended or ends soon. An unreadable file is reported by its reader.
-pub(super) fn report(files: &[PathBuf], now: OffsetDateTime) {
+/// Logs a line for each file with a certificate that has ended or ends within `notice`. An unreadable file is reported by its reader.
+pub(super) fn report(files: &[PathBuf], now: OffsetDateTime, notice: Duration) {
     for path in files {
         let Some(end) = first_end(path) else { continue };
         let path = path.display();
         if end <= now {
             tracing::error!(%path, %end, "a certificate has expired: replace the file, a restart is not needed");
-        } else if end - now <= CERTIFICATE_END_NOTICE {
+        } else if end - now <= notice {
             tracing::warn!(%path, %end, "a certificate expires soon: replace the file, a restart is not needed");
         }
     }

@@ -12,7 +12,7 @@ use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::time::{Instant, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use super::{ClientTls, ServerTls, TlsError, expiry};
 use crate::changed_files::ChangedFiles;
@@ -23,6 +23,8 @@ use crate::limits::{CERTIFICATE_END_INTERVAL, TLS_FILES_INTERVAL};
 pub struct TlsFiles {
     clients: Files,
     members: Files,
+    /// How long before its end a certificate is reported.
+    notice: Duration,
 }
 
 /// Files are read again until this is dropped.
@@ -34,12 +36,16 @@ impl TlsFiles {
     /// To be called before the files are read, so that no change is missed.
     pub fn new(config: &Config) -> TlsFiles {
         let clients = Files::new(&config.client_tls);
-        TlsFiles { clients, members: Files::new(&config.peer_tls) }
+        TlsFiles {
+            clients,
+            members: Files::new(&config.peer_tls),
+            notice: config.diagnosis.certificate_notice,
+        }
     }
 
     /// Logs which certificates have ended or end soon.
     pub fn report_ends(&self) {
-        report_ends([&self.clients, &self.members]);
+        report_ends([&self.clients, &self.members], self.notice);
     }
 
     /// The same, now and once a day, and replaces the certificates of these servers and clients
@@ -53,6 +59,7 @@ impl TlsFiles {
         members: Option<ServerTls>,
         to_members: ClientTls,
     ) -> io::Result<Reloading> {
+        let notice = self.notice;
         let mut sides = [
             Side { with: "clients", files: self.clients, server: clients, client: None },
             Side {
@@ -66,14 +73,14 @@ impl TlsFiles {
         if sides.iter().all(|side| side.files.changed.is_empty()) {
             return Ok(Reloading { _running: running });
         }
-        let mut reported = report_ends(sides.each_ref().map(|side| &side.files));
+        let mut reported = report_ends(sides.each_ref().map(|side| &side.files), notice);
         let run = move || {
             while stopped.recv_timeout(TLS_FILES_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 let look = || sides.each_mut().map(Side::look).contains(&true);
                 // A panic, which is in the log, must not keep later changes from being used.
                 let has_changed = catch_unwind(AssertUnwindSafe(look)).unwrap_or(false);
                 if has_changed || reported.elapsed() >= CERTIFICATE_END_INTERVAL {
-                    reported = report_ends(sides.each_ref().map(|side| &side.files));
+                    reported = report_ends(sides.each_ref().map(|side| &side.files), notice);
                 }
             }
         };
@@ -83,13 +90,13 @@ impl TlsFiles {
     }
 }
 
-fn report_ends(sides: [&Files; 2]) -> Instant {
+fn report_ends(sides: [&Files; 2], notice: Duration) -> Instant {
     // Clients and members often use the same files.
     let mut files: Vec<PathBuf> =
         sides.iter().flat_map(|files| files.certificates.clone()).collect();
     files.sort();
     files.dedup();
-    expiry::report(&files, SystemTime::now().into());
+    expiry::report(&files, SystemTime::now().into(), notice);
     Instant::now()
 }
 

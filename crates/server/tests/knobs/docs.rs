@@ -32,7 +32,8 @@ The default of a flag is always accepted. For other values the last column says 
 sources. [deploy/config](../deploy/config/metastore.yaml) has a file with all settings, and examples.
 
 The flags under *Storage of MetaStore*, *Backups of MetaStore*, *Limits of MetaStore*, *REST API of MetaStore* and
-*Audit log*, `--warning-stall-duration`, and `--strict-flags`, do not exist in etcd.
+*Audit log*, `--request-timeout`, `--cert-expiry-warning`, `--warning-stall-duration`, `--flight-records-keep`, `--metrics-prefixes`
+and `--strict-flags` do not exist in etcd.
 
 The member writes a snapshot in the background when the log has grown by twice the size of the last snapshot,
 and by at least `--snapshot-log-bytes`. Then it deletes the log before the previous snapshot,
@@ -79,10 +80,10 @@ Limits keep one client from using up what all clients share. A refused request c
 | `--max-connections-per-source` | one machine must not take all connections | the connection is closed |
 | `--max-concurrent-streams` | each needs memory. etcd has no limit by default | it waits until another request ends |
 | `--max-request-bytes` | a request is copied, logged and sent to all members as a whole | `InvalidArgument`, `etcdserver: request is too large` |
-| `--max-txn-ops`, `--max-txn-total-ops` | others wait while a transaction is applied | `InvalidArgument`, `etcdserver: too many operations in txn request` |
+| `--max-txn-ops`, `--max-txn-total-ops`, `--max-batch-keys` | others wait while a transaction is applied | `InvalidArgument`, `etcdserver: too many operations in txn request` |
 | `--max-in-flight-bytes`, `--max-in-flight-bytes-per-connection` | requests and answers need memory until they are sent | `etcdserver: too many requests`, as in etcd |
 | `--max-unread-bytes` | clients may read slowly, or not at all | the same for a large list |
-| `--max-memory-bytes` | the system ends a process that needs too much | the same for what grows the data, and for requests and lists above 64 KiB, from seven eighths on |
+| `--max-memory-bytes` | the system ends a process that needs too much | the same for what grows the data, and for requests and lists above 64 KiB, when less than `--memory-reserve-bytes` is free |
 | `--max-watches`, `--max-watches-per-stream` | each needs memory, and time at each change | the watch is canceled with the reason `etcdserver: too many watches` |
 | `--max-leases` | all members keep all leases in memory | `ResourceExhausted`, `etcdserver: too many leases` |
 | `--max-requests-per-second`, `--max-user-requests-per-second` | one client must not use all processor time | `ResourceExhausted`, `etcdserver: too many requests per second` |
@@ -104,7 +105,7 @@ These limits have no flag:
 
 | limit | reason | what a client gets above it |
 |---|---|---|
-| 60 s to begin with the protocol, and 10 s for the handshake of TLS | a connection that says nothing needs a file | the connection is closed |
+| 60 s to begin with the protocol | a connection that says nothing needs a file | the connection is closed |
 | headers in more frames than their size needs, and 100 empty frames on a connection | no client sends them, and each takes time | the connection is closed |
 | a password that was not used before is checked on half of the processors, with low priority. Connections take turns, and so do addresses | a check takes tens of milliseconds | `etcdserver: too many requests` after 2 s |
 | about ten wrong passwords of any users from an address | guessing passwords | connections whose last password was wrong share one check a second |

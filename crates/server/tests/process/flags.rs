@@ -6,6 +6,8 @@ use std::time::{Duration, Instant};
 use child::PATIENCE;
 use child::ports::on_free_ports;
 use metastore_proto::etcdserverpb as pb;
+use metastore_proto::metastore::v1::BatchGetRequest;
+use metastore_proto::metastore::v1::batch_client::BatchClient;
 
 use crate::http;
 use crate::member::{Member, await_ready, bare, binary, command, put};
@@ -111,4 +113,26 @@ fn a_report_contains_the_stacks_of_a_member_that_shows_them() {
         if has_tool && !stacks.contains("not permitted") { "Core" } else { "no stacks: " };
     assert!(stacks.contains(expected), "{stacks}");
     assert_eq!(http::get(member.client_port, "/livez").0, 200);
+}
+
+#[tokio::test]
+async fn a_batch_has_a_limited_number_of_keys() {
+    let member = Member::start(&["--max-batch-keys=2"]);
+    let mut batches = BatchClient::new(member.channel().await);
+    let get = |keys| BatchGetRequest { keys: vec!["a".into(); keys], ..Default::default() };
+    batches.batch_get(get(2)).await.expect("two are allowed");
+    let refused = batches.batch_get(get(3)).await.expect_err("three are not");
+    assert_eq!(refused.message(), "etcdserver: too many operations in txn request");
+}
+
+#[test]
+fn a_command_for_the_key_has_a_limited_time() {
+    let started = on_free_ports(|[client, peer]| {
+        let folder = tempfile::tempdir().expect("make a folder");
+        let flags =
+            ["--encryption-key-command=exec sleep 600", "--encryption-key-command-timeout=50ms"];
+        await_ready(command(folder.path(), client, peer).args(flags)).map(drop)
+    });
+    let error = started.expect_err("it has no key").to_string();
+    assert!(error.contains("the command takes longer than 50ms"), "{error}");
 }

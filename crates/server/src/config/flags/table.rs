@@ -35,6 +35,7 @@ const MEMBER: &[Flag] = &[
     met("snapshot-count", Uint, "10000", "Not used: the log is limited in bytes, by --snapshot-log-bytes. A snapshot contains all data, and one after so many entries would slow down writes."),
     works("heartbeat-interval", Uint, "100", "Milliseconds between two heartbeats of a leader."),
     works("election-timeout", Uint, "1000", "Milliseconds without a heartbeat before an election; at least 5 heartbeats, at most 50000."),
+    works("request-timeout", Duration, "0s", "Time after which a write or a linearizable read fails, and that a stop waits for requests. 0s means 5s and two election timeouts, as in etcd."),
     works("initial-election-tick-advance", Bool, "true", "Shorten the first election after a start. A single member does not wait for one."),
     works("listen-peer-urls", Urls, "http://localhost:2380", "URLs to listen on for other members."),
     works("listen-client-urls", Urls, "http://localhost:2379", "URLs to listen on for clients: gRPC, and HTTP unless --listen-client-http-urls is set."),
@@ -67,6 +68,8 @@ const STORAGE: &[Flag] = &[
     works("rebuild", Bool, "false", "Replace the data of this member by that of the leader before it serves clients. Its log must be sound."),
     works("encryption-key-file", Text, "", "File with the key that encrypts the data directory and scheduled backups: 64 hexadecimal digits. Older keys may follow on lines of their own."),
     works("encryption-key-command", Text, "", "Shell command that prints what --encryption-key-file would contain."),
+    works("encryption-key-command-timeout", Duration, "30s", "Time after which that command is killed."),
+    works("encryption-key-command-interval", Duration, "10m", "Time between two runs of that command, which find a new key."),
     works("log-segment-bytes", Uint, "16777216", "Size of a log file. Files are preallocated."),
     works("snapshot-log-bytes", Uint, "134217728", "Minimum size of the log before a snapshot (memory engine) or a flush (rocksdb) allows to delete it. With much data snapshots are less frequent."),
     works("snapshot-format", Choice(&["etcd", "metastore"]), "etcd", "Format of the snapshots that clients save: a database file of etcd, or a smaller checkpoint of MetaStore. `metastore snapshot restore` reads both."),
@@ -87,12 +90,15 @@ const BACKUPS: &[Flag] = &[
     works("backup-keep-for", Duration, "0s", "Time for which every revision can be restored. Older backups are deleted. 0s: no limit."),
     works("backup-increment-interval", Duration, "10s", "Time between two backups of what has changed. With them, any revision can be restored. 0s: only full backups."),
     works("backup-compaction-delay", Duration, "10m", "Longest time for which compacted revisions stay in the data until they are in a backup."),
+    works("backup-request-timeout", Duration, "1m", "Longest time until S3 answers a request, and between two parts of its answer."),
+    works("backup-retry-timeout", Duration, "1m", "Time for which a failed request to S3 is repeated, at most ten times. Then the backup has failed."),
     works("backup-writer", Choice(&["leader", "member"]), "leader", "Who writes: the leader of the moment, or always this member, for a directory that only this member has."),
 ];
 
 #[rustfmt::skip]
 const LIMITS: &[Flag] = &[
     works("max-memory-bytes", Uint, "0", "Memory that the process may use. Near it, new data and large requests are refused. 0 means the limit of the container, or the memory of the machine."),
+    works("memory-reserve-bytes", Uint, "0", "Free part of that memory below which they are refused, until twice as much is free. 0 means an eighth; more than a third counts as a third."),
     reloaded("max-connections", Uint, "0", "Maximum number of client connections. 0 derives it from the limit on open files."),
     reloaded("max-connections-per-source", Uint, "0", "Maximum number of client connections from one IP address. 0 means half of all."),
     works("max-in-flight-bytes", Uint, "0", "Maximum memory of requests and answers in progress. 0 means a quarter of the memory that the process may use, at most 528 MiB."),
@@ -103,8 +109,13 @@ const LIMITS: &[Flag] = &[
     works("max-useless-frames-per-second", Uint32, "100", "Rate of early resets, empty frames, continuations and KiB of overlong headers from one IP address, after a burst of 100 times as many. 0 means no limit."),
     reloaded("max-txn-total-ops", Uint, "0", "Maximum number of operations on all levels of a transaction. 0 means eight times --max-txn-ops."),
     reloaded("request-receive-timeout", Duration, "1m0s", "Time in which a client must send the whole of a request. 0s means no limit."),
+    reloaded("unread-stream-timeout", Duration, "10m", "Time after which a large list or a snapshot ends if its client reads nothing. Until then, compactions cannot free its data."),
+    works("tls-handshake-timeout", Duration, "10s", "Time in which a client must complete the handshake of TLS."),
+    reloaded("max-batch-keys", Uint, "10000", "Maximum number of keys in a batch. Others wait while an atomic one is applied."),
     reloaded("max-watches", Uint, "10000000", "Maximum number of watches of this member, each a few hundred bytes of memory."),
     reloaded("max-watches-per-stream", Uint, "1000000", "Maximum number of watches on one stream."),
+    works("max-watch-queue-bytes", Uint, "67108864", "Maximum memory of events that wait for all watch streams. Above half of it, slow streams continue from the history."),
+    works("max-watch-queue-bytes-per-stream", Uint, "8388608", "Maximum memory of events that wait for one watch stream. Above, it continues from the history."),
     reloaded("max-leases", Uint, "10000000", "Number of leases in the cluster above which no further one is granted."),
     reloaded("max-requests-per-second", Uint32, "2000000", "Maximum rate of requests to this member. 0 means no limit. Lease renewals are always served."),
     reloaded("max-user-requests-per-second", Uint32, "1000000", "Maximum rate of requests of each user to this member. 0 means no limit."),
@@ -169,6 +180,7 @@ const SECURITY: &[Flag] = &[
     works("peer-crl-file", Text, "", "List of revoked certificates of members, like --client-crl-file."),
     works("peer-skip-client-san-verification", Bool, "false", "Accept the certificate of a member from any address. Otherwise it must be for the address that the member connects from."),
     works("self-signed-cert-validity", Uint, "1", "Validity of generated certificates in years."),
+    works("cert-expiry-warning", Duration, "336h", "Time before the end of a certificate from which the log has a daily warning."),
     works("cipher-suites", Sequence, "", "Allowed cipher suites of TLS 1.2, with Go's names. Those of TLS 1.3 are always allowed."),
     works("cors", Texts, "*", "Allowed origins of web pages. * allows all."),
     works("host-whitelist", Texts, "*", "Host names by which HTTP requests without TLS may address this member. * allows all."),
@@ -200,6 +212,8 @@ const MONITORING: &[Flag] = &[
     met("metrics", Text, "basic", "Not used: all metrics are served, those of extensive as well."),
     works("listen-metrics-urls", Urls, "", "URLs to listen on for metrics and health checks only."),
     works("warning-stall-duration", Duration, "5s", "Time without progress after which the flight record is written; at least an election timeout. 0s: never."),
+    works("flight-records-keep", Uint, "10", "Number of files with flight records to keep, of about 150 kB each."),
+    works("metrics-prefixes", Uint, "20", "Number of prefixes with the most requests that the metrics show, at most 100."),
 ];
 
 #[rustfmt::skip]
