@@ -35,6 +35,7 @@ pub mod progress;
 pub mod rebuild;
 pub mod revision_times;
 
+pub mod compaction_times;
 pub mod compactor;
 pub mod state_saver;
 pub mod sweep_pace;

@@ -43,6 +43,7 @@ fn metrics(api: &Api, caller: &Caller, listener: Listener) -> Response {
     for gauge in api.gauges() {
         write(&gauge, "gauge", &mut text);
     }
+    write(&client_requests(), "counter", &mut text);
     let is_stranger =
         listener == Listener::Monitoring && api.config().client_tls.requires_certificates();
     if !is_stranger {
@@ -58,6 +59,19 @@ fn metrics(api: &Api, caller: &Caller, listener: Listener) -> Response {
         write(&prefixes, "counter", &mut text);
     }
     ([(header::CONTENT_TYPE, PROMETHEUS)], text).into_response()
+}
+
+/// Sums of the calls by method, so that a request counts nothing more. The version of its client is not known then.
+fn client_requests() -> Gauge {
+    let value = |(kind, has_one_answer): (&str, bool)| GaugeValue {
+        labels: vec![("client_api_version", "unknown".to_owned()), ("type", kind.to_owned())],
+        value: METRICS.calls_started(has_one_answer),
+    };
+    Gauge {
+        name: "etcd_server_client_requests_total",
+        help: "Calls of clients, whatever their version.",
+        values: [("stream", false), ("unary", true)].map(value).into(),
+    }
 }
 
 /// Adds a metric in the format of Prometheus.

@@ -24,6 +24,7 @@ use state::{ClusterTime, LogIndex, MemberId};
 
 use crate::config::{CompactionBatches, WatchQueueLimits};
 use crate::limits::DEADLINE_CHECK_INTERVAL;
+use crate::member::compaction_times::CompactionTimes;
 use crate::member::engines::{self, Installer};
 use crate::member::error::CoreError;
 use crate::member::lease_counts::LeaseCounts;
@@ -55,6 +56,7 @@ pub struct ApplierLoop {
     /// When to look for requests that have waited too long, and for free space on the disk.
     next_check: Instant,
     sweep_pace: SweepPace,
+    compaction_times: CompactionTimes,
     /// The log disk cannot extend the log.
     is_log_full: bool,
     /// The lack of free space was logged.
@@ -117,6 +119,7 @@ impl ApplierLoop {
         let (applied, tables) = (state.applied(), Arc::clone(state.tables()));
         let (time, leases) = (state.time(), state.leases().len());
         parts.status.set_cluster_time(time);
+        let compaction_times = CompactionTimes::new(state);
         let mut applier_loop = ApplierLoop {
             applier: parts.applier,
             inbox: VecDeque::new(),
@@ -139,6 +142,7 @@ impl ApplierLoop {
             started: parts.started,
             next_check: Instant::now() + DEADLINE_CHECK_INTERVAL,
             sweep_pace: SweepPace::new(parts.compaction_batches),
+            compaction_times,
             is_log_full: false,
             is_disk_full: false,
             is_installing: false,
@@ -369,7 +373,8 @@ impl ApplierLoop {
 
     /// Removes some garbage if it is time.
     fn sweep(&mut self) -> Result<(), CoreError> {
-        let Some(run) = self.sweep_pace.begin(Instant::now(), self.applier.garbage()) else {
+        let begun = Instant::now();
+        let Some(run) = self.sweep_pace.begin(begun, self.applier.garbage()) else {
             return Ok(());
         };
         loop {
@@ -380,6 +385,7 @@ impl ApplierLoop {
                 break;
             }
         }
+        self.compaction_times.swept(self.applier.state(), begun);
         self.outputs.pending.send_replies();
         Ok(())
     }

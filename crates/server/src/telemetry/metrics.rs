@@ -303,6 +303,12 @@ impl Metrics {
         }
     }
 
+    /// The calls that were started: those with one answer, or those with a stream of them.
+    pub fn calls_started(&self, has_one_answer: bool) -> u64 {
+        let calls = self.calls.values().filter(|call| call.has_one_answer == has_one_answer);
+        calls.map(|call| call.started.get()).sum()
+    }
+
     /// Counts the start of a call. `None` if the path is not that of a gRPC method; for JSON and REST see [`inner_calls`].
     pub fn call_started(&self, path: &str) -> Option<&CallMetrics> {
         self.calls.get(path).inspect(|call| call.started.inc())

@@ -98,10 +98,17 @@ fn calls_in_json_count_like_those_of_grpc_clients() {
         assert_eq!(answered.0, status, "{answered:?}");
     }
     let method = r#"grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary""#;
+    let requests = |kind| {
+        format!(
+            "etcd_server_client_requests_total{{client_api_version=\"unknown\",type=\"{kind}\"}}"
+        )
+    };
     let handled = |code| format!("grpc_server_handled_total{{grpc_code=\"{code}\",{method}}}");
     for (name, expected) in [
         (format!("grpc_server_started_total{{{method}}}"), 2.0),
         (handled("OK"), 1.0),
+        (requests("unary"), 2.0),
+        (requests("stream"), 0.0),
         (handled("InvalidArgument"), 1.0),
         (handled("Canceled"), 0.0),
         (format!("grpc_server_handling_seconds_count{{{method}}}"), 2.0),
@@ -109,6 +116,18 @@ fn calls_in_json_count_like_those_of_grpc_clients() {
         await_metric(port, &name, expected);
     }
     assert!(metric(port, bytes) > 0.5);
+}
+
+#[tokio::test]
+async fn a_compaction_is_timed_until_its_data_is_removed() {
+    let member =
+        Member::start(&["--compaction-batch-limit=100", "--compaction-sleep-interval=10ms"]);
+    let name = "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds";
+    let compaction = crate::flags::supersede_versions(member.channel().await).await;
+    assert!(metric(member.client_port, &format!("{name}_count")) < 0.5);
+    member.kv().await.compact(compaction).await.expect("compacted");
+    await_metric(member.client_port, &format!("{name}_count"), 1.0);
+    assert!(metric(member.client_port, &format!("{name}_sum")) >= 40.0, "four pauses");
 }
 
 #[tokio::test]

@@ -19,6 +19,8 @@ pub struct DataMetrics {
     /// The times of states that were saved.
     pub saves: Histogram,
     pub saves_failed: IntCounter,
+    /// From a compaction until its versions are removed.
+    pub compactions_ms: Histogram,
     pub engine: EngineMetrics,
     memory: IntGaugeVec,
 }
@@ -65,6 +67,12 @@ impl DataMetrics {
                 "metastore_snapshot_failures_total",
                 "States that could not be saved. The log grows until one is.",
             ),
+            compactions_ms: new.add(Histogram::with_opts(options(
+                "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds",
+                "Time from a compaction until its data is removed. Those that overlap count as one.",
+                100.0,
+                14,
+            ))),
             engine: EngineMetrics::new(new),
             memory: new.add(IntGaugeVec::new(
                 Opts::new("metastore_memory_bytes", "Memory by what it is used for."),
