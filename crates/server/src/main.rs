@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::process::ExitCode;
 
 use server::cli::{self, Outcome};
-use server::{backup, offline, run, telemetry};
+use server::{backup, offline, run};
 
 // Measured: a tenth less CPU per request than the system's allocator.
 #[global_allocator]
@@ -23,20 +23,5 @@ fn main() -> ExitCode {
             return ExitCode::from(code);
         }
     };
-    let log = match telemetry::start(&loaded.config.logging, program, &loaded.notices) {
-        Ok(log) => log,
-        Err(error) => {
-            let error = anyhow::Error::new(error);
-            let _ = writeln!(std::io::stderr(), "{}: {error:#}", program.name());
-            return ExitCode::FAILURE;
-        }
-    };
-    let ended = run::run(&loaded);
-    // The reason for the end is the last line: everything before it is written first.
-    drop(log);
-    if let Err(error) = &ended {
-        tracing::error!(target: telemetry::FATAL, "{error:#}");
-    }
-    // A normal exit destroys the static objects of RocksDB, and a hash or a backup that still reads from it would crash.
-    signal_hook::low_level::exit(i32::from(ended.is_err()))
+    run::run_process(program, &loaded)
 }

@@ -9,7 +9,8 @@
 //! member that runs. Then addresses are bound, before a long start and before a new directory is created;
 //! clients that connect early wait until the member serves.
 
-use std::io::IsTerminal as _;
+use std::io::{IsTerminal as _, Write as _};
+use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -19,7 +20,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{mpsc, watch};
 
 use crate::api::Api;
-use crate::config::{AutoCompaction, BindAddress, Config, Loaded, Url};
+use crate::config::{AutoCompaction, BindAddress, Config, Loaded, Program, Url};
 use crate::grpc::Services;
 use crate::http::{self, HostNames, Origins};
 use crate::jwt::JwtTokens;
@@ -41,13 +42,33 @@ use crate::shutdown::Shutdown;
 use crate::telemetry::flight::{self, FlightRecorder, Progress, Reason};
 use crate::telemetry::traces::Traces;
 use crate::tls::{ServerTls, TlsFiles};
-use crate::{archive, backup, memory, self_test, supervised, systemd};
+use crate::{archive, backup, memory, self_test, supervised, systemd, telemetry};
+
+/// Starts the log, runs a member, and ends the process. Returns only if there can be no log.
+pub fn run_process(program: Program, loaded: &Loaded) -> ExitCode {
+    let log = match telemetry::start(&loaded.config.logging, program, &loaded.notices) {
+        Ok(log) => log,
+        Err(error) => {
+            let error = anyhow::Error::new(error);
+            let _ = writeln!(std::io::stderr(), "{}: {error:#}", program.name());
+            return ExitCode::FAILURE;
+        }
+    };
+    let ended = run(loaded);
+    // The reason for the end is the last line: everything before it is written first.
+    drop(log);
+    if let Err(error) = &ended {
+        tracing::error!(target: telemetry::FATAL, "{error:#}");
+    }
+    // A normal exit destroys the static objects of RocksDB, and a hash or a backup that still reads from it would crash.
+    signal_hook::low_level::exit(i32::from(ended.is_err()))
+}
 
 /// Runs a member until it is told to stop.
 ///
 /// # Errors
 /// It could not start, or it had to stop because its disk or its data failed.
-pub fn run(loaded: &Loaded) -> Result<()> {
+fn run(loaded: &Loaded) -> Result<()> {
     let config = &loaded.config;
     let runtime =
         Builder::new_current_thread().enable_all().build().context("start the runtime")?;

@@ -3,7 +3,7 @@
 //! | part | effect |
 //! |---|---|
 //! | a request | its client gets an error ([`contain`]) |
-//! | a task beside the requests, such as the automatic compaction | it starts again ([`spawn`]) |
+//! | a task beside the requests, such as the automatic compaction or the flight recorder | it starts again ([`spawn`], [`run_thread`]) |
 //! | the consensus, the applier, the log, and tasks that own a socket or a queue ([`vital`]) | the member stops, and the reason is in its log and its flight record |
 //!
 //! For each, the log has a line with the place and the functions.
@@ -29,6 +29,13 @@ where
 pub async fn run<T: Future<Output = ()>>(name: &str, mut start: impl FnMut() -> T) {
     while contain(name, start()).await.is_none() {
         tokio::time::sleep(TASK_RESTART_PAUSE).await;
+    }
+}
+
+/// The same for the work of a thread.
+pub fn run_thread(name: &str, mut work: impl FnMut()) {
+    while contain(name, async { work() }).now_or_never().expect("it does not wait").is_none() {
+        std::thread::sleep(TASK_RESTART_PAUSE);
     }
 }
 
@@ -76,6 +83,16 @@ mod tests {
         run("test", start).await;
         assert_eq!(starts.get(), 3);
         assert_eq!(contain("test", async { 7 }).await, Some(7));
+    }
+
+    #[test]
+    fn the_work_of_a_thread_starts_again_as_well() {
+        let mut starts = 0;
+        run_thread("test", || {
+            starts += 1;
+            assert!(starts > 1, "a defect, made on purpose");
+        });
+        assert_eq!(starts, 2);
     }
 
     #[test]

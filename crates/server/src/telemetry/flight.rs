@@ -25,6 +25,7 @@ use time::OffsetDateTime;
 use super::metrics::METRICS;
 use super::rotation::FILE_TIME;
 use crate::limits::{FLIGHT_FILES_PAUSE, FLIGHT_SAMPLE_INTERVAL, FLIGHT_WRITE_MAX};
+use crate::supervised;
 use record::Record;
 pub use stall::Progress;
 use stall::StallWatch;
@@ -118,14 +119,15 @@ impl FlightRecorder {
     ) -> io::Result<FlightRecorder> {
         let (requests, inbox) = mpsc::channel();
         let (alive, ended) = mpsc::channel();
-        let thread = Thread {
+        let mut thread = Thread {
             folder,
             files_kept,
             stall_watch: stall_time.map(StallWatch::new),
             last_file: None,
             _alive: alive,
         };
-        let run = move || thread.run(&inbox, progress);
+        let run =
+            move || supervised::run_thread("flight-recorder", || thread.run(&inbox, &progress));
         std::thread::Builder::new().name("flight-recorder".to_owned()).spawn(run)?;
         // A process has one member.
         let _ = THREAD.set(requests);
@@ -154,7 +156,7 @@ struct Thread {
 }
 
 impl Thread {
-    fn run(mut self, inbox: &mpsc::Receiver<Request>, progress: impl Fn() -> Progress) {
+    fn run(&mut self, inbox: &mpsc::Receiver<Request>, progress: impl Fn() -> Progress) {
         let mut next = Instant::now();
         loop {
             match inbox.recv_timeout(next.saturating_duration_since(Instant::now())) {

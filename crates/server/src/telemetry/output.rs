@@ -145,7 +145,8 @@ pub(super) fn watch_repeats(mut outputs: Vec<RepeatedLines>) -> io::Result<()> {
             outputs.retain(RepeatedLines::write_due);
         }
     };
-    std::thread::Builder::new().name("log-repeats".to_owned()).spawn(watch).map(|_| ())
+    let run = move || crate::supervised::run_thread("log-repeats", watch);
+    std::thread::Builder::new().name("log-repeats".to_owned()).spawn(run).map(|_| ())
 }
 
 fn skips_queue(event: &Metadata<'_>) -> bool {

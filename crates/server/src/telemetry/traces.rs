@@ -25,7 +25,7 @@ use opentelemetry::trace::{
 use opentelemetry::{Context, KeyValue};
 use opentelemetry_otlp::{ExporterBuildError, WithExportConfig as _};
 use opentelemetry_sdk::Resource;
-use opentelemetry_sdk::error::OTelSdkResult;
+use opentelemetry_sdk::error::{OTelSdkError, OTelSdkResult};
 use opentelemetry_sdk::trace::{SdkTracer, SdkTracerProvider, Span, SpanData, SpanExporter};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -34,6 +34,7 @@ use super::stages::{CommandTimes, StageTime};
 use super::trace_context::TraceContext;
 use crate::config::{METASTORE_VERSION, TraceSettings};
 use crate::limits::TRACES_FLUSH_MAX;
+use crate::supervised;
 
 /// Traces requests, if traces are on.
 static TRACER: OnceLock<Tracer> = OnceLock::new();
@@ -96,7 +97,7 @@ impl Traces {
             exporter.with_endpoint(format!("http://{}", settings.address)).build()?
         };
         let end = closed.clone();
-        let run = move || runtime.block_on(end.cancelled());
+        let run = move || supervised::run_thread("traces", || runtime.block_on(end.cancelled()));
         std::thread::Builder::new().name("traces".to_owned()).spawn(run)?;
         let mut resource = Resource::builder().with_service_name(settings.service.clone());
         if !settings.instance.is_empty() {
@@ -235,7 +236,10 @@ struct LoggedExporter {
 
 impl SpanExporter for LoggedExporter {
     async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
-        let result = self.exporter.export(batch).await;
+        // A panic would end the thread of the library, and with it all further traces.
+        let result = supervised::contain("traces", self.exporter.export(batch)).await;
+        let result =
+            result.unwrap_or_else(|| Err(OTelSdkError::InternalFailure("a panic".to_owned())));
         let was_failing = self.is_failing.swap(result.is_err(), Ordering::Relaxed);
         match &result {
             Err(error) if !was_failing => tracing::warn!(%error, "traces cannot be sent"),

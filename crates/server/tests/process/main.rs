@@ -30,6 +30,7 @@ mod metrics;
 mod names;
 mod new_authority;
 mod offline;
+mod panics;
 mod permissions;
 mod places;
 mod refusals;
