@@ -353,7 +353,6 @@ impl ApplierLoop {
             self.check_free_space();
             self.transfer_leadership_if_disk_full();
             self.outputs.streams.update_metrics();
-            self.outputs.state_saver.publish();
         } else if self.is_log_full || self.outputs.state_saver.is_room_check_due() {
             self.check_free_space();
         }

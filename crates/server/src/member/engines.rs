@@ -182,7 +182,7 @@ mod rocks {
     use crate::member::messages::SavedState;
     use crate::member::state_saver::{AppliedState, SaveMethod};
     use crate::telemetry::metrics::METRICS;
-    use crate::telemetry::metrics::data::{EngineMetrics, signed};
+    use crate::telemetry::metrics::data::{EngineMetrics, MeasuredEngine, signed};
 
     pub(super) fn open(config: &Config, data_dir: &DataDir) -> Result<OpenEngine> {
         // Nobody has opened them since the start.
@@ -221,19 +221,15 @@ mod rocks {
 
     fn open_in(config: &Config, data_dir: &DataDir, path: PathBuf) -> Result<OpenEngine> {
         let engine = open_engine(config, data_dir, &path)?;
-        let save_method = FlushMethod {
+        let save_method = Arc::new(FlushMethod {
             flusher: engine.flusher(),
             log_bytes_min: config.log.snapshot_after_bytes,
             path,
             garbage_bytes_max: config.rocksdb.write_buffer_bytes,
             free_bytes_min: config.rocksdb.write_buffer_bytes.saturating_mul(FREE_SPACE_BUFFERS),
-        };
-        Ok(OpenEngine {
-            engine: Box::new(engine),
-            save_method: Arc::new(save_method),
-            older: None,
-            damaged: Vec::new(),
-        })
+        });
+        METRICS.data.engine.set_engine(Arc::<FlushMethod>::downgrade(&save_method));
+        Ok(OpenEngine { engine: Box::new(engine), save_method, older: None, damaged: Vec::new() })
     }
 
     /// Flushes the engine: what it holds is then in its own files.
@@ -275,13 +271,16 @@ mod rocks {
                 disk.f_bavail.saturating_mul(disk.f_frsize) >= self.free_bytes_min
             })
         }
+    }
 
-        fn publish(&self) {
+    impl MeasuredEngine for FlushMethod {
+        fn measure(&self) {
             let activity = self.flusher.activity();
             METRICS.data.set_memory("value_cache", activity.value_cache_bytes);
             METRICS.data.set_memory("block_cache", activity.block_cache_bytes);
-            let EngineMetrics { compaction_backlog_bytes, compactions, flushes, stops_writes } =
-                &METRICS.data.engine;
+            let EngineMetrics {
+                compaction_backlog_bytes, compactions, flushes, stops_writes, ..
+            } = &METRICS.data.engine;
             compaction_backlog_bytes.set(signed(activity.compaction_backlog_bytes));
             compactions.set(signed(activity.compactions));
             flushes.set(signed(activity.flushes));

@@ -67,9 +67,6 @@ pub trait SaveMethod: Send + Sync {
     fn has_room(&self) -> bool {
         true
     }
-
-    /// Updates the metrics of the engine, if it has any.
-    fn publish(&self) {}
 }
 
 /// A published state.
@@ -183,11 +180,6 @@ impl StateSaver {
             Ok(thread) => self.running = Some(RunningSave { thread, is_cancelled }),
             Err(error) => tracing::error!(%error, "failed to start the saving thread"),
         }
-    }
-
-    /// Updates the metrics of the engine.
-    pub fn publish(&self) {
-        self.method.publish();
     }
 
     /// Whether the engine can go on; see [`SaveMethod::has_room`].

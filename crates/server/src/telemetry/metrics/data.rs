@@ -1,6 +1,9 @@
 //! Metrics of what a member holds: leases, watch streams, saved states, the engine, and the memory that each part takes.
 //!
-//! Those that are no counters are published by the thread that owns the data, a few times a second.
+//! Those that are no counters are published by the thread that owns the data, a few times a second. Those of the engine are measured at
+//! each scrape: while RocksDB takes no writes, that thread waits for it.
+
+use std::sync::{Mutex, PoisonError, Weak};
 
 use prometheus::{Histogram, IntCounter, IntGauge, IntGaugeVec, Opts};
 
@@ -31,6 +34,14 @@ pub struct EngineMetrics {
     pub compactions: IntGauge,
     pub flushes: IntGauge,
     pub stops_writes: IntGauge,
+    /// The engine that was opened last. It is weak, so that the metrics do not keep the engine open.
+    engine: Mutex<Option<Weak<dyn MeasuredEngine>>>,
+}
+
+/// An engine with metrics of its own.
+pub trait MeasuredEngine: Send + Sync {
+    /// Updates them. It must not wait for the disk.
+    fn measure(&self);
 }
 
 impl DataMetrics {
@@ -101,6 +112,20 @@ impl EngineMetrics {
                 "metastore_engine_writes_stopped",
                 "Whether RocksDB takes no writes, because its compactions are behind.",
             ),
+            engine: Mutex::default(),
+        }
+    }
+
+    /// From now on, the metrics are those of this engine.
+    pub fn set_engine(&self, engine: Weak<dyn MeasuredEngine>) {
+        *self.engine.lock().unwrap_or_else(PoisonError::into_inner) = Some(engine);
+    }
+
+    /// Updates the metrics, if an engine has any.
+    pub fn measure(&self) {
+        let engine = self.engine.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        if let Some(engine) = engine.as_ref().and_then(Weak::upgrade) {
+            engine.measure();
         }
     }
 }
