@@ -12,12 +12,13 @@
 //! time. If that was not enough, a new full backup begins a new history.
 //!
 //! What another member has written is read back before it is continued: it may be damaged, or belong to another history
-//! of the cluster.
+//! of the cluster (`comparison`).
 //!
 //! Backups are encrypted if the data directory is, with the same keys of the operator.
 //!
 //! Everything runs on one thread of low priority.
 
+mod comparison;
 mod fulls;
 mod history;
 mod http;

@@ -119,16 +119,11 @@ impl Archiver {
         }
         self.catch_up(last.revision).await?;
         match self.folder.check(last, self.master_keys().as_ref()).await? {
-            Stored::Whole(Some(saved)) => {
-                let own = self.handle.reader().engine_view().record(saved.version())?;
-                // A compaction may have removed it.
-                if own.is_some_and(|own| {
-                    (own.is_put(), own.bytes()) != (saved.is_put(), saved.bytes())
-                }) {
+            Stored::Whole(newest) => {
+                if self.is_other_history(last, newest).await? {
                     return Err(self.other_history());
                 }
             }
-            Stored::Whole(None) => {}
             Stored::Unreadable(_)
                 if written_full.is_some_and(|full| full.revision >= last.revision) => {}
             Stored::Unreadable(_) => return Ok(false),

@@ -229,7 +229,9 @@ impl BackupFolder {
     ) -> Result<Stored> {
         let path = self.path_of(name);
         let read = async || {
-            self.read(&path, master, usize::MAX).await.with_context(|| format!("check {path}"))
+            self.read(&path, master, None, usize::MAX)
+                .await
+                .with_context(|| format!("check {path}"))
         };
         let mut backup = read().await?;
         if backup.is_err() {
@@ -246,6 +248,18 @@ impl BackupFolder {
         }
     }
 
+    /// Reads a backup for the newest change of one key.
+    pub(super) async fn newest_change_of(
+        &self,
+        key: &[u8],
+        name: &BackupName,
+        master: Option<&MasterKeys>,
+    ) -> Result<Result<Option<Record>, BadBackup>> {
+        let path = self.path_of(name);
+        let read = self.read(&path, master, Some(key), usize::MAX).await;
+        read.with_context(|| format!("read {path}"))
+    }
+
     /// Whether the beginning of a backup shows that it needs another key, or a newer release.
     pub(super) async fn is_unreadable(
         &self,
@@ -253,7 +267,7 @@ impl BackupFolder {
         master: Option<&MasterKeys>,
     ) -> Result<bool> {
         let path = self.path_of(name);
-        let read = self.read(&path, master, BACKUP_HEADING_BYTES).await;
+        let read = self.read(&path, master, None, BACKUP_HEADING_BYTES).await;
         Ok(read.with_context(|| format!("read {path}"))?.is_err_and(|bad| is_unreadable(&bad)))
     }
 
@@ -262,10 +276,14 @@ impl BackupFolder {
         &self,
         path: &ObjectPath,
         master: Option<&MasterKeys>,
+        key: Option<&[u8]>,
         bytes_max: usize,
     ) -> Result<Result<Option<Record>, BadBackup>> {
         let stored = self.store.store.get(path).await?;
         let mut check = BackupCheck::new(stored.meta.size, master);
+        if let Some(key) = key {
+            check.look_for(key);
+        }
         let mut content = stored.into_stream();
         let mut read_bytes = 0;
         while let Some(bytes) = content.try_next().await? {

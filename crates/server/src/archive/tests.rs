@@ -327,6 +327,54 @@ async fn backups_of_an_earlier_cluster_are_not_continued() {
 }
 
 #[tokio::test]
+async fn backups_of_an_earlier_cluster_are_not_continued_after_a_compaction() {
+    // The earlier cluster has written `key0`, `key1` and `key2`, with the values `value 0` and so on.
+    for (first_writes, is_own) in [
+        ([("other", "1"), ("other", "2"), ("other", "3")], false),
+        ([("key0", "another value"), ("key1", "value 1"), ("key2", "value 2")], false),
+        ([("key0", "value 0"), ("key2", "created earlier"), ("key2", "value 2")], false),
+        ([("key0", "value 0"), ("key1", "value 1"), ("key2", "value 2")], true),
+    ] {
+        let mut archived = Archived::start(|settings| {
+            settings.interval = Duration::ZERO;
+            settings.retention.fulls_max = Some(1);
+        })
+        .await;
+        let archiver = archived.archiver();
+        archived.write().await;
+        archiver.write_full_if_due().await.expect("written");
+        archived.write().await;
+        let last = archived.write().await;
+        archiver.write_increment(&mut None).await.expect("written");
+        let names = archived.names().await;
+
+        archived.member = TestMember::start().await;
+        // All but `key0` change again, so that the compaction removes the newest change of the backups.
+        let again = first_writes.into_iter().filter(|(key, _)| *key != "key0");
+        for (key, value) in first_writes.into_iter().chain(again) {
+            put(&archived.member, key.to_owned(), value.to_owned()).await;
+        }
+        let reader = archived.member.handle.reader();
+        let revision = reader.revision().0;
+        archived.member.propose(Operation::Compact(Compact { revision })).await;
+        let deadline = Instant::now() + PATIENCE;
+        while reader.engine_view().record(Version::first_of(last)).expect("readable").is_some() {
+            assert!(Instant::now() < deadline, "{last} is not removed");
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+
+        let written = archived.archiver().write_full_if_due().await;
+        if is_own {
+            written.expect("the same history continues with a full backup");
+        } else {
+            let error = written.expect_err("another history");
+            assert!(error.to_string().contains("are not those of this data"), "{error}");
+            assert_eq!(archived.names().await, names, "{first_writes:?}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_clock_that_was_ahead_does_not_stop_full_backups() {
     let archived = Archived::start(|settings| settings.interval = Duration::from_secs(3600)).await;
     let archiver = archived.archiver();

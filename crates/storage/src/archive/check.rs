@@ -49,6 +49,11 @@ impl BackupCheck {
         BackupCheck { total_bytes, master: master.cloned(), stored, content }
     }
 
+    /// Lets [`BackupCheck::finish`] return the newest change of this key, instead of any key.
+    pub fn look_for(&mut self, key: &[u8]) {
+        self.content.key = Some(key.to_vec());
+    }
+
     /// Takes the next bytes.
     ///
     /// # Errors
@@ -78,7 +83,8 @@ impl BackupCheck {
         let keys = heading.open(self.master.as_ref())?;
         self.stored = Stored::Encrypted(SealedPieces::new(keys));
         let encrypted_bytes = self.total_bytes.saturating_sub(HEADING_BYTES as u64);
-        self.content = ContentCheck::new(content_bytes(encrypted_bytes));
+        let key = self.content.key.take();
+        self.content = ContentCheck { key, ..ContentCheck::new(content_bytes(encrypted_bytes)) };
         Ok(&begin[HEADING_BYTES..])
     }
 
@@ -101,6 +107,8 @@ struct ContentCheck {
     /// Bytes of the checkpoint that have not arrived yet.
     unread_bytes: u64,
     digest: Vec<u8>,
+    /// The key whose changes count for `newest`; `None` for all.
+    key: Option<Vec<u8>>,
     newest: Option<Record>,
 }
 
@@ -111,6 +119,7 @@ impl ContentCheck {
             sum: Sha256::new(),
             unread_bytes: total_bytes.saturating_sub(DIGEST_BYTES as u64),
             digest: Vec::new(),
+            key: None,
             newest: None,
         }
     }
@@ -123,8 +132,9 @@ impl ContentCheck {
         for piece in content.chunks(PIECE_BYTES) {
             let mut batch = EngineBatch::default();
             self.reader.push(piece, &mut batch)?;
+            let counts = |record: &Record| self.key.as_ref().is_none_or(|key| key == record.key());
             let change = batch.writes.into_iter().rev().find_map(|write| match write {
-                Write::Append(record) => Some(record),
+                Write::Append(record) if counts(&record) => Some(record),
                 _ => None,
             });
             self.newest = change.or(self.newest.take());

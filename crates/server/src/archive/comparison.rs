@@ -1,0 +1,100 @@
+//! Finds out whether the backups in the store are those of this data. An earlier cluster with the same flags has the same id.
+//!
+//! ```text
+//! the newest change in the last backup is not compacted ─▶ the data must have the same change
+//! it is compacted ─▶ keys that exist now, and existed then, must be in the backups
+//! ```
+//!
+//! Nothing can be compared if the data has no key that is as old as the last backup. Then the backups are accepted: a member
+//! whose store has failed for a long time must be able to continue.
+
+use std::ops::ControlFlow;
+
+use anyhow::Result;
+use state::mvcc::keys::Keys as _;
+use state::mvcc::record::Record;
+use state::view::Reader;
+use state::{KeyRange, Revision};
+use storage::archive::BackupName;
+
+use super::Archiver;
+
+/// A key that has existed from `since` until now.
+struct OldKey {
+    /// Its present version.
+    record: Record,
+    /// The revision of this version, or the one that has created the key.
+    since: Revision,
+}
+
+impl Archiver {
+    /// Whether the data contradicts the backups up to `last`, whose newest change is `newest`. The member must have applied the
+    /// revision of `last`.
+    pub(super) async fn is_other_history(
+        &self,
+        last: &BackupName,
+        newest: Option<Record>,
+    ) -> Result<bool> {
+        let reader = self.handle.reader();
+        if let Some(saved) = newest {
+            match reader.engine_view().record(saved.version())? {
+                Some(own) => return Ok(!is_same_change(&own, &saved)),
+                None if reader.compacted() < Some(saved.revision()) => return Ok(true),
+                None => {}
+            }
+        }
+        let names = self.folder.list().await?;
+        for key in old_keys(reader, last.revision)? {
+            let names = names.iter().filter(|name| name.revision <= last.revision);
+            let names = names.filter(|name| key.belongs_in(name));
+            // An increment is read sooner than a full backup.
+            let Some(name) = names.max_by_key(|name| (!name.is_full(), **name)) else { continue };
+            let master = self.master_keys();
+            let saved = self.folder.newest_change_of(key.record.key(), name, master.as_ref());
+            // A backup that cannot be read contradicts nothing.
+            if saved.await?.is_ok_and(|saved| !key.matches(saved.as_ref(), name.revision)) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
+/// Of the keys that existed at `revision`: the one that was written last among those that have not changed since, and the one that
+/// was created last among the others. The newest ones say the most, because two histories may have the same beginning.
+fn old_keys(reader: &Reader, revision: Revision) -> Result<Vec<OldKey>> {
+    let view = reader.latest();
+    let (mut unchanged, mut changed) = (None::<OldKey>, None::<OldKey>);
+    view.scan(&KeyRange::all(), &mut |record| {
+        let (chosen, since) = match record.revision() <= revision {
+            true => (&mut unchanged, record.revision()),
+            false => (&mut changed, record.fields().create_revision),
+        };
+        if since <= revision && chosen.as_ref().is_none_or(|chosen| chosen.since < since) {
+            *chosen = Some(OldKey { record, since });
+        }
+        ControlFlow::Continue(())
+    });
+    let with_value = |key: OldKey| Ok(OldKey { record: view.resolve(key.record)?, ..key });
+    unchanged.into_iter().chain(changed).map(with_value).collect()
+}
+
+impl OldKey {
+    /// Whether a backup of this history must contain the key.
+    fn belongs_in(&self, name: &BackupName) -> bool {
+        self.since <= name.revision && (name.is_full() || name.after < self.since)
+    }
+
+    /// Whether `saved` can be the newest change of the key at `revision`.
+    fn matches(&self, saved: Option<&Record>, revision: Revision) -> bool {
+        let Some(saved) = saved.filter(|saved| saved.is_put()) else { return false };
+        if self.record.revision() <= revision {
+            return is_same_change(&self.record, saved);
+        }
+        saved.fields().create_revision == self.record.fields().create_revision
+    }
+}
+
+fn is_same_change(own: &Record, saved: &Record) -> bool {
+    (own.is_put(), own.bytes()) == (saved.is_put(), saved.bytes())
+}
