@@ -15,6 +15,7 @@ use storage::data_dir::DataDir;
 use storage::etcd::FoundDatabase;
 use storage::restore::{Digest, RevisionBump};
 
+use super::progress::Reporter;
 use super::restore::{Purpose, create_data_dir};
 use super::source::Source;
 use crate::config::Config;
@@ -56,8 +57,9 @@ pub fn adopt_etcd_data(config: &Config) -> Result<()> {
     );
     tracing::info!("importing the data of etcd from {}", etcd.display());
     let source = Source::etcd(etcd, None);
-    let bump = RevisionBump::default();
-    let created = create_data_dir(config, &source, Digest::Ignored, bump, Purpose::Serve, false);
+    let (bump, reporter) = (RevisionBump::default(), Reporter::to_log());
+    let created =
+        create_data_dir(config, &source, Digest::Ignored, bump, Purpose::Serve, false, reporter);
     let created = created.with_context(|| format!("adopt the data of {}", etcd.display()))?;
     created.lines().for_each(|line| tracing::info!("{line}"));
     Ok(())

@@ -10,12 +10,15 @@ use std::time::{Duration, Instant};
 use ctl::size;
 use storage::restore::Progress;
 
-/// The time between two lines.
-const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// The time between two lines on a terminal.
+const TERMINAL_INTERVAL: Duration = Duration::from_secs(1);
+/// The time between two lines that are kept, in a file or a log.
+const FILE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Writes lines about the steps of the work, if a person reads them.
+/// Writes lines about the steps of the work.
 pub(super) struct Reporter {
-    is_read: bool,
+    write: fn(&str),
+    interval: Duration,
     /// `None` before the first step.
     step: Option<Step>,
 }
@@ -28,17 +31,23 @@ struct Step {
 }
 
 impl Reporter {
-    pub(super) fn new() -> Reporter {
-        Reporter { is_read: std::io::stderr().is_terminal(), step: None }
+    /// For a command.
+    pub(super) fn to_stderr() -> Reporter {
+        let is_terminal = std::io::stderr().is_terminal();
+        let interval = if is_terminal { TERMINAL_INTERVAL } else { FILE_INTERVAL };
+        // An error means that nobody reads it any more.
+        let write = |text: &str| drop(writeln!(std::io::stderr(), "{text}"));
+        Reporter { write, interval, step: None }
+    }
+
+    /// For a member that starts. Its standard error may be a log in JSON.
+    pub(super) fn to_log() -> Reporter {
+        Reporter { write: |text| tracing::info!("{text}"), interval: FILE_INTERVAL, step: None }
     }
 
     pub(super) fn report(&mut self, progress: Progress) {
-        if !self.is_read {
-            return;
-        }
         if let Some(text) = self.line(progress, Instant::now()) {
-            // An error means that nobody reads it any more.
-            let _ = writeln!(std::io::stderr(), "{text}");
+            (self.write)(&text);
         }
     }
 
@@ -48,7 +57,7 @@ impl Reporter {
             self.step = Some(Step { name: progress.step, begun: now, last: now });
             return None;
         };
-        if now - step.last < REPORT_INTERVAL {
+        if now - step.last < self.interval {
             return None;
         }
         step.last = now;
@@ -77,17 +86,17 @@ fn progress_has_a_rate_and_the_time_that_is_left() {
 
 #[test]
 fn each_step_has_its_own_rate() {
-    let (mut reporter, begun) = (Reporter::new(), Instant::now());
+    let (mut reporter, begun) = (Reporter::to_log(), Instant::now());
     let mut at = |second, step, done_bytes| {
-        let progress = Progress { step, done_bytes, total_bytes: 4000 };
+        let progress = Progress { step, done_bytes, total_bytes: 40_000 };
         reporter.line(progress, begun + Duration::from_secs(second))
     };
     assert_eq!(at(0, "check", 0), None);
-    assert_eq!(
-        at(2, "check", 2000).as_deref(),
-        Some("check: 2.0 kB of 4.0 kB, 1.0 kB/s, 2 s left")
-    );
-    assert_eq!(at(2, "check", 2000), None);
-    assert_eq!(at(4, "read", 0), None);
-    assert_eq!(at(5, "read", 2000).as_deref(), Some("read: 2.0 kB of 4.0 kB, 2.0 kB/s, 1 s left"));
+    assert_eq!(at(4, "check", 4000), None);
+    let line = "check: 20 kB of 40 kB, 2.0 kB/s, 10 s left";
+    assert_eq!(at(10, "check", 20_000).as_deref(), Some(line));
+    assert_eq!(at(10, "check", 20_000), None);
+    assert_eq!(at(20, "read", 0), None);
+    let line = "read: 20 kB of 40 kB, 4.0 kB/s, 5 s left";
+    assert_eq!(at(25, "read", 20_000).as_deref(), Some(line));
 }

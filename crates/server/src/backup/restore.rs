@@ -65,7 +65,8 @@ pub(super) fn run(arguments: &Arguments, source: &Source) -> Result<String> {
     let digest =
         if arguments.is_on("skip-hash-check") { Digest::Ignored } else { Digest::Required };
     let purpose = if arguments.is_on("follow") { Purpose::Follow } else { Purpose::Serve };
-    create_data_dir(&config, source, digest, bump, purpose, arguments.is_on("dry-run"))
+    let is_dry_run = arguments.is_on("dry-run");
+    create_data_dir(&config, source, digest, bump, purpose, is_dry_run, Reporter::to_stderr())
 }
 
 /// What the new cluster begins with.
@@ -85,6 +86,7 @@ pub(super) fn create_data_dir(
     bump: RevisionBump,
     purpose: Purpose,
     is_dry_run: bool,
+    mut reporter: Reporter,
 ) -> Result<String> {
     let bootstrap = config.initial_cluster.bootstrap()?;
     let master = encryption_key::read(config.encryption_key.as_ref())?;
@@ -93,7 +95,6 @@ pub(super) fn create_data_dir(
     }
     // Before the backup is read, which may take long.
     DataDir::refuse_content(&config.data_dir)?;
-    let mut reporter = Reporter::new();
     let mut report = |progress| reporter.report(progress);
     let opened = source.open(digest, master.as_ref(), &config.data_dir, &mut report)?;
     let cluster = cluster_id(bootstrap.cluster_id, &opened, bump, purpose)?;
