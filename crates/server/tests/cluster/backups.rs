@@ -1,29 +1,45 @@
 //! Scheduled backups while clients write, old revisions are compacted, and leaders are killed.
 //!
-//! A thread reads all keys again and again. Each answer must be what the backups contain for its revision.
+//! A thread reads all keys and their hash again and again. For some of these revisions, `metastore snapshot restore` creates a
+//! member, which must have the same keys and the same hash.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use child::PATIENCE;
+use child::finished::run;
+use compat::ports::PortBlock;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
-use prost::Message as _;
-use state::engine::EngineView as _;
-use state::{Revision, Version};
-use std::ops::ControlFlow;
-use storage::archive::{ArchivedState, BackupName, Moment, Plan};
+use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use metastore_proto::mvccpb::KeyValue;
+use state::Revision;
+use storage::archive::BackupName;
 use tokio::time::timeout;
+use tonic::transport::{Channel, Endpoint};
 
 use crate::clients::{Clients, Pace};
-use crate::cluster::{Cluster, Endpoints, Settings, block_on};
+use crate::cluster::{Cluster, Endpoints, Settings, block_on, until};
+use crate::member::Member;
 
-/// All keys at a revision, each with the bytes that clients get.
-type Keys = BTreeMap<Bytes, Vec<u8>>;
+/// The revisions whose hashes are compared.
+const RESTORES_COUNT: usize = 50;
+/// Those of them that are restored in each phase of the load. The others follow when the processors are free.
+const RESTORES_PER_PHASE: usize = 2;
+
+/// What a member has answered for one revision.
+#[derive(Debug, PartialEq)]
+struct Photo {
+    revision: i64,
+    keys: Vec<KeyValue>,
+    hash: u32,
+    /// The hash depends on it.
+    compact_revision: i64,
+}
 
 /// The folder in which the members store their backups.
 struct Backups(PathBuf);
@@ -56,61 +72,81 @@ impl Backups {
         }
     }
 
-    fn restore(&self, revision: Revision) -> Keys {
-        let plan = Plan::new(&self.names(), Moment::Revision(revision));
-        let plan = plan.unwrap_or_else(|error| panic!("{error}: {:?}", self.names()));
-        let folder = self.folder().expect("it has backups");
-        let path = |name: &BackupName| folder.join(name.to_string());
-        let state = ArchivedState::open(&plan, &path, None, &mut |_| {}).expect("sound backups");
-        let mut keys = Keys::new();
-        let end = Version::first_of(Revision::MAX);
-        let read = state.scan_history(Version::default(), end, &mut |record| {
-            let key = Bytes::copy_from_slice(record.key());
-            match record.is_put() {
-                true => keys.insert(key, record.bytes().to_vec()),
-                false => keys.remove(&key),
-            };
-            ControlFlow::Continue(())
-        });
-        read.expect("it was read once already");
-        keys
+    /// Restores the revision of a photo, starts a member with it, and compacts as far as the cluster had.
+    fn restore(&self, photo: &Photo, ports: &PortBlock) -> Photo {
+        let folder = tempfile::tempdir().expect("make a temporary folder");
+        let data_dir = folder.path().join("data");
+        let mut restore = Command::new(env!("CARGO_BIN_EXE_metastore"));
+        restore.args(["snapshot", "restore"]).arg(&self.0).arg("--data-dir").arg(&data_dir);
+        let restored = run(restore.arg(format!("--revision={}", photo.revision)), b"");
+        let restored = restored.expect("it can be run");
+        assert_eq!(restored.code, Some(0), "{}", String::from_utf8_lossy(&restored.stderr));
+
+        let flags = vec!["--unsafe-no-fsync".to_owned()];
+        let mut member = Member::single(data_dir, ports.address(0), ports.address(1), flags);
+        member.spawn();
+        member.wait_until_ready();
+        let address = member.client;
+        until("the restored keys", async || {
+            let channel = connect(&address.to_string()).await?;
+            let revision = photo.compact_revision;
+            // It is refused if the backups were compacted so far already.
+            let compact = pb::CompactionRequest { revision, physical: false };
+            drop(KvClient::new(channel.clone()).compact(compact).await);
+            read_photo(channel).await
+        })
     }
 }
 
-/// What clients have seen, by revision.
-type Photos = Arc<Mutex<BTreeMap<Revision, Keys>>>;
+/// The photos that have not been restored yet, by revision.
+type Photos = Arc<Mutex<BTreeMap<i64, Photo>>>;
 
-/// Reads all keys of any member, and compacts what is in the backups.
-async fn take_photo(endpoints: &Endpoints, backups: &Path, photos: &Photos) -> Option<()> {
-    let members = endpoints.lock().expect("nobody panics with it").clone();
-    let member = members[fastrand::usize(..members.len())];
-    let mut client = KvClient::connect(format!("http://{member}")).await.ok()?;
+async fn connect(address: &str) -> Option<Channel> {
+    Endpoint::from_shared(format!("http://{address}")).expect("a valid URL").connect().await.ok()
+}
+
+/// Reads the newest revision.
+async fn read_photo(channel: Channel) -> Option<Photo> {
     let all = pb::RangeRequest {
         key: vec![0].into(),
         range_end: vec![0].into(),
         ..pb::RangeRequest::default()
     };
-    let answer = client.range(all).await.ok()?.into_inner();
-    let keys = answer.kvs.iter().map(|kv| (kv.key.clone(), kv.encode_to_vec())).collect();
-    let revision = Revision(answer.header?.revision);
-    photos.lock().expect("nobody panics with it").insert(revision, keys);
-    let revision = Backups(backups.to_owned()).newest().0;
-    client.compact(pb::CompactionRequest { revision, physical: false }).await.ok()?;
-    Some(())
+    let answer = KvClient::new(channel.clone()).range(all).await.ok()?.into_inner();
+    let revision = answer.header?.revision;
+    let hash = MaintenanceClient::new(channel).hash_kv(pb::HashKvRequest { revision }).await;
+    let pb::HashKvResponse { hash, compact_revision, .. } = hash.ok()?.into_inner();
+    Some(Photo { revision, keys: answer.kvs, hash, compact_revision })
 }
 
-/// Restores some of the revisions that clients have seen, and compares.
-fn restore_some(backups: &Backups, photos: &Photos, count: usize) {
-    for _ in 0..count {
-        let (revision, keys) = {
-            let photos = photos.lock().expect("nobody panics with it");
-            let (revision, keys) =
-                photos.iter().nth(fastrand::usize(..photos.len())).expect("it is below the length");
-            (*revision, keys.clone())
-        };
-        backups.wait_for(revision);
-        let restored = backups.restore(revision);
-        assert!(restored == keys, "{revision}: clients saw\n{keys:?}\nrestored\n{restored:?}");
+/// Takes a photo of any member, and compacts what is in the backups.
+async fn take_photo(endpoints: &Endpoints, backups: &Path, photos: &Photos) -> Option<()> {
+    let members = endpoints.lock().expect("nobody panics with it").clone();
+    let channel = connect(&members[fastrand::usize(..members.len())].to_string()).await?;
+    let photo = read_photo(channel.clone()).await?;
+    photos.lock().expect("nobody panics with it").insert(photo.revision, photo);
+    let revision = Backups(backups.to_owned()).newest().0;
+    let compact = pb::CompactionRequest { revision, physical: false };
+    KvClient::new(channel).compact(compact).await.ok().map(drop)
+}
+
+/// Restores random revisions that clients have seen, until so many hashes were compared.
+fn restore_some(backups: &Backups, photos: &Photos, mut count: usize) {
+    let ports = PortBlock::reserve().expect("free ports");
+    while count > 0 {
+        let seen = until("a photo", async || {
+            let mut photos = photos.lock().expect("nobody panics with it");
+            let revision = fastrand::choice(photos.keys().copied())?;
+            photos.remove(&revision)
+        });
+        backups.wait_for(Revision(seen.revision));
+        let restored = backups.restore(&seen, &ports);
+        assert_eq!((restored.revision, &restored.keys), (seen.revision, &seen.keys));
+        // Rarely, a compaction came between the photo and the backup of its revision. Then the hashes are of different things.
+        if restored.compact_revision == seen.compact_revision {
+            assert_eq!(restored.hash, seen.hash, "revision {}", seen.revision);
+            count -= 1;
+        }
     }
 }
 
@@ -146,16 +182,19 @@ fn any_moment_can_be_restored_while_clients_write_and_leaders_are_killed() {
     });
     for _ in 0..2 {
         clients.wait_for_writes(150);
-        restore_some(&backups, &photos, 10);
+        restore_some(&backups, &photos, RESTORES_PER_PHASE);
         let leader = cluster.wait_for_leader();
         cluster.member(leader).kill();
         clients.wait_for_writes(100);
-        restore_some(&backups, &photos, 10);
+        restore_some(&backups, &photos, RESTORES_PER_PHASE);
         cluster.start_again(&[leader]);
     }
     clients.wait_for_writes(100);
-    restore_some(&backups, &photos, 10);
+    until("enough photos", async || {
+        (photos.lock().expect("nobody panics with it").len() >= 2 * RESTORES_COUNT).then_some(())
+    });
     is_done.store(true, Ordering::Relaxed);
     photographer.join().expect("it does not panic");
     clients.stop();
+    restore_some(&backups, &photos, RESTORES_COUNT - 4 * RESTORES_PER_PHASE);
 }

@@ -43,6 +43,23 @@ impl Member {
         }
     }
 
+    /// A cluster of one member.
+    pub(crate) fn single(
+        data_dir: PathBuf,
+        client: SocketAddr,
+        peer: SocketAddr,
+        mut flags: Vec<String>,
+    ) -> Member {
+        flags.extend([
+            format!("--listen-client-urls=http://{client}"),
+            format!("--advertise-client-urls=http://{client}"),
+            format!("--listen-peer-urls=http://{peer}"),
+            // A member fills four segments with zeros when it starts.
+            "--log-segment-bytes=2097152".to_owned(),
+        ]);
+        Member::new(data_dir, client, flags)
+    }
+
     /// Starts the process without waiting, and returns its id.
     pub(crate) fn spawn(&mut self) -> u32 {
         assert!(self.running.is_none(), "{} runs already", self.client);
@@ -89,6 +106,11 @@ impl Member {
             running.kill();
             self.wait_for_end();
         }
+    }
+
+    /// `kill -9` for a member whose log may contain a panic.
+    pub(crate) fn discard(&mut self) {
+        self.running = None;
     }
 
     /// Stops it with SIGTERM.

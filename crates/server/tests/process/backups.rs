@@ -108,6 +108,8 @@ async fn an_old_revision_is_restored_from_s3() {
     assert_eq!(missing, reason);
     let early = snapshot(&format!("restore {STORE} --data-dir other --time 2020-01-01T00:00:00Z"));
     assert_eq!(early, "Error: the store has no backup from before this time\n");
+    let late = format!("restore {STORE} --data-dir other --dry-run --time 2200-01-01T00:00:00Z");
+    assert!(snapshot(&late).contains("revision 9, as of "), "the last backup before it");
     let refused = snapshot(&format!("{restore} --dry-run"));
     assert!(refused.contains("is not empty"), "{refused}");
     let bump = format!("restore {STORE} --data-dir other --dry-run --revision 3 --mark-compacted");
