@@ -11,7 +11,6 @@ spec:
   maxUnavailable: 1
   selector:
     matchLabels: { app: example-metastore }
-
 ---
 # Source: metastore/templates/services.yaml
 # For clients: any member that is ready.
@@ -23,7 +22,6 @@ spec:
   selector: { app: example-metastore }
   ports:
     - { name: client, port: 2379 }
-
 ---
 # Source: metastore/templates/services.yaml
 # For the members: the address of each, also before it is ready.
@@ -38,7 +36,6 @@ spec:
   ports:
     - { name: client, port: 2379 }
     - { name: peer, port: 2380 }
-
 ---
 # Source: metastore/templates/members.yaml
 apiVersion: apps/v1
@@ -82,7 +79,7 @@ spec:
             - --initial-cluster=example-metastore-0=http://example-metastore-0.example-metastore-members.example.svc:2380,example-metastore-1=http://example-metastore-1.example-metastore-members.example.svc:2380,example-metastore-2=http://example-metastore-2.example-metastore-members.example.svc:2380
             - --initial-cluster-token=example-metastore.example
             - --listen-metrics-urls=http://0.0.0.0:2381
-            - --auto-compaction-retention=1h
+            - "--auto-compaction-retention=1h"
           ports:
             - { name: client, containerPort: 2379 }
             - { name: peer, containerPort: 2380 }

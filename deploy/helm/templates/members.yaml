@@ -59,7 +59,8 @@ spec:
             - --peer-client-cert-auth
             {{- end }}
             {{- range $flag, $value := .Values.flags }}
-            - --{{ $flag }}={{ $value }}
+            {{- /* Helm prints a large number of a values file as 8.589934592e+09, unless it is JSON. */}}
+            - {{ printf "--%s=%s" $flag (kindIs "string" $value | ternary $value (toJson $value)) | quote }}
             {{- end }}
           ports:
             - { name: client, containerPort: 2379 }

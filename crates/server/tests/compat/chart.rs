@@ -12,7 +12,7 @@ use child::finished::run;
 use child::ports::on_free_ports;
 use child::{PATIENCE, Running, ServeError};
 
-use crate::binaries::checkout;
+use crate::binaries::{checkout, skipped};
 use crate::deployment::{request, values};
 
 const MANIFEST: &str = "deploy/kubernetes/cluster.yaml";
@@ -21,19 +21,40 @@ fn manifest() -> String {
     std::fs::read_to_string(checkout().join(MANIFEST)).expect("the manifest")
 }
 
-/// `UPDATE_GOLDENFILES=1` rewrites the manifest. Few machines have Helm, and building it takes many minutes.
+/// The output of Helm. `None` if it is not installed.
+fn helm(arguments: &[&str], input: &str) -> Option<String> {
+    let mut helm = Command::new("helm");
+    let Ok(finished) = run(helm.args(arguments).current_dir(checkout()), input.as_bytes()) else {
+        return skipped("there is no helm (conda-forge: kubernetes-helm)");
+    };
+    let output = String::from_utf8(finished.stdout).expect("text");
+    assert_eq!(finished.code, Some(0), "{output}{}", String::from_utf8_lossy(&finished.stderr));
+    Some(output)
+}
+
+/// What the chart gives with these values.
+fn render(values: &str) -> Option<String> {
+    let rendered =
+        helm(&["template", "example", "deploy/helm", "--namespace=example", "--values=-"], values)?;
+    // Versions of Helm differ in their empty lines.
+    let lines = rendered.lines().filter(|line| !line.is_empty());
+    Some(lines.flat_map(|line| [line, "\n"]).collect())
+}
+
+/// The flags of the pods.
+fn flags(manifest: &str) -> Vec<String> {
+    let command = values(manifest, "            - ").skip_while(|word| *word != "metastore");
+    let unquoted = |word: &str| serde_json::from_str(word).unwrap_or_else(|_| word.to_owned());
+    command.skip(1).map(unquoted).take_while(|word: &String| word.starts_with("--")).collect()
+}
+
+/// `UPDATE_GOLDENFILES=1` rewrites the manifest.
 #[test]
 fn the_manifest_is_what_helm_makes_of_the_chart() {
-    let mut helm = Command::new("helm");
-    helm.args(["template", "example", "deploy/helm", "--namespace", "example"]);
-    let Ok(rendered) = run(helm.current_dir(checkout()), b"") else {
-        eprintln!("not compared: there is no helm");
-        return;
-    };
-    assert_eq!(rendered.code, Some(0), "{}", String::from_utf8_lossy(&rendered.stderr));
-    let rendered = String::from_utf8(rendered.stdout).expect("text");
+    let Some(rendered) = render("{}") else { return };
+    helm(&["lint", "--strict", "deploy/helm"], "");
     let recorded = manifest();
-    let head: String = recorded.lines().take(2).map(|line| format!("{line}\n")).collect();
+    let head: String = recorded.lines().take(2).flat_map(|line| [line, "\n"]).collect();
     let text = head + &rendered;
     if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
         std::fs::write(checkout().join(MANIFEST), text).expect("written");
@@ -43,10 +64,34 @@ fn the_manifest_is_what_helm_makes_of_the_chart() {
 }
 
 #[test]
+fn values_reach_the_members_unchanged() {
+    let values = r#"
+        certificates: { clients: for-clients, members: for-members }
+        flags:
+          quota-backend-bytes: 8589934592
+          enable-log-rotation: true
+          log-rotation-config-json: '{"maxsize": 100}'
+    "#;
+    let Some(rendered) = render(values) else { return };
+    let flags = flags(&rendered);
+    for flag in [
+        "--listen-client-urls=https://0.0.0.0:2379",
+        "--listen-peer-urls=https://0.0.0.0:2380",
+        "--quota-backend-bytes=8589934592",
+        "--enable-log-rotation=true",
+        r#"--log-rotation-config-json={"maxsize": 100}"#,
+    ] {
+        assert!(flags.iter().any(|rendered| rendered == flag), "no {flag} in {flags:#?}");
+    }
+    for file in flags.iter().filter_map(|flag| flag.split_once("-file=")) {
+        let (folder, _) = file.1.rsplit_once('/').expect("a path");
+        assert!(rendered.contains(&format!("mountPath: {folder},")), "{folder} is not mounted");
+    }
+}
+
+#[test]
 fn the_pods_of_the_manifest_become_a_cluster() {
-    let manifest = manifest();
-    let command = values(&manifest, "            - ").skip_while(|word| *word != "metastore");
-    let flags: Vec<&str> = command.skip(1).take_while(|word| word.starts_with("--")).collect();
+    let flags = flags(&manifest());
     assert!(flags.len() > 5, "{flags:?}");
     let folder = tempfile::tempdir().expect("make a folder");
     let started = on_free_ports(|[a, b, c, d, e, f, g, h, i]| {
