@@ -29,7 +29,7 @@ const STOP_MAX: Duration = Duration::from_secs(15);
 /// With etcd's default the time of the transfer itself does not matter.
 const ELECTION_MS: u64 = 1000;
 /// Longer than any test.
-const HANGING_SYNC_MS: u64 = 3_600_000;
+pub(crate) const HANGING_SYNC_MS: u64 = 3_600_000;
 
 #[test]
 fn a_member_with_a_full_disk_loses_the_leadership_and_catches_up_later() {
@@ -102,12 +102,17 @@ fn a_member_stops_soon_although_the_others_go_on_writing() {
     load.judge(&cluster);
 }
 
-/// Compiles the library that delays syncs. Rust needs a C compiler as well.
+/// Compiles the library that delays syncs.
 pub(crate) fn build_sync_delay(library: &Path) {
-    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/sync_delay.c");
+    build_preload(library, &["sync_delay.c"]);
+}
+
+/// Compiles files of this folder to a library for `LD_PRELOAD`. Rust needs a C compiler as well.
+pub(crate) fn build_preload(library: &Path, sources: &[&str]) {
     let mut compiler = Command::new("cc");
-    compiler.args(["-shared", "-fPIC", "-O", "-o"]).arg(library).arg(source).arg("-ldl");
-    assert!(compiler.status().expect("start the C compiler").success(), "compile {source}");
+    compiler.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster"));
+    compiler.args(["-shared", "-fPIC", "-O", "-o"]).arg(library).args(sources).arg("-ldl");
+    assert!(compiler.status().expect("start the C compiler").success(), "compile {sources:?}");
 }
 
 #[test]

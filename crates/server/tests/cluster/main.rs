@@ -16,12 +16,17 @@
 //! | [`disks`] | full, slow and damaged disks |
 //! | [`soak`] | all that leave the data alone, for minutes or hours: `cargo xtask soak` |
 //! | [`backups`] | killed leaders, while the backups must miss nothing |
+//! | [`alerts`] | one for each alert rule, while Prometheus watches |
 //! | [`local`] | none: `make cluster` |
 //!
 //! The tests wait for writes of the clients, not for time. If a test fails, it keeps the files and the logs of the members,
 //! and says where they are.
 
+mod alerts;
 mod backups;
+#[allow(dead_code, reason = "the comparison with etcd uses all of it")]
+#[path = "../compat/binaries.rs"]
+mod binaries;
 mod catch_up;
 mod clients;
 mod cluster;
@@ -32,10 +37,13 @@ mod leases;
 mod local;
 mod locks;
 mod member;
+mod member_faults;
 mod membership;
 mod memory;
+mod mixin;
 mod network;
 mod partitions;
+mod prometheus;
 #[path = "../support/disk.rs"]
 mod small_disk;
 mod soak;

@@ -27,7 +27,6 @@ mod measured_migration;
 mod migration;
 mod normalise;
 mod packages;
-mod prometheus;
 mod refused_migration;
 mod runner;
 mod script;
