@@ -8,6 +8,8 @@
 //! |---|---|
 //! | `make target` | `make -n target` checks that the target exists. CI runs `make test` and `make run` |
 //! | `cargo … -p crate`, `cargo xtask task` | a check that the crate and the task exist |
+//! | `docker …`, `kubectl …` | a check that the file after `-f` exists |
+//! | `helm install …` | a dry run |
 //! | `bin/metastore`, `metastorectl`, `bin/metastorectl` | the subject of this build |
 //! | `etcdctl watch …`, `metastorectl watch …` | ends after the lines that the page shows |
 
@@ -58,6 +60,7 @@ fn a_wrong_command_or_output_is_found() {
         ("```sh\nmake coffee\n```", 1),
         ("```sh\ncargo test -p teapot\n```", 1),
         ("```sh\ncargo xtask coffee\n```", 1),
+        ("```sh\ndocker build -f deploy/Coffeefile .\n```", 1),
         ("```console\n$ etcdctl watch nothing --rev=9\n```\n```sh\nfalse\n```", 4),
     ] {
         let why = try_page(binaries, page).expect_err(page);
@@ -180,7 +183,7 @@ fn is_error_shown(shows: &Option<Vec<String>>) -> bool {
     shows.iter().flatten().any(|line| line.starts_with("Error:"))
 }
 
-/// Creates the replacements of `make`, `cargo` and `bin/metastore`, and returns the folder of the first two.
+/// Creates the replacements of commands, and returns the folder for `PATH`.
 fn write_replacements(binaries: &Binaries, folder: &Path) -> PathBuf {
     let replacements = folder.join("replacements");
     std::fs::create_dir_all(&replacements).expect("make a folder");
@@ -189,7 +192,9 @@ fn write_replacements(binaries: &Binaries, folder: &Path) -> PathBuf {
     for link in links.map(|link| folder.join(link)) {
         symlink(&binaries.subject, link).expect("link the subject");
     }
-    for (name, text) in [("make", MAKE), ("cargo", CARGO)] {
+    for (name, text) in
+        [("make", MAKE), ("cargo", CARGO), ("docker", FILES), ("kubectl", FILES), ("helm", HELM)]
+    {
         let path = replacements.join(name);
         std::fs::write(&path, text).expect("write a replacement");
         let executable = std::fs::Permissions::from_mode(0o755);
@@ -214,4 +219,20 @@ for word in "$@"; do
     esac
     previous=$word
 done
+"#;
+
+/// Checks that the file after `-f` exists.
+const FILES: &str = r#"#!/bin/sh
+previous=
+for word in "$@"; do
+    test "$previous" != -f || test -f "$CHECKOUT/$word" || exit 1
+    previous=$word
+done
+"#;
+
+/// Needs no cluster. Without Helm, the test of the chart says that it is missing.
+const HELM: &str = r#"#!/bin/sh
+PATH=${PATH#*:}
+command -v helm >/dev/null || exit 0
+cd "$CHECKOUT" && exec helm "$@" --dry-run=client >/dev/null
 "#;

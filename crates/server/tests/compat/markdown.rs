@@ -11,6 +11,9 @@
 //! $ etcdctl lease grant 60
 //! lease ... granted with TTL(60s)
 //! ```
+//!
+//! ```sh root         a script that changes the system: `packages.rs` runs it
+//! ```
 //! ````
 //!
 //! In an output `...` matches anything within a line, and on its own line any lines.
@@ -61,6 +64,11 @@ pub(crate) fn commands(page: &str) -> Result<Vec<Command>, String> {
         }
     }
     Ok(commands)
+}
+
+/// The scripts of a page that change the system.
+pub(crate) fn scripts_of_root(page: &str) -> Vec<&str> {
+    page.split("```sh root\n").skip(1).filter_map(|rest| rest.split("```").next()).collect()
 }
 
 /// Whether an output matches the page.

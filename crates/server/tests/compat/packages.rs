@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! scripts/package ─▶ *.deb ─┐
-//! scripts/bare-debian ──────┴▶ dpkg --install ─▶ the command of the unit, as its user ─▶ dpkg --purge
+//! scripts/bare-debian ──────┴▶ the scripts of install.md ─▶ the command of the unit, as its user ─▶ apt purge
 //! ```
 //!
 //! The bare system has no systemd. The test reads what it needs from the units, and `systemd-analyze` checks the rest.
@@ -15,50 +15,57 @@ use std::process::Command;
 use child::finished::run;
 use child::ports::on_free_ports;
 use child::{PATIENCE, Running};
+use compat::process::{End, Server};
 
-use crate::binaries::{checkout, skipped};
+use crate::binaries::{self, checkout, skipped};
 use crate::deployment::{request, values};
+use crate::markdown::scripts_of_root;
+
+/// Answers the questions of apt, and replaces programs that the bare system does not have. It writes the name of a unit that is started to `/started`.
+const REPLACEMENTS: &str = r#"
+apt() { command apt --yes "$@"; }
+editor() { test -f "$1"; }
+systemctl() {
+    test "$1" != daemon-reload || return 0
+    for unit; do :; done
+    test -f "/lib/systemd/system/$unit.service" || test -f "/etc/systemd/system/$unit.service" || return 1
+    case $* in start\ * | enable\ --now\ *) echo "$unit" >/started ;; esac
+}
+"#;
+
+const ETCD_ENABLED: &str = "etc/systemd/system/multi-user.target.wants/etcd.service";
 
 #[test]
 fn packages_are_installed_used_and_removed_in_a_bare_debian() {
     let folder = tempfile::tempdir().expect("make a folder");
     let Some(packages) = build(folder.path()) else { return };
+    let Some(binaries) = binaries::find() else { return };
+    let page = fs::read_to_string(checkout().join("docs/operations/install.md")).expect("a page");
+    let [with_package, for_etcd, without_package] = scripts_of_root(&page)[..] else {
+        panic!("the page has a script that this test does not run");
+    };
     let system = BareSystem::new(&folder.path().join("system"));
     fs::rename(&packages, system.0.join("packages")).expect("move the packages");
-    // The second one needs the first.
-    system.shell("dpkg --install /packages/*.deb");
 
-    let (member, address) = system.serve("metastore", "/etc/metastore/metastore.yaml");
-    let endpoints = format!("metastorectl --endpoints {address}");
-    assert_eq!(system.shell(&format!("{endpoints} put greeting hello")), "OK\n");
-    drop(member);
-
-    // The other package takes the place of etcd-server.
-    let needy = "Package: needy\nVersion: 1\nArchitecture: all\nMaintainer: x <x@localhost>\n\
-                 Description: x\nDepends: etcd-server (>= 3.4)\n";
-    fs::create_dir_all(system.0.join("needy/DEBIAN")).expect("make a folder");
-    fs::write(system.0.join("needy/DEBIAN/control"), needy).expect("write a file");
-    system.shell(
-        "dpkg-deb --build /needy /needy.deb && dpkg --install /needy.deb && dpkg --purge needy",
-    );
-    let settings = "ETCD_NAME=default\nETCD_LISTEN_CLIENT_URLS=http://127.0.0.1:2379\n\
-                    ETCD_ADVERTISE_CLIENT_URLS=http://127.0.0.1:2379\n\
-                    ETCD_LISTEN_PEER_URLS=http://127.0.0.1:2380\n\
-                    ETCD_INITIAL_ADVERTISE_PEER_URLS=http://127.0.0.1:2380\n\
-                    ETCD_INITIAL_CLUSTER=default=http://127.0.0.1:2380\n";
-    fs::create_dir_all(system.0.join("etc/default")).expect("make a folder");
-    fs::write(system.0.join("etc/default/etcd"), settings).expect("write the settings");
-    drop(system.serve("etcd", "/etc/default/etcd"));
-    let enabled = "etc/systemd/system/multi-user.target.wants/etcd.service";
-    assert!(system.0.join(enabled).is_symlink(), "it starts with the machine");
-
-    system.shell("dpkg --purge metastore-etcd metastore");
-    for path in ["usr/bin/metastore", "usr/bin/etcd", "etc/metastore", enabled] {
+    system.install(with_package, "metastore");
+    system.write_with_service();
+    system.install_in_place_of(&binaries.etcd, for_etcd);
+    system.shell("apt purge --yes metastore-etcd metastore");
+    for path in ["usr/bin/metastore", "usr/bin/etcd", "etc/metastore", ETCD_ENABLED] {
         assert!(fs::symlink_metadata(system.0.join(path)).is_err(), "{path} is still there");
     }
     for path in ["var/lib/metastore/data", "var/lib/etcd/default"] {
         assert!(system.0.join(path).join("MANIFEST").exists(), "{path} was removed");
     }
+
+    // The folder of the packages becomes a checkout after `make build`. systemd would create the folder of the data.
+    system.shell(
+        "userdel metastore && rm -r /var/lib/metastore && mkdir -p /etc/systemd/system && cd /packages && \
+         mkdir bin && tar -xzf *.tar.gz --strip-components=1 && mv metastore bin && cp deploy/systemd/metastore.yaml .",
+    );
+    system.install(without_package, "metastore");
+    system.shell("install -d -o metastore /var/lib/metastore");
+    system.write_with_service();
 }
 
 #[test]
@@ -130,7 +137,7 @@ struct BareSystem(PathBuf);
 impl BareSystem {
     fn new(folder: &Path) -> BareSystem {
         let mut create = Command::new(checkout().join("scripts/bare-debian"));
-        succeed(create.arg(folder).args(["adduser", "libstdc++6"]));
+        succeed(create.arg(folder).args(["adduser", "apt", "libstdc++6"]));
         // Who builds with a RocksDB of their own has it outside of all packages.
         let libraries = succeed(Command::new("ldd").arg(env!("CARGO_BIN_EXE_metastore")));
         for library in libraries.split(' ').filter(|word| word.starts_with("/usr/local/")) {
@@ -140,6 +147,49 @@ impl BareSystem {
         BareSystem(folder.to_owned())
     }
 
+    /// Runs a script of the page, which must start this service.
+    fn install(&self, script: &str, service: &str) {
+        self.shell(&format!("{REPLACEMENTS}\ncd /packages\n{script}"));
+        assert_eq!(self.shell("cat /started && rm /started").trim(), service);
+    }
+
+    fn write_with_service(&self) {
+        let (_member, address) = self.serve("metastore", "/etc/metastore/metastore.yaml");
+        let put = format!("metastorectl --endpoints {address} put greeting hello");
+        assert_eq!(self.shell(&put), "OK\n");
+    }
+
+    /// Runs the script for a system on which this etcd has written data.
+    fn install_in_place_of(&self, etcd: &Path, script: &str) {
+        let mut etcd = Server::start(etcd, &[]).expect("etcd starts");
+        let put = r#"{"key":"YQ==","value":"b2xk"}"#;
+        assert_eq!(request(etcd.address, "POST /v3/kv/put", put).0, 200);
+        etcd.stop(End::Graceful).expect("etcd stops");
+        fs::create_dir(self.0.join("var/lib/etcd")).expect("make a folder");
+        let (data, copy) = (etcd.folder().join("data"), self.0.join("var/lib/etcd/default"));
+        succeed(Command::new("cp").arg("-r").args([data, copy]));
+        self.install(script, "etcd");
+
+        // Packages that need etcd-server accept it.
+        let needy = "Package: needy\nVersion: 1\nArchitecture: all\nMaintainer: x <x@localhost>\n\
+                 Description: x\nDepends: etcd-server (>= 3.4)\n";
+        fs::create_dir_all(self.0.join("needy/DEBIAN")).expect("make a folder");
+        fs::write(self.0.join("needy/DEBIAN/control"), needy).expect("write a file");
+        self.shell(
+            "dpkg-deb --build /needy /needy.deb && dpkg --install /needy.deb && dpkg --purge needy",
+        );
+        let settings = "ETCD_NAME=default\nETCD_LISTEN_CLIENT_URLS=http://127.0.0.1:2379\n\
+                    ETCD_ADVERTISE_CLIENT_URLS=http://127.0.0.1:2379\n\
+                    ETCD_LISTEN_PEER_URLS=http://127.0.0.1:2380\n\
+                    ETCD_INITIAL_ADVERTISE_PEER_URLS=http://127.0.0.1:2380\n\
+                    ETCD_INITIAL_CLUSTER=default=http://127.0.0.1:2380\n";
+        fs::create_dir_all(self.0.join("etc/default")).expect("make a folder");
+        fs::write(self.0.join("etc/default/etcd"), settings).expect("write the settings");
+        let (_member, address) = self.serve("etcd", "/etc/default/etcd");
+        assert_eq!(self.shell(&format!("metastorectl --endpoints {address} get a")), "a\nold\n");
+        assert!(self.0.join(ETCD_ENABLED).is_symlink(), "it starts with the machine");
+    }
+
     fn shell(&self, script: &str) -> String {
         succeed(Command::new("chroot").arg(&self.0).args(["sh", "-ec", script]))
     }
@@ -147,8 +197,11 @@ impl BareSystem {
     /// Runs the command of a service as systemd would, but on free ports, which replace 2379 and 2380 in the file
     /// `settings`. Returns the member and its address for clients.
     fn serve(&self, service: &str, settings: &str) -> (Running, SocketAddr) {
-        let unit = self.0.join(format!("lib/systemd/system/{service}.service"));
-        let unit = fs::read_to_string(unit).expect("the unit is installed");
+        let unit = ["etc", "lib"].iter().find_map(|folder| {
+            fs::read_to_string(self.0.join(format!("{folder}/systemd/system/{service}.service")))
+                .ok()
+        });
+        let unit = unit.expect("the unit is installed");
         let one = |key: &'static str| {
             values(&unit, key).next().unwrap_or_else(|| panic!("{key} in {unit}"))
         };
