@@ -11,13 +11,21 @@
 //! the comparison has failed.
 
 mod answers;
+mod frames;
+mod method;
 mod observer;
+mod question;
 mod relay;
 mod report;
+mod secondary;
 mod tap;
+mod tls;
+mod traffic;
+mod watchers;
 
 use std::sync::mpsc;
 use std::thread;
+use std::time::Duration;
 
 use clap::Args;
 use tokio::net::TcpListener;
@@ -26,9 +34,11 @@ use tokio::signal;
 
 use super::migrate::{Target, compare};
 use crate::cluster::Context;
+use crate::duration;
 use crate::failure::{Exit, Failure};
-use crate::output::Text;
 use observer::Observer;
+use tls::{Certificates, Connector};
+use traffic::Traffic;
 
 /// Passes traffic to a cluster, and compares its answers with those of a copy.
 #[derive(Args, Debug)]
@@ -42,12 +52,18 @@ pub(crate) struct Shadow {
     /// The address of a member that was restored from a snapshot of the primary, and gets the same requests.
     #[arg(long, value_name = "ADDRESS")]
     secondary: String,
+    /// The interval in which the secondary gets the leases and the compaction of the primary, and both compute a hash of all data.
+    #[arg(long, value_parser = duration::parse, default_value = "1m")]
+    check_interval: Duration,
+    #[command(flatten)]
+    certificates: Certificates,
 }
 
 impl Shadow {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
         let (copies, parts) = mpsc::channel();
-        let (listen, address) = (self.listen.clone(), plain_address(&self.primary)?);
+        let connector = Connector::new(context, &self.primary, &self.certificates)?;
+        let listen = self.listen.clone();
         let (started, starts) = tokio::sync::oneshot::channel();
         let run = move || -> std::io::Result<()> {
             let runtime = Builder::new_current_thread().enable_all().build()?;
@@ -55,7 +71,7 @@ impl Shadow {
                 let listener = TcpListener::bind(&listen).await?;
                 // An error means that the command has ended.
                 let _ = started.send(());
-                relay::serve(&listener, &address, &copies).await;
+                relay::serve(&listener, connector, &copies).await;
                 Ok(())
             })
         };
@@ -69,13 +85,11 @@ impl Shadow {
         lower_priority();
         let compared = self.observe(context, parts).await;
         if let Err(failure) = &compared {
-            let mut text = Text::default();
             let why = failure.message();
-            text.line(format_args!(
+            // If nobody reads the output, clients are served nevertheless.
+            let _ = report::print(format_args!(
                 "the comparison has ended: {why}; clients are served as before"
             ));
-            // If nobody reads the output, clients are served nevertheless.
-            let _ = text.print();
             let _ = signal::ctrl_c().await;
         }
         compared
@@ -91,7 +105,7 @@ impl Shadow {
         let secondary = context.connect_to(std::slice::from_ref(&self.secondary)).await?.client;
         let secondary = Target::open(secondary).await?;
         compare(&primary, secondary.client(), secondary.revision()).await?;
-        Observer::new(primary, secondary, parts).await?.run().await
+        Observer::new(primary, secondary, Traffic::new(parts)).await?.run(self.check_interval).await
     }
 }
 
@@ -100,15 +114,4 @@ fn lower_priority() {
     #[cfg(target_os = "linux")]
     // An error means that the thread keeps its priority.
     let _ = rustix::process::nice(10);
-}
-
-/// The relay cannot look into TLS.
-fn plain_address(endpoint: &str) -> Result<String, Failure> {
-    let address = endpoint.strip_prefix("http://").unwrap_or(endpoint);
-    if address.contains("://") {
-        return Err(Failure::arguments(format!(
-            "--primary needs an address without TLS, not {endpoint}"
-        )));
-    }
-    Ok(address.trim_end_matches('/').to_owned())
 }

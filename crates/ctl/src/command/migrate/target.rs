@@ -81,6 +81,15 @@ impl Target {
         self.revision
     }
 
+    pub(in crate::command) fn is_following(&self) -> bool {
+        self.is_following
+    }
+
+    /// Notes that a lease was revoked, so that a new one with its id is copied.
+    pub(in crate::command) fn forget_lease(&mut self, id: LeaseId) {
+        self.leases.remove(&id);
+    }
+
     /// Repeats all changes, each at its own revision.
     pub(in crate::command) async fn replay(
         &mut self,
@@ -205,7 +214,10 @@ impl Target {
     }
 
     /// Creates the leases that have no keys, and removes those that have ended in the source.
-    pub(super) async fn match_leases(&mut self, source: &Client) -> Result<(), Failure> {
+    pub(in crate::command) async fn match_leases(
+        &mut self,
+        source: &Client,
+    ) -> Result<(), Failure> {
         let expected: BTreeSet<LeaseId> = source.leases().await?.into_iter().collect();
         self.leases = self.client.leases().await?.into_iter().collect();
         let missing = expected.difference(&self.leases).copied().collect();

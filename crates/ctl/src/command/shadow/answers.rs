@@ -1,152 +1,156 @@
-//! What an observed call means for the secondary, and whether two answers are the same.
+//! Reduces an answer to what must be equal in both clusters.
 
+use std::hash::{DefaultHasher, Hasher as _};
+
+use bytes::Bytes;
 use metastore_proto::etcdserverpb as pb;
-use metastore_proto::etcdserverpb::request_op::Request;
 use metastore_proto::etcdserverpb::response_op::Response;
-use prost::{DecodeError, Message as _};
+use prost::{DecodeError, Message};
 
-use super::tap::{Exchange, Method};
+use super::method::Method;
 
-/// What the secondary has to answer.
-#[derive(Clone, Debug, PartialEq)]
-pub(super) enum Call {
-    /// At the revision at which the primary has answered.
-    Read { request: pb::RangeRequest, response: pb::RangeResponse },
-    /// As the change that gets its revision.
-    Write { request: pb::TxnRequest, response: pb::TxnResponse },
-    /// It changed nothing: asked later, it could do something else.
-    Other,
+/// The first byte of an answer with a header: field 1, followed by its length.
+const HEADER_TAG: u8 = 0x0a;
+
+/// An answer without its headers, which name the member, and without the time that is left to a lease.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Answer {
+    /// The hash of the content, so that large answers need no memory while they wait.
+    Content(u64),
+    NoLease,
+    /// The text of the error.
+    Refused(String),
 }
 
-impl Call {
-    pub(super) fn of(exchange: Exchange) -> Result<Call, DecodeError> {
-        let Exchange { method, request, response, .. } = exchange;
-        let (request, response) = match method {
-            Method::Range => {
-                let response = pb::RangeResponse::decode(response)?;
-                let mut request = pb::RangeRequest::decode(request)?;
-                if request.revision <= 0 {
-                    request.revision = revision(response.header.as_ref());
-                }
-                return Ok(Call::Read { request, response });
+impl Answer {
+    pub(super) fn of(method: Method, response: Bytes) -> Result<Answer, DecodeError> {
+        Ok(match method {
+            Method::Range | Method::RangeStream => {
+                Answer::of_message(&pb::RangeResponse { header: None, ..range(method, response)? })
             }
-            Method::Txn => (pb::TxnRequest::decode(request)?, pb::TxnResponse::decode(response)?),
-            Method::Put => {
-                let response = pb::PutResponse::decode(response)?;
-                let request = Request::RequestPut(pb::PutRequest::decode(request)?);
-                let header = response.header;
-                txn_of(request, header, Response::ResponsePut(response))
+            Method::Txn => Answer::of_txn(pb::TxnResponse::decode(response)?),
+            Method::Watch => {
+                let events = pb::WatchResponse::decode(response)?.events;
+                Answer::of_message(&pb::WatchResponse { events, ..Default::default() })
             }
-            Method::DeleteRange => {
-                let response = pb::DeleteRangeResponse::decode(response)?;
-                let request = Request::RequestDeleteRange(pb::DeleteRangeRequest::decode(request)?);
-                let header = response.header;
-                txn_of(request, header, Response::ResponseDeleteRange(response))
+            Method::LeaseKeepAlive => {
+                Answer::of_lease(pb::LeaseKeepAliveResponse::decode(response)?.ttl)
             }
-        };
-        match changes_data(&response) {
-            true => Ok(Call::Write { request, response }),
-            false => Ok(Call::Other),
-        }
+            // The keys of a lease are not read at the revision in the header.
+            Method::LeaseTimeToLive => {
+                Answer::of_lease(pb::LeaseTimeToLiveResponse::decode(response)?.granted_ttl)
+            }
+            Method::Put
+            | Method::DeleteRange
+            | Method::Compact
+            | Method::LeaseGrant
+            | Method::LeaseRevoke
+            | Method::Auth(_) => Answer::of_bytes(without_header(&response)?),
+        })
+    }
+
+    pub(super) fn of_txn(mut response: pb::TxnResponse) -> Answer {
+        remove_headers(&mut response);
+        Answer::of_message(&response)
+    }
+
+    fn of_lease(ttl: i64) -> Answer {
+        if ttl > 0 { Answer::of_bytes(&ttl.to_be_bytes()) } else { Answer::NoLease }
+    }
+
+    fn of_message(message: &impl Message) -> Answer {
+        Answer::of_bytes(&message.encode_to_vec())
+    }
+
+    fn of_bytes(bytes: &[u8]) -> Answer {
+        let mut hasher = DefaultHasher::new();
+        hasher.write(bytes);
+        Answer::Content(hasher.finish())
     }
 }
 
-/// The same request as a transaction, for which the secondary checks the revision.
-fn txn_of(
-    request: Request,
-    header: Option<pb::ResponseHeader>,
-    response: Response,
-) -> (pb::TxnRequest, pb::TxnResponse) {
-    let success = vec![pb::RequestOp { request: Some(request) }];
-    let responses = vec![pb::ResponseOp { response: Some(response) }];
-    let request = pb::TxnRequest { success, ..pb::TxnRequest::default() };
-    (request, pb::TxnResponse { header, succeeded: true, responses })
-}
-
-fn changes_data(response: &pb::TxnResponse) -> bool {
-    response.responses.iter().any(|op| match &op.response {
-        Some(Response::ResponsePut(_)) => true,
-        Some(Response::ResponseDeleteRange(deleted)) => deleted.deleted > 0,
-        Some(Response::ResponseTxn(inner)) => changes_data(inner),
-        Some(Response::ResponseRange(_)) | None => false,
-    })
-}
-
-pub(super) fn revision(header: Option<&pb::ResponseHeader>) -> i64 {
-    header.map_or(0, |header| header.revision)
-}
-
-/// Whether two answers to a read are the same. Their headers name different members.
-pub(super) fn same_read(a: &pb::RangeResponse, b: &pb::RangeResponse) -> bool {
-    (&a.kvs, a.more, a.count) == (&b.kvs, b.more, b.count)
-}
-
-/// The same for a transaction, with everything in it.
-pub(super) fn same_txn(a: &pb::TxnResponse, b: &pb::TxnResponse) -> bool {
-    let same_op = |(a, b): (&pb::ResponseOp, &pb::ResponseOp)| match (&a.response, &b.response) {
-        (Some(Response::ResponseRange(a)), Some(Response::ResponseRange(b))) => same_read(a, b),
-        (Some(Response::ResponsePut(a)), Some(Response::ResponsePut(b))) => a.prev_kv == b.prev_kv,
-        (Some(Response::ResponseDeleteRange(a)), Some(Response::ResponseDeleteRange(b))) => {
-            (a.deleted, &a.prev_kvs) == (b.deleted, &b.prev_kvs)
-        }
-        (Some(Response::ResponseTxn(a)), Some(Response::ResponseTxn(b))) => same_txn(a, b),
-        (a, b) => a.is_none() && b.is_none(),
+/// The revision in the header of an answer.
+pub(super) fn revision(method: Method, response: Bytes) -> Result<i64, DecodeError> {
+    let header = match method {
+        Method::RangeStream => range(method, response)?.header,
+        // This message has only a header, so the other fields are skipped.
+        _ => pb::CompactionResponse::decode(response)?.header,
     };
-    a.succeeded == b.succeeded
-        && a.responses.len() == b.responses.len()
-        && a.responses.iter().zip(&b.responses).all(same_op)
+    Ok(header.map_or(0, |header| header.revision))
+}
+
+fn range(method: Method, response: Bytes) -> Result<pb::RangeResponse, DecodeError> {
+    match method {
+        Method::RangeStream => {
+            Ok(pb::RangeStreamResponse::decode(response)?.range_response.unwrap_or_default())
+        }
+        _ => pb::RangeResponse::decode(response),
+    }
+}
+
+fn without_header(response: &[u8]) -> Result<&[u8], DecodeError> {
+    let Some((&HEADER_TAG, mut rest)) = response.split_first() else { return Ok(response) };
+    let length = prost::decode_length_delimiter(&mut rest)?;
+    Ok(rest.get(length..).unwrap_or_default())
+}
+
+fn remove_headers(txn: &mut pb::TxnResponse) {
+    txn.header = None;
+    for response in txn.responses.iter_mut().filter_map(|op| op.response.as_mut()) {
+        match response {
+            Response::ResponseRange(range) => range.header = None,
+            Response::ResponsePut(put) => put.header = None,
+            Response::ResponseDeleteRange(delete) => delete.header = None,
+            Response::ResponseTxn(inner) => remove_headers(inner),
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use metastore_proto::mvccpb::KeyValue;
 
     use super::*;
 
-    fn header(revision: i64) -> Option<pb::ResponseHeader> {
-        Some(pb::ResponseHeader { revision, member_id: 5, ..pb::ResponseHeader::default() })
+    fn header(member_id: u64) -> Option<pb::ResponseHeader> {
+        Some(pb::ResponseHeader { member_id, ..pb::ResponseHeader::default() })
     }
 
-    fn call(method: Method, request: Vec<u8>, response: Vec<u8>) -> Call {
-        let (request, response) = (request.into(), response.into());
-        Call::of(Exchange { method, request, response, latency: Duration::ZERO }).expect("messages")
-    }
-
-    #[test]
-    fn a_read_is_repeated_at_the_revision_of_its_answer() {
-        let request = pb::RangeRequest { key: "a".into(), ..Default::default() };
-        let response = pb::RangeResponse { header: header(7), count: 1, ..Default::default() };
-        let read = call(Method::Range, request.encode_to_vec(), response.encode_to_vec());
-        let Call::Read { request, .. } = read else { panic!("not a read") };
-        assert_eq!(request.revision, 7);
-        assert!(same_read(&response, &pb::RangeResponse { header: header(9), ..response.clone() }));
-        assert!(!same_read(&response, &pb::RangeResponse { count: 2, ..response.clone() }));
-    }
-
-    #[test]
-    fn a_write_is_repeated_if_it_has_changed_something() {
-        let request = pb::DeleteRangeRequest { key: "a".into(), ..Default::default() };
-        let request = request.encode_to_vec();
-        let response = |deleted| pb::DeleteRangeResponse { deleted, ..Default::default() };
-        let delete =
-            |deleted| call(Method::DeleteRange, request.clone(), response(deleted).encode_to_vec());
-        assert_eq!(delete(0), Call::Other);
-        let Call::Write { response, .. } = delete(1) else { panic!("not a write") };
-        let Call::Write { response: other, .. } = delete(2) else { panic!("not a write") };
-        assert!(same_txn(&response, &response.clone()) && !same_txn(&response, &other));
-    }
-
-    #[test]
-    fn a_different_previous_value_is_found() {
-        let answer = |value: &'static str| {
-            let prev_kv = Some(KeyValue { value: value.into(), ..KeyValue::default() });
-            let put = pb::PutResponse { prev_kv, header: header(3) };
-            txn_of(Request::RequestPut(pb::PutRequest::default()), None, Response::ResponsePut(put))
-                .1
+    /// `response` gets the id of a member and a number for the content.
+    fn check<M: Message>(method: Method, response: impl Fn(u64, i64) -> M) {
+        let answer = |member, content| {
+            Answer::of(method, response(member, content).encode_to_vec().into()).expect("a message")
         };
-        assert!(same_txn(&answer("1"), &answer("1")));
-        assert!(!same_txn(&answer("1"), &answer("2")));
+        assert_eq!(answer(1, 5), answer(300, 5), "{method:?}");
+        assert_ne!(answer(1, 5), answer(1, 6), "{method:?}");
+    }
+
+    #[test]
+    fn answers_differ_by_their_content_and_not_by_their_member() {
+        let range = |member, count| pb::RangeResponse {
+            header: header(member),
+            count,
+            ..Default::default()
+        };
+        check(Method::Range, range);
+        check(Method::RangeStream, |member, count| pb::RangeStreamResponse {
+            range_response: Some(range(member, count)),
+        });
+        check(Method::Txn, |member, version| {
+            let prev_kv = Some(KeyValue { version, ..KeyValue::default() });
+            let put = Response::ResponsePut(pb::PutResponse { header: header(member), prev_kv });
+            let responses = vec![pb::ResponseOp { response: Some(put) }];
+            pb::TxnResponse { header: header(member), succeeded: true, responses }
+        });
+        check(Method::LeaseGrant, |member, ttl| pb::LeaseGrantResponse {
+            header: header(member),
+            ttl,
+            ..Default::default()
+        });
+        check(Method::LeaseTimeToLive, |member, granted_ttl| pb::LeaseTimeToLiveResponse {
+            ttl: member.cast_signed(),
+            granted_ttl,
+            ..Default::default()
+        });
     }
 }

@@ -1,271 +1,331 @@
 //! Lets the secondary answer what the primary has answered.
 //!
-//! The watch of the primary says which changes there are, in their order. A change that was observed as a request is executed
-//! as this request, so that its answer can be compared; others, such as the end of a lease, are repeated from their events.
-//! Several can be on their way at once.
-//! A read waits until the secondary has the revision at which the primary has answered.
+//! ```text
+//! changes     7 ── 8 ── 9 ─────────────── 10 ── 11      from the watch of the primary, several at once
+//! questions             └─ asked when the secondary has revision 9
+//! ```
+//!
+//! A change that was observed as a request is executed as this request, so that its answer can be compared. Others, such as the
+//! end of a lease, are repeated from their events. A change waits until the answers to all earlier requests are known, because
+//! a transaction that has changed nothing must be repeated before it.
 
-use std::collections::hash_map::Entry;
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::pin::pin;
-use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use metastore_client::{Client, Error, Event, Rpc};
+use metastore_client::{Client, Event, LeaseId};
 use metastore_proto::etcdserverpb as pb;
-use metastore_proto::etcdserverpb::kv_client::KvClient;
+use prost::Message as _;
 use tokio::signal;
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{Interval, MissedTickBehavior, interval_at};
 
-use super::answers::{Call, revision, same_read, same_txn};
-use super::relay::Part;
-use super::report::Report;
-use super::tap::Tap;
-use crate::cluster::send;
+use super::answers::Answer;
+use super::method::Method;
+use super::question::{COMPACTED, Call, FUTURE_REVISION, Question, Write};
+use super::report::{Report, print};
+use super::secondary::{ask, refusal};
+use super::traffic::Traffic;
 use crate::command::migrate::{Changes, Target, request_of, revision_of};
 use crate::failure::Failure;
-use crate::output::Text;
+use crate::output::quoted;
 
 /// The time between two lines of the report.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long a change waits for the request that has caused it.
-const REQUEST_WAIT: Duration = Duration::from_millis(100);
+/// The interval in which the secondary gets its requests. Together they need fewer wake-ups and syncs, which would take
+/// processor and disk from the clients.
+const OBSERVE_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The interval in which copies are observed. To wake this thread for each of them would cost clients time.
-const OBSERVE_INTERVAL: Duration = Duration::from_millis(10);
+/// Questions that the secondary answers at the same time.
+const QUESTIONS_AT_ONCE: usize = 32;
 
-/// Copies that are observed before the changes are looked at again.
-const PARTS_AT_ONCE: usize = 10_000;
-
-/// Reads that the secondary answers at the same time.
-const READS_AT_ONCE: usize = 32;
-
-/// Reads, and writes, that wait for their revision. Those that come when there are more are not compared.
+/// Questions, and writes, that wait for their revision. Those that come when there are more are left out.
 const CALLS_WAITING_MAX: usize = 10_000;
+
+/// Refusals that mean that only one cluster has a lease.
+const OTHER_LEASES: [&str; 2] =
+    ["etcdserver: requested lease not found", "etcdserver: lease already exists"];
 
 pub(super) struct Observer {
     primary: Client,
     secondary: Target,
-    parts: Receiver<Part>,
-    /// Whether there were no other copies when the last ones were observed.
-    has_all_parts: bool,
+    /// The revision of the last compaction of the secondary.
+    compacted: i64,
+    traffic: Traffic,
     watched: Changes,
-    /// The connections of clients; `None` for one that cannot be observed.
-    taps: HashMap<u64, Option<Tap>>,
-    /// Changes that the secondary does not have, with the times of their arrival.
-    changes: VecDeque<(Instant, Vec<Event>)>,
-    /// Requests by the revisions of their changes.
-    writes: BTreeMap<i64, (pb::TxnRequest, pb::TxnResponse)>,
-    reads: VecDeque<(pb::RangeRequest, pb::RangeResponse)>,
-    /// The last revision of the primary that was observed.
-    newest: i64,
+    /// Changes that the secondary does not have.
+    changes: VecDeque<Change>,
+    /// By the revisions of their changes.
+    writes: BTreeMap<i64, Write>,
+    questions: BTreeMap<Position, Question>,
+    questions_count: u64,
+    /// The revisions with a question that precedes the next change.
+    barriers: BTreeSet<i64>,
+    /// The newest revision in an answer to a client.
+    answered: i64,
     report: Report,
 }
 
-/// A change that the secondary has to execute.
 struct Change {
     events: Vec<Event>,
-    /// The request that has caused it, if it came through the relay, and its answer.
-    write: Option<(pb::TxnRequest, pb::TxnResponse)>,
+    arrived: Instant,
+}
+
+/// The order in which questions are asked.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Position {
+    revision: i64,
+    index: u64,
 }
 
 impl Observer {
     pub(super) async fn new(
         primary: Client,
         secondary: Target,
-        parts: Receiver<Part>,
+        traffic: Traffic,
     ) -> Result<Observer, Failure> {
         let watched = Changes::after(&primary, secondary.revision()).await?;
+        let compacted = secondary.client().maintenance().hash_kv(0).await?.compact_revision;
         Ok(Observer {
             primary,
             secondary,
-            parts,
-            has_all_parts: true,
+            compacted,
+            traffic,
             watched,
-            taps: HashMap::new(),
             changes: VecDeque::new(),
             writes: BTreeMap::new(),
-            reads: VecDeque::new(),
-            newest: 0,
+            questions: BTreeMap::new(),
+            questions_count: 0,
+            barriers: BTreeSet::new(),
+            answered: 0,
             report: Report::default(),
         })
     }
 
     /// Compares until it is interrupted.
-    pub(super) async fn run(mut self) -> Result<(), Failure> {
-        let mut lines = interval(REPORT_INTERVAL);
-        lines.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut observations = interval(OBSERVE_INTERVAL);
-        observations.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    pub(super) async fn run(mut self, check_interval: Duration) -> Result<(), Failure> {
+        let (mut lines, mut observations) = (every(REPORT_INTERVAL), every(OBSERVE_INTERVAL));
+        let mut checks = every(check_interval.max(OBSERVE_INTERVAL));
         let mut interrupted = pin!(signal::ctrl_c());
+        self.print()?;
         loop {
             tokio::select! {
-                _ = observations.tick() => self.observe_all().await,
                 events = self.watched.next() => {
-                    let (now, events) = (Instant::now(), events?);
-                    self.newest = self.newest.max(events.last().map_or(0, |last| last.kv.mod_revision));
+                    let (arrived, events) = (Instant::now(), events?);
                     let changes = events.chunk_by(|a, b| a.kv.mod_revision == b.kv.mod_revision);
-                    self.changes.extend(changes.map(|change| (now, change.to_vec())));
+                    self.changes.extend(changes.map(|events| Change { events: events.to_vec(), arrived }));
+                }
+                _ = observations.tick() => {
+                    let complete_until = self.observe()?;
+                    self.ask_questions().await?;
+                    while self.repeat_changes(complete_until).await? {
+                        self.ask_questions().await?;
+                    }
+                }
+                _ = checks.tick() => {
+                    // The next check may succeed, for example after a compaction of the primary has overtaken the secondary.
+                    if let Err(failure) = self.check().await {
+                        print(format_args!("the hashes were not compared: {}", failure.message()))?;
+                    }
+                    checks.reset();
                 }
                 _ = lines.tick() => self.print()?,
                 _ = &mut interrupted => return self.print(),
             }
-            self.repeat_changes().await?;
-            self.repeat_reads().await;
         }
     }
 
     fn print(&mut self) -> Result<(), Failure> {
-        let mut text = Text::default();
-        let behind = (self.newest - self.secondary.revision()).max(0);
-        text.line(format_args!("{}; {behind} changes behind", self.report));
+        let watched = self.changes.back().map_or(0, |change| revision_of(&change.events));
+        let behind = (self.answered.max(watched) - self.secondary.revision()).max(0);
+        print(format_args!("{}; {behind} changes behind", self.report))?;
         self.report.begin_line();
-        text.print()
+        Ok(())
     }
 
-    /// Observes the copies that wait.
-    async fn observe_all(&mut self) {
-        self.has_all_parts = false;
-        for _ in 0..PARTS_AT_ONCE {
-            let Ok(part) = self.parts.try_recv() else {
-                self.has_all_parts = true;
-                return;
-            };
-            self.observe(part).await;
+    /// Gives the secondary the leases and the compaction of the primary, and compares all their data.
+    async fn check(&mut self) -> Result<(), Failure> {
+        self.secondary.match_leases(&self.primary).await?;
+        let (client, revision) = (self.secondary.client(), self.secondary.revision());
+        let expected = self.primary.maintenance().hash_kv(revision).await?;
+        if expected.compact_revision > self.compacted {
+            client.compact(expected.compact_revision).await?;
+            self.compacted = expected.compact_revision;
         }
+        if client.maintenance().hash_kv(revision).await? == expected {
+            return print(format_args!("equal hashes at revision {revision}"));
+        }
+        self.report.different += 1;
+        print(format_args!("different hashes at revision {revision}"))
     }
 
-    async fn observe(&mut self, part: Part) {
-        if part.bytes.is_empty() {
-            self.taps.remove(&part.connection);
-            return;
-        }
-        let tap = match self.taps.entry(part.connection) {
-            Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(new) => new.insert(Tap::open().await.ok()),
-        };
-        let Some(readable) = tap else { return };
-        let Ok(exchanges) = readable.push(part.side, part.bytes.clone(), part.at).await else {
-            *tap = None;
-            return;
-        };
-        for exchange in exchanges {
-            self.report.primary.add(exchange.latency);
+    /// Takes the calls that have passed the relay. Returns the time before which all answers are known.
+    fn observe(&mut self) -> Result<Instant, Failure> {
+        let observed = self.traffic.observe();
+        observed.found.latencies.into_iter().for_each(|latency| self.report.primary.add(latency));
+        self.report.left_out += observed.found.unreadable_count;
+        for exchange in observed.found.exchanges {
             match Call::of(exchange) {
-                Ok(Call::Write { request, response }) if self.writes.len() < CALLS_WAITING_MAX => {
-                    let revision = revision(response.header.as_ref());
-                    self.newest = self.newest.max(revision);
-                    self.writes.insert(revision, (request, response));
+                Ok(Call::Write(write)) if self.writes.len() < CALLS_WAITING_MAX => {
+                    self.answered = self.answered.max(write.revision);
+                    self.writes.insert(write.revision, write);
                 }
-                Ok(Call::Read { request, response }) if self.reads.len() < CALLS_WAITING_MAX => {
-                    self.newest = self.newest.max(revision(response.header.as_ref()));
-                    self.reads.push_back((request, response));
+                Ok(Call::Question(question)) if self.questions.len() < CALLS_WAITING_MAX => {
+                    self.add_question(question);
                 }
                 _ => self.report.left_out += 1,
             }
         }
-    }
-
-    async fn repeat_changes(&mut self) -> Result<(), Failure> {
-        loop {
-            let ready = self.take_ready();
-            if ready.is_empty() {
-                break;
-            }
-            let events: Vec<Event> =
-                ready.iter().flat_map(|change| change.events.clone()).collect();
-            let requests = ready.iter().map(|change| match &change.write {
-                Some((request, _)) => request.clone(),
-                None => request_of(&change.events),
-            });
-            let requests = requests.collect();
-            let answers = self.secondary.execute(&self.primary, &events, requests).await?;
-            for (change, answer) in ready.iter().zip(answers) {
-                let Some((_, expected)) = &change.write else { continue };
-                if answer.is_out_of_order() {
-                    self.report.left_out += 1;
-                    continue;
-                }
-                self.report.secondary.add(answer.latency);
-                let is_same = answer.response.as_ref().is_ok_and(|found| same_txn(found, expected));
-                let refusal = answer.response.err().map(|error| error.to_string());
-                let key =
-                    change.events.first().map_or(String::new(), |event| event.kv.key_str().into());
-                let what = format!("the change of {key}");
-                self.count(is_same, &what, revision_of(&change.events), refusal)?;
-            }
-            // Repeats only what was not executed.
-            self.secondary.replay(&self.primary, &events).await?;
+        if observed.dropped_count > 0 {
+            let count = observed.dropped_count;
+            print(format_args!("the comparison is too slow: {count} connections are left out"))?;
         }
-        // Those that are left have a revision that came without them.
-        let late = self.writes.split_off(&(self.secondary.revision() + 1));
-        self.report.left_out += self.writes.len() as u64;
-        self.writes = late;
-        Ok(())
+        Ok(observed.complete_until)
     }
 
-    /// The next changes whose requests are known, or will not come any more.
-    fn take_ready(&mut self) -> Vec<Change> {
-        let mut ready = Vec::new();
-        while ready.len() < self.secondary.in_flight_max()
-            && let Some((arrived, events)) = self.changes.front_mut()
-        {
-            let write = self.writes.remove(&revision_of(events));
-            if write.is_none() && (arrived.elapsed() < REQUEST_WAIT || !self.has_all_parts) {
-                break;
-            }
-            ready.push(Change { events: std::mem::take(events), write });
+    fn add_question(&mut self, question: Question) {
+        self.answered = self.answered.max(question.revision);
+        // The others keep the order of their answers.
+        let revision =
+            if question.needs_own_revision() { question.revision } else { self.answered };
+        if question.precedes_next_change() {
+            self.barriers.insert(revision);
+        }
+        self.questions_count += 1;
+        self.questions.insert(Position { revision, index: self.questions_count }, question);
+    }
+
+    /// Executes some changes, up to the next barrier. Returns whether there were any.
+    async fn repeat_changes(&mut self, complete_until: Instant) -> Result<bool, Failure> {
+        let next = self.secondary.revision() + 1;
+        while self.changes.front().is_some_and(|change| revision_of(&change.events) < next) {
             self.changes.pop_front();
         }
-        ready
+        let waiting = self.writes.split_off(&next);
+        self.report.left_out += std::mem::replace(&mut self.writes, waiting).len() as u64;
+        self.barriers = self.barriers.split_off(&next);
+        let last = self.barriers.first().copied().unwrap_or(i64::MAX);
+        let is_ready = |change: &&Change| {
+            change.arrived < complete_until && revision_of(&change.events) <= last
+        };
+        let ready = self.changes.iter().take(self.secondary.in_flight_max()).take_while(is_ready);
+        let ready: Vec<Vec<Event>> = ready.map(|change| change.events.clone()).collect();
+        let requests = ready.iter().map(|events| match self.writes.get(&revision_of(events)) {
+            Some(write) => write.request.clone(),
+            None => request_of(events),
+        });
+        let (events, requests) = (ready.concat(), requests.collect());
+        let answers = self.secondary.execute(&self.primary, &events, requests).await?;
+        for (index, (events, answer)) in ready.iter().zip(answers).enumerate() {
+            let is_out_of_order = answer.is_out_of_order();
+            if is_out_of_order && index > 0 {
+                // It has overtaken the one before it, and is sent again with the next ones.
+                break;
+            }
+            let is_executed = answer.response.is_ok();
+            if !is_out_of_order && let Some(write) = self.writes.remove(&revision_of(events)) {
+                self.report.secondary.add(answer.latency);
+                let found = answer.response.map_or_else(|error| refusal(&error), Answer::of_txn);
+                let what = || format!("the change of {}", quoted(&events[0].kv.key));
+                self.report.compare(&write.expected, &found, write.revision, what)?;
+            }
+            if !is_executed {
+                self.secondary.replay(&self.primary, events).await?;
+                break;
+            }
+        }
+        Ok(!ready.is_empty())
     }
 
-    async fn repeat_reads(&mut self) {
-        let known = self.secondary.revision();
-        while self.reads.front().is_some_and(|(_, read)| revision(read.header.as_ref()) <= known) {
-            let count = self.reads.len().min(READS_AT_ONCE);
-            let reads: Vec<_> = self.reads.drain(..count).collect();
-            let (now, later): (Vec<_>, Vec<_>) =
-                reads.into_iter().partition(|(_, read)| revision(read.header.as_ref()) <= known);
-            later.into_iter().rev().for_each(|read| self.reads.push_front(read));
-            let client = self.secondary.client();
-            let ask = |request: pb::RangeRequest| async move {
+    /// Asks all questions whose revision the secondary has.
+    async fn ask_questions(&mut self) -> Result<(), Failure> {
+        loop {
+            let questions = self.take_questions();
+            if questions.is_empty() {
+                return Ok(());
+            }
+            let secondary = &self.secondary;
+            let answers = join_all(questions.iter().map(|question| async move {
                 let asked = Instant::now();
-                let rpc = Rpc::repeatable("Range");
-                let answer: Result<pb::RangeResponse, Error> =
-                    client.call(rpc, request, send!(KvClient.range)).await;
-                (answer, asked.elapsed())
-            };
-            let answers = join_all(now.iter().map(|(request, _)| ask(request.clone()))).await;
-            for ((request, expected), (found, latency)) in now.iter().zip(answers) {
-                self.report.secondary.add(latency);
-                let is_same = found.as_ref().is_ok_and(|found| same_read(found, expected));
-                let key = String::from_utf8_lossy(&request.key);
-                let refusal = found.err().map(|error| error.to_string());
-                // The reader of the lines may have gone: the next report ends the command.
-                let _ =
-                    self.count(is_same, &format!("the read of {key}"), request.revision, refusal);
+                (ask(secondary, question).await, asked.elapsed())
+            }));
+            for (question, (found, latency)) in questions.iter().zip(answers.await) {
+                self.take_answer(question, &found?, latency)?;
             }
         }
     }
 
-    fn count(
+    /// The next questions that can be asked at the same time.
+    fn take_questions(&mut self) -> Vec<Question> {
+        let mut taken: Vec<Question> = Vec::new();
+        while taken.len() < QUESTIONS_AT_ONCE
+            && let Some(next) = self.questions.first_entry()
+            && next.key().revision <= self.secondary.revision()
+            && taken.first().is_none_or(|first| first.is_independent_of(next.get()))
+        {
+            let question = next.remove();
+            match self.is_comparable(&question) {
+                true => taken.push(question),
+                false => self.report.left_out += 1,
+            }
+        }
+        taken
+    }
+
+    /// Whether the secondary has the same revisions that the primary had, as far as the question depends on them.
+    fn is_comparable(&self, question: &Question) -> bool {
+        let newest = self.secondary.revision();
+        let Some(revision) = question.history_revision else {
+            return !question.needs_own_revision() || question.revision == newest;
+        };
+        match &question.expected {
+            Answer::Refused(message) if message == FUTURE_REVISION => revision > newest,
+            Answer::Refused(message) if message == COMPACTED => revision < self.compacted,
+            _ => revision >= self.compacted,
+        }
+    }
+
+    fn take_answer(
         &mut self,
-        is_same: bool,
-        what: &str,
-        revision: i64,
-        refusal: Option<String>,
+        question: &Question,
+        found: &Answer,
+        latency: Duration,
     ) -> Result<(), Failure> {
-        self.report.compared += 1;
-        if is_same {
+        let request = question.request.clone();
+        match (question.method, found) {
+            (Method::Compact, Answer::Content(_)) => {
+                let compaction = pb::CompactionRequest::decode(request);
+                self.compacted = compaction.map_or(self.compacted, |request| request.revision);
+            }
+            (Method::LeaseRevoke, Answer::Content(_)) => {
+                if let Ok(revoke) = pb::LeaseRevokeRequest::decode(request) {
+                    self.secondary.forget_lease(LeaseId(revoke.id));
+                }
+            }
+            _ => {}
+        }
+        // Leases that did not pass the relay, and those that `check` has copied or removed, exist at other times.
+        let has_other_leases = match found {
+            Answer::Refused(message) => OTHER_LEASES.contains(&message.as_str()),
+            found => *found == Answer::NoLease,
+        };
+        if has_other_leases && question.method != Method::Txn {
+            self.report.left_out += 1;
             return Ok(());
         }
-        self.report.different += 1;
-        let refusal = refusal.map_or(String::new(), |refusal| format!(": {refusal}"));
-        let mut text = Text::default();
-        text.line(format_args!("different answers to {what} at revision {revision}{refusal}"));
-        text.print()
+        if !question.method.is_stream() {
+            self.report.secondary.add(latency);
+        }
+        let revision =
+            if question.revision > 0 { question.revision } else { self.secondary.revision() };
+        self.report.compare(&question.expected, found, revision, || question.description())
     }
+}
+
+/// Its first tick is after one period.
+fn every(period: Duration) -> Interval {
+    let mut interval = interval_at(tokio::time::Instant::now() + period, period);
+    interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    interval
 }

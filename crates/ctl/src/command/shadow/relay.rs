@@ -7,9 +7,10 @@ use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, split};
 use tokio::net::{TcpListener, TcpStream};
+
+use super::tls::{Connector, Sockets};
 
 /// Memory for the bytes that are read. Several small messages share it, as long as there are copies of them.
 const BUFFER_BYTES: usize = 64 << 10;
@@ -29,77 +30,83 @@ pub(super) enum Side {
     Primary,
 }
 
-/// A copy of bytes on a connection.
+/// What has happened on a connection.
 #[derive(Debug)]
 pub(super) struct Part {
     pub(super) connection: u64,
-    pub(super) side: Side,
-    /// Empty if nothing follows.
-    pub(super) bytes: Bytes,
+    pub(super) content: Content,
     pub(super) at: Instant,
-    queue: Arc<AtomicUsize>,
+    /// The bytes of all parts that exist.
+    waiting_bytes: Arc<AtomicUsize>,
+}
+
+#[derive(Debug)]
+pub(super) enum Content {
+    Bytes(Side, Bytes),
+    Closed,
+    /// Too many copies wait. The connection continues without them.
+    Dropped,
 }
 
 impl Drop for Part {
     fn drop(&mut self) {
-        self.queue.fetch_sub(self.bytes.len(), Ordering::Relaxed);
+        if let Content::Bytes(_, bytes) = &self.content {
+            self.waiting_bytes.fetch_sub(bytes.len(), Ordering::Relaxed);
+        }
     }
 }
 
 /// The copies of one connection.
-#[derive(Clone)]
 struct Copies {
     connection: u64,
     sender: Sender<Part>,
-    queue: Arc<AtomicUsize>,
-    is_observed: Arc<AtomicBool>,
+    waiting_bytes: Arc<AtomicUsize>,
+    is_observed: AtomicBool,
 }
 
 impl Copies {
-    fn push(&self, side: Side, bytes: Bytes) {
+    fn push(&self, side: Side, bytes: &Bytes) {
         if !self.is_observed.load(Ordering::Relaxed) {
             return;
         }
-        let waiting = self.queue.fetch_add(bytes.len(), Ordering::Relaxed);
-        let (connection, at, queue) = (self.connection, Instant::now(), Arc::clone(&self.queue));
-        let is_last = bytes.is_empty() || waiting > COPIES_BYTES_MAX;
-        let mut part = Part { connection, side, bytes, at, queue };
-        if is_last {
+        if self.waiting_bytes.load(Ordering::Relaxed) > COPIES_BYTES_MAX {
             self.is_observed.store(false, Ordering::Relaxed);
-            part.queue.fetch_sub(part.bytes.len(), Ordering::Relaxed);
-            part.bytes = Bytes::new();
+            return self.send(Content::Dropped);
         }
-        // An error means that the command has ended.
-        let _ = self.sender.send(part);
+        self.waiting_bytes.fetch_add(bytes.len(), Ordering::Relaxed);
+        self.send(Content::Bytes(side, bytes.clone()));
+    }
+
+    fn send(&self, content: Content) {
+        let (connection, waiting_bytes) = (self.connection, Arc::clone(&self.waiting_bytes));
+        // An error means that the comparison has ended.
+        let _ = self.sender.send(Part { connection, content, at: Instant::now(), waiting_bytes });
     }
 }
 
 /// Serves clients until the command ends.
-pub(super) async fn serve(listener: &TcpListener, primary: &str, copies: &Sender<Part>) {
-    let queue = Arc::new(AtomicUsize::new(0));
+pub(super) async fn serve(listener: &TcpListener, connector: Connector, copies: &Sender<Part>) {
+    let (connector, waiting_bytes) = (Arc::new(connector), Arc::new(AtomicUsize::new(0)));
     for connection in 0.. {
         let Ok((client, _)) = listener.accept().await else {
             tokio::time::sleep(ACCEPT_PAUSE).await;
             continue;
         };
-        let (sender, queue) = (copies.clone(), Arc::clone(&queue));
-        let is_observed = Arc::new(AtomicBool::new(true));
-        let copies = Copies { connection, sender, queue, is_observed };
-        let primary = primary.to_owned();
+        let (sender, waiting_bytes) = (copies.clone(), Arc::clone(&waiting_bytes));
+        let copies = Copies { connection, sender, waiting_bytes, is_observed: true.into() };
+        let connector = Arc::clone(&connector);
         tokio::spawn(async move {
             // The client sees a closed connection, as without the relay.
-            let _ = relay(client, &primary, &copies).await;
-            copies.push(Side::Client, Bytes::new());
+            let _ = relay(client, &connector, &copies).await;
+            copies.send(Content::Closed);
         });
     }
 }
 
-async fn relay(client: TcpStream, primary: &str, copies: &Copies) -> io::Result<()> {
-    let primary = TcpStream::connect(primary).await?;
-    client.set_nodelay(true)?;
-    primary.set_nodelay(true)?;
-    let (client_reader, client_writer) = client.into_split();
-    let (primary_reader, primary_writer) = primary.into_split();
+async fn relay(client: TcpStream, connector: &Connector, copies: &Copies) -> io::Result<()> {
+    let Sockets { client, primary } = connector.connect(client).await?;
+    let (client_reader, client_writer) = split(client);
+    let (primary_reader, primary_writer) = split(primary);
     tokio::try_join!(
         pass(client_reader, primary_writer, Side::Client, copies),
         pass(primary_reader, client_writer, Side::Primary, copies),
@@ -108,8 +115,8 @@ async fn relay(client: TcpStream, primary: &str, copies: &Copies) -> io::Result<
 }
 
 async fn pass(
-    mut from: OwnedReadHalf,
-    mut to: OwnedWriteHalf,
+    mut from: impl AsyncRead + Unpin,
+    mut to: impl AsyncWrite + Unpin,
     side: Side,
     copies: &Copies,
 ) -> io::Result<()> {
@@ -122,8 +129,9 @@ async fn pass(
             return to.shutdown().await;
         }
         let bytes = buffer.split().freeze();
+        // First the copy, so that the observer knows a request before it sees its effects. It wakes no thread.
+        copies.push(side, &bytes);
         to.write_all(&bytes).await?;
-        // Without a pause after the last byte: the answer cannot be copied before its request.
-        copies.push(side, bytes);
+        to.flush().await?;
     }
 }

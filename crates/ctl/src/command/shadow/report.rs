@@ -1,12 +1,16 @@
-//! Counts comparisons and measures latencies.
+//! Prints differences, counts comparisons and measures latencies.
 
 use std::fmt::{self, Display};
 use std::time::Duration;
 
+use super::answers::Answer;
+use crate::failure::Failure;
+use crate::output::Text;
+
 /// Since the start, except for the latencies.
 #[derive(Debug, Default)]
 pub(super) struct Report {
-    pub(super) compared: u64,
+    compared: u64,
     pub(super) different: u64,
     /// Calls that cannot be repeated, and those that came too fast.
     pub(super) left_out: u64,
@@ -33,6 +37,27 @@ impl Latencies {
 }
 
 impl Report {
+    /// Counts an answer, and prints a line if the secondary has another one.
+    pub(super) fn compare(
+        &mut self,
+        expected: &Answer,
+        found: &Answer,
+        revision: i64,
+        what: impl FnOnce() -> String,
+    ) -> Result<(), Failure> {
+        self.compared += 1;
+        if found == expected {
+            return Ok(());
+        }
+        self.different += 1;
+        let refusal = |name, answer: &Answer| match answer {
+            Answer::Refused(message) => format!("; {name}: {message}"),
+            _ => String::new(),
+        };
+        let refusals = refusal("primary", expected) + &refusal("secondary", found);
+        print(format_args!("different answers to {} at revision {revision}{refusals}", what()))
+    }
+
     /// Forgets the latencies.
     pub(super) fn begin_line(&mut self) {
         self.primary.0.clear();
@@ -50,6 +75,12 @@ impl Display for Report {
         }
         Ok(())
     }
+}
+
+pub(super) fn print(line: impl Display) -> Result<(), Failure> {
+    let mut text = Text::default();
+    text.line(line);
+    text.print()
 }
 
 #[test]

@@ -1,0 +1,187 @@
+//! TLS on both sides of the relay. The relay ends the TLS of its clients, because the comparison needs their plain bytes.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::Args;
+use rustls::crypto::{CryptoProvider, ring};
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::server::WebPkiClientVerifier;
+use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+use crate::cluster::Context;
+use crate::failure::Failure;
+
+/// A client that needs longer for its handshake is disconnected.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
+
+// No documentation: it would replace that of the command.
+#[derive(Args, Debug)]
+pub(super) struct Certificates {
+    /// The certificate that clients see. With it, they need TLS.
+    #[arg(long, value_name = "FILE", requires = "listen_key")]
+    listen_cert: Option<PathBuf>,
+    /// The private key of `--listen-cert`.
+    #[arg(long, value_name = "FILE", requires = "listen_cert")]
+    listen_key: Option<PathBuf>,
+    /// Accept only clients with a certificate of these authorities.
+    #[arg(long, value_name = "FILE", requires = "listen_cert")]
+    listen_cacert: Option<PathBuf>,
+    /// The certificate that the primary sees instead of those of the clients. All clients get its permissions.
+    #[arg(long, value_name = "FILE", requires_all = ["relay_key", "listen_cacert"])]
+    relay_cert: Option<PathBuf>,
+    /// The private key of `--relay-cert`.
+    #[arg(long, value_name = "FILE", requires = "relay_cert")]
+    relay_key: Option<PathBuf>,
+}
+
+/// A connection with or without TLS.
+pub(super) trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
+
+/// Both connections for one client.
+pub(super) struct Sockets {
+    pub(super) client: Box<dyn Socket>,
+    pub(super) primary: Box<dyn Socket>,
+}
+
+/// Connects clients with the primary.
+pub(super) struct Connector {
+    /// Of the primary, without a scheme.
+    address: String,
+    acceptor: Option<TlsAcceptor>,
+    primary_tls: Option<PrimaryTls>,
+}
+
+struct PrimaryTls {
+    config: ClientConfig,
+    name: ServerName<'static>,
+}
+
+impl Connector {
+    pub(super) fn new(
+        context: &Context,
+        primary: &str,
+        certificates: &Certificates,
+    ) -> Result<Connector, Failure> {
+        let address = primary.trim_start_matches("http://").trim_start_matches("https://");
+        let address = address.trim_end_matches('/').to_owned();
+        let Some((host, _)) = address.rsplit_once(':').filter(|_| !address.contains('/')) else {
+            return Err(Failure::arguments(format!("--primary needs host:port, not {primary}")));
+        };
+        let acceptor = certificates.acceptor()?;
+        let mut primary_tls = None;
+        if context.has_tls(primary)? {
+            if acceptor.is_none() {
+                let failure = Failure::arguments("the primary has TLS, so clients need it as well");
+                return Err(failure.advise("Add --listen-cert and --listen-key."));
+            }
+            let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
+            let name = name.map_err(|error| Failure::arguments(format!("--primary: {error}")))?;
+            primary_tls = Some(PrimaryTls { config: certificates.client_config(context)?, name });
+        }
+        Ok(Connector { address, acceptor, primary_tls })
+    }
+
+    /// Opens a connection to the primary, with the protocol that the client has chosen.
+    pub(super) async fn connect(&self, client: TcpStream) -> io::Result<Sockets> {
+        client.set_nodelay(true)?;
+        let mut protocol = None;
+        let client: Box<dyn Socket> = match &self.acceptor {
+            Some(acceptor) => {
+                let client = timeout(HANDSHAKE_TIMEOUT, acceptor.accept(client)).await??;
+                protocol = client.get_ref().1.alpn_protocol().map(<[u8]>::to_vec);
+                Box::new(client)
+            }
+            None => Box::new(client),
+        };
+        let primary = TcpStream::connect(&self.address).await?;
+        primary.set_nodelay(true)?;
+        let Some(PrimaryTls { config, name }) = &self.primary_tls else {
+            return Ok(Sockets { client, primary: Box::new(primary) });
+        };
+        let mut config = config.clone();
+        config.alpn_protocols.extend(protocol);
+        let handshake = TlsConnector::from(Arc::new(config)).connect(name.clone(), primary);
+        Ok(Sockets { client, primary: Box::new(timeout(HANDSHAKE_TIMEOUT, handshake).await??) })
+    }
+}
+
+impl Certificates {
+    fn acceptor(&self) -> Result<Option<TlsAcceptor>, Failure> {
+        let (Some(certificate), Some(key)) = (&self.listen_cert, &self.listen_key) else {
+            return Ok(None);
+        };
+        let verifier = match &self.listen_cacert {
+            Some(path) => WebPkiClientVerifier::builder_with_provider(
+                Arc::new(read_authorities(path)?),
+                provider(),
+            )
+            .build()
+            .map_err(|error| invalid(path, &error))?,
+            None => WebPkiClientVerifier::no_client_auth(),
+        };
+        let mut config = ServerConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()
+            .expect("ring has all versions of TLS")
+            .with_client_cert_verifier(verifier)
+            .with_single_cert(read_certificates(certificate)?, read_key(key)?)
+            .map_err(|error| invalid(key, &error))?;
+        config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+        Ok(Some(TlsAcceptor::from(Arc::new(config))))
+    }
+
+    /// It never contains `--cert`: that certificate has the permissions of the comparison, which reads all keys.
+    fn client_config(&self, context: &Context) -> Result<ClientConfig, Failure> {
+        let Some(authorities) = &context.options.cacert else {
+            return Err(Failure::arguments("a primary with TLS needs --cacert"));
+        };
+        let builder = ClientConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()
+            .expect("ring has all versions of TLS")
+            .with_root_certificates(read_authorities(authorities.as_ref())?);
+        let (Some(certificate), Some(key)) = (&self.relay_cert, &self.relay_key) else {
+            return Ok(builder.with_no_client_auth());
+        };
+        let config = builder.with_client_auth_cert(read_certificates(certificate)?, read_key(key)?);
+        config.map_err(|error| invalid(key, &error))
+    }
+}
+
+#[expect(deprecated, reason = "the provider with post-quantum algorithms needs a C library")]
+fn provider() -> Arc<CryptoProvider> {
+    Arc::new(ring::default_provider())
+}
+
+fn read_authorities(path: &Path) -> Result<RootCertStore, Failure> {
+    let mut authorities = RootCertStore::empty();
+    for certificate in read_certificates(path)? {
+        authorities.add(certificate).map_err(|error| invalid(path, &error))?;
+    }
+    Ok(authorities)
+}
+
+fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Failure> {
+    let read = CertificateDer::pem_file_iter(path).and_then(Iterator::collect);
+    let certificates: Vec<_> = read.map_err(|error| invalid(path, &error))?;
+    if certificates.is_empty() {
+        return Err(invalid(path, &"it contains no certificate"));
+    }
+    Ok(certificates)
+}
+
+fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, Failure> {
+    PrivateKeyDer::from_pem_file(path).map_err(|error| invalid(path, &error))
+}
+
+fn invalid(path: &Path, why: &dyn std::fmt::Display) -> Failure {
+    Failure::arguments(format!("read {}: {why}", path.display()))
+}
