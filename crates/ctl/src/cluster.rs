@@ -83,7 +83,7 @@ impl Context {
     /// Whether a connection to this endpoint uses TLS.
     pub(crate) fn has_tls(&self, endpoint: &str) -> Result<bool, Failure> {
         let endpoint = endpoint.trim().to_owned();
-        Ok(endpoint.starts_with("https://") || self.tls_files().read(&[endpoint])?.is_some())
+        Ok(needs_tls(&endpoint) || self.tls_files().read(&[endpoint])?.is_some())
     }
 
     fn tls_files(&self) -> TlsFiles<'_> {
@@ -164,7 +164,7 @@ impl TlsFiles<'_> {
     pub(crate) fn read(self, endpoints: &[String]) -> Result<Option<Tls>, Failure> {
         let is_plain = endpoints.iter().all(|endpoint| endpoint.trim().starts_with("http://"));
         let files = [self.authority, self.certificate, self.key];
-        let is_secure = endpoints.iter().any(|endpoint| endpoint.trim().starts_with("https://"));
+        let is_secure = endpoints.iter().any(|endpoint| needs_tls(endpoint));
         let needs_no_file = self.is_required || self.accepts_any && is_secure;
         if is_plain || !needs_no_file && files.iter().all(Option::is_none) {
             return Ok(None);
@@ -189,6 +189,10 @@ impl TlsFiles<'_> {
         }
         Ok(Some(tls))
     }
+}
+
+fn needs_tls(endpoint: &str) -> bool {
+    ["https://", "unixs:"].iter().any(|scheme| endpoint.trim().starts_with(scheme))
 }
 
 /// The name and the password of a user. Asks for the password if there is none.
@@ -230,7 +234,7 @@ impl Cluster {
         let bytes = answer.encoded_len();
         if bytes > self.answer_bytes_max {
             let limit = self.answer_bytes_max;
-            let what = format!("received message larger than max ({bytes} vs. {limit})");
+            let what = format!("grpc: received message larger than max ({bytes} vs. {limit})");
             return Err(Failure::request_limit(&what)
                 .advise("`--max-recv-bytes` raises the limit of this client."));
         }

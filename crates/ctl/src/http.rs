@@ -9,7 +9,8 @@ use http_body_util::{BodyExt as _, Empty};
 use hyper::body::{Body, Bytes};
 use hyper_util::rt::TokioIo;
 use metastore_client::Rpc;
-use tokio::net::TcpStream;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;
 use tonic::codegen::{Service as _, http};
 use tonic::transport::Channel;
@@ -76,15 +77,30 @@ async fn request(context: &Context, endpoint: &str, page: Page<'_>) -> Result<St
 }
 
 async fn fetch_plain(endpoint: &str, page: Page<'_>) -> Result<String, Failure> {
-    let failed = |error: &dyn std::error::Error| Failure::new(Exit::Error, error.to_string());
+    if let Some(path) = endpoint.trim().strip_prefix("unix:") {
+        let socket = UnixStream::connect(path.strip_prefix("//").unwrap_or(path)).await;
+        return fetch_from(socket.map_err(|error| failed(&error))?, "localhost", page).await;
+    }
     let address = endpoint.trim().trim_start_matches("http://").trim_end_matches('/');
     let socket = TcpStream::connect(address).await.map_err(|error| failed(&error))?;
+    fetch_from(socket, address, page).await
+}
+
+fn failed(error: &dyn std::error::Error) -> Failure {
+    Failure::new(Exit::Error, error.to_string())
+}
+
+async fn fetch_from(
+    socket: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    host: &str,
+    page: Page<'_>,
+) -> Result<String, Failure> {
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(socket))
         .await
         .map_err(|error| failed(&error))?;
     // Its errors are those of the request.
     tokio::spawn(connection);
-    let request = page.request().header(http::header::HOST, address);
+    let request = page.request().header(http::header::HOST, host);
     let request = request.body(Empty::<Bytes>::new()).map_err(|error| failed(&error))?;
     let response = sender.send_request(request).await.map_err(|error| failed(&error))?;
     text(response).await.map_err(|why| Failure::new(Exit::Error, why))

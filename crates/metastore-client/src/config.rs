@@ -33,7 +33,8 @@ pub struct Config {
 }
 
 impl Config {
-    /// The addresses of one or more members: `host:port`, `http://host:port` or `https://host:port`.
+    /// The addresses of one or more members: `host:port`, `http://host:port` or `https://host:port`. A socket
+    /// file is `unix://path`, or `unixs://path` with TLS.
     ///
     /// ```
     /// # use metastore_client::Config;

@@ -16,6 +16,7 @@ mod login;
 mod pause;
 mod requests;
 mod rpc;
+mod socket_file;
 mod task;
 
 use std::sync::{Arc, Mutex, PoisonError};

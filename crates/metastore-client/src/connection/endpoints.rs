@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::watch;
 use tonic::transport::Channel;
 
+use super::socket_file::SocketFile;
 use crate::config::Config;
 use crate::error::{Error, Source};
 use crate::limits::{
@@ -122,9 +123,11 @@ impl Endpoint {
             source,
         };
         let scheme = if config.tls.is_some() { "https" } else { "http" };
-        let url = match address.contains("://") {
-            true => address.to_owned(),
-            false => format!("{scheme}://{address}"),
+        let socket_file = SocketFile::of(address);
+        let url = match &socket_file {
+            Some(file) => file.url(config.tls.is_some()),
+            None if address.contains("://") => address.to_owned(),
+            None => format!("{scheme}://{address}"),
         };
         if config.tls.is_some() && !url.starts_with("https://") {
             return Err(invalid("it does not use TLS, but there are certificates".into()));
@@ -146,7 +149,11 @@ impl Endpoint {
                 source: error.into(),
             })?;
         }
-        Ok(Endpoint { address: address.to_owned(), channel: endpoint.connect_lazy() })
+        let channel = match socket_file {
+            Some(file) => endpoint.connect_with_connector_lazy(file),
+            None => endpoint.connect_lazy(),
+        };
+        Ok(Endpoint { address: address.to_owned(), channel })
     }
 }
 
