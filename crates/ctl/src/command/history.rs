@@ -91,6 +91,9 @@ pub(crate) struct Restore {
     /// The revision, such as `history` prints it.
     #[arg(long, value_parser = integer)]
     rev: i64,
+    /// Change nothing, and print the value that the key would get.
+    #[arg(long)]
+    dry_run: bool,
 }
 
 impl Restore {
@@ -110,6 +113,11 @@ impl Restore {
         let mut text = Text::default();
         if current == Some(&old.value) {
             text.line(format_args!("{name} has the value of revision {revision}"));
+            return text.print();
+        }
+        if self.dry_run {
+            let now = current.map_or_else(|| "no value".to_owned(), |value| quoted(value));
+            text.line(format_args!("{name} has {now}, and would get {}", quoted(&old.value)));
             return text.print();
         }
         // A change in the meantime must not be lost. The lease stays as it is.

@@ -4,7 +4,9 @@ use std::time::Instant;
 
 use child::finished::run;
 use child::{PATIENCE, Running};
+use compat::process::Server;
 
+use crate::binaries;
 use crate::member::Member;
 
 pub(crate) fn next(running: &Running) -> String {
@@ -20,6 +22,8 @@ fn an_old_value_is_found_and_restored() {
         let history = "2  PUT \"1\"\n3  PUT \"2\"\n4  DELETE\n5  PUT \"3\"\n";
         assert_eq!(member.run("history a"), history);
         assert_eq!(member.run("history none"), "");
+        let dry_run = member.run("restore a --rev 3 --dry-run");
+        assert_eq!(dry_run, "a has \"3\", and would get \"2\"\n");
         assert_eq!(member.run("restore a --rev 3"), "a has the value of revision 3 again\n");
         assert_eq!(member.run("get a"), "a\n2\n");
         assert_eq!(member.run("restore a --rev 3"), "a has the value of revision 3\n");
@@ -145,4 +149,23 @@ fn a_watch_misses_nothing_if_its_connection_breaks_before_the_first_event() {
     member.run("put a 2");
     watch.resume().expect("it runs");
     assert_eq!(event(), ["PUT", "a", "2"]);
+}
+
+#[test]
+fn a_socket_file_is_an_endpoint() {
+    let Some(binary) = binaries::metastore() else { return };
+    let server = Server::start(&binary, &["--listen-client-urls=unix://a.sock".to_owned()]);
+    let server = server.expect("a member");
+    let ask = |endpoint: &str, line: &str| {
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_metastorectl"));
+        command.env_clear().current_dir(server.folder()).arg("--command-timeout=30s");
+        let finished = run(command.args(["--endpoints", endpoint]).args(line.split(' ')), b"");
+        let finished = finished.expect("it starts");
+        String::from_utf8_lossy(&[finished.stdout, finished.stderr].concat()).into_owned()
+    };
+    assert_eq!(ask("unix:a.sock", "put a 1"), "OK\n");
+    let absolute = format!("unix://{}/a.sock", server.folder().display());
+    assert_eq!(ask(&absolute, "get a"), "a\n1\n");
+    let report = ask("unix://a.sock", "diagnose");
+    assert!(report.contains("\netcd_server_has_leader 1\n"), "{report}");
 }
