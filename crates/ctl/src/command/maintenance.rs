@@ -12,6 +12,7 @@ use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 
 use super::endpoint::{endpoints, member_status};
 use super::member::parse_id;
+use super::migrate::FOLLOWING;
 use crate::cluster::{Cluster, Context, send};
 use crate::duration;
 use crate::failure::Failure;
@@ -46,6 +47,9 @@ impl Alarm {
         let mut answer = alarms(&cluster).await?;
         if let Alarm::Disarm { .. } = self {
             let active = std::mem::take(&mut answer).alarms;
+            if let Some(danger) = active.iter().find_map(danger_of_disarming) {
+                context.confirm(danger)?;
+            }
             for alarm in active {
                 let action = AlarmAction::Deactivate;
                 let disarmed = request_alarm(&cluster, action, &alarm).await?;
@@ -54,6 +58,17 @@ impl Alarm {
         }
         print_alarms(output, &answer)
     }
+}
+
+/// What cannot be undone after the end of this alarm.
+fn danger_of_disarming(alarm: &pb::AlarmMember) -> Option<&'static str> {
+    if alarm.alarm == FOLLOWING {
+        return Some("This lets a copy take writes, so that it never follows its source again");
+    }
+    // A cut-over raises it for no certain member.
+    (alarm.alarm() == pb::AlarmType::Corrupt && alarm.member_id == 0).then_some(
+        "This lets the source of a migration take writes, which the new cluster does not get",
+    )
 }
 
 /// The alarms of all members.
@@ -76,21 +91,29 @@ fn print_alarms(output: Output, answer: &pb::AlarmResponse) -> Result<(), Failur
     match output.format {
         Format::Simple => {
             for alarm in &answer.alarms {
-                let kind = alarm.alarm().as_str_name();
-                text.line(format_args!("memberID:{} alarm:{kind}", alarm.member_id));
+                match alarm.member_id {
+                    0 => text.line(format_args!("alarm:{}", kind(alarm))),
+                    member => text.line(format_args!("memberID:{member} alarm:{}", kind(alarm))),
+                }
             }
         }
         Format::Fields => {
             text.header(answer.header.as_ref(), output.hex);
             for alarm in &answer.alarms {
                 text.field("MemberID", id(alarm.member_id, output.hex));
-                text.field("AlarmType", alarm.alarm().as_str_name());
+                text.field("AlarmType", kind(alarm));
                 text.line("");
             }
         }
         _ => return output.message("etcdserverpb.AlarmResponse", answer),
     }
     text.print()
+}
+
+/// The name of an alarm, or its number if etcd does not have it.
+fn kind(alarm: &pb::AlarmMember) -> String {
+    let known = pb::AlarmType::try_from(alarm.alarm);
+    known.map_or_else(|_| alarm.alarm.to_string(), |kind| kind.as_str_name().to_owned())
 }
 
 /// Gives the unused space of the members in `--endpoints` back to the disk.

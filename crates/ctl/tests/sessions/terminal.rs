@@ -1,5 +1,9 @@
 //! What only people on a terminal see: questions, colours, and tables that replace each other.
 
+use child::finished::run;
+use compat::process::End;
+
+use crate::binaries;
 use crate::member::Member;
 
 #[test]
@@ -31,6 +35,28 @@ fn people_are_asked_before_something_is_lost() {
         assert!(text.starts_with("1\r\n"), "{text}");
         assert_eq!(member.run("get --prefix a/ --keys-only"), "");
     }
+}
+
+#[test]
+fn people_are_asked_before_a_copy_stops_following() {
+    let Some(metastore) = binaries::metastore() else { return };
+    let mut member = Member::each().next().expect("a member of MetaStore");
+    let folder = member.server.folder().to_owned();
+    member.run(&format!("snapshot save {}/source.db", folder.display()));
+    member.server.stop(End::Killed).expect("it stops");
+    std::fs::remove_dir_all(folder.join("data")).expect("it has data");
+    let mut import = std::process::Command::new(metastore);
+    import.args(["import", "--from-snapshot=source.db", "--follow", "--data-dir=data"]);
+    assert_eq!(run(import.current_dir(folder), b"").expect("it starts").code, Some(0));
+    member.server.restart(End::Killed).expect("it starts again");
+
+    let text = member.run_on_terminal("alarm disarm", "n\n");
+    assert!(text.contains("never follows") && text.contains("nothing was changed"), "{text}");
+    assert_eq!(member.run("alarm list"), "alarm:1000\n");
+    member.run_on_terminal("alarm disarm", "y\n");
+    assert_eq!(member.run("put a 1"), "OK\n");
+    let text = member.run_on_terminal("alarm disarm", "");
+    assert!(!text.contains("Go on?"), "{text}");
 }
 
 #[test]

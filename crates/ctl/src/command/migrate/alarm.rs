@@ -8,7 +8,7 @@ use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use crate::cluster::send;
 
 /// MetaStore takes only the changes of another cluster. etcd does not have this alarm.
-pub(super) const FOLLOWING: i32 = 1000;
+pub(in crate::command) const FOLLOWING: i32 = 1000;
 
 /// Raises or clears an alarm of no certain member.
 pub(super) async fn set_alarm(
