@@ -2,11 +2,13 @@
 //!
 //! One thread sends all requests. For more than some ten thousand in a second, start several programs.
 
+mod workload;
+
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use clap::{Args, ValueEnum};
-use metastore_client::{Client, Compare, Error, KeyRange, Put, Txn, Watcher};
+use clap::Args;
 
 use super::check::{Cleanup, add_errors, clients, refuse_keys};
 use super::load::{Answers, send_all};
@@ -14,9 +16,10 @@ use crate::cluster::{Cluster, Context};
 use crate::duration;
 use crate::failure::Failure;
 use crate::output::Text;
+use workload::{Data, Sender, Workload};
 
 /// Sends requests for a while, and prints how many were answered and how fast.
-#[derive(Args, Clone, Debug)]
+#[derive(Args, Debug)]
 pub(crate) struct Bench {
     workload: Workload,
     /// Clients with a connection each, which send one request after the other.
@@ -25,58 +28,24 @@ pub(crate) struct Bench {
     /// The time in which requests are sent.
     #[arg(long, value_parser = duration::parse, default_value = "10s")]
     time: Duration,
-    /// The number of different keys.
-    #[arg(long, default_value = "1000", value_parser = clap::value_parser!(u32).range(1..))]
-    keys: u32,
-    /// The size of a value.
-    #[arg(long, default_value = "256")]
-    value_bytes: usize,
-    /// The prefix of the keys, which are deleted in the end.
-    #[arg(long, default_value = "/metastorectl-bench/")]
-    prefix: String,
+    /// Requests per second of all clients together, instead of as many as possible. If all clients are busy when a request
+    /// is due, its latency contains the wait.
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
+    rate: Option<u32>,
+    #[command(flatten)]
+    data: Data,
     #[command(flatten)]
     cleanup: Cleanup,
-}
-
-#[derive(Clone, Copy, Debug, ValueEnum)]
-enum Workload {
-    /// Writes keys.
-    Put,
-    /// Reads keys.
-    Get,
-    /// Reads ranges of up to 100 keys.
-    List,
-    /// Writes keys in transactions, which compare them first.
-    Txn,
-    /// Writes keys, and waits until a watch has returned the change.
-    Watch,
-}
-
-/// The keys of a range.
-const LIST_KEYS: u32 = 100;
-
-/// A key that only one client writes.
-struct Watched {
-    key: String,
-    watcher: Watcher,
-}
-
-impl Watched {
-    async fn open(client: &Client, prefix: &str) -> Result<Watched, Error> {
-        let key = format!("{prefix}watched/{:016x}", fastrand::u64(..));
-        let watcher = client.watch(key.as_str()).await?;
-        Ok(Watched { key, watcher })
-    }
 }
 
 impl Bench {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
         context.output()?;
         let cluster = context.connect().await?;
-        refuse_keys(context, &cluster, &self.prefix).await?;
+        refuse_keys(context, &cluster, &self.data.prefix).await?;
         let measured = self.measure(context, &cluster).await;
         // The keys must not stay, whatever has failed.
-        self.cleanup.run(context, &cluster, &self.prefix).await?;
+        self.cleanup.run(context, &cluster, &self.data.prefix).await?;
         let (mut answers, elapsed) = measured?;
         answers.times.sort_unstable();
         let mut text = Text::default();
@@ -101,58 +70,61 @@ impl Bench {
         cluster: &Cluster,
     ) -> Result<(Answers, Duration), Failure> {
         let clients = clients(context, cluster, self.clients.max(1)).await?;
-        if let Workload::Get | Workload::List | Workload::Txn = self.workload {
-            for index in 0..self.keys {
-                cluster.client.put(self.key(index), vec![0; self.value_bytes]).await?;
-            }
-        }
-        let (plan, started) = (Arc::new(self.clone()), Instant::now());
+        self.data.load(&cluster.client, self.workload).await?;
+        let (started, time, rate) = (Instant::now(), self.time, self.rate);
+        let schedule = Arc::new(Schedule { started, time, rate, requests_count: 0.into() });
         let send = |client| {
-            let plan = Arc::clone(&plan);
-            async move { plan.send(client, started).await }
+            let mut sender = Sender::new(client, self.workload, self.data.clone(), time);
+            let schedule = Arc::clone(&schedule);
+            async move {
+                let mut answers = Answers::default();
+                while let Some(due) = schedule.next().await {
+                    answers.add_since(due, sender.send()).await;
+                }
+                answers.errors.extend(sender.finish().await.err().map(|error| error.to_string()));
+                answers
+            }
         };
         let answers = send_all(clients, send).await?;
-        Ok((answers, started.elapsed()))
+        // At a fixed rate, the last request is due before the end.
+        Ok((answers, started.elapsed().max(time)))
     }
+}
 
-    async fn send(&self, client: Client, started: Instant) -> Answers {
-        let mut answers = Answers::default();
-        let mut watcher = None;
-        while started.elapsed() < self.time {
-            answers.add(self.send_one(&client, &mut watcher)).await;
+/// When the requests of all clients are due.
+struct Schedule {
+    started: Instant,
+    time: Duration,
+    /// Requests per second.
+    rate: Option<u32>,
+    requests_count: AtomicU64,
+}
+
+impl Schedule {
+    /// Waits until the next request is due, and returns when its latency begins. `None` at the end of the run.
+    async fn next(&self) -> Option<Instant> {
+        let (elapsed, index) =
+            (self.started.elapsed(), self.requests_count.fetch_add(1, Ordering::Relaxed));
+        let due = self.rate.map_or(elapsed, |rate| Duration::from_secs(index) / rate);
+        // Even the shortest run has a request.
+        if index > 0 && due.max(elapsed) >= self.time {
+            return None;
         }
-        answers
-    }
-
-    async fn send_one(&self, client: &Client, watcher: &mut Option<Watched>) -> Result<(), Error> {
-        let index = fastrand::u32(..self.keys);
-        let (key, value) = (self.key(index), vec![0; self.value_bytes]);
-        match self.workload {
-            Workload::Put => client.put(key, value).await.map(drop),
-            Workload::Get => client.get(key).await.map(drop),
-            Workload::List => {
-                let end = self.key(index.saturating_add(LIST_KEYS));
-                client.get(KeyRange::between(key, end)).await.map(drop)
-            }
-            Workload::Txn => {
-                let exists = Compare::version(key.as_str()).is_greater_than(0);
-                client.txn(Txn::new().when(exists).then(Put::new(key, value))).await.map(drop)
-            }
-            Workload::Watch => {
-                let watched = match watcher {
-                    Some(watched) => watched,
-                    none => none.insert(Watched::open(client, &self.prefix).await?),
-                };
-                let revision = client.put(watched.key.as_str(), value).await?.revision;
-                while watched.watcher.revision() < revision {
-                    watched.watcher.next().await?;
-                }
-                Ok(())
-            }
+        if due <= elapsed {
+            return Some(self.started + due);
         }
+        tokio::time::sleep(due - elapsed).await;
+        // Timers are late by a millisecond or more, which is not the latency of the cluster.
+        Some(Instant::now())
     }
+}
 
-    fn key(&self, index: u32) -> String {
-        format!("{}{index:010}", self.prefix)
-    }
+#[tokio::test]
+async fn a_late_request_keeps_the_time_at_which_it_was_due() {
+    let started = Instant::now().checked_sub(Duration::from_secs(1)).expect("an earlier time");
+    let time = Duration::from_secs(3600);
+    let schedule = Schedule { started, time, rate: Some(10), requests_count: 5.into() };
+    assert_eq!(schedule.next().await, Some(started + Duration::from_millis(500)));
+    schedule.requests_count.store(36_000, Ordering::Relaxed);
+    assert_eq!(schedule.next().await, None);
 }

@@ -17,7 +17,15 @@ pub(super) struct Answers {
 impl Answers {
     /// Waits for the answer to a request, and notes it.
     pub(super) async fn add<T>(&mut self, request: impl Future<Output = Result<T, Error>>) {
-        let sent = Instant::now();
+        self.add_since(Instant::now(), request).await;
+    }
+
+    /// The same for a request whose latency has begun earlier.
+    pub(super) async fn add_since<T>(
+        &mut self,
+        sent: Instant,
+        request: impl Future<Output = Result<T, Error>>,
+    ) {
         match request.await {
             Ok(_) => self.times.push(sent.elapsed()),
             Err(error) => self.errors.push(error.to_string()),

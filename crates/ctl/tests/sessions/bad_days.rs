@@ -150,10 +150,28 @@ fn a_secured_member_answers_its_users() {
 #[test]
 fn requests_are_measured() {
     for member in Member::each() {
-        for workload in ["put", "get", "list", "txn", "watch"] {
-            let text = member.run(&format!("bench {workload} --time 100ms --keys 5 --clients 2"));
-            assert!(text.contains(" requests/s\n 50 % within "), "{text}");
+        for workload in [
+            "put",
+            "put --rate 100",
+            "batch",
+            "get",
+            "list",
+            "list-all",
+            "list-paged",
+            "list-streamed",
+            "count",
+            "txn",
+            "watch",
+            "new-watcher",
+            "keep-alive",
+            "snapshot",
+            "hash",
+        ] {
+            let text = member.run(&format!("bench {workload} --time 50ms --keys 5 --clients 2"));
+            assert!(text.contains(" requests/s\n 50 % within "), "{workload}: {text}");
+            assert!(!text.contains("FAIL"), "{workload}: {text}");
         }
+        assert_eq!(member.run("lease list"), "found 0 leases\n");
         assert_eq!(member.run("get --prefix  --keys-only"), "");
     }
 }
