@@ -6,11 +6,40 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::time::Duration;
 
+use clap::builder::BoolishValueParser;
 use clap::{ArgAction, Args, CommandFactory as _, Parser};
 
 use crate::command::Command;
 use crate::duration;
 pub(crate) use refusal::refusal;
+
+/// The commands of etcdctl. Under its name, an abbreviation means one of these if it can.
+const ETCDCTL_COMMANDS: [&str; 24] = [
+    "alarm",
+    "auth",
+    "check",
+    "compaction",
+    "completion",
+    "defrag",
+    "del",
+    "downgrade",
+    "elect",
+    "endpoint",
+    "get",
+    "lease",
+    "lock",
+    "make-mirror",
+    "member",
+    "move-leader",
+    "options",
+    "put",
+    "role",
+    "snapshot",
+    "txn",
+    "user",
+    "version",
+    "watch",
+];
 
 /// Reads and writes keys, and looks after a cluster of MetaStore or etcd.
 #[derive(Debug, Parser)]
@@ -80,6 +109,7 @@ pub(crate) struct Options {
     /// With `=false`, addresses without a scheme mean TLS.
     #[arg(long, global = true, hide_short_help = true, action = ArgAction::Set, default_value = "true")]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(value_parser = BoolishValueParser::new(), hide_possible_values = true)]
     pub(crate) insecure_transport: bool,
     /// Accept any certificate of a member. For tests only: anybody could pretend to be one.
     #[arg(long, global = true, hide_short_help = true)]
@@ -93,7 +123,7 @@ pub(crate) struct Options {
     /// With `=false`, members without TLS in these records are ignored.
     #[arg(long, global = true, hide_short_help = true, action = ArgAction::Set)]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    #[arg(default_value = "true")]
+    #[arg(default_value = "true", value_parser = BoolishValueParser::new(), hide_possible_values = true)]
     pub(crate) insecure_discovery: bool,
     /// The time limit of a request.
     #[arg(long, global = true, value_parser = duration::parse, default_value = "5s", hide_short_help = true)]
@@ -137,7 +167,16 @@ pub(crate) fn program_name(arguments: &[OsString]) -> String {
 /// The definition, for this name of the program.
 pub(crate) fn definition(program: &str) -> clap::Command {
     let name = if program == "etcdctl" { "etcdctl" } else { "metastorectl" };
-    Cli::command().name(name).bin_name(program)
+    with_any_values(Cli::command().name(name).bin_name(program))
+}
+
+/// As in etcdctl, the word after a flag is its value even if it begins with a hyphen: `--rev -1`, `--password -x`.
+fn with_any_values(command: clap::Command) -> clap::Command {
+    let with_any_value = |argument: clap::Arg| match argument.get_long() {
+        Some(_) if takes_next_word(&argument) => argument.allow_hyphen_values(true),
+        _ => argument,
+    };
+    command.mut_args(with_any_value).mut_subcommands(with_any_values)
 }
 
 /// Brings arguments that etcdctl accepts into the form that the definition accepts: flags follow their command, and those without
@@ -172,8 +211,9 @@ fn command_first(definition: &clap::Command, arguments: &[OsString]) -> Vec<OsSt
         let Some(word) = rest.next() else { break };
         let text = word.to_string_lossy().into_owned();
         if !text.starts_with('-') {
-            words.push(word);
-            let Some(found) = subcommand(command, &text) else { break };
+            let found = subcommand(command, &text);
+            words.push(found.map_or(word, |found| found.get_name().into()));
+            let Some(found) = found else { break };
             command = found;
             continue;
         }
@@ -204,6 +244,12 @@ pub(crate) fn takes_next_word(flag: &clap::Arg) -> bool {
 
 /// The command with this name, which may be abbreviated.
 fn subcommand<'a>(command: &'a clap::Command, name: &str) -> Option<&'a clap::Command> {
+    let mut of_etcdctl = ETCDCTL_COMMANDS.iter().filter(|known| known.starts_with(name));
+    if let ("etcdctl", Some(only), None) =
+        (command.get_name(), of_etcdctl.next(), of_etcdctl.next())
+    {
+        return command.find_subcommand(only);
+    }
     let starts = |command: &&clap::Command| command.get_name().starts_with(name);
     let mut matching = command.get_subcommands().filter(starts);
     match (command.find_subcommand(name), matching.next(), matching.next()) {
@@ -276,7 +322,7 @@ fn flags_may_precede_their_command() {
             "x -w json --rev=5 endpoint --cluster hashkv",
             "x -w json endpoint --cluster hashkv --rev=5",
         ),
-        ("x -wjson --hex --limit 1 ge a --limit 2", "x -wjson --hex ge --limit 1 a --limit 2"),
+        ("x -wjson --hex --limit 1 ge a --limit 2", "x -wjson --hex get --limit 1 a --limit 2"),
         ("x --help", "x --help"),
         ("x", "x"),
     ] {
