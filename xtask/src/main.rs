@@ -14,7 +14,7 @@
 //! | `compat` | compares with etcd: `--requests N --seed S --engine E --scenarios` |
 //! | `compat-table` | updates the tables of `docs/compat.md` |
 //! | `api` | updates the calls in `docs/api.md` |
-//! | `conformance` | runs etcd's own end-to-end tests: `--engine E --etcd --etcdctl PATH NAME…` |
+//! | `conformance` | runs etcd's own end-to-end tests: `--engine E --etcd --own-etcdctl --etcdctl PATH NAME…` |
 //! | `components` | prints the list of the libraries in the programs; see `components.rs` |
 //!
 //! The Makefile builds and runs the server.

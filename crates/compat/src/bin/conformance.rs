@@ -20,6 +20,9 @@ struct Arguments {
     /// The client under test, instead of etcd's own.
     #[arg(long)]
     etcdctl: Option<PathBuf>,
+    /// Use the binary of `--subject` as etcdctl, also with `--etcd`.
+    #[arg(long, conflicts_with = "etcdctl")]
+    own_etcdctl: bool,
     /// Test etcd instead, which must pass all tests.
     #[arg(long)]
     etcd: bool,
@@ -36,6 +39,9 @@ fn main() -> Result<ExitCode> {
         suite.etcdctl = etcdctl.canonicalize().context("find the client")?;
     }
     let binary = arguments.subject.canonicalize().context("find the server")?;
+    if arguments.own_etcdctl {
+        suite.etcdctl.clone_from(&binary);
+    }
     let engine = arguments.engine.map(|engine| ("ETCD_ENGINE".to_owned(), engine));
     let mut subject = Subject { binary, environment: engine.into_iter().collect() };
     if arguments.etcd {

@@ -1,11 +1,12 @@
-//! Runs etcd's published tests of its commands with `metastorectl`. `cargo xtask conformance --etcdctl PATH` runs all of them.
+//! Runs etcd's published tests of its commands with `metastorectl`, against etcd and against MetaStore.
+//! `cargo xtask conformance --own-etcdctl` runs the whole suite.
 
-use compat::conformance::{Expected, Suite, Test, TestRun};
+use compat::conformance::{Subject, Suite, Test, TestRun};
 
 use crate::binaries;
 
 /// Tests of commands, with a single member. Others test the server.
-const NAMES: [&str; 14] = [
+const NAMES: [&str; 18] = [
     "TestKV",
     "TestTxn",
     "TestWatch/",
@@ -20,6 +21,10 @@ const NAMES: [&str; 14] = [
     "TestAlarm",
     "TestAuthEnable",
     "TestAuthJWTOnly",
+    "TestAuthStatus",
+    "TestDefragOnline",
+    "TestRoleGrantRevokePermission",
+    "TestRoleDelete",
 ];
 
 #[test]
@@ -31,12 +36,15 @@ fn commands_pass_the_tests_of_etcd() {
     suite.etcdctl = binaries::subject(&reference).etcdctl;
     let is_wanted = |test: &&Test| {
         let is_named = NAMES.iter().any(|name| test.name.starts_with(name));
-        is_named && test.expected == Expected::Pass && !test.name.ends_with("ClientTLS")
+        is_named && test.expected.is_pass() && !test.name.ends_with("ClientTLS")
     };
     let tests: Vec<&Test> = suite.tests.iter().filter(is_wanted).collect();
-    let mut failed = Vec::new();
-    let report = |run: TestRun| failed.extend((!run.has_passed).then(|| run.to_string()));
-    suite.run(&suite.etcd(), &tests, report).expect("the tests can be started");
-    assert!(tests.len() > 15, "{tests:?}");
-    assert!(failed.is_empty(), "{}", failed.join("\n"));
+    assert!(tests.len() > 20, "{tests:?}");
+    let metastore = binaries::metastore().map(|binary| Subject { binary, environment: Vec::new() });
+    for server in metastore.into_iter().chain([suite.etcd()]) {
+        let mut failed = Vec::new();
+        let report = |run: TestRun| failed.extend((!run.has_passed).then(|| run.to_string()));
+        suite.run(&server, &tests, report).expect("the tests can be started");
+        assert!(failed.is_empty(), "{}: {}", server.binary.display(), failed.join("\n"));
+    }
 }

@@ -95,9 +95,12 @@ fn shells_complete_with_the_script() {
             ("fish", &["--no-config", "-c", FISH]),
             ("zsh", &["-f", "-c", ZSH]),
         ];
+        // fish creates folders there.
+        let home = tempfile::tempdir().expect("make a folder");
+        let may_be_missing = std::env::var_os("METASTORE_REQUIRE_TOOLS").is_none();
         for (shell, arguments) in shells {
             let mut command = Command::new(shell);
-            command.args(arguments).env("program", program);
+            command.args(arguments).env("program", program).env("HOME", home.path());
             command.env("ETCDCTL_ENDPOINTS", member.server.address.to_string());
             match run(&mut command, b"") {
                 Ok(finished) => {
@@ -106,8 +109,7 @@ fn shells_complete_with_the_script() {
                     let folder = if shell == "zsh" { "app/a" } else { "app/a/" };
                     assert_eq!(text, format!("{folder}\napp/b\n"), "{shell}");
                 }
-                // Not every machine has the others.
-                Err(error) if shell != "bash" && error.kind() == ErrorKind::NotFound => {}
+                Err(error) if may_be_missing && error.kind() == ErrorKind::NotFound => {}
                 Err(error) => panic!("{shell}: {error}"),
             }
         }
