@@ -40,10 +40,6 @@
 # URLs to listen on for HTTP only. --listen-client-urls then serves gRPC only.
 #listen-client-http-urls: ""
 
-# Snapshot files of the memory engine to keep, at least 2. Each contains all data, so without this
-# flag it is 2. 0 means all.
-#max-snapshots: 2
-
 # Log files that a running member keeps even if it does not need them. Without this flag it is 1. 0
 # means all.
 #max-wals: 1

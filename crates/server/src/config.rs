@@ -278,8 +278,6 @@ pub struct LogFiles {
     pub segment_bytes: u64,
     /// A snapshot is due after so many bytes of log.
     pub snapshot_after_bytes: u64,
-    /// Snapshot files that are kept: the newest, and at least one to fall back to.
-    pub snapshots_kept: usize,
     /// Log that is kept although nobody needs it.
     pub kept_bytes: u64,
     /// Log that is kept for members that are behind.

@@ -63,8 +63,8 @@ pub const WATCH_QUEUE_BYTES_SHORT: usize = 64 << 10;
 /// fraction of a millisecond.
 pub const WATCH_EVENTS_BYTES_PRUNED: usize = 2 << 20;
 
-/// The fewest snapshot files that are kept: the newest, and one to fall back to.
-pub const SNAPSHOT_FILES_MIN: usize = 2;
+/// Snapshot files kept: the newest, and one to fall back to.
+pub const SNAPSHOT_FILES_KEPT: usize = 2;
 
 /// Deleted versions in the memory of RocksDB before it is flushed. Readers of the history skip each of them, which
 /// takes 10 ms for this many.

@@ -165,16 +165,15 @@ fn some_defaults_of_etcd_apply_only_if_they_are_given() {
         let batches =
             compaction_batches.map(|batches| (batches.versions, batches.pause.as_millis()));
         let silence = [raft.incoming_silence, raft.outgoing_silence].map(|time| time.as_secs());
-        (log.snapshots_kept, log.kept_bytes / log.segment_bytes, silence, batches)
+        (log.kept_bytes / log.segment_bytes, silence, batches)
     };
-    assert_eq!(values(""), (2, 1, [4, 4], None));
-    let given =
-        "--max-snapshots=5 --max-wals=5 --raft-read-timeout=5s --compaction-batch-limit=1000";
-    assert_eq!(values(given), (5, 5, [5, 4], Some((1000, 10))));
-    let low = "--max-snapshots=1 --raft-read-timeout=0s --raft-write-timeout=1m --compaction-batch-limit=0";
-    assert_eq!(values(low), (2, 1, [4, 60], None));
-    let all = values("--max-snapshots=0 --max-wals=0 --compaction-sleep-interval=1s");
-    assert_eq!(all, (usize::MAX, u64::MAX >> 24, [4, 4], Some((1000, 1000))));
+    assert_eq!(values(""), (1, [4, 4], None));
+    let given = "--max-wals=5 --raft-read-timeout=5s --compaction-batch-limit=1000";
+    assert_eq!(values(given), (5, [5, 4], Some((1000, 10))));
+    let low = "--raft-read-timeout=0s --raft-write-timeout=1m --compaction-batch-limit=0";
+    assert_eq!(values(low), (1, [4, 60], None));
+    let all = values("--max-wals=0 --compaction-sleep-interval=1s");
+    assert_eq!(all, (u64::MAX >> 24, [4, 4], Some((1000, 1000))));
 }
 
 #[test]
@@ -532,8 +531,12 @@ fn flags_set_the_timeouts_and_sizes_of_metastore() {
     assert_eq!(limits.memory_reserve_bytes.map(u64::from), Some(10));
     let queues = limits.watch_queues;
     assert_eq!((queues.total_bytes, queues.stream_bytes), (11_000_000, 120_000));
-    let (_, message) = refused("etcd --tls-handshake-timeout=0s", &[]);
-    assert!(message.contains("--tls-handshake-timeout must be above 0s"), "{message}");
+    for flag in
+        ["--tls-handshake-timeout=0s", "--tls-handshake-timeout=10ns", "--request-timeout=10ns"]
+    {
+        let (_, message) = refused(&format!("etcd {flag}"), &[]);
+        assert!(message.contains("-timeout must be at least 1ms"), "{message}");
+    }
 }
 
 #[test]

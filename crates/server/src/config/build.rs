@@ -21,8 +21,8 @@ use super::{
     WatchQueueLimits,
 };
 use crate::limits::{
-    COMPARISON_INTERVAL, PEER_SILENCE_MIN, PREFIXES_MAX, SNAPSHOT_FILES_MIN,
-    WATCH_EVENTS_BYTES_PRUNED, WATCH_QUEUE_BYTES_SHORT,
+    COMPARISON_INTERVAL, PEER_SILENCE_MIN, PREFIXES_MAX, WATCH_EVENTS_BYTES_PRUNED,
+    WATCH_QUEUE_BYTES_SHORT,
 };
 
 /// etcd's default.
@@ -239,7 +239,9 @@ fn raft_timing(settings: &Settings) -> Result<RaftTiming, InvalidConfig> {
     Ok(RaftTiming {
         heartbeat,
         election,
-        request: positive(settings, "request-timeout"),
+        request: positive(settings, "request-timeout")
+            .map(|_| nonzero(settings, "request-timeout"))
+            .transpose()?,
         incoming_silence: silence("raft-read-timeout"),
         outgoing_silence: silence("raft-write-timeout"),
     })
@@ -298,15 +300,14 @@ fn log_files(settings: &mut Settings) -> Result<LogFiles, InvalidConfig> {
         settings.note(Notice::NoSync);
     }
     let segment_bytes = bounded(settings, "log-segment-bytes", SEGMENT_BYTES)?;
-    let files_kept = |flag, least: usize| match count(settings, flag) {
-        _ if !settings.is_set(flag) => least,
-        0 => usize::MAX,
-        files => files.max(least),
+    let files_kept = match settings.uint("max-wals") {
+        _ if !settings.is_set("max-wals") => 1,
+        0 => u64::MAX,
+        files => files,
     };
     Ok(LogFiles {
         segment_bytes,
-        snapshots_kept: files_kept("max-snapshots", SNAPSHOT_FILES_MIN),
-        kept_bytes: segment_bytes.saturating_mul(files_kept("max-wals", 1) as u64),
+        kept_bytes: segment_bytes.saturating_mul(files_kept),
         snapshot_after_bytes: bounded(settings, "snapshot-log-bytes", SNAPSHOT_BYTES)?,
         follower_log_bytes_max: bounded(settings, "follower-log-bytes", FOLLOWER_LOG_BYTES)?,
         snapshot_rate: NonZeroU64::new(settings.uint("snapshot-bytes-per-second")),

@@ -169,7 +169,7 @@ pub enum InvalidConfig {
     LogRotationOutput,
     #[error("improperly formatted log rotation config")]
     LogRotation(#[source] serde_json::Error),
-    #[error("--{0} must be above 0s")]
+    #[error("--{0} must be at least 1ms; in a file, a number without a unit means nanoseconds")]
     NoTime(&'static str),
     #[error("--auth-token")]
     AuthToken(#[source] TokenSettingsError),

@@ -17,9 +17,9 @@ pub(super) fn positive(settings: &Settings, name: &str) -> Option<Duration> {
     Some(settings.duration(name).as_std()).filter(|duration| !duration.is_zero())
 }
 
-/// The value of a duration flag that must not be zero.
+/// The value of a duration flag that must be at least a millisecond.
 pub(super) fn nonzero(settings: &Settings, flag: &'static str) -> Result<Duration, InvalidConfig> {
-    positive(settings, flag).ok_or(InvalidConfig::NoTime(flag))
+    positive(settings, flag).filter(|time| time.as_millis() > 0).ok_or(InvalidConfig::NoTime(flag))
 }
 
 /// The value of a flag that counts things in memory.

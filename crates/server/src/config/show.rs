@@ -15,7 +15,7 @@ use super::file::NOT_IN_FILES;
 use super::flags::{Flag, FlagSupport, GROUPS};
 use super::settings::{Settings, Source};
 use super::value::{Kind, Value};
-use crate::limits::{COMPARISON_INTERVAL, SNAPSHOT_FILES_MIN};
+use crate::limits::COMPARISON_INTERVAL;
 
 impl Settings {
     /// The settings as a configuration file, each with its source.
@@ -75,7 +75,6 @@ impl Settings {
                 let nanos = i64::try_from(COMPARISON_INTERVAL.as_nanos());
                 Some(Value::Duration(GoDuration(nanos.expect("a minute"))))
             }
-            "max-snapshots" => Some(Value::Uint(SNAPSHOT_FILES_MIN as u64)),
             "max-wals" => Some(Value::Uint(1)),
             "compaction-batch-limit" => Some(Value::Int(0)),
             "compaction-sleep-interval" | "grpc-keepalive-min-time" => {

@@ -112,13 +112,8 @@ fn open_memory(config: &Config, data_dir: &DataDir) -> Result<OpenEngine> {
     let cluster = data_dir.stamp().cluster;
     let files = Arc::new(SnapshotFiles::of(data_dir)?);
     let Restored { engine, older, damaged } = restore_newest(&files, cluster)?;
-    let config::LogFiles { snapshot_after_bytes, snapshots_kept, .. } = config.log;
-    let save_method = Arc::new(SnapshotMethod::new(
-        Arc::clone(&files),
-        cluster,
-        snapshot_after_bytes,
-        snapshots_kept,
-    ));
+    let log_bytes_min = config.log.snapshot_after_bytes;
+    let save_method = Arc::new(SnapshotMethod::new(Arc::clone(&files), cluster, log_bytes_min));
     let damaged = damaged.into_iter();
     let damaged = damaged.map(|name| DamagedSnapshot { files: Arc::clone(&files), name }).collect();
     Ok(OpenEngine { engine, save_method, older, damaged })

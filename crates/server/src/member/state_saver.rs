@@ -28,7 +28,7 @@ use state::{ClusterId, LogIndex, State, Term};
 use storage::snapshots::{SnapshotFiles, SnapshotName};
 
 use crate::background;
-use crate::limits::FREE_SPACE_CHECK_BYTES;
+use crate::limits::{FREE_SPACE_CHECK_BYTES, SNAPSHOT_FILES_KEPT};
 use crate::member::messages::{ApplierMessage, CoreInput, CoreSender, SavedState};
 use crate::telemetry::metrics::METRICS;
 
@@ -238,7 +238,6 @@ pub struct SnapshotMethod {
     files: Arc<SnapshotFiles>,
     cluster: ClusterId,
     log_bytes_min: u64,
-    files_kept: usize,
 }
 
 impl SnapshotMethod {
@@ -247,9 +246,8 @@ impl SnapshotMethod {
         files: Arc<SnapshotFiles>,
         cluster: ClusterId,
         log_bytes_min: u64,
-        files_kept: usize,
     ) -> SnapshotMethod {
-        SnapshotMethod { files, cluster, log_bytes_min, files_kept }
+        SnapshotMethod { files, cluster, log_bytes_min }
     }
 }
 
@@ -272,7 +270,7 @@ impl SaveMethod for SnapshotMethod {
                 false => Ok(writer.next_chunk()?),
             }
         })?;
-        self.files.keep_newest(self.files_kept)?;
+        self.files.keep_newest(SNAPSHOT_FILES_KEPT)?;
         // Nobody has read the new file yet. If it turns out to be damaged, a start uses the one before it,
         // and needs the log from there on. Before the first snapshot that is the whole log.
         let older = self.files.list()?.into_iter().find(|name| name.index < index);
@@ -308,7 +306,7 @@ mod tests {
             let state = State::open(Box::new(MemoryEngine::new()), Quota(None)).expect("empty");
             let (core, reports) = channel();
             let files = Arc::new(SnapshotFiles::open(folder).expect("a folder"));
-            let method = SnapshotMethod::new(files, ClusterId(1), LOG_BYTES_MIN, 2);
+            let method = SnapshotMethod::new(files, ClusterId(1), LOG_BYTES_MIN);
             let state_saver = StateSaver::new(core, Arc::new(method), 0);
             World { state, state_saver, reports }
         }

@@ -12,37 +12,32 @@ use metastore_proto::metastore::v1::batch_client::BatchClient;
 use crate::http;
 use crate::member::{Member, await_ready, bare, binary, command, put};
 
-/// The files with this extension in a folder of the data directory, oldest first.
-fn files(member: &Member, folder: &str, extension: &str) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(member.data_dir().join(folder)).into_iter().flatten();
+/// The files of the log, oldest first.
+fn log_files(member: &Member) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(member.data_dir().join("log")).expect("a folder");
     let mut files: Vec<PathBuf> = entries.map(|entry| entry.expect("a file").path()).collect();
-    files.retain(|file| file.extension().is_some_and(|found| found == extension));
+    files.retain(|file| file.extension().is_some_and(|found| found == "wal"));
     files.sort();
     files
 }
 
 #[tokio::test]
-async fn old_snapshots_and_log_files_are_deleted_only_beyond_their_number() {
+async fn old_log_files_are_deleted_only_beyond_their_number() {
     let small =
         ["--log-segment-bytes=1048576", "--snapshot-log-bytes=1048576", "--unsafe-no-fsync"];
-    let member = Member::start(&[&small[..], &["--max-snapshots=4", "--max-wals=12"]].concat());
+    let member = Member::start(&[&small[..], &["--max-wals=12"]].concat());
     let (mut kv, value) = (member.kv().await, "x".repeat(200_000));
     let deadline = Instant::now() + PATIENCE;
-    // The newest log file may not exist yet when the oldest is deleted.
-    let mut kinds = vec![("snap", "snap", 4, None), ("log", "wal", 11, None)];
-    while !kinds.is_empty() {
-        assert!(Instant::now() < deadline, "nothing is deleted: {kinds:?}");
+    let first = log_files(&member).remove(0);
+    while first.exists() {
+        assert!(Instant::now() < deadline, "nothing is deleted");
         let header = kv.put(put("a", &value)).await.expect("put").into_inner().header;
         let revision = header.expect("a header").revision;
         kv.compact(pb::CompactionRequest { revision, physical: true }).await.expect("compact");
-        kinds.retain_mut(|(folder, extension, kept, first)| {
-            let files = files(&member, folder, extension);
-            let Some(oldest) = files.first() else { return true };
-            let has_first = first.get_or_insert_with(|| oldest.clone()) == oldest;
-            assert!(has_first || files.len() >= *kept, "{files:?}");
-            has_first
-        });
     }
+    // The newest file may not exist yet when the oldest is deleted.
+    let files = log_files(&member);
+    assert!(files.len() >= 11, "{files:?}");
 }
 
 /// Writes 600 versions that a compaction removes, and returns the request for it.
@@ -135,4 +130,13 @@ fn a_command_for_the_key_has_a_limited_time() {
     });
     let error = started.expect_err("it has no key").to_string();
     assert!(error.contains("the command takes longer than 50ms"), "{error}");
+}
+
+#[tokio::test]
+async fn a_physical_compaction_with_pauses_may_take_longer_than_a_request() {
+    let pauses = ["--compaction-batch-limit=128", "--compaction-sleep-interval=2s"];
+    let others = ["--request-timeout=4s", "--unsafe-no-fsync"];
+    let member = Member::start(&[pauses, others].concat());
+    let compaction = supersede_versions(member.channel().await).await;
+    member.kv().await.compact(compaction).await.expect("it waits for the last batch");
 }

@@ -40,7 +40,7 @@ const MEMBER: &[Flag] = &[
     works("listen-peer-urls", Urls, "http://localhost:2380", "URLs to listen on for other members."),
     works("listen-client-urls", Urls, "http://localhost:2379", "URLs to listen on for clients: gRPC, and HTTP unless --listen-client-http-urls is set."),
     works("listen-client-http-urls", Urls, "", "URLs to listen on for HTTP only. --listen-client-urls then serves gRPC only."),
-    works("max-snapshots", Uint, "5", "Snapshot files of the memory engine to keep, at least 2. Each contains all data, so without this flag it is 2. 0 means all."),
+    met("max-snapshots", Uint, "5", "Not used: old snapshots are always deleted. Each contains all data, and a start can use only the newest two."),
     works("max-wals", Uint, "5", "Log files that a running member keeps even if it does not need them. Without this flag it is 1. 0 means all."),
     works("memory-mlock", Bool, "false", "Keep the memory of the process from being swapped out. Needs CAP_IPC_LOCK or no limit on locked memory. Freed memory then stays with the process."),
     reloaded("quota-backend-bytes", Int, "0", "Size of the data above which writes are refused (alarm NOSPACE). 0 means 2 GiB, a negative value no limit."),
