@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! metastore snapshot status  FILE                     what is in it
-//! metastore hashkv           FILE                     the hash of `etcdctl endpoint hashkv`
+//! metastore hashkv           FILE                     the hash of `metastorectl endpoint hashkv`
 //! metastore snapshot restore FILE --data-dir DIR …    the first data directory of a member of a new cluster
 //! metastore snapshot list    STORE                    the scheduled backups in a directory or bucket
 //! metastore snapshot restore STORE --revision N …     the same from them, at any revision
@@ -111,7 +111,7 @@ Usage:
 
   metastore hashkv FILE
     Print the hash of the keys in a snapshot, its revision, and the last compaction in it.
-    A member with the same data has the same hash: see `etcdctl endpoint hashkv`.
+    A member with the same data has the same hash: see `metastorectl endpoint hashkv`.
       --rev                       Hash the history up to this revision
       -w, --write-out simple|json|table|fields
 
@@ -149,7 +149,7 @@ Flags of restore and import:
   --skip-hash-check               Accept a file without its SHA-256, or with a wrong one
   --bump-revision                 Revisions to leave out after the newest one, with --mark-compacted
   --mark-compacted                Compact everything before the new revision
-  --follow                        Refuse changes until `metastore migrate --cutover`
+  --follow                        Refuse changes until `metastorectl migrate --cutover`
 
 With the name etcdutl, the program has these as well:
 

@@ -285,10 +285,10 @@ pub const CONNECTIONS_FEW: usize = 4000;
 /// 50 MB in this time.
 pub const MEMORY_SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Memory is scarce when less than the limit divided by this is free, unless a flag sets the reserve. The reserve is for requests
-/// that are served already.
+/// The default reserve is the memory limit divided by this. Memory is scarce when less than the reserve is free. The reserve is
+/// for requests that are served already.
 pub const MEMORY_RESERVE_DIVISOR: u64 = 8;
-/// The same for the largest reserve: twice as much must become free again.
+/// The largest reserve is the memory limit divided by this, because twice the reserve must become free again.
 pub const MEMORY_RESERVE_DIVISOR_MIN: u64 = 3;
 
 /// Bytes of a request that is served although memory is scarce: what frees memory is smaller.

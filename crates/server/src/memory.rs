@@ -54,7 +54,7 @@ pub async fn watch(limit: u64, reserve: Option<NonZeroU64>) {
 fn is_above(used: u64, limit: u64, reserve: Option<NonZeroU64>, was_scarce: bool) -> bool {
     let reserve = reserve.map_or(limit / MEMORY_RESERVE_DIVISOR, NonZeroU64::get);
     let reserve = reserve.min(limit / MEMORY_RESERVE_DIVISOR_MIN);
-    // Without a distance, memory would be scarce and enough in turn.
+    // With a single threshold, the member would switch between refusing and serving all the time.
     used > limit - if was_scarce { 2 * reserve } else { reserve }
 }
 

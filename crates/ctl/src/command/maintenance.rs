@@ -65,7 +65,7 @@ fn danger_of_disarming(alarm: &pb::AlarmMember) -> Option<&'static str> {
     if alarm.alarm == FOLLOWING {
         return Some("This lets a copy take writes, so that it never follows its source again");
     }
-    // A cut-over raises it for no certain member.
+    // A cut-over raises this alarm without naming a member.
     (alarm.alarm() == pb::AlarmType::Corrupt && alarm.member_id == 0).then_some(
         "This lets the source of a migration take writes, which the new cluster does not get",
     )

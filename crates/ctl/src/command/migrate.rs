@@ -71,7 +71,7 @@ pub(crate) struct Migrate {
 
 impl Migrate {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
-        // Before the leases of the target need renewals, which would wait for the answer.
+        // The question comes first: later, waiting for the answer would delay the renewals of the leases in the target.
         if self.cutover && !self.is_dry_run {
             let mut of_source = context.clone();
             of_source.options.endpoints.clone_from(&self.from);

@@ -47,7 +47,7 @@ impl Archiver {
         for key in old_keys(reader, last.revision)? {
             let names = names.iter().filter(|name| name.revision <= last.revision);
             let names = names.filter(|name| key.belongs_in(name));
-            // An increment is read sooner than a full backup.
+            // An increment is faster to read than a full backup.
             let Some(name) = names.max_by_key(|name| (!name.is_full(), **name)) else { continue };
             let master = self.master_keys();
             let saved = self.folder.newest_change_of(key.record.key(), name, master.as_ref());

@@ -42,10 +42,10 @@ pub fn adopt_etcd_data(config: &Config) -> Result<()> {
     ensure!(
         members == 1,
         "--adopt-etcd-data is for a cluster of one member, and --initial-cluster has {members}: the directories of \
-         several members end at different entries. Start one member, and add the others with `member add`, or \
+         several members end at different entries. Start one member, and add the others with `metastorectl member add`, or \
          restore all from one snapshot"
     );
-    // The flags do not say it: those of the first member of a cluster name no other one.
+    // The flags of the first member of a cluster name no other member, so the database is checked too.
     let found = FoundDatabase::in_data_dir(etcd);
     // The import explains why a database cannot be read.
     let members = found.map_or(1, |found| found.members_count);

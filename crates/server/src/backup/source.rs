@@ -129,7 +129,7 @@ fn open_data_dir(
     let applied = backup.etcd.as_ref().map_or(0, |database| database.applied_index());
     let entries = etcd::entries_after(applied, wal_dir);
     let entries = entries.context(
-        "import a snapshot of `etcdctl snapshot save`, or start etcd with this directory once more \
+        "import a snapshot of `metastorectl snapshot save`, or start etcd with this directory once more \
          and stop it with SIGTERM",
     )?;
     let replayed = replay(Arc::clone(&backup.view), &entries, report)?;

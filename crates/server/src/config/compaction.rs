@@ -16,7 +16,7 @@ pub struct CompactionBatches {
     pub pause: Duration,
 }
 
-/// etcd's defaults remove 100,000 versions a second at most, and a member can supersede more. So they apply only on request.
+/// etcd's defaults remove 100,000 versions a second at most, and a member can supersede more. So they apply only if a flag is given.
 pub(super) fn batches(settings: &Settings) -> Option<CompactionBatches> {
     let (limit, interval) = ("compaction-batch-limit", "compaction-sleep-interval");
     let versions = usize::try_from(settings.int(limit)).ok();

@@ -36,7 +36,7 @@ struct Held<S> {
     /// `None` once it has ended or was dropped by the watchdog.
     stream: Option<Pin<Box<S>>>,
     last_read: Instant,
-    /// Of the task that polls the stream. A dropped stream no longer wakes it.
+    /// The waker of the task that polls the stream. A dropped stream no longer wakes it.
     waker: Waker,
 }
 
@@ -199,7 +199,7 @@ mod tests {
         snapshot.message().await.expect("a message").expect("not the end");
         let mut parts = 0_u32;
         let error = loop {
-            // Again and again, because a busy member may still be filling the window of the client.
+            // This is repeated, because a busy member may still be filling the window of the client.
             if parts.is_multiple_of(32) {
                 tokio::time::sleep(3 * UNREAD_MAX).await;
             }

@@ -62,7 +62,7 @@ fn metrics(api: &Api, caller: &Caller, listener: Listener) -> Response {
     ([(header::CONTENT_TYPE, PROMETHEUS)], text).into_response()
 }
 
-/// Sums of the calls by method, so that a request counts nothing more. The version of its client is not known then.
+/// Sums up the counters of the methods, so that requests need no further counter. Those do not record the version of the client.
 fn client_requests() -> Gauge {
     let value = |(kind, has_one_answer): (&str, bool)| GaugeValue {
         labels: vec![("client_api_version", "unknown".to_owned()), ("type", kind.to_owned())],

@@ -31,7 +31,7 @@ async fn stacks(
     Extension(caller): Extension<Caller>,
     uri: Uri,
 ) -> Response {
-    // Without it, a profiler expects Go's binary format. It would stop the threads again and again for nothing.
+    // Without `debug`, a profiler expects Go's binary format. It would stop the threads again and again for nothing.
     if !matches!(uri.query(), Some("debug=1" | "debug=2")) {
         return no_profile().await;
     }

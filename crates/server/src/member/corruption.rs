@@ -26,7 +26,7 @@ use crate::peer::{DataHash, HashError, hash_up_to};
 
 /// The instruction for an operator whose member has different data.
 const WHAT_TO_DO: &str = "stop it and start it with --rebuild, which replaces its data by that of the leader; then \
-                          clear the alarm with `etcdctl alarm disarm` if it is still active";
+                          clear the alarm with `metastorectl alarm disarm` if it is still active";
 
 /// The member id of an alarm that no single member has caused, as in etcd.
 const NOBODY: MemberId = MemberId(0);

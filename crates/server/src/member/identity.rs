@@ -56,7 +56,7 @@ pub enum FirstStart {
 
 /// What an operator does if the members that run do not fit `--initial-cluster`.
 const MUST_FIT: &str =
-    "add this member with `etcdctl member add`, and set --initial-cluster to what it prints";
+    "add this member with `metastorectl member add`, and set --initial-cluster to what it prints";
 
 /// Why a member cannot start for the first time. The texts begin as those of etcd.
 #[derive(Debug, thiserror::Error)]
@@ -83,13 +83,14 @@ pub enum IdentityError {
     DiscoveryWhenJoining,
     #[error(
         "{0} has already been bootstrapped, and its data directory was lost or emptied since: remove it from the \
-         cluster with `etcdctl member remove`, add it again with `etcdctl member add`, and start it with \
+         cluster with `metastorectl member remove`, add it again with `metastorectl member add`, and start it with \
          --initial-cluster-state=existing"
     )]
     AlreadyBootstrapped(MemberId),
     #[error(
         "the members in --initial-cluster run a cluster already, which this member would not join: start it with \
-         --initial-cluster-state=existing. If `etcdctl member list` does not show it, add it first with `etcdctl member add`"
+         --initial-cluster-state=existing. If `metastorectl member list` does not show it, add it first with \
+         `metastorectl member add`"
     )]
     ClusterExists,
     #[error(
@@ -114,8 +115,8 @@ pub enum IdentityError {
     TooManyLearners,
     #[error(
         "the data directory of {member} is an older copy: its log ends at {last}, but the member had applied {applied}. It no \
-         longer knows what it has acknowledged, and must not take part: remove it from the cluster with `etcdctl member \
-         remove`, delete its data directory, add it again with `etcdctl member add`, and start it with \
+         longer knows what it has acknowledged, and must not take part: remove it from the cluster with `metastorectl member \
+         remove`, delete its data directory, add it again with `metastorectl member add`, and start it with \
          --initial-cluster-state=existing"
     )]
     OldCopy { member: MemberId, last: LogIndex, applied: LogIndex },

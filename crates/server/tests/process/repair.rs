@@ -100,7 +100,7 @@ async fn a_member_that_has_lost_its_data_gets_a_new_identity() {
     for flags in [&[][..], &["--rebuild"], &["--initial-cluster-state=existing"]] {
         let log = trio.refused(2, flags);
         assert!(log.contains("has already been bootstrapped"), "{log}");
-        assert!(log.contains("`etcdctl member remove`"), "{log}");
+        assert!(log.contains("`metastorectl member remove`"), "{log}");
     }
     trio.replace_identity(0, 2).await;
     trio.serve(2, &["--initial-cluster-state=existing"]);

@@ -32,7 +32,7 @@ pub(super) async fn check_ends(source: &Client, target: &Client) -> Result<i64, 
             );
         }
     }
-    // In this order, because the source goes on.
+    // The target is asked first, because the revision of the source keeps growing.
     let (copied, newest) = (newest_revision(target).await?, newest_revision(source).await?);
     if copied > newest {
         return refuse(

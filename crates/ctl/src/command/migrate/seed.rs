@@ -38,7 +38,7 @@ pub(super) struct Seed {
 impl Seed {
     /// The directory, if it must still be created.
     pub(super) fn missing_dir(&self) -> Option<&Path> {
-        // A restore creates it last.
+        // A restore creates this path last, so it marks a complete directory.
         let last = if self.to_etcd { "member/wal" } else { "MANIFEST" };
         self.data_dir.as_deref().filter(|data_dir| !data_dir.join(last).exists())
     }
@@ -86,7 +86,7 @@ impl Seed {
     }
 }
 
-/// Beside the directory, whose disk has room for the data. The directory itself must be empty.
+/// The snapshot is saved beside the directory, whose disk has room for the data. The directory itself must be empty.
 fn snapshot_path(data_dir: &Path) -> Result<PathBuf, Failure> {
     let whole = std::path::absolute(data_dir);
     let whole = whole.map_err(|error| Failure::io("find --data-dir", &error))?;

@@ -1,6 +1,6 @@
 //! Compares the users and roles of two clusters. Their changes are not among the events of a watch.
 //!
-//! No call shows a password. Its change is noticed by the number of all changes, which etcd tells since 3.5.
+//! No call shows a password. Its change is noticed by the number of all changes, which etcd reports since 3.5.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +22,7 @@ const NAMES_AT_ONCE: usize = 100;
 #[derive(Clone, Default)]
 struct Users {
     is_enabled: bool,
-    /// How often users and roles have changed; `None` if the server does not tell it.
+    /// How often users and roles have changed; `None` if the server does not report it.
     revision: Option<u64>,
     roles_by_user: BTreeMap<String, BTreeSet<String>>,
     rights_by_role: BTreeMap<String, BTreeSet<Right>>,

@@ -129,7 +129,7 @@ async fn pass(
             return to.shutdown().await;
         }
         let bytes = buffer.split().freeze();
-        // First the copy, so that the observer knows a request before it sees its effects. It wakes no thread.
+        // The bytes are copied first, so that the observer knows a request before it sees its effects. That wakes no thread.
         copies.push(side, &bytes);
         to.write_all(&bytes).await?;
         to.flush().await?;

@@ -55,7 +55,7 @@ pub(super) struct Sockets {
 
 /// Connects clients with the primary.
 pub(super) struct Connector {
-    /// Of the primary, without a scheme.
+    /// The address of the primary, without a scheme.
     address: String,
     acceptor: Option<TlsAcceptor>,
     primary_tls: Option<PrimaryTls>,
