@@ -73,7 +73,8 @@ impl DataDir {
     /// The directory is in use, or a file cannot be removed.
     pub fn remove_unfinished(path: &Path) -> Result<(), DataDirError> {
         let unfinished = path.join(UNFINISHED);
-        if !unfinished.exists() || path.join(MANIFEST).exists() {
+        // A restore creates the lock file first. Without it, the files are somebody else's.
+        if !unfinished.exists() || !path.join(LOCK).exists() || path.join(MANIFEST).exists() {
             return Ok(());
         }
         let _lock = lock(path)?;
