@@ -31,12 +31,12 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 use crate::cluster::Context;
 use crate::failure::{Exit, Failure};
 use crate::output::Text;
-pub(super) use alarm::FOLLOWING;
-use alarm::{has_alarm, set_alarm};
+use alarm::set_alarm;
+pub(super) use alarm::{FOLLOWING, has_alarm};
 pub(super) use changes::Changes;
 pub(super) use comparison::compare;
 use comparison::{Keys, compare_keys};
-use ends::check_ends;
+use ends::{check_ends, check_snapshot_source};
 use seed::Seed;
 pub(super) use target::{Target, request_of, revision_of};
 use users::{compare_users, counts_changes};
@@ -84,6 +84,9 @@ impl Migrate {
             print_line(
                 "the source is older than etcd 3.5: a change of a password after the snapshot is not noticed",
             )?;
+        }
+        if self.seed.missing_dir().is_some() {
+            check_snapshot_source(&source.client).await?;
         }
         if self.is_dry_run {
             return self.dry_run(context, &source.client).await;

@@ -22,7 +22,7 @@ pub(super) async fn set_alarm(
 }
 
 /// Whether an alarm is active.
-pub(super) async fn has_alarm(client: &Client, alarm: i32) -> Result<bool, Error> {
+pub(in crate::command) async fn has_alarm(client: &Client, alarm: i32) -> Result<bool, Error> {
     let request = pb::AlarmRequest::default();
     let rpc = Rpc::repeatable("Alarm");
     let answer = client.call(rpc, request, send!(MaintenanceClient.alarm)).await?;

@@ -43,6 +43,17 @@ pub(super) async fn check_ends(source: &Client, target: &Client) -> Result<i64, 
     Ok(copied)
 }
 
+/// Refuses a source whose snapshot [`check_ends`] would refuse later.
+pub(super) async fn check_snapshot_source(source: &Client) -> Result<(), Failure> {
+    for alarm in [AlarmType::Corrupt.into(), AlarmType::Nospace.into(), FOLLOWING] {
+        if has_alarm(source, alarm).await? {
+            let failure = Failure::new(Exit::Error, "the source has an alarm, and takes no writes");
+            return Err(failure.advise("See its `alarm list`, and remove the cause first."));
+        }
+    }
+    Ok(())
+}
+
 /// The id alone is not enough: etcd computes the same one for all clusters with the same flags.
 #[derive(PartialEq)]
 struct Identity {

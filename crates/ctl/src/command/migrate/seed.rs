@@ -50,19 +50,36 @@ impl Seed {
         source: &Cluster,
         to: &[String],
     ) -> Result<Client, Failure> {
-        if let Some(data_dir) = self.missing_dir() {
-            let file = snapshot_path(data_dir)?;
-            snapshot::save(source, &file).await?;
-            let restored = self.restore(&file, data_dir).await;
-            // It contains all secrets of the cluster.
-            let removed = tokio::fs::remove_file(&file).await;
-            restored?;
-            removed.map_err(|error| Failure::io(&format!("remove {}", file.display()), &error))?;
+        let Some(data_dir) = &self.data_dir else {
+            return Ok(context.connect_to(to).await?.client);
+        };
+        let file = snapshot_path(data_dir)?;
+        let restored = match self.missing_dir() {
+            Some(_) => self.create(source, &file, data_dir).await,
+            None => Ok(()),
+        };
+        // It contains all secrets of the cluster. A run that was killed may have left it, too.
+        let removed = if file.exists() { tokio::fs::remove_file(&file).await } else { Ok(()) };
+        restored?;
+        removed.map_err(|error| Failure::io(&format!("remove {}", file.display()), &error))?;
+        wait_for_member(context, to, data_dir).await
+    }
+
+    async fn create(&self, source: &Cluster, file: &Path, data_dir: &Path) -> Result<(), Failure> {
+        if let Some(parent) = file.parent() {
+            let created = tokio::fs::create_dir_all(parent).await;
+            created
+                .map_err(|error| Failure::io(&format!("create {}", parent.display()), &error))?;
         }
-        match &self.data_dir {
-            Some(data_dir) => wait_for_member(context, to, data_dir).await,
-            None => Ok(context.connect_to(to).await?.client),
+        snapshot::save(source, file).await?;
+        self.restore(file, data_dir).await?;
+        if self.missing_dir().is_some() {
+            let message = format!("{} is no data directory of etcd", data_dir.display());
+            let advice =
+                "Remove it, and put etcd's own etcdutl into PATH, not a link to MetaStore.";
+            return Err(Failure::new(Exit::Error, message).advise(advice));
         }
+        Ok(())
     }
 
     async fn restore(&self, file: &Path, data_dir: &Path) -> Result<(), Failure> {
