@@ -32,7 +32,7 @@ use tokio::net::TcpListener;
 use tokio::runtime::Builder;
 use tokio::signal;
 
-use super::migrate::{Target, compare};
+use super::migrate::{FOLLOWING, Target, compare, has_alarm};
 use crate::cluster::Context;
 use crate::duration;
 use crate::failure::{Exit, Failure};
@@ -49,12 +49,13 @@ pub(crate) struct Shadow {
     /// The address of the member that answers the clients.
     #[arg(long, value_name = "ADDRESS")]
     primary: String,
-    /// The address of a member that was restored from a snapshot of the primary, and gets the same requests.
+    /// The address of a member that was imported with --follow from a snapshot of the primary, and gets the same requests.
     #[arg(long, value_name = "ADDRESS")]
     secondary: String,
-    /// The interval in which the secondary gets the leases and the compaction of the primary, and both compute a hash of all data.
-    #[arg(long, value_parser = duration::parse, default_value = "1m")]
-    check_interval: Duration,
+    /// The interval in which both compute a hash of all data, and the secondary gets the compaction of the primary. etcd holds up
+    /// its writes for a hash, so without this flag there is only one at the start.
+    #[arg(long, value_parser = duration::parse)]
+    check_interval: Option<Duration>,
     #[command(flatten)]
     certificates: Certificates,
 }
@@ -103,6 +104,10 @@ impl Shadow {
     ) -> Result<(), Failure> {
         let primary = context.connect_to(std::slice::from_ref(&self.primary)).await?.client;
         let secondary = context.connect_to(std::slice::from_ref(&self.secondary)).await?.client;
+        // The primary under another address would execute each change twice.
+        if !has_alarm(&secondary, FOLLOWING).await? {
+            return Err(Failure::arguments("--secondary was not imported with --follow"));
+        }
         let secondary = Target::open(secondary).await?;
         compare(&primary, secondary.client(), secondary.revision()).await?;
         Observer::new(primary, secondary, Traffic::new(parts)).await?.run(self.check_interval).await

@@ -86,7 +86,7 @@ fn metastore_answers_as_etcd_in_its_shadow() {
     tools.etcdctl(&etcd, "--user=root:pw snapshot save etcd.db");
     let mut subject = tools.follower("etcd.db");
     let primary = etcd.address.to_string();
-    let flags = "--user=root:pw --check-interval=1h --command-timeout=30s";
+    let flags = "--user=root:pw --command-timeout=30s";
     let shadow = Shadow::start(&tools, &primary, &subject, flags);
     shadow.lines_until("0 answers");
 
@@ -114,6 +114,11 @@ fn metastore_answers_as_etcd_in_its_shadow() {
     ask("del new");
     let count = REQUESTS.len() + REFUSED.len() + 8;
     shadow.lines_until(&format!("{count} answers compared, 0 different, 1 left out"));
+
+    // Nothing is written to the primary a second time.
+    drop(shadow);
+    let shadow = Shadow::start(&tools, &primary, &etcd, flags);
+    shadow.lines_until("the comparison has ended: --secondary was not imported with --follow");
 
     // Clients do not notice that the secondary is down at the start.
     subject.stop(End::Killed).expect("it is killed");
@@ -180,8 +185,8 @@ fn the_copy_loses_history_and_leases_with_the_primary() {
     tools.etcdctl(&etcd, &format!("put a 1 --lease={lease}"));
     tools.etcdctl(&etcd, "snapshot save etcd.db");
     let mut subject = tools.follower("etcd.db");
-    let shadow =
-        Shadow::start(&tools, &etcd.address.to_string(), &subject, "--check-interval=300ms");
+    let flags = "--check-interval=300ms --command-timeout=30s";
+    let shadow = Shadow::start(&tools, &etcd.address.to_string(), &subject, flags);
     shadow.lines_until("equal hashes at revision 2");
 
     // None of these passes the relay.
@@ -223,7 +228,9 @@ fn clients_with_certificates_pass_the_relay() {
         "--client-cert-auth".to_owned(),
     ];
     let _etcd = Server::start(&binaries.etcd, &flags).expect("it starts");
-    let subject = Server::start(&binaries.subject, &[]).expect("it starts");
+    let empty = Server::start(&binaries.etcd, &[]).expect("it starts");
+    tools.etcdctl(&empty, "snapshot save etcd.db");
+    let subject = tools.follower("etcd.db");
     let flags = "--command-timeout=30s --cacert=etcd.crt --cert=etcd.crt --key=etcd.key \
         --listen-cert=relay.crt --listen-key=relay.key --listen-cacert=client.crt \
         --relay-cert=etcd.crt --relay-key=etcd.key";

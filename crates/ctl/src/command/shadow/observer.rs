@@ -42,6 +42,11 @@ const QUESTIONS_AT_ONCE: usize = 32;
 
 /// Questions, and writes, that wait for their revision. Those that come when there are more are left out.
 const CALLS_WAITING_MAX: usize = 10_000;
+/// The same for the bytes of their requests.
+const CALLS_BYTES_MAX: usize = 256 << 20;
+
+/// The interval in which the secondary loses the leases that have ended, if no hashes are compared.
+const LEASES_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Refusals that mean that only one cluster has a lease.
 const OTHER_LEASES: [&str; 2] =
@@ -104,9 +109,9 @@ impl Observer {
     }
 
     /// Compares until it is interrupted.
-    pub(super) async fn run(mut self, check_interval: Duration) -> Result<(), Failure> {
+    pub(super) async fn run(mut self, check_interval: Option<Duration>) -> Result<(), Failure> {
         let (mut lines, mut observations) = (every(REPORT_INTERVAL), every(OBSERVE_INTERVAL));
-        let mut checks = every(check_interval.max(OBSERVE_INTERVAL));
+        let mut checks = every(check_interval.unwrap_or(LEASES_INTERVAL).max(OBSERVE_INTERVAL));
         let mut interrupted = pin!(signal::ctrl_c());
         self.print()?;
         loop {
@@ -125,7 +130,10 @@ impl Observer {
                 }
                 _ = checks.tick() => {
                     // The next check may succeed, for example after a compaction of the primary has overtaken the secondary.
-                    if let Err(failure) = self.check().await {
+                    if let Err(failure) = self.secondary.match_leases(&self.primary).await {
+                        print(format_args!("the leases were not copied: {}", failure.message()))?;
+                    }
+                    if check_interval.is_some() && let Err(failure) = self.compare_hashes().await {
                         print(format_args!("the hashes were not compared: {}", failure.message()))?;
                     }
                     checks.reset();
@@ -144,16 +152,19 @@ impl Observer {
         Ok(())
     }
 
-    /// Gives the secondary the leases and the compaction of the primary, and compares all their data.
-    async fn check(&mut self) -> Result<(), Failure> {
-        self.secondary.match_leases(&self.primary).await?;
+    /// Gives the secondary the compaction of the primary, and compares all their data.
+    async fn compare_hashes(&mut self) -> Result<(), Failure> {
         let (client, revision) = (self.secondary.client(), self.secondary.revision());
         let expected = self.primary.maintenance().hash_kv(revision).await?;
         if expected.compact_revision > self.compacted {
             client.compact(expected.compact_revision).await?;
             self.compacted = expected.compact_revision;
         }
-        if client.maintenance().hash_kv(revision).await? == expected {
+        let found = client.maintenance().hash_kv(revision).await?;
+        if found.compact_revision != expected.compact_revision {
+            return print("the hashes were not compared: they have different compactions");
+        }
+        if found == expected {
             return print(format_args!("equal hashes at revision {revision}"));
         }
         self.report.different += 1;
@@ -165,8 +176,11 @@ impl Observer {
         let observed = self.traffic.observe();
         observed.found.latencies.into_iter().for_each(|latency| self.report.primary.add(latency));
         self.report.left_out += observed.found.unreadable_count;
+        let mut bytes = self.waiting_bytes();
         for exchange in observed.found.exchanges {
+            bytes += exchange.request.len();
             match Call::of(exchange) {
+                _ if bytes > CALLS_BYTES_MAX => self.report.left_out += 1,
                 Ok(Call::Write(write)) if self.writes.len() < CALLS_WAITING_MAX => {
                     self.answered = self.answered.max(write.revision);
                     self.writes.insert(write.revision, write);
@@ -182,6 +196,11 @@ impl Observer {
             print(format_args!("the comparison is too slow: {count} connections are left out"))?;
         }
         Ok(observed.complete_until)
+    }
+
+    fn waiting_bytes(&self) -> usize {
+        let writes = self.writes.values().map(|write| write.request.encoded_len());
+        writes.chain(self.questions.values().map(|question| question.request.len())).sum()
     }
 
     fn add_question(&mut self, question: Question) {
@@ -305,7 +324,7 @@ impl Observer {
             }
             _ => {}
         }
-        // Leases that did not pass the relay, and those that `check` has copied or removed, exist at other times.
+        // Leases that did not pass the relay, and those that `match_leases` has copied or removed, exist at other times.
         let has_other_leases = match found {
             Answer::Refused(message) => OTHER_LEASES.contains(&message.as_str()),
             found => *found == Answer::NoLease,

@@ -112,6 +112,10 @@ impl Tap {
                 {
                     call.requests.push(&data);
                     call.asked = at;
+                    if call.take_watch_requests().is_err() {
+                        found.unreadable_count += 1;
+                        self.end(stream, found);
+                    }
                 }
             }
             Content::Reset => self.end(stream, found),
@@ -153,15 +157,22 @@ impl Tap {
 }
 
 impl Call {
+    /// They do not wait for a response: some never get one, and would fill the memory.
+    fn take_watch_requests(&mut self) -> Result<(), Unreadable> {
+        while self.method == Method::Watch
+            && let Some(request) = self.requests.next()?
+        {
+            self.watchers.take_request(request).map_err(|_| Unreadable)?;
+        }
+        Ok(())
+    }
+
     fn take_data(&mut self, data: &[u8], found: &mut Found) -> Result<(), Unreadable> {
         self.responses.push(data);
         while self.method.is_stream()
             && let Some(response) = self.responses.next()?
         {
             if self.method == Method::Watch {
-                while let Some(request) = self.requests.next()? {
-                    self.watchers.take_request(request).map_err(|_| Unreadable)?;
-                }
                 self.watchers.take_response(response).map_err(|_| Unreadable)?;
             } else {
                 // Keep-alives are answered in their order.
