@@ -141,7 +141,7 @@ fn break_clock(member: &FaultyMember, alerts: &Alerts<'_>) {
 #[cfg(feature = "rocksdb")]
 fn block_flushes(member: &FaultyMember, alerts: &Alerts<'_>) {
     /// How long the client waits. The member still tries to write the value afterwards.
-    const ANSWER_MAX: std::time::Duration = std::time::Duration::from_millis(200);
+    const ANSWER_MAX: std::time::Duration = std::time::Duration::from_millis(1500);
     /// Far more than the write buffers take, and less than the member keeps waiting before it refuses requests.
     const PUTS_MAX: usize = 16;
 

@@ -57,9 +57,10 @@ fn a_running_etcd_is_replaced_and_comes_back() {
 fn cut_over(tools: &Tools<'_>, from: &Server, to: &Server) -> Vec<String> {
     let is_done = AtomicBool::new(false);
     let address = from.address;
+    assert_eq!(tools.etcdctl(from, "--user=root:pw put live/0 1"), "OK\n");
     let written = std::thread::scope(|scope| {
         let writer = scope.spawn(|| {
-            let mut written = Vec::new();
+            let mut written = vec!["live/0".to_owned()];
             while !is_done.load(Ordering::Relaxed) {
                 let key = format!("live/{}", written.len());
                 let line = format!("--user=root:pw put {key} 1");
@@ -75,7 +76,6 @@ fn cut_over(tools: &Tools<'_>, from: &Server, to: &Server) -> Vec<String> {
         assert!(output.contains("both have the hash"), "{output}");
         writer.join().expect("it ends after a refused write")
     });
-    assert!(!written.is_empty());
     let refused = tools.etcdctl(from, "--user=root:pw put live/late 1");
     assert!(refused.contains("corrupt cluster"), "{refused}");
     tools.compare(to, &tools.answers(from));

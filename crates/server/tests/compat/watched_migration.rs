@@ -51,6 +51,9 @@ fn a_watcher_sees_each_change_once_while_the_cluster_is_replaced() {
     let old_address = old[1].address;
     let writers = thread::spawn(move || write_all(old_address, usize::MAX));
     let watcher = thread::spawn(move || block_on(watch(old_address, 2, i64::MAX)));
+    while tools.etcdctl(&old[0], "get --from-key 0 --limit=1").is_empty() {
+        assert!(!writers.is_finished(), "nothing is written");
+    }
     let output = tools.cut_over_all(&old, &new, &[]);
     assert!(output.contains("both have the hash"), "{output}");
     let mut written = writers.join().expect("no panic");
