@@ -31,6 +31,10 @@ fn a_dry_run_changes_nothing() {
     let flag = format!("--data-dir={}", data_dir.display());
     let output = tools.cut_over(&etcd, &subject, &["--dry-run", &flag]);
     assert!(output.starts_with("would create") && !data_dir.exists(), "{output}");
+
+    // The snapshot of this source would contain its alarm.
+    let output = tools.cut_over(&subject, &etcd, &["--dry-run", &flag]);
+    assert!(output.starts_with("Error: the source has an alarm"), "{output}");
 }
 
 #[test]
