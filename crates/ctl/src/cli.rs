@@ -131,6 +131,12 @@ pub(crate) struct Options {
     /// The time limit of a connection attempt.
     #[arg(long, global = true, value_parser = duration::parse, default_value = "2s", hide_short_help = true)]
     pub(crate) dial_timeout: Duration,
+    /// The silence of a member after which it gets a ping, at least 10s. 0s means no pings.
+    #[arg(long, global = true, value_parser = duration::parse, default_value = "10s", hide_short_help = true)]
+    pub(crate) keepalive_time: Duration,
+    /// The time limit of the answer to a ping.
+    #[arg(long, global = true, value_parser = duration::parse, default_value = "6s", hide_short_help = true)]
+    pub(crate) keepalive_timeout: Duration,
     /// The size limit of a request in bytes; 0 means 2 MiB.
     #[arg(long, global = true, value_parser = integer, default_value = "0", hide_short_help = true)]
     pub(crate) max_request_bytes: i64,
@@ -143,19 +149,31 @@ pub(crate) struct Options {
     /// Do not ask before something that cannot be undone.
     #[arg(short = 'y', long, global = true, hide_short_help = true)]
     pub(crate) yes: bool,
-    #[command(flatten)]
-    pub(crate) accepted: AcceptedOptions,
+    /// Print the options of the connection, wherever they come from, to standard error.
+    #[arg(long, global = true, hide_short_help = true)]
+    pub(crate) debug: bool,
 }
 
-/// Options of etcdctl that change nothing here, so that scripts continue to work.
-#[derive(Args, Clone, Debug)]
-pub(crate) struct AcceptedOptions {
-    #[arg(long, global = true, hide = true, value_parser = duration::parse)]
-    keepalive_time: Option<Duration>,
-    #[arg(long, global = true, hide = true, value_parser = duration::parse)]
-    keepalive_timeout: Option<Duration>,
-    #[arg(long, global = true, hide = true)]
-    debug: bool,
+impl Options {
+    /// The options of the connection as variables of the environment, without secrets.
+    pub(crate) fn describe(&self) -> String {
+        let file = |path: &Option<String>| path.clone().unwrap_or_default();
+        let time = |time: Duration| format!("{}s", time.as_secs_f64());
+        let variables = [
+            ("CACERT", file(&self.cacert)),
+            ("CERT", file(&self.cert)),
+            ("COMMAND_TIMEOUT", time(self.command_timeout)),
+            ("DIAL_TIMEOUT", time(self.dial_timeout)),
+            ("ENDPOINTS", self.endpoints.join(",")),
+            ("INSECURE_SKIP_TLS_VERIFY", self.insecure_skip_tls_verify.to_string()),
+            ("INSECURE_TRANSPORT", self.insecure_transport.to_string()),
+            ("KEEPALIVE_TIME", time(self.keepalive_time)),
+            ("KEEPALIVE_TIMEOUT", time(self.keepalive_timeout)),
+            ("KEY", file(&self.private_key)),
+            ("USER", self.user.split(':').next().unwrap_or_default().to_owned()),
+        ];
+        variables.map(|(name, value)| format!("ETCDCTL_{name}={value}\n")).concat()
+    }
 }
 
 /// The name by which the program was called, without its folder.
@@ -282,7 +300,16 @@ fn is_switch(commands: &[&clap::Command], name: &str) -> bool {
 
 /// Parses a number, with the error text of etcdctl.
 pub(crate) fn integer(text: &str) -> Result<i64, String> {
-    text.parse().map_err(|_| format!("strconv.ParseInt: parsing {text:?}: invalid syntax"))
+    let in_radix = |(prefix, radix)| Some(i64::from_str_radix(text.strip_prefix(prefix)?, radix));
+    let number = [("0x", 16), ("0o", 8), ("0b", 2)].into_iter().find_map(in_radix);
+    let number = number.unwrap_or_else(|| text.parse());
+    number.map_err(|_| format!("strconv.ParseInt: parsing {text:?}: invalid syntax"))
+}
+
+#[test]
+fn a_prefix_selects_the_radix_of_a_number() {
+    assert_eq!(["-16", "0x10", "0o20", "0b10000"].map(integer), [Ok(-16), Ok(16), Ok(16), Ok(16)]);
+    integer("0x").expect_err("it has no digits");
 }
 
 #[test]

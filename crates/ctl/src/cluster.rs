@@ -129,7 +129,8 @@ impl Context {
         }
         let mut config = Config::new(endpoints.iter().map(|endpoint| endpoint.trim()))
             .connect_timeout(options.dial_timeout)
-            .request_timeout(options.command_timeout);
+            .request_timeout(options.command_timeout)
+            .pings(options.keepalive_time, options.keepalive_timeout);
         if let Some(mut tls) = self.tls_files().read(endpoints)? {
             // Members that were found in DNS have certificates for the domain.
             if let (Some(domain), false) = (&options.discovery_srv, options.insecure_discovery) {

@@ -68,6 +68,10 @@ fn execute(arguments: &[OsString]) -> Result<(), Failure> {
         .map_err(|error| Failure::io("start the runtime", &error))?;
     let result = runtime.block_on(async {
         let options = discovery::resolve(cli.options).await?;
+        if options.debug {
+            // The command runs even if standard error is closed.
+            let _ = write!(std::io::stderr(), "{}", options.describe());
+        }
         command::run(&Context { program, options, given }, cli.command).await
     });
     // A thread that waits for standard input would hold up the end.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
-use crate::limits::{CONNECT_TIMEOUT, REQUEST_TIMEOUT};
+use crate::limits::{CONNECT_TIMEOUT, PING_INTERVAL, PING_TIMEOUT, REQUEST_TIMEOUT};
 use any_certificate::AnyCertificate;
 
 /// The settings of a [`Client`](crate::Client).
@@ -30,6 +30,8 @@ pub struct Config {
     pub(crate) tls: Option<Tls>,
     pub(crate) connect_timeout: Duration,
     pub(crate) request_timeout: Duration,
+    pub(crate) ping_interval: Duration,
+    pub(crate) ping_timeout: Duration,
 }
 
 impl Config {
@@ -48,6 +50,8 @@ impl Config {
             tls: None,
             connect_timeout: CONNECT_TIMEOUT,
             request_timeout: REQUEST_TIMEOUT,
+            ping_interval: PING_INTERVAL,
+            ping_timeout: PING_TIMEOUT,
         }
     }
 
@@ -117,6 +121,24 @@ impl Config {
     #[must_use]
     pub fn request_timeout(mut self, timeout: Duration) -> Config {
         self.request_timeout = timeout;
+        self
+    }
+
+    /// Pings a member that has sent nothing for `interval` while a request or a stream is open, and closes the connection if
+    /// the answer takes longer than `timeout`; 10 and 5 seconds by default.
+    ///
+    /// An interval of zero means no pings. Any other one is at least 10 seconds, because etcd closes connections with many pings.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # use metastore_client::Config;
+    /// let far_away = Config::from("db.example:2379").pings(Duration::from_secs(30), Duration::from_secs(20));
+    /// ```
+    #[must_use]
+    pub fn pings(mut self, interval: Duration, timeout: Duration) -> Config {
+        self.ping_interval =
+            if interval.is_zero() { interval } else { interval.max(PING_INTERVAL) };
+        self.ping_timeout = timeout;
         self
     }
 }

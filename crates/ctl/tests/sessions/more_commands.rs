@@ -105,6 +105,17 @@ fn a_mirror_follows_every_change() {
 }
 
 #[test]
+fn debug_shows_the_options_without_the_password() {
+    for member in Member::each() {
+        let mut command = member.command("version --debug --user=ada:secret");
+        let finished = run(command.env("ETCDCTL_KEEPALIVE_TIME", "1m"), b"").expect("it starts");
+        let options = String::from_utf8_lossy(&finished.stderr);
+        assert!(options.contains("ETCDCTL_KEEPALIVE_TIME=60s\n"), "{options}");
+        assert!(options.contains("ETCDCTL_USER=ada\n") && !options.contains("secret"), "{options}");
+    }
+}
+
+#[test]
 fn errors_say_what_to_do() {
     for member in Member::each() {
         let run = |line: &str, variable: (&str, &str)| {

@@ -9,9 +9,7 @@ use tonic::transport::Channel;
 use super::socket_file::SocketFile;
 use crate::config::Config;
 use crate::error::{Error, Source};
-use crate::limits::{
-    CONNECTION_WINDOW_BYTES, PING_INTERVAL, PING_TIMEOUT, STREAM_WINDOW_BYTES, TCP_PROBE_INTERVAL,
-};
+use crate::limits::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES, TCP_PROBE_INTERVAL};
 
 /// Each endpoint has a connection, which opens with the first request and again after it was lost.
 #[derive(Debug)]
@@ -139,9 +137,12 @@ impl Endpoint {
             .tcp_nodelay(true)
             .tcp_keepalive(Some(TCP_PROBE_INTERVAL))
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
-            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            .http2_keep_alive_interval(PING_INTERVAL)
-            .keep_alive_timeout(PING_TIMEOUT);
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
+        if !config.ping_interval.is_zero() {
+            endpoint = endpoint
+                .http2_keep_alive_interval(config.ping_interval)
+                .keep_alive_timeout(config.ping_timeout);
+        }
         if config.tls.is_some() || url.starts_with("https://") {
             let tls = config.tls.clone().unwrap_or_default();
             endpoint = tls.apply(endpoint).map_err(|error| Error::Configuration {
