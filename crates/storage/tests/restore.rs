@@ -284,7 +284,7 @@ fn a_data_directory_appears_as_a_whole_or_not_at_all() {
         let is_expected = matches!(error, RestoreError::DataDir(DataDirError::Unfinished { .. }));
         assert!(is_expected, "{error}");
     }
-    fs::remove_file(interrupted.join("LOCK")).expect("the attempts have created it");
+    assert!(!interrupted.join("LOCK").exists());
     DataDir::remove_unfinished(&interrupted).expect("nothing to do");
     assert!(interrupted.join("log").exists(), "no restore has written these files");
     fs::write(interrupted.join("LOCK"), "").expect("a file");
