@@ -185,8 +185,8 @@ fn the_copy_loses_history_and_leases_with_the_primary() {
     tools.etcdctl(&etcd, &format!("put a 1 --lease={lease}"));
     tools.etcdctl(&etcd, "snapshot save etcd.db");
     let mut subject = tools.follower("etcd.db");
-    let flags = "--check-interval=300ms --command-timeout=30s";
-    let shadow = Shadow::start(&tools, &etcd.address.to_string(), &subject, flags);
+    let shadow =
+        Shadow::start(&tools, &etcd.address.to_string(), &subject, "--check-interval=300ms");
     shadow.lines_until("equal hashes at revision 2");
 
     // None of these passes the relay.
