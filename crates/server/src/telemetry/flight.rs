@@ -126,8 +126,12 @@ impl FlightRecorder {
             last_file: None,
             _alive: alive,
         };
-        let run =
-            move || supervised::run_thread("flight-recorder", || thread.run(&inbox, &progress));
+        let run = move || {
+            supervised::run_thread("flight-recorder", || thread.run(&inbox, &progress));
+            // It may be the last owner of the engine, which must be closed before the process learns that it can end.
+            drop(progress);
+            drop(thread);
+        };
         std::thread::Builder::new().name("flight-recorder".to_owned()).spawn(run)?;
         // A process has one member.
         let _ = THREAD.set(requests);

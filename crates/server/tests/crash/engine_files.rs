@@ -114,11 +114,6 @@ fn a_start_with_lost_or_foreign_files_is_refused_with_their_names() {
         flags.push("--initial-cluster-token=other");
         let mut member = Member::new(&other.path().join("data"), &flags);
         member.must_start();
-        // An engine that has applied nothing belongs to no cluster yet.
-        block_on(async {
-            let (mut client, mut oracle) = (member.client().await, Oracle::default());
-            put(&mut client, &mut oracle, "other", 0, VALUE_BYTES).await.expect("put");
-        });
         member.terminate();
         fs::remove_dir_all(engine).expect("a folder");
         copy_folder(&other.path().join("data/rocksdb"), engine);
