@@ -287,7 +287,7 @@ fn unknown_keys_cause_a_notice_and_old_sample_files_are_accepted() {
                enable-pprof: true\nclient-transport-security: {cert-file: , auto-tls: false}\n";
     let notices = notices(old);
     let unknown = notices.iter().filter(|notice| matches!(notice, Notice::UnknownKey(_))).count();
-    let not_yet = notices.iter().filter(|notice| matches!(notice, Notice::NotYet { .. })).count();
+    let not_yet = notices.iter().filter(|notice| matches!(notice, Notice::NoEffect { .. })).count();
     assert_eq!((unknown, not_yet, notices.len()), (5, 0, 5), "{notices:?}");
 }
 

@@ -123,7 +123,7 @@ fn each_flag_behaves_as_its_support_says() {
                 assert!(refused(&line, &[]).1.ends_with(&expected), "{line}");
             }
             FlagSupport::Warned(instead) => {
-                let expected = Notice::NotYet { flag: flag.name, instead };
+                let expected = Notice::NoEffect { flag: flag.name, instead };
                 assert_eq!(started(&line, &[]).notices, [expected], "{line}");
             }
             FlagSupport::Renamed(to) if matches!(find(to), FlagSupport::Refused(_)) => {
@@ -626,7 +626,7 @@ fn retired_flags_set_their_successors() {
     let renamed = notices.iter().filter(|notice| matches!(notice, Notice::Renamed { .. })).count();
     assert_eq!(renamed, 5, "{notices:?}");
     assert_eq!(
-        notices.iter().filter(|n| matches!(n, Notice::NotYet { .. })).count(),
+        notices.iter().filter(|n| matches!(n, Notice::NoEffect { .. })).count(),
         0,
         "the new name has precedence"
     );

@@ -129,7 +129,7 @@ fn rotation(
     let options: RotationOptions =
         serde_json::from_str(settings.text(OPTIONS)).map_err(InvalidConfig::LogRotation)?;
     if options.localtime {
-        settings.note(Notice::NotYet { flag: OPTIONS, instead: "names of files contain UTC" });
+        settings.note(Notice::NoEffect { flag: OPTIONS, instead: "names of files contain UTC" });
     }
     let megabytes = if options.maxsize == 0 { FILE_MEGABYTES_DEFAULT } else { options.maxsize };
     Ok(Some(Rotation {

@@ -25,7 +25,7 @@ pub enum Notice {
     /// A key that stands twice in the file.
     RepeatedKey(RepeatedKey),
     /// A removed flag that has no effect.
-    NotYet { flag: &'static str, instead: &'static str },
+    NoEffect { flag: &'static str, instead: &'static str },
     /// A flag that has a new name, which was set.
     Renamed { flag: &'static str, now: String },
     /// Large requests delay small ones.
@@ -66,7 +66,7 @@ impl Notice {
             ),
             Notice::UnknownKey(key) => warn!(%key, "unrecognized key in the configuration file"),
             Notice::RepeatedKey(key) => warn!("{key}"),
-            Notice::NotYet { flag, instead } => {
+            Notice::NoEffect { flag, instead } => {
                 warn!(flag = format!("--{flag}"), %instead, "setting has no effect");
             }
             Notice::Renamed { flag, now } => {

@@ -134,7 +134,7 @@ impl Settings {
         }
         match flag.support {
             FlagSupport::Warned(instead) => {
-                self.notices.push(Notice::NotYet { flag: flag.name, instead });
+                self.notices.push(Notice::NoEffect { flag: flag.name, instead });
                 Ok(())
             }
             FlagSupport::Refused(why) => {
