@@ -118,6 +118,13 @@ fn header(answer: &impl Message) -> Option<pb::ResponseHeader> {
     answer.expect("it was encoded just now").header
 }
 
+/// Prints one line, whatever the output format is.
+pub(crate) fn print_line(line: impl Display) -> Result<(), Failure> {
+    let mut text = Text::default();
+    text.line(line);
+    text.print()
+}
+
 /// Text for standard output. Keys and values may be any bytes.
 #[derive(Debug, Default)]
 pub(crate) struct Text(Vec<u8>);

@@ -18,7 +18,6 @@ mod seed;
 mod target;
 mod users;
 
-use std::fmt::Display;
 use std::time::Duration;
 
 use clap::Args;
@@ -30,7 +29,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
 use crate::cluster::Context;
 use crate::failure::{Exit, Failure};
-use crate::output::Text;
+use crate::output::{Text, print_line};
 use alarm::set_alarm;
 pub(super) use alarm::{FOLLOWING, has_alarm};
 pub(super) use changes::Changes;
@@ -221,12 +220,6 @@ impl Migration {
         self.target.match_leases(&self.source).await?;
         compare(&self.source, self.target.client(), last).await
     }
-}
-
-fn print_line(line: impl Display) -> Result<(), Failure> {
-    let mut text = Text::default();
-    text.line(line);
-    text.print()
 }
 
 /// The revision after all acknowledged writes.

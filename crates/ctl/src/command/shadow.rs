@@ -36,6 +36,7 @@ use super::migrate::{FOLLOWING, Target, compare, has_alarm};
 use crate::cluster::Context;
 use crate::duration;
 use crate::failure::{Exit, Failure};
+use crate::output::print_line;
 use observer::Observer;
 use tls::{Certificates, Connector};
 use traffic::Traffic;
@@ -88,7 +89,7 @@ impl Shadow {
         if let Err(failure) = &compared {
             let why = failure.message();
             // If nobody reads the output, clients are served nevertheless.
-            let _ = report::print(format_args!(
+            let _ = print_line(format_args!(
                 "the comparison has ended: {why}; clients are served as before"
             ));
             let _ = signal::ctrl_c().await;

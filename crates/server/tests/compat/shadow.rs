@@ -201,7 +201,8 @@ fn the_copy_loses_history_and_leases_with_the_primary() {
     // Clients do not notice that the secondary goes.
     subject.stop(End::Killed).expect("it is killed");
     assert_eq!(tools.etcdctl_at(shadow.address, "put alone 1", ""), "OK\n");
-    shadow.lines_until("the comparison has ended");
+    let lines = shadow.lines_until("the comparison has ended");
+    assert!(!lines.iter().any(|line| line.ends_with("secondary: no member can be reached")));
     assert_eq!(tools.etcdctl_at(shadow.address, "put alone 2", ""), "OK\n");
 }
 

@@ -14,10 +14,11 @@ use metastore_client::Client;
 use tokio::process::Command;
 use tokio::time::{Duration, sleep};
 
-use super::{newest_revision, print_line};
+use super::newest_revision;
 use crate::cluster::{Cluster, Context};
 use crate::command::snapshot;
 use crate::failure::{Exit, Failure};
+use crate::output::print_line;
 
 /// The time between two attempts to reach the new member.
 const CONNECT_PAUSE: Duration = Duration::from_millis(200);

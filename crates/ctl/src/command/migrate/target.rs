@@ -81,10 +81,6 @@ impl Target {
         self.revision
     }
 
-    pub(in crate::command) fn is_following(&self) -> bool {
-        self.is_following
-    }
-
     /// Notes that a lease was revoked, so that a new one with its id is copied.
     pub(in crate::command) fn forget_lease(&mut self, id: LeaseId) {
         self.leases.remove(&id);

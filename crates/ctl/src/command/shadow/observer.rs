@@ -14,7 +14,7 @@ use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use metastore_client::{Client, Event, LeaseId};
+use metastore_client::{Client, Error, Event, LeaseId};
 use metastore_proto::etcdserverpb as pb;
 use prost::Message as _;
 use tokio::signal;
@@ -23,12 +23,12 @@ use tokio::time::{Interval, MissedTickBehavior, interval_at};
 use super::answers::Answer;
 use super::method::Method;
 use super::question::{COMPACTED, Call, FUTURE_REVISION, Question, Write};
-use super::report::{Report, print};
+use super::report::Report;
 use super::secondary::{ask, refusal};
 use super::traffic::Traffic;
 use crate::command::migrate::{Changes, Target, request_of, revision_of};
 use crate::failure::Failure;
-use crate::output::quoted;
+use crate::output::{print_line, quoted};
 
 /// The time between two lines of the report.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
@@ -131,10 +131,10 @@ impl Observer {
                 _ = checks.tick() => {
                     // The next check may succeed, for example after a compaction of the primary has overtaken the secondary.
                     if let Err(failure) = self.secondary.match_leases(&self.primary).await {
-                        print(format_args!("the leases were not copied: {}", failure.message()))?;
+                        print_line(format_args!("the leases were not copied: {}", failure.message()))?;
                     }
                     if check_interval.is_some() && let Err(failure) = self.compare_hashes().await {
-                        print(format_args!("the hashes were not compared: {}", failure.message()))?;
+                        print_line(format_args!("the hashes were not compared: {}", failure.message()))?;
                     }
                     checks.reset();
                 }
@@ -147,7 +147,7 @@ impl Observer {
     fn print(&mut self) -> Result<(), Failure> {
         let watched = self.changes.back().map_or(0, |change| revision_of(&change.events));
         let behind = (self.answered.max(watched) - self.secondary.revision()).max(0);
-        print(format_args!("{}; {behind} changes behind", self.report))?;
+        print_line(format_args!("{}; {behind} changes behind", self.report))?;
         self.report.begin_line();
         Ok(())
     }
@@ -162,13 +162,13 @@ impl Observer {
         }
         let found = client.maintenance().hash_kv(revision).await?;
         if found.compact_revision != expected.compact_revision {
-            return print("the hashes were not compared: they have different compactions");
+            return print_line("the hashes were not compared: they have different compactions");
         }
         if found == expected {
-            return print(format_args!("equal hashes at revision {revision}"));
+            return print_line(format_args!("equal hashes at revision {revision}"));
         }
         self.report.different += 1;
-        print(format_args!("different hashes at revision {revision}"))
+        print_line(format_args!("different hashes at revision {revision}"))
     }
 
     /// Takes the calls that have passed the relay. Returns the time before which all answers are known.
@@ -193,7 +193,9 @@ impl Observer {
         }
         if observed.dropped_count > 0 {
             let count = observed.dropped_count;
-            print(format_args!("the comparison is too slow: {count} connections are left out"))?;
+            print_line(format_args!(
+                "the comparison is too slow: {count} connections are left out"
+            ))?;
         }
         Ok(observed.complete_until)
     }
@@ -243,7 +245,11 @@ impl Observer {
                 break;
             }
             let is_executed = answer.response.is_ok();
-            if !is_out_of_order && let Some(write) = self.writes.remove(&revision_of(events)) {
+            let is_unreachable = matches!(answer.response, Err(Error::Unreachable { .. }));
+            if !is_out_of_order
+                && !is_unreachable
+                && let Some(write) = self.writes.remove(&revision_of(events))
+            {
                 self.report.secondary.add(answer.latency);
                 let found = answer.response.map_or_else(|error| refusal(&error), Answer::of_txn);
                 let what = || format!("the change of {}", quoted(&events[0].kv.key));

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::answers::Answer;
 use crate::failure::Failure;
-use crate::output::Text;
+use crate::output::print_line;
 
 /// Since the start, except for the latencies.
 #[derive(Debug, Default)]
@@ -55,7 +55,7 @@ impl Report {
             _ => String::new(),
         };
         let refusals = refusal("primary", expected) + &refusal("secondary", found);
-        print(format_args!("different answers to {} at revision {revision}{refusals}", what()))
+        print_line(format_args!("different answers to {} at revision {revision}{refusals}", what()))
     }
 
     /// Forgets the latencies.
@@ -75,12 +75,6 @@ impl Display for Report {
         }
         Ok(())
     }
-}
-
-pub(super) fn print(line: impl Display) -> Result<(), Failure> {
-    let mut text = Text::default();
-    text.line(line);
-    text.print()
 }
 
 #[test]

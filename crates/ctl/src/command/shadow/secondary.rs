@@ -21,7 +21,7 @@ use crate::command::migrate::Target;
 pub(super) async fn ask(secondary: &Target, question: &Question) -> Result<Answer, Error> {
     let method = question.method;
     // A member that follows executes a transaction with writes only as its next change, even if it changes nothing.
-    let is_replay = question.needs_own_revision() && secondary.is_following();
+    let is_replay = question.needs_own_revision();
     let send = |channel: Channel, mut request: Request<Bytes>| async move {
         if is_replay {
             let next = MetadataValue::from(question.revision + 1);
