@@ -22,6 +22,9 @@ const FIRST_PAGE: u64 = 2;
 /// bbolt merges small pages with their neighbours: each page below a branch needs one.
 const CHILDREN_MIN: usize = 2;
 
+/// The most memory that is taken for output before it is written.
+const OUTPUT_BYTES_RESERVED: usize = 1 << 20;
+
 /// The measures of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Layout {
@@ -99,6 +102,14 @@ impl Leaf {
         PAGE_HEAD_BYTES + self.entries.len() * ELEMENT_BYTES + self.data_bytes
     }
 
+    /// Begins the next page in the same memory, and returns the first key of this one.
+    fn clear(&mut self) -> Vec<u8> {
+        self.entries.clear();
+        self.data.clear();
+        self.data_bytes = 0;
+        std::mem::take(&mut self.first_key)
+    }
+
     fn push(&mut self, flags: u32, key: &[u8], value: Value<'_>) {
         if self.entries.is_empty() {
             self.first_key = key.to_vec();
@@ -140,7 +151,10 @@ impl ImageWriter {
 
     /// The bytes that were written since the last call.
     pub fn take_output(&mut self) -> Vec<u8> {
-        std::mem::take(&mut self.output)
+        // The next piece is about as long, and would be copied each time that it grows.
+        let next =
+            Vec::with_capacity(self.output.len().min(OUTPUT_BYTES_RESERVED) + 2 * PAGE_BYTES);
+        std::mem::replace(&mut self.output, next)
     }
 
     /// The number of bytes that [`ImageWriter::take_output`] would return.
@@ -215,9 +229,9 @@ impl ImageWriter {
     }
 
     fn end_leaf(&mut self, tree: &mut Tree) {
-        let leaf = std::mem::take(&mut tree.leaf);
-        let page = self.write_leaf(&leaf);
-        self.add_child(tree, 0, Child { key: leaf.first_key, page });
+        let page = self.write_leaf(&tree.leaf);
+        let key = tree.leaf.clear();
+        self.add_child(tree, 0, Child { key, page });
     }
 
     /// Adds a child to a level, and writes a branch page if there are enough for it and for a next one.

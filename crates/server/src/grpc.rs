@@ -465,17 +465,16 @@ impl<B: RequestBody> Call<B> {
         let end = self.ends().closed;
         self.server_stream(async move |api, caller, _: pb::SnapshotRequest| {
             let snapshot = api.snapshot(&caller).await?;
-            let parts =
-                try_unfold((snapshot, api.storage_version()), async |(mut snapshot, version)| {
-                    let parts = snapshot.next().await?;
-                    let messages =
-                        parts.into_iter().map(|part| frame(&response::snapshot(part, &version)));
-                    let messages: Vec<Result<Bytes, Status>> = messages.map(Ok).collect();
-                    let next = (!messages.is_empty())
-                        .then(|| (tokio_stream::iter(messages), (snapshot, version)));
-                    Ok::<_, Status>(next)
-                });
-            let messages = parts.try_flatten();
+            let parts = try_unfold(snapshot, async |mut snapshot| {
+                let parts = snapshot.next().await?;
+                let is_end = parts.is_empty();
+                let parts = tokio_stream::iter(parts).map(Ok::<_, Status>);
+                Ok::<_, Status>((!is_end).then_some((parts, snapshot)))
+            });
+            // A part is framed just before it is sent, while its bytes are in the cache of the processor.
+            let version = api.storage_version();
+            let messages =
+                parts.try_flatten().map_ok(move |part| frame(&response::snapshot(part, &version)));
             Ok(GrpcBody::stream(ShutdownStream::new(pausing_stream(messages, &api, &caller), end)))
         })
     }

@@ -124,7 +124,7 @@ impl Copy {
                 self.cutter.finish(&mut parts)?;
                 return Ok(Step { parts, copy: None });
             };
-            self.cutter.cut(&chunk, &mut parts);
+            self.cutter.cut(chunk, &mut parts);
         }
         Ok(Step { parts, copy: Some(self) })
     }
@@ -147,15 +147,23 @@ impl Cutter {
         Cutter { unread_bytes: total_bytes, buffer: BytesMut::new(), digest: Sha256::new() }
     }
 
-    /// Adds the parts that a chunk completes.
-    fn cut(&mut self, chunk: &[u8], parts: &mut Vec<SnapshotPart>) {
-        let unread_bytes = self.unread_bytes.checked_sub(chunk.len() as u64);
-        self.unread_bytes = unread_bytes.expect("a snapshot knows how long it is");
-        self.digest.update(chunk);
-        self.buffer.extend_from_slice(chunk);
-        while self.buffer.len() >= SNAPSHOT_MESSAGE_BYTES {
-            let bytes = self.buffer.split_to(SNAPSHOT_MESSAGE_BYTES).freeze();
-            parts.push(self.part(bytes));
+    /// Adds the parts that a chunk completes. Only those that span two chunks are copied.
+    fn cut(&mut self, mut chunk: Bytes, parts: &mut Vec<SnapshotPart>) {
+        self.digest.update(&chunk);
+        while !chunk.is_empty() {
+            let piece = chunk.split_to(chunk.len().min(SNAPSHOT_MESSAGE_BYTES - self.buffer.len()));
+            let unread_bytes = self.unread_bytes.checked_sub(piece.len() as u64);
+            self.unread_bytes = unread_bytes.expect("a snapshot knows how long it is");
+            if piece.len() == SNAPSHOT_MESSAGE_BYTES {
+                parts.push(self.part(piece));
+                continue;
+            }
+            self.buffer.reserve(SNAPSHOT_MESSAGE_BYTES - self.buffer.len());
+            self.buffer.extend_from_slice(&piece);
+            if self.buffer.len() == SNAPSHOT_MESSAGE_BYTES {
+                let bytes = self.buffer.split().freeze();
+                parts.push(self.part(bytes));
+            }
         }
     }
 
@@ -174,7 +182,7 @@ impl Cutter {
     }
 
     fn part(&self, bytes: Bytes) -> SnapshotPart {
-        SnapshotPart { bytes, remaining_bytes: self.unread_bytes + self.buffer.len() as u64 }
+        SnapshotPart { bytes, remaining_bytes: self.unread_bytes }
     }
 }
 
@@ -189,7 +197,7 @@ mod tests {
         let total_bytes = whole.len() as u64;
         let mut cutter = Cutter::new(total_bytes);
         let mut parts = Vec::new();
-        data.iter().for_each(|chunk| cutter.cut(chunk, &mut parts));
+        data.into_iter().for_each(|chunk| cutter.cut(chunk.into(), &mut parts));
         cutter.finish(&mut parts).expect("the data is whole");
 
         let (checksum, parts) = parts.split_last().expect("at least the checksum");
@@ -208,7 +216,7 @@ mod tests {
     fn a_copy_that_ends_early_never_looks_whole() {
         let mut cutter = Cutter::new(70_144);
         let mut parts = Vec::new();
-        cutter.cut(&[1; 70_143], &mut parts);
+        cutter.cut(vec![1; 70_143].into(), &mut parts);
         let parts_count = parts.len();
         cutter.finish(&mut parts).expect_err("a byte is missing");
         assert_eq!(parts.len(), parts_count, "no checksum follows");
