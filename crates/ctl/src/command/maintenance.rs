@@ -186,7 +186,7 @@ impl MoveLeader {
             let (rpc, send) = (Rpc::once("MoveLeader"), send!(MaintenanceClient.move_leader));
             let answer: pb::MoveLeaderResponse = cluster.call(rpc, request, send).await?;
             let line = format!("Leadership transferred from {leader:x} to {target_id:x}");
-            return print_line(output, "etcdserverpb.MoveLeaderResponse", &answer, line);
+            return print_answer(output, "etcdserverpb.MoveLeaderResponse", &answer, line);
         }
         let endpoints = list(&context.options.endpoints);
         let failure = Failure::arguments(format!("no leader endpoint given at {endpoints}"));
@@ -195,7 +195,7 @@ impl MoveLeader {
 }
 
 /// Prints an answer that has no fields to show.
-pub(crate) fn print_line(
+pub(crate) fn print_answer(
     output: Output,
     name: &str,
     answer: &impl prost::Message,
@@ -244,7 +244,7 @@ impl Downgrade {
         let (rpc, send) = (Rpc::once("Downgrade"), send!(MaintenanceClient.downgrade));
         let answer: pb::DowngradeResponse = cluster.call(rpc, request, send).await?;
         let line = format!("Downgrade {name} success, cluster version {}", answer.version);
-        print_line(output, "etcdserverpb.DowngradeResponse", &answer, line)
+        print_answer(output, "etcdserverpb.DowngradeResponse", &answer, line)
     }
 }
 

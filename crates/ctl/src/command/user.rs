@@ -7,7 +7,7 @@ use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::auth_client::AuthClient;
 
 use super::auth::{change, one};
-use super::maintenance::print_line;
+use super::maintenance::print_answer;
 use super::role;
 use crate::cluster::{Cluster, Context, send};
 use crate::complete;
@@ -190,7 +190,7 @@ async fn print(
     if !detail {
         let roles: String = answer.roles.iter().map(|role| format!(" {role}")).collect();
         let lines = format!("User: {name}\nRoles:{roles}");
-        return print_line(output, "etcdserverpb.AuthUserGetResponse", &answer, lines);
+        return print_answer(output, "etcdserverpb.AuthUserGetResponse", &answer, lines);
     }
     let mut text = Text::default();
     text.line(format_args!("User: {name}"));
