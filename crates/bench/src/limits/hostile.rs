@@ -34,6 +34,7 @@ const CONNECTIONS_MIB_MAX: f64 = 1024.0;
 
 /// Below the number of ports of a client.
 const CONNECTIONS_MAX: usize = 20_000;
+const HANDSHAKES: usize = 10_000;
 const STREAMS: usize = 10_000;
 const STREAMS_PER_CONNECTION: usize = 1000;
 /// A little less than is allowed.
@@ -63,6 +64,7 @@ pub(super) fn with_tls(server: Program, address: SocketAddr) -> Program {
     server
         .with_flag(&format!("--max-connections-per-source={}", 2 * CONNECTIONS_MAX))
         .with_flag("--auto-tls")
+        .with_flag("--tls-handshake-timeout=1m")
         .with_flag(&format!("--listen-client-http-urls=https://{address}"))
 }
 
@@ -86,16 +88,20 @@ enum Hostile {
     Nobody,
     IdleConnections,
     HalfOpenConnections,
+    /// While the server computes its answers to them.
+    NewHandshakes,
+    /// After that.
     HalfHandshakes,
     HalfSentRequests,
     CancelledRequests,
     LongHeaders,
 }
 
-const ALL: [Hostile; 7] = [
+const ALL: [Hostile; 8] = [
     Hostile::Nobody,
     Hostile::IdleConnections,
     Hostile::HalfOpenConnections,
+    Hostile::NewHandshakes,
     Hostile::HalfHandshakes,
     Hostile::HalfSentRequests,
     Hostile::CancelledRequests,
@@ -119,11 +125,15 @@ pub(super) async fn measure(
         for _ in 0..options.rounds {
             let before_mib = resident_mib(&loaded.server)?;
             let address = match kind {
-                Hostile::HalfHandshakes => tls_address,
+                Hostile::NewHandshakes | Hostile::HalfHandshakes => tls_address,
                 _ => loaded.server.address,
             };
             let attack = Attack::start(kind, address).await?;
-            tokio::time::sleep(SETTLE).await;
+            match kind {
+                Hostile::NewHandshakes => {}
+                Hostile::HalfHandshakes => wait_until_idle(loaded).await?,
+                _ => tokio::time::sleep(SETTLE).await,
+            }
             let beside_us = loaded.paced(pace).run().await?.p99_us();
             held_mib = held_mib.max(resident_mib(&loaded.server)? - before_mib);
             attack.stop()?;
@@ -146,7 +156,7 @@ pub(super) async fn measure(
     Ok(())
 }
 
-/// Waits until the server has closed the connections of an attack. Otherwise the run "alone" would measure that.
+/// Waits until the server has opened or closed the connections of an attack.
 async fn wait_until_idle(loaded: &Loaded) -> Result<()> {
     for _ in 0..SETTLE_COUNT_MAX {
         let before = loaded.server.processor_time()?;
@@ -196,8 +206,9 @@ impl Hostile {
             Hostile::HalfOpenConnections => {
                 format!("{} connections that do not begin", connection_count())
             }
+            Hostile::NewHandshakes => format!("{HANDSHAKES} TLS handshakes that begin at once"),
             Hostile::HalfHandshakes => {
-                format!("{} TLS handshakes that stop half way", connection_count())
+                format!("{HANDSHAKES} TLS handshakes that have stopped half way")
             }
             Hostile::HalfSentRequests => format!("{STREAMS} streams with half a request"),
             Hostile::CancelledRequests => "requests that are cancelled at once".to_owned(),
@@ -222,11 +233,12 @@ impl Hostile {
                 wait(stop, is_ready).await;
             }
             Hostile::HalfOpenConnections => {
-                let _sockets = open_and_send(address, b"PRI * HTTP").await?;
+                let _sockets = open_and_send(address, connection_count(), b"PRI * HTTP").await?;
                 wait(stop, is_ready).await;
             }
-            Hostile::HalfHandshakes => {
-                let _sockets = open_and_send(address, &client_hello()?).await?;
+            Hostile::NewHandshakes | Hostile::HalfHandshakes => {
+                let count = HANDSHAKES.min(connection_count());
+                let _sockets = open_and_send(address, count, &client_hello()?).await?;
                 wait(stop, is_ready).await;
             }
             Hostile::HalfSentRequests => {
@@ -255,9 +267,9 @@ impl Hostile {
 }
 
 /// Opens connections that send only this.
-async fn open_and_send(address: SocketAddr, bytes: &[u8]) -> Result<Vec<TcpStream>> {
+async fn open_and_send(address: SocketAddr, count: usize, bytes: &[u8]) -> Result<Vec<TcpStream>> {
     let mut sockets = Vec::new();
-    for _ in 0..connection_count() {
+    for _ in 0..count {
         let mut socket = TcpStream::connect(address).await?;
         // The server may have closed it already.
         let _ = socket.write_all(bytes).await;
