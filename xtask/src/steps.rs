@@ -73,12 +73,40 @@ const TESTS: &[&[&str]] = &[
     &["test", "--workspace", "--test", "process", "--locked", "--", "engines::"],
 ];
 
+/// The test programs that `coverage` runs beside the unit tests. The others take half of the time and execute few further lines:
+/// they compare with etcd, run other clients, or run the commands of the documents.
+const COVERAGE_TESTS: [&str; 12] = [
+    "client",
+    "cluster",
+    "config_*",
+    "crash",
+    "guards",
+    "knobs",
+    "model",
+    "power_loss",
+    "process",
+    "restore",
+    "rocks",
+    "sessions",
+];
+
 /// Runs all tests and prints `N passed, N failed` at the end; before that, if asked for, which lines they execute.
 pub(crate) fn test(root: &Path, counts_lines: bool) -> anyhow::Result<bool> {
-    let coverage = counts_lines.then(|| Coverage::begin(root, TESTS[0])).transpose()?;
+    run_tests(root, TESTS, counts_lines)
+}
+
+/// Prints which lines the unit tests and [`COVERAGE_TESTS`] execute.
+pub(crate) fn coverage(root: &Path) -> anyhow::Result<bool> {
+    let mut arguments = [TESTS[0], &["--lib"]].concat();
+    arguments.extend(COVERAGE_TESTS.into_iter().flat_map(|name| ["--test", name]));
+    run_tests(root, &[&arguments], true)
+}
+
+fn run_tests(root: &Path, runs: &[&[&str]], counts_lines: bool) -> anyhow::Result<bool> {
+    let coverage = counts_lines.then(|| Coverage::begin(root, runs[0])).transpose()?;
     let mut counts = Counts::default();
     let mut succeeded = true;
-    for arguments in TESTS {
+    for arguments in runs {
         let mut cargo = cargo(root);
         if let Some(coverage) = &coverage {
             coverage.count(&mut cargo, root);
