@@ -24,6 +24,10 @@ pub const SWEEP_RETRY_MAX: Duration = Duration::from_millis(64);
 /// A message with this many replies is sent before the turn ends, so that the connection thread starts early.
 pub const REPLIES_PER_MESSAGE: usize = 64;
 
+/// A connection thread sends this many requests to the core thread even if more tasks are ready, so that the log starts early.
+/// With 16, a put takes a tenth more processor time.
+pub const REQUESTS_PER_MESSAGE: usize = 128;
+
 /// Log writes whose times are kept until their entries are committed. A leader without a majority has more, whose commands
 /// time out anyway.
 pub const WRITES_TIMED_MAX: usize = 1024;

@@ -24,6 +24,7 @@ pub mod pending;
 pub mod pending_reads;
 pub mod replies;
 pub mod status;
+pub mod submissions;
 mod table_changes;
 pub mod timeout;
 pub mod traced_commands;

@@ -189,7 +189,11 @@ impl Relayed {
     /// Hands inputs on until the member is told to stop.
     fn run(&self, inbox: &CoreReceiver, core: &CoreSender) {
         let mut streams = BTreeSet::new();
-        for input in inbox {
+        let single = |input| match input {
+            CoreInput::Requests(requests) => requests,
+            input => vec![input],
+        };
+        for input in inbox.iter().flat_map(single) {
             // A stream may leave twice.
             match &input {
                 CoreInput::Applier(ApplierMessage::OpenWatch { stream, .. }) => {

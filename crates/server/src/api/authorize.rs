@@ -54,7 +54,7 @@ impl Api {
         };
         let authorized = Authorized { request, principal };
         let confirmed = self.check_permission(&authorized);
-        if !T::IS_AUDITED_LATER || confirmed.is_err() {
+        if self.audit.is_some() && (!T::IS_AUDITED_LATER || confirmed.is_err()) {
             let result = confirmed.map(|()| self.header().revision);
             self.audit_request(
                 caller,

@@ -52,7 +52,7 @@ impl Api {
         self.check_permission(&range)?;
         METRICS.requests.ranges.inc();
         // The header has the revision of the store, even if the request reads an older one.
-        Ok(Reply { header: self.header().at(outcome.revision), outcome })
+        Ok(Reply { header: self.store.header_of_read(outcome.revision), outcome })
     }
 
     /// Reads the keys of a range step by step, in constant memory.

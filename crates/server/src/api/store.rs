@@ -47,6 +47,10 @@ impl AuthorizedStore {
         self.member.header()
     }
 
+    pub(super) fn header_of_read(&self, revision: Revision) -> Header {
+        self.member.header_of_read(revision)
+    }
+
     pub(super) fn config(&self) -> CurrentConfig {
         self.member.config()
     }

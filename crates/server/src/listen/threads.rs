@@ -133,6 +133,8 @@ fn serve(
         let nothing = all_ended.recv().await;
         assert!(nothing.is_none(), "connections send nothing");
     });
+    // The clean-up of a lock request may have proposed a deletion.
+    crate::member::submissions::flush();
     // Work beside the runtime is not waited for: its client has gone.
     runtime.shutdown_background();
 }

@@ -176,8 +176,11 @@ impl Core {
                 Err(RecvTimeoutError::Disconnected) => self.is_stopping = true,
             }
         }
-        for _ in 1..CORE_INPUTS_PER_TURN {
-            let Ok(input) = self.inbox.try_recv() else { break };
+        let mut inputs = 1;
+        while inputs < CORE_INPUTS_PER_TURN
+            && let Ok(input) = self.inbox.try_recv()
+        {
+            inputs += if let CoreInput::Requests(requests) = &input { requests.len() } else { 1 };
             self.take(input);
         }
         let now = Instant::now();
@@ -220,6 +223,9 @@ impl Core {
                 );
             }
             CoreInput::ReadBarrier { reply } => self.reads.add(reply),
+            CoreInput::Requests(requests) => {
+                requests.into_iter().for_each(|input| self.take(input))
+            }
             CoreInput::Applier(message) => self.to_applier.push(message),
             CoreInput::Log(event) => self.log_event(event),
             CoreInput::Peer { from, message, memory } => self.take_from_peer(from, message, memory),

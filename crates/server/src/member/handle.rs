@@ -25,6 +25,7 @@ use crate::limits::MEMBER_CHANGE_MAX;
 use crate::member::messages::{ApplierMessage, CommandMemory, CoreInput, CoreSender};
 use crate::member::replies::{ProposalReply, ReplySender, RequestError};
 use crate::member::status::{NodeStatus, SharedStatus};
+use crate::member::submissions::submit;
 use crate::member::timeout::Wait;
 use crate::peer::{DataHash, Peers};
 use crate::telemetry::metrics::{Counted, METRICS};
@@ -76,7 +77,7 @@ pub type CurrentConfig = Guard<Arc<Config>>;
 pub struct MemberHandle(Arc<Inner>);
 
 struct Inner {
-    core: CoreSender,
+    core: Arc<CoreSender>,
     reader: Reader,
     status: Arc<SharedStatus>,
     peers: Option<Peers>,
@@ -113,7 +114,7 @@ impl MemberHandle {
         let member_bits = (parts.member.0 & 0x7fff) << 48;
         let first_lease = member_bits | (parts.started_ms & 0xff_ffff_ffff) << 8;
         MemberHandle(Arc::new(Inner {
-            core: parts.core,
+            core: Arc::new(parts.core),
             reader: parts.reader,
             status: parts.status,
             peers: parts.peers,
@@ -129,8 +130,12 @@ impl MemberHandle {
 
     /// The header of a response with the current revision.
     pub fn header(&self) -> Header {
-        let term = self.0.reader.inspect(|published| published.term);
-        self.header_at(self.0.reader.revision(), term.0)
+        self.header_of_read(self.0.reader.revision())
+    }
+
+    /// The header of a response with this revision and the current term.
+    pub fn header_of_read(&self, revision: Revision) -> Header {
+        self.header_at(revision, self.0.reader.inspect(|published| published.term).0)
     }
 
     /// The header of a response with this revision.
@@ -209,8 +214,9 @@ impl MemberHandle {
         let (reply, receiver) = ReplySender::new(timeout);
         let begun = reply.submitted();
         let command = self.0.commands.reserve(command.encode_to_vec());
-        let sent = command
-            .and_then(|command| self.send(CoreInput::Propose { request, command, reply, span }));
+        let sent = command.map(|command| {
+            submit(&self.0.core, CoreInput::Propose { request, command, reply, span });
+        });
         async move {
             sent?;
             self.wait_for_outcome(receiver, begun).await
@@ -314,7 +320,7 @@ impl MemberHandle {
             return Ok(());
         }
         let (reply, receiver) = ReplySender::new(self.config().raft.request_timeout());
-        self.send(CoreInput::ReadBarrier { reply })?;
+        submit(&self.0.core, CoreInput::ReadBarrier { reply });
         wait(receiver).await
     }
 
@@ -329,7 +335,8 @@ impl MemberHandle {
     ) -> Result<QueryReply, RequestError> {
         let request = self.next_request_id();
         let (reply, receiver) = ReplySender::new(self.config().raft.request_timeout());
-        self.send(CoreInput::Applier(ApplierMessage::Query { request, principal, query, reply }))?;
+        let query = ApplierMessage::Query { request, principal, query, reply };
+        submit(&self.0.core, CoreInput::Applier(query));
         wait(receiver).await
     }
 

@@ -44,6 +44,8 @@ pub enum CoreInput {
     ChangeMember { request: RequestId, change: MemberChange, reply: ReplySender<ProposalReply> },
     /// Reply when a new view contains every write acknowledged so far.
     ReadBarrier { reply: ReplySender<()> },
+    /// Proposals, read barriers and queries of one connection thread.
+    Requests(Vec<CoreInput>),
     /// For the applier. The core thread passes it on.
     Applier(ApplierMessage),
     /// The log disk reports.

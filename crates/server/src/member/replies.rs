@@ -236,6 +236,11 @@ impl ReplyRoute {
         ROUTE.with(|route| route.get().cloned())
     }
 
+    /// Whether the current thread has a reply task.
+    pub fn exists() -> bool {
+        ROUTE.with(|route| route.get().is_some())
+    }
+
     fn send(&self, batch: ReplyBatch) {
         // A thread that has ended has no requests left.
         let _ = self.task.send(batch);
