@@ -40,8 +40,7 @@
 # URLs to listen on for HTTP only. --listen-client-urls then serves gRPC only.
 #listen-client-http-urls: ""
 
-# Log files that a running member keeps even if it does not need them. Without this flag it is 1. 0
-# means all.
+# Log files that a running member keeps even if it does not need them. 0 means all.
 #max-wals: 1
 
 # Keep the memory of the process from being swapped out. Needs CAP_IPC_LOCK or no limit on locked
@@ -62,7 +61,7 @@
 #max-concurrent-streams: 100000
 
 # Minimum time between two pings of a client that gets no data. The third early one closes its
-# connection. Without this flag it is 0s: only floods are limited.
+# connection. 0s: only floods are limited.
 #grpc-keepalive-min-time: "0s"
 
 # Idle time after which a client is pinged. 0s disables pings.
@@ -73,6 +72,22 @@
 
 # Let several processes listen on one port.
 #socket-reuse-port: false
+
+# Time in which another member must accept a connection, in addition to an election timeout.
+#peer-dial-timeout: "1s"
+
+# Time for which a member that joins a cluster waits for the answer of another member.
+#join-timeout: "10s"
+
+# Time for which a stop waits for the disk after the last request. After that, the next start
+# recovers as after a crash.
+#stop-timeout: "30s"
+
+# Threads that serve the connections of clients. 0 means one for each processor.
+#client-threads: 0
+
+# Threads for reads that take long or wait for the disk.
+#reader-threads: 16
 
 # Serve JSON under /v3/.
 #enable-grpc-gateway: true
@@ -165,6 +180,9 @@
 
 # Time for which a failed request to S3 is repeated, at most ten times. Then the backup has failed.
 #backup-retry-timeout: "1m0s"
+
+# Time after a failed full backup before the next attempt, which reads all data again.
+#backup-failure-pause: "1m0s"
 
 # Who writes: the leader of the moment, or always this member, for a directory that only this member
 # has.
@@ -415,6 +433,16 @@
 # Cost of hashing a password, 4 to 31.
 #bcrypt-cost: 10
 
+# Wrong passwords of a user from one address before further attempts are delayed.
+#login-free-attempts: 5
+
+# Longest such delay. Keep it below the timeouts of clients: somebody who guesses may have the
+# address of the user.
+#login-delay-max: "2s"
+
+# Time for which a login waits for a thread that checks its password. Then it is refused.
+#login-queue-timeout: "2s"
+
 # Seconds for which a simple token is valid after its last use.
 #auth-token-ttl: 300
 
@@ -449,6 +477,9 @@
 
 # URLs to listen on for metrics and health checks only.
 #listen-metrics-urls: ""
+
+# Time of a sync above which the self-test at the start reports a slow disk.
+#warning-sync-duration: "10ms"
 
 # Time without progress after which the flight record is written; at least an election timeout. 0s:
 # never.
@@ -504,15 +535,14 @@
 
 # --- Features ------------------------------------------------------------
 
-# Time between two comparisons of the data of all members. Without this flag it is 1m; 0s disables
-# them.
+# Time between two comparisons of the data of all members. 0s disables them.
 #corrupt-check-time: "1m0s"
 
 # The same for the feature gate CompactHashCheck; the shorter time counts.
 #compact-hash-check-time: "1m0s"
 
-# Versions that a compaction removes between two pauses, rounded up to a multiple of 128. Without
-# this flag and --compaction-sleep-interval, or if both are 0, it pauses only for requests.
+# Versions that a compaction removes between two pauses, rounded up to a multiple of 128. 0 means
+# 1000. If --compaction-sleep-interval is 0s as well, it pauses only for requests.
 #compaction-batch-limit: 0
 
 # Time between two progress notifications to an idle watcher.
@@ -524,7 +554,8 @@
 # Maximum number of learners in a cluster.
 #max-learners: 1
 
-# Pause of a compaction after each --compaction-batch-limit versions.
+# Pause of a compaction after each --compaction-batch-limit versions. 0s means 10ms, if that flag is
+# not 0.
 #compaction-sleep-interval: "0s"
 
 # Time between two checks whether a downgrade changes the version of the cluster.

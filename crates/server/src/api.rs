@@ -144,12 +144,14 @@ impl Api {
     /// See [`ApiError`].
     pub fn new(handle: MemberHandle, jwt: Option<Arc<JwtTokens>>) -> Result<Api, ApiError> {
         let audit = handle.config().audit.as_ref().map(AuditLog::open).transpose()?;
-        let passwords = Passwords::new(handle.config().auth.bcrypt_cost)?;
+        let passwords =
+            Passwords::new(handle.config().auth.bcrypt_cost, handle.config().auth.logins)?;
+        let readers = ReadThreads::for_requests(handle.config().threads.readers)?;
         let rates = ArcSwap::from_pointee(RequestRates::new(&handle.config().limits));
         let lists = ResponseMemory::new(handle.config().limits.unread_bytes);
         Ok(Api {
             store: AuthorizedStore::new(handle),
-            readers: ReadThreads::for_requests()?,
+            readers,
             background: ReadThreads::in_background()?,
             lists,
             late_lock_memory: Arc::new(Semaphore::new(limits::LATE_LOCK_BYTES_MAX)),

@@ -126,6 +126,8 @@ Usage:
       --revision       The state at this revision
       --time           The last backup at or before this time, such as 2026-12-22T05:07:33Z
       --from-cluster   Id of the cluster, if there are several
+      --backup-request-timeout, --backup-retry-timeout
+                       Timeouts of S3, as for a member
 
 All commands above read encrypted backups with --encryption-key-file or --encryption-key-command.
 

@@ -58,7 +58,7 @@ use std::time::Duration;
 
 pub use arguments::{Arguments, Request};
 pub use audit::{AuditLevel, AuditSettings};
-pub use auth::{AuthSettings, JwtSettings, TokenAlgorithm};
+pub use auth::{AuthSettings, JwtSettings, LoginLimits, TokenAlgorithm};
 pub use backup::{BackupSettings, StoreTimeouts};
 pub use cipher_suites::TLS12_SUITES;
 pub use cluster::{Bootstrap, BootstrapError, InitialCluster, InitialState, member_id};
@@ -130,6 +130,8 @@ pub struct Config {
     /// Used by the first start only.
     pub initial_cluster: InitialCluster,
     pub raft: RaftTiming,
+    pub timeouts: Timeouts,
+    pub threads: Threads,
     /// Whether a member asks the others before it starts an election, so that one that rejoins does not
     /// interrupt the leader.
     pub pre_vote: bool,
@@ -186,6 +188,26 @@ pub struct Config {
     pub gates: FeatureGates,
 }
 
+/// How long a member waits for other members and for its disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Timeouts {
+    /// Until another member accepts a connection, in addition to an election timeout.
+    pub peer_dial: Duration,
+    /// Until the members of a cluster tell one that joins who it is.
+    pub join: Duration,
+    /// Until the core thread has ended.
+    pub stop: Duration,
+}
+
+/// The threads that serve requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Threads {
+    /// For connections; `None` means one for each processor.
+    pub clients: Option<NonZeroUsize>,
+    /// For reads that take long or wait for a disk.
+    pub readers: usize,
+}
+
 /// What a member shows about itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Diagnosis {
@@ -195,6 +217,8 @@ pub struct Diagnosis {
     pub flight_files: usize,
     /// Prefixes with the most requests that the metrics show.
     pub prefixes: usize,
+    /// A disk whose syncs take longer is reported at the start.
+    pub slow_sync: Duration,
     /// How long before its end a certificate is reported.
     pub certificate_notice: Duration,
 }

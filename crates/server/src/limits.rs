@@ -43,10 +43,6 @@ pub const DEADLINE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Size of the block whose release makes the allocator return free memory to the system.
 pub const ALLOCATOR_RELEASE_BYTES: usize = 1 << 20;
 
-/// The longest time that a stop waits for the core thread. After that, the next start recovers the log as after a
-/// crash.
-pub const CORE_STOP_MAX: Duration = Duration::from_secs(30);
-
 /// How often a stop checks whether the core thread has ended.
 pub const CORE_STOP_POLL: Duration = Duration::from_millis(2);
 
@@ -122,19 +118,9 @@ pub const TLS_FILES_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a certificate is reported that ends soon.
 pub const CERTIFICATE_END_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Another member must accept a connection within this time and an election timeout; etcd's number.
-pub const PEER_DIAL_MAX: Duration = Duration::from_secs(1);
-
 /// How long a member that bootstraps a cluster waits for the others to say whether it has run before. They may not run yet;
 /// etcd's number.
 pub const BOOTSTRAP_REQUEST_MAX: Duration = Duration::from_secs(1);
-
-/// How long a member that joins a cluster waits for the others to say who it is; etcd's number.
-pub const JOIN_REQUEST_MAX: Duration = Duration::from_secs(10);
-
-/// The time between two comparisons of the data of all members, if no flag sets it. One takes some ten milliseconds of
-/// processor time for a million keys.
-pub const COMPARISON_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Comparisons in a row while members differ and it is not clear which of them is right.
 pub const COMPARISON_ATTEMPTS: usize = 5;
@@ -279,9 +265,6 @@ pub const SYNC_TEST_WRITES: usize = 5;
 /// See [`SYNC_TEST_WRITES`].
 pub const SYNC_TEST_TIME_MAX: Duration = Duration::from_millis(100);
 
-/// Slower disks are reported at the start: `docs/operations/slow-disk.md` calls less than this good.
-pub const SYNC_TIME_SLOW: Duration = Duration::from_millis(10);
-
 /// Fewer possible connections are reported at the start. A cluster of Kubernetes has some thousand.
 pub const CONNECTIONS_FEW: usize = 4000;
 
@@ -304,9 +287,6 @@ pub const TASK_RESTART_PAUSE: Duration = Duration::from_secs(1);
 /// How often the member checks whether a backup is due.
 pub const BACKUP_POLL: Duration = Duration::from_secs(1);
 
-/// The pause after a full backup has failed: it may have read all data.
-pub const BACKUP_RETRY: Duration = Duration::from_secs(60);
-
 /// The beginning of a backup that shows which key and which release it needs.
 pub const BACKUP_HEADING_BYTES: usize = 256 << 10;
 
@@ -318,13 +298,6 @@ pub const BACKUP_PARTS_MAX: u64 = 9000;
 
 /// Parts that are sent at the same time. Each is in memory.
 pub const BACKUP_PARTS_IN_FLIGHT: usize = 2;
-
-/// The longest time until S3 answers a request, and between two parts of its answer. Then the request is repeated.
-/// It applies to commands such as a restore. A member has a flag.
-pub const BACKUP_REQUEST_MAX: Duration = Duration::from_secs(60);
-
-/// For how long such a command repeats a request to S3.
-pub const BACKUP_REPEAT_MAX: Duration = Duration::from_secs(60);
 
 /// An incomplete backup in a directory is deleted if nobody has written to it for this time.
 pub const BACKUP_ABANDONED: Duration = Duration::from_secs(3600);

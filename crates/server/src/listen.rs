@@ -97,15 +97,16 @@ pub struct ListenSettings {
 }
 
 impl ListenSettings {
-    /// The settings of the configuration, with one thread per core.
+    /// The settings of the configuration.
     pub fn new(config: &Config) -> ListenSettings {
         let Keepalive { interval, timeout } = config.keepalive;
         // The others are for members.
         let possible = connections_max() - connections_max() / shares::SHARES_MIN;
         let configured = config.limits.connections.map_or(possible, NonZeroUsize::get);
         let connections_max = configured.min(possible);
+        let threads = config.threads.clients.or(std::thread::available_parallelism().ok());
         ListenSettings {
-            threads: std::thread::available_parallelism().map_or(1, usize::from),
+            threads: threads.map_or(1, usize::from),
             limits: config.limits,
             // Without a timeout the answer to a ping makes no difference, so none is sent.
             keepalive_interval: timeout.and(interval),

@@ -24,7 +24,7 @@ use crate::config::{AutoCompaction, BindAddress, Config, Loaded, Program, Url};
 use crate::grpc::Services;
 use crate::http::{self, HostNames, Origins};
 use crate::jwt::JwtTokens;
-use crate::limits::{CORE_STOP_MAX, CORE_STOP_POLL, RELOADS_WAITING};
+use crate::limits::{CORE_STOP_POLL, RELOADS_WAITING};
 use crate::listen::{
     self, Bound, Endpoint, Frontend, ListenAddress, ListenSettings, Routes, SocketOptions,
 };
@@ -325,7 +325,7 @@ async fn stop(
     let _ = member.handle.send(CoreInput::Stop);
     let begun = Instant::now();
     while !member.core.is_finished() {
-        anyhow::ensure!(begun.elapsed() < CORE_STOP_MAX, "the core thread does not stop");
+        anyhow::ensure!(begun.elapsed() < config.timeouts.stop, "the core thread does not stop");
         tokio::time::sleep(CORE_STOP_POLL).await;
     }
     match member.core.join() {

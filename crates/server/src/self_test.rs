@@ -26,9 +26,7 @@ use storage::data_dir::DataDir;
 
 use crate::api::memory_budget;
 use crate::config::{Config, Engine};
-use crate::limits::{
-    CLOCK_BEHIND_MAX, CONNECTIONS_FEW, SYNC_TEST_TIME_MAX, SYNC_TEST_WRITES, SYNC_TIME_SLOW,
-};
+use crate::limits::{CLOCK_BEHIND_MAX, CONNECTIONS_FEW, SYNC_TEST_TIME_MAX, SYNC_TEST_WRITES};
 use crate::listen::connections_max;
 use crate::memory;
 use crate::telemetry::line;
@@ -57,7 +55,7 @@ pub(crate) fn run(config: &Config, data_dir: &DataDir) {
     let free = free.map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize));
     let findings = [
         Some(check_clock(SystemTime::now(), last_write(&log))),
-        sync_time.map(check_disk),
+        sync_time.map(|time| check_disk(time, config.diagnosis.slow_sync)),
         free.map(|bytes| check_space(bytes, disk_needed(config))),
         Some(check_files(connections_max())),
         memory::limit(config.limits.memory_bytes)
@@ -91,11 +89,11 @@ fn last_write(log: &Path) -> Option<SystemTime> {
     files.filter_map(|file| file.ok()?.metadata().ok()?.modified().ok()).max()
 }
 
-fn check_disk(sync_time: Duration) -> Finding {
+fn check_disk(sync_time: Duration, slow: Duration) -> Finding {
     let tenths = sync_time.as_micros() / 100;
     Finding {
         found: format!("the disk syncs a write within {}.{} ms", tenths / 10, tenths % 10),
-        advice: (sync_time > SYNC_TIME_SLOW).then_some(
+        advice: (sync_time > slow).then_some(
             "each change waits for that; use a local SSD, see docs/operations/slow-disk.md",
         ),
     }
@@ -182,8 +180,12 @@ mod tests {
 
     #[test]
     fn what_is_too_little_is_reported_with_an_advice() {
+        let slow = Duration::from_millis(10);
         for (sound, poor) in [
-            (check_disk(Duration::from_millis(1)), check_disk(Duration::from_millis(45))),
+            (
+                check_disk(Duration::from_millis(1), slow),
+                check_disk(Duration::from_millis(45), slow),
+            ),
             (check_space(10 << 30, 3 << 30), check_space(2 << 30, 3 << 30)),
             (check_files(65_386), check_files(874)),
             (check_memory(8 << 30, 3 << 30), check_memory(1 << 30, 3 << 30)),
@@ -192,7 +194,7 @@ mod tests {
             assert!(poor.advice.is_some(), "{}", poor.found);
         }
         assert_eq!(
-            check_disk(Duration::from_micros(1250)).found,
+            check_disk(Duration::from_micros(1250), slow).found,
             "the disk syncs a write within 1.2 ms"
         );
     }

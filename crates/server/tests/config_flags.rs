@@ -8,6 +8,18 @@ use server::config::{
     TlsVersion, TlsVersions,
 };
 
+/// The flags of etcd that have another default here. `docs/compat.md` says why.
+const OTHER_DEFAULTS: [&str; 8] = [
+    "compaction-batch-limit",
+    "compaction-sleep-interval",
+    "corrupt-check-time",
+    "grpc-keepalive-min-time",
+    "max-concurrent-streams",
+    "max-wals",
+    "raft-read-timeout",
+    "raft-write-timeout",
+];
+
 /// Name, kind and default of etcd's flags.
 fn flags_of_etcd() -> Vec<(&'static str, &'static str, &'static str)> {
     let rows = include_str!("config_etcd_flags.txt").lines().filter(|row| !row.starts_with('#'));
@@ -71,9 +83,8 @@ fn every_flag_of_etcd_is_accepted_with_its_kind_and_default() {
         };
         assert_eq!(ours, kind, "kind of --{name}");
         let derived = ["initial-cluster", "log-format"].contains(&name);
-        let is_limited = name == "max-concurrent-streams";
         assert!(
-            derived || is_limited || flag.default == default,
+            derived || OTHER_DEFAULTS.contains(&name) == (flag.default != default),
             "default of --{name}: {:?}",
             flag.default
         );
@@ -158,7 +169,7 @@ fn no_flag_and_no_gate_of_etcd_only_warns() {
 }
 
 #[test]
-fn some_defaults_of_etcd_apply_only_if_they_are_given() {
+fn the_values_of_etcd_can_be_given_where_the_default_differs() {
     let values = |flags: &str| {
         let Config { log, raft, compaction_batches, .. } =
             started(&format!("etcd {flags}"), &[]).config;
@@ -651,4 +662,26 @@ fn a_program_that_embeds_the_server_uses_the_same_flags() {
     Config::from_flags(&["--help"]).expect_err("there is nothing to start");
     assert_eq!(Program::named("/a/b/etcd"), Program::Etcd);
     assert_eq!(Program::named("etcd-metastore"), Program::Metastore);
+}
+
+#[test]
+fn timeouts_threads_and_login_limits_have_flags() {
+    let flags = "metastore --peer-dial-timeout=1s --join-timeout=2s --stop-timeout=3s --login-delay-max=4s \
+        --login-queue-timeout=5s --backup-store=b --backup-failure-pause=6s --login-free-attempts=7 --reader-threads=8";
+    let Config { timeouts, threads, auth, backup, .. } = started(flags, &[]).config;
+    let times = [
+        timeouts.peer_dial,
+        timeouts.join,
+        timeouts.stop,
+        auth.logins.delay_max,
+        auth.logins.queue_timeout,
+        backup.expect("it has a store").failure_pause,
+    ];
+    assert_eq!(times.map(|time| time.as_secs()), [1, 2, 3, 4, 5, 6]);
+    assert_eq!((auth.logins.free_attempts, threads.readers), (7, 8));
+    for flag in ["--reader-threads=0", "--login-free-attempts=0", "--stop-timeout=0s"] {
+        let (code, message) = refused(&format!("metastore {flag}"), &[]);
+        let name = flag.split('=').next().expect("a name");
+        assert!(code == 1 && message.contains(name), "{message}");
+    }
 }

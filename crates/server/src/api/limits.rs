@@ -36,10 +36,6 @@ pub(super) const INLINE_READ_KEYS: usize = 512;
 /// shares the thread waits no longer.
 pub(super) const READ_STEP_BYTES: usize = 512 << 10;
 
-/// Threads for reads that take long or wait for a disk. A disk serves several requests at once, and long reads
-/// take turns on the processors.
-pub(super) const READER_THREADS: usize = 16;
-
 /// Bytes of a token in a request. JSON web tokens of other programs can be long.
 pub(super) const TOKEN_BYTES_MAX: usize = 8 << 10;
 
@@ -52,27 +48,19 @@ pub(super) const TOKEN_BYTES: usize = 32;
 /// Logins of one connection that wait for a thread: each needs some kilobytes.
 pub(super) const LOGINS_WAITING_MAX: usize = 64;
 
-/// The longest time that a login waits for a thread, shorter than the timeouts of clients. A hash takes some 50 ms, so that
-/// connections get a turn although forty others try passwords all the time.
-pub(super) const LOGIN_WAIT_MAX: Duration = Duration::from_secs(2);
-
 /// Users whose password needs no bcrypt any more, and pairs of user and address whose failed attempts are counted: a few
 /// hundred bytes each.
 pub(super) const LOGINS_REMEMBERED: usize = 10_000;
 
-/// Wrong passwords before the next attempt has to wait: people mistype.
-pub(super) const FREE_ATTEMPTS: u32 = 5;
-
-/// The first wait after them. It doubles with each wrong password, up to the longest.
+/// The first delay after `--login-free-attempts`. It doubles with each wrong password, up to `--login-delay-max`.
 pub(super) const ATTEMPT_WAIT_FIRST: Duration = Duration::from_millis(100);
-
-/// Shorter than the timeouts of clients: somebody who guesses must not lock out the user, who may have the same address.
-pub(super) const ATTEMPT_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The wrong passwords of an address may use 1/20 of a processor.
 pub(super) const FAILURE_TIME_FACTOR: u32 = 20;
 /// An address may use its part of this time at once: about ten checks.
 pub(super) const FAILURE_BURST: Duration = Duration::from_secs(15);
+/// The longest pause for them, half of the default time that a login waits.
+pub(super) const FAILURE_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Wrong passwords no longer count after this time without another one.
 pub(super) const FAILURES_FORGOTTEN_AFTER: Duration = Duration::from_secs(60);

@@ -26,7 +26,7 @@ use tokio::time::timeout;
 
 use super::EtcdError;
 use super::limits::{
-    FAILURE_BURST, FAILURE_TIME_FACTOR, LOGIN_WAIT_MAX, LOGINS_REMEMBERED, LOGINS_WAITING_MAX,
+    FAILURE_BURST, FAILURE_PAUSE_MAX, FAILURE_TIME_FACTOR, LOGINS_REMEMBERED, LOGINS_WAITING_MAX,
 };
 use crate::pace::Pace;
 use crate::telemetry::metrics::METRICS;
@@ -37,6 +37,7 @@ pub(super) struct LoginQueue {
     by_address: Cache<[u8; 16], Arc<AddressLogins>>,
     address_threads: usize,
     new_passwords: Semaphore,
+    wait_max: Duration,
 }
 
 /// The logins of one network.
@@ -76,13 +77,14 @@ impl Default for ConnectionLogins {
 }
 
 impl LoginQueue {
-    /// The queue for so many threads.
-    pub(super) fn new(threads: usize) -> LoginQueue {
+    /// The queue for so many threads, in which a login waits for `wait_max` at most.
+    pub(super) fn new(threads: usize, wait_max: Duration) -> LoginQueue {
         LoginQueue {
             threads: Arc::new(Semaphore::new(threads)),
             by_address: Cache::new(LOGINS_REMEMBERED),
             address_threads: threads.div_ceil(2),
             new_passwords: Semaphore::new(LOGINS_WAITING_MAX),
+            wait_max,
         }
     }
 
@@ -110,7 +112,7 @@ impl LoginQueue {
                 _of_all: take(&self.threads).await,
             }
         };
-        timeout(LOGIN_WAIT_MAX, turn).await.map_err(|_| refused())
+        timeout(self.wait_max, turn).await.map_err(|_| refused())
     }
 
     /// Takes note of a check that took `time`.
@@ -142,7 +144,7 @@ impl LoginQueue {
             Ok::<_, Infallible>(Arc::new(AddressLogins {
                 threads: Arc::new(Semaphore::new(self.address_threads)),
                 next_retry: Arc::new(Semaphore::new(1)),
-                failures: Pace::new(FAILURE_BURST, LOGIN_WAIT_MAX / 2),
+                failures: Pace::new(FAILURE_BURST, FAILURE_PAUSE_MAX),
             }))
         });
         logins
@@ -166,12 +168,13 @@ mod tests {
 
     use super::*;
 
+    const LOGIN_WAIT_MAX: Duration = Duration::from_secs(2);
     const HERE: [u8; 16] = [1; 16];
     const ELSEWHERE: [u8; 16] = [2; 16];
 
     #[tokio::test(start_paused = true)]
     async fn others_get_their_turn_before_the_rest_of_a_flood() {
-        let queue = Arc::new(LoginQueue::new(1));
+        let queue = Arc::new(LoginQueue::new(1, LOGIN_WAIT_MAX));
         let (order, mut served) = tokio::sync::mpsc::unbounded_channel();
         let login = |name, connection: &Arc<ConnectionLogins>, network| {
             let (queue, order, connection) =
@@ -201,7 +204,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_login_without_a_turn_is_refused_late() {
-        let queue = LoginQueue::new(1);
+        let queue = LoginQueue::new(1, LOGIN_WAIT_MAX);
         let connection = ConnectionLogins::default();
         let taken = queue.wait(&connection, HERE).await.expect("the thread is free");
         let begun = Instant::now();
@@ -214,7 +217,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn after_many_wrong_passwords_only_their_connections_pause() {
-        let (queue, guesser) = (LoginQueue::new(2), ConnectionLogins::default());
+        let (queue, guesser) = (LoginQueue::new(2, LOGIN_WAIT_MAX), ConnectionLogins::default());
         let waits = async |connection: &ConnectionLogins| {
             timeout(LOGIN_WAIT_MAX / 4, queue.wait(connection, [0; 16])).await.is_err()
         };

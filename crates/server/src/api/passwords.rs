@@ -20,12 +20,10 @@ use state::auth::UserRow;
 
 use super::EtcdError;
 use super::caller::Connection;
-use super::limits::{
-    ATTEMPT_WAIT_FIRST, ATTEMPT_WAIT_MAX, FAILURES_FORGOTTEN_AFTER, FREE_ATTEMPTS,
-    LOGINS_REMEMBERED, TOKEN_BYTES,
-};
+use super::limits::{ATTEMPT_WAIT_FIRST, FAILURES_FORGOTTEN_AFTER, LOGINS_REMEMBERED, TOKEN_BYTES};
 use super::login_queue::{LoginPermit, LoginQueue};
 use super::threads::ReadThreads;
+use crate::config::LoginLimits;
 
 /// bcrypt ignores all bytes after these, so longer passwords are refused, as by etcd.
 const BCRYPT_BYTES_MAX: usize = 72;
@@ -35,6 +33,7 @@ pub(super) struct Passwords {
     queue: LoginQueue,
     /// The logarithm of the rounds of bcrypt.
     cost: u32,
+    limits: LoginLimits,
     /// Makes the digests in `verified` useless outside of this process.
     key: [u8; 32],
     /// By bcrypt hash: the digest of the password that matches.
@@ -53,14 +52,15 @@ struct Failures {
 }
 
 impl Passwords {
-    pub(super) fn new(cost: u32) -> std::io::Result<Passwords> {
+    pub(super) fn new(cost: u32, limits: LoginLimits) -> std::io::Result<Passwords> {
         let mut key = [0; 32];
         getrandom::fill(&mut key).map_err(std::io::Error::other)?;
         let threads = std::thread::available_parallelism()?.get().div_ceil(2);
         Ok(Passwords {
             threads: ReadThreads::for_passwords(threads)?,
-            queue: LoginQueue::new(threads),
+            queue: LoginQueue::new(threads, limits.queue_timeout),
             cost,
+            limits,
             key,
             verified: Cache::new(LOGINS_REMEMBERED),
             failures: Cache::new(LOGINS_REMEMBERED),
@@ -98,14 +98,14 @@ impl Passwords {
         let attempt: [u8; 32] = attempt.chain_update("/").chain_update(name).finalize().into();
         let failures = self.recent_failures(&attempt);
         if let Some(verified) = self.verified.get(&hash) {
-            if verified == digest && failures.mismatches < FREE_ATTEMPTS {
+            if verified == digest && failures.mismatches < self.limits.free_attempts {
                 return Ok(());
             }
             let mismatches = failures.mismatches.saturating_add(1);
             self.failures
                 .insert(attempt, Failures { mismatches, last: Instant::now(), ..failures });
         }
-        tokio::time::sleep(wait_after(failures.count)).await;
+        tokio::time::sleep(wait_after(failures.count, self.limits)).await;
         let turn = self.queue.wait(&connection.logins, address).await?;
         // Another login of the same user may have verified this password meanwhile.
         if self.verified.get(&hash) == Some(digest) {
@@ -160,12 +160,12 @@ fn network_of(address: IpAddr) -> [u8; 16] {
 }
 
 /// How long the next attempt waits after so many wrong passwords.
-fn wait_after(failures: u32) -> Duration {
-    match failures.checked_sub(FREE_ATTEMPTS) {
+fn wait_after(failures: u32, limits: LoginLimits) -> Duration {
+    match failures.checked_sub(limits.free_attempts) {
         None => Duration::ZERO,
         Some(further) => {
             let factor = 1_u32.checked_shl(further).unwrap_or(u32::MAX);
-            ATTEMPT_WAIT_FIRST.saturating_mul(factor).min(ATTEMPT_WAIT_MAX)
+            ATTEMPT_WAIT_FIRST.saturating_mul(factor).min(limits.delay_max)
         }
     }
 }
@@ -199,13 +199,20 @@ mod tests {
     use crate::api::caller::RemoteAddress;
     use crate::api::memory_budget::MemoryBudget;
 
+    const FREE_ATTEMPTS: u32 = 4;
+    const LIMITS: LoginLimits = LoginLimits {
+        free_attempts: FREE_ATTEMPTS,
+        delay_max: Duration::from_secs(3),
+        queue_timeout: Duration::from_secs(60),
+    };
+
     fn connection(peer: RemoteAddress) -> Connection {
         Connection::new(peer, None, MemoryBudget::default())
     }
 
     #[tokio::test]
     async fn a_right_password_is_remembered_until_it_changes() {
-        let passwords = Passwords::new(4).expect("threads");
+        let passwords = Passwords::new(4, LIMITS).expect("threads");
         let row = async |password: &str| UserRow {
             password_hash: passwords.hash(password.to_owned()).await.expect("short"),
             ..UserRow::default()
@@ -227,14 +234,14 @@ mod tests {
     async fn a_user_that_does_not_exist_is_hashed_for_as_well() {
         let valid = bcrypt::verify("x", &dummy_hash(4));
         assert!(!valid.expect("the form of a hash"), "a malformed hash would be refused at once");
-        let passwords = Passwords::new(4).expect("threads");
+        let passwords = Passwords::new(4, LIMITS).expect("threads");
         let checked = passwords.check(&connection(RemoteAddress::Local), "nobody", None, "x").await;
         assert_eq!(checked, Err(EtcdError::AuthFailed));
     }
 
     #[tokio::test]
     async fn right_passwords_that_come_together_do_not_slow_down_each_other() {
-        let passwords = Arc::new(Passwords::new(4).expect("threads"));
+        let passwords = Arc::new(Passwords::new(4, LIMITS).expect("threads"));
         let password_hash = passwords.hash("right".to_owned()).await.expect("short");
         let row = UserRow { password_hash, ..UserRow::default() };
         let begun = Instant::now();
@@ -245,13 +252,13 @@ mod tests {
             logins.spawn(async move { passwords.check(&local, "ada", Some(&row), "right").await });
         }
         assert!(logins.join_all().await.iter().all(Result::is_ok));
-        assert!(begun.elapsed() < ATTEMPT_WAIT_MAX, "{:?}", begun.elapsed());
+        assert!(begun.elapsed() < LIMITS.delay_max, "{:?}", begun.elapsed());
     }
 
     /// The clock stands still while a password is hashed.
     #[tokio::test(start_paused = true)]
     async fn only_the_same_user_and_address_wait_after_wrong_passwords() {
-        let passwords = Passwords::new(4).expect("threads");
+        let passwords = Passwords::new(4, LIMITS).expect("threads");
         let attempt = async |last: u8, name| {
             let source = connection(RemoteAddress::Tcp(([10, 0, 0, last], 1).into()));
             let begun = tokio::time::Instant::now();
@@ -262,14 +269,14 @@ mod tests {
         for _ in 0..FREE_ATTEMPTS + 3 {
             attempt(1, "ada").await;
         }
-        let wait = wait_after(FREE_ATTEMPTS + 3);
+        let wait = wait_after(FREE_ATTEMPTS + 3, LIMITS);
         assert!(attempt(1, "ada").await >= wait);
         assert!(attempt(1, "bob").await < wait && attempt(2, "ada").await < wait);
     }
 
     #[tokio::test]
     async fn guesses_that_are_cancelled_at_once_do_not_find_a_remembered_password() {
-        let passwords = Passwords::new(4).expect("threads");
+        let passwords = Passwords::new(4, LIMITS).expect("threads");
         let password_hash = passwords.hash("right".to_owned()).await.expect("short");
         let (row, local) =
             (UserRow { password_hash, ..UserRow::default() }, connection(RemoteAddress::Local));
@@ -299,7 +306,7 @@ mod tests {
     #[test]
     fn wrong_passwords_slow_down_the_next_ones() {
         let waits = [0, FREE_ATTEMPTS - 1, FREE_ATTEMPTS, FREE_ATTEMPTS + 1, 40, u32::MAX];
-        let ms = waits.map(|failures| wait_after(failures).as_millis());
-        assert_eq!(ms, [0, 0, 100, 200, 2000, 2000]);
+        let ms = waits.map(|failures| wait_after(failures, LIMITS).as_millis());
+        assert_eq!(ms, [0, 0, 100, 200, 3000, 3000]);
     }
 }

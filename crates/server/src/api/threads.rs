@@ -11,7 +11,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::task::{AbortHandle, JoinHandle};
 
 use super::EtcdError;
-use super::limits::{BACKGROUND_THREADS, READER_THREADS};
+use super::limits::BACKGROUND_THREADS;
 use crate::background;
 
 /// Clones share the threads.
@@ -22,10 +22,10 @@ pub(super) struct ReadThreads(Arc<Pool>);
 struct Pool(Option<Runtime>);
 
 impl ReadThreads {
-    /// For reads that a client waits for.
-    pub(super) fn for_requests() -> io::Result<ReadThreads> {
+    /// So many for reads that a client waits for.
+    pub(super) fn for_requests(threads: usize) -> io::Result<ReadThreads> {
         let mut builder = Builder::new_current_thread();
-        builder.thread_name("reader").max_blocking_threads(READER_THREADS);
+        builder.thread_name("reader").max_blocking_threads(threads);
         ReadThreads::new(builder)
     }
 
@@ -122,7 +122,8 @@ mod tests {
 
     #[tokio::test]
     async fn work_whose_request_is_given_up_stops_or_does_not_begin() {
-        let threads = ReadThreads::for_requests().expect("threads");
+        const READER_THREADS: usize = 3;
+        let threads = ReadThreads::for_requests(READER_THREADS).expect("threads");
         let (running, has_begun) = mpsc::channel();
         let (ended, has_ended) = mpsc::channel();
         // All threads are busy until they are cancelled.

@@ -10,7 +10,7 @@ use state::mvcc::index::HistoryHold;
 use storage::archive::BackupName;
 
 use super::{Archiver, now_ms};
-use crate::limits::{BACKUP_POLL, BACKUP_RETRY};
+use crate::limits::BACKUP_POLL;
 use crate::telemetry::metrics::METRICS;
 
 impl Archiver {
@@ -38,7 +38,7 @@ impl Archiver {
                         "failed to write a full backup or to delete old ones: {error:#}"
                     );
                     METRICS.backup("full", false);
-                    retry = Instant::now() + BACKUP_RETRY;
+                    retry = Instant::now() + self.settings.failure_pause;
                 }
             }
         }

@@ -28,7 +28,7 @@ use super::http::Connector;
 use crate::config::StoreTimeouts;
 use crate::limits::{
     BACKUP_ABANDONED, BACKUP_HEADING_BYTES, BACKUP_PART_BYTES, BACKUP_PARTS_IN_FLIGHT,
-    BACKUP_PARTS_MAX, BACKUP_REPEAT_MAX, BACKUP_REQUEST_MAX,
+    BACKUP_PARTS_MAX,
 };
 
 /// The prefix of addresses in S3.
@@ -77,21 +77,14 @@ impl BackupStore {
         if !address.starts_with(S3) {
             std::fs::create_dir_all(address).with_context(|| format!("create {address}"))?;
         }
-        BackupStore::open_with(address, timeouts)
+        BackupStore::open(address, timeouts)
     }
 
     /// Opens a store that exists.
     ///
     /// # Errors
     /// It is not an address, or the directory does not exist.
-    pub fn open(address: &str) -> Result<BackupStore> {
-        BackupStore::open_with(
-            address,
-            StoreTimeouts { answer: BACKUP_REQUEST_MAX, retry: BACKUP_REPEAT_MAX },
-        )
-    }
-
-    fn open_with(address: &str, timeouts: StoreTimeouts) -> Result<BackupStore> {
+    pub fn open(address: &str, timeouts: StoreTimeouts) -> Result<BackupStore> {
         let Some(place) = address.strip_prefix(S3) else {
             ensure!(Path::new(address).is_dir(), "there is no folder {address}");
             let files = LocalFileSystem::new_with_prefix(address)?.with_fsync(true);

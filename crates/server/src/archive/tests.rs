@@ -24,6 +24,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 fn settings(store: &Path) -> BackupSettings {
     BackupSettings {
+        failure_pause: Duration::from_secs(60),
         store: store.to_str().expect("a text").to_owned(),
         interval: Duration::from_millis(500),
         increment_interval: Some(Duration::from_millis(50)),
@@ -105,7 +106,8 @@ impl Archived {
 
     /// What a member has after its start. It writes when the test says so.
     fn archiver(&self) -> Archiver {
-        let store = BackupStore::open(&self.settings.store).expect("it exists");
+        let store =
+            BackupStore::open(&self.settings.store, self.settings.timeouts).expect("it exists");
         let (handle, data_dir) = (self.member.handle.clone(), self.member.data_dir());
         Archiver::new(self.settings.clone(), handle, data_dir, &store)
     }

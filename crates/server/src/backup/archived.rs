@@ -21,10 +21,16 @@ use tokio::runtime::{Builder, Runtime};
 use super::arguments::{Arguments, BadArguments, Flag};
 use super::opened::{Copies, KEY_FLAGS, Opened};
 use crate::archive::store::{BackupFolder, BackupStore};
+use crate::config::{Config, StoreTimeouts, chain};
 
 /// The flags of `snapshot list`. It accepts those with a key, as a restore does, and needs none: names are not encrypted.
-pub(super) const FLAGS: &[Flag] =
-    &[Flag::value("from-cluster"), Flag::value(KEY_FLAGS[0]), Flag::value(KEY_FLAGS[1])];
+pub(super) const FLAGS: &[Flag] = &[
+    Flag::value("from-cluster"),
+    Flag::value(KEY_FLAGS[0]),
+    Flag::value(KEY_FLAGS[1]),
+    Flag::value(StoreTimeouts::FLAGS[0]),
+    Flag::value(StoreTimeouts::FLAGS[1]),
+];
 
 /// A moment in a store of scheduled backups.
 #[derive(Debug)]
@@ -33,6 +39,7 @@ pub(super) struct Archive {
     /// Necessary if the store has backups of several clusters.
     cluster: Option<ClusterId>,
     moment: Moment,
+    timeouts: StoreTimeouts,
 }
 
 impl Archive {
@@ -48,7 +55,8 @@ impl Archive {
                 return Err(BadArguments("--revision and --time are both set".to_owned()));
             }
         };
-        Ok(Archive { address: address.to_owned(), cluster: cluster(arguments)?, moment })
+        let (cluster, timeouts) = (cluster(arguments)?, timeouts(arguments)?);
+        Ok(Archive { address: address.to_owned(), cluster, moment, timeouts })
     }
 
     /// Reads and checks everything that the moment needs.
@@ -59,7 +67,7 @@ impl Archive {
         report: &mut dyn FnMut(Progress),
     ) -> Result<Opened> {
         let runtime = runtime()?;
-        let store = BackupStore::open(&self.address)?;
+        let store = BackupStore::open(&self.address, self.timeouts)?;
         let folder = store.folder(runtime.block_on(self.find_cluster(&store))?);
         let backups = runtime.block_on(folder.list())?;
         let plan = Plan::new(&backups, self.moment)?;
@@ -113,9 +121,18 @@ impl Archive {
     }
 }
 
+/// The timeouts of S3, with the flags and the defaults of a member.
+fn timeouts(arguments: &Arguments) -> Result<StoreTimeouts, BadArguments> {
+    let given = |name| Some(format!("--{name}={}", arguments.get(name)?));
+    let words: Vec<String> = StoreTimeouts::FLAGS.into_iter().filter_map(given).collect();
+    let words: Vec<&str> = words.iter().map(String::as_str).collect();
+    let loaded = Config::from_flags(&words).map_err(|error| BadArguments(chain(&error)))?;
+    StoreTimeouts::read(&loaded.settings).map_err(|error| BadArguments(chain(&error)))
+}
+
 /// `metastore snapshot list`: what can be restored, cluster by cluster.
 pub(super) fn list(arguments: &Arguments) -> Result<String> {
-    let store = BackupStore::open(arguments.only_file("snapshot list")?)?;
+    let store = BackupStore::open(arguments.only_file("snapshot list")?, timeouts(arguments)?)?;
     let runtime = runtime()?;
     let clusters = match cluster(arguments)? {
         Some(cluster) => vec![cluster],
@@ -207,4 +224,15 @@ fn time_ms(text: &str) -> Result<u64, BadArguments> {
 fn time(ms: u64) -> SystemTime {
     // Only a name that somebody has invented contains a later one.
     UNIX_EPOCH.checked_add(Duration::from_millis(ms)).unwrap_or(UNIX_EPOCH)
+}
+
+#[test]
+fn the_timeouts_of_a_store_can_be_set() {
+    let seconds = |words: &[&str]| {
+        let StoreTimeouts { answer, retry } = timeouts(&Arguments::parse(words, FLAGS)?)?;
+        Ok::<_, BadArguments>((answer.as_secs(), retry.as_secs()))
+    };
+    assert_eq!(seconds(&[]), Ok((60, 60)));
+    assert_eq!(seconds(&["--backup-request-timeout=5s", "--backup-retry-timeout=0s"]), Ok((5, 0)));
+    seconds(&["--backup-request-timeout=soon"]).expect_err("it is no duration");
 }

@@ -20,7 +20,7 @@ use super::opened::Opened;
 use super::progress::Reporter;
 use super::replay::Replayed;
 use super::source::Source;
-use crate::config::Config;
+use crate::config::{Config, StoreTimeouts};
 use crate::member::{encryption_key, engines};
 
 /// The flags of `restore` and `import`.
@@ -43,6 +43,7 @@ pub(super) fn flags() -> Vec<Flag> {
         Flag::value("write-out"),
     ];
     flags.extend(FLAGS_OF_SERVER.map(Flag::value));
+    flags.extend(StoreTimeouts::FLAGS.map(Flag::value));
     flags
 }
 

@@ -23,6 +23,7 @@ use super::arguments::{Arguments, BadArguments};
 use super::opened::Opened;
 use super::replay::replay;
 use crate::archive::store;
+use crate::config::StoreTimeouts;
 
 #[derive(Debug)]
 pub(super) enum Source {
@@ -41,8 +42,9 @@ impl Source {
         if store::is_store(address) {
             return Ok(Source::Archive(Archive::new(address, arguments)?));
         }
-        match ["revision", "time", "from-cluster"].iter().find(|name| arguments.get(name).is_some())
-        {
+        let mut of_stores =
+            ["revision", "time", "from-cluster"].into_iter().chain(StoreTimeouts::FLAGS);
+        match of_stores.find(|name| arguments.get(name).is_some()) {
             Some(name) => {
                 let message = format!("--{name} needs a store of scheduled backups, not a file");
                 Err(BadArguments(message))

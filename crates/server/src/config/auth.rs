@@ -13,11 +13,13 @@ use jsonwebtoken::Algorithm;
 
 use super::duration::GoDuration;
 use super::error::{InvalidConfig, TokenSettingsError};
-use super::numbers::{Bounds, bounded};
+use super::numbers::{Bounds, bounded, nonzero};
 use super::settings::Settings;
 
 /// What bcrypt accepts.
 const BCRYPT_COST: Bounds = Bounds { min: 4, max: 31 };
+/// Without any, a password that is remembered would be hashed for each login.
+const FREE_ATTEMPTS: Bounds = Bounds { min: 1, max: u32::MAX as u64 };
 /// etcd's defaults.
 const SIMPLE_TTL_DEFAULT: Duration = Duration::from_secs(300);
 const JWT_TTL_DEFAULT: Duration = Duration::from_secs(300);
@@ -28,8 +30,19 @@ pub struct AuthSettings {
     pub token_ttl: Duration,
     /// The logarithm of the rounds of bcrypt.
     pub bcrypt_cost: u32,
+    pub logins: LoginLimits,
     /// `None` means simple tokens.
     pub jwt: Option<JwtSettings>,
+}
+
+/// What slows down somebody who guesses passwords.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LoginLimits {
+    /// Wrong passwords of a user from one address before the next attempt is delayed.
+    pub free_attempts: u32,
+    pub delay_max: Duration,
+    /// How long a login waits for a thread.
+    pub queue_timeout: Duration,
 }
 
 /// JSON web tokens: how they are signed.
@@ -72,6 +85,7 @@ impl fmt::Display for TokenAlgorithm {
 
 pub(super) fn read(settings: &Settings) -> Result<AuthSettings, InvalidConfig> {
     let cost = bounded(settings, "bcrypt-cost", BCRYPT_COST)?;
+    let free_attempts = bounded(settings, "login-free-attempts", FREE_ATTEMPTS)?;
     Ok(AuthSettings {
         token_ttl: match settings.uint("auth-token-ttl") {
             // As in etcd.
@@ -79,6 +93,11 @@ pub(super) fn read(settings: &Settings) -> Result<AuthSettings, InvalidConfig> {
             seconds => Duration::from_secs(seconds),
         },
         bcrypt_cost: u32::try_from(cost).expect("the bounds have 32 bits"),
+        logins: LoginLimits {
+            free_attempts: u32::try_from(free_attempts).expect("the bounds have 32 bits"),
+            delay_max: settings.duration("login-delay-max").as_std(),
+            queue_timeout: nonzero(settings, "login-queue-timeout")?,
+        },
         jwt: parse(settings.text("auth-token")).map_err(InvalidConfig::AuthToken)?,
     })
 }

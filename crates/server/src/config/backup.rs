@@ -23,6 +23,8 @@ pub struct BackupSettings {
     /// Whether this member writes backups even if it does not lead.
     pub writes_always: bool,
     pub timeouts: StoreTimeouts,
+    /// The pause after a full backup has failed.
+    pub failure_pause: Duration,
 }
 
 /// Timeouts of requests to S3.
@@ -52,9 +54,22 @@ pub(super) fn read(settings: &Settings) -> Result<Option<BackupSettings>, Invali
         },
         compaction_delay_max: settings.duration("backup-compaction-delay").as_std(),
         writes_always: settings.text("backup-writer") == "member",
-        timeouts: StoreTimeouts {
-            answer: nonzero(settings, "backup-request-timeout")?,
-            retry: settings.duration("backup-retry-timeout").as_std(),
-        },
+        timeouts: StoreTimeouts::read(settings)?,
+        failure_pause: settings.duration("backup-failure-pause").as_std(),
     }))
+}
+
+impl StoreTimeouts {
+    /// The flags that set them, for a member and for the commands that read backups.
+    pub const FLAGS: [&str; 2] = ["backup-request-timeout", "backup-retry-timeout"];
+
+    /// # Errors
+    /// A request would have no time.
+    pub fn read(settings: &Settings) -> Result<StoreTimeouts, InvalidConfig> {
+        let [answer, retry] = StoreTimeouts::FLAGS;
+        Ok(StoreTimeouts {
+            answer: nonzero(settings, answer)?,
+            retry: settings.duration(retry).as_std(),
+        })
+    }
 }

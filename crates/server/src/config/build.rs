@@ -18,11 +18,10 @@ use super::{tls, traces};
 use super::{
     AutoCompaction, Comparisons, Config, Diagnosis, Engine, Keepalive, Limits, Listeners, Loaded,
     LogFiles, RECOMMENDED_REQUEST_BYTES, REQUEST_BYTES_MAX, RaftTiming, RestAccess, SnapshotFormat,
-    WatchQueueLimits,
+    Threads, Timeouts, WatchQueueLimits,
 };
 use crate::limits::{
-    COMPARISON_INTERVAL, PEER_SILENCE_MIN, PREFIXES_MAX, WATCH_EVENTS_BYTES_PRUNED,
-    WATCH_QUEUE_BYTES_SHORT,
+    PEER_SILENCE_MIN, PREFIXES_MAX, WATCH_EVENTS_BYTES_PRUNED, WATCH_QUEUE_BYTES_SHORT,
 };
 
 /// etcd's default.
@@ -58,6 +57,8 @@ const BATCH_KEYS: Bounds = Bounds { min: 1, max: 100_000 };
 const WATCH_QUEUES_BYTES: Bounds =
     Bounds { min: 4 * WATCH_EVENTS_BYTES_PRUNED as u64, ..MEMORY_BYTES };
 const WATCH_QUEUE_BYTES: Bounds = Bounds { min: WATCH_QUEUE_BYTES_SHORT as u64, ..MEMORY_BYTES };
+const CLIENT_THREADS: Bounds = Bounds { min: 0, max: 1024 };
+const READER_THREADS: Bounds = Bounds { min: 1, ..CLIENT_THREADS };
 const FLIGHT_FILES: Bounds = Bounds { min: 1, max: 100_000 };
 const PREFIXES: Bounds = Bounds { min: 0, max: PREFIXES_MAX as u64 };
 
@@ -101,6 +102,15 @@ pub(super) fn build(mut settings: Settings) -> Result<Loaded, InvalidConfig> {
         advertise_client_urls: settings.urls("advertise-client-urls"),
         initial_cluster: initial_cluster(&settings, &name)?,
         raft,
+        timeouts: Timeouts {
+            peer_dial: nonzero(&settings, "peer-dial-timeout")?,
+            join: nonzero(&settings, "join-timeout")?,
+            stop: nonzero(&settings, "stop-timeout")?,
+        },
+        threads: Threads {
+            clients: NonZeroUsize::new(bounded_size(&settings, "client-threads", CLIENT_THREADS)?),
+            readers: bounded_size(&settings, "reader-threads", READER_THREADS)?,
+        },
         pre_vote: settings.switch("pre-vote"),
         initial_election_tick_advance: settings.switch("initial-election-tick-advance"),
         strict_reconfig_check: settings.switch("strict-reconfig-check"),
@@ -151,6 +161,7 @@ fn diagnosis(settings: &Settings) -> Result<Diagnosis, InvalidConfig> {
         shows_stacks: settings.switch("enable-pprof"),
         flight_files: bounded_size(settings, "flight-records-keep", FLIGHT_FILES)?,
         prefixes: bounded_size(settings, "metrics-prefixes", PREFIXES)?,
+        slow_sync: settings.duration("warning-sync-duration").as_std(),
         certificate_notice: settings.duration("cert-expiry-warning").as_std(),
     })
 }
@@ -232,10 +243,7 @@ fn raft_timing(settings: &Settings) -> Result<RaftTiming, InvalidConfig> {
         return Err(InvalidConfig::ElectionLong(election));
     }
     let (heartbeat, election) = (Duration::from_millis(heartbeat), Duration::from_millis(election));
-    let silence = |flag| match settings.is_set(flag) {
-        true => settings.duration(flag).as_std().max(PEER_SILENCE_MIN),
-        false => PEER_SILENCE_MIN,
-    };
+    let silence = |flag| settings.duration(flag).as_std().max(PEER_SILENCE_MIN);
     Ok(RaftTiming {
         heartbeat,
         election,
@@ -301,7 +309,6 @@ fn log_files(settings: &mut Settings) -> Result<LogFiles, InvalidConfig> {
     }
     let segment_bytes = bounded(settings, "log-segment-bytes", SEGMENT_BYTES)?;
     let files_kept = match settings.uint("max-wals") {
-        _ if !settings.is_set("max-wals") => 1,
         0 => u64::MAX,
         files => files,
     };
@@ -342,10 +349,7 @@ fn limits(settings: &mut Settings) -> Result<Limits, InvalidConfig> {
         header_bytes: u32::try_from(header_bytes).expect("the bound fits"),
         reset_streams: usize::try_from(reset_streams).expect("the bound fits"),
         useless_frame_rate: rate(settings, "max-useless-frames-per-second"),
-        ping_interval_min: match settings.is_set("grpc-keepalive-min-time") {
-            true => settings.duration("grpc-keepalive-min-time").as_std(),
-            false => Duration::ZERO,
-        },
+        ping_interval_min: settings.duration("grpc-keepalive-min-time").as_std(),
         txn_total_ops: NonZeroUsize::new(count(settings, "max-txn-total-ops")),
         request_receive: positive(settings, "request-receive-timeout").unwrap_or(Duration::MAX),
         memory_bytes: NonZeroU64::new(settings.uint("max-memory-bytes")),
@@ -411,10 +415,7 @@ fn auto_compaction(settings: &Settings) -> Result<AutoCompaction, InvalidConfig>
 
 /// One comparison finds what etcd looks for in two different ways, so the shorter interval counts.
 fn comparisons(settings: &Settings) -> Comparisons {
-    let periodic = match settings.is_set("corrupt-check-time") {
-        true => positive(settings, "corrupt-check-time"),
-        false => Some(COMPARISON_INTERVAL),
-    };
+    let periodic = positive(settings, "corrupt-check-time");
     let gates = settings.gates("feature-gates");
     let after_compactions = gates.is_on("CompactHashCheck").then_some("compact-hash-check-time");
     let after_compactions = after_compactions.and_then(|name| positive(settings, name));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::numbers::positive;
 use super::settings::Settings;
 
-/// etcd's values for the flag that is not given.
+/// etcd's defaults, for the flag that is zero.
 const BATCH_VERSIONS: usize = 1000;
 const BATCH_PAUSE: Duration = Duration::from_millis(10);
 
@@ -16,12 +16,11 @@ pub struct CompactionBatches {
     pub pause: Duration,
 }
 
-/// etcd's defaults remove 100,000 versions a second at most, and a member can supersede more. So they apply only if a flag is given.
+/// etcd's defaults remove 100,000 versions a second at most, and a member can supersede more. So ours are zero.
 pub(super) fn batches(settings: &Settings) -> Option<CompactionBatches> {
-    let (limit, interval) = ("compaction-batch-limit", "compaction-sleep-interval");
-    let versions = usize::try_from(settings.int(limit)).ok();
-    let versions = versions.filter(|versions| *versions > 0 && settings.is_set(limit));
-    let pause = positive(settings, interval).filter(|_| settings.is_set(interval));
+    let versions = usize::try_from(settings.int("compaction-batch-limit")).ok();
+    let versions = versions.filter(|versions| *versions > 0);
+    let pause = positive(settings, "compaction-sleep-interval");
     (versions.is_some() || pause.is_some()).then(|| CompactionBatches {
         versions: versions.unwrap_or(BATCH_VERSIONS),
         pause: pause.unwrap_or(BATCH_PAUSE),

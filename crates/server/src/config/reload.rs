@@ -140,13 +140,6 @@ mod tests {
     }
 
     #[test]
-    fn a_default_that_applies_only_if_it_is_given_is_a_change() {
-        let (mut before, after) =
-            (load(&[]).expect("valid"), load(&["--max-wals=5"]).expect("valid"));
-        assert_ne!(before.settings.adopt(&after.settings), Changes::default());
-    }
-
-    #[test]
     fn a_refused_setting_has_a_reason() {
         for (name, reason) in [
             ("data-dir", "the data is opened with it"),

@@ -22,16 +22,6 @@ use super::reload::Changes;
 use super::urls::Url;
 use super::value::Value;
 
-/// Flags of etcd whose default value has an effect only if it is given.
-const APPLIED_IF_SET: [&str; 6] = [
-    "compaction-batch-limit",
-    "compaction-sleep-interval",
-    "grpc-keepalive-min-time",
-    "max-wals",
-    "raft-read-timeout",
-    "raft-write-timeout",
-];
-
 /// The settings as given, under old names as well.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Given {
@@ -158,9 +148,7 @@ impl Settings {
         let mut changes = Changes::default();
         for flag in flags::all().filter(|flag| flag.support == FlagSupport::Works) {
             let name = flag.name;
-            let is_switched =
-                APPLIED_IF_SET.contains(&name) && self.is_set(name) != new.is_set(name);
-            if self.value(name) == new.value(name) && !is_switched {
+            if self.value(name) == new.value(name) {
                 continue;
             }
             if flag.is_reloaded {

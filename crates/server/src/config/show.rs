@@ -10,12 +10,10 @@
 
 use std::fmt::Write;
 
-use super::duration::GoDuration;
 use super::file::NOT_IN_FILES;
 use super::flags::{Flag, FlagSupport, GROUPS};
 use super::settings::{Settings, Source};
 use super::value::{Kind, Value};
-use crate::limits::COMPARISON_INTERVAL;
 
 impl Settings {
     /// The settings as a configuration file, each with its source.
@@ -70,15 +68,6 @@ impl Settings {
                 let members: Vec<String> =
                     urls.iter().map(|url| format!("{member}={url}")).collect();
                 Some(Value::Text(members.join(",")))
-            }
-            "corrupt-check-time" => {
-                let nanos = i64::try_from(COMPARISON_INTERVAL.as_nanos());
-                Some(Value::Duration(GoDuration(nanos.expect("a minute"))))
-            }
-            "max-wals" => Some(Value::Uint(1)),
-            "compaction-batch-limit" => Some(Value::Int(0)),
-            "compaction-sleep-interval" | "grpc-keepalive-min-time" => {
-                Some(Value::Duration(GoDuration(0)))
             }
             _ => None,
         }

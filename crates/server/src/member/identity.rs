@@ -147,7 +147,7 @@ async fn identify_with_others(config: &Config) -> Result<Identity, IdentityError
     let dialer = Dialer::new(config)?;
     if initial_cluster.state == InitialState::Existing {
         initial_cluster.check_joining()?;
-        return join::join(&initial_cluster, config.max_learners, &dialer).await;
+        return join::join(&initial_cluster, config, &dialer).await;
     }
     let bootstrap = initial_cluster.bootstrap()?;
     refuse_second_bootstrap(&initial_cluster, bootstrap.member_id, &dialer).await?;

@@ -19,7 +19,6 @@ use tokio_rustls::client::TlsStream;
 use tokio_util::either::Either;
 
 use crate::config::{Config, TlsConfig, Url};
-use crate::limits::PEER_DIAL_MAX;
 use crate::tls::{ClientTls, TlsError};
 
 /// A connection to another member.
@@ -43,7 +42,8 @@ impl Dialer {
     /// # Errors
     /// A certificate cannot be read or used.
     pub fn new(config: &Config) -> Result<Dialer, TlsError> {
-        let dialer = Dialer::with(&config.peer_tls, &[], PEER_DIAL_MAX + config.raft.election)?;
+        let dialer =
+            Dialer::with(&config.peer_tls, &[], config.timeouts.peer_dial + config.raft.election)?;
         Ok(Dialer { source: source(config), ..dialer })
     }
 

@@ -9,7 +9,7 @@ use server::config::{GATES, GateSupport, Stage};
 const INTRODUCTION: &str = "\
 # Configuration
 
-MetaStore knows all flags of etcd 3.7 with their names and defaults, and the corresponding environment
+MetaStore knows all flags of etcd 3.7 with their names and, [with few exceptions](compat.md), their defaults, and the corresponding environment
 variables and keys of the configuration file:
 
 ```text
@@ -32,7 +32,8 @@ The default of a flag is always accepted. For other values the last column says 
 sources. [deploy/config](../deploy/config/metastore.yaml) has a file with all settings, and examples.
 
 The flags under *Storage of MetaStore*, *Backups of MetaStore*, *Limits of MetaStore*, *REST API of MetaStore* and
-*Audit log*, `--request-timeout`, `--cert-expiry-warning`, `--warning-stall-duration`, `--flight-records-keep`, `--metrics-prefixes`
+*Audit log*, `--request-timeout`, `--peer-dial-timeout`, `--join-timeout`, `--stop-timeout`, `--client-threads`, `--reader-threads`, those that
+begin with `--login-`, `--cert-expiry-warning`, `--warning-stall-duration`, `--warning-sync-duration`, `--flight-records-keep`, `--metrics-prefixes`
 and `--strict-flags` do not exist in etcd.
 
 The member writes a snapshot in the background when the log has grown by twice the size of the last snapshot,
@@ -88,6 +89,7 @@ Limits keep one client from using up what all clients share. A refused request c
 | `--max-leases` | all members keep all leases in memory | `ResourceExhausted`, `etcdserver: too many leases` |
 | `--max-requests-per-second`, `--max-user-requests-per-second` | one client must not use all processor time | `ResourceExhausted`, `etcdserver: too many requests per second` |
 | `--max-user-list-bytes-per-second` | one list costs as much as thousands of gets | its lists above 16 KiB take longer. With RocksDB, paused lists count for `--max-unread-bytes` |
+| `--login-free-attempts` | guessing the password of a user | the next answers take up to `--login-delay-max` |
 | `--max-header-bytes` | headers are in memory before the client is identified; tokens can be long | the HTTP status 431 |
 | `--request-receive-timeout` | half a request needs memory | `DeadlineExceeded` |
 | `--max-reset-streams` | a client can cancel requests faster than the member looks at them (*rapid reset*) | the connection is closed |
@@ -107,9 +109,8 @@ These limits have no flag:
 |---|---|---|
 | 60 s to begin with the protocol | a connection that says nothing needs a file | the connection is closed |
 | headers in more frames than their size needs, and 100 empty frames on a connection | no client sends them, and each takes time | the connection is closed |
-| a password that was not used before is checked on half of the processors, with low priority. Connections take turns, and so do addresses | a check takes tens of milliseconds | `etcdserver: too many requests` after 2 s |
+| a password that was not used before is checked on half of the processors, with low priority. Connections take turns, and so do addresses | a check takes tens of milliseconds | `etcdserver: too many requests` after `--login-queue-timeout` |
 | about ten wrong passwords of any users from an address | guessing passwords | connections whose last password was wrong share one check a second |
-| 5 wrong passwords of a user from an address | guessing passwords | the next answers take up to 2 s |
 ",
 );
 

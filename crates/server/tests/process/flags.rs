@@ -140,3 +140,32 @@ async fn a_physical_compaction_with_pauses_may_take_longer_than_a_request() {
     let compaction = supersede_versions(member.channel().await).await;
     member.kv().await.compact(compaction).await.expect("it waits for the last batch");
 }
+
+#[test]
+fn the_number_of_connection_threads_can_be_set() {
+    let member = Member::start(&["--client-threads=5"]);
+    let deadline = Instant::now() + PATIENCE;
+    let has_thread = |name: &str| {
+        let threads = std::fs::read_dir(format!("/proc/{}/task", member.running.id()));
+        let mut threads = threads.expect("it runs").filter_map(Result::ok);
+        threads.any(|thread| {
+            std::fs::read_to_string(thread.path().join("comm"))
+                .is_ok_and(|found| found.trim() == name)
+        })
+    };
+    // A thread sets its name when it begins.
+    while !has_thread("client-4") {
+        assert!(Instant::now() < deadline, "there is no fifth thread");
+        std::thread::yield_now();
+    }
+    assert!(!has_thread("client-5"));
+}
+
+#[test]
+fn the_self_test_reports_a_disk_that_is_slower_than_the_flag_allows() {
+    for (limit, is_reported) in [("0s", true), ("1h", false)] {
+        let member = Member::start(&[&format!("--warning-sync-duration={limit}")]);
+        let log = member.log.concat();
+        assert_eq!(log.contains("slow-disk.md"), is_reported, "{log}");
+    }
+}

@@ -41,7 +41,7 @@ const MEMBER: &[Flag] = &[
     works("listen-client-urls", Urls, "http://localhost:2379", "URLs to listen on for clients: gRPC, and HTTP unless --listen-client-http-urls is set."),
     works("listen-client-http-urls", Urls, "", "URLs to listen on for HTTP only. --listen-client-urls then serves gRPC only."),
     met("max-snapshots", Uint, "5", "Not used: old snapshots are always deleted. Each contains all data, and a start can use only the newest two."),
-    works("max-wals", Uint, "5", "Log files that a running member keeps even if it does not need them. Without this flag it is 1. 0 means all."),
+    works("max-wals", Uint, "1", "Log files that a running member keeps even if it does not need them. 0 means all."),
     works("memory-mlock", Bool, "false", "Keep the memory of the process from being swapped out. Needs CAP_IPC_LOCK or no limit on locked memory. Freed memory then stays with the process."),
     reloaded("quota-backend-bytes", Int, "0", "Size of the data above which writes are refused (alarm NOSPACE). 0 means 2 GiB, a negative value no limit."),
     met("backend-bbolt-freelist-type", Text, "map", "Not used: no engine has a list of free pages that could become slow."),
@@ -50,13 +50,18 @@ const MEMBER: &[Flag] = &[
     reloaded("max-txn-ops", Uint, "128", "Maximum number of operations in a transaction."),
     reloaded("max-request-bytes", Uint, "1572864", "Maximum size of a client request in bytes."),
     works("max-concurrent-streams", Uint32, "100000", "Maximum number of open streams per client connection."),
-    works("grpc-keepalive-min-time", Duration, "5s", "Minimum time between two pings of a client that gets no data. The third early one closes its connection. Without this flag it is 0s: only floods are limited."),
+    works("grpc-keepalive-min-time", Duration, "0s", "Minimum time between two pings of a client that gets no data. The third early one closes its connection. 0s: only floods are limited."),
     works("grpc-keepalive-interval", Duration, "2h", "Idle time after which a client is pinged. 0s disables pings."),
     works("grpc-keepalive-timeout", Duration, "20s", "Time to wait for the answer to a ping before the connection is closed. 0s disables pings."),
     works("socket-reuse-port", Bool, "false", "Let several processes listen on one port."),
     met("socket-reuse-address", Bool, "false", "Bind a port whose last connections are still closing. Always on."),
-    works("raft-read-timeout", Duration, "5s", "Time without a sign of life after which a connection from another member is closed, at least 4s. Without this flag it is 4s."),
-    works("raft-write-timeout", Duration, "5s", "The same for a connection to another member."),
+    works("raft-read-timeout", Duration, "4s", "Time without a sign of life after which a connection from another member is closed, at least 4s."),
+    works("raft-write-timeout", Duration, "4s", "The same for a connection to another member."),
+    works("peer-dial-timeout", Duration, "1s", "Time in which another member must accept a connection, in addition to an election timeout."),
+    works("join-timeout", Duration, "10s", "Time for which a member that joins a cluster waits for the answer of another member."),
+    works("stop-timeout", Duration, "30s", "Time for which a stop waits for the disk after the last request. After that, the next start recovers as after a crash."),
+    works("client-threads", Uint, "0", "Threads that serve the connections of clients. 0 means one for each processor."),
+    works("reader-threads", Uint, "16", "Threads for reads that take long or wait for the disk."),
     works("enable-grpc-gateway", Bool, "true", "Serve JSON under /v3/."),
     works("feature-gates", Gates, "", "Features to enable or disable, as Name=true,Other=false, with etcd's names."),
 ];
@@ -92,6 +97,7 @@ const BACKUPS: &[Flag] = &[
     works("backup-compaction-delay", Duration, "10m", "Longest time for which compacted revisions stay in the data until they are in a backup."),
     works("backup-request-timeout", Duration, "1m", "Longest time until S3 answers a request, and between two parts of its answer."),
     works("backup-retry-timeout", Duration, "1m", "Time for which a failed request to S3 is repeated, at most ten times. Then the backup has failed."),
+    works("backup-failure-pause", Duration, "1m", "Time after a failed full backup before the next attempt, which reads all data again."),
     works("backup-writer", Choice(&["leader", "member"]), "leader", "Who writes: the leader of the moment, or always this member, for a directory that only this member has."),
 ];
 
@@ -192,6 +198,9 @@ const SECURITY: &[Flag] = &[
 const AUTH: &[Flag] = &[
     works("auth-token", Text, "simple", "Type of tokens: simple, or jwt,sign-method=…,pub-key=…,priv-key=…,ttl=…."),
     works("bcrypt-cost", Uint, "10", "Cost of hashing a password, 4 to 31."),
+    works("login-free-attempts", Uint32, "5", "Wrong passwords of a user from one address before further attempts are delayed."),
+    works("login-delay-max", Duration, "2s", "Longest such delay. Keep it below the timeouts of clients: somebody who guesses may have the address of the user."),
+    works("login-queue-timeout", Duration, "2s", "Time for which a login waits for a thread that checks its password. Then it is refused."),
     works("auth-token-ttl", Uint, "300", "Seconds for which a simple token is valid after its last use."),
 ];
 
@@ -211,6 +220,7 @@ const MONITORING: &[Flag] = &[
     works("enable-pprof", Bool, "false", "Serve the stacks of all threads at /debug/pprof/goroutine?debug=1. Needs eu-stack of elfutils. The other profiles of Go do not exist."),
     met("metrics", Text, "basic", "Not used: all metrics are served, those of extensive as well."),
     works("listen-metrics-urls", Urls, "", "URLs to listen on for metrics and health checks only."),
+    works("warning-sync-duration", Duration, "10ms", "Time of a sync above which the self-test at the start reports a slow disk."),
     works("warning-stall-duration", Duration, "5s", "Time without progress after which the flight record is written; at least an election timeout. 0s: never."),
     works("flight-records-keep", Uint, "10", "Number of files with flight records to keep, of about 150 kB each."),
     works("metrics-prefixes", Uint, "20", "Number of prefixes with the most requests that the metrics show, at most 100."),
@@ -238,14 +248,14 @@ const TRACING: &[Flag] = &[
 
 #[rustfmt::skip]
 const FEATURES: &[Flag] = &[
-    works("corrupt-check-time", Duration, "0s", "Time between two comparisons of the data of all members. Without this flag it is 1m; 0s disables them."),
+    works("corrupt-check-time", Duration, "1m0s", "Time between two comparisons of the data of all members. 0s disables them."),
     works("compact-hash-check-time", Duration, "1m", "The same for the feature gate CompactHashCheck; the shorter time counts."),
-    works("compaction-batch-limit", Int, "1000", "Versions that a compaction removes between two pauses, rounded up to a multiple of 128. Without this flag and --compaction-sleep-interval, or if both are 0, it pauses only for requests."),
+    works("compaction-batch-limit", Int, "0", "Versions that a compaction removes between two pauses, rounded up to a multiple of 128. 0 means 1000. If --compaction-sleep-interval is 0s as well, it pauses only for requests."),
     works("watch-progress-notify-interval", Duration, "10m", "Time between two progress notifications to an idle watcher."),
     reloaded("warning-apply-duration", Duration, "100ms", "Time after which applying a command is logged as slow."),
     met("bootstrap-defrag-threshold-megabytes", Uint, "0", "Not used: both engines free the space of compacted data while the member runs."),
     works("max-learners", Int, "1", "Maximum number of learners in a cluster."),
-    works("compaction-sleep-interval", Duration, "10ms", "Pause of a compaction after each --compaction-batch-limit versions."),
+    works("compaction-sleep-interval", Duration, "0s", "Pause of a compaction after each --compaction-batch-limit versions. 0s means 10ms, if that flag is not 0."),
     works("downgrade-check-time", Duration, "5s", "Time between two checks whether a downgrade changes the version of the cluster."),
     met("snapshot-catchup-entries", Uint, "5000", "Not used: the log is kept for as long as a slow member lacks it, up to --follower-log-bytes."),
 ];
@@ -269,10 +279,10 @@ pub const RETIRED: &[Flag] = &[
     retired("experimental-txn-mode-write-with-shared-buffer", Bool, "true", BecameGate("TxnModeWriteWithSharedBuffer")),
     retired("experimental-stop-grpc-service-on-defrag", Bool, "false", BecameGate("StopGRPCServiceOnDefrag")),
     retired("experimental-set-member-localaddr", Bool, "false", BecameGate("SetMemberLocalAddr")),
-    retired("experimental-corrupt-check-time", Duration, "0s", Renamed("corrupt-check-time")),
+    retired("experimental-corrupt-check-time", Duration, "1m0s", Renamed("corrupt-check-time")),
     retired("experimental-compact-hash-check-time", Duration, "1m", Renamed("compact-hash-check-time")),
-    retired("experimental-compaction-batch-limit", Int, "1000", Renamed("compaction-batch-limit")),
-    retired("experimental-compaction-sleep-interval", Duration, "10ms", Renamed("compaction-sleep-interval")),
+    retired("experimental-compaction-batch-limit", Int, "0", Renamed("compaction-batch-limit")),
+    retired("experimental-compaction-sleep-interval", Duration, "0s", Renamed("compaction-sleep-interval")),
     retired("experimental-peer-skip-client-san-verification", Bool, "false", Renamed("peer-skip-client-san-verification")),
     retired("experimental-watch-progress-notify-interval", Duration, "10m", Renamed("watch-progress-notify-interval")),
     retired("experimental-warning-apply-duration", Duration, "100ms", Renamed("warning-apply-duration")),

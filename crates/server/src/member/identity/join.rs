@@ -14,21 +14,20 @@ use state::MemberId;
 
 use super::members::{self, ClusterInfo, MemberInfo};
 use super::{FirstStart, Identity, IdentityError};
-use crate::config::{InitialCluster, Url};
-use crate::limits::JOIN_REQUEST_MAX;
+use crate::config::{Config, InitialCluster, Url};
 use crate::peer::dial::Dialer;
 
 /// The identity that the cluster has given to this member.
 pub(super) async fn join(
     initial_cluster: &InitialCluster,
-    learners_max: usize,
+    config: &Config,
     dialer: &Dialer,
 ) -> Result<Identity, IdentityError> {
-    let mut answers = members::ask(dialer, initial_cluster.urls_of_others(), JOIN_REQUEST_MAX);
+    let mut answers = members::ask(dialer, initial_cluster.urls_of_others(), config.timeouts.join);
     let mut refused = IdentityError::NoAnswer;
     while let Some(cluster) = answers.recv().await {
         // A member that lags behind may not know this one yet, and the next one does.
-        match identity(initial_cluster, &cluster, learners_max).await {
+        match identity(initial_cluster, &cluster, config.max_learners).await {
             Ok(identity) => return Ok(identity),
             Err(error) => refused = error,
         }
