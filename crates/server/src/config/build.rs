@@ -102,15 +102,8 @@ pub(super) fn build(mut settings: Settings) -> Result<Loaded, InvalidConfig> {
         advertise_client_urls: settings.urls("advertise-client-urls"),
         initial_cluster: initial_cluster(&settings, &name)?,
         raft,
-        timeouts: Timeouts {
-            peer_dial: nonzero(&settings, "peer-dial-timeout")?,
-            join: nonzero(&settings, "join-timeout")?,
-            stop: nonzero(&settings, "stop-timeout")?,
-        },
-        threads: Threads {
-            clients: NonZeroUsize::new(bounded_size(&settings, "client-threads", CLIENT_THREADS)?),
-            readers: bounded_size(&settings, "reader-threads", READER_THREADS)?,
-        },
+        timeouts: timeouts(&settings)?,
+        threads: threads(&settings)?,
         pre_vote: settings.switch("pre-vote"),
         initial_election_tick_advance: settings.switch("initial-election-tick-advance"),
         strict_reconfig_check: settings.switch("strict-reconfig-check"),
@@ -154,6 +147,21 @@ pub(super) fn build(mut settings: Settings) -> Result<Loaded, InvalidConfig> {
 fn path(settings: &Settings, flag: &str) -> Option<PathBuf> {
     let path = settings.text(flag);
     (!path.is_empty()).then(|| path.into())
+}
+
+fn timeouts(settings: &Settings) -> Result<Timeouts, InvalidConfig> {
+    Ok(Timeouts {
+        peer_dial: nonzero(settings, "peer-dial-timeout")?,
+        join: nonzero(settings, "join-timeout")?,
+        stop: nonzero(settings, "stop-timeout")?,
+    })
+}
+
+fn threads(settings: &Settings) -> Result<Threads, InvalidConfig> {
+    Ok(Threads {
+        clients: NonZeroUsize::new(bounded_size(settings, "client-threads", CLIENT_THREADS)?),
+        readers: bounded_size(settings, "reader-threads", READER_THREADS)?,
+    })
 }
 
 fn diagnosis(settings: &Settings) -> Result<Diagnosis, InvalidConfig> {
