@@ -9,7 +9,7 @@
 //! | `sim` | simulates clusters under faults: `--hours N --jobs N`, or one run again; see `docs/simulator.md` |
 //! | `mutants` | searches deliberate bugs with the simulator, and updates the table in `docs/simulator.md` |
 //! | `soak` | loads three real members under faults for `--minutes N`: `--engine E`; see `docs/performance.md` |
-//! | `coverage` | which lines the tests without other programs execute; see `coverage.rs`. `test` shows it for all tests with `METASTORE_COVERAGE=1` |
+//! | `coverage` | which lines a part of the tests executes; see `coverage.rs`. `test` shows it for all tests with `METASTORE_COVERAGE=1` |
 //! | `ci` | `lint`, then `test` |
 //! | `compat` | compares with etcd: `--requests N --seed S --engine E --scenarios` |
 //! | `compat-table` | updates the tables of `docs/compat.md` |

@@ -74,7 +74,7 @@ const TESTS: &[&[&str]] = &[
 ];
 
 /// The test programs that `coverage` runs beside the unit tests. The others take half of the time and execute few further lines:
-/// they compare with etcd, run other clients, or run the commands of the documents.
+/// most of that time goes to comparisons with etcd, other clients, and the commands of the documents.
 const COVERAGE_TESTS: [&str; 12] = [
     "client",
     "cluster",

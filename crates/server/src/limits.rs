@@ -25,7 +25,7 @@ pub const SWEEP_RETRY_MAX: Duration = Duration::from_millis(64);
 pub const REPLIES_PER_MESSAGE: usize = 64;
 
 /// A connection thread sends this many requests to the core thread even if more tasks are ready, so that the log starts early.
-/// With 16, a put takes a tenth more processor time.
+/// Measured: with 16, a put takes more processor time than with 64 or 256.
 pub const REQUESTS_PER_MESSAGE: usize = 128;
 
 /// Log writes whose times are kept until their entries are committed. A leader without a majority has more, whose commands

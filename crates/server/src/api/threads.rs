@@ -22,7 +22,7 @@ pub(super) struct ReadThreads(Arc<Pool>);
 struct Pool(Option<Runtime>);
 
 impl ReadThreads {
-    /// So many for reads that a client waits for.
+    /// For reads that a client waits for.
     pub(super) fn for_requests(threads: usize) -> io::Result<ReadThreads> {
         let mut builder = Builder::new_current_thread();
         builder.thread_name("reader").max_blocking_threads(threads);
