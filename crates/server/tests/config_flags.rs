@@ -679,8 +679,16 @@ fn timeouts_threads_and_login_limits_have_flags() {
     ];
     assert_eq!(times.map(|time| time.as_secs()), [1, 2, 3, 4, 5, 6]);
     assert_eq!((auth.logins.free_attempts, threads.readers), (7, 8));
-    for flag in ["--reader-threads=0", "--login-free-attempts=0", "--stop-timeout=0s"] {
-        let (code, message) = refused(&format!("metastore {flag}"), &[]);
+    for flag in [
+        "--reader-threads=0",
+        "--login-free-attempts=0",
+        "--stop-timeout=0s",
+        "--login-delay-max=-2s",
+        "--login-delay-max=5m",
+        "--login-queue-timeout=500ms",
+        "--backup-failure-pause=-1m",
+    ] {
+        let (code, message) = refused(&format!("metastore --backup-store=b {flag}"), &[]);
         let name = flag.split('=').next().expect("a name");
         assert!(code == 1 && message.contains(name), "{message}");
     }

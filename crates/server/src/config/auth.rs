@@ -20,6 +20,10 @@ use super::settings::Settings;
 const BCRYPT_COST: Bounds = Bounds { min: 4, max: 31 };
 /// Without any, a password that is remembered would be hashed for each login.
 const FREE_ATTEMPTS: Bounds = Bounds { min: 1, max: u32::MAX as u64 };
+/// Half of the time after which wrong passwords are forgotten.
+const LOGIN_DELAY_MAX: Duration = Duration::from_secs(30);
+/// Twice the longest pause of a connection whose last password was wrong.
+const LOGIN_QUEUE_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 /// etcd's defaults.
 const SIMPLE_TTL_DEFAULT: Duration = Duration::from_secs(300);
 const JWT_TTL_DEFAULT: Duration = Duration::from_secs(300);
@@ -85,7 +89,6 @@ impl fmt::Display for TokenAlgorithm {
 
 pub(super) fn read(settings: &Settings) -> Result<AuthSettings, InvalidConfig> {
     let cost = bounded(settings, "bcrypt-cost", BCRYPT_COST)?;
-    let free_attempts = bounded(settings, "login-free-attempts", FREE_ATTEMPTS)?;
     Ok(AuthSettings {
         token_ttl: match settings.uint("auth-token-ttl") {
             // As in etcd.
@@ -93,13 +96,26 @@ pub(super) fn read(settings: &Settings) -> Result<AuthSettings, InvalidConfig> {
             seconds => Duration::from_secs(seconds),
         },
         bcrypt_cost: u32::try_from(cost).expect("the bounds have 32 bits"),
-        logins: LoginLimits {
-            free_attempts: u32::try_from(free_attempts).expect("the bounds have 32 bits"),
-            delay_max: settings.duration("login-delay-max").as_std(),
-            queue_timeout: nonzero(settings, "login-queue-timeout")?,
-        },
+        logins: logins(settings)?,
         jwt: parse(settings.text("auth-token")).map_err(InvalidConfig::AuthToken)?,
     })
+}
+
+fn logins(settings: &Settings) -> Result<LoginLimits, InvalidConfig> {
+    let free_attempts = bounded(settings, "login-free-attempts", FREE_ATTEMPTS)?;
+    let free_attempts = u32::try_from(free_attempts).expect("the bounds have 32 bits");
+    let delay_max = nonzero(settings, "login-delay-max")?;
+    if delay_max > LOGIN_DELAY_MAX {
+        let why = "wrong passwords are forgotten after a minute, so it must be 30s at most";
+        return Err(InvalidConfig::Unsafe { setting: "--login-delay-max".to_owned(), why });
+    }
+    let queue_timeout = settings.duration("login-queue-timeout").as_std();
+    if queue_timeout < LOGIN_QUEUE_TIMEOUT_MIN {
+        let why =
+            "a login may pause for a second after a wrong password, so it must be 2s at least";
+        return Err(InvalidConfig::Unsafe { setting: "--login-queue-timeout".to_owned(), why });
+    }
+    Ok(LoginLimits { free_attempts, delay_max, queue_timeout })
 }
 
 fn parse(text: &str) -> Result<Option<JwtSettings>, TokenSettingsError> {

@@ -55,7 +55,7 @@ pub(super) fn read(settings: &Settings) -> Result<Option<BackupSettings>, Invali
         compaction_delay_max: settings.duration("backup-compaction-delay").as_std(),
         writes_always: settings.text("backup-writer") == "member",
         timeouts: StoreTimeouts::read(settings)?,
-        failure_pause: settings.duration("backup-failure-pause").as_std(),
+        failure_pause: nonzero(settings, "backup-failure-pause")?,
     }))
 }
 
