@@ -325,7 +325,10 @@ async fn stop(
     let _ = member.handle.send(CoreInput::Stop);
     let begun = Instant::now();
     while !member.core.is_finished() {
-        anyhow::ensure!(begun.elapsed() < config.timeouts.stop, "the core thread does not stop");
+        anyhow::ensure!(
+            begun.elapsed() < config.timeouts.stop,
+            "the core thread does not stop within --stop-timeout; the disk may hang, and the next start recovers as after a crash"
+        );
         tokio::time::sleep(CORE_STOP_POLL).await;
     }
     match member.core.join() {

@@ -3,13 +3,13 @@
 //! ```text
 //!   client-N thread                            core thread
 //!   proposal ─────┐
-//!   read barrier ─┼─ Batch ─ one message ─▶ CoreInput::Requests
+//!   read barrier ─┼─ one message ─────────▶ CoreInput::Requests
 //!   query ────────┘
 //! ```
 //!
 //! Each message wakes the core thread, which then writes what it has. So a thread first runs the other tasks that are ready,
 //! and sends their requests together. It does not wait for requests that have not arrived. A thread that serves no
-//! connections sends each request directly.
+//! connections sends each request directly. Other messages to the core thread are not batched, and can overtake a request.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -19,17 +19,18 @@ use crate::member::messages::{CoreInput, CoreSender};
 use crate::member::replies::ReplyRoute;
 
 /// Requests that have not been sent yet.
-struct Batch {
+struct RequestBatch {
     core: Arc<CoreSender>,
     requests: Vec<CoreInput>,
 }
 
 thread_local! {
-    static BATCH: RefCell<Option<Batch>> = const { RefCell::new(None) };
+    static BATCH: RefCell<Option<RequestBatch>> = const { RefCell::new(None) };
 }
 
 /// Sends a request that has a reply channel. If the core thread is gone, that channel is closed.
 pub(super) fn submit(core: &Arc<CoreSender>, request: CoreInput) {
+    // Only connection threads have a reply task.
     if !ReplyRoute::exists() {
         return send(core, request);
     }
@@ -38,7 +39,7 @@ pub(super) fn submit(core: &Arc<CoreSender>, request: CoreInput) {
         if let Some(other) = current.take_if(|batch| !Arc::ptr_eq(&batch.core, core)) {
             other.send();
         }
-        let batch = current.get_or_insert_with(|| Batch::begin(core));
+        let batch = current.get_or_insert_with(|| RequestBatch::begin(core));
         batch.requests.push(request);
         if let Some(full) = current.take_if(|batch| batch.requests.len() == REQUESTS_PER_MESSAGE) {
             full.send();
@@ -53,11 +54,11 @@ pub fn flush() {
     }
 }
 
-impl Batch {
-    fn begin(core: &Arc<CoreSender>) -> Batch {
+impl RequestBatch {
+    fn begin(core: &Arc<CoreSender>) -> RequestBatch {
         // A new task runs after those that are ready now.
         tokio::spawn(async { flush() });
-        Batch { core: Arc::clone(core), requests: Vec::new() }
+        RequestBatch { core: Arc::clone(core), requests: Vec::new() }
     }
 
     fn send(self) {
