@@ -8,7 +8,7 @@
 //!     └──▶ Observations: answered and unanswered requests, events
 //! ```
 //!
-//! Every value is unique, so that at most one request can have caused an event.
+//! Every value is unique, so that at most one request can have caused a put event.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

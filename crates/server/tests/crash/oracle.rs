@@ -216,11 +216,7 @@ impl Oracle {
                 let (answer, expected) = (done.answer, effect.answer);
                 return Err(Violation::Answer { revision, answer, expected });
             }
-        } else if let Some(at) = self
-            .attempts
-            .iter()
-            .position(|attempt| self.keyspace.effect(&attempt.change, revision).events == found)
-        {
+        } else if let Some(at) = self.earliest_attempt(revision, found) {
             let Attempt { after, .. } = self.attempts.swap_remove(at);
             if revision <= after {
                 return Err(Violation::TooEarly { revision, after, found: show(found) });
@@ -235,6 +231,15 @@ impl Oracle {
         Arc::make_mut(&mut self.keyspace).apply(found);
         self.checked.insert(revision, found.to_vec());
         Ok(())
+    }
+
+    /// The position of the attempt that can have caused these events. Several clients can delete the same key.
+    fn earliest_attempt(&self, revision: i64, found: &[Event]) -> Option<usize> {
+        let attempts = self.attempts.iter().enumerate();
+        attempts
+            .filter(|(_, attempt)| self.keyspace.effect(&attempt.change, revision).events == found)
+            .min_by_key(|(_, attempt)| attempt.after)
+            .map(|(at, _)| at)
     }
 
     fn check_seen(&mut self) -> Result<(), Violation> {

@@ -119,6 +119,19 @@ fn a_write_before_a_revision_that_its_client_knew_is_found() {
 }
 
 #[test]
+fn of_two_unanswered_deletes_of_one_key_the_earlier_may_have_been_applied() {
+    for sent_after in [[9, 3], [3, 9]] {
+        let (mut oracle, mut history) = two_puts();
+        oracle.check(&history, 2, 3, &[]).expect("the history is correct");
+        for after in sent_after {
+            oracle.attempt(Attempt { after, change: delete("a") });
+        }
+        history.insert(4, events(&oracle, &delete("a"), 4));
+        assert_eq!(oracle.check(&history, 2, 4, &[]), Ok(Vec::new()), "{sent_after:?}");
+    }
+}
+
+#[test]
 fn a_lost_event_of_a_watcher_is_found() {
     let (mut oracle, history) = two_puts();
     let seen = events(&oracle, &put("c", "1"), 4);
