@@ -10,6 +10,7 @@
 //!
 //! A member applies what the leader has committed, whatever it takes. So all members should have the same limit.
 
+mod huge_pages;
 mod limit;
 mod lock;
 
@@ -18,6 +19,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::limits::{MEMORY_RESERVE_DIVISOR, MEMORY_RESERVE_DIVISOR_MIN, MEMORY_SAMPLE_INTERVAL};
 
+pub use huge_pages::disable_huge_pages;
 pub use lock::lock;
 
 static IS_SCARCE: AtomicBool = AtomicBool::new(false);

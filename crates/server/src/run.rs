@@ -74,6 +74,7 @@ fn run(loaded: &Loaded) -> Result<()> {
         Builder::new_current_thread().enable_all().build().context("start the runtime")?;
     let hangups = expect_hangups(loaded, &runtime)?;
     listen::raise_files_limit();
+    memory::disable_huge_pages();
     if config.locks_memory {
         memory::lock().context("--memory-mlock")?;
     }

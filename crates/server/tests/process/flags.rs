@@ -82,6 +82,20 @@ fn memory_is_locked_or_the_start_is_refused() {
     }
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn a_member_gets_no_huge_pages() {
+    let status = on_free_ports(|[client, peer]| {
+        let folder = tempfile::tempdir().expect("make a folder");
+        let (running, _) = await_ready(&mut command(folder.path(), client, peer))?;
+        let status = std::fs::read_to_string(format!("/proc/{}/status", running.id()));
+        Ok::<_, child::ServeError>(status.expect("it runs"))
+    });
+    let status = status.expect("it starts");
+    // Some sandboxes have no huge pages, and no such line.
+    assert!(!status.contains("THP_enabled:\t1"), "{status}");
+}
+
 #[test]
 fn a_report_contains_the_stacks_of_a_member_that_shows_them() {
     let report = |member: &Member| {
