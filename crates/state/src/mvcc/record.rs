@@ -18,7 +18,7 @@ mod wire;
 #[cfg(test)]
 mod tests;
 
-use std::mem;
+use std::mem::{self, ManuallyDrop};
 
 use arc_swap::{ArcSwapAny, Guard};
 use bytes::Bytes;
@@ -43,7 +43,9 @@ pub enum RecordKind {
 #[derive(Debug)]
 pub struct RecordHead {
     main: Revision,
-    previous: Link,
+    /// To drop a link, even an empty one, checks what every thread is reading, which takes longer than to decode a record. So the
+    /// record empties this one instead, and an empty link owns nothing.
+    previous: ManuallyDrop<Link>,
     sub: u32,
     kind: RecordKind,
 }
@@ -147,7 +149,7 @@ impl Record {
 
     fn from_parts(version: Version, kind: RecordKind, bytes: &[u8]) -> Record {
         let Version { main, sub } = version;
-        let head = RecordHead { main, previous: Link::new(None), sub, kind };
+        let head = RecordHead { main, previous: ManuallyDrop::new(Link::new(None)), sub, kind };
         Record(ThinArc::from_header_and_slice(head, bytes))
     }
 
@@ -254,12 +256,10 @@ impl Record {
         let mut previous = Some(previous.0);
         self.0.with_arc_mut(|arc| {
             let Some(shared) = Arc::get_mut(arc) else { return };
-            let link = Link::new(previous.take());
-            let empty = mem::replace(&mut shared.header_mut().previous, link);
-            // Storing into a link, or dropping one, checks whether any thread is reading it. No other thread
-            // has this one.
-            if empty.load().is_none() {
-                mem::forget(empty);
+            // Storing into a link checks whether any thread is reading it. No other thread has this one.
+            let link = &mut shared.header_mut().previous;
+            if link.load().is_none() {
+                *link = ManuallyDrop::new(Link::new(previous.take()));
             }
         });
         if previous.is_some() {
