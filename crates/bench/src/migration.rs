@@ -53,8 +53,8 @@ pub(crate) struct Options {
     /// Puts per second when their latency is measured
     #[arg(long, default_value_t = 5000, value_parser = clap::value_parser!(u64).range(1..))]
     rate: u64,
-    /// Milliseconds of each run of these puts
-    #[arg(long, default_value_t = 2000, value_parser = clap::value_parser!(u64).range(1..))]
+    /// Milliseconds of each run of these puts. A short run sees only how a snapshot is measured, and not how it is sent
+    #[arg(long, default_value_t = 12_000, value_parser = clap::value_parser!(u64).range(1..))]
     run_ms: u64,
     /// Runs with snapshots, each between two without
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]

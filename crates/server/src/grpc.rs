@@ -58,6 +58,7 @@ mod messages;
 mod range_stream;
 mod response;
 mod shutdown_stream;
+mod snapshot_message;
 mod status;
 mod stream_end;
 mod watch;
@@ -466,16 +467,14 @@ impl<B: RequestBody> Call<B> {
         self.server_stream(async move |api, caller, _: pb::SnapshotRequest| {
             let snapshot = api.snapshot(&caller).await?;
             let parts = try_unfold(snapshot, async |mut snapshot| {
-                let parts = snapshot.next().await?;
-                let is_end = parts.is_empty();
-                let parts = tokio_stream::iter(parts).map(Ok::<_, Status>);
-                Ok::<_, Status>((!is_end).then_some((parts, snapshot)))
+                Ok::<_, Status>(snapshot.next().await?.map(|part| (part, snapshot)))
             });
-            // A part is framed just before it is sent, while its bytes are in the cache of the processor.
+            // A stop or a timeout ends the stream between two messages, and not between their pieces.
+            let parts = ShutdownStream::new(pausing_stream(parts, &api, &caller), end);
             let version = api.storage_version();
-            let messages =
-                parts.try_flatten().map_ok(move |part| frame(&response::snapshot(part, &version)));
-            Ok(GrpcBody::stream(ShutdownStream::new(pausing_stream(messages, &api, &caller), end)))
+            let pieces =
+                move |part| tokio_stream::iter(snapshot_message::pieces(part, &version).map(Ok));
+            Ok(GrpcBody::stream(parts.map_ok(pieces).try_flatten()))
         })
     }
 
@@ -489,11 +488,11 @@ impl<B: RequestBody> Call<B> {
 
 /// A stream of much data: it pauses while other requests arrive, and releases its view of the data when its
 /// client stops reading.
-fn pausing_stream(
-    messages: impl Stream<Item = Result<Bytes, Status>> + Send + 'static,
+fn pausing_stream<T: Send + 'static>(
+    messages: impl Stream<Item = Result<T, Status>> + Send + 'static,
     api: &Api,
     caller: &Caller,
-) -> impl Stream<Item = Result<Bytes, Status>> + Send + 'static {
+) -> impl Stream<Item = Result<T, Status>> + Send + 'static {
     let messages = FairStream::with_pauses(Box::pin(messages), caller.connection.memory.clone());
     IdleTimeoutStream::new(messages, api.config().limits.unread_view)
 }

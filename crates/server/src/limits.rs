@@ -316,3 +316,6 @@ pub const ETCD_LEASE_TTL_MIN_S: i64 = 2;
 
 /// The logarithm of the rounds of bcrypt in an etcd with default settings.
 pub const ETCD_BCRYPT_COST: u32 = 10;
+
+/// A long stream pauses this many times as long as it has worked while other requests arrive.
+pub const PAUSE_FACTOR: u32 = 3;

@@ -73,6 +73,9 @@ pub(crate) const RUN_KEYS_MAX: usize = 1024;
 /// Bytes of etcd's database file that are produced at a time. Larger steps do not make it faster.
 pub(crate) const ETCD_IMAGE_CHUNK_BYTES: usize = 256 << 10;
 
+/// Versions that are measured at a time for that file: less than a millisecond of work.
+pub(crate) const ETCD_IMAGE_MEASURED_VERSIONS: usize = 1024;
+
 /// Bytes of a backup that are read at a time.
 pub(crate) const BACKUP_READ_BYTES: usize = 1 << 20;
 

@@ -78,6 +78,9 @@ pub(super) const SNAPSHOT_MESSAGE_BYTES: usize = 32 << 10;
 /// hand-over between threads.
 pub(super) const SNAPSHOT_STEP_BYTES: usize = 512 << 10;
 
+/// The longest time of one step of measuring a snapshot that counts as work. More is waiting for the disk or a processor.
+pub(super) const SNAPSHOT_STEP_TIME_MAX: Duration = Duration::from_millis(1);
+
 /// Clients tell a snapshot with a checksum by its size: the data is a multiple of this, and the 32
 /// bytes of the checksum follow.
 pub(super) const SNAPSHOT_BLOCK_BYTES: u64 = 512;

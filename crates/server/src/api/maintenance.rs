@@ -111,7 +111,8 @@ impl Api {
         let permission = self.authorize(caller, Maintenance::Snapshot).await?;
         let view = self.store.engine_view(&permission);
         let format = self.config().snapshot_format;
-        SnapshotReader::open(view, self.store.cluster_id(), format, self.background.clone()).await
+        let (threads, memory) = (self.background.clone(), caller.connection.memory.clone());
+        SnapshotReader::open(view, self.store.cluster_id(), format, threads, memory).await
     }
 
     /// Transfers the leadership of this member, and waits until the other one leads. Only the client limits how long this

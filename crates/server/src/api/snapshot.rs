@@ -9,19 +9,26 @@
 //! both formats is, plus the 32 bytes of the checksum. While the client takes some parts the next are read on
 //! a background thread; a client that reads nothing keeps no thread.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
 use sha2::{Digest, Sha256};
 use state::ClusterId;
 use state::checkpoint::CheckpointWriter;
 use state::engine::{EngineError, EngineView};
+use state::view::ReadBudget;
 use storage::etcd::EtcdImage;
 
 use super::EtcdError;
-use super::limits::{SNAPSHOT_BLOCK_BYTES, SNAPSHOT_MESSAGE_BYTES, SNAPSHOT_STEP_BYTES};
+use super::limits::{
+    SNAPSHOT_BLOCK_BYTES, SNAPSHOT_MESSAGE_BYTES, SNAPSHOT_STEP_BYTES, SNAPSHOT_STEP_TIME_MAX,
+};
+use super::memory_budget::MemoryBudget;
 use super::threads::{ReadThreads, Running};
 use crate::config::SnapshotFormat;
+use crate::limits::PAUSE_FACTOR;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotPart {
@@ -34,53 +41,89 @@ pub struct SnapshotPart {
 /// A snapshot that is being read.
 pub struct SnapshotReader {
     threads: ReadThreads,
-    /// The parts that are being read; `None` once the last ones are.
+    /// The chunks that are being read; `None` once the last ones are.
     step: Option<Running<Result<Step, EngineError>>>,
+    /// Read and in no part yet.
+    chunks: VecDeque<Bytes>,
+    /// `None` after the checksum or an error.
+    cutter: Option<Cutter>,
 }
 
 /// What one step has read.
 struct Step {
-    parts: Vec<SnapshotPart>,
-    /// Reads on; `None` at the end.
-    copy: Option<Copy>,
+    chunks: VecDeque<Bytes>,
+    /// `None` at the end.
+    rest: Option<Content>,
 }
 
 impl SnapshotReader {
+    /// `memory` counts the requests of all clients.
     pub(super) async fn open(
         view: Arc<dyn EngineView>,
         cluster: ClusterId,
         format: SnapshotFormat,
         threads: ReadThreads,
+        memory: MemoryBudget,
     ) -> Result<SnapshotReader, EtcdError> {
-        let open = move |_| {
+        let open = move |budget| {
             Ok::<_, EngineError>(match format {
-                SnapshotFormat::Etcd => Content::Etcd(Box::new(EtcdImage::new(view)?)),
+                SnapshotFormat::Etcd => {
+                    Content::Etcd(Box::new(EtcdImage::in_steps(view, pauses(memory, budget))?))
+                }
                 SnapshotFormat::MetaStore => {
                     Content::Checkpoint(Box::new(CheckpointWriter::new(view, cluster)?))
                 }
             })
         };
-        let copy = Copy::new(threads.run(open).await??);
-        let step = Some(threads.start(|_| copy.step()));
-        Ok(SnapshotReader { threads, step })
+        let content = threads.run(open).await??;
+        let cutter = Some(Cutter::new(content.total_bytes()));
+        let step = Some(threads.start(|_| content.step()));
+        Ok(SnapshotReader { threads, step, chunks: VecDeque::new(), cutter })
     }
 
-    /// The next parts in their order; none after the checksum.
+    /// The next part; none after the checksum.
     ///
     /// # Errors
     /// The storage failed: the copy is not whole.
-    pub async fn next(&mut self) -> Result<Vec<SnapshotPart>, EtcdError> {
-        let Some(step) = &mut self.step else { return Ok(Vec::new()) };
-        let step = step.finish().await?.map_err(|error| {
-            let error: &dyn std::error::Error = &error;
-            tracing::error!(error, "failed to read a snapshot for a client");
-            EtcdError::SnapshotCut
-        });
-        self.step = None;
-        let Step { parts, copy } = step?;
-        self.step = copy.map(|copy| self.threads.start(|_| copy.step()));
-        Ok(parts)
+    pub async fn next(&mut self) -> Result<Option<SnapshotPart>, EtcdError> {
+        while let Some(cutter) = &mut self.cutter {
+            if let Some(part) = cutter.cut(&mut self.chunks) {
+                return Ok(Some(part));
+            }
+            let Some(step) = &mut self.step else {
+                return self.cutter.take().map(Cutter::finish).transpose().map_err(cut_off);
+            };
+            let step = step.finish().await;
+            self.step = None;
+            let Step { chunks, rest } = step?.map_err(cut_off)?;
+            self.chunks = chunks;
+            self.step = rest.map(|content| self.threads.start(|_| content.step()));
+        }
+        Ok(None)
     }
+}
+
+/// What runs between the steps of measuring etcd's format. It pauses if other requests have arrived, and fails if the client has left.
+fn pauses(
+    memory: MemoryBudget,
+    budget: Arc<ReadBudget>,
+) -> impl FnMut() -> Result<(), EngineError> {
+    let (mut requests, mut resumed) = (memory.requests(), Instant::now());
+    move || {
+        let now = memory.requests();
+        if std::mem::replace(&mut requests, now) != now {
+            std::thread::sleep(PAUSE_FACTOR * resumed.elapsed().min(SNAPSHOT_STEP_TIME_MAX));
+        }
+        resumed = Instant::now();
+        budget.check()
+    }
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "for `map_err`")]
+fn cut_off(error: EngineError) -> EtcdError {
+    let error: &dyn std::error::Error = &error;
+    tracing::error!(error, "failed to read a snapshot for a client");
+    EtcdError::SnapshotCut
 }
 
 /// The data in one of the formats.
@@ -103,37 +146,23 @@ impl Content {
             Content::Checkpoint(checkpoint) => checkpoint.next_chunk(),
         }
     }
-}
-
-/// Cuts the data into parts.
-struct Copy {
-    content: Content,
-    cutter: Cutter,
-}
-
-impl Copy {
-    fn new(content: Content) -> Copy {
-        let cutter = Cutter::new(content.total_bytes());
-        Copy { content, cutter }
-    }
 
     fn step(mut self) -> Result<Step, EngineError> {
-        let mut parts = Vec::with_capacity(SNAPSHOT_STEP_BYTES / SNAPSHOT_MESSAGE_BYTES + 2);
-        while parts.len() * SNAPSHOT_MESSAGE_BYTES < SNAPSHOT_STEP_BYTES {
-            let Some(chunk) = self.content.next_chunk()? else {
-                self.cutter.finish(&mut parts)?;
-                return Ok(Step { parts, copy: None });
-            };
-            self.cutter.cut(chunk, &mut parts);
+        let (mut chunks, mut bytes) = (VecDeque::new(), 0);
+        while bytes < SNAPSHOT_STEP_BYTES {
+            let Some(chunk) = self.next_chunk()? else { return Ok(Step { chunks, rest: None }) };
+            bytes += chunk.len();
+            chunks.push_back(chunk);
         }
-        Ok(Step { parts, copy: Some(self) })
+        Ok(Step { chunks, rest: Some(self) })
     }
 }
 
+/// Cuts the data into parts, and hashes each just before it is sent: then its bytes come into the cache of one processor only.
 struct Cutter {
-    /// Bytes that the content still owes.
-    unread_bytes: u64,
-    /// Read and in no part yet.
+    /// Bytes that are in no part yet.
+    remaining_bytes: u64,
+    /// The beginning of a part that spans chunks. Only such parts are copied.
     buffer: BytesMut,
     digest: Sha256,
 }
@@ -144,45 +173,43 @@ impl Cutter {
             total_bytes.is_multiple_of(SNAPSHOT_BLOCK_BYTES),
             "a snapshot of {total_bytes} bytes hides the checksum behind it"
         );
-        Cutter { unread_bytes: total_bytes, buffer: BytesMut::new(), digest: Sha256::new() }
+        Cutter { remaining_bytes: total_bytes, buffer: BytesMut::new(), digest: Sha256::new() }
     }
 
-    /// Adds the parts that a chunk completes. Only those that span two chunks are copied.
-    fn cut(&mut self, mut chunk: Bytes, parts: &mut Vec<SnapshotPart>) {
-        self.digest.update(&chunk);
-        while !chunk.is_empty() {
-            let piece = chunk.split_to(chunk.len().min(SNAPSHOT_MESSAGE_BYTES - self.buffer.len()));
-            let unread_bytes = self.unread_bytes.checked_sub(piece.len() as u64);
-            self.unread_bytes = unread_bytes.expect("a snapshot knows how long it is");
-            if piece.len() == SNAPSHOT_MESSAGE_BYTES {
-                parts.push(self.part(piece));
-                continue;
+    /// Takes the next part from the chunks; `None` if they end before it.
+    fn cut(&mut self, chunks: &mut VecDeque<Bytes>) -> Option<SnapshotPart> {
+        let remaining_bytes = usize::try_from(self.remaining_bytes).unwrap_or(usize::MAX);
+        let part_bytes = remaining_bytes.min(SNAPSHOT_MESSAGE_BYTES);
+        loop {
+            chunks.retain(|chunk| !chunk.is_empty());
+            let chunk = chunks.front_mut()?;
+            assert!(part_bytes > 0, "a snapshot knows how long it is");
+            let piece = chunk.split_to(chunk.len().min(part_bytes - self.buffer.len()));
+            if piece.len() == part_bytes {
+                return Some(self.part(piece));
             }
-            self.buffer.reserve(SNAPSHOT_MESSAGE_BYTES - self.buffer.len());
+            self.buffer.reserve(part_bytes - self.buffer.len());
             self.buffer.extend_from_slice(&piece);
-            if self.buffer.len() == SNAPSHOT_MESSAGE_BYTES {
+            if self.buffer.len() == part_bytes {
                 let bytes = self.buffer.split().freeze();
-                parts.push(self.part(bytes));
+                return Some(self.part(bytes));
             }
         }
     }
 
-    /// Adds what is left, and the checksum: only if the data is whole.
-    fn finish(mut self, parts: &mut Vec<SnapshotPart>) -> Result<(), EngineError> {
-        if self.unread_bytes > 0 {
+    fn part(&mut self, bytes: Bytes) -> SnapshotPart {
+        self.digest.update(&bytes);
+        self.remaining_bytes -= bytes.len() as u64;
+        SnapshotPart { bytes, remaining_bytes: self.remaining_bytes }
+    }
+
+    /// The checksum: only if the data is whole.
+    fn finish(self) -> Result<SnapshotPart, EngineError> {
+        if self.remaining_bytes > 0 {
             return Err(EngineError::Interrupted);
         }
-        if !self.buffer.is_empty() {
-            let bytes = self.buffer.split().freeze();
-            parts.push(self.part(bytes));
-        }
-        let checksum = Bytes::copy_from_slice(&self.digest.clone().finalize());
-        parts.push(self.part(checksum));
-        Ok(())
-    }
-
-    fn part(&self, bytes: Bytes) -> SnapshotPart {
-        SnapshotPart { bytes, remaining_bytes: self.unread_bytes }
+        let bytes = Bytes::copy_from_slice(&self.digest.finalize());
+        Ok(SnapshotPart { bytes, remaining_bytes: 0 })
     }
 }
 
@@ -196,18 +223,17 @@ mod tests {
         let whole = data.concat();
         let total_bytes = whole.len() as u64;
         let mut cutter = Cutter::new(total_bytes);
-        let mut parts = Vec::new();
-        data.into_iter().for_each(|chunk| cutter.cut(chunk.into(), &mut parts));
-        cutter.finish(&mut parts).expect("the data is whole");
-
-        let (checksum, parts) = parts.split_last().expect("at least the checksum");
         let mut sent = Vec::new();
-        for part in parts {
-            sent.extend_from_slice(&part.bytes);
-            assert!(part.bytes.len() <= 32_768, "a part of {} bytes", part.bytes.len());
-            assert_eq!(part.remaining_bytes, total_bytes - sent.len() as u64);
+        for chunk in data {
+            let mut chunks = VecDeque::from([chunk.into()]);
+            while let Some(part) = cutter.cut(&mut chunks) {
+                sent.extend_from_slice(&part.bytes);
+                assert!(part.bytes.len() <= 32_768, "a part of {} bytes", part.bytes.len());
+                assert_eq!(part.remaining_bytes, total_bytes - sent.len() as u64);
+            }
         }
         assert_eq!(sent, whole);
+        let checksum = cutter.finish().expect("the data is whole");
         assert_eq!(checksum.remaining_bytes, 0);
         assert_eq!(checksum.bytes[..], Sha256::digest(&sent)[..]);
     }
@@ -215,10 +241,23 @@ mod tests {
     #[test]
     fn a_copy_that_ends_early_never_looks_whole() {
         let mut cutter = Cutter::new(70_144);
-        let mut parts = Vec::new();
-        cutter.cut(vec![1; 70_143].into(), &mut parts);
-        let parts_count = parts.len();
-        cutter.finish(&mut parts).expect_err("a byte is missing");
-        assert_eq!(parts.len(), parts_count, "no checksum follows");
+        let mut chunks = VecDeque::from([vec![1; 70_143].into()]);
+        while cutter.cut(&mut chunks).is_some() {}
+        cutter.finish().expect_err("a byte is missing");
+    }
+
+    #[test]
+    fn measuring_pauses_for_other_requests_and_ends_when_its_client_leaves() {
+        let (memory, budget) = (MemoryBudget::default(), Arc::new(ReadBudget::until_cancelled()));
+        let mut between_steps = pauses(memory.clone(), Arc::clone(&budget));
+        let begun = Instant::now();
+        while begun.elapsed() < SNAPSHOT_STEP_TIME_MAX {
+            drop(memory.take());
+        }
+        drop(memory.take());
+        between_steps().expect("the client waits");
+        assert!(begun.elapsed() >= (1 + PAUSE_FACTOR) * SNAPSHOT_STEP_TIME_MAX);
+        budget.cancel();
+        between_steps().expect_err("the client has left");
     }
 }

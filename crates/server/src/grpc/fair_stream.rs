@@ -19,8 +19,9 @@ use std::time::{Duration, Instant};
 use tokio::time::Sleep;
 use tokio_stream::Stream;
 
-use super::limits::{ITEM_TIME_MAX, PAUSE_FACTOR, WORK_MIN};
+use super::limits::{ITEM_TIME_MAX, WORK_MIN};
 use crate::api::memory_budget::MemoryBudget;
+use crate::limits::PAUSE_FACTOR;
 
 /// Forwards the inner stream, at most one item for each poll.
 pub(crate) struct FairStream<S> {

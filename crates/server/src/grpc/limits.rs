@@ -23,9 +23,6 @@ pub const WHOLE_RESPONSE_BYTES: usize = WHOLE_LIST_BYTES;
 /// Bytes of key-values in each chunk of a larger response.
 pub const CHUNK_BYTES: usize = STREAM_CHUNK_BYTES;
 
-/// A long stream pauses this many times as long as it has worked while other requests arrive.
-pub const PAUSE_FACTOR: u32 = 3;
-
 /// The time a long stream works between two decisions whether to pause: a put may wait this long. A pause takes at
 /// least a millisecond, the resolution of the runtime's clock.
 pub const WORK_MIN: Duration = Duration::from_micros(250);

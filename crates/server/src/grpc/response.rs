@@ -12,7 +12,7 @@ use state::outcome::{
 };
 use state::{LeaseId, Revision};
 
-use crate::api::{AddedMember, GrantedLease, MemberStatus, Reply, SnapshotPart};
+use crate::api::{AddedMember, GrantedLease, MemberStatus, Reply};
 use crate::config::ETCD_VERSION;
 use crate::member::handle::Header;
 
@@ -192,15 +192,6 @@ pub(super) fn hash(reply: Reply<u32>) -> pb::HashResponse {
 pub(super) fn hash_kv(reply: Reply<HashKv>) -> pb::HashKvResponse {
     let HashKv { hash, compact_revision, hash_revision, .. } = reply.outcome;
     pb::HashKvResponse { header: header(reply.header), hash, compact_revision, hash_revision }
-}
-
-pub(super) fn snapshot(part: SnapshotPart, version: &str) -> pb::SnapshotResponse {
-    pb::SnapshotResponse {
-        header: None,
-        remaining_bytes: part.remaining_bytes,
-        blob: part.bytes,
-        version: version.to_owned(),
-    }
 }
 
 #[cfg(test)]

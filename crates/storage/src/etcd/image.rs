@@ -29,7 +29,7 @@ use super::{
     CONSISTENT_INDEX, FINISHED_COMPACTION, KEY, LEASE, MEMBERS, META, REMOVED_MEMBERS, ROLES,
     SCHEDULED_COMPACTION, STORAGE_VERSION, TERM, USERS, VERSION,
 };
-use crate::limits::ETCD_IMAGE_CHUNK_BYTES;
+use crate::limits::{ETCD_IMAGE_CHUNK_BYTES, ETCD_IMAGE_MEASURED_VERSIONS};
 
 pub struct EtcdImage {
     source: Source,
@@ -92,6 +92,17 @@ impl EtcdImage {
     /// # Errors
     /// The storage failed.
     pub fn new(view: Arc<dyn EngineView>) -> Result<EtcdImage, EngineError> {
+        EtcdImage::in_steps(view, || Ok(()))
+    }
+
+    /// The same, with a call of `between_steps` about every millisecond, which may pause or give up.
+    ///
+    /// # Errors
+    /// The storage or `between_steps` failed.
+    pub fn in_steps(
+        view: Arc<dyn EngineView>,
+        mut between_steps: impl FnMut() -> Result<(), EngineError>,
+    ) -> Result<EtcdImage, EngineError> {
         let header = CheckpointHeader::of(&*view, ClusterId::default())?;
         let small = small_buckets(&*view, &header)?;
         let decode =
@@ -100,7 +111,9 @@ impl EtcdImage {
         let source = Source { view, small, bumped };
         let mut measured = ImageWriter::measuring();
         let mut position = Position { bucket: 0, from: From::Start };
-        while source.fill(&mut measured, &mut position, Pass::Measure)? {}
+        while source.fill(&mut measured, &mut position, Pass::Measure)? {
+            between_steps()?;
+        }
         let layout = measured.finish();
         Ok(EtcdImage {
             source,
@@ -139,7 +152,7 @@ enum Pass {
 }
 
 impl Source {
-    /// Adds the next entries: to the end of a bucket, or until a chunk is full. `false` at the end.
+    /// Adds the next entries: to the end of a bucket, or until a chunk is full or a step of measuring ends. `false` at the end.
     fn fill(
         &self,
         writer: &mut ImageWriter,
@@ -203,6 +216,10 @@ impl Source {
         let end = Version { main: Revision::MAX, sub: u32::MAX };
         let from = if let From::Version(from) = from { *from } else { Version::default() };
         let mut rest = None;
+        let mut versions_left = match pass {
+            Pass::Measure => ETCD_IMAGE_MEASURED_VERSIONS,
+            Pass::Write => usize::MAX,
+        };
         let mut bumped = self.bumped.filter(|bumped| Version::first_of(*bumped) >= from);
         let mut add = |record: &Record, value: Value<'_>| {
             let Version { main, sub } = record.version();
@@ -211,7 +228,8 @@ impl Source {
             }
             let (key, key_bytes) = storage_key(record.version(), !record.is_put());
             writer.add(&key[..key_bytes], value);
-            if writer.output_bytes() < ETCD_IMAGE_CHUNK_BYTES {
+            versions_left -= 1;
+            if versions_left > 0 && writer.output_bytes() < ETCD_IMAGE_CHUNK_BYTES {
                 return ControlFlow::Continue(());
             }
             rest = Some(From::Version(match sub.checked_add(1) {
