@@ -175,7 +175,7 @@ impl Observer {
     fn observe(&mut self) -> Result<Instant, Failure> {
         let observed = self.traffic.observe();
         observed.found.latencies.into_iter().for_each(|latency| self.report.primary.add(latency));
-        self.report.left_out += observed.found.unreadable_count;
+        self.report.left_out += observed.found.left_out_count;
         let mut bytes = self.waiting_bytes();
         for exchange in observed.found.exchanges {
             bytes += exchange.request.len();

@@ -28,8 +28,8 @@ pub(super) struct Found {
     pub(super) exchanges: Vec<Exchange>,
     /// From the last byte of each request to the last one of its answer. Streams have none.
     pub(super) latencies: Vec<Duration>,
-    /// Calls with compressed or invalid messages.
-    pub(super) unreadable_count: u64,
+    /// Calls with compressed or invalid messages, and events whose previous values were compacted.
+    pub(super) left_out_count: u64,
 }
 
 pub(super) struct Tap {
@@ -78,7 +78,7 @@ impl Tap {
                 while let Some(frame) = self.primary.next()? {
                     let stream = frame.stream;
                     if self.take_response(frame, at, found).is_err() {
-                        found.unreadable_count += 1;
+                        found.left_out_count += 1;
                         self.end(stream, found);
                     }
                 }
@@ -113,7 +113,7 @@ impl Tap {
                     call.requests.push(&data);
                     call.asked = at;
                     if call.take_watch_requests().is_err() {
-                        found.unreadable_count += 1;
+                        found.left_out_count += 1;
                         self.end(stream, found);
                     }
                 }
@@ -189,6 +189,10 @@ impl Call {
 
     fn take_events(&mut self, found: &mut Found) {
         for events in self.watchers.take_events() {
+            if events.lacks_previous_values() {
+                found.left_out_count += 1;
+                continue;
+            }
             let (request, response) = (events.request(), Ok(events.response()));
             found.exchanges.push(Exchange { method: Method::Watch, request, response });
         }

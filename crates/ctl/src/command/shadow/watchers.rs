@@ -66,13 +66,13 @@ impl Watchers {
                 .into_iter()
                 .partition(|(_, events)| events.is_fragment);
         self.received = fragments;
-        whole.into_values().filter(|events| !events.lacks_previous_values()).collect()
+        whole.into_values().collect()
     }
 }
 
 impl Events {
     /// The primary omits compacted values, which the secondary may still have.
-    fn lacks_previous_values(&self) -> bool {
+    pub(super) fn lacks_previous_values(&self) -> bool {
         let is_creation = |event: &Event| event.kv.as_ref().is_some_and(|kv| kv.version == 1);
         self.watcher.prev_kv
             && self.events.iter().any(|event| event.prev_kv.is_none() && !is_creation(event))
