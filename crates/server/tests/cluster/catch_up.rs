@@ -48,8 +48,7 @@ fn a_snapshot_arrives_although_its_transfer_breaks_again_and_again() {
 fn members_with_different_engines_send_each_other_snapshots() {
     const MEMORY: u16 = 1;
     const ROCKSDB: u16 = 2;
-    // The leader must not change before it has sent the snapshot, even if the machine is busy.
-    let mut settings = Settings { election_ms: 1000, ..Settings::quick() };
+    let mut settings = Settings::with_stable_leader();
     settings.flags.push("--follower-log-bytes=0");
     let mut cluster = Cluster::start(settings);
     let load = Load::start(&cluster, 10);

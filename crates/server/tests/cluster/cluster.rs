@@ -29,6 +29,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// A member that does not answer for so long is paused or cut off.
 const ANSWER_MAX: Duration = Duration::from_millis(500);
 
+const NOT_A_LEARNER: &str = "etcdserver: can only promote a learner member";
+
 /// The client addresses of the members.
 pub(crate) type Endpoints = Arc<Mutex<Vec<SocketAddr>>>;
 
@@ -54,6 +56,11 @@ impl Settings {
         let mut settings = Settings::with_syncs();
         settings.flags.push("--unsafe-no-fsync");
         settings
+    }
+
+    /// The same for tests in which the leader must not change by itself, even if the machine is busy.
+    pub(crate) fn with_stable_leader() -> Settings {
+        Settings { election_ms: 1000, ..Settings::quick() }
     }
 
     pub(crate) fn with_syncs() -> Settings {
@@ -312,7 +319,10 @@ impl Cluster {
             let id = self.member_id(number);
             until("the promotion of a learner", async || {
                 let promoted = self.request(pb::MemberPromoteRequest { id });
-                self.operator().member_promote(promoted).await.ok()
+                let promoted = self.operator().member_promote(promoted).await;
+                // An earlier attempt may have done it without an answer.
+                let is_voter = |refusal: Status| refusal.message() == NOT_A_LEARNER;
+                promoted.map_or_else(is_voter, |_| true).then_some(())
             });
         }
         self.publish_endpoints();
@@ -331,6 +341,15 @@ impl Drop for Cluster {
         }
         self.folder.disable_cleanup(true);
         eprintln!("the files and logs of the members are in {}", self.folder.path().display());
+    }
+}
+
+/// Fails if `measure` exceeds the limit twice in a row. Once, a split vote or a busy machine can be the reason.
+pub(crate) fn must_be_within(limit: Duration, what: &str, mut measure: impl FnMut() -> Duration) {
+    let first = measure();
+    if first >= limit {
+        let second = measure();
+        assert!(second < limit, "{what} took {first:?} and {second:?}");
     }
 }
 

@@ -75,7 +75,7 @@ fn a_paused_member_does_no_harm_when_it_continues() {
 
 #[test]
 fn clients_do_not_notice_a_leadership_that_moves_each_second() {
-    let cluster = Cluster::start(Settings::quick());
+    let cluster = Cluster::start(Settings::with_stable_leader());
     let load = Load::start(&cluster, 4);
     let mut leader = cluster.wait_for_leader();
     for _ in 0..10 {
@@ -93,7 +93,7 @@ fn clients_do_not_notice_a_leadership_that_moves_each_second() {
 
 #[test]
 fn clients_do_not_notice_a_rolling_restart() {
-    let mut cluster = Cluster::start(Settings::quick());
+    let mut cluster = Cluster::start(Settings::with_stable_leader());
     let load = Load::start(&cluster, 5);
     for _ in 0..2 {
         for number in FOUNDERS {

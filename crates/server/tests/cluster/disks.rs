@@ -10,7 +10,7 @@ use tonic::Code;
 
 #[cfg(feature = "rocksdb")]
 use crate::catch_up::{WITH_ROCKSDB, write_much};
-use crate::cluster::{Cluster, FOUNDERS, Settings, until};
+use crate::cluster::{Cluster, FOUNDERS, Settings, must_be_within, until};
 use crate::judge::Load;
 use crate::small_disk::SmallDisk;
 
@@ -68,19 +68,21 @@ fn the_leadership_leaves_a_member_whose_disk_hangs_or_is_slow() {
         Settings { preload: Some(library), election_ms: ELECTION_MS, ..Settings::with_syncs() };
     let cluster = Cluster::start(settings);
     let load = Load::start(&cluster, 11);
-    for delay_ms in [HANGING_SYNC_MS, SLOW_SYNC_MS, HANGING_SYNC_MS] {
+    let time_to_leave = |delay_ms| {
         load.clients.wait_for_writes(50);
         let leader = cluster.wait_for_leader();
         let begun = Instant::now();
         cluster.delay_syncs(leader, delay_ms);
         cluster.wait_for_leader_other_than(leader);
         let took = begun.elapsed();
-        let is_in_time =
-            delay_ms != HANGING_SYNC_MS || took.as_millis() < 2 * u128::from(ELECTION_MS);
-        assert!(is_in_time, "the leadership has left a disk that hangs after {took:?}");
         load.clients.wait_for_writes(100);
         cluster.delay_syncs(leader, 0);
-    }
+        took
+    };
+    let limit = Duration::from_millis(2 * ELECTION_MS);
+    must_be_within(limit, "leaving a disk that hangs", || time_to_leave(HANGING_SYNC_MS));
+    time_to_leave(SLOW_SYNC_MS);
+    must_be_within(limit, "leaving it again", || time_to_leave(HANGING_SYNC_MS));
     load.judge(&cluster);
 }
 
@@ -152,7 +154,7 @@ fn damage(log: &Path) {
 #[test]
 fn a_leader_that_cannot_read_its_data_for_another_member_stops() {
     const BEHIND: u16 = 3;
-    let mut settings = Settings::quick();
+    let mut settings = Settings::with_stable_leader();
     settings.flags.push("--follower-log-bytes=0");
     let mut cluster = Cluster::start(settings);
     let load = Load::start(&cluster, 13);

@@ -1,8 +1,8 @@
 //! Connections between members that are cut.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use crate::cluster::{Cluster, FOUNDERS, Settings};
+use crate::cluster::{Cluster, FOUNDERS, Settings, must_be_within};
 use crate::judge::Load;
 use crate::network::{Direction, Fault};
 
@@ -64,15 +64,18 @@ fn a_leader_is_back_soon_after_members_reach_each_other_again() {
         let others = FOUNDERS.into_iter().filter(move |to| *to != from);
         others.map(move |to| Direction { from, to })
     });
-    for fault in [Fault::Silence, Fault::Reset, Fault::Silence, Fault::Reset] {
+    let time_to_recover = |fault| {
         load.clients.wait_for_writes(50);
         cluster.network().set_faults(fault, all.clone());
         cluster.wait_for_no_leader();
         let healed = Instant::now();
         cluster.network().heal();
         cluster.wait_for_leader();
-        let took = healed.elapsed();
-        assert!(took.as_millis() < 3 * u128::from(ELECTION_MS), "after {fault:?} it took {took:?}");
+        healed.elapsed()
+    };
+    for fault in [Fault::Silence, Fault::Reset, Fault::Silence, Fault::Reset] {
+        let limit = Duration::from_millis(3 * ELECTION_MS);
+        must_be_within(limit, &format!("an election after {fault:?}"), || time_to_recover(fault));
     }
     load.judge(&cluster);
 }

@@ -115,19 +115,18 @@ fn relay(to: SocketAddr, run: &SharedRun) -> SocketAddr {
 fn pass((mut from, mut to): (TcpStream, TcpStream), run: &SharedRun, is_request: bool) {
     let mut bytes = vec![0; 64 << 10];
     while let Ok(count @ 1..) = from.read(&mut bytes) {
-        let is_last = {
-            let mut run = lock(run);
-            if run.messages_left == 0 {
-                break;
-            }
-            run.messages_left -= usize::from(is_request);
-            run.messages_left == 0
-        };
+        let mut run = lock(run);
+        if run.messages_left == 0 {
+            break;
+        }
+        run.messages_left -= usize::from(is_request);
+        // The last message keeps the lock until the kill: otherwise its answer could close the connection of a command that still runs.
+        let ending_run = (run.messages_left == 0).then_some(run);
         if to.write_all(&bytes[..count]).is_err() {
             break;
         }
-        if is_last {
-            for process in lock(run).processes.drain(..) {
+        if let Some(mut run) = ending_run {
+            for process in run.processes.drain(..) {
                 // An error means that it has just ended.
                 let _ = kill_process(process, Signal::KILL);
             }

@@ -14,7 +14,7 @@ use child::PATIENCE;
 use crate::encryption::ENCRYPTION;
 use crate::load::{self, Plan};
 use crate::steps::put;
-use crate::support::{Member, block_on};
+use crate::support::{IN_USE, Member, block_on};
 use crate::verify::{Checked, Checker, Compaction};
 
 const SEED: u64 = 0x5eed_c4a5;
@@ -284,7 +284,8 @@ fn kill_after_changes(member: &mut Member, changes: u8) {
     let (mut seen, mut last) = (0, all());
     member.spawn();
     let deadline = Instant::now() + PATIENCE;
-    while seen < changes && !member.has_logged("ready to serve") {
+    // Another process may have taken its port: then it ends by itself.
+    while seen < changes && !member.has_logged("ready to serve") && !member.has_logged(IN_USE) {
         assert!(Instant::now() < deadline, "it is not ready:\n{}", member.log());
         std::thread::yield_now();
         let now = all();

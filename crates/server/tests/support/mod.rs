@@ -20,7 +20,7 @@ use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use metastore_proto::etcdserverpb::watch_client::WatchClient;
 use tonic::transport::{Channel, Endpoint};
 
-const IN_USE: &str = "Address already in use";
+pub(crate) const IN_USE: &str = "Address already in use";
 /// Attempts with other ports before a test fails.
 const PORT_ATTEMPTS_MAX: u32 = 5;
 
