@@ -212,7 +212,8 @@ impl Subject {
     /// The p99 of the puts of one client.
     async fn p99_us_beside(&self, others: Others, lasting: Duration) -> Result<f64> {
         let data = Data::new(KEYS, 32, Values::like_objects(256));
-        let (address, end) = (self.server.address, Instant::now() + lasting);
+        let settle = if let Others::None = others { Duration::ZERO } else { lasting };
+        let (address, end) = (self.server.address, Instant::now() + settle + lasting);
         let range = pb::RangeRequest { limit: LIST_KEYS, ..all_keys(&data) };
         // On a thread of their own, so that the other client does not wait for them.
         let others = std::thread::spawn(move || {
@@ -226,6 +227,8 @@ impl Subject {
                 Others::Listing => runtime.block_on(list(address, range, end)),
             }
         });
+        // The limits allow a burst at the start of a flood.
+        tokio::time::sleep(settle).await;
         let (mut latencies, mut turn) = (Latencies::new(), 0);
         while Instant::now() < end {
             let begin = Instant::now();
