@@ -80,7 +80,7 @@
 #join-timeout: "10s"
 
 # Time for which a stop waits for the disk after the last request. After that, the next start
-# recovers as after a crash.
+# recovers as after a crash. systemd and Kubernetes have limits of their own, which must be longer.
 #stop-timeout: "30s"
 
 # Threads that serve the connections of clients. 0 means one for each processor.
@@ -541,8 +541,9 @@
 # The same for the feature gate CompactHashCheck; the shorter time counts.
 #compact-hash-check-time: "1m0s"
 
-# Versions that a compaction removes between two pauses, rounded up to a multiple of 128. 0 means
-# 1000. If --compaction-sleep-interval is 0s as well, it pauses only for requests.
+# Versions that a compaction removes between two pauses, rounded up to a multiple of 128. 0: not set.
+# With neither this flag nor --compaction-sleep-interval, a compaction pauses only for requests. With
+# only that flag, this one is 1000.
 #compaction-batch-limit: 0
 
 # Time between two progress notifications to an idle watcher.
@@ -554,8 +555,8 @@
 # Maximum number of learners in a cluster.
 #max-learners: 1
 
-# Pause of a compaction after each --compaction-batch-limit versions. 0s means 10ms, if that flag is
-# not 0.
+# Pause of a compaction after each --compaction-batch-limit versions. 0s: not set. With only that
+# flag, this one is 10ms.
 #compaction-sleep-interval: "0s"
 
 # Time between two checks whether a downgrade changes the version of the cluster.

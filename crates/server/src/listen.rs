@@ -38,6 +38,7 @@ mod bind;
 mod coalescing;
 mod connection;
 mod handshakes;
+mod header_size;
 mod opening;
 mod pings;
 pub mod requests;

@@ -37,7 +37,7 @@ use super::requests::{MeasuredBody, RequestMeasurement};
 use super::slots::ConnectionSlot;
 use super::sources::Sources;
 use super::throttle::ThrottledSocket;
-use super::{ListenSettings, Routes};
+use super::{ListenSettings, Routes, header_size};
 use crate::api::caller::{Caller, Connection, RemoteAddress};
 use crate::api::memory_budget::MemoryBudget;
 use crate::config::Limits;
@@ -122,7 +122,7 @@ impl Server {
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .max_concurrent_streams(settings.limits.streams)
-            .max_header_list_size(settings.limits.header_bytes)
+            .max_header_list_size(header_size::library_limit(settings.limits.header_bytes))
             .max_pending_accept_reset_streams(settings.limits.reset_streams)
             .max_local_error_reset_streams(LATE_FRAMES_MAX)
             .keep_alive_interval(settings.keepalive_interval)
@@ -200,7 +200,7 @@ impl Server {
         let connection = Arc::new(Connection::new(address, certificate, memory));
         let routes = Arc::new(self.routes.clone());
         let next_protocol = NextProtocol::default();
-        let next = next_protocol.clone();
+        let (next, header_bytes_max) = (next_protocol.clone(), self.limits.header_bytes);
         let service = hyper::service::service_fn(move |mut request: Request<Incoming>| {
             if request.headers().contains_key(header::UPGRADE) {
                 request.extensions_mut().insert(next.clone());
@@ -208,7 +208,8 @@ impl Server {
             if let Some(member) = &member {
                 request.extensions_mut().insert(member.clone());
             }
-            handle(Arc::clone(&routes), Arc::clone(&connection), request)
+            let refusal = refusal(&request, header_bytes_max);
+            handle(Arc::clone(&routes), Arc::clone(&connection), request, refusal)
         });
         let pace = self.sources.frame_pace(address.ip());
         let socket = ThrottledSocket::new(socket, pace, self.limits.useless_frame_rate)
@@ -232,8 +233,8 @@ impl Server {
             }
         };
         if let Err(error) = ended {
-            if is_flood(&*error) {
-                METRICS.refused("frames");
+            if let Some(limit) = exceeded_limit(&*error) {
+                METRICS.refused(limit);
             }
             // Clients vanish all the time, and probes send nonsense.
             tracing::debug!(error, "a connection ended with an error");
@@ -247,12 +248,16 @@ impl Server {
     }
 }
 
-/// Whether the HTTP/2 library has closed a connection because its client sent too many useless frames.
-fn is_flood(error: &(dyn Error + 'static)) -> bool {
-    match error.downcast_ref::<h2::Error>() {
-        Some(error) => error.is_library() && error.reason() == Some(h2::Reason::ENHANCE_YOUR_CALM),
-        None => error.source().is_some_and(is_flood),
+/// The limit for which a library has closed a connection, if any: too many useless frames of HTTP/2, or too large headers of HTTP/1.
+fn exceeded_limit(error: &(dyn Error + 'static)) -> Option<&'static str> {
+    if let Some(error) = error.downcast_ref::<h2::Error>() {
+        let is_flood = error.is_library() && error.reason() == Some(h2::Reason::ENHANCE_YOUR_CALM);
+        return is_flood.then_some("frames");
     }
+    if error.downcast_ref().is_some_and(hyper::Error::is_parse_too_large) {
+        return Some("headers");
+    }
+    error.source().and_then(exceeded_limit)
 }
 
 /// Waits until a stopping member closes its connections.
@@ -334,8 +339,9 @@ async fn handle(
     routes: Arc<Routes>,
     connection: Arc<Connection>,
     request: Request<Incoming>,
+    refusal: Option<StatusCode>,
 ) -> Result<Response<MeasuredBody<ResponseBody>>, Infallible> {
-    let (measurement, response) = begin(&routes, connection, request);
+    let (measurement, response) = begin(&routes, connection, request, refusal);
     Ok(measurement.answer(response.await))
 }
 
@@ -343,16 +349,17 @@ fn begin(
     routes: &Routes,
     connection: Arc<Connection>,
     request: Request<Incoming>,
+    refusal: Option<StatusCode>,
 ) -> (Box<RequestMeasurement>, impl Future<Output = Response<ResponseBody>>) {
     let caller = Caller::new(connection, request.headers());
     let slow = routes.grpc.as_ref().map_or(Duration::MAX, Services::slow_request);
     let measurement = RequestMeasurement::begin(caller.clone(), request.uri().clone(), slow);
     let response = match grpc_services(routes, &request) {
-        Some(services) if headers::is_grpc(request.headers()) && names_its_host(&request) => {
+        Some(services) if headers::is_grpc(request.headers()) && refusal.is_none() => {
             let response = services.call(request, caller);
             Either::Left(response.map(|response| response.map(ResponseBody::Grpc)))
         }
-        _ => Either::Right(Box::pin(respond_to_http(routes, caller, request))),
+        _ => Either::Right(Box::pin(respond_to_http(routes, caller, request, refusal))),
     };
     (measurement, response)
 }
@@ -366,9 +373,10 @@ async fn respond_to_http(
     routes: &Routes,
     caller: Caller,
     mut request: Request<Incoming>,
+    refusal: Option<StatusCode>,
 ) -> Response<ResponseBody> {
-    if !names_its_host(&request) {
-        return empty(StatusCode::BAD_REQUEST).map(ResponseBody::Http);
+    if let Some(status) = refusal {
+        return empty(status).map(ResponseBody::Http);
     }
     if grpc_services(routes, &request).is_some()
         && request.method() == Method::POST
@@ -383,6 +391,15 @@ async fn respond_to_http(
         Some(Err(never)) => match never {},
         None => empty(StatusCode::INTERNAL_SERVER_ERROR).map(ResponseBody::Http),
     }
+}
+
+/// The status with which a request is refused for its headers alone.
+fn refusal(request: &Request<Incoming>, header_bytes_max: u32) -> Option<StatusCode> {
+    if header_size::exceeds(request, header_bytes_max) {
+        METRICS.refused("headers");
+        return Some(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE);
+    }
+    (!names_its_host(request)).then_some(StatusCode::BAD_REQUEST)
 }
 
 fn names_its_host(request: &Request<Incoming>) -> bool {

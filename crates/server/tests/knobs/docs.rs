@@ -73,7 +73,7 @@ const LIMITS: (&str, &str) = (
     "Limits of MetaStore",
     "
 Limits keep one client from using up what all clients share. A refused request changes nothing, and can be repeated.
-`metastore_refused_total` counts it. Requests with too long headers are counted only when they exceed the rate of useless frames.
+`metastore_refused_total` counts it. Headers of HTTP/2 that are more than twice too large are counted only as useless frames.
 
 | limit | reason | what a client gets above it |
 |---|---|---|

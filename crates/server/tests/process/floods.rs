@@ -5,7 +5,7 @@ use std::io;
 use std::time::Instant;
 
 use child::PATIENCE;
-use raw_grpc::Connection;
+use raw_grpc::{Call, Connection};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
@@ -140,8 +140,30 @@ async fn floods_of_frames_end_the_connection_and_others_are_served() {
         }
         floods.await.expect("each connection was closed");
     }
-    // The last connection may be counted after its end.
-    let count = format!("metastore_refused_total{{limit=\"frames\"}} {}", 3 * FLOODS);
+    await_refusals(port, "frames", 3 * FLOODS);
+}
+
+#[tokio::test]
+async fn requests_with_too_large_headers_are_counted() {
+    let member = Member::start(&["--max-header-bytes=8192"]);
+    let (port, long) = (member.client_port, "x".repeat(9000));
+    let call = Call {
+        path: "/etcdserverpb.KV/Range".to_owned(),
+        headers: vec![("token".to_owned(), long.clone().into())],
+        ..Call::default()
+    };
+    let connection =
+        Connection::open(([127, 0, 0, 1], port).into(), 1 << 20).await.expect("connect");
+    assert_eq!(connection.call(&call).await.http, 431);
+    get(&connection).await;
+    // The member closes a connection of HTTP/1, so the client may get no answer.
+    let _ = http::try_send(port, "GET /health", &format!("token: {long}\r\n"), "");
+    await_refusals(port, "headers", 2);
+}
+
+/// Waits for this count of refusals: a connection may be counted after its end.
+fn await_refusals(port: u16, limit: &str, count: usize) {
+    let count = format!("metastore_refused_total{{limit=\"{limit}\"}} {count}");
     let deadline = Instant::now() + PATIENCE;
     loop {
         let (_, metrics) = http::get(port, "/metrics");
