@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::poll;
-use futures_util::stream::{TryStreamExt as _, try_unfold};
+use futures_util::stream::try_unfold;
 use http::request::Parts;
 use http::{HeaderMap, Request, Response, header};
 use metastore_proto::etcdserverpb as pb;
@@ -469,12 +469,9 @@ impl<B: RequestBody> Call<B> {
             let parts = try_unfold(snapshot, async |mut snapshot| {
                 Ok::<_, Status>(snapshot.next().await?.map(|part| (part, snapshot)))
             });
-            // A stop or a timeout ends the stream between two messages, and not between their pieces.
             let parts = ShutdownStream::new(pausing_stream(parts, &api, &caller), end);
-            let version = api.storage_version();
-            let pieces =
-                move |part| tokio_stream::iter(snapshot_message::pieces(part, &version).map(Ok));
-            Ok(GrpcBody::stream(parts.map_ok(pieces).try_flatten()))
+            let memory = caller.connection.memory.clone();
+            Ok(snapshot_message::body(parts, api.storage_version(), memory))
         })
     }
 

@@ -106,6 +106,8 @@ pub const FREE_USELESS_FRAMES: u32 = 16;
 pub const RAPID_RESET_TIME: Duration = Duration::from_millis(50);
 /// Bytes of headers that honest clients need: the longest token, and some more.
 pub const USUAL_HEADER_BYTES: u32 = 10 << 10;
+/// Headers of up to so many bytes are not charged as memory of their request: nearly all are smaller, and to charge takes time.
+pub const UNCHARGED_HEADER_BYTES_MAX: usize = 2 << 10;
 /// Pings, settings and priorities that honest clients send together.
 pub const CONTROL_FRAMES_PER_READ: u32 = 8;
 
@@ -318,4 +320,4 @@ pub const ETCD_LEASE_TTL_MIN_S: i64 = 2;
 pub const ETCD_BCRYPT_COST: u32 = 10;
 
 /// A long stream pauses this many times as long as it has worked while other requests arrive.
-pub const PAUSE_FACTOR: u32 = 3;
+pub const STREAM_PAUSE_FACTOR: u32 = 3;

@@ -73,8 +73,11 @@ pub(crate) const RUN_KEYS_MAX: usize = 1024;
 /// Bytes of etcd's database file that are produced at a time. Larger steps do not make it faster.
 pub(crate) const ETCD_IMAGE_CHUNK_BYTES: usize = 256 << 10;
 
-/// Versions that are measured at a time for that file: less than a millisecond of work.
-pub(crate) const ETCD_IMAGE_MEASURED_VERSIONS: usize = 1024;
+/// Bytes that are read in one step of measuring that file: less than a millisecond of work.
+pub(crate) const ETCD_IMAGE_MEASURING_BYTES: usize = 1 << 20;
+
+/// Counted for each entry on top of its bytes: to find it takes as long as to read these.
+pub(crate) const ETCD_IMAGE_ENTRY_BYTES: usize = 1 << 10;
 
 /// Bytes of a backup that are read at a time.
 pub(crate) const BACKUP_READ_BYTES: usize = 1 << 20;

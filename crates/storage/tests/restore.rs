@@ -85,6 +85,32 @@ fn image_of(view: Arc<dyn EngineView>) -> Vec<u8> {
     all
 }
 
+#[test]
+fn many_leases_and_large_values_are_measured_in_steps() {
+    let step_count = |writes: Vec<Write>| {
+        let mut engine = everything();
+        engine.commit(EngineBatch { writes }).expect("memory");
+        let mut count = 0;
+        let count_step = || {
+            count += 1;
+            Ok(())
+        };
+        let mut image = EtcdImage::in_steps(engine.view(), count_step).expect("memory");
+        assert_eq!(all_chunks(|| image.next_chunk()).len() as u64, image.total_bytes());
+        count
+    };
+    let lease = |id| {
+        let row = LeaseRow { ttl_s: 60, deadline_ms: 1 }.encode_to_vec();
+        Write::Put(Table::Lease, Bytes::copy_from_slice(&lease::row_key(LeaseId(id))), row.into())
+    };
+    let large = |revision| Write::Append(put(revision, 0, "large", &"x".repeat(1 << 20)));
+    let bucket_count = step_count(Vec::new());
+    assert!(step_count((10..6000).map(lease).collect()) >= bucket_count + 5);
+    assert!(step_count((6..11).map(large).collect()) >= bucket_count + 5);
+    let given_up = EtcdImage::in_steps(everything().view(), || Err(EngineError::Interrupted));
+    assert!(matches!(given_up, Err(EngineError::Interrupted)));
+}
+
 fn checkpoint_of(view: Arc<dyn EngineView>) -> Vec<u8> {
     let mut checkpoint = CheckpointWriter::new(view, ClusterId(1)).expect("memory");
     all_chunks(|| checkpoint.next_chunk())

@@ -8,6 +8,8 @@
 //! Tools append all parts to a file and take it for whole if its size is a multiple of 512, which that of
 //! both formats is, plus the 32 bytes of the checksum. While the client takes some parts the next are read on
 //! a background thread; a client that reads nothing keeps no thread.
+//!
+//! etcd's format needs a first pass that computes the layout of the file (*measuring*).
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -28,7 +30,7 @@ use super::limits::{
 use super::memory_budget::MemoryBudget;
 use super::threads::{ReadThreads, Running};
 use crate::config::SnapshotFormat;
-use crate::limits::PAUSE_FACTOR;
+use crate::limits::STREAM_PAUSE_FACTOR;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotPart {
@@ -67,9 +69,10 @@ impl SnapshotReader {
     ) -> Result<SnapshotReader, EtcdError> {
         let open = move |budget| {
             Ok::<_, EngineError>(match format {
-                SnapshotFormat::Etcd => {
-                    Content::Etcd(Box::new(EtcdImage::in_steps(view, pauses(memory, budget))?))
-                }
+                SnapshotFormat::Etcd => Content::Etcd(Box::new(EtcdImage::in_steps(
+                    view,
+                    pause_between_steps(memory, budget),
+                )?)),
                 SnapshotFormat::MetaStore => {
                     Content::Checkpoint(Box::new(CheckpointWriter::new(view, cluster)?))
                 }
@@ -91,11 +94,11 @@ impl SnapshotReader {
                 return Ok(Some(part));
             }
             let Some(step) = &mut self.step else {
-                return self.cutter.take().map(Cutter::finish).transpose().map_err(cut_off);
+                return self.cutter.take().map(Cutter::finish).transpose().map_err(log_read_error);
             };
             let step = step.finish().await;
             self.step = None;
-            let Step { chunks, rest } = step?.map_err(cut_off)?;
+            let Step { chunks, rest } = step?.map_err(log_read_error)?;
             self.chunks = chunks;
             self.step = rest.map(|content| self.threads.start(|_| content.step()));
         }
@@ -104,7 +107,7 @@ impl SnapshotReader {
 }
 
 /// What runs between the steps of measuring etcd's format. It pauses if other requests have arrived, and fails if the client has left.
-fn pauses(
+fn pause_between_steps(
     memory: MemoryBudget,
     budget: Arc<ReadBudget>,
 ) -> impl FnMut() -> Result<(), EngineError> {
@@ -112,7 +115,7 @@ fn pauses(
     move || {
         let now = memory.requests();
         if std::mem::replace(&mut requests, now) != now {
-            std::thread::sleep(PAUSE_FACTOR * resumed.elapsed().min(SNAPSHOT_STEP_TIME_MAX));
+            std::thread::sleep(STREAM_PAUSE_FACTOR * resumed.elapsed().min(SNAPSHOT_STEP_TIME_MAX));
         }
         resumed = Instant::now();
         budget.check()
@@ -120,7 +123,7 @@ fn pauses(
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "for `map_err`")]
-fn cut_off(error: EngineError) -> EtcdError {
+fn log_read_error(error: EngineError) -> EtcdError {
     let error: &dyn std::error::Error = &error;
     tracing::error!(error, "failed to read a snapshot for a client");
     EtcdError::SnapshotCut
@@ -249,14 +252,14 @@ mod tests {
     #[test]
     fn measuring_pauses_for_other_requests_and_ends_when_its_client_leaves() {
         let (memory, budget) = (MemoryBudget::default(), Arc::new(ReadBudget::until_cancelled()));
-        let mut between_steps = pauses(memory.clone(), Arc::clone(&budget));
+        let mut between_steps = pause_between_steps(memory.clone(), Arc::clone(&budget));
         let begun = Instant::now();
         while begun.elapsed() < SNAPSHOT_STEP_TIME_MAX {
             drop(memory.take());
         }
         drop(memory.take());
         between_steps().expect("the client waits");
-        assert!(begun.elapsed() >= (1 + PAUSE_FACTOR) * SNAPSHOT_STEP_TIME_MAX);
+        assert!(begun.elapsed() >= (1 + STREAM_PAUSE_FACTOR) * SNAPSHOT_STEP_TIME_MAX);
         budget.cancel();
         between_steps().expect_err("the client has left");
     }

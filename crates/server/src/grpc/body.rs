@@ -37,6 +37,8 @@ pub struct GrpcBody {
     reservation: Option<MemoryReservation>,
     /// For the messages of a stream.
     memory: Option<MemoryBudget>,
+    /// The stream charges its messages itself.
+    is_charged: bool,
     deadline: Option<Pin<Box<Sleep>>>,
 }
 
@@ -66,6 +68,13 @@ impl GrpcBody {
         GrpcBody { content: Content::Stream(Box::pin(stream)), ..GrpcBody::default() }
     }
 
+    /// A stream of pieces of messages, which calls [`charge`] itself: a refusal must not come between two pieces.
+    pub(super) fn charged_stream(
+        stream: impl Stream<Item = Result<Bytes, Status>> + Send + 'static,
+    ) -> GrpcBody {
+        GrpcBody { is_charged: true, ..GrpcBody::stream(stream) }
+    }
+
     /// Keeps the reservation of the request until the body has been sent, with the bytes of the answer.
     pub(super) fn hold(&mut self, mut reservation: MemoryReservation) {
         if let Content::Message(message) = &mut self.content {
@@ -78,7 +87,7 @@ impl GrpcBody {
 
     /// Charges the messages of a stream to the connection until they have been sent.
     pub(super) fn charge_stream(&mut self, memory: &MemoryBudget) {
-        if let Content::Stream(_) = self.content {
+        if matches!(self.content, Content::Stream(_)) && !self.is_charged {
             self.memory = Some(memory.clone());
         }
     }
@@ -90,16 +99,10 @@ impl GrpcBody {
         }
     }
 
-    /// Ends the stream if its client leaves too much unread. The status tells it to try again, which the Go client
-    /// does by itself for a watch.
     fn charge(&self, messages: Bytes) -> Result<Bytes, Status> {
         match &self.memory {
-            Some(memory) if messages.len() > UNCHARGED_BYTES_MAX => {
-                let reservation =
-                    memory.hold_stream(messages.len() as u64).map_err(|_| EtcdError::Timeout)?;
-                Ok(hold(messages, reservation))
-            }
-            _ => Ok(messages),
+            Some(memory) => charge(memory, messages),
+            None => Ok(messages),
         }
     }
 
@@ -126,6 +129,18 @@ impl GrpcBody {
         }
         Poll::Pending
     }
+}
+
+/// Charges bytes of a stream to its connection until they have been sent.
+///
+/// # Errors
+/// The client leaves too much unread. The status tells it to try again, which the Go client does by itself for a watch.
+pub(super) fn charge(memory: &MemoryBudget, bytes: Bytes) -> Result<Bytes, Status> {
+    if bytes.len() <= UNCHARGED_BYTES_MAX {
+        return Ok(bytes);
+    }
+    let reservation = memory.hold_stream(bytes.len() as u64).map_err(|_| EtcdError::Timeout)?;
+    Ok(hold(bytes, reservation))
 }
 
 /// Bytes that give back their reservation when they are dropped.

@@ -21,7 +21,7 @@ use tokio_stream::Stream;
 
 use super::limits::{ITEM_TIME_MAX, WORK_MIN};
 use crate::api::memory_budget::MemoryBudget;
-use crate::limits::PAUSE_FACTOR;
+use crate::limits::STREAM_PAUSE_FACTOR;
 
 /// Forwards the inner stream, at most one item for each poll.
 pub(crate) struct FairStream<S> {
@@ -53,7 +53,7 @@ impl Pauses {
         let worked = std::mem::take(&mut self.worked);
         let requests = self.memory.requests();
         if requests != std::mem::replace(&mut self.requests, requests) {
-            self.pause = Some(Box::pin(tokio::time::sleep(PAUSE_FACTOR * worked)));
+            self.pause = Some(Box::pin(tokio::time::sleep(STREAM_PAUSE_FACTOR * worked)));
         }
     }
 }
@@ -142,7 +142,7 @@ mod tests {
         assert_eq!(time_paused(|_| ()).await, Duration::ZERO);
         let worked = 10 * (ITEM_TIME_MAX / 2);
         let paused = time_paused(|memory| drop(memory.take())).await;
-        assert!(paused >= PAUSE_FACTOR * worked, "paused {paused:?} for {worked:?}");
-        assert!(paused < 2 * PAUSE_FACTOR * worked, "paused {paused:?} for {worked:?}");
+        assert!(paused >= STREAM_PAUSE_FACTOR * worked, "paused {paused:?} for {worked:?}");
+        assert!(paused < 2 * STREAM_PAUSE_FACTOR * worked, "paused {paused:?} for {worked:?}");
     }
 }

@@ -29,7 +29,7 @@ use super::{
     CONSISTENT_INDEX, FINISHED_COMPACTION, KEY, LEASE, MEMBERS, META, REMOVED_MEMBERS, ROLES,
     SCHEDULED_COMPACTION, STORAGE_VERSION, TERM, USERS, VERSION,
 };
-use crate::limits::{ETCD_IMAGE_CHUNK_BYTES, ETCD_IMAGE_MEASURED_VERSIONS};
+use crate::limits::{ETCD_IMAGE_CHUNK_BYTES, ETCD_IMAGE_ENTRY_BYTES, ETCD_IMAGE_MEASURING_BYTES};
 
 pub struct EtcdImage {
     source: Source,
@@ -151,8 +151,29 @@ enum Pass {
     Write,
 }
 
+/// Decides how many entries are added at a time.
+struct Step {
+    pass: Pass,
+    read_bytes: usize,
+}
+
+impl Step {
+    fn new(pass: Pass) -> Step {
+        Step { pass, read_bytes: 0 }
+    }
+
+    /// Counts an entry for which so many bytes were read.
+    fn continues_after(&mut self, bytes: usize, writer: &ImageWriter) -> bool {
+        self.read_bytes += bytes + ETCD_IMAGE_ENTRY_BYTES;
+        match self.pass {
+            Pass::Measure => self.read_bytes < ETCD_IMAGE_MEASURING_BYTES,
+            Pass::Write => writer.output_bytes() < ETCD_IMAGE_CHUNK_BYTES,
+        }
+    }
+}
+
 impl Source {
-    /// Adds the next entries: to the end of a bucket, or until a chunk is full or a step of measuring ends. `false` at the end.
+    /// Adds the next entries: to the end of a bucket, or of a [`Step`]. `false` at the end.
     fn fill(
         &self,
         writer: &mut ImageWriter,
@@ -165,9 +186,9 @@ impl Source {
         }
         let rest = match bucket {
             KEY => self.fill_history(writer, &position.from, pass)?,
-            LEASE => self.fill_rows(writer, &position.from, Table::Lease, lease_to_etcd)?,
-            ROLES => self.fill_rows(writer, &position.from, Table::Role, role_to_etcd)?,
-            USERS => self.fill_rows(writer, &position.from, Table::User, user_to_etcd)?,
+            LEASE => self.fill_rows(writer, &position.from, Table::Lease, lease_to_etcd, pass)?,
+            ROLES => self.fill_rows(writer, &position.from, Table::Role, role_to_etcd, pass)?,
+            USERS => self.fill_rows(writer, &position.from, Table::User, user_to_etcd, pass)?,
             _ => {
                 for (key, value) in self.small.get(bucket).into_iter().flatten() {
                     writer.add(key, Value::Bytes(value));
@@ -188,7 +209,9 @@ impl Source {
         from: &From,
         table: Table,
         convert: Convert,
+        pass: Pass,
     ) -> Result<Option<From>, EngineError> {
+        let mut step = Step::new(pass);
         let (mut rest, mut is_sound) = (None, true);
         let from = if let From::Row(from) = from { &from[..] } else { b"" };
         self.view.scan(table, from, &mut |key, value| {
@@ -197,7 +220,7 @@ impl Source {
                 return ControlFlow::Break(());
             };
             writer.add(&row.key, Value::Bytes(&row.value));
-            if writer.output_bytes() < ETCD_IMAGE_CHUNK_BYTES {
+            if step.continues_after(value.len(), writer) {
                 return ControlFlow::Continue(());
             }
             // The lowest key above this one.
@@ -216,10 +239,7 @@ impl Source {
         let end = Version { main: Revision::MAX, sub: u32::MAX };
         let from = if let From::Version(from) = from { *from } else { Version::default() };
         let mut rest = None;
-        let mut versions_left = match pass {
-            Pass::Measure => ETCD_IMAGE_MEASURED_VERSIONS,
-            Pass::Write => usize::MAX,
-        };
+        let mut step = Step::new(pass);
         let mut bumped = self.bumped.filter(|bumped| Version::first_of(*bumped) >= from);
         let mut add = |record: &Record, value: Value<'_>| {
             let Version { main, sub } = record.version();
@@ -228,8 +248,7 @@ impl Source {
             }
             let (key, key_bytes) = storage_key(record.version(), !record.is_put());
             writer.add(&key[..key_bytes], value);
-            versions_left -= 1;
-            if versions_left > 0 && writer.output_bytes() < ETCD_IMAGE_CHUNK_BYTES {
+            if step.continues_after(record.bytes().len(), writer) {
                 return ControlFlow::Continue(());
             }
             rest = Some(From::Version(match sub.checked_add(1) {
