@@ -541,9 +541,9 @@
 # The same for the feature gate CompactHashCheck; the shorter time counts.
 #compact-hash-check-time: "1m0s"
 
-# Versions that a compaction removes between two pauses, rounded up to a multiple of 128. 0: not set.
-# With neither this flag nor --compaction-sleep-interval, a compaction pauses only for requests. With
-# only that flag, this one is 1000.
+# Versions that a compaction removes between two pauses, rounded up to a multiple of 128. If only
+# --compaction-sleep-interval is set, the limit is 1000. If neither is set, a compaction pauses only
+# for requests.
 #compaction-batch-limit: 0
 
 # Time between two progress notifications to an idle watcher.
@@ -555,8 +555,8 @@
 # Maximum number of learners in a cluster.
 #max-learners: 1
 
-# Pause of a compaction after each --compaction-batch-limit versions. 0s: not set. With only that
-# flag, this one is 10ms.
+# Pause of a compaction after each --compaction-batch-limit versions. If only
+# --compaction-batch-limit is set, the pause is 10ms.
 #compaction-sleep-interval: "0s"
 
 # Time between two checks whether a downgrade changes the version of the cluster.

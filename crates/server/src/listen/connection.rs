@@ -33,11 +33,12 @@ use super::authority::AuthorityRewriter;
 use super::coalescing::CoalescingWriter;
 use super::handshakes::HandshakeThreads;
 use super::opening::OpenedSocket;
+use super::request_headers::{self, HeaderRefusal};
 use super::requests::{MeasuredBody, RequestMeasurement};
 use super::slots::ConnectionSlot;
 use super::sources::Sources;
 use super::throttle::ThrottledSocket;
-use super::{ListenSettings, Routes, header_size};
+use super::{ListenSettings, Routes};
 use crate::api::caller::{Caller, Connection, RemoteAddress};
 use crate::api::memory_budget::MemoryBudget;
 use crate::config::Limits;
@@ -122,7 +123,7 @@ impl Server {
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .max_concurrent_streams(settings.limits.streams)
-            .max_header_list_size(header_size::library_limit(settings.limits.header_bytes))
+            .max_header_list_size(request_headers::library_limit(settings.limits.header_bytes))
             .max_pending_accept_reset_streams(settings.limits.reset_streams)
             .max_local_error_reset_streams(LATE_FRAMES_MAX)
             .keep_alive_interval(settings.keepalive_interval)
@@ -208,8 +209,7 @@ impl Server {
             if let Some(member) = &member {
                 request.extensions_mut().insert(member.clone());
             }
-            let refusal = refusal(&request, header_bytes_max);
-            handle(Arc::clone(&routes), Arc::clone(&connection), request, refusal)
+            handle(Arc::clone(&routes), Arc::clone(&connection), request, header_bytes_max)
         });
         let pace = self.sources.frame_pace(address.ip());
         let socket = ThrottledSocket::new(socket, pace, self.limits.useless_frame_rate)
@@ -339,9 +339,9 @@ async fn handle(
     routes: Arc<Routes>,
     connection: Arc<Connection>,
     request: Request<Incoming>,
-    refusal: Option<StatusCode>,
+    header_bytes_max: u32,
 ) -> Result<Response<MeasuredBody<ResponseBody>>, Infallible> {
-    let (measurement, response) = begin(&routes, connection, request, refusal);
+    let (measurement, response) = begin(&routes, connection, request, header_bytes_max);
     Ok(measurement.answer(response.await))
 }
 
@@ -349,11 +349,13 @@ fn begin(
     routes: &Routes,
     connection: Arc<Connection>,
     request: Request<Incoming>,
-    refusal: Option<StatusCode>,
+    header_bytes_max: u32,
 ) -> (Box<RequestMeasurement>, impl Future<Output = Response<ResponseBody>>) {
     let caller = Caller::new(connection, request.headers());
     let slow = routes.grpc.as_ref().map_or(Duration::MAX, Services::slow_request);
-    let measurement = RequestMeasurement::begin(caller.clone(), request.uri().clone(), slow);
+    let mut measurement = RequestMeasurement::begin(caller.clone(), request.uri().clone(), slow);
+    let admitted = request_headers::admit(&request, header_bytes_max, &caller.connection.memory);
+    let refusal = admitted.map(|reservation| measurement.header_memory = reservation).err();
     let response = match grpc_services(routes, &request) {
         Some(services) if headers::is_grpc(request.headers()) && refusal.is_none() => {
             let response = services.call(request, caller);
@@ -373,10 +375,13 @@ async fn respond_to_http(
     routes: &Routes,
     caller: Caller,
     mut request: Request<Incoming>,
-    refusal: Option<StatusCode>,
+    refusal: Option<HeaderRefusal>,
 ) -> Response<ResponseBody> {
-    if let Some(status) = refusal {
-        return empty(status).map(ResponseBody::Http);
+    if let Some(refusal) = refusal {
+        return match refusal.grpc_status().filter(|_| headers::is_grpc(request.headers())) {
+            Some(status) => status.into_http().map(ResponseBody::Grpc),
+            None => empty(refusal.http_status()).map(ResponseBody::Http),
+        };
     }
     if grpc_services(routes, &request).is_some()
         && request.method() == Method::POST
@@ -391,21 +396,6 @@ async fn respond_to_http(
         Some(Err(never)) => match never {},
         None => empty(StatusCode::INTERNAL_SERVER_ERROR).map(ResponseBody::Http),
     }
-}
-
-/// The status with which a request is refused for its headers alone.
-fn refusal(request: &Request<Incoming>, header_bytes_max: u32) -> Option<StatusCode> {
-    if header_size::exceeds(request, header_bytes_max) {
-        METRICS.refused("headers");
-        return Some(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE);
-    }
-    (!names_its_host(request)).then_some(StatusCode::BAD_REQUEST)
-}
-
-fn names_its_host(request: &Request<Incoming>) -> bool {
-    request.version() == Version::HTTP_10
-        || request.uri().authority().is_some()
-        || request.headers().contains_key(header::HOST)
 }
 
 fn empty(status: StatusCode) -> Response<axum::body::Body> {

@@ -17,6 +17,7 @@ use http_body::{Body, Frame, SizeHint};
 use tonic::Code;
 
 use crate::api::Caller;
+use crate::api::memory_budget::MemoryReservation;
 use crate::header_names;
 use crate::telemetry::metrics::{CallMetrics, METRICS};
 use crate::telemetry::slow::{self, SlowCall};
@@ -38,6 +39,8 @@ pub struct RequestMeasurement {
     pub grpc_status: Option<u16>,
     /// Bytes of the body that have been sent.
     pub response_bytes: u64,
+    /// For large headers. `uri` and `caller` may keep them in memory.
+    pub header_memory: Option<MemoryReservation>,
     /// The duration above which a unary call is logged as slow.
     slow: Duration,
     /// `None` for plain HTTP.
@@ -68,6 +71,7 @@ impl RequestMeasurement {
             http_status: StatusCode::OK,
             grpc_status: None,
             response_bytes: 0,
+            header_memory: None,
             slow,
             metrics,
             is_open_ended,

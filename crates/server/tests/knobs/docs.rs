@@ -73,7 +73,7 @@ const LIMITS: (&str, &str) = (
     "Limits of MetaStore",
     "
 Limits keep one client from using up what all clients share. A refused request changes nothing, and can be repeated.
-`metastore_refused_total` counts it. Headers of HTTP/2 that are more than twice too large are counted only as useless frames.
+`metastore_refused_total` counts it. HTTP/2 clients are told twice `--max-header-bytes`: requests above that are not counted, and may lose their connection.
 
 | limit | reason | what a client gets above it |
 |---|---|---|
@@ -90,7 +90,7 @@ Limits keep one client from using up what all clients share. A refused request c
 | `--max-requests-per-second`, `--max-user-requests-per-second` | one client must not use all processor time | `ResourceExhausted`, `etcdserver: too many requests per second` |
 | `--max-user-list-bytes-per-second` | one list costs as much as thousands of gets | its lists above 16 KiB take longer. With RocksDB, paused lists count for `--max-unread-bytes` |
 | `--login-free-attempts` | guessing the password of a user | the next answers take up to `--login-delay-max` |
-| `--max-header-bytes` | headers are in memory before the client is identified; tokens can be long | the HTTP status 431 |
+| `--max-header-bytes` | headers are in memory before the client is identified; tokens can be long | `ResourceExhausted`, `etcdserver: headers exceed --max-header-bytes`, or the HTTP status 431 |
 | `--request-receive-timeout` | half a request needs memory | `DeadlineExceeded` |
 | `--max-reset-streams` | a client can cancel requests faster than the member looks at them (*rapid reset*) | the connection is closed |
 | `--grpc-keepalive-min-time` | each ping needs an answer | `GOAWAY` with `too_many_pings`, as in etcd |

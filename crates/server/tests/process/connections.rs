@@ -104,6 +104,26 @@ async fn requests_that_are_never_finished_take_bounded_memory() {
     member.kv().await.put(put("a", "1")).await.expect("others are served");
 }
 
+#[tokio::test]
+async fn the_headers_of_unfinished_requests_count_as_their_memory() {
+    let flags =
+        ["--max-in-flight-bytes-per-connection=16777216", "--max-useless-frames-per-second=0"];
+    let member = Member::start(&flags);
+    let address = ([127, 0, 0, 1], member.client_port).into();
+    let connection = Connection::open(address, 1 << 20).await.expect("connect");
+    let path = format!("/etcdserverpb.KV/Put?{}", "x".repeat(50_000));
+    let mut unfinished = Vec::new();
+    for _ in 0..400 {
+        unfinished.push(connection.begin(&path, &[]).await.expect("a stream"));
+    }
+    let answers = unfinished.iter_mut().map(|stream| Box::pin(stream.next()));
+    let first_answer = futures_util::future::select_all(answers);
+    let (_, index, _) = tokio::time::timeout(PATIENCE, first_answer).await.expect("one is refused");
+    let reply = &unfinished[index].reply;
+    assert_eq!(reply.text, "etcdserver: too many requests", "{reply:?}");
+    member.kv().await.put(put("a", "1")).await.expect("others are served");
+}
+
 fn resident_kib(process: u32) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{process}/status")).expect("it runs");
     let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("a line");

@@ -154,7 +154,7 @@ async fn requests_with_too_large_headers_are_counted() {
     };
     let connection =
         Connection::open(([127, 0, 0, 1], port).into(), 1 << 20).await.expect("connect");
-    assert_eq!(connection.call(&call).await.http, 431);
+    assert_eq!(connection.call(&call).await.text, "etcdserver: headers exceed --max-header-bytes");
     get(&connection).await;
     // The member closes a connection of HTTP/1, so the client may get no answer.
     let _ = http::try_send(port, "GET /health", &format!("token: {long}\r\n"), "");

@@ -126,3 +126,18 @@ async fn a_restart_uses_little_more_memory_than_the_member_before_it() {
     // It reads the log by segments of 16 MiB.
     assert!(after < before + (64 << 20), "{after} bytes after a restart, {before} before");
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_restart_with_much_data_uses_at_most_three_tenths_more_memory() {
+    let mut member = Member::start(&["--snapshot-log-bytes=4294967296", "--unsafe-no-fsync"]);
+    let mut kv = member.kv().await;
+    for key in 0..400 {
+        kv.put(put(&format!("key{key}"), &"x".repeat(1_000_000))).await.expect("put");
+    }
+    let before = peak_memory_bytes(&member);
+    member.running.kill();
+    member.start_again();
+    let after = peak_memory_bytes(&member);
+    assert!(after < before / 10 * 13, "{after} bytes after a restart, {before} before");
+}
