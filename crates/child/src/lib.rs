@@ -30,7 +30,7 @@ use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
 /// The timeout of most operations.
 pub const PATIENCE: Duration = Duration::from_secs(60);
@@ -177,12 +177,17 @@ impl Running {
         Ok(kill_process(Pid::from_child(&self.child), Signal::TERM)?)
     }
 
-    /// Sends SIGSTOP: the process keeps its connections and does nothing until [`Running::resume`].
+    /// Sends SIGSTOP and waits for its effect: the process keeps its connections and does nothing until [`Running::resume`].
     ///
     /// # Errors
     /// If the process does not exist any more.
     pub fn pause(&self) -> io::Result<()> {
-        Ok(kill_process(Pid::from_child(&self.child), Signal::STOP)?)
+        let process = Pid::from_child(&self.child);
+        kill_process(process, Signal::STOP)?;
+        // The signal reaches one thread first. Until that runs, the others go on answering requests.
+        let stopped = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+        rustix::io::retry_on_intr(|| waitid(WaitId::Pid(process), stopped))?;
+        Ok(())
     }
 
     /// Sends SIGCONT.
@@ -242,6 +247,20 @@ mod tests {
         let mut command = Command::new("bash");
         command.args(["-c", script]);
         command
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn a_paused_process_has_stopped_already() {
+        let mut running = Running::start(&mut shell("read"), Follow::Stderr).expect("it starts");
+        for _ in 0..100 {
+            running.pause().expect("it runs");
+            let status = std::fs::read_to_string(format!("/proc/{}/status", running.id()));
+            assert!(status.expect("it runs").contains("State:\tT"));
+            running.resume().expect("it runs");
+        }
+        running.send_line("");
+        assert_eq!(running.wait().and_then(|status| status.code()), Some(0));
     }
 
     #[test]
