@@ -541,9 +541,9 @@
 # The same for the feature gate CompactHashCheck; the shorter time counts.
 #compact-hash-check-time: "1m0s"
 
-# Versions that a compaction removes between two pauses, rounded up to a multiple of 128. If only
-# --compaction-sleep-interval is set, the limit is 1000. If neither is set, a compaction pauses only
-# for requests.
+# Versions that a compaction removes between two pauses, rounded up to a multiple of 128. 0 means not
+# set. If only --compaction-sleep-interval is set, the limit is 1000. If neither is set, a compaction
+# pauses only for requests.
 #compaction-batch-limit: 0
 
 # Time between two progress notifications to an idle watcher.
@@ -555,7 +555,7 @@
 # Maximum number of learners in a cluster.
 #max-learners: 1
 
-# Pause of a compaction after each --compaction-batch-limit versions. If only
+# Pause of a compaction after each --compaction-batch-limit versions. 0s means not set. If only
 # --compaction-batch-limit is set, the pause is 10ms.
 #compaction-sleep-interval: "0s"
 

@@ -189,12 +189,7 @@ impl Services {
         };
         let accepts_gzip = headers::accepts_gzip(&head.headers);
         let bytes_max = self.request_bytes_max();
-        let reservation = caller.connection.memory.take_with(match path {
-            "/grpc.health.v1.Health/Check" | "/etcdserverpb.Lease/LeaseKeepAlive" => {
-                MemoryPriority::Liveness
-            }
-            _ => MemoryPriority::Normal,
-        })?;
+        let reservation = caller.connection.memory.take_with(MemoryPriority::of_path(path))?;
         let messages = MessageReader::new(body, accepts_gzip, bytes_max, reservation);
         let call = Call { services: self.clone(), caller, messages, needs_leader };
         match service {

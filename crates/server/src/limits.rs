@@ -28,6 +28,9 @@ pub const REPLIES_PER_MESSAGE: usize = 64;
 /// Measured: with 16, a put takes more processor time than with 64 or 256.
 pub const REQUESTS_PER_MESSAGE: usize = 128;
 
+/// A long stream pauses this many times as long as it has worked while other requests arrive.
+pub const STREAM_PAUSE_FACTOR: u32 = 3;
+
 /// Log writes whose times are kept until their entries are committed. A leader without a majority has more, whose commands
 /// time out anyway.
 pub const WRITES_TIMED_MAX: usize = 1024;
@@ -318,6 +321,3 @@ pub const ETCD_LEASE_TTL_MIN_S: i64 = 2;
 
 /// The logarithm of the rounds of bcrypt in an etcd with default settings.
 pub const ETCD_BCRYPT_COST: u32 = 10;
-
-/// A long stream pauses this many times as long as it has worked while other requests arrive.
-pub const STREAM_PAUSE_FACTOR: u32 = 3;

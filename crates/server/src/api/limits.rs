@@ -16,8 +16,8 @@ pub(crate) const WHOLE_LIST_BYTES: usize = 512 << 10;
 pub(super) const REQUEST_OVERHEAD_BYTES: u64 = 512;
 
 /// A connection that uses no more than this may always check the health and renew leases. The HTTP/2 buffers of each
-/// connection are much larger, so this adds little memory.
-pub(super) const LIVENESS_BYTES_MAX: u64 = 2 << 10;
+/// connection are larger, so this adds little memory. It has room for the headers with a long token.
+pub(super) const LIVENESS_BYTES_MAX: u64 = (2 << 10) + crate::limits::USUAL_HEADER_BYTES as u64;
 
 /// Levels of transactions inside transactions. A log entry nests one message deeper than the
 /// request, and both decoders stop at 100 messages, two per level: what is accepted here can be

@@ -86,6 +86,18 @@ pub enum MemoryPriority {
     Liveness,
 }
 
+impl MemoryPriority {
+    /// The priority of a request with this path.
+    pub fn of_path(path: &str) -> MemoryPriority {
+        match path {
+            "/grpc.health.v1.Health/Check" | "/etcdserverpb.Lease/LeaseKeepAlive" => {
+                MemoryPriority::Liveness
+            }
+            _ => MemoryPriority::Normal,
+        }
+    }
+}
+
 /// A message of a stream that has not been sent. Its bytes are released when it is dropped.
 #[derive(Debug)]
 pub struct StreamReservation {
@@ -217,10 +229,7 @@ impl MemoryBudget {
     /// Like [`MemoryBudget::take`], for a request that may have another priority.
     pub fn take_with(&self, priority: MemoryPriority) -> Result<MemoryReservation, EtcdError> {
         self.0.member.requests.fetch_add(1, Ordering::Relaxed);
-        let mut reservation =
-            MemoryReservation { accounts: Arc::clone(&self.0), bytes: 0, priority };
-        reservation.charge(REQUEST_OVERHEAD_BYTES)?;
-        Ok(reservation)
+        self.hold_with(priority, REQUEST_OVERHEAD_BYTES)
     }
 
     /// Takes `bytes` for a part of an answer, until it has been sent.
@@ -228,11 +237,17 @@ impl MemoryBudget {
     /// # Errors
     /// [`EtcdError::TooManyRequests`] if too much is in flight.
     pub fn hold(&self, bytes: u64) -> Result<MemoryReservation, EtcdError> {
-        let mut reservation = MemoryReservation {
-            accounts: Arc::clone(&self.0),
-            bytes: 0,
-            priority: MemoryPriority::Normal,
-        };
+        self.hold_with(MemoryPriority::Normal, bytes)
+    }
+
+    /// Like [`MemoryBudget::hold`], with another priority.
+    pub fn hold_with(
+        &self,
+        priority: MemoryPriority,
+        bytes: u64,
+    ) -> Result<MemoryReservation, EtcdError> {
+        let mut reservation =
+            MemoryReservation { accounts: Arc::clone(&self.0), bytes: 0, priority };
         reservation.charge(bytes)?;
         Ok(reservation)
     }

@@ -47,7 +47,7 @@ pub struct SnapshotReader {
     step: Option<Running<Result<Step, EngineError>>>,
     /// Read and in no part yet.
     chunks: VecDeque<Bytes>,
-    /// `None` after the checksum or an error.
+    /// `None` once the data has ended.
     cutter: Option<Cutter>,
 }
 

@@ -38,7 +38,7 @@ pub struct GrpcBody {
     /// For the messages of a stream.
     memory: Option<MemoryBudget>,
     /// The stream charges its messages itself.
-    is_charged: bool,
+    charges_itself: bool,
     deadline: Option<Pin<Box<Sleep>>>,
 }
 
@@ -53,7 +53,7 @@ enum Content {
     Success,
 }
 
-/// Framed messages, one or several an item. Its end means success.
+/// The bytes of framed messages: an item has several, one, or a piece of one. Its end means success.
 type MessageStream = Pin<Box<dyn Stream<Item = Result<Bytes, Status>> + Send>>;
 
 impl GrpcBody {
@@ -72,7 +72,7 @@ impl GrpcBody {
     pub(super) fn charged_stream(
         stream: impl Stream<Item = Result<Bytes, Status>> + Send + 'static,
     ) -> GrpcBody {
-        GrpcBody { is_charged: true, ..GrpcBody::stream(stream) }
+        GrpcBody { charges_itself: true, ..GrpcBody::stream(stream) }
     }
 
     /// Keeps the reservation of the request until the body has been sent, with the bytes of the answer.
@@ -87,7 +87,7 @@ impl GrpcBody {
 
     /// Charges the messages of a stream to the connection until they have been sent.
     pub(super) fn charge_stream(&mut self, memory: &MemoryBudget) {
-        if matches!(self.content, Content::Stream(_)) && !self.is_charged {
+        if matches!(self.content, Content::Stream(_)) && !self.charges_itself {
             self.memory = Some(memory.clone());
         }
     }

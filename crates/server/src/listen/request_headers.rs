@@ -9,7 +9,7 @@ use http::{Request, StatusCode, Version, header};
 use tonic::Status;
 
 use crate::api::EtcdError;
-use crate::api::memory_budget::{MemoryBudget, MemoryReservation};
+use crate::api::memory_budget::{MemoryBudget, MemoryPriority, MemoryReservation};
 use crate::limits::UNCHARGED_HEADER_BYTES_MAX;
 use crate::telemetry::metrics::METRICS;
 
@@ -65,7 +65,8 @@ pub(super) fn admit<B>(
         METRICS.refused("headers");
         return Err(HeaderRefusal::TooLarge);
     }
-    let reservation = (bytes > UNCHARGED_HEADER_BYTES_MAX).then(|| memory.hold(bytes as u64));
+    let hold = || memory.hold_with(MemoryPriority::of_path(request.uri().path()), bytes as u64);
+    let reservation = (bytes > UNCHARGED_HEADER_BYTES_MAX).then(hold);
     reservation.transpose().map_err(|_| HeaderRefusal::NoMemory)
 }
 
@@ -101,4 +102,23 @@ fn authority_path_and_fields_count_together() {
     assert!(memory.taken_bytes() > 6000);
     drop(reservation);
     assert_eq!(admit(3000, 8192).err(), Some(HeaderRefusal::TooLarge));
+}
+
+#[test]
+fn a_keep_alive_with_a_long_token_is_admitted_although_others_have_used_up_the_memory() {
+    use crate::api::memory_budget::{AddressBytes, MemoryLimits};
+
+    let limits =
+        MemoryLimits { in_flight_bytes: 1 << 20, connection_bytes: 1 << 20, unread_bytes: 0 };
+    let (member, address) = (MemoryBudget::new(limits), AddressBytes::default());
+    let connection = || member.for_connection(address.clone());
+    let _flood: Vec<_> = std::iter::from_fn(|| connection().take().ok()).collect();
+    let memory = connection();
+    let admit = |method| {
+        let request = Request::post(format!("http://member/{method}")).version(Version::HTTP_2);
+        admit(&request.header("token", "x".repeat(8000)).body(()).expect("valid"), 65_536, &memory)
+    };
+    assert_eq!(admit("etcdserverpb.KV/Put").err(), Some(HeaderRefusal::NoMemory));
+    let _headers = admit("etcdserverpb.Lease/LeaseKeepAlive").expect("it has priority");
+    memory.take_with(MemoryPriority::Liveness).expect("its stream fits as well");
 }

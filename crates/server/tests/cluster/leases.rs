@@ -223,7 +223,7 @@ async fn answer<T>(
 #[test]
 fn the_remaining_time_of_a_lease_survives_many_leaders() {
     const TTL_S: u64 = 600;
-    let mut cluster = Cluster::start(Settings { election_ms: 1000, ..Settings::quick() });
+    let mut cluster = Cluster::start(Settings::with_stable_leader());
     let (begun, id) = until("a lease", async || {
         let (begun, grant) =
             (Instant::now(), pb::LeaseGrantRequest { ttl: TTL_S.cast_signed(), id: 0 });

@@ -73,7 +73,7 @@ const LIMITS: (&str, &str) = (
     "Limits of MetaStore",
     "
 Limits keep one client from using up what all clients share. A refused request changes nothing, and can be repeated.
-`metastore_refused_total` counts it. HTTP/2 clients are told twice `--max-header-bytes`: requests above that are not counted, and may lose their connection.
+`metastore_refused_total` counts it. HTTP/2 advertises a limit of 2 × `--max-header-bytes`: requests above that are not counted, and may lose their connection.
 
 | limit | reason | what a client gets above it |
 |---|---|---|

@@ -250,12 +250,12 @@ const TRACING: &[Flag] = &[
 const FEATURES: &[Flag] = &[
     works("corrupt-check-time", Duration, "1m0s", "Time between two comparisons of the data of all members. 0s disables them."),
     works("compact-hash-check-time", Duration, "1m", "The same for the feature gate CompactHashCheck; the shorter time counts."),
-    works("compaction-batch-limit", Int, "0", "Versions that a compaction removes between two pauses, rounded up to a multiple of 128. If only --compaction-sleep-interval is set, the limit is 1000. If neither is set, a compaction pauses only for requests."),
+    works("compaction-batch-limit", Int, "0", "Versions that a compaction removes between two pauses, rounded up to a multiple of 128. 0 means not set. If only --compaction-sleep-interval is set, the limit is 1000. If neither is set, a compaction pauses only for requests."),
     works("watch-progress-notify-interval", Duration, "10m", "Time between two progress notifications to an idle watcher."),
     reloaded("warning-apply-duration", Duration, "100ms", "Time after which applying a command is logged as slow."),
     met("bootstrap-defrag-threshold-megabytes", Uint, "0", "Not used: both engines free the space of compacted data while the member runs."),
     works("max-learners", Int, "1", "Maximum number of learners in a cluster."),
-    works("compaction-sleep-interval", Duration, "0s", "Pause of a compaction after each --compaction-batch-limit versions. If only --compaction-batch-limit is set, the pause is 10ms."),
+    works("compaction-sleep-interval", Duration, "0s", "Pause of a compaction after each --compaction-batch-limit versions. 0s means not set. If only --compaction-batch-limit is set, the pause is 10ms."),
     works("downgrade-check-time", Duration, "5s", "Time between two checks whether a downgrade changes the version of the cluster."),
     met("snapshot-catchup-entries", Uint, "5000", "Not used: the log is kept for as long as a slow member lacks it, up to --follower-log-bytes."),
 ];
