@@ -144,13 +144,13 @@ impl Services {
             Ok(answer) => answer,
             Err(status) => return Either::Left(ready(status.into_http())),
         };
-        // The headers may be large, and nobody needs them any more.
-        let uri = head.uri;
+        // A copy, because the URI keeps a whole buffer of the connection in memory.
+        let path: Box<str> = head.uri.path().into();
         Either::Right(async move {
             let deadline = options.timeout.map(|timeout| Instant::now() + timeout);
             let answered = match deadline {
-                None => contain_panic(answer, uri.path()).await,
-                Some(deadline) => Box::pin(timeout_at(deadline, contain_panic(answer, uri.path())))
+                None => contain_panic(answer, &path).await,
+                Some(deadline) => Box::pin(timeout_at(deadline, contain_panic(answer, &path)))
                     .await
                     .unwrap_or_else(|_| Err(deadline_exceeded())),
             };

@@ -12,12 +12,13 @@ const _: () = assert!(IN_FLIGHT_BYTES_MAX / 4 > crate::config::REQUEST_BYTES_MAX
 /// Lists with up to this many bytes of key-values are encoded at once.
 pub(crate) const WHOLE_LIST_BYTES: usize = 512 << 10;
 
-/// Charged for each request on top of its own bytes: what a task and its answer take.
-pub(super) const REQUEST_OVERHEAD_BYTES: u64 = 512;
+/// Charged for each request on top of its own bytes: about what its stream, its task and its answer take.
+pub(super) const REQUEST_OVERHEAD_BYTES: u64 = 4 << 10;
 
 /// A connection that uses no more than this may always check the health and renew leases. The HTTP/2 buffers of each
-/// connection are larger, so this adds little memory. It has room for the headers with a long token.
-pub(super) const LIVENESS_BYTES_MAX: u64 = (2 << 10) + crate::limits::USUAL_HEADER_BYTES as u64;
+/// connection are larger, so this adds little memory. It has room for four streams and the headers with a long token.
+pub(super) const LIVENESS_BYTES_MAX: u64 =
+    4 * REQUEST_OVERHEAD_BYTES + crate::limits::USUAL_HEADER_BYTES as u64;
 
 /// Levels of transactions inside transactions. A log entry nests one message deeper than the
 /// request, and both decoders stop at 100 messages, two per level: what is accepted here can be

@@ -118,7 +118,7 @@ impl<B: RequestBody> MessageReader<B> {
             if kind != RpcKind::Unary {
                 return Err(MessageError::Several);
             }
-            self.received.clear();
+            self.received = Bytes::new();
         }
         Ok((message, self.reservation))
     }
@@ -169,9 +169,9 @@ impl<B: RequestBody> MessageReader<B> {
     /// The next `count` bytes; `None` if the body has ended before the first of them.
     async fn take(&mut self, count: usize) -> Result<Option<Bytes>, MessageError> {
         loop {
-            // Most messages arrive in one piece, and are not copied.
+            // Most messages arrive in one piece. Without a copy, a few bytes would keep a whole buffer in memory.
             if self.partial.is_empty() && self.received.len() >= count {
-                return Ok(Some(self.received.split_to(count)));
+                return Ok(Some(Bytes::copy_from_slice(&self.received.split_to(count))));
             }
             let missing = count - self.partial.len();
             let part = self.received.split_to(missing.min(self.received.len()));

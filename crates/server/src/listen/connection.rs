@@ -353,7 +353,7 @@ fn begin(
 ) -> (Box<RequestMeasurement>, impl Future<Output = Response<ResponseBody>>) {
     let caller = Caller::new(connection, request.headers());
     let slow = routes.grpc.as_ref().map_or(Duration::MAX, Services::slow_request);
-    let mut measurement = RequestMeasurement::begin(caller.clone(), request.uri().clone(), slow);
+    let mut measurement = RequestMeasurement::begin(caller.clone(), request.uri().path(), slow);
     let admitted = request_headers::admit(&request, header_bytes_max, &caller.connection.memory);
     let refusal = admitted.map(|reservation| measurement.header_memory = reservation).err();
     let response = match grpc_services(routes, &request) {
@@ -389,6 +389,7 @@ async fn respond_to_http(
     {
         return headers::not_grpc(request.headers()).map(ResponseBody::Grpc);
     }
+    request_headers::copy_uri(&mut request);
     request.extensions_mut().insert(caller);
     let path = request.uri().path().to_owned();
     match supervised::contain(route(&path), routes.http.clone().oneshot(request)).await {

@@ -1,6 +1,7 @@
 //! Checks the headers of a request before it is routed, and charges their memory.
 //!
-//! A request can keep its headers in memory until it ends: its path may share a buffer with all of them.
+//! A request can keep its headers in memory until it ends. Its URI points into a buffer of the connection, whose size is unknown: so a
+//! request keeps only a copy of it.
 //!
 //! The HTTP/2 library refuses too large headers without telling anybody, so an operator would not see why a client with a long token fails. So the
 //! library gets a higher limit than `--max-header-bytes`, and the member refuses and counts the requests in between.
@@ -68,6 +69,14 @@ pub(super) fn admit<B>(
     let hold = || memory.hold_with(MemoryPriority::of_path(request.uri().path()), bytes as u64);
     let reservation = (bytes > UNCHARGED_HEADER_BYTES_MAX).then(hold);
     reservation.transpose().map_err(|_| HeaderRefusal::NoMemory)
+}
+
+/// Replaces the URI with a copy, which releases the buffer that it was read from.
+pub(super) fn copy_uri<B>(request: &mut Request<B>) {
+    // It was parsed before, so this does not fail.
+    if let Ok(copy) = request.uri().to_string().parse() {
+        *request.uri_mut() = copy;
+    }
 }
 
 fn names_its_host<B>(request: &Request<B>) -> bool {

@@ -12,7 +12,7 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
-use http::{HeaderMap, Response, StatusCode, Uri};
+use http::{HeaderMap, Response, StatusCode};
 use http_body::{Body, Frame, SizeHint};
 use tonic::Code;
 
@@ -28,7 +28,7 @@ use crate::telemetry::traces::{self, CallSpan};
 #[derive(Debug)]
 pub struct RequestMeasurement {
     pub caller: Caller,
-    pub uri: Uri,
+    pub path: Box<str>,
     /// When its headers had arrived.
     pub begun: Instant,
     /// How long it took until its answer began.
@@ -39,7 +39,7 @@ pub struct RequestMeasurement {
     pub grpc_status: Option<u16>,
     /// Bytes of the body that have been sent.
     pub response_bytes: u64,
-    /// For large headers. `uri` and `caller` may keep them in memory.
+    /// For large headers. `path` and `caller` have copies of some.
     pub header_memory: Option<MemoryReservation>,
     /// The duration above which a unary call is logged as slow.
     slow: Duration,
@@ -52,20 +52,20 @@ pub struct RequestMeasurement {
 
 impl RequestMeasurement {
     /// A request arrives. A unary call that takes longer than `slow` is logged.
-    pub fn begin(caller: Caller, uri: Uri, slow: Duration) -> Box<RequestMeasurement> {
-        let metrics = METRICS.call_started(uri.path());
+    pub fn begin(caller: Caller, path: &str, slow: Duration) -> Box<RequestMeasurement> {
+        let metrics = METRICS.call_started(path);
         let begun = Instant::now();
-        let is_open_ended = is_open_ended(uri.path());
+        let is_open_ended = is_open_ended(path);
         let span = match is_open_ended {
             true => None,
-            false => traces::begin(caller.trace.as_deref().copied(), uri.path(), begun),
+            false => traces::begin(caller.trace.as_deref().copied(), path, begun),
         };
         if let Some(span) = &span {
             caller.notes.set_span(span.id());
         }
         Box::new(RequestMeasurement {
             caller,
-            uri,
+            path: path.into(),
             begun,
             answered: Duration::ZERO,
             http_status: StatusCode::OK,
@@ -111,7 +111,7 @@ impl RequestMeasurement {
                 begun: self.begun,
                 answered: self.answered,
                 remote: &self.caller.connection.remote_address,
-                path: self.uri.path(),
+                path: &self.path,
                 response_bytes: self.response_bytes,
                 trace,
                 request_content: self
@@ -214,7 +214,7 @@ mod tests {
         let memory = MemoryBudget::default();
         let connection = Connection::new(RemoteAddress::Local, None, memory);
         let caller = Caller::new(Arc::new(connection), &HeaderMap::new());
-        let measurement = RequestMeasurement::begin(caller, Uri::from_static("/x"), Duration::MAX);
+        let measurement = RequestMeasurement::begin(caller, "/x", Duration::MAX);
         let trailers = async { Some(Ok(HeaderMap::from_iter([("grpc-status", "5")].map(header)))) };
         let body = Full::new(Bytes::from("12345678")).with_trailers(trailers);
         let mut answer = measurement.answer(Response::new(Box::pin(body)));

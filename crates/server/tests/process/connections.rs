@@ -124,7 +124,7 @@ async fn the_headers_of_unfinished_requests_count_as_their_memory() {
     member.kv().await.put(put("a", "1")).await.expect("others are served");
 }
 
-fn resident_kib(process: u32) -> u64 {
+pub(crate) fn resident_kib(process: u32) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{process}/status")).expect("it runs");
     let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("a line");
     resident.trim().trim_end_matches(" kB").parse().expect("a number")

@@ -9,7 +9,7 @@ use raw_grpc::{Call, Connection};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::connections::get;
+use crate::connections::{get, resident_kib};
 use crate::http;
 use crate::member::Member;
 
@@ -20,10 +20,14 @@ const PREFACE_AND_SETTINGS: &[u8] =
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
 const RESET: u8 = 3;
+const PING: u8 = 6;
 const CONTINUATION: u8 = 9;
 /// Flags of frames.
 const END_STREAM: u8 = 1;
 const END_HEADERS: u8 = 4;
+
+const RANGE: &str = "/etcdserverpb.KV/Range";
+const GRPC: &str = "application/grpc";
 
 /// An empty message of gRPC.
 const MESSAGE: &[u8] = &[0; 5];
@@ -48,7 +52,7 @@ enum Kind {
 impl Kind {
     /// The beginning of a connection with so many of the frames in question, and a whole request at the end.
     fn bytes(self, count: usize) -> Vec<u8> {
-        let headers = headers_of_a_get();
+        let headers = headers_of_a_post(RANGE, GRPC);
         let mut bytes = PREFACE_AND_SETTINGS.to_vec();
         match self {
             Kind::Continuations => {
@@ -79,18 +83,22 @@ impl Kind {
 }
 
 fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
-    let length = u8::try_from(payload.len()).expect("short");
-    [&[0, 0, length, kind, flags][..], &stream.to_be_bytes(), payload].concat()
+    let [high, low] = u16::try_from(payload.len()).expect("short").to_be_bytes();
+    [&[0, high, low, kind, flags][..], &stream.to_be_bytes(), payload].concat()
 }
 
 /// `POST` and `http` have numbers, and so have the names of the other headers.
-fn headers_of_a_get() -> Vec<u8> {
-    let header = |name: &[u8], value: &str| {
-        let length = u8::try_from(value.len()).expect("short");
-        [name, &[length], value.as_bytes()].concat()
-    };
-    let path = header(&[4], "/etcdserverpb.KV/Range");
-    [vec![0x83, 0x86], path, header(&[1], "a"), header(&[0x0f, 0x10], "application/grpc")].concat()
+fn headers_of_a_post(path: &str, content_type: &str) -> Vec<u8> {
+    let mut bytes = vec![0x83, 0x86];
+    for (name, value) in [(&[4][..], path), (&[1], "a"), (&[0x0f, 0x10], content_type)] {
+        bytes.extend(name);
+        bytes.push(u8::try_from(value.len().min(127)).expect("short"));
+        if let Some(rest) = value.len().checked_sub(127) {
+            prost::encode_length_delimiter(rest, &mut bytes).expect("it grows");
+        }
+        bytes.extend(value.as_bytes());
+    }
+    bytes
 }
 
 /// Whether a request is answered after so many frames. Otherwise the member closes the connection.
@@ -148,7 +156,7 @@ async fn requests_with_too_large_headers_are_counted() {
     let member = Member::start(&["--max-header-bytes=8192"]);
     let (port, long) = (member.client_port, "x".repeat(9000));
     let call = Call {
-        path: "/etcdserverpb.KV/Range".to_owned(),
+        path: RANGE.to_owned(),
         headers: vec![("token".to_owned(), long.clone().into())],
         ..Call::default()
     };
@@ -159,6 +167,47 @@ async fn requests_with_too_large_headers_are_counted() {
     // The member closes a connection of HTTP/1, so the client may get no answer.
     let _ = http::try_send(port, "GET /health", &format!("token: {long}\r\n"), "");
     await_refusals(port, "headers", 2);
+}
+
+#[tokio::test]
+async fn unfinished_requests_do_not_keep_the_buffers_that_they_were_read_from() {
+    const STREAMS: u32 = 2000;
+    const UNKNOWN_KIND: u8 = 0xf0;
+    let padding = "x".repeat(16_000);
+    let padded = |path| format!("{path}#{padding}");
+    let grown_kib = async |path: &str, content_type, frames: &[(u8, &[u8])]| {
+        let member = Member::start(&["--max-useless-frames-per-second=0"]);
+        let mut socket =
+            TcpStream::connect(("127.0.0.1", member.client_port)).await.expect("connect");
+        socket.write_all(PREFACE_AND_SETTINGS).await.expect("sent");
+        let before_kib = resident_kib(member.running.id());
+        for stream in (1..2 * STREAMS).step_by(2) {
+            let headers = headers_of_a_post(path, content_type);
+            let mut bytes = frame(HEADERS, END_HEADERS, stream, &headers);
+            bytes.extend(frames.iter().flat_map(|(kind, bytes)| frame(*kind, 0, stream, bytes)));
+            bytes.extend(frame(PING, 0, 0, &[0; 8]));
+            socket.write_all(&bytes).await.expect("sent");
+            loop {
+                match next_kind(&mut socket).await.expect("a frame") {
+                    PING => break,
+                    kind => assert!(kind != HEADERS && kind != RESET, "the request has ended"),
+                }
+            }
+        }
+        resident_kib(member.running.id()).saturating_sub(before_kib)
+    };
+    let (json_path, json) = ("/v3/kv/range", "application/json");
+    let grpc_kib = grown_kib(RANGE, GRPC, &[]).await;
+    let json_kib = grown_kib(json_path, json, &[]).await;
+    let message = (DATA, &b"\0\0\0\0\x03\x0a\x01a"[..]);
+    let noise = (UNKNOWN_KIND, padding.as_bytes());
+    let more_kib = [
+        grown_kib(&padded(RANGE), GRPC, &[]).await.saturating_sub(grpc_kib),
+        grown_kib(RANGE, GRPC, &[message, noise]).await.saturating_sub(grpc_kib),
+        grown_kib(&padded(json_path), json, &[]).await.saturating_sub(json_kib),
+        grown_kib(json_path, json, &[(DATA, b"{"), noise]).await.saturating_sub(json_kib),
+    ];
+    assert!(more_kib.iter().all(|kib| *kib < u64::from(4 * STREAMS)), "{more_kib:?}");
 }
 
 /// Waits for this count of refusals: a connection may be counted after its end.
@@ -189,7 +238,6 @@ async fn a_flood_below_the_limits_of_a_connection_is_slowed_down() {
 
 #[tokio::test]
 async fn a_client_that_pings_too_often_is_told_so_if_a_flag_limits_pings() {
-    const PING: u8 = 6;
     const GOAWAY: u8 = 7;
     for (flags, expected) in [(&[][..], PING), (&["--grpc-keepalive-min-time=1h"], GOAWAY)] {
         let member = Member::start(flags);
