@@ -47,6 +47,7 @@ mod size;
 mod snapshot;
 mod store;
 mod threads;
+mod token;
 pub mod validate;
 mod watch;
 
@@ -70,9 +71,11 @@ pub use gauges::{Gauge, GaugeValue};
 pub use lease::GrantedLease;
 pub(crate) use limits::WHOLE_LIST_BYTES;
 pub use list::List;
+pub use list_pace::SendPace;
 pub use maintenance::MemberStatus;
 pub use settings::{ReloadError, SettingsRequest};
 pub use snapshot::{SnapshotPart, SnapshotReader};
+pub use token::Token;
 
 use crate::audit::{AuditError, AuditLog};
 use crate::jwt::JwtTokens;

@@ -260,8 +260,9 @@ impl<B: RequestBody> Call<B> {
                 }
                 let reply = api.range(&caller, request).await?;
                 let memory = api.hold_list(&reply.outcome)?;
+                let pace = api.send_pace(&caller, &reply.outcome)?;
                 let unread_max = api.config().limits.unread_view;
-                chunked_list::body(response::range(reply), memory, unread_max)
+                chunked_list::body(response::range(reply), memory, pace, unread_max)
             }),
             "RangeStream" => self.range_stream(),
             "Put" => self.unary(async |api, caller, request| {

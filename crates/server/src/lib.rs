@@ -33,6 +33,7 @@ pub mod telemetry;
 
 pub mod background;
 pub mod changed_files;
+pub mod coarse_clock;
 pub mod limits;
 pub mod memory;
 pub mod shutdown;

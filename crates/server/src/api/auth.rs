@@ -2,6 +2,7 @@
 //!
 //! Changes go through the log, and the state machine checks them ([`state::auth`]). Lists are read after a read barrier.
 
+use bytes::Bytes;
 use metastore_proto::etcdserverpb as pb;
 use prost::Message;
 use state::auth::{Auth, ROOT, RoleRow, UserRow};
@@ -12,11 +13,10 @@ use state::command::auth::{
 use state::command::{Operation, Principal, User};
 
 use super::audit::Audited;
-use super::identity::digest;
 use super::limits::TOKEN_RENEWALS_PER_LIFETIME;
 use super::passwords::{self, new_token};
 use super::permissions::{AuthStatus, PasswordHash, RoleDetails, RootOnly, UserDetails};
-use super::{Api, Caller, EtcdError, Reply};
+use super::{Api, Caller, EtcdError, Reply, Token};
 
 /// Whether authentication is on, and how often users and roles have changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,7 +83,7 @@ impl Api {
             let ttl_ms =
                 u64::try_from(self.config().auth.token_ttl.as_millis()).unwrap_or(u64::MAX);
             let issue = IssueToken {
-                digest: digest(token.as_bytes()),
+                digest: Bytes::copy_from_slice(Token::new(token.as_bytes()).digest()),
                 user: name.clone(),
                 // Not every use renews a token, so its lifetime includes the interval between renewals.
                 ttl_ms: ttl_ms.saturating_add(ttl_ms.div_ceil(TOKEN_RENEWALS_PER_LIFETIME - 1)),

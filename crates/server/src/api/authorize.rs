@@ -11,11 +11,10 @@
 //! with changes of permissions matters, and because only the state machine knows the keys of a lease
 //! ([`state::auth::needs`]). Commands are checked here as well, so that a forbidden one does not take space in the log.
 
-use state::auth::needs;
+use state::auth::{Auth, needs};
 use state::command::{Operation, Principal};
 use state::lease::Leases;
 use state::outcome::Refusal;
-use state::view::Published;
 
 use super::audit::Audited;
 use super::permissions::RequiresPermission;
@@ -26,6 +25,20 @@ use super::{Api, Caller, EtcdError};
 pub(super) struct Authorized<T> {
     request: T,
     principal: Principal,
+    checked_with: AuthVersion,
+}
+
+/// Equal versions give everybody the same permissions. As in etcd, enabling authentication does not change its revision.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct AuthVersion {
+    is_enabled: bool,
+    revision: u64,
+}
+
+impl AuthVersion {
+    fn of(auth: &Auth) -> AuthVersion {
+        AuthVersion { is_enabled: auth.is_enabled, revision: auth.revision }
+    }
 }
 
 impl Api {
@@ -52,20 +65,14 @@ impl Api {
                 return Err(error);
             }
         };
-        let authorized = Authorized { request, principal };
-        let confirmed = self.check_permission(&authorized);
-        if self.audit.is_some() && (!T::IS_AUDITED_LATER || confirmed.is_err()) {
-            let result = confirmed.map(|()| self.header().revision);
-            self.audit_request(
-                caller,
-                Some(&authorized.principal),
-                || authorized.request.action(),
-                result,
-            );
+        let checked = self.check_request(&request, &principal, None);
+        if self.audit.is_some() && (!T::IS_AUDITED_LATER || checked.is_err()) {
+            let result = checked.map(|_| self.header().revision);
+            self.audit_request(caller, Some(&principal), || request.action(), result);
         }
-        confirmed?;
-        self.list_paces.note_request(&authorized.principal);
-        Ok(authorized)
+        let checked_with = checked?;
+        self.list_paces.note_request(&principal);
+        Ok(Authorized { request, principal, checked_with })
     }
 
     /// Checks a command as the state machine will, except for the keys of leases.
@@ -105,23 +112,38 @@ impl Api {
         principal: Principal,
         request: T,
     ) -> Result<Authorized<T>, EtcdError> {
-        let authorized = Authorized { request, principal };
-        self.check_permission(&authorized)?;
-        Ok(authorized)
+        let checked_with = self.check_request(&request, &principal, None)?;
+        Ok(Authorized { request, principal, checked_with })
     }
 
-    /// Checks the permission against the newest users and roles. A read calls it a second time after it has read the data:
+    /// Checks the permission again, with the newest users and roles. A read calls it after it has read the data:
     /// meanwhile the permission may have been revoked, and new data written that the caller must not see.
     pub(super) fn check_permission<T: RequiresPermission>(
         &self,
         authorized: &Authorized<T>,
     ) -> Result<(), EtcdError> {
-        let Authorized { request, principal } = authorized;
+        let Authorized { request, principal, checked_with } = authorized;
+        self.check_request(request, principal, Some(*checked_with)).map(drop)
+    }
+
+    /// Returns the version that permits the request. If that is `checked_with`, the permissions are not searched again.
+    fn check_request<T: RequiresPermission>(
+        &self,
+        request: &T,
+        principal: &Principal,
+        checked_with: Option<AuthVersion>,
+    ) -> Result<AuthVersion, EtcdError> {
         if self.is_fenced() && request.shows_data() {
             return Err(EtcdError::Corrupt);
         }
-        let check = |published: &Published| request.check(&published.tables.auth.rights(principal));
-        Ok(self.store.inspect(check)?)
+        self.store.inspect(|published| {
+            let auth = &published.tables.auth;
+            let version = AuthVersion::of(auth);
+            if checked_with != Some(version) {
+                request.check(&auth.rights(principal))?;
+            }
+            Ok(version)
+        })
     }
 }
 
@@ -137,5 +159,47 @@ impl<T> Authorized<T> {
     /// The request and its principal.
     pub(super) fn into_parts(self) -> (T, Principal) {
         (self.request, self.principal)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use state::auth::ROOT;
+    use state::command::Range;
+    use state::command::auth::{self, AddUser, AuthOperation, UserRole};
+
+    use super::*;
+    use crate::api::caller::{Connection, RemoteAddress};
+    use crate::api::memory_budget::MemoryBudget;
+    use crate::test_member::TestMember;
+
+    #[tokio::test]
+    async fn a_change_of_users_during_a_read_is_noticed() {
+        let member = TestMember::start().await;
+        let api = Api::new(member.handle.clone(), None).expect("threads");
+        let change = async |operation| {
+            member.propose(Operation::Auth(auth::Auth { operation: Some(operation) })).await;
+        };
+        let begin_read = async |certificate: Option<&str>| {
+            let (name, memory) = (certificate.map(str::to_owned), MemoryBudget::default());
+            let connection = Arc::new(Connection::new(RemoteAddress::Local, name, memory));
+            let caller = Caller::new(connection, &http::HeaderMap::new());
+            api.authorize(&caller, Range::default()).await.expect("it is permitted")
+        };
+        let grant = |user: &str| UserRole { user: user.to_owned(), role: ROOT.to_owned() };
+        for name in [ROOT, "ada"] {
+            let user = AddUser { name: name.to_owned(), ..AddUser::default() };
+            change(AuthOperation::AddUser(user)).await;
+            change(AuthOperation::GrantRole(grant(name))).await;
+        }
+        let anonymous = begin_read(None).await;
+        change(AuthOperation::Enable(true)).await;
+        assert_eq!(api.check_permission(&anonymous), Err(EtcdError::UserEmpty));
+        let of_ada = begin_read(Some("ada")).await;
+        assert_eq!(api.check_permission(&of_ada), Ok(()));
+        change(AuthOperation::RevokeRole(grant("ada"))).await;
+        assert_eq!(api.check_permission(&of_ada), Err(EtcdError::AuthOldRevision));
     }
 }

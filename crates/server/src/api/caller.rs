@@ -13,9 +13,9 @@ use prost::Message as _;
 use state::command::Principal;
 use state::command::client_info::ClientInfo;
 
-use super::limits::TOKEN_BYTES_MAX;
 use super::login_queue::ConnectionLogins;
 use super::memory_budget::MemoryBudget;
+use super::token::{FirstToken, Token};
 use crate::header_names;
 use crate::telemetry::stages::RequestTimes;
 use crate::telemetry::trace_context::TraceContext;
@@ -27,7 +27,7 @@ pub struct Caller {
     /// Where the request comes from.
     pub connection: Arc<Connection>,
     /// The token of a user, if the request has one. `api/identity.rs` verifies it.
-    pub token: Option<Arc<[u8]>>,
+    pub token: Option<Arc<Token>>,
     /// The certificate of the connection does not tell who has sent it: the JSON gateway of another server passes it on, or a
     /// browser sends it for a page of another origin.
     pub ignores_certificate: bool,
@@ -108,6 +108,7 @@ pub struct Connection {
     pub memory: MemoryBudget,
     /// Limits the logins of this connection that need bcrypt.
     pub logins: ConnectionLogins,
+    first_token: FirstToken,
     /// The encoded [`ClientInfo`] of commands without a trace.
     client_info: Bytes,
 }
@@ -133,6 +134,7 @@ impl Connection {
             certificate,
             memory,
             logins: ConnectionLogins::default(),
+            first_token: FirstToken::default(),
             client_info,
         }
     }
@@ -147,7 +149,7 @@ impl Caller {
             .or_else(|| headers.get(header::AUTHORIZATION));
         let ignores_certificate =
             header_names::find(headers, &header_names::GATEWAY_ACCEPT).is_some();
-        let token = token.map(without_scheme);
+        let token = token.map(|token| connection.first_token.get_or_new(without_scheme(token)));
         let revision = header_names::find(headers, &header_names::REVISION)
             .and_then(|value| value.to_str().ok());
         Caller {
@@ -182,12 +184,10 @@ fn encode_client_info(
     ClientInfo::new(remote_address.tcp(), certificate, trace_id).encode_to_vec().into()
 }
 
-/// The token in a header, which may begin with `Bearer `. It is a copy: a stream would otherwise keep all its headers.
-fn without_scheme(value: &HeaderValue) -> Arc<[u8]> {
+/// The token in a header, which may begin with `Bearer `.
+fn without_scheme(value: &HeaderValue) -> &[u8] {
     let value = value.as_bytes();
-    let token = value.strip_prefix(b"Bearer ").unwrap_or(value);
-    let token = if token.len() <= TOKEN_BYTES_MAX { token } else { b"too long" };
-    token.into()
+    value.strip_prefix(b"Bearer ").unwrap_or(value)
 }
 
 impl RemoteAddress {

@@ -12,15 +12,15 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
-use sha2::{Digest, Sha256};
 use state::ClusterTime;
 use state::auth::Auth;
 use state::command::auth::{self, AuthOperation, RenewTokens};
 use state::command::{Operation, Principal, User};
+use state::view::Published;
 
 use super::limits::TOKEN_RENEWALS_PER_LIFETIME;
 use super::permissions::LongWait;
-use super::{Api, Caller, EtcdError};
+use super::{Api, Caller, EtcdError, Token};
 
 /// Tokens whose renewal is on its way to the log.
 #[derive(Clone, Debug, Default)]
@@ -40,10 +40,11 @@ impl Api {
 
     /// The same without waiting. A token that another member has just issued may be unknown.
     pub(super) fn identify_now(&self, caller: &Caller) -> Result<Principal, EtcdError> {
-        self.store.inspect(|published| self.identify_by(&published.tables.auth, caller))
+        self.store.inspect(|published| self.identify_by(published, caller))
     }
 
-    fn identify_by(&self, auth: &Auth, caller: &Caller) -> Result<Principal, EtcdError> {
+    fn identify_by(&self, published: &Published, caller: &Caller) -> Result<Principal, EtcdError> {
+        let auth = &published.tables.auth;
         if !auth.is_enabled {
             return Ok(Principal::Client(None));
         }
@@ -52,7 +53,7 @@ impl Api {
         }
         let name = match (&caller.token, &self.jwt) {
             (Some(token), Some(jwt)) => {
-                let user = jwt.verify(token).ok_or(EtcdError::InvalidAuthToken)?;
+                let user = jwt.verify(token.text()).ok_or(EtcdError::InvalidAuthToken)?;
                 let is_outdated = user.auth_revision < auth.revision;
                 let principal = Principal::Client(Some(user));
                 if is_outdated {
@@ -62,7 +63,7 @@ impl Api {
                 return Ok(principal);
             }
             (Some(token), None) => {
-                Some(self.user_of_token(auth, token, self.store.cluster_time())?)
+                Some(self.user_of_token(auth, token, self.store.cluster_time(published))?)
             }
             (None, _) if caller.ignores_certificate => None,
             (None, _) => caller.connection.certificate.clone(),
@@ -73,20 +74,20 @@ impl Api {
     fn user_of_token(
         &self,
         auth: &Auth,
-        token: &[u8],
+        token: &Token,
         now: ClusterTime,
     ) -> Result<String, EtcdError> {
-        let digest = Sha256::digest(token);
-        let token = auth.tokens.get(&digest).ok_or(EtcdError::InvalidAuthToken)?;
+        let digest = token.digest();
+        let token = auth.tokens.get(digest).ok_or(EtcdError::InvalidAuthToken)?;
         let left_ms = token.deadline_ms.saturating_sub(now.0);
         if left_ms == 0 {
             // The state machine removes it with the next command.
             return Err(EtcdError::InvalidAuthToken);
         }
         if token.ttl_ms - left_ms.min(token.ttl_ms) >= token.ttl_ms / TOKEN_RENEWALS_PER_LIFETIME {
-            self.renew_token(Bytes::copy_from_slice(&digest));
+            self.renew_token(Bytes::copy_from_slice(digest));
         }
-        Ok(token.user)
+        Ok(token.user.clone())
     }
 
     /// Stores the user in the caller before a long wait, during which the token may expire.
@@ -120,9 +121,4 @@ impl TokenRenewals {
     fn end(&self, digest: &Bytes) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(digest);
     }
-}
-
-/// The form in which members keep a token.
-pub(super) fn digest(token: &[u8]) -> Bytes {
-    Bytes::copy_from_slice(&Sha256::digest(token))
 }

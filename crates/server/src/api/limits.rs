@@ -106,6 +106,8 @@ pub(super) const LIST_BURST: Duration = Duration::from_millis(50);
 pub(super) const LIST_PAUSE_MAX: Duration = Duration::from_secs(4);
 /// Charged for each key of a list on top of its bytes: finding it takes as long as sending these.
 pub(super) const LIST_KEY_BYTES: u64 = 128;
+/// Bytes that a list reads or sends at a time while other users are active: some 30 µs of work.
+pub(super) const PACED_STEP_BYTES: usize = 32 << 10;
 /// Lists of up to so many bytes cost little more than a get, and never pause.
 pub(super) const UNPACED_LIST_BYTES: u64 = 16 << 10;
 /// Keys that a sorted or filtered read may drop without a charge: each waiter of a lock reads the whole queue.

@@ -10,31 +10,52 @@
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::sync::Arc;
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use governor::{DefaultDirectRateLimiter, Quota, RateLimiter};
+use governor::clock::Clock;
+use governor::middleware::NoOpMiddleware;
+use governor::state::{InMemoryState, NotKeyed};
+use governor::{Quota, RateLimiter};
 use state::command::Principal;
 
 use super::EtcdError;
+use crate::coarse_clock;
 use crate::config::Limits;
 use crate::telemetry::metrics::METRICS;
 
+type Limiter = RateLimiter<NotKeyed, InMemoryState, CoarseClock, NoOpMiddleware<Duration>>;
+
+struct CoarseClock;
+
+impl Clock for CoarseClock {
+    type Instant = Duration;
+
+    fn now(&self) -> Duration {
+        coarse_clock::now()
+    }
+}
+
+fn limiter(quota: Quota) -> Limiter {
+    RateLimiter::direct_with_clock(quota, CoarseClock)
+}
+
 pub(super) struct RequestRates {
-    all: Option<DefaultDirectRateLimiter>,
+    all: Option<Limiter>,
     by_user: Option<UserRates>,
 }
 
 /// A limiter for each user. The first request of a user replaces the map, so that all others only read it.
 struct UserRates {
     quota: Quota,
-    limiters: ArcSwap<BTreeMap<Arc<str>, Arc<DefaultDirectRateLimiter>>>,
+    limiters: ArcSwap<BTreeMap<Arc<str>, Arc<Limiter>>>,
 }
 
 impl RequestRates {
     pub(super) fn new(limits: &Limits) -> RequestRates {
         let quota = |rate: NonZeroU32| Quota::per_second(rate);
         RequestRates {
-            all: limits.request_rate.map(|rate| RateLimiter::direct(quota(rate))),
+            all: limits.request_rate.map(|rate| limiter(quota(rate))),
             by_user: limits.user_request_rate.map(|rate| UserRates::new(quota(rate))),
         }
     }
@@ -68,9 +89,7 @@ impl UserRates {
         }
         self.limiters.rcu(|limiters| {
             let mut limiters = BTreeMap::clone(limiters);
-            limiters
-                .entry(user.into())
-                .or_insert_with(|| Arc::new(RateLimiter::direct(self.quota)));
+            limiters.entry(user.into()).or_insert_with(|| Arc::new(limiter(self.quota)));
             limiters
         });
         self.limiters.load()[user].check().is_ok()
@@ -95,10 +114,8 @@ mod tests {
     #[test]
     fn users_have_limits_of_their_own_below_the_limit_of_all() {
         let quota = |rate| Quota::per_hour(NonZeroU32::new(rate).expect("not zero"));
-        let rates = RequestRates {
-            all: Some(RateLimiter::direct(quota(5))),
-            by_user: Some(UserRates::new(quota(3))),
-        };
+        let rates =
+            RequestRates { all: Some(limiter(quota(5))), by_user: Some(UserRates::new(quota(3))) };
         assert_eq!(served(&rates, &user("alice")), 3);
         assert_eq!(served(&rates, &user("bob")), 2, "the limit of all is reached");
         assert_eq!(served(&rates, &Principal::Client(None)), 0);

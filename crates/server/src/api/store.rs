@@ -92,8 +92,8 @@ impl AuthorizedStore {
     }
 
     /// The cluster time now, for deadlines.
-    pub(super) fn cluster_time(&self) -> ClusterTime {
-        self.member.cluster_time().max(self.inspect(|published| published.time))
+    pub(super) fn cluster_time(&self, published: &Published) -> ClusterTime {
+        self.member.cluster_time().max(published.time)
     }
 
     /// Looks at the published state for a moment.

@@ -1,12 +1,13 @@
 //! The status of a member in its cluster, for handlers.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 use node::messages::RaftStatus;
 use state::ClusterTime;
 
+use crate::coarse_clock;
 use crate::telemetry::flight;
 use crate::telemetry::metrics::METRICS;
 
@@ -68,15 +69,12 @@ pub struct SharedStatus {
     /// The member has stopped for good.
     pub stopped: AtomicBool,
     leader_changes: Mutex<LeaderChanges>,
-    /// The cluster time minus that since [`STARTED`], in milliseconds.
+    /// The cluster time minus that of the [`coarse_clock`], in milliseconds.
     time_offset_ms: AtomicI64,
 }
 
-/// When this process first asked for it.
-static STARTED: LazyLock<Instant> = LazyLock::new(Instant::now);
-
-fn since_start_ms() -> i64 {
-    i64::try_from(STARTED.elapsed().as_millis()).expect("runs for less than 2^63 ms")
+fn clock_ms() -> i64 {
+    i64::try_from(coarse_clock::now().as_millis()).expect("runs for less than 2^63 ms")
 }
 
 impl SharedStatus {
@@ -106,13 +104,13 @@ impl SharedStatus {
     /// The last entry applied has this cluster time.
     pub fn set_cluster_time(&self, time: ClusterTime) {
         let time_ms = i64::try_from(time.0).unwrap_or(i64::MAX);
-        self.time_offset_ms.store(time_ms.saturating_sub(since_start_ms()), Ordering::Release);
+        self.time_offset_ms.store(time_ms.saturating_sub(clock_ms()), Ordering::Release);
     }
 
     /// The cluster time now. That of the last entry stands still while nobody writes.
     pub fn cluster_time(&self) -> ClusterTime {
         let offset_ms = self.time_offset_ms.load(Ordering::Acquire);
-        ClusterTime(u64::try_from(offset_ms.saturating_add(since_start_ms())).unwrap_or(0))
+        ClusterTime(u64::try_from(offset_ms.saturating_add(clock_ms())).unwrap_or(0))
     }
 
     pub fn leader_changes(&self) -> LeaderChanges {

@@ -88,7 +88,7 @@ Limits keep one client from using up what all clients share. A refused request c
 | `--max-watches`, `--max-watches-per-stream` | each needs memory, and time at each change | the watch is canceled with the reason `etcdserver: too many watches` |
 | `--max-leases` | all members keep all leases in memory | `ResourceExhausted`, `etcdserver: too many leases` |
 | `--max-requests-per-second`, `--max-user-requests-per-second` | one client must not use all processor time | `ResourceExhausted`, `etcdserver: too many requests per second` |
-| `--max-user-list-bytes-per-second` | one list costs as much as thousands of gets | its lists above 16 KiB take longer. With RocksDB, paused lists count for `--max-unread-bytes` |
+| `--max-user-list-bytes-per-second` | one list costs as much as thousands of gets | its lists above 16 KiB take longer, and are read and sent in small steps. With RocksDB, paused lists count for `--max-unread-bytes` |
 | `--login-free-attempts` | guessing the password of a user | the next answers take up to `--login-delay-max` |
 | `--max-header-bytes` | headers are in memory before the client is identified; tokens can be long | `ResourceExhausted`, `etcdserver: headers exceed --max-header-bytes`, or the HTTP status 431 |
 | `--request-receive-timeout` | half a request needs memory | `DeadlineExceeded` |

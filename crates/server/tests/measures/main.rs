@@ -70,7 +70,7 @@ fn the_cost_of_authentication_and_encryption_is_measured() {
     let mut table = Vec::new();
     bench::run(line.map(OsString::from), &mut table).expect("everything can be measured");
     let table = String::from_utf8(table).expect("a table is text");
-    for what in ["time of a put with encryption", "logins", "p99 of puts beside 200 clients"] {
+    for what in ["time of a Put with encryption", "logins", "p99 of puts beside 200 clients"] {
         assert!(table.contains(&format!("\n| {what}")), "no line {what}\n{table}");
     }
 }

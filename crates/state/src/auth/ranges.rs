@@ -16,13 +16,15 @@ use crate::types::{KeyRange, RangeEnd};
 /// assert!(set.covers(&range("x", "")) && !set.covers(&range("x1", "")));
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RangeSet(Vec<Interval>);
+pub struct RangeSet {
+    intervals: Vec<Interval>,
+    /// The [`head`] of each start. Most steps of a search need nothing else, so they are close together in memory.
+    heads: Vec<u128>,
+}
 
 /// Half-open. Without an end it has all keys from the first on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Interval {
-    /// The [`head`] of `start`: most steps of a search need nothing else.
-    head: u128,
     start: Bytes,
     end: Option<Bytes>,
 }
@@ -35,7 +37,7 @@ impl Interval {
             RangeEnd::Before(end) => Some(end.clone()),
             RangeEnd::Unbounded => None,
         };
-        Interval { head: head(&start), start, end }
+        Interval { start, end }
     }
 
     /// Whether the interval goes beyond `key`, which may be the next one after it.
@@ -54,7 +56,7 @@ impl FromIterator<KeyRange> for RangeSet {
 impl RangeSet {
     /// All keys that are in one of the sets.
     pub fn union<'a>(sets: impl IntoIterator<Item = &'a RangeSet>) -> RangeSet {
-        RangeSet::merge(sets.into_iter().flat_map(|set| &set.0).cloned().collect())
+        RangeSet::merge(sets.into_iter().flat_map(|set| &set.intervals).cloned().collect())
     }
 
     fn merge(mut intervals: Vec<Interval>) -> RangeSet {
@@ -71,7 +73,8 @@ impl RangeSet {
                 _ => merged.push(interval),
             }
         }
-        RangeSet(merged)
+        let heads = merged.iter().map(|interval| head(&interval.start)).collect();
+        RangeSet { intervals: merged, heads }
     }
 
     /// Whether the set has every key of `range`. A range that ends before it begins has no keys; as in etcd, the set must have the
@@ -88,18 +91,21 @@ impl RangeSet {
 
     /// The interval that has `key`.
     fn interval_at(&self, key: &[u8]) -> Option<&Interval> {
-        let sought = (head(key), key);
-        let after =
-            self.0.partition_point(|interval| (interval.head, &interval.start[..]) <= sought);
-        self.0[..after].last().filter(|interval| interval.ends_after(key))
+        let sought = head(key);
+        let mut after = self.heads.partition_point(|head| *head <= sought);
+        if self.heads[..after].last() == Some(&sought) {
+            let first = self.heads[..after].partition_point(|head| *head < sought);
+            let same_head = &self.intervals[first..after];
+            after = first + same_head.partition_point(|interval| &interval.start[..] <= key);
+        }
+        self.intervals[..after].last().filter(|interval| interval.ends_after(key))
     }
 }
 
 /// The first bytes of a key, padded with zeros. Of two keys, the one with the smaller head is the smaller one.
 fn head(key: &[u8]) -> u128 {
-    let (mut head, length) = ([0; 16], key.len().min(16));
-    head[..length].copy_from_slice(&key[..length]);
-    u128::from_be_bytes(head)
+    let padded = || std::array::from_fn(|at| key.get(at).copied().unwrap_or(0));
+    u128::from_be_bytes(key.first_chunk().copied().unwrap_or_else(padded))
 }
 
 #[cfg(test)]
@@ -134,6 +140,20 @@ mod tests {
                 prop_assert_eq!(RangeSet::union(&merged).covers(&asked), all);
             }
         }
+    }
+
+    #[test]
+    fn keys_that_differ_only_after_their_heads_are_told_apart() {
+        let key = |name: &str| format!("/registry/secrets/{name}");
+        let set: RangeSet = [("b", "d"), ("f", "h")]
+            .into_iter()
+            .map(|(start, end)| KeyRange::from_request(key(start), key(end)))
+            .chain([KeyRange::from_request("/", key("a"))])
+            .collect();
+        let covered = ["", "a", "b", "c", "d", "e", "f", "g", "h"]
+            .into_iter()
+            .filter(|name| set.covers(&KeyRange::from_request(key(name), "")));
+        assert_eq!(covered.collect::<Vec<_>>(), ["", "b", "c", "f", "g"]);
     }
 
     #[test]

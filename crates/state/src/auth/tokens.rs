@@ -6,13 +6,15 @@
 //! A token ends when it has not been used for its lifetime. Time is that of the log, as for leases: each applied batch
 //! removes the tokens that have ended.
 
+use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
 
-use crate::engine::cow_tree::{CowTree, Row};
+use crate::engine::cow_tree::{CowTree, Keyed};
 use crate::types::ClusterTime;
 
 /// A token, and its row in [`Table::Token`](crate::schema::Table::Token).
@@ -30,7 +32,26 @@ pub struct Token {
 
 /// All tokens, by the SHA-256 of their text. A clone is cheap.
 #[derive(Clone, Default)]
-pub struct Tokens(CowTree<Row>);
+pub struct Tokens(CowTree<Entry>);
+
+#[derive(Clone)]
+struct Entry {
+    digest: Bytes,
+    token: Arc<Token>,
+}
+
+impl Keyed for Entry {
+    type Key = [u8];
+    type Separator = Bytes;
+
+    fn compare(&self, digest: &[u8]) -> Ordering {
+        self.digest[..].cmp(digest)
+    }
+
+    fn separator(&self) -> Bytes {
+        self.digest.clone()
+    }
+}
 
 impl std::fmt::Debug for Tokens {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -39,9 +60,8 @@ impl std::fmt::Debug for Tokens {
 }
 
 impl Tokens {
-    pub fn get(&self, digest: &[u8]) -> Option<Token> {
-        let row = self.0.get(digest)?;
-        Some(Token::decode(&row.value[..]).expect("only tokens are inserted"))
+    pub fn get(&self, digest: &[u8]) -> Option<&Token> {
+        self.0.get(digest).map(|entry| &*entry.token)
     }
 
     pub fn len(&self) -> usize {
@@ -55,13 +75,12 @@ impl Tokens {
     /// Returns its row.
     pub(super) fn insert(&mut self, digest: Bytes, token: Token) -> Bytes {
         let value = Bytes::from(token.encode_to_vec());
-        self.0.insert(Row { key: digest, value: value.clone() });
+        self.0.insert(Entry { digest, token: Arc::new(token) });
         value
     }
 
     pub(super) fn remove(&mut self, digest: &[u8]) -> Option<Token> {
-        let row = self.0.remove(digest)?;
-        Some(Token::decode(row.value).expect("only tokens are inserted"))
+        self.0.remove(digest).map(|entry| Arc::unwrap_or_clone(entry.token))
     }
 
     /// Those that belong to a user, or all.
@@ -77,13 +96,13 @@ impl Tokens {
 
     pub(crate) fn deadlines(&self) -> TokenDeadlines {
         let mut deadlines = TokenDeadlines::default();
-        self.scan(&mut |digest, token| deadlines.insert(&token, digest));
+        self.scan(&mut |digest, token| deadlines.insert(token, digest));
         deadlines
     }
 
-    fn scan(&self, visit: &mut dyn FnMut(&Bytes, Token)) {
-        let _: ControlFlow<()> = self.0.scan(b"", &mut |row| {
-            visit(&row.key, Token::decode(&row.value[..]).expect("only tokens are inserted"));
+    fn scan(&self, visit: &mut dyn FnMut(&Bytes, &Token)) {
+        let _: ControlFlow<()> = self.0.scan(b"", &mut |entry| {
+            visit(&entry.digest, &entry.token);
             ControlFlow::Continue(())
         });
     }

@@ -125,7 +125,7 @@ const LIMITS: &[Flag] = &[
     reloaded("max-leases", Uint, "10000000", "Number of leases in the cluster above which no further one is granted."),
     reloaded("max-requests-per-second", Uint32, "2000000", "Maximum rate of requests to this member. 0 means no limit. Lease renewals are always served."),
     reloaded("max-user-requests-per-second", Uint32, "1000000", "Maximum rate of requests of each user to this member. 0 means no limit."),
-    reloaded("max-user-list-bytes-per-second", Uint, "67108864", "Speed of the lists of each user while other users send requests to this member. 0 means no limit."),
+    reloaded("max-user-list-bytes-per-second", Uint, "33554432", "Speed of the lists of each user while other users send requests to this member. 0 means no limit."),
 ];
 
 #[rustfmt::skip]

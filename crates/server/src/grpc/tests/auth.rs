@@ -1,8 +1,10 @@
 //! Users and tokens, as clients see them.
 
 use std::num::NonZeroU32;
+use std::sync::Arc;
 use std::time::Duration;
 
+use http::header;
 use metastore_proto::authpb::{Permission, permission::Type};
 use metastore_proto::etcdserverpb::auth_client::AuthClient;
 use metastore_proto::etcdserverpb::watch_client::WatchClient;
@@ -14,7 +16,12 @@ use metastore_proto::metastore::v1::batch_client::BatchClient;
 use tonic::metadata::MetadataValue;
 
 use super::*;
+use crate::api::Api;
+use crate::api::caller::{Caller, Connection, RemoteAddress};
+use crate::api::memory_budget::MemoryBudget;
 use crate::config::Config;
+use crate::grpc::Services;
+use crate::grpc::body::frame;
 
 mod advisories;
 
@@ -234,4 +241,45 @@ async fn a_batch_with_an_old_token_fails_as_a_whole() {
     let answer = batches.batch_put(with("old", batch.clone())).await;
     assert_eq!(refused(answer), is(EtcdError::InvalidAuthToken));
     assert_eq!(refused(batches.batch_put(batch).await), is(EtcdError::UserEmpty));
+}
+
+#[tokio::test]
+async fn a_list_beside_another_user_arrives_in_small_chunks_and_is_complete() {
+    let (member, mut auth) = member_with_users().await;
+    let root = log_in(&mut auth, "root").await.expect("a token");
+    let ada = log_in(&mut auth, "ada").await.expect("a token");
+    let mut kv = pb::kv_client::KvClient::new(member.channel().await);
+    for number in 0..100 {
+        let (key, value) = (format!("a{number}").into(), vec![number; 2000].into());
+        kv.put(with(&root, pb::PutRequest { key, value, ..Default::default() }))
+            .await
+            .expect("put");
+    }
+    let list = pb::RangeRequest { range_end: "b".into(), ..get("a") };
+    let api = Api::new(member.handle.clone(), None).expect("threads");
+    let services = Services::new(Arc::new(api), member.shutdown.clone());
+    let chunks_of = async |token: &str| {
+        let request = http::Request::post("/etcdserverpb.KV/Range")
+            .header(header::CONTENT_TYPE, "application/grpc")
+            .header("token", token)
+            .body(http_body_util::Full::new(frame(&list)))
+            .expect("valid");
+        let connection = Connection::new(RemoteAddress::Local, None, MemoryBudget::default());
+        let caller = Caller::new(Arc::new(connection), request.headers());
+        let body = services.call(request, caller).await.into_body();
+        let chunks = http_body_util::BodyDataStream::new(body).map(|Ok(chunk)| chunk);
+        chunks.collect::<Vec<Bytes>>().await
+    };
+    let alone = chunks_of(&root).await;
+    assert_eq!(alone.len(), 1);
+    // The other user counts as active only for a moment.
+    for _ in 0..10 {
+        chunks_of(&root).await;
+        let chunks = chunks_of(&ada).await;
+        assert_eq!(chunks.concat(), alone[0]);
+        if chunks.iter().all(|chunk| chunk.len() < 40_000) {
+            return;
+        }
+    }
+    panic!("the list was sent at once");
 }

@@ -6,8 +6,8 @@ use http_body_util::Full;
 use prost::Message;
 use tonic::Status;
 
-use crate::api::Caller;
 use crate::api::memory_budget::MemoryReservation;
+use crate::api::{Caller, Token};
 use crate::grpc::Services;
 use crate::http::answer::AnswerMessages;
 
@@ -32,7 +32,7 @@ impl Calls {
 
     /// Uses this token from now on.
     pub(super) fn set_token(&mut self, token: &str) {
-        self.caller.token = Some(token.as_bytes().into());
+        self.caller.token = Some(Token::new(token.as_bytes()).into());
     }
 
     /// Identifies the user once for all further calls, during which the token may expire.

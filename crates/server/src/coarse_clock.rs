@@ -1,0 +1,18 @@
+//! A monotonic clock with a resolution of a few milliseconds.
+//!
+//! Reading it takes a fifth of the time of [`Instant::now`](std::time::Instant::now). Each request of a user needs the time
+//! four times, for its token and for limits on rates, and none of them needs more precision.
+
+use std::time::Duration;
+
+use rustix::time::{ClockId, clock_gettime};
+
+#[cfg(target_os = "linux")]
+const CLOCK: ClockId = ClockId::MonotonicCoarse;
+#[cfg(not(target_os = "linux"))]
+const CLOCK: ClockId = ClockId::Monotonic;
+
+/// The time since an arbitrary start.
+pub fn now() -> Duration {
+    clock_gettime(CLOCK).try_into().expect("a monotonic time is not negative")
+}
