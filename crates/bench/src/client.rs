@@ -8,7 +8,6 @@
 //! ```
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
@@ -22,20 +21,17 @@ const WINDOW_BYTES: u32 = 1 << 20;
 #[derive(Clone)]
 pub(crate) struct Connection {
     connection: raw_grpc::Connection,
-    /// The token of the user, if it has one.
-    headers: Arc<[(String, Bytes)]>,
 }
 
 impl Connection {
     pub(crate) async fn open(address: SocketAddr) -> Result<Connection> {
         let connection = raw_grpc::Connection::open(address, WINDOW_BYTES).await?;
-        Ok(Connection { connection, headers: Arc::default() })
+        Ok(Connection { connection })
     }
 
     /// The same connection, with the token of a user in each request.
-    pub(crate) fn with_token(self, token: &str) -> Connection {
-        let headers = [("token".to_owned(), Bytes::copy_from_slice(token.as_bytes()))];
-        Connection { headers: Arc::new(headers), ..self }
+    pub(crate) fn with_token(self, token: &str) -> Result<Connection> {
+        Ok(Connection { connection: self.connection.with_token(token)? })
     }
 
     /// A call with one request and one response.
@@ -58,7 +54,7 @@ impl Connection {
         first: &impl Message,
         is_last: bool,
     ) -> Result<Responses> {
-        let mut stream = self.connection.begin(method, &self.headers).await?;
+        let mut stream = self.connection.begin(method, &[]).await?;
         stream.send_frame(encode(first), is_last);
         stream.answered().await;
         check(&stream.reply)?;
@@ -122,6 +118,7 @@ pub(crate) mod method {
     pub(crate) const STATUS: &str = "/etcdserverpb.Maintenance/Status";
     pub(crate) const MOVE_LEADER: &str = "/etcdserverpb.Maintenance/MoveLeader";
     pub(crate) const AUTH_ENABLE: &str = "/etcdserverpb.Auth/AuthEnable";
+    pub(crate) const AUTH_DISABLE: &str = "/etcdserverpb.Auth/AuthDisable";
     pub(crate) const AUTHENTICATE: &str = "/etcdserverpb.Auth/Authenticate";
     pub(crate) const USER_ADD: &str = "/etcdserverpb.Auth/UserAdd";
     pub(crate) const USER_GRANT_ROLE: &str = "/etcdserverpb.Auth/UserGrantRole";

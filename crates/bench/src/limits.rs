@@ -54,6 +54,9 @@ pub(crate) struct Options {
     /// Only these groups, separated by commas
     #[arg(long, value_delimiter = ',')]
     only: Vec<Group>,
+    /// Only these attacks of the group `hostile`, separated by commas
+    #[arg(long, value_delimiter = ',')]
+    attacks: Vec<hostile::Hostile>,
     /// Keys in the store
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(10_000..))]
     keys: u64,

@@ -1,8 +1,8 @@
 //! What authentication and encryption cost.
 //!
 //! ```text
-//! four servers with one binary:   plain │ with users │ with encrypted files │ plain, and requests have a token
-//! alternately:                    puts, gets …
+//! authentication   one server:  on off │ off on │ on off │ …     the median of the ratios of the pairs
+//! encryption       the same with two servers
 //! ```
 //!
 //! The user has ten roles with a hundred permissions each, and the last one of the last role covers the keys of the benchmark.
@@ -31,12 +31,12 @@ const ROLES: usize = 10;
 const PERMISSIONS_OF_EACH: usize = 100;
 const CLIENTS: usize = 512;
 const CONNECTIONS: usize = 16;
-const TOKEN_CHARS: usize = 43;
 const KEYS: u64 = 10_000;
 /// A request may take this much longer with authentication: 97 % of the throughput.
 const AUTHENTICATED_MAX: f64 = 1.031;
-/// The servers alternate so often, because the speed of a shared machine changes by far more than the limit.
+/// The two sides alternate so often, because the speed of a shared machine changes by far more than the limit.
 const RUNS_PER_SECOND: u32 = 8;
+const RUN: Duration = Duration::from_millis(1000 / RUNS_PER_SECOND as u64);
 /// Logins per second.
 const LOGINS_MIN: f64 = 1000.0;
 /// Clients that try wrong passwords, and the maximum ratio of the p99 of another one to that without them.
@@ -59,9 +59,26 @@ pub(crate) struct Options {
     /// Number of repetitions, whose median is reported
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
+    /// The groups to measure, separated by commas; all by default
+    #[arg(long, value_delimiter = ',')]
+    only: Vec<Group>,
     /// Exit with 0 even if a limit is exceeded
     #[arg(long)]
     report_only: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum Group {
+    Authentication,
+    Encryption,
+    Logins,
+    Lists,
+}
+
+impl Options {
+    fn includes(&self, group: Group) -> bool {
+        self.only.is_empty() || self.only.contains(&group)
+    }
 }
 
 /// A server, and the connections of the clients.
@@ -69,6 +86,7 @@ struct Subject {
     server: Server,
     _folder: TempDir,
     connections: Vec<Connection>,
+    is_authenticated: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -88,50 +106,69 @@ enum Others {
 
 pub(crate) async fn run(options: &Options, out: &mut dyn Write) -> Result<()> {
     writeln!(out, "load average before: {}\n", load_average())?;
-    let key = tempfile::NamedTempFile::new()?;
-    std::fs::write(key.path(), "5a".repeat(32))?;
-    let encryption = format!("--encryption-key-file={}", key.path().display());
-    let plain = Subject::start(&options.server, None).await.context("the plain server")?;
-    let with_users =
-        Subject::start(&options.server, None).await.context("the server with users")?;
-    let with_users = with_users.authenticated().await.context("create users")?;
-    let encrypted = Subject::start(&options.server, Some(&encryption)).await;
-    let encrypted = encrypted.context("the encrypted server")?;
-    // A server without users ignores tokens. This shows what the header alone costs the client and HTTP/2.
-    let with_header =
-        Subject::start(&options.server, None).await?.with_token(&"x".repeat(TOKEN_CHARS));
+    let mut with_users = Subject::start(&options.server, None).await?;
+    with_users.add_users().await.context("create users")?;
     let mut report = Report::new(out)?;
-    for request in [Request::Put, Request::Get] {
-        let mut samples = [(); 4].map(|()| Vec::new());
-        for _ in 0..u64::from(options.rounds) * options.seconds * u64::from(RUNS_PER_SECOND) {
-            for (subject, samples) in
-                [&plain, &with_users, &encrypted, &with_header].into_iter().zip(&mut samples)
-            {
-                let lasting = Duration::from_secs(1) / RUNS_PER_SECOND;
-                samples.push(subject.time_per_request(request, lasting).await?);
-            }
-        }
-        let factor = |of: usize| {
-            median(samples[of].iter().zip(&samples[0]).map(|(time, plain)| time / plain))
-        };
-        let [factor, encrypted_factor, header_factor] = [1, 2, 3].map(factor);
-        let [plain, with_users, encrypted, _] = samples.map(median);
-        let name = format!("{request:?}").to_lowercase();
-        report.add(&Row::plain(&format!("{name}s"), format!("{:.0}/s", 1.0 / plain)))?;
-        let times = |of: f64| format!("{:.0}/s", 1.0 / of);
-        let what = format!("time of a {name} with authentication");
-        report.add(&Row::at_most(&what, factor, AUTHENTICATED_MAX, "×", &times(with_users)))?;
-        let what = format!("time of a {name} with a token that the server ignores");
-        report.add(&Row::plain(&what, format!("{header_factor:.2}×")))?;
-        let what = format!("time of a {name} with encryption");
-        let measured = format!("{encrypted_factor:.2}× ({})", times(encrypted));
-        report.add(&Row::plain(&what, measured))?;
+    if options.includes(Group::Authentication) {
+        with_users.measure_authentication(options, &mut report).await.context("authentication")?;
     }
-    with_users.measure_logins(options, &mut report).await.context("logins")?;
+    if options.includes(Group::Encryption) {
+        measure_encryption(options, &mut report).await.context("encryption")?;
+    }
+    with_users.set_authentication(true).await?;
+    if options.includes(Group::Logins) {
+        with_users.measure_logins(options, &mut report).await.context("logins")?;
+    }
+    if options.includes(Group::Lists) {
+        with_users.measure_lists(options, &mut report).await.context("lists")?;
+    }
     let missed = report.missed();
     writeln!(out, "\nload average after: {}", load_average())?;
     ensure!(missed == 0 || options.report_only, "limits missed: {missed}");
     Ok(())
+}
+
+async fn measure_encryption(options: &Options, report: &mut Report<'_>) -> Result<()> {
+    let key = tempfile::NamedTempFile::new()?;
+    std::fs::write(key.path(), "5a".repeat(32))?;
+    let flag = format!("--encryption-key-file={}", key.path().display());
+    let plain = Subject::start(&options.server, None).await?;
+    let encrypted = Subject::start(&options.server, Some(&flag)).await?;
+    for request in [Request::Put, Request::Get] {
+        let run = async |is_on| {
+            if is_on { &encrypted } else { &plain }.time_per_request(request, RUN).await
+        };
+        let Cost { factor, detail } = Cost::measure(options, run).await?;
+        let what = format!("time of a {request:?} with encryption");
+        report.add(&Row::plain(&what, format!("{factor:.2}× ({detail})")))?;
+    }
+    Ok(())
+}
+
+/// The time of a request with a feature, divided by that without it.
+struct Cost {
+    factor: f64,
+    detail: String,
+}
+
+impl Cost {
+    /// `run` returns the time of a request with the feature on or off. Each of them goes first in half of the pairs.
+    async fn measure(
+        options: &Options,
+        mut run: impl AsyncFnMut(bool) -> Result<f64>,
+    ) -> Result<Cost> {
+        let runs = u64::from(options.rounds) * options.seconds * u64::from(RUNS_PER_SECOND);
+        let (mut ratios, mut times_off) = (Vec::new(), Vec::new());
+        for is_on_first in (0..runs).map(|run| run % 2 == 0) {
+            let (first, second) = (run(is_on_first).await?, run(!is_on_first).await?);
+            let (on, off) = if is_on_first { (first, second) } else { (second, first) };
+            ratios.push(on / off);
+            times_off.push(off);
+        }
+        let factor = median(ratios);
+        let detail = format!("{:.1} % of {:.0}/s", 100.0 / factor, 1.0 / median(times_off));
+        Ok(Cost { factor, detail })
+    }
 }
 
 impl Subject {
@@ -143,11 +180,11 @@ impl Subject {
         };
         let server = Server::start(&program, folder.path())?;
         let connections = connect(server.address).await?;
-        Ok(Subject { server, _folder: folder, connections })
+        Ok(Subject { server, _folder: folder, connections, is_authenticated: false })
     }
 
-    /// Creates users, roles and permissions, enables authentication, and logs in.
-    async fn authenticated(self) -> Result<Subject> {
+    /// Creates users, roles and permissions.
+    async fn add_users(&self) -> Result<()> {
         let connection = &self.connections[0];
         for user in ["root", USER] {
             let (name, password) = (user.to_owned(), USER.to_owned());
@@ -167,17 +204,46 @@ impl Subject {
             }
             grant_role(connection, USER, &name).await?;
         }
-        let enable = pb::AuthEnableRequest {};
-        call::<pb::AuthEnableResponse>(connection, method::AUTH_ENABLE, &enable).await?;
-        let login = pb::AuthenticateRequest { name: USER.to_owned(), password: USER.to_owned() };
-        let login: pb::AuthenticateResponse = connection.call(method::AUTHENTICATE, &login).await?;
-        Ok(self.with_token(&login.token))
+        Ok(())
     }
 
-    fn with_token(self, token: &str) -> Subject {
-        let connections =
-            self.connections.into_iter().map(|connection| connection.with_token(token));
-        Subject { connections: connections.collect(), ..self }
+    /// Enables authentication and logs in, or disables it. Without it, requests have no token.
+    async fn set_authentication(&mut self, is_on: bool) -> Result<()> {
+        let connection = Connection::open(self.server.address).await?;
+        let enable = pb::AuthEnableRequest {};
+        if !std::mem::replace(&mut self.is_authenticated, is_on) {
+            call::<pb::AuthEnableResponse>(&connection, method::AUTH_ENABLE, &enable).await?;
+        }
+        let connections = connect(self.server.address).await?;
+        if is_on {
+            let token = log_in(&connection, USER).await?;
+            let with_token = connections.into_iter().map(|one| one.with_token(&token));
+            self.connections = with_token.collect::<Result<_>>()?;
+        } else {
+            let root = connection.clone().with_token(&log_in(&connection, "root").await?)?;
+            let disable = pb::AuthDisableRequest {};
+            call::<pb::AuthDisableResponse>(&root, method::AUTH_DISABLE, &disable).await?;
+            self.connections = connections;
+        }
+        Ok(())
+    }
+
+    /// Uses one process for both sides: two equal servers can differ by more than the limit.
+    async fn measure_authentication(
+        &mut self,
+        options: &Options,
+        report: &mut Report<'_>,
+    ) -> Result<()> {
+        for request in [Request::Put, Request::Get] {
+            let run = async |is_on| {
+                self.set_authentication(is_on).await?;
+                self.time_per_request(request, RUN).await
+            };
+            let Cost { factor, detail } = Cost::measure(options, run).await?;
+            let what = format!("time of a {request:?} with authentication");
+            report.add(&Row::at_most(&what, factor, AUTHENTICATED_MAX, "×", &detail))?;
+        }
+        Ok(())
     }
 
     async fn measure_logins(&self, options: &Options, report: &mut Report<'_>) -> Result<()> {
@@ -185,35 +251,42 @@ impl Subject {
         let rate = 1.0 / self.time_per_request(Request::Login, lasting).await?;
         let row = Row::plain("logins", format!("{rate:.0}/s"));
         report.add(&row.at_least(rate, LOGINS_MIN, &format!("≥ {LOGINS_MIN}/s")))?;
-        for (others, name) in [
-            (Others::Guessing, format!("{GUESSING} clients with wrong passwords")),
-            (
-                Others::Listing,
-                format!("{LISTING} clients of another user that list {LIST_KEYS} keys"),
-            ),
-        ] {
-            let mut ratios = Vec::new();
-            for _ in 0..options.rounds {
-                let alone_us = self.p99_us_beside(Others::None, lasting).await?;
-                ratios.push(self.p99_us_beside(others, lasting).await? / alone_us);
-            }
-            let what = format!("p99 of puts beside {name}");
-            report.add(&Row::at_most(
-                &what,
-                median(ratios),
-                P99_RATIO_MAX,
-                "×",
-                "one client puts",
-            ))?;
-        }
-        Ok(())
+        let name = format!("{GUESSING} clients with wrong passwords");
+        self.measure_beside(Others::Guessing, &name, options, report).await
     }
 
-    /// The p99 of the puts of one client.
+    async fn measure_lists(&self, options: &Options, report: &mut Report<'_>) -> Result<()> {
+        let data = Data::new(KEYS, 32, Values::like_objects(256));
+        for key in 0..LIST_KEYS.unsigned_abs() {
+            send(&self.connections[0], Request::Put, &data, key).await?;
+        }
+        let name = format!("{LISTING} clients of another user that list {LIST_KEYS} keys");
+        self.measure_beside(Others::Listing, &name, options, report).await
+    }
+
+    async fn measure_beside(
+        &self,
+        others: Others,
+        name: &str,
+        options: &Options,
+        report: &mut Report<'_>,
+    ) -> Result<()> {
+        let lasting = Duration::from_secs(options.seconds);
+        let (mut alone_us, mut ratios) = (Vec::new(), Vec::new());
+        for _ in 0..options.rounds {
+            let before_us = self.p99_us_beside(Others::None, lasting).await?;
+            ratios.push(self.p99_us_beside(others, lasting).await? / before_us);
+            alone_us.push(before_us);
+        }
+        let what = format!("p99 of puts beside {name}");
+        let detail = format!("{:.0} µs alone", median(alone_us));
+        report.add(&Row::at_most(&what, median(ratios), P99_RATIO_MAX, "×", &detail))
+    }
+
+    /// The p99 of the puts of one client, from the start of the others on.
     async fn p99_us_beside(&self, others: Others, lasting: Duration) -> Result<f64> {
         let data = Data::new(KEYS, 32, Values::like_objects(256));
-        let settle = if let Others::None = others { Duration::ZERO } else { lasting };
-        let (address, end) = (self.server.address, Instant::now() + settle + lasting);
+        let (address, end) = (self.server.address, Instant::now() + lasting);
         let range = pb::RangeRequest { limit: LIST_KEYS, ..all_keys(&data) };
         // On a thread of their own, so that the other client does not wait for them.
         let others = std::thread::spawn(move || {
@@ -227,8 +300,6 @@ impl Subject {
                 Others::Listing => runtime.block_on(list(address, range, end)),
             }
         });
-        // The limits allow a burst at the start of a flood.
-        tokio::time::sleep(settle).await;
         let (mut latencies, mut turn) = (Latencies::new(), 0);
         while Instant::now() < end {
             let begin = Instant::now();
@@ -311,11 +382,10 @@ async fn guess(address: SocketAddr, clients: usize, end: Instant) -> Result<()> 
 /// Lists again and again as the user root.
 async fn list(address: SocketAddr, range: pb::RangeRequest, end: Instant) -> Result<()> {
     let connections = connect(address).await?;
-    let login = pb::AuthenticateRequest { name: "root".to_owned(), password: USER.to_owned() };
-    let login: pb::AuthenticateResponse = connections[0].call(method::AUTHENTICATE, &login).await?;
+    let token = log_in(&connections[0], "root").await?;
     let mut listing = JoinSet::new();
     for connection in connections.iter().cycle().take(LISTING) {
-        let (connection, range) = (connection.clone().with_token(&login.token), range.clone());
+        let (connection, range) = (connection.clone().with_token(&token)?, range.clone());
         listing.spawn(async move {
             while Instant::now() < end {
                 connection.begin(method::RANGE, &range, true).await?.drain(&mut 0).await?;
@@ -324,6 +394,13 @@ async fn list(address: SocketAddr, range: pb::RangeRequest, end: Instant) -> Res
         });
     }
     listing.join_all().await.into_iter().collect()
+}
+
+/// Returns a token.
+async fn log_in(connection: &Connection, name: &str) -> Result<String> {
+    let login = pb::AuthenticateRequest { name: name.to_owned(), password: USER.to_owned() };
+    let login: pb::AuthenticateResponse = connection.call(method::AUTHENTICATE, &login).await?;
+    Ok(login.token)
 }
 
 async fn connect(address: SocketAddr) -> Result<Vec<Connection>> {

@@ -90,6 +90,7 @@ pub struct Connection {
     requests: SendRequest<Bytes>,
     address: SocketAddr,
     authority: Authority,
+    token: Option<HeaderValue>,
 }
 
 impl Connection {
@@ -109,7 +110,17 @@ impl Connection {
             .handshake(socket)
             .await?;
         tokio::spawn(driver);
-        Ok(Connection { requests, address, authority: Authority::try_from(address.to_string())? })
+        let authority = Authority::try_from(address.to_string())?;
+        Ok(Connection { requests, address, authority, token: None })
+    }
+
+    /// The same connection, with the token of a user in each call.
+    ///
+    /// # Errors
+    ///
+    /// If it cannot be the value of a header.
+    pub fn with_token(self, token: &str) -> Result<Connection> {
+        Ok(Connection { token: Some(token.parse()?), ..self })
     }
 
     /// Where it leads.
@@ -144,6 +155,9 @@ impl Connection {
         let map = request.headers_mut();
         map.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
         map.insert(header::TE, HeaderValue::from_static("trailers"));
+        if let Some(token) = &self.token {
+            map.insert(const { HeaderName::from_static("token") }, token.clone());
+        }
         for (name, value) in headers.iter().filter(|(name, _)| name != ":method") {
             map.insert(HeaderName::try_from(name)?, HeaderValue::from_bytes(value)?);
         }

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use child::ports::free_ports;
+use clap::ValueEnum as _;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
@@ -82,31 +83,20 @@ fn client_hello() -> Result<Vec<u8>> {
     Ok(message)
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Hostile {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum Hostile {
     /// Shows the noise of the measurement.
     Nobody,
     IdleConnections,
     HalfOpenConnections,
-    /// While the server computes its answers to them.
+    /// Handshakes of TLS, while the server computes its answers to them.
     NewHandshakes,
-    /// After that.
+    /// Handshakes of TLS that the server has answered, and the client does not continue.
     HalfHandshakes,
     HalfSentRequests,
     CancelledRequests,
     LongHeaders,
 }
-
-const ALL: [Hostile; 8] = [
-    Hostile::Nobody,
-    Hostile::IdleConnections,
-    Hostile::HalfOpenConnections,
-    Hostile::NewHandshakes,
-    Hostile::HalfHandshakes,
-    Hostile::HalfSentRequests,
-    Hostile::CancelledRequests,
-    Hostile::LongHeaders,
-];
 
 pub(super) async fn measure(
     loaded: &Loaded,
@@ -119,7 +109,8 @@ pub(super) async fn measure(
     let pace = options.pace();
     // A first run to fill caches, which is not counted.
     alone_us(loaded, pace).await?;
-    for kind in ALL {
+    let is_chosen = |kind: &Hostile| options.attacks.is_empty() || options.attacks.contains(kind);
+    for kind in Hostile::value_variants().iter().copied().filter(is_chosen) {
         let (mut ratios, mut held_mib) = (Vec::new(), 0f64);
         let mut before_us = alone_us(loaded, pace).await?;
         for _ in 0..options.rounds {
