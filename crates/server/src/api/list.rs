@@ -88,11 +88,17 @@ impl Api {
             });
         }
         let cursor = RangeCursor::open(self.store.reader(request), request.request().clone())?;
-        Ok(self.list_from(cursor, self.list_pace(caller, request.principal())))
+        Ok(self.list_from(caller, cursor, request))
     }
 
-    pub(super) fn list_from(&self, cursor: RangeCursor, pace: Option<ListPace>) -> List {
-        let source = Source::Cursor(Some(Box::new(cursor)));
+    pub(super) fn list_from(
+        &self,
+        caller: &Caller,
+        cursor: RangeCursor,
+        request: &Authorized<Range>,
+    ) -> List {
+        let (source, pace) =
+            (Source::Cursor(Some(Box::new(cursor))), self.list_pace(caller, request.principal()));
         List { header: self.header(), source, threads: self.readers.clone(), pace }
     }
 }
@@ -113,7 +119,6 @@ impl List {
             Source::Sorted { kvs, totals, .. } => return Ok(next_sorted(kvs, totals, bytes_max)),
         };
         let Some(mut cursor) = place.take() else { return Err(EtcdError::StorageFailed) };
-        let bytes_max = self.pace.as_ref().map_or(bytes_max, |pace| pace.step_bytes(bytes_max));
         let (cursor, chunk) = if cursor.has_short_steps() {
             let chunk = cursor.next(bytes_max);
             (cursor, chunk)
@@ -125,7 +130,7 @@ impl List {
             self.threads.run(step).await?
         };
         let chunk = chunk?;
-        if let Some(pace) = &mut self.pace {
+        if let Some(pace) = &self.pace {
             pace.pause_after(ListCost::of_kvs(&chunk.kvs)).await?;
         }
         *place = Some(cursor);

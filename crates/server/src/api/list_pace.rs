@@ -2,9 +2,6 @@
 //!
 //! A list costs as much processor time as thousands of gets, so the limits on request rates do not protect against it. A user who is alone
 //! lists at full speed, and so does everybody without authentication.
-//!
-//! The rate alone does not protect the latency of others: a request that arrives during a list waits for all of it. So a paced list
-//! is read and sent in small steps, with the pauses between them.
 
 use std::convert::Infallible;
 use std::hash::{BuildHasher as _, RandomState};
@@ -18,14 +15,14 @@ use quick_cache::sync::Cache;
 use state::command::{Principal, Txn, TxnOperation};
 use state::mvcc::range::needs_whole_range;
 use state::outcome::{RangeOutcome, TxnOutcome, TxnResponse};
+use tokio::time::Instant;
 
 use super::limits::{
-    LIST_BURST, LIST_KEY_BYTES, LIST_PAUSE_MAX, LISTING_USERS_MAX, PACED_STEP_BYTES,
-    UNPACED_LIST_BYTES, UNPACED_SCAN_KEYS, USER_ACTIVE_MS, WHOLE_LIST_BYTES,
+    LIST_BURST, LIST_KEY_BYTES, LIST_PAUSE_MAX, LISTING_USERS_MAX, UNPACED_LIST_BYTES,
+    UNPACED_SCAN_KEYS, USER_ACTIVE_MS,
 };
-use super::memory_budget::{MemoryBudget, StreamReservation};
+use super::memory_budget::MemoryBudget;
 use super::{Api, Caller, EtcdError};
-use crate::coarse_clock;
 use crate::pace::Pace;
 
 /// The paces of all users.
@@ -34,7 +31,7 @@ pub(super) struct ListPaces {
     /// The last two different users, the later one first, as [`Activity`]. Races between threads change a pause at most.
     last_users: [AtomicU64; 2],
     hasher: foldhash::fast::FixedState,
-    clock: fn() -> Duration,
+    started: Instant,
 }
 
 /// The last request of a user.
@@ -42,7 +39,7 @@ pub(super) struct ListPaces {
 struct Activity {
     /// A hash of the name; 0 before the first request.
     user: u32,
-    /// It wraps around after 49 days.
+    /// Since the start. It wraps around after 49 days.
     time_ms: u32,
 }
 
@@ -53,14 +50,6 @@ pub(super) struct ListPace {
     bytes_per_second: NonZeroU64,
     /// Counts what a list holds during a pause; `None` if the engine keeps all values in memory anyway.
     memory: Option<MemoryBudget>,
-    /// Bytes of earlier steps that are still in memory; `None` if each step is sent at once.
-    collected_bytes: Option<u64>,
-}
-
-/// The pace at which a list is sent that was read completely.
-pub struct SendPace {
-    pace: ListPace,
-    _memory: Option<StreamReservation>,
 }
 
 /// What was read for an answer.
@@ -81,31 +70,7 @@ impl Api {
             paces: Arc::clone(&self.list_paces),
             user: user.name.clone(),
             memory: (!self.store.keeps_values_resident()).then(|| caller.connection.memory.clone()),
-            collected_bytes: None,
         })
-    }
-
-    /// The pace for sending the answer of [`Api::range`]; `None` if it may be sent at once.
-    ///
-    /// # Errors
-    /// There is no memory to keep the answer during the pauses.
-    pub fn send_pace(
-        &self,
-        caller: &Caller,
-        list: &RangeOutcome,
-    ) -> Result<Option<SendPace>, EtcdError> {
-        if list.kvs.len() <= 1 {
-            return Ok(None);
-        }
-        let pace = self.identify_now(caller).ok().and_then(|user| self.list_pace(caller, &user));
-        let pace = pace.filter(ListPace::is_another_user_active).map(ListPace::for_whole_answer);
-        let Some(pace) = pace else { return Ok(None) };
-        let bytes = ListCost::of_kvs(&list.kvs).bytes;
-        if bytes <= UNPACED_LIST_BYTES {
-            return Ok(None);
-        }
-        let memory = pace.hold(bytes.min(WHOLE_LIST_BYTES as u64))?;
-        Ok(Some(SendPace { pace, _memory: memory }))
     }
 
     /// Pauses after an answer that was read at once. A list that is read in steps pauses between them.
@@ -116,7 +81,7 @@ impl Api {
         cost: ListCost,
     ) -> Result<(), EtcdError> {
         match cost.is_paced().then(|| self.list_pace(caller, principal)).flatten() {
-            Some(mut pace) => Box::pin(async move { pace.pause_after(cost).await }).await,
+            Some(pace) => Box::pin(async move { pace.pause_after(cost).await }).await,
             None => Ok(()),
         }
     }
@@ -128,7 +93,7 @@ impl Default for ListPaces {
             by_user: Cache::new(LISTING_USERS_MAX),
             last_users: Default::default(),
             hasher: foldhash::fast::FixedState::with_seed(RandomState::new().hash_one(())),
-            clock: coarse_clock::now,
+            started: Instant::now(),
         }
     }
 }
@@ -159,7 +124,7 @@ impl ListPaces {
     #[expect(clippy::cast_possible_truncation, reason = "a hash, and a time that wraps around")]
     fn activity_now(&self, name: &str) -> Activity {
         let user = self.hasher.hash_one(name) as u32 | 1;
-        Activity { user, time_ms: (self.clock)().as_millis() as u32 }
+        Activity { user, time_ms: self.started.elapsed().as_millis() as u32 }
     }
 }
 
@@ -174,63 +139,28 @@ impl Activity {
     }
 }
 
-impl SendPace {
-    /// Bytes of one step.
-    pub const STEP_BYTES: usize = PACED_STEP_BYTES;
-
-    /// Pauses before so many bytes are sent, if the user has exceeded its rate.
-    pub async fn pause_before(&self, bytes: usize) {
-        if let Some(pause) = self.pace.charge(ListCost { bytes: bytes as u64, keys: 0 }) {
-            tokio::time::sleep(pause).await;
-        }
-    }
-}
-
 impl ListPace {
-    /// For a list that is read completely before it is sent. Reading and sending count half each.
-    pub(super) fn for_whole_answer(self) -> ListPace {
-        let bytes_per_second = self.bytes_per_second.saturating_add(self.bytes_per_second.get());
-        ListPace { bytes_per_second, collected_bytes: Some(0), ..self }
-    }
-
-    /// The size of the next step, which is `bytes_max` if the user is alone.
-    pub(super) fn step_bytes(&self, bytes_max: usize) -> usize {
-        if self.is_another_user_active() { bytes_max.min(PACED_STEP_BYTES) } else { bytes_max }
-    }
-
-    fn is_another_user_active(&self) -> bool {
-        self.paces.is_another_user_active(&self.user)
-    }
-
-    fn hold(&self, bytes: u64) -> Result<Option<StreamReservation>, EtcdError> {
-        self.memory.as_ref().map(|memory| memory.hold_stream(bytes)).transpose()
-    }
-
     /// Pauses if the user has read too much while another one was active.
     ///
     /// # Errors
     /// There is no memory to keep the answer during the pause.
-    pub(super) async fn pause_after(&mut self, cost: ListCost) -> Result<(), EtcdError> {
-        let kept_bytes = self.collected_bytes.unwrap_or(0) + cost.bytes;
-        // Larger lists have a reservation of their own.
-        self.collected_bytes =
-            self.collected_bytes.map(|_| kept_bytes.min(WHOLE_LIST_BYTES as u64));
-        if let Some(pause) = self.charge(cost) {
-            let _held = self.hold(kept_bytes)?;
-            tokio::time::sleep(pause).await;
-        }
-        Ok(())
-    }
-
-    /// Counts a step against the rate of the user, and returns the pause that is due.
-    fn charge(&self, cost: ListCost) -> Option<Duration> {
-        if cost.charged_bytes() <= UNPACED_LIST_BYTES || !self.is_another_user_active() {
-            return None;
+    pub(super) async fn pause_after(&self, cost: ListCost) -> Result<(), EtcdError> {
+        if cost.charged_bytes() <= UNPACED_LIST_BYTES
+            || !self.paces.is_another_user_active(&self.user)
+        {
+            return Ok(());
         }
         let new = || Ok::<_, Infallible>(Pace::new(LIST_BURST, LIST_PAUSE_MAX));
         let Ok(pace) = self.paces.by_user.get_or_insert_with(&self.user, new);
-        let time_us = cost.charged_bytes().saturating_mul(1_000_000) / self.bytes_per_second;
-        Some(pace.add(Duration::from_micros(time_us))).filter(|pause| !pause.is_zero())
+        let pause = pace.add(Duration::from_micros(
+            cost.charged_bytes().saturating_mul(1_000_000) / self.bytes_per_second,
+        ));
+        if !pause.is_zero() {
+            let _held =
+                self.memory.as_ref().map(|memory| memory.hold_stream(cost.bytes)).transpose()?;
+            tokio::time::sleep(pause).await;
+        }
+        Ok(())
     }
 }
 
@@ -279,29 +209,20 @@ pub(super) fn has_scan(txn: &Txn) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use tokio::time::Instant;
-
     use super::*;
     use crate::api::memory_budget::MemoryLimits;
-
-    /// Paces with the paused clock of the runtime.
-    fn paces() -> Arc<ListPaces> {
-        thread_local!(static STARTED: Instant = Instant::now());
-        Arc::new(ListPaces { clock: || STARTED.with(Instant::elapsed), ..ListPaces::default() })
-    }
 
     /// Sends a request as this user, and returns the pace of its list: 100,000 bytes per second.
     fn begin(paces: &Arc<ListPaces>, name: &str) -> ListPace {
         let user = state::command::User { name: name.to_owned(), auth_revision: 1 };
         paces.note_request(&Principal::Client(Some(user)));
         let bytes_per_second = NonZeroU64::new(100_000).expect("not zero");
-        let (paces, user) = (Arc::clone(paces), name.to_owned());
-        ListPace { paces, user, bytes_per_second, memory: None, collected_bytes: None }
+        ListPace { paces: Arc::clone(paces), user: name.to_owned(), bytes_per_second, memory: None }
     }
 
     const LIST: ListCost = ListCost { bytes: 350_000, keys: 1 };
 
-    async fn pause_s(pace: &mut ListPace) -> u64 {
+    async fn pause_s(pace: &ListPace) -> u64 {
         let begun = Instant::now();
         pace.pause_after(LIST).await.expect("it needs no memory");
         begun.elapsed().as_secs()
@@ -309,57 +230,32 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_list_pauses_only_while_another_user_is_active() {
-        let paces = paces();
-        let mut list = begin(&paces, "ada");
-        assert_eq!(pause_s(&mut list).await, 0);
+        let paces = Arc::default();
+        let list = begin(&paces, "ada");
+        assert_eq!(pause_s(&list).await, 0);
         begin(&paces, "bob");
-        assert_eq!(pause_s(&mut list).await, 3);
-        assert_eq!(pause_s(&mut list).await, 0, "bob is gone");
-        assert_eq!(pause_s(&mut begin(&paces, "ada")).await, 0, "his request was long ago");
+        assert_eq!(pause_s(&list).await, 3);
+        assert_eq!(pause_s(&list).await, 0, "bob is gone");
+        assert_eq!(pause_s(&begin(&paces, "ada")).await, 0, "his request was long ago");
         begin(&paces, "bob");
-        assert_eq!(pause_s(&mut begin(&paces, "ada")).await, 3);
+        assert_eq!(pause_s(&begin(&paces, "ada")).await, 3);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_paused_list_counts_as_memory() {
         let (paces, memory) = (
-            paces(),
+            Arc::default(),
             MemoryBudget::new(MemoryLimits {
                 in_flight_bytes: 0,
                 connection_bytes: 0,
                 unread_bytes: 400_000,
             }),
         );
-        let list = || ListPace { memory: Some(memory.clone()), ..begin(&paces, "ada") };
-        let (mut one, mut other, mut whole) = (list(), list(), list().for_whole_answer());
+        let list = ListPace { memory: Some(memory.clone()), ..begin(&paces, "ada") };
         begin(&paces, "bob");
-        let paused = tokio::join!(biased; one.pause_after(LIST), other.pause_after(LIST));
+        let paused = tokio::join!(biased; list.pause_after(LIST), list.pause_after(LIST));
         assert_eq!(paused, (Ok(()), Err(EtcdError::TooManyRequests)));
         assert_eq!(memory.unread_bytes(), 0);
-        for steps in 1..=3 {
-            begin(&paces, "bob");
-            let step = whole.pause_after(ListCost { bytes: 50_000, keys: 1 });
-            let (_, held_bytes) = tokio::join!(biased; step, async { memory.unread_bytes() });
-            assert_eq!(held_bytes, steps * 50_000, "earlier steps count as well");
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn beside_another_user_a_list_is_read_and_sent_in_small_steps() {
-        let paces = paces();
-        let mut pace = begin(&paces, "ada").for_whole_answer();
-        assert_eq!(pace.step_bytes(1 << 20), 1 << 20);
-        begin(&paces, "bob");
-        assert_eq!(pace.step_bytes(1 << 20), PACED_STEP_BYTES);
-        let begun = Instant::now();
-        pace.pause_after(ListCost { bytes: 30_000, keys: 0 }).await.expect("no memory is needed");
-        SendPace { pace, _memory: None }.pause_before(30_000).await;
-        let at_the_rate = Duration::from_millis(300);
-        assert_eq!(
-            begun.elapsed() + LIST_BURST,
-            at_the_rate,
-            "reading and sending count half each"
-        );
     }
 
     #[test]

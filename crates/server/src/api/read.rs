@@ -24,7 +24,7 @@ use state::view::{ReadBudget, Reader};
 
 use super::authorize::Authorized;
 use super::limits::{INLINE_READ_KEYS, READ_STEP_BYTES};
-use super::list_pace::{ListCost, ListPace};
+use super::list_pace::ListCost;
 use super::{Api, Caller, EtcdError};
 use crate::telemetry::slow;
 use crate::telemetry::stages::RequestTimes;
@@ -80,8 +80,8 @@ impl Api {
             self.pause_after(caller, request.principal(), ListCost::of_kvs(&outcome.kvs)).await?;
             return Ok(outcome);
         }
-        let pace = self.list_pace(caller, request.principal()).map(ListPace::for_whole_answer);
-        let (mut list, mut kvs, mut bytes) = (self.list_from(cursor, pace), Vec::new(), 0);
+        let (mut list, mut kvs, mut bytes) =
+            (self.list_from(caller, cursor, request), Vec::new(), 0);
         let mut _memory = None;
         loop {
             let mut chunk = list.next(READ_STEP_BYTES).await?;

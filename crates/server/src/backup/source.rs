@@ -15,7 +15,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result, bail};
 use storage::archive::BackupName;
 use storage::encryption::MasterKeys;
-use storage::etcd;
+use storage::etcd::{self, LogError};
 use storage::restore::{Backup, Digest, Progress};
 
 use super::archived::Archive;
@@ -130,10 +130,16 @@ fn open_data_dir(
     let backup = Backup::open_with(&database, Digest::Ignored, None, report)?;
     let applied = backup.etcd.as_ref().map_or(0, |database| database.applied_index());
     let entries = etcd::entries_after(applied, wal_dir);
-    let entries = entries.context(
-        "import a snapshot of `metastorectl snapshot save`, or start etcd with this directory once more \
-         and stop it with SIGTERM",
-    )?;
+    let advice = match &entries {
+        Err(LogError::Io { .. } | LogError::NoFiles { .. }) => {
+            "if etcd had --wal-dir, use `metastore import --from-data-dir` and give that folder as --from-wal-dir"
+        }
+        _ => {
+            "import a snapshot of `metastorectl snapshot save`, or start etcd with this directory once more \
+             and stop it with SIGTERM"
+        }
+    };
+    let entries = entries.context(advice)?;
     let replayed = replay(Arc::clone(&backup.view), &entries, report)?;
     Ok(Opened { replayed, _lock: Some(file), ..Opened::new(backup) })
 }

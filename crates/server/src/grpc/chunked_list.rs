@@ -17,11 +17,9 @@ use std::time::Duration;
 use std::vec::IntoIter;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use futures_util::stream::try_unfold;
 use metastore_proto::server::etcdserverpb::RangeResponse;
 use prost::Message;
-use tokio_stream::{Stream, StreamExt as _};
-use tokio_util::either::Either;
+use tokio_stream::Stream;
 use tonic::Status;
 
 use super::body::{GrpcBody, frame};
@@ -30,36 +28,24 @@ use super::idle_timeout::IdleTimeoutStream;
 use super::limits::PREFIX_BYTES;
 use super::limits::{CHUNK_BYTES, WHOLE_RESPONSE_BYTES};
 use crate::api::memory_budget::ResponseReservation;
-use crate::api::{Api, EtcdError, SendPace};
+use crate::api::{Api, EtcdError};
 
 /// No client takes a larger message, and etcd sends none.
 const MESSAGE_BYTES_MAX: usize = i32::MAX as usize;
 
-/// The body with this list, whole if it is small and has no pace. The memory of its values is held until they have been sent, or the
+/// The body with this list, whole if it is small. The memory of its values is held until they have been sent, or the
 /// client has not read for `unread_max`.
 pub(super) fn body(
     list: RangeResponse,
     memory: Option<ResponseReservation>,
-    pace: Option<SendPace>,
     unread_max: Duration,
 ) -> Result<GrpcBody, Status> {
-    if pace.is_none() && list.kvs.iter().map(Bytes::len).sum::<usize>() <= WHOLE_RESPONSE_BYTES {
+    if list.kvs.iter().map(Bytes::len).sum::<usize>() <= WHOLE_RESPONSE_BYTES {
         return Ok(GrpcBody::message(&list));
     }
     check_size(list.encoded_len())?;
-    let chunks = match pace {
-        None => Either::Left(Chunks::new(list, memory, CHUNK_BYTES)),
-        Some(pace) => Either::Right(paced(Chunks::new(list, memory, SendPace::STEP_BYTES), pace)),
-    };
-    Ok(GrpcBody::stream(IdleTimeoutStream::new(FairStream::new(chunks), unread_max)))
-}
-
-fn paced(chunks: Chunks, pace: SendPace) -> impl Stream<Item = Result<Bytes, Status>> + Unpin {
-    Box::pin(try_unfold((chunks, pace), async |(mut chunks, pace)| {
-        let Some(chunk) = chunks.try_next().await? else { return Ok(None) };
-        pace.pause_before(chunk.len()).await;
-        Ok(Some((chunk, (chunks, pace))))
-    }))
+    let chunks = FairStream::new(Chunks::new(list, memory));
+    Ok(GrpcBody::stream(IdleTimeoutStream::new(chunks, unread_max)))
 }
 
 /// Refuses a message that no client accepts.
@@ -101,13 +87,12 @@ struct Chunks {
     head: BytesMut,
     kvs: IntoIter<Bytes>,
     tail: RangeResponse,
-    chunk_bytes: usize,
     is_over: bool,
     _memory: Option<ResponseReservation>,
 }
 
 impl Chunks {
-    fn new(list: RangeResponse, memory: Option<ResponseReservation>, chunk_bytes: usize) -> Chunks {
+    fn new(list: RangeResponse, memory: Option<ResponseReservation>) -> Chunks {
         let length = u32::try_from(list.encoded_len()).expect("at most MESSAGE_BYTES_MAX");
         let RangeResponse { header, kvs, more, count } = list;
         let head_message = RangeResponse { header, ..RangeResponse::default() };
@@ -116,13 +101,13 @@ impl Chunks {
         head.put_u32(length);
         head_message.encode(&mut head).expect("it grows");
         let tail = RangeResponse { more, count, ..RangeResponse::default() };
-        Chunks { head, kvs: kvs.into_iter(), tail, chunk_bytes, is_over: false, _memory: memory }
+        Chunks { head, kvs: kvs.into_iter(), tail, is_over: false, _memory: memory }
     }
 
     fn next_chunk(&mut self) -> Bytes {
         let mut part = RangeResponse::default();
         let mut bytes = 0;
-        while bytes < self.chunk_bytes {
+        while bytes < CHUNK_BYTES {
             let Some(kv) = self.kvs.next() else {
                 part = RangeResponse { kvs: part.kvs, ..std::mem::take(&mut self.tail) };
                 self.is_over = true;
@@ -175,7 +160,7 @@ mod tests {
             [(100, 0), (10, 3), (1000, 1000), (CHUNK_BYTES, 5), (CHUNK_BYTES + 1, 2)]
         {
             let list = list(kv_bytes, count);
-            let mut chunks = Chunks::new(list.clone(), None, CHUNK_BYTES);
+            let mut chunks = Chunks::new(list.clone(), None);
             let mut joined = Vec::new();
             while !chunks.is_over {
                 let chunk = chunks.next_chunk();
@@ -189,8 +174,7 @@ mod tests {
     #[tokio::test]
     async fn a_large_list_is_answered_in_several_chunks_and_succeeds() {
         let list = list(1000, 2 * WHOLE_RESPONSE_BYTES / 1000);
-        let mut body =
-            body(list.clone(), None, None, Duration::from_secs(60)).expect("not too large");
+        let mut body = body(list.clone(), None, Duration::from_secs(60)).expect("not too large");
         let (mut joined, mut chunks_count) = (Vec::new(), 0);
         let trailers = loop {
             let frame = body.frame().await.expect("no end yet").expect("no failure");
@@ -210,7 +194,7 @@ mod tests {
         // The same bytes over and over: so that the test is small and its list is not.
         let kv = Bytes::from(vec![0; 64 << 20]);
         let list = RangeResponse { kvs: vec![kv; 33], ..RangeResponse::default() };
-        let status = body(list, None, None, Duration::from_secs(60)).err().expect("it is refused");
+        let status = body(list, None, Duration::from_secs(60)).err().expect("it is refused");
         assert_eq!(status.code(), tonic::Code::ResourceExhausted);
         let text = "grpc: trying to send message larger than max (2214592677 vs. 2147483647)";
         assert_eq!(status.message(), text);

@@ -328,6 +328,20 @@ fn a_directory_of_etcd_is_imported_after_it_was_stopped() {
     assert_eq!(tools.etcdctl(&subject, "--user=root:pw put after 1"), "OK\n");
     subject.restart(End::Graceful).expect("it starts again");
     assert_eq!(tools.etcdctl(&subject, "--user=root:pw get after"), "after\n1\n");
+
+    // As with etcd's --wal-dir.
+    std::fs::rename(source.join("member/wal"), folder.path().join("log")).expect("moved");
+    let import_with = |flag: &str, data_dir: &Path| {
+        let (source, data_dir) = (source.display(), data_dir.display());
+        tools.metastore(&format!("import --from-data-dir {source} --data-dir {data_dir}{flag}"))
+    };
+    for wrong in ["", " --from-wal-dir ."] {
+        let refused = import_with(wrong, &folder.path().join("new"));
+        assert!(refused.contains("give that folder as --from-wal-dir"), "{refused}");
+    }
+    let mut subject = Server::start(&binaries.subject, &[]).expect("it starts");
+    replace_data(&mut subject, |data_dir| import_with(" --from-wal-dir log", data_dir));
+    tools.compare(&subject, &expected);
 }
 
 #[test]

@@ -20,6 +20,9 @@ use prost::Message;
 pub enum LogError {
     #[error("read etcd's log in {}", path.display())]
     Io { path: PathBuf, source: io::Error },
+    /// The folder is a wrong one: etcd always keeps a file.
+    #[error("{} contains no file of etcd's log", path.display())]
+    NoFiles { path: PathBuf },
     #[error("etcd's log is damaged: {} at byte {offset}", path.display())]
     Damaged { path: PathBuf, offset: usize },
     /// The member has received a snapshot, and not yet put it in the place of its database.
@@ -71,11 +74,14 @@ const SECTOR_BYTES: usize = 512;
 /// The entries after `applied` in a folder of log files, without gaps.
 ///
 /// # Errors
-/// A file cannot be read or is damaged, or entries are missing. A record that was being written when etcd ended is no
+/// There is no file, one cannot be read or is damaged, or entries are missing. A record that was being written when etcd ended is no
 /// damage: nobody has got an answer for it.
 pub fn entries_after(applied: u64, folder: &Path) -> Result<Vec<LogEntry>, LogError> {
     let files =
         log_files(folder).map_err(|source| LogError::Io { path: folder.to_path_buf(), source })?;
+    if files.is_empty() {
+        return Err(LogError::NoFiles { path: folder.to_path_buf() });
+    }
     let needed = files.iter().rposition(|(first, _)| *first <= applied + 1).unwrap_or(0);
     let mut log = Log { applied, crc: 0, entries: Vec::new() };
     for (at, (_, path)) in files.iter().enumerate().skip(needed) {
