@@ -83,7 +83,8 @@
 # recovers as after a crash. systemd and Kubernetes have limits of their own, which must be longer.
 #stop-timeout: "30s"
 
-# Threads that serve the connections of clients. 0 means one for each processor.
+# Threads that serve the connections of clients. 0 means one for each processor. Half as many compute
+# the handshakes of TLS.
 #client-threads: 0
 
 # Threads for reads that take long or wait for the disk.
@@ -265,7 +266,7 @@
 #max-user-requests-per-second: 1000000
 
 # Speed of the lists of each user while other users send requests to this member. 0 means no limit.
-#max-user-list-bytes-per-second: 67108864
+#max-user-list-bytes-per-second: 33554432
 
 # --- REST API of MetaStore ------------------------------------------------------------
 

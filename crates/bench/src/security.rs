@@ -211,9 +211,11 @@ impl Subject {
     async fn set_authentication(&mut self, is_on: bool) -> Result<()> {
         let connection = Connection::open(self.server.address).await?;
         let enable = pb::AuthEnableRequest {};
-        if !std::mem::replace(&mut self.is_authenticated, is_on) {
+        // It is enabled also before a run without it, so that the same commands precede each run.
+        if !self.is_authenticated {
             call::<pb::AuthEnableResponse>(&connection, method::AUTH_ENABLE, &enable).await?;
         }
+        self.is_authenticated = is_on;
         let connections = connect(self.server.address).await?;
         if is_on {
             let token = log_in(&connection, USER).await?;

@@ -71,7 +71,6 @@ pub use gauges::{Gauge, GaugeValue};
 pub use lease::GrantedLease;
 pub(crate) use limits::WHOLE_LIST_BYTES;
 pub use list::List;
-pub use list_pace::SendPace;
 pub use maintenance::MemberStatus;
 pub use settings::{ReloadError, SettingsRequest};
 pub use snapshot::{SnapshotPart, SnapshotReader};

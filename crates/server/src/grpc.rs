@@ -33,6 +33,7 @@ use crate::telemetry::metrics::METRICS;
 use crate::{header_names, supervised};
 use body::{GrpcBody, frame};
 use call_options::CallOptions;
+use chunked_list::SendPace;
 use fair_stream::FairStream;
 use idle_timeout::IdleTimeoutStream;
 use limits::{GRPC_OVERHEAD_BYTES, UNCOUNTED_REQUEST_BYTES};
@@ -260,7 +261,7 @@ impl<B: RequestBody> Call<B> {
                 }
                 let reply = api.range(&caller, request).await?;
                 let memory = api.hold_list(&reply.outcome)?;
-                let pace = api.send_pace(&caller, &reply.outcome)?;
+                let pace = SendPace::of(&api, &caller);
                 let unread_max = api.config().limits.unread_view;
                 chunked_list::body(response::range(reply), memory, pace, unread_max)
             }),

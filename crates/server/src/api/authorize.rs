@@ -11,34 +11,22 @@
 //! with changes of permissions matters, and because only the state machine knows the keys of a lease
 //! ([`state::auth::needs`]). Commands are checked here as well, so that a forbidden one does not take space in the log.
 
-use state::auth::{Auth, needs};
+use state::auth::needs;
 use state::command::{Operation, Principal};
 use state::lease::Leases;
 use state::outcome::Refusal;
 
 use super::audit::Audited;
 use super::permissions::RequiresPermission;
-use super::{Api, Caller, EtcdError};
+use super::{Api, AuthState, Caller, EtcdError};
 
 /// A request whose caller may do what it asks for. For a command it proves only who the caller is: [`Api::check_command`] and the
 /// state machine check the permission.
 pub(super) struct Authorized<T> {
     request: T,
     principal: Principal,
-    checked_with: AuthVersion,
-}
-
-/// Equal versions give everybody the same permissions. As in etcd, enabling authentication does not change its revision.
-#[derive(Clone, Copy, PartialEq, Eq)]
-struct AuthVersion {
-    is_enabled: bool,
-    revision: u64,
-}
-
-impl AuthVersion {
-    fn of(auth: &Auth) -> AuthVersion {
-        AuthVersion { is_enabled: auth.is_enabled, revision: auth.revision }
-    }
+    /// Equal states give everybody the same permissions.
+    checked_with: AuthState,
 }
 
 impl Api {
@@ -65,7 +53,7 @@ impl Api {
                 return Err(error);
             }
         };
-        let checked = self.check_request(&request, &principal, None);
+        let checked = self.check_permission(&request, &principal, None);
         if self.audit.is_some() && (!T::IS_AUDITED_LATER || checked.is_err()) {
             let result = checked.map(|_| self.header().revision);
             self.audit_request(caller, Some(&principal), || request.action(), result);
@@ -112,37 +100,37 @@ impl Api {
         principal: Principal,
         request: T,
     ) -> Result<Authorized<T>, EtcdError> {
-        let checked_with = self.check_request(&request, &principal, None)?;
+        let checked_with = self.check_permission(&request, &principal, None)?;
         Ok(Authorized { request, principal, checked_with })
     }
 
     /// Checks the permission again, with the newest users and roles. A read calls it after it has read the data:
     /// meanwhile the permission may have been revoked, and new data written that the caller must not see.
-    pub(super) fn check_permission<T: RequiresPermission>(
+    pub(super) fn recheck_permission<T: RequiresPermission>(
         &self,
         authorized: &Authorized<T>,
     ) -> Result<(), EtcdError> {
         let Authorized { request, principal, checked_with } = authorized;
-        self.check_request(request, principal, Some(*checked_with)).map(drop)
+        self.check_permission(request, principal, Some(*checked_with)).map(drop)
     }
 
-    /// Returns the version that permits the request. If that is `checked_with`, the permissions are not searched again.
-    fn check_request<T: RequiresPermission>(
+    /// Returns the state that permits the request. If that is `checked_with`, the permissions are not searched again.
+    fn check_permission<T: RequiresPermission>(
         &self,
         request: &T,
         principal: &Principal,
-        checked_with: Option<AuthVersion>,
-    ) -> Result<AuthVersion, EtcdError> {
+        checked_with: Option<AuthState>,
+    ) -> Result<AuthState, EtcdError> {
         if self.is_fenced() && request.shows_data() {
             return Err(EtcdError::Corrupt);
         }
         self.store.inspect(|published| {
             let auth = &published.tables.auth;
-            let version = AuthVersion::of(auth);
-            if checked_with != Some(version) {
+            let state = AuthState::of(auth);
+            if checked_with != Some(state) {
                 request.check(&auth.rights(principal))?;
             }
-            Ok(version)
+            Ok(state)
         })
     }
 }
@@ -196,10 +184,10 @@ mod tests {
         }
         let anonymous = begin_read(None).await;
         change(AuthOperation::Enable(true)).await;
-        assert_eq!(api.check_permission(&anonymous), Err(EtcdError::UserEmpty));
+        assert_eq!(api.recheck_permission(&anonymous), Err(EtcdError::UserEmpty));
         let of_ada = begin_read(Some("ada")).await;
-        assert_eq!(api.check_permission(&of_ada), Ok(()));
+        assert_eq!(api.recheck_permission(&of_ada), Ok(()));
         change(AuthOperation::RevokeRole(grant("ada"))).await;
-        assert_eq!(api.check_permission(&of_ada), Err(EtcdError::AuthOldRevision));
+        assert_eq!(api.recheck_permission(&of_ada), Err(EtcdError::AuthOldRevision));
     }
 }

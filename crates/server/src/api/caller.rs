@@ -5,6 +5,7 @@
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -35,7 +36,7 @@ pub struct Caller {
     pub replay_revision: Option<i64>,
     /// The trace that the client is following, if any.
     pub trace: Option<Box<TraceContext>>,
-    /// What is known of the request when it ends, for the log of slow requests.
+    /// What happens to the request on its way, for its response and for the log of slow requests.
     pub notes: RequestNotes,
     /// The user, if it was identified before a long wait. The token may expire during the wait.
     pub identified: Option<Box<Principal>>,
@@ -55,6 +56,7 @@ struct Notes {
     times: OnceLock<RequestTimes>,
     /// Empty if the request is not traced.
     span: OnceLock<SpanId>,
+    has_paused: AtomicBool,
 }
 
 /// As in the request.
@@ -94,6 +96,15 @@ impl RequestNotes {
 
     pub fn span(&self) -> Option<SpanId> {
         self.0.span.get().copied()
+    }
+
+    /// A list of the request pauses, because its user has exceeded `--max-user-list-bytes-per-second`.
+    pub(super) fn set_paused(&self) {
+        self.0.has_paused.store(true, Ordering::Relaxed);
+    }
+
+    pub fn has_paused(&self) -> bool {
+        self.0.has_paused.load(Ordering::Relaxed)
     }
 }
 

@@ -145,7 +145,7 @@ impl Api {
         if self.is_auth_enabled() {
             // A change of the membership is not checked again when it is applied.
             self.store.read_barrier().await?;
-            self.check_permission(&change)?;
+            self.recheck_permission(&change)?;
         }
         match self.store.change_member(change).await? {
             Outcome::Members(members) => Ok(self.members_reply(members)),

@@ -78,16 +78,17 @@ impl Api {
         now: ClusterTime,
     ) -> Result<String, EtcdError> {
         let digest = token.digest();
-        let token = auth.tokens.get(digest).ok_or(EtcdError::InvalidAuthToken)?;
-        let left_ms = token.deadline_ms.saturating_sub(now.0);
+        let stored = auth.tokens.get(digest).ok_or(EtcdError::InvalidAuthToken)?;
+        let left_ms = stored.deadline_ms.saturating_sub(now.0);
         if left_ms == 0 {
             // The state machine removes it with the next command.
             return Err(EtcdError::InvalidAuthToken);
         }
-        if token.ttl_ms - left_ms.min(token.ttl_ms) >= token.ttl_ms / TOKEN_RENEWALS_PER_LIFETIME {
+        if stored.ttl_ms - left_ms.min(stored.ttl_ms) >= stored.ttl_ms / TOKEN_RENEWALS_PER_LIFETIME
+        {
             self.renew_token(Bytes::copy_from_slice(digest));
         }
-        Ok(token.user.clone())
+        Ok(stored.user.clone())
     }
 
     /// Stores the user in the caller before a long wait, during which the token may expire.

@@ -49,7 +49,7 @@ impl Api {
         }
         let range = self.authorize(caller, range).await?;
         let outcome = self.read(caller, &range).await?;
-        self.check_permission(&range)?;
+        self.recheck_permission(&range)?;
         METRICS.requests.ranges.inc();
         // The header has the revision of the store, even if the request reads an older one.
         Ok(Reply { header: self.store.header_of_read(outcome.revision), outcome })
@@ -68,7 +68,7 @@ impl Api {
         let range = self.authorize(caller, range).await?;
         let list = self.list(caller, &range).await?;
         // From here on the list shows one view of the data.
-        self.check_permission(&range)?;
+        self.recheck_permission(&range)?;
         Ok(list)
     }
 
@@ -169,7 +169,7 @@ impl Api {
             }
             let txn = self.authorize(caller, txn).await?;
             let outcome = self.read_txn(&txn).await?;
-            self.check_permission(&txn)?;
+            self.recheck_permission(&txn)?;
             self.pause_after(caller, txn.principal(), ListCost::of_txn(&outcome, has_scan)).await?;
             count(&outcome);
             return Ok(Reply { header: self.header().at(outcome.revision), outcome });

@@ -15,10 +15,10 @@ pub(crate) const WHOLE_LIST_BYTES: usize = 512 << 10;
 /// Charged for each request on top of its own bytes: about what its stream, its task and its answer take.
 pub(super) const REQUEST_OVERHEAD_BYTES: u64 = 4 << 10;
 
-/// A connection that uses no more than this may always check the health and renew leases. The HTTP/2 buffers of each
-/// connection are larger, so this adds little memory. It has room for four streams and the headers with a long token.
+/// Each connection may always use so much for health checks and for renewing leases: eight streams, and the headers with a long
+/// token. That is about as much as its HTTP/2 buffers take anyway.
 pub(super) const LIVENESS_BYTES_MAX: u64 =
-    4 * REQUEST_OVERHEAD_BYTES + crate::limits::USUAL_HEADER_BYTES as u64;
+    8 * REQUEST_OVERHEAD_BYTES + crate::limits::USUAL_HEADER_BYTES as u64;
 
 /// Levels of transactions inside transactions. A log entry nests one message deeper than the
 /// request, and both decoders stop at 100 messages, two per level: what is accepted here can be
@@ -106,8 +106,6 @@ pub(super) const LIST_BURST: Duration = Duration::from_millis(50);
 pub(super) const LIST_PAUSE_MAX: Duration = Duration::from_secs(4);
 /// Charged for each key of a list on top of its bytes: finding it takes as long as sending these.
 pub(super) const LIST_KEY_BYTES: u64 = 128;
-/// Bytes that a list reads or sends at a time while other users are active: some 30 µs of work.
-pub(super) const PACED_STEP_BYTES: usize = 32 << 10;
 /// Lists of up to so many bytes cost little more than a get, and never pause.
 pub(super) const UNPACED_LIST_BYTES: u64 = 16 << 10;
 /// Keys that a sorted or filtered read may drop without a charge: each waiter of a lock reads the whole queue.

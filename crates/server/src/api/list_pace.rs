@@ -2,6 +2,8 @@
 //!
 //! A list costs as much processor time as thousands of gets, so the limits on request rates do not protect against it. A user who is alone
 //! lists at full speed, and so does everybody without authentication.
+//!
+//! A pause is noted in the [`RequestNotes`]. The gRPC adapter then sends the list in small chunks, one in each millisecond.
 
 use std::convert::Infallible;
 use std::hash::{BuildHasher as _, RandomState};
@@ -15,14 +17,15 @@ use quick_cache::sync::Cache;
 use state::command::{Principal, Txn, TxnOperation};
 use state::mvcc::range::needs_whole_range;
 use state::outcome::{RangeOutcome, TxnOutcome, TxnResponse};
-use tokio::time::Instant;
 
+use super::caller::RequestNotes;
 use super::limits::{
     LIST_BURST, LIST_KEY_BYTES, LIST_PAUSE_MAX, LISTING_USERS_MAX, UNPACED_LIST_BYTES,
     UNPACED_SCAN_KEYS, USER_ACTIVE_MS,
 };
 use super::memory_budget::MemoryBudget;
 use super::{Api, Caller, EtcdError};
+use crate::coarse_clock;
 use crate::pace::Pace;
 
 /// The paces of all users.
@@ -31,7 +34,7 @@ pub(super) struct ListPaces {
     /// The last two different users, the later one first, as [`Activity`]. Races between threads change a pause at most.
     last_users: [AtomicU64; 2],
     hasher: foldhash::fast::FixedState,
-    started: Instant,
+    clock: fn() -> Duration,
 }
 
 /// The last request of a user.
@@ -39,7 +42,7 @@ pub(super) struct ListPaces {
 struct Activity {
     /// A hash of the name; 0 before the first request.
     user: u32,
-    /// Since the start. It wraps around after 49 days.
+    /// It wraps around after 49 days.
     time_ms: u32,
 }
 
@@ -50,6 +53,7 @@ pub(super) struct ListPace {
     bytes_per_second: NonZeroU64,
     /// Counts what a list holds during a pause; `None` if the engine keeps all values in memory anyway.
     memory: Option<MemoryBudget>,
+    notes: RequestNotes,
 }
 
 /// What was read for an answer.
@@ -70,6 +74,7 @@ impl Api {
             paces: Arc::clone(&self.list_paces),
             user: user.name.clone(),
             memory: (!self.store.keeps_values_resident()).then(|| caller.connection.memory.clone()),
+            notes: caller.notes.clone(),
         })
     }
 
@@ -93,7 +98,7 @@ impl Default for ListPaces {
             by_user: Cache::new(LISTING_USERS_MAX),
             last_users: Default::default(),
             hasher: foldhash::fast::FixedState::with_seed(RandomState::new().hash_one(())),
-            started: Instant::now(),
+            clock: coarse_clock::now,
         }
     }
 }
@@ -124,7 +129,7 @@ impl ListPaces {
     #[expect(clippy::cast_possible_truncation, reason = "a hash, and a time that wraps around")]
     fn activity_now(&self, name: &str) -> Activity {
         let user = self.hasher.hash_one(name) as u32 | 1;
-        Activity { user, time_ms: self.started.elapsed().as_millis() as u32 }
+        Activity { user, time_ms: (self.clock)().as_millis() as u32 }
     }
 }
 
@@ -158,6 +163,7 @@ impl ListPace {
         if !pause.is_zero() {
             let _held =
                 self.memory.as_ref().map(|memory| memory.hold_stream(cost.bytes)).transpose()?;
+            self.notes.set_paused();
             tokio::time::sleep(pause).await;
         }
         Ok(())
@@ -209,15 +215,24 @@ pub(super) fn has_scan(txn: &Txn) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use tokio::time::Instant;
+
     use super::*;
     use crate::api::memory_budget::MemoryLimits;
+
+    /// Paces with the paused clock of the runtime.
+    fn paces() -> Arc<ListPaces> {
+        thread_local!(static STARTED: Instant = Instant::now());
+        Arc::new(ListPaces { clock: || STARTED.with(Instant::elapsed), ..ListPaces::default() })
+    }
 
     /// Sends a request as this user, and returns the pace of its list: 100,000 bytes per second.
     fn begin(paces: &Arc<ListPaces>, name: &str) -> ListPace {
         let user = state::command::User { name: name.to_owned(), auth_revision: 1 };
         paces.note_request(&Principal::Client(Some(user)));
         let bytes_per_second = NonZeroU64::new(100_000).expect("not zero");
-        ListPace { paces: Arc::clone(paces), user: name.to_owned(), bytes_per_second, memory: None }
+        let (paces, user, notes) = (Arc::clone(paces), name.to_owned(), RequestNotes::default());
+        ListPace { paces, user, bytes_per_second, memory: None, notes }
     }
 
     const LIST: ListCost = ListCost { bytes: 350_000, keys: 1 };
@@ -230,7 +245,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_list_pauses_only_while_another_user_is_active() {
-        let paces = Arc::default();
+        let paces = paces();
         let list = begin(&paces, "ada");
         assert_eq!(pause_s(&list).await, 0);
         begin(&paces, "bob");
@@ -244,7 +259,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_paused_list_counts_as_memory() {
         let (paces, memory) = (
-            Arc::default(),
+            paces(),
             MemoryBudget::new(MemoryLimits {
                 in_flight_bytes: 0,
                 connection_bytes: 0,

@@ -46,6 +46,8 @@ struct Accounts {
     address_bytes: AddressBytes,
     /// The part of `member.taken_bytes` that this connection has taken.
     connection_bytes: AtomicU64,
+    /// The part of `connection_bytes` that has the priority [`MemoryPriority::Liveness`].
+    liveness_bytes: AtomicU64,
 }
 
 /// The bytes that all connections from one address have taken. Clones share the numbers.
@@ -214,8 +216,8 @@ impl MemoryBudget {
     }
 
     fn of(member: Arc<Account>, address_bytes: AddressBytes) -> MemoryBudget {
-        let connection_bytes = AtomicU64::new(0);
-        MemoryBudget(Arc::new(Accounts { member, address_bytes, connection_bytes }))
+        let (connection_bytes, liveness_bytes) = Default::default();
+        MemoryBudget(Arc::new(Accounts { member, address_bytes, connection_bytes, liveness_bytes }))
     }
 
     /// Takes what any request needs; its bytes are charged as they come.
@@ -306,17 +308,19 @@ impl MemoryReservation {
     /// Returns whether there was room.
     fn add(&mut self, bytes: u64) -> bool {
         self.bytes += bytes;
-        let Accounts { member, address_bytes, connection_bytes } = &*self.accounts;
+        let Accounts { member, address_bytes, connection_bytes, liveness_bytes } = &*self.accounts;
         let of_connection = connection_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
         let of_address = address_bytes.0.requests.fetch_add(bytes, Ordering::Relaxed) + bytes;
         let of_all = member.taken_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
+        if self.priority == MemoryPriority::Liveness
+            && liveness_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes <= LIVENESS_BYTES_MAX
+        {
+            return true;
+        }
         let free_bytes = member.bytes_max.saturating_sub(of_all);
         // Twenty addresses that take all they can leave nothing. Who needs little gets an eighth on top.
         let is_modest = of_address <= member.bytes_max / 1024;
         if is_modest && of_all <= member.bytes_max + member.bytes_max / 8 {
-            return true;
-        }
-        if self.priority == MemoryPriority::Liveness && of_connection <= LIVENESS_BYTES_MAX {
             return true;
         }
         // What is free for this address is half of the difference, because it leaves as much to the others.
@@ -346,6 +350,9 @@ impl MemoryReservation {
             return;
         }
         self.bytes -= bytes;
+        if self.priority == MemoryPriority::Liveness {
+            self.accounts.liveness_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        }
         self.accounts.connection_bytes.fetch_sub(bytes, Ordering::Relaxed);
         self.accounts.address_bytes.0.requests.fetch_sub(bytes, Ordering::Relaxed);
         self.accounts.member.taken_bytes.fetch_sub(bytes, Ordering::Relaxed);
@@ -396,12 +403,15 @@ mod tests {
     fn a_connection_keeps_its_leases_alive_although_its_address_has_no_memory_left() {
         let (member, address) = (budget(1 << 20), AddressBytes::default());
         let connection = || member.for_connection(address.clone());
+        let other = connection();
+        let _watch_streams = [(); 20].map(|()| other.take().expect("room"));
         let flood: Vec<_> = std::iter::from_fn(|| connection().take().ok()).collect();
         assert!(flood.len() > 100);
-        let other = connection();
-        let streams: Vec<_> =
-            std::iter::from_fn(|| other.take_with(MemoryPriority::Liveness).ok()).collect();
-        assert_eq!(streams.len() as u64, LIVENESS_BYTES_MAX / REQUEST_OVERHEAD_BYTES);
+        for _ in 0..2 {
+            let streams: Vec<_> =
+                std::iter::from_fn(|| other.take_with(MemoryPriority::Liveness).ok()).collect();
+            assert_eq!(streams.len() as u64, LIVENESS_BYTES_MAX / REQUEST_OVERHEAD_BYTES);
+        }
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The token of a request, with its digest.
 //!
-//! Most connections send the same token with every request. So they keep their first one, and it is hashed once. Whether it is
+//! Most connections send the same token with every request. So each connection caches its first token, with the digest. Whether a token is
 //! valid is still looked up for each request.
 
 use std::fmt;

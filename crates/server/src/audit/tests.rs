@@ -190,3 +190,19 @@ fn many_reads_do_not_hide_a_write_and_many_writes_show_their_range() {
     ];
     assert_eq!(keys[crate::limits::AUDIT_KEYS..], rest);
 }
+
+#[test]
+fn an_old_file_is_rotated_although_it_is_small() {
+    for (age_max, rotated_count) in [(Duration::from_secs(3600), 0), (Duration::ZERO, 1)] {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("audit.log");
+        let settings = AuditSettings { file_age_max: Some(age_max), ..settings(&path) };
+        for key in ["a", "b"] {
+            let log = AuditLog::open(&settings).expect("it can be opened");
+            log.record(put(key), Some("ada"), None, Ok(7));
+        }
+        let rotated = crate::telemetry::rotation::rotated(&path).expect("a folder");
+        assert_eq!(rotated.len(), rotated_count, "{age_max:?}");
+        assert_eq!(verify(&path).expect("nobody has changed it").records, 2);
+    }
+}

@@ -10,8 +10,12 @@
 //! ```
 //!
 //! To the client it is the same message: protobuf joins messages by joining their bytes.
+//!
+//! The list of a user who has exceeded the rate for lists is sent in chunks as well, even if it is small, and with a pause after each.
+//! Sending takes most of the time of a list, and a request of another user then waits for one chunk at most.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use std::vec::IntoIter;
@@ -19,33 +23,67 @@ use std::vec::IntoIter;
 use bytes::{BufMut, Bytes, BytesMut};
 use metastore_proto::server::etcdserverpb::RangeResponse;
 use prost::Message;
-use tokio_stream::Stream;
+use tokio_stream::{Stream, StreamExt as _};
 use tonic::Status;
 
-use super::body::{GrpcBody, frame};
+use super::body::{GrpcBody, frame, hold};
 use super::fair_stream::FairStream;
 use super::idle_timeout::IdleTimeoutStream;
-use super::limits::PREFIX_BYTES;
-use super::limits::{CHUNK_BYTES, WHOLE_RESPONSE_BYTES};
-use crate::api::memory_budget::ResponseReservation;
-use crate::api::{Api, EtcdError};
+use super::limits::{
+    CHUNK_BYTES, PACED_CHUNK_BYTES_MIN, PACED_CHUNK_INTERVAL, PREFIX_BYTES, WHOLE_RESPONSE_BYTES,
+};
+use crate::api::memory_budget::{MemoryBudget, ResponseReservation};
+use crate::api::{Api, Caller, EtcdError};
 
 /// No client takes a larger message, and etcd sends none.
 const MESSAGE_BYTES_MAX: usize = i32::MAX as usize;
 
-/// The body with this list, whole if it is small. The memory of its values is held until they have been sent, or the
+/// How a list is sent whose user has exceeded the rate for lists.
+pub(super) struct SendPace {
+    chunk_bytes: usize,
+    memory: MemoryBudget,
+}
+
+impl SendPace {
+    /// `None` if the list did not pause while it was read. Otherwise it is sent at twice the rate at which it was read.
+    pub(super) fn of(api: &Api, caller: &Caller) -> Option<SendPace> {
+        if !caller.notes.has_paused() {
+            return None;
+        }
+        let bytes_per_ms = api.config().limits.user_list_rate?.get() / 1000;
+        let chunk_bytes = usize::try_from(2 * bytes_per_ms).unwrap_or(usize::MAX);
+        let chunk_bytes = chunk_bytes.clamp(PACED_CHUNK_BYTES_MIN, WHOLE_RESPONSE_BYTES);
+        Some(SendPace { chunk_bytes, memory: caller.connection.memory.clone() })
+    }
+}
+
+/// The body with this list, whole if it is small and has no pace. The memory of its values is held until they have been sent, or the
 /// client has not read for `unread_max`.
 pub(super) fn body(
     list: RangeResponse,
     memory: Option<ResponseReservation>,
+    pace: Option<SendPace>,
     unread_max: Duration,
 ) -> Result<GrpcBody, Status> {
-    if list.kvs.iter().map(Bytes::len).sum::<usize>() <= WHOLE_RESPONSE_BYTES {
+    let bytes = list.kvs.iter().map(Bytes::len).sum::<usize>();
+    if bytes <= pace.as_ref().map_or(WHOLE_RESPONSE_BYTES, |pace| pace.chunk_bytes) {
         return Ok(GrpcBody::message(&list));
     }
     check_size(list.encoded_len())?;
-    let chunks = FairStream::new(Chunks::new(list, memory));
-    Ok(GrpcBody::stream(IdleTimeoutStream::new(chunks, unread_max)))
+    let Some(pace) = pace else {
+        let chunks = FairStream::new(Chunks::new(list, memory, CHUNK_BYTES));
+        return Ok(GrpcBody::stream(IdleTimeoutStream::new(chunks, unread_max)));
+    };
+    // A chunk is encoded after its pause, so it takes no memory during it.
+    let chunks = Chunks::new(list, memory, pace.chunk_bytes).throttle(PACED_CHUNK_INTERVAL);
+    if bytes > WHOLE_RESPONSE_BYTES {
+        return Ok(GrpcBody::stream(IdleTimeoutStream::new(chunks, unread_max)));
+    }
+    // As without a pace, a small list counts as memory of its request, and is not refused half way.
+    let reservation = Arc::new(pace.memory.hold(bytes as u64)?);
+    Ok(GrpcBody::charged_stream(
+        chunks.map(move |chunk| Ok(hold(chunk?, Arc::clone(&reservation)))),
+    ))
 }
 
 /// Refuses a message that no client accepts.
@@ -87,12 +125,13 @@ struct Chunks {
     head: BytesMut,
     kvs: IntoIter<Bytes>,
     tail: RangeResponse,
+    chunk_bytes: usize,
     is_over: bool,
     _memory: Option<ResponseReservation>,
 }
 
 impl Chunks {
-    fn new(list: RangeResponse, memory: Option<ResponseReservation>) -> Chunks {
+    fn new(list: RangeResponse, memory: Option<ResponseReservation>, chunk_bytes: usize) -> Chunks {
         let length = u32::try_from(list.encoded_len()).expect("at most MESSAGE_BYTES_MAX");
         let RangeResponse { header, kvs, more, count } = list;
         let head_message = RangeResponse { header, ..RangeResponse::default() };
@@ -101,13 +140,13 @@ impl Chunks {
         head.put_u32(length);
         head_message.encode(&mut head).expect("it grows");
         let tail = RangeResponse { more, count, ..RangeResponse::default() };
-        Chunks { head, kvs: kvs.into_iter(), tail, is_over: false, _memory: memory }
+        Chunks { head, kvs: kvs.into_iter(), tail, chunk_bytes, is_over: false, _memory: memory }
     }
 
     fn next_chunk(&mut self) -> Bytes {
         let mut part = RangeResponse::default();
         let mut bytes = 0;
-        while bytes < CHUNK_BYTES {
+        while bytes < self.chunk_bytes {
             let Some(kv) = self.kvs.next() else {
                 part = RangeResponse { kvs: part.kvs, ..std::mem::take(&mut self.tail) };
                 self.is_over = true;
@@ -160,7 +199,7 @@ mod tests {
             [(100, 0), (10, 3), (1000, 1000), (CHUNK_BYTES, 5), (CHUNK_BYTES + 1, 2)]
         {
             let list = list(kv_bytes, count);
-            let mut chunks = Chunks::new(list.clone(), None);
+            let mut chunks = Chunks::new(list.clone(), None, CHUNK_BYTES);
             let mut joined = Vec::new();
             while !chunks.is_over {
                 let chunk = chunks.next_chunk();
@@ -174,7 +213,8 @@ mod tests {
     #[tokio::test]
     async fn a_large_list_is_answered_in_several_chunks_and_succeeds() {
         let list = list(1000, 2 * WHOLE_RESPONSE_BYTES / 1000);
-        let mut body = body(list.clone(), None, Duration::from_secs(60)).expect("not too large");
+        let mut body =
+            body(list.clone(), None, None, Duration::from_secs(60)).expect("not too large");
         let (mut joined, mut chunks_count) = (Vec::new(), 0);
         let trailers = loop {
             let frame = body.frame().await.expect("no end yet").expect("no failure");
@@ -194,9 +234,28 @@ mod tests {
         // The same bytes over and over: so that the test is small and its list is not.
         let kv = Bytes::from(vec![0; 64 << 20]);
         let list = RangeResponse { kvs: vec![kv; 33], ..RangeResponse::default() };
-        let status = body(list, None, Duration::from_secs(60)).err().expect("it is refused");
+        let status = body(list, None, None, Duration::from_secs(60)).err().expect("it is refused");
         assert_eq!(status.code(), tonic::Code::ResourceExhausted);
         let text = "grpc: trying to send message larger than max (2214592677 vs. 2147483647)";
         assert_eq!(status.message(), text);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_paced_list_pauses_between_its_chunks_and_is_charged_until_the_last_one_has_left() {
+        let kvs = vec![Bytes::from(vec![7; 10_000]); 40];
+        let list = RangeResponse { kvs, count: 40, ..RangeResponse::default() };
+        let memory = MemoryBudget::default();
+        let pace = SendPace { chunk_bytes: 50_000, memory: memory.clone() };
+        let body = body(list.clone(), None, Some(pace), Duration::MAX).expect("there is memory");
+        let begun = tokio::time::Instant::now();
+        let chunks = body.into_data_stream().map(|Ok(chunk)| chunk);
+        let mut chunks: Vec<Bytes> = chunks.collect().await;
+        assert_eq!(chunks.concat(), frame(&list));
+        assert!(begun.elapsed() >= 8 * PACED_CHUNK_INTERVAL && chunks.len() >= 8);
+        let last = chunks.pop();
+        drop(chunks);
+        assert_eq!(memory.taken_bytes(), 400_000);
+        drop(last);
+        assert_eq!(memory.taken_bytes(), 0);
     }
 }

@@ -179,7 +179,7 @@ impl<B: RequestBody> MessageReader<B> {
             // It is a part of a larger buffer, which must not stay in memory while the rest is waited for.
             drop(part);
             if self.partial.len() == count {
-                return Ok(Some(self.partial.split().freeze()));
+                return Ok(Some(std::mem::take(&mut self.partial).freeze()));
             }
             if !self.receive().await? {
                 let is_empty = self.partial.is_empty();
@@ -323,7 +323,9 @@ mod tests {
         }
         assert_eq!(memory.taken_bytes() - overhead, 90_000);
         sender.send(message.slice(90_000..)).expect("the reader waits");
-        assert_eq!(reader.next().await, Ok(Some(put)));
+        let whole = reader.next_bytes().await.expect("valid").expect("complete");
+        assert!(whole.is_unique(), "the reader keeps its buffer");
+        assert_eq!(decode(whole), Ok(put));
         drop(sender);
         assert_eq!(reader.next::<PutRequest>().await, Ok(None));
         assert_eq!(memory.taken_bytes(), overhead);

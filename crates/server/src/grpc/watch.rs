@@ -40,7 +40,8 @@ pub(super) fn open<B: RequestBody>(
     let responses = WatchResponses {
         watch: AuthorizedWatch::open(api, caller)?,
         outbox: Outbox::new(WATCH_OUTBOX_BYTES, WATCH_OUTBOX_RESPONSES),
-        requests: Some(requests),
+        requests,
+        has_requests_ended: false,
         has_skipped_requests: false,
         must_yield: false,
         failure: None,
@@ -52,8 +53,10 @@ pub(super) fn open<B: RequestBody>(
 struct WatchResponses<B> {
     watch: AuthorizedWatch,
     outbox: Outbox,
-    /// `None` when the client will send no more requests. It still wants responses.
-    requests: Option<MessageReader<B>>,
+    /// It has the memory reservation of the stream.
+    requests: MessageReader<B>,
+    /// The client will send no more requests. It still wants responses.
+    has_requests_ended: bool,
     /// The last step took events from the queue without looking for requests.
     has_skipped_requests: bool,
     /// The stream has more to do, but the other tasks of the thread come first.
@@ -115,8 +118,12 @@ impl<B: RequestBody> WatchResponses<B> {
     fn poll_requests(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Status>> {
         let mut done = Poll::Pending;
         for _ in 0..WATCH_REQUESTS_TOGETHER {
-            let Some(requests) = &mut self.requests else { return done };
-            let Poll::Ready(request) = pin!(requests.next()).poll(context) else { return done };
+            if self.has_requests_ended {
+                return done;
+            }
+            let Poll::Ready(request) = pin!(self.requests.next()).poll(context) else {
+                return done;
+            };
             self.request(request)?;
             done = Poll::Ready(Ok(()));
         }
@@ -130,7 +137,7 @@ impl<B: RequestBody> WatchResponses<B> {
     ) -> Result<(), Status> {
         let request = request.map_err(|error| error.status(RpcKind::BidirectionalStream))?;
         let Some(request) = request else {
-            self.requests = None;
+            self.has_requests_ended = true;
             return Ok(());
         };
         // A request that only newer servers know has no effect.

@@ -1,7 +1,7 @@
 //! Checks the headers of a request before it is routed, and charges their memory.
 //!
-//! A request can keep its headers in memory until it ends. Its URI points into a buffer of the connection, whose size is unknown: so a
-//! request keeps only a copy of it.
+//! A request can keep its headers in memory until it ends. The URI also keeps the whole buffer that it was read from, whose size is
+//! unknown. So [`copy_uri`] replaces it for plain HTTP, and a gRPC call keeps only a copy of its path.
 //!
 //! The HTTP/2 library refuses too large headers without telling anybody, so an operator would not see why a client with a long token fails. So the
 //! library gets a higher limit than `--max-header-bytes`, and the member refuses and counts the requests in between.

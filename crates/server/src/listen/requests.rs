@@ -39,7 +39,7 @@ pub struct RequestMeasurement {
     pub grpc_status: Option<u16>,
     /// Bytes of the body that have been sent.
     pub response_bytes: u64,
-    /// For large headers. `path` and `caller` have copies of some.
+    /// For large headers, of which the request may keep copies.
     pub header_memory: Option<MemoryReservation>,
     /// The duration above which a unary call is logged as slow.
     slow: Duration,

@@ -82,13 +82,13 @@ Limits keep one client from using up what all clients share. A refused request c
 | `--max-concurrent-streams` | each needs memory. etcd has no limit by default | it waits until another request ends |
 | `--max-request-bytes` | a request is copied, logged and sent to all members as a whole | `InvalidArgument`, `etcdserver: request is too large` |
 | `--max-txn-ops`, `--max-txn-total-ops`, `--max-batch-keys` | others wait while a transaction is applied | `InvalidArgument`, `etcdserver: too many operations in txn request` |
-| `--max-in-flight-bytes`, `--max-in-flight-bytes-per-connection` | requests and answers need memory until they are sent | `etcdserver: too many requests`, as in etcd |
+| `--max-in-flight-bytes`, `--max-in-flight-bytes-per-connection` | requests and answers need memory until they are sent. Each open request or stream counts as 4 KiB, so by default a connection can have 33,000 at most | `etcdserver: too many requests`, as in etcd |
 | `--max-unread-bytes` | clients may read slowly, or not at all | the same for a large list |
 | `--max-memory-bytes` | the system ends a process that needs too much | the same for what grows the data, and for requests and lists above 64 KiB, when less than `--memory-reserve-bytes` is free |
 | `--max-watches`, `--max-watches-per-stream` | each needs memory, and time at each change | the watch is canceled with the reason `etcdserver: too many watches` |
 | `--max-leases` | all members keep all leases in memory | `ResourceExhausted`, `etcdserver: too many leases` |
 | `--max-requests-per-second`, `--max-user-requests-per-second` | one client must not use all processor time | `ResourceExhausted`, `etcdserver: too many requests per second` |
-| `--max-user-list-bytes-per-second` | one list costs as much as thousands of gets | its lists above 16 KiB take longer, and are read and sent in small steps. With RocksDB, paused lists count for `--max-unread-bytes` |
+| `--max-user-list-bytes-per-second` | one list costs as much as thousands of gets | its lists above 16 KiB take longer. A `Range` that has paused is also sent slowly, at twice this rate. With RocksDB, paused lists count for `--max-unread-bytes` |
 | `--login-free-attempts` | guessing the password of a user | the next answers take up to `--login-delay-max` |
 | `--max-header-bytes` | headers are in memory before the client is identified; tokens can be long | `ResourceExhausted`, `etcdserver: headers exceed --max-header-bytes`, or the HTTP status 431 |
 | `--request-receive-timeout` | half a request needs memory | `DeadlineExceeded` |

@@ -174,6 +174,7 @@ async fn unfinished_requests_do_not_keep_the_buffers_that_they_were_read_from() 
     const STREAMS: u32 = 2000;
     const UNKNOWN_KIND: u8 = 0xf0;
     let padding = "x".repeat(16_000);
+    // The HTTP library cuts a path at `#`, so the member does not see the padding.
     let padded = |path| format!("{path}#{padding}");
     let grown_kib = async |path: &str, content_type, frames: &[(u8, &[u8])]| {
         let member = Member::start(&["--max-useless-frames-per-second=0"]);
@@ -201,13 +202,15 @@ async fn unfinished_requests_do_not_keep_the_buffers_that_they_were_read_from() 
     let json_kib = grown_kib(json_path, json, &[]).await;
     let message = (DATA, &b"\0\0\0\0\x03\x0a\x01a"[..]);
     let noise = (UNKNOWN_KIND, padding.as_bytes());
-    let more_kib = [
-        grown_kib(&padded(RANGE), GRPC, &[]).await.saturating_sub(grpc_kib),
-        grown_kib(RANGE, GRPC, &[message, noise]).await.saturating_sub(grpc_kib),
-        grown_kib(&padded(json_path), json, &[]).await.saturating_sub(json_kib),
-        grown_kib(json_path, json, &[(DATA, b"{"), noise]).await.saturating_sub(json_kib),
-    ];
-    assert!(more_kib.iter().all(|kib| *kib < u64::from(4 * STREAMS)), "{more_kib:?}");
+    for (case, kib, plain_kib) in [
+        ("gRPC, path", grown_kib(&padded(RANGE), GRPC, &[]).await, grpc_kib),
+        ("gRPC, message", grown_kib(RANGE, GRPC, &[message, noise]).await, grpc_kib),
+        ("JSON, path", grown_kib(&padded(json_path), json, &[]).await, json_kib),
+        ("JSON, body", grown_kib(json_path, json, &[(DATA, b"{"), noise]).await, json_kib),
+    ] {
+        let more_kib_each = kib.saturating_sub(plain_kib) / u64::from(STREAMS);
+        assert!(more_kib_each < 4, "{case}: {more_kib_each} KiB more for each stream");
+    }
 }
 
 /// Waits for this count of refusals: a connection may be counted after its end.

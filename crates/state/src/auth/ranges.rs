@@ -94,6 +94,7 @@ impl RangeSet {
         let sought = head(key);
         let mut after = self.heads.partition_point(|head| *head <= sought);
         if self.heads[..after].last() == Some(&sought) {
+            // Among equal heads, the whole keys decide.
             let first = self.heads[..after].partition_point(|head| *head < sought);
             let same_head = &self.intervals[first..after];
             after = first + same_head.partition_point(|interval| &interval.start[..] <= key);

@@ -244,8 +244,12 @@ async fn a_batch_with_an_old_token_fails_as_a_whole() {
 }
 
 #[tokio::test]
-async fn a_list_beside_another_user_arrives_in_small_chunks_and_is_complete() {
-    let (member, mut auth) = member_with_users().await;
+async fn a_list_above_the_rate_of_its_user_arrives_in_small_chunks_and_is_complete() {
+    let (member, mut auth) = member_with_users_and(|config| {
+        let flags = Config::from_flags(&["--max-user-list-bytes-per-second=2000000"]);
+        config.limits = flags.expect("valid").config.limits;
+    })
+    .await;
     let root = log_in(&mut auth, "root").await.expect("a token");
     let ada = log_in(&mut auth, "ada").await.expect("a token");
     let mut kv = pb::kv_client::KvClient::new(member.channel().await);
@@ -277,9 +281,31 @@ async fn a_list_beside_another_user_arrives_in_small_chunks_and_is_complete() {
         chunks_of(&root).await;
         let chunks = chunks_of(&ada).await;
         assert_eq!(chunks.concat(), alone[0]);
-        if chunks.iter().all(|chunk| chunk.len() < 40_000) {
+        if chunks.iter().all(|chunk| chunk.len() < 20_000) {
             return;
         }
     }
     panic!("the list was sent at once");
+}
+
+#[tokio::test]
+async fn flags_limit_the_requests_of_each_user_and_all_operations_of_a_transaction() {
+    let (member, mut auth) = member_with_users_and(|config| {
+        let flags = ["--max-user-requests-per-second=2", "--max-txn-total-ops=3"];
+        config.limits = Config::from_flags(&flags).expect("valid").config.limits;
+    })
+    .await;
+    let ada = log_in(&mut auth, "ada").await.expect("a token");
+    let root = log_in(&mut auth, "root").await.expect("a token");
+    let mut kv = KvClient::new(member.channel().await);
+    let mut refusal = None;
+    for _ in 0..100 {
+        refusal = refusal.or(kv.range(with(&ada, get("a"))).await.err());
+    }
+    assert_eq!(refusal.expect("too many").message(), is(EtcdError::RateExceeded).1);
+    let read = pb::RequestOp { request: Some(request_op::Request::RequestRange(get("a"))) };
+    let txn = |count| pb::TxnRequest { success: vec![read.clone(); count], ..Default::default() };
+    kv.txn(with(&root, txn(3))).await.expect("another user has a rate of its own");
+    let refusal = kv.txn(with(&root, txn(4))).await.expect_err("too many operations");
+    assert_eq!(refusal.message(), is(EtcdError::TooManyOps).1);
 }

@@ -71,3 +71,21 @@ async fn a_large_unread_list_keeps_nobody_from_small_ones() {
     let refused = call(&services, path, &get("large", "")).await;
     assert_eq!(refused, is(EtcdError::TooManyRequests));
 }
+
+#[tokio::test]
+async fn a_watch_stream_counts_as_memory_after_its_last_request() {
+    let member = TestMember::start().await;
+    let (_, services) = api(&member);
+    let progress = pb::watch_request::RequestUnion::ProgressRequest(Default::default());
+    let request = frame(&pb::WatchRequest { request_union: Some(progress) });
+    let call = http::Request::post("/etcdserverpb.Watch/Watch").body(Full::new(request));
+    let memory = MemoryBudget::default();
+    let connection = Connection::new(RemoteAddress::Local, None, memory.clone());
+    let caller = Caller::new(Arc::new(connection), &HeaderMap::new());
+    let mut body = services.call(call.expect("valid"), caller).await.into_body();
+    // The first poll reads both the request and the end of the requests.
+    let _ = futures_util::poll!(http_body_util::BodyExt::frame(&mut body));
+    assert!(memory.taken_bytes() > 0);
+    drop(body);
+    assert_eq!(memory.taken_bytes(), 0);
+}
