@@ -83,8 +83,7 @@
 # recovers as after a crash. systemd and Kubernetes have limits of their own, which must be longer.
 #stop-timeout: "30s"
 
-# Threads that serve the connections of clients. 0 means one for each processor. Half as many compute
-# the handshakes of TLS.
+# Threads that serve the connections of clients. 0 means one for each processor.
 #client-threads: 0
 
 # Threads for reads that take long or wait for the disk.

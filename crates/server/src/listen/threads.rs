@@ -44,9 +44,7 @@ impl Frontend {
         let memory = MemoryBudget::new(settings.memory);
         let limits = ConnectionLimits::new(&endpoints, settings);
         let has_tls = endpoints.iter().any(|endpoint| endpoint.tls.is_some());
-        // A low priority is not enough: a thread that wakes up waits for milliseconds if all processors are busy.
-        let handshakes = has_tls.then(|| HandshakeThreads::start(settings.threads.div_ceil(2)));
-        let handshakes = handshakes.transpose()?;
+        let handshakes = has_tls.then(|| HandshakeThreads::start(settings.threads)).transpose()?;
         let (listeners, servers): (Vec<(Bound, ConnectionSlots)>, Vec<_>) = endpoints
             .into_iter()
             .zip(limits.iter())
