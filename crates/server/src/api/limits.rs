@@ -15,7 +15,7 @@ pub(crate) const WHOLE_LIST_BYTES: usize = 512 << 10;
 /// Charged for each request on top of its own bytes: about what its stream, its task and its answer take.
 pub(super) const REQUEST_OVERHEAD_BYTES: u64 = 4 << 10;
 
-/// Each connection may always use so much for health checks and for renewing leases: eight streams, and the headers with a long
+/// Each connection may use so much for health checks and for renewing leases when its other requests are refused: eight streams, and the headers with a long
 /// token. That is about as much as its HTTP/2 buffers take anyway.
 pub(super) const LIVENESS_BYTES_MAX: u64 =
     8 * REQUEST_OVERHEAD_BYTES + crate::limits::USUAL_HEADER_BYTES as u64;

@@ -312,8 +312,10 @@ impl MemoryReservation {
         let of_connection = connection_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
         let of_address = address_bytes.0.requests.fetch_add(bytes, Ordering::Relaxed) + bytes;
         let of_all = member.taken_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
+        // Thousands of connections of one address must still leave a quarter to the other addresses.
         if self.priority == MemoryPriority::Liveness
             && liveness_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes <= LIVENESS_BYTES_MAX
+            && of_address <= member.bytes_max / 4 * 3
         {
             return true;
         }
@@ -412,6 +414,19 @@ mod tests {
                 std::iter::from_fn(|| other.take_with(MemoryPriority::Liveness).ok()).collect();
             assert_eq!(streams.len() as u64, LIVENESS_BYTES_MAX / REQUEST_OVERHEAD_BYTES);
         }
+    }
+
+    #[test]
+    fn the_keep_alives_of_one_address_leave_room_for_others() {
+        let (member, address) = (budget(100 << 20), AddressBytes::default());
+        let mut streams = Vec::new();
+        for _ in 0..3000 {
+            let connection = member.for_connection(address.clone());
+            streams
+                .extend(std::iter::from_fn(|| connection.take_with(MemoryPriority::Liveness).ok()));
+        }
+        let other = member.for_connection(AddressBytes::default());
+        other.hold(2 << 20).expect("there is room for a large request");
     }
 
     #[test]
