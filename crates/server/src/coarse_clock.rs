@@ -1,6 +1,6 @@
 //! A monotonic clock with a resolution of a few milliseconds.
 //!
-//! Reading it takes a fifth of the time of [`Instant::now`](std::time::Instant::now). Each request of a user needs the time
+//! Reading it is cheaper than [`Instant::now`](std::time::Instant::now). Each request of a user needs the time
 //! several times, for its token and for limits on rates, and none of them needs more precision.
 
 use std::time::Duration;

@@ -3,7 +3,7 @@
 //! A list costs as much processor time as thousands of gets, so the limits on request rates do not protect against it. A user who is alone
 //! lists at full speed, and so does everybody without authentication.
 //!
-//! A pause is noted in the [`RequestNotes`]. The gRPC adapter then sends the list in small chunks, one in each millisecond.
+//! A pause is noted in the [`RequestNotes`]. The gRPC adapter then sends the answer of a `Range` in small chunks, one in each millisecond.
 
 use std::convert::Infallible;
 use std::hash::{BuildHasher as _, RandomState};

@@ -12,7 +12,7 @@
 //! To the client it is the same message: protobuf joins messages by joining their bytes.
 //!
 //! The list of a user who has exceeded the rate for lists is sent in chunks as well, even if it is small, and with a pause after each.
-//! Sending takes most of the time of a list, and a request of another user then waits for one chunk at most.
+//! The requests of other users are served during these pauses.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -38,14 +38,15 @@ use crate::api::{Api, Caller, EtcdError};
 /// No client takes a larger message, and etcd sends none.
 const MESSAGE_BYTES_MAX: usize = i32::MAX as usize;
 
-/// How a list is sent whose user has exceeded the rate for lists.
+/// The pace for sending a list of a user who has exceeded the rate for lists.
 pub(super) struct SendPace {
     chunk_bytes: usize,
     memory: MemoryBudget,
 }
 
 impl SendPace {
-    /// `None` if the list did not pause while it was read. Otherwise it is sent at twice the rate at which it was read.
+    /// `None` if the list did not pause while it was read. Otherwise it is sent at twice the rate of the flag, within the limits on
+    /// the size of a chunk.
     pub(super) fn of(api: &Api, caller: &Caller) -> Option<SendPace> {
         if !caller.notes.has_paused() {
             return None;

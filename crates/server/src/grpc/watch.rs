@@ -53,7 +53,7 @@ pub(super) fn open<B: RequestBody>(
 struct WatchResponses<B> {
     watch: AuthorizedWatch,
     outbox: Outbox,
-    /// It has the memory reservation of the stream.
+    /// Kept after the last request, because it holds the memory reservation of the stream.
     requests: MessageReader<B>,
     /// The client will send no more requests. It still wants responses.
     has_requests_ended: bool,
