@@ -7,8 +7,8 @@ use anyhow::{Context as _, Result};
 
 /// Five ports for each of at most four members: etcd's own tests use that many.
 const PORTS_COUNT: u16 = 20;
-/// Below the ports that the system gives to connections.
-const FIRST_PORTS: std::ops::Range<u16> = 10_000..32_000;
+/// Below the ports of `child::ports`, and below those that the system gives to connections.
+const FIRST_PORTS: std::ops::Range<u16> = 10_000..22_000;
 const ATTEMPTS_MAX: u32 = 100;
 
 /// Consecutive free ports of the loopback interface. No other block contains them while this one exists.

@@ -54,10 +54,13 @@ pub(crate) fn subject(reference: &Binaries) -> Binaries {
     static LINK: OnceLock<PathBuf> = OnceLock::new();
     let link = LINK.get_or_init(|| {
         let link = Path::new(env!("CARGO_TARGET_TMPDIR")).join("etcdctl");
-        // Left by an earlier run.
-        let _ = std::fs::remove_file(&link);
+        // Tests in other processes use the link meanwhile, so it is replaced in one step.
+        let new = link.with_extension(std::process::id().to_string());
+        // A killed process with the same id may have left one.
+        let _ = std::fs::remove_file(&new);
         let binary = env!("CARGO_BIN_EXE_metastorectl");
-        std::os::unix::fs::symlink(binary, &link).expect("a link in the folder of the tests");
+        std::os::unix::fs::symlink(binary, &new).expect("a link in the directory of the tests");
+        std::fs::rename(new, &link).expect("replace the link");
         link
     });
     Binaries { etcdctl: link.clone(), ..reference.clone() }
