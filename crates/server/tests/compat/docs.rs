@@ -31,20 +31,65 @@ const ADDRESS_ON_PAGES: &str = "127.0.0.1:2379";
 /// Ports of members that a page starts.
 const OTHER_PORTS_ON_PAGES: [u16; 6] = [12379, 12380, 22379, 22380, 32379, 32380];
 
+/// A test for each page, so that the pages run in parallel.
+macro_rules! pages {
+    ($($name:ident $path:literal)*) => {
+        const PAGES_WITH_A_TEST: &[&str] = &[$($path),*];
+
+        mod every_command_has_the_output_shown {
+            $(
+                #[test]
+                fn $name() {
+                    let Some(binaries) = super::binaries::find() else { return };
+                    let commands_count = super::run_page(binaries, &super::checkout().join($path));
+                    assert!(commands_count > 0, "no commands were found");
+                }
+            )*
+        }
+    };
+}
+
+pages! {
+    contributing "CONTRIBUTING.md"
+    readme "README.md"
+    api "docs/api.md"
+    ctl "docs/ctl.md"
+    examples "docs/examples.md"
+    migration "docs/migration.md"
+    operations_backup "docs/operations/backup.md"
+    operations_configure "docs/operations/configure.md"
+    operations_corrupted_member "docs/operations/corrupted-member.md"
+    operations_install "docs/operations/install.md"
+    operations_kubernetes "docs/operations/kubernetes.md"
+    operations_lost_quorum "docs/operations/lost-quorum.md"
+    operations_monitoring "docs/operations/monitoring.md"
+    operations_out_of_space "docs/operations/out-of-space.md"
+    operations_replace "docs/operations/replace.md"
+    operations_resize "docs/operations/resize.md"
+    operations_slow_disk "docs/operations/slow-disk.md"
+    operations_upgrade "docs/operations/upgrade.md"
+    performance "docs/performance.md"
+    repair "docs/repair.md"
+    rest "docs/rest.md"
+    security "docs/security.md"
+    simulator "docs/simulator.md"
+    tour_01_data_model "docs/tour/01-data-model.md"
+    tour_02_log_and_durability "docs/tour/02-log-and-durability.md"
+    tour_03_consensus_turn "docs/tour/03-consensus-turn.md"
+    tour_04_index_and_views "docs/tour/04-index-and-views.md"
+    tour_05_watch "docs/tour/05-watch.md"
+    tour_06_leases "docs/tour/06-leases.md"
+    tour_07_server "docs/tour/07-server.md"
+}
+
 #[test]
-fn every_command_on_the_pages_has_the_output_shown() {
+fn every_command_on_the_other_pages_has_the_output_shown() {
     let Some(binaries) = binaries::find() else { return };
-    let mut failures = String::new();
-    let mut commands_count = 0;
     for page in pages() {
-        let text = std::fs::read_to_string(&page).expect("a page");
-        match try_page(binaries, &text) {
-            Ok(count) => commands_count += count,
-            Err(why) => writeln!(failures, "{}: {why}", page.display()).expect("a string"),
+        if !PAGES_WITH_A_TEST.iter().any(|path| page == checkout().join(path)) {
+            run_page(binaries, &page);
         }
     }
-    assert!(failures.is_empty(), "{failures}");
-    assert!(commands_count > 0, "no commands were found");
 }
 
 #[test]
@@ -87,6 +132,12 @@ fn pages() -> Vec<PathBuf> {
     }
     pages.sort();
     pages
+}
+
+/// Returns the number of commands, and fails the test at the first error.
+fn run_page(binaries: &Binaries, page: &Path) -> usize {
+    let text = std::fs::read_to_string(page).expect("a page");
+    try_page(binaries, &text).unwrap_or_else(|why| panic!("{}: {why}", page.display()))
 }
 
 /// Runs the commands of a page and returns their number, or the first error.
