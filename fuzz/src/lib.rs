@@ -1,7 +1,7 @@
-//! Shared code of the fuzz targets: converts fuzzed bytes into inputs.
+//! The fuzz targets, and the code that converts fuzzed bytes into their inputs.
 //!
 //! ```text
-//! libFuzzer ──▶ bytes ──▶ examples/<target>.rs ─▶ public functions of the crates ──▶ no panic, and
+//! libFuzzer ──▶ bytes ──▶ targets/<target>.rs ──▶ public functions of the crates ──▶ no panic, and
 //!    ▲                        ▲                                                       valid results
 //!    └── coverage             └── fuzz/corpus/<target>
 //! ```
@@ -18,8 +18,9 @@
 //! `node/tests/recovery.rs` tests damage that a checksum finds. Here the checksums are corrected first, so
 //! that the code after the check is reached.
 //!
-//! `cargo xtask fuzz <target>` runs a target; tests run each for a few seconds.
+//! `cargo xtask fuzz <target>` runs a target. `make test` replays each corpus, and `make test-all` searches for a few seconds.
 
 pub mod log;
 pub mod snapshot;
 pub mod store;
+pub mod targets;

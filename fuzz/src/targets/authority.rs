@@ -1,0 +1,30 @@
+//! The first bytes of a connection: only the names of authorities change, however the bytes are cut.
+//!
+//! The first byte says into which pieces the others are cut.
+
+use server::listen::authority::Frames;
+
+const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+
+pub fn run(input: &[u8]) {
+    let Some((piece_bytes, frames)) = input.split_first() else { return };
+    let sent = [PREFACE, frames].concat();
+    let whole = rewritten(&sent, sent.len());
+    assert_eq!(whole, rewritten(&sent, usize::from(*piece_bytes) + 1));
+    for (before, after) in sent.iter().zip(&whole) {
+        assert!(
+            before == after || (*before, *after) == (0x41, 0x66),
+            "{before:x} became {after:x}"
+        );
+    }
+}
+
+fn rewritten(sent: &[u8], piece_bytes: usize) -> Vec<u8> {
+    let (mut bytes, mut frames) = (sent.to_vec(), Frames::default());
+    for piece in bytes.chunks_mut(piece_bytes) {
+        if !frames.rewrite(piece) {
+            break;
+        }
+    }
+    bytes
+}
