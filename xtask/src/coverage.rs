@@ -43,13 +43,13 @@ impl Coverage {
             counters: tempfile::tempdir().context("make a folder")?,
         };
         let mut cargo = cargo(root);
+        cargo.args(["test", "--no-run"]).args(tests);
         coverage.count(&mut cargo, root);
-        cargo.args(tests).arg("--no-run");
         coverage.programs = build(cargo)?;
         Ok(coverage)
     }
 
-    /// Lets a run of cargo count the lines.
+    /// Lets a run of cargo count the lines. The command must have its subcommand already.
     pub(crate) fn count(&self, cargo: &mut Command, root: &Path) {
         compile_with(cargo, root, "rustc-coverage");
         // `%m`: one file for each program. `%c`: the file always has the latest numbers.

@@ -7,7 +7,7 @@
 //!
 //! `scripts/rustc-fuzz` compiles our crates with coverage counters and the address sanitizer. The libraries are those of the
 //! tests. New inputs are in the user's cache, outside the checkout. Useful ones are copied to `fuzz/corpus/<target>` by hand.
-//! Tests run the target with the corpus and search for a few seconds.
+//! `make test` replays the corpus without the fuzzer, and `make test-all` also searches for a few seconds.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -76,8 +76,8 @@ impl Fuzzer {
         let source = root.join("fuzz/examples").join(format!("{target}.rs"));
         ensure!(source.exists(), "there is no fuzz target {target}");
         let mut cargo = cargo(root);
-        compile_with(&mut cargo, root, "rustc-fuzz");
         cargo.args(["build", "--quiet", "--workspace", "--locked", "--features", FEATURES]);
+        compile_with(&mut cargo, root, "rustc-fuzz");
         cargo.args(["--example", target]);
         let programs = build(cargo).context("build the fuzz target")?;
         Ok(Fuzzer {

@@ -3,13 +3,14 @@
 //! | task | what it does |
 //! |---|---|
 //! | `tidy` | project rules that the compiler and clippy do not check |
-//! | `lint` | format, clippy, documentation and tidy |
-//! | `test` | all tests; the last line has the numbers of passed and failed ones |
+//! | `lint` | format, clippy, documentation, shellcheck and tidy |
+//! | `test` | the tests of one build; the last line has the numbers of passed and failed ones; see `suite.rs` |
+//! | `test-all` | the same with coverage, and the tests that need further builds |
 //! | `fuzz` | searches inputs that make a parser panic; see `fuzz.rs` |
 //! | `sim` | simulates clusters under faults: `--hours N --jobs N`, or one run again; see `docs/simulator.md` |
 //! | `mutants` | searches deliberate bugs with the simulator, and updates the table in `docs/simulator.md` |
 //! | `soak` | loads three real members under faults for `--minutes N`: `--engine E`; see `docs/performance.md` |
-//! | `coverage` | which lines a part of the tests executes; see `coverage.rs`. `test` shows it for all tests with `METASTORE_COVERAGE=1` |
+//! | `coverage` | which lines a part of the tests executes; see `coverage.rs`. `test-all` shows it for all tests |
 //! | `ci` | `lint`, then `test` |
 //! | `compat` | compares with etcd: `--requests N --seed S --engine E --scenarios` |
 //! | `compat-table` | updates the tables of `docs/compat.md` |
@@ -26,6 +27,7 @@ mod fuzz;
 mod simulator;
 mod soak;
 mod steps;
+mod suite;
 mod tidy;
 
 use std::path::PathBuf;
@@ -38,7 +40,8 @@ fn main() -> anyhow::Result<ExitCode> {
     let passed = match task.as_str() {
         "tidy" => steps::tidy(root)?,
         "lint" => steps::lint(root)?,
-        "test" => steps::test(root, std::env::var_os("METASTORE_COVERAGE").is_some())?,
+        "test" => suite::test(root)?,
+        "test-all" => suite::test_all(root)?,
         "fuzz" => fuzz::fuzz(root, &arguments.collect::<Vec<_>>())?,
         "compat" => steps::compat(root, "compat", arguments)?,
         "conformance" => steps::compat(root, "conformance", arguments)?,
@@ -48,12 +51,12 @@ fn main() -> anyhow::Result<ExitCode> {
         "sim" => simulator::run(root, arguments)?,
         "mutants" => simulator::mutants(root, arguments)?,
         "soak" => soak::run(root, arguments)?,
-        "coverage" => steps::coverage(root)?,
-        "ci" => steps::lint(root)? && steps::test(root, false)?,
+        "coverage" => suite::coverage(root)?,
+        "ci" => steps::lint(root)? && suite::test(root)?,
         _ => {
             steps::say(
-                "usage: cargo xtask tidy | lint | test | fuzz | sim | mutants | soak | coverage | ci | compat | \
-                 compat-table | conformance | api | components",
+                "usage: cargo xtask tidy | lint | test | test-all | fuzz | sim | mutants | soak | coverage | ci | \
+                 compat | compat-table | conformance | api | components",
             )?;
             return Ok(ExitCode::from(2));
         }

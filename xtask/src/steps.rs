@@ -3,11 +3,11 @@
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::Instant;
 
 use anyhow::{Context, ensure};
 use serde_json::Value;
 
-use crate::coverage::Coverage;
 use crate::tidy::{self, tree::Tree};
 
 /// Checks the project rules.
@@ -24,21 +24,37 @@ pub(crate) fn tidy(root: &Path) -> anyhow::Result<bool> {
     Ok(report.violations.is_empty())
 }
 
-/// Runs format, clippy, documentation and tidy. It does not stop after an error, so that one run shows all.
+/// Runs format, clippy, documentation, shellcheck and tidy. It does not stop after an error, so that one run shows all.
 pub(crate) fn lint(root: &Path) -> anyhow::Result<bool> {
     let mut passed = true;
     for (arguments, variables) in LINTS {
-        say(&format!("cargo {}", arguments.join(" ")))?;
         let mut command = cargo(root);
-        let status = command.args(*arguments).envs(variables.iter().copied()).status();
-        passed &= status.context("start cargo")?.success();
+        command.args(*arguments).envs(variables.iter().copied());
+        passed &= timed(&format!("cargo {}", arguments.join(" ")), || succeeds(command))?;
     }
-    passed &= tidy(root)?;
+    passed &= timed("shellcheck", || succeeds(Command::new(root.join("scripts/lint-shell"))))?;
+    passed &= timed("tidy", || tidy(root))?;
     say(if passed { "lint: passed" } else { "lint: FAILED" })?;
     Ok(passed)
 }
 
-/// The tests and lints run with RocksDB. The second run of the tests builds without it.
+/// Runs a step and prints its time, in the format of `.ci/run`.
+pub(crate) fn timed<T>(name: &str, step: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<T> {
+    say(&format!("-- {name}"))?;
+    let begun = Instant::now();
+    let result = step()?;
+    let seconds = begun.elapsed().as_secs();
+    say(&format!("time {:>3}:{:02}  {name}", seconds / 60, seconds % 60))?;
+    Ok(result)
+}
+
+/// Runs a command to its end.
+pub(crate) fn succeeds(mut command: Command) -> anyhow::Result<bool> {
+    let status = command.status();
+    Ok(status.with_context(|| format!("start {}", command.get_program().display()))?.success())
+}
+
+/// The tests and lints run with RocksDB. Other features would compile the libraries again.
 pub(crate) const EVERY_ENGINE: &str = "server/rocksdb";
 
 /// The arguments of a cargo run, and its environment.
@@ -66,79 +82,6 @@ const LINTS: &[CargoRun] = &[
         &[("RUSTDOCFLAGS", "-D warnings")],
     ),
 ];
-
-/// The arguments of all test runs. The second one tests the errors of a binary without RocksDB.
-const TESTS: &[&[&str]] = &[
-    &["test", "--workspace", "--features", EVERY_ENGINE, "--no-fail-fast", "--locked"],
-    &["test", "--workspace", "--test", "process", "--locked", "--", "engines::"],
-];
-
-/// The test programs that `coverage` runs beside the unit tests. The others take half of the time and execute few further lines:
-/// most of that time goes to comparisons with etcd, other clients, and the commands of the documents.
-const COVERAGE_TESTS: [&str; 12] = [
-    "client",
-    "cluster",
-    "config_*",
-    "crash",
-    "guards",
-    "knobs",
-    "model",
-    "power_loss",
-    "process",
-    "restore",
-    "rocks",
-    "sessions",
-];
-
-/// Runs all tests and prints `N passed, N failed` at the end; before that, if asked for, which lines they execute.
-pub(crate) fn test(root: &Path, counts_lines: bool) -> anyhow::Result<bool> {
-    run_tests(root, TESTS, counts_lines)
-}
-
-/// Prints which lines the unit tests and [`COVERAGE_TESTS`] execute.
-pub(crate) fn coverage(root: &Path) -> anyhow::Result<bool> {
-    let mut arguments = [TESTS[0], &["--lib"]].concat();
-    arguments.extend(COVERAGE_TESTS.into_iter().flat_map(|name| ["--test", name]));
-    run_tests(root, &[&arguments], true)
-}
-
-fn run_tests(root: &Path, runs: &[&[&str]], counts_lines: bool) -> anyhow::Result<bool> {
-    let coverage = counts_lines.then(|| Coverage::begin(root, runs[0])).transpose()?;
-    let mut counts = Counts::default();
-    let mut succeeded = true;
-    for arguments in runs {
-        let mut cargo = cargo(root);
-        if let Some(coverage) = &coverage {
-            coverage.count(&mut cargo, root);
-        }
-        cargo.args(*arguments);
-        succeeded &= test_run(cargo, &mut counts)?;
-    }
-    if let Some(coverage) = coverage {
-        succeeded &= coverage.end(root)?;
-    }
-    say(&format!("{} passed, {} failed", counts.passed, counts.failed))?;
-    Ok(succeeded && counts.failed == 0)
-}
-
-fn test_run(mut cargo: Command, counts: &mut Counts) -> anyhow::Result<bool> {
-    let mut child = cargo.stdout(Stdio::piped()).spawn().context("start cargo")?;
-    let output = child.stdout.take().context("cargo's output")?;
-    let failed_before = counts.failed;
-    for line in BufReader::new(output).split(b'\n') {
-        let line = line.context("read cargo's output")?;
-        let line = String::from_utf8_lossy(&line);
-        counts.add(&line);
-        say(&line)?;
-    }
-    let succeeded = child.wait().context("wait for cargo")?.success();
-    // A test binary that crashes or does not compile prints no result.
-    if !succeeded && counts.failed == failed_before {
-        say("some tests could not be built or run")?;
-        counts.failed += 1;
-    }
-    Ok(succeeded)
-}
 
 /// Builds the server and runs a program of `crates/compat` with these arguments.
 pub(crate) fn compat(
@@ -185,32 +128,11 @@ pub(crate) fn build(mut cargo: Command) -> anyhow::Result<Vec<PathBuf>> {
     Ok(programs)
 }
 
-/// Lets cargo compile our own crates with a script of the checkout. The libraries stay those of the other builds. The task of cargo
-/// must follow: its own arguments may end with some for the tests.
+/// Lets cargo compile our own crates with a script of the checkout. The libraries stay those of the other builds. Call it after
+/// the subcommand, because nextest does not see the arguments before its name.
 pub(crate) fn compile_with(cargo: &mut Command, root: &Path, script: &str) {
     let script = root.join("scripts").join(script).display().to_string();
     cargo.args(["--config", &format!("build.rustc-workspace-wrapper={script:?}")]);
-}
-
-/// The results of all test binaries.
-#[derive(Debug, Default, PartialEq, Eq)]
-struct Counts {
-    passed: u64,
-    failed: u64,
-}
-
-impl Counts {
-    /// Adds the result line of a test binary, and ignores other lines.
-    fn add(&mut self, line: &str) {
-        let Some(result) = line.strip_prefix("test result: ") else { return };
-        let number_before = |label: &str| -> u64 {
-            let words: Vec<&str> = result.split([' ', ';', '.']).collect();
-            let at = words.iter().position(|word| *word == label);
-            at.and_then(|at| words.get(at.checked_sub(1)?)?.parse().ok()).unwrap_or(0)
-        };
-        self.passed += number_before("passed");
-        self.failed += number_before("failed");
-    }
 }
 
 /// A cargo command in the checkout, with the environment of the user.
@@ -232,17 +154,4 @@ pub(crate) fn cargo(root: &Path) -> Command {
 /// Prints a line.
 pub(crate) fn say(line: &str) -> anyhow::Result<()> {
     writeln!(std::io::stdout(), "{line}").context("write to standard output")
-}
-
-#[test]
-fn the_results_of_all_test_binaries_are_added() {
-    let mut counts = Counts::default();
-    for line in [
-        "running 3 tests",
-        "test result: ok. 12 passed; 0 failed; 0 ignored; 0 measured; 4 filtered out; finished in 1s",
-        "test result: FAILED. 1 passed; 2 failed; 0 ignored; 0 measured; 0 filtered out; finished",
-    ] {
-        counts.add(line);
-    }
-    assert_eq!(counts, Counts { passed: 13, failed: 2 });
 }

@@ -5,7 +5,7 @@
 //! | memory | any | of RocksDB | the engine of the data |
 //! | rocksdb | without RocksDB | any | how to build a binary with RocksDB |
 //!
-//! `cargo xtask test` runs this file with and without RocksDB.
+//! `make test-all` runs this file with and without RocksDB.
 
 use std::fs;
 

@@ -27,7 +27,7 @@ impl SmallDisk {
         }
         let reason = format!("a file system could not be mounted: {output:?}");
         assert!(std::env::var_os("METASTORE_REQUIRE_MOUNT").is_none(), "{reason}");
-        let _ = writeln!(std::io::stderr(), "skipped: {reason}");
+        let _ = writeln!(std::io::stderr(), "SKIPPED: {reason}");
         None
     }
 
