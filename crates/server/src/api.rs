@@ -98,7 +98,7 @@ pub struct Api {
     store: AuthorizedStore,
     /// Reads that take long, and those that wait for a disk.
     readers: ReadThreads,
-    /// Threads of low priority, for snapshots and hashes.
+    /// Snapshots and hashes, which read all data: they must not occupy the `readers`.
     background: ReadThreads,
     lists: ResponseMemory,
     /// The memory of lock requests that wait beyond their timeout, in bytes.
@@ -148,13 +148,13 @@ impl Api {
         let audit = handle.config().audit.as_ref().map(AuditLog::open).transpose()?;
         let passwords =
             Passwords::new(handle.config().auth.bcrypt_cost, handle.config().auth.logins)?;
-        let readers = ReadThreads::for_requests(handle.config().threads.readers)?;
+        let readers = ReadThreads::new("reader", handle.config().threads.readers)?;
         let rates = ArcSwap::from_pointee(RequestRates::new(&handle.config().limits));
         let lists = ResponseMemory::new(handle.config().limits.unread_bytes);
         Ok(Api {
             store: AuthorizedStore::new(handle),
             readers,
-            background: ReadThreads::in_background()?,
+            background: ReadThreads::new("background", limits::BACKGROUND_THREADS)?,
             lists,
             late_lock_memory: Arc::new(Semaphore::new(limits::LATE_LOCK_BYTES_MAX)),
             draining: CancellationToken::new(),

@@ -1,8 +1,10 @@
-//! Threads of low priority for long work.
+//! Threads of low priority for long work that nobody waits for.
 //!
-//! Snapshots and hashes of all data take seconds of processor time, and nobody needs them quickly. The system runs
-//! threads that serve requests first. On a machine with few processors, this lowers the highest latencies of
-//! requests.
+//! Saving the state or a scheduled backup takes seconds of CPU time. The system runs threads that serve requests
+//! first. On a machine with few cores, this lowers the highest latencies of requests.
+//!
+//! Work that a client or another member waits for does not belong here: the priority also yields to every other
+//! program, so a busy machine would make it ten times slower. A pool of threads bounds such work instead.
 
 use std::io;
 use std::thread::{Builder, JoinHandle};
@@ -27,7 +29,7 @@ pub fn spawn<T: Send + 'static>(
 
 /// Lowers the priority of the current thread. On Linux threads have priorities of their own.
 #[cfg(target_os = "linux")]
-pub fn lower_priority() {
+fn lower_priority() {
     let this = rustix::thread::gettid();
     if let Err(error) = rustix::process::setpriority_process(Some(this), NICE) {
         tracing::debug!(%error, "failed to lower the priority of a background thread");
@@ -35,7 +37,7 @@ pub fn lower_priority() {
 }
 
 #[cfg(not(target_os = "linux"))]
-pub fn lower_priority() {}
+fn lower_priority() {}
 
 #[cfg(all(test, target_os = "linux"))]
 mod tests {

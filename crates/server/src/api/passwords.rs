@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! verified before ────▶ SHA-256 with a key of this process: a microsecond
-//! otherwise ──────────▶ LoginQueue ─▶ bcrypt on a thread of low priority: tens of milliseconds, by design
+//! otherwise ──────────▶ LoginQueue ─▶ bcrypt on at most half of the cores: tens of milliseconds, by design
 //! ```
 //!
 //! A user that does not exist takes as long as a wrong password, so that nobody learns which users there are. After some wrong
@@ -57,7 +57,7 @@ impl Passwords {
         getrandom::fill(&mut key).map_err(std::io::Error::other)?;
         let threads = std::thread::available_parallelism()?.get().div_ceil(2);
         Ok(Passwords {
-            threads: ReadThreads::for_passwords(threads)?,
+            threads: ReadThreads::new("passwords", threads)?,
             queue: LoginQueue::new(threads, limits.queue_timeout),
             cost,
             limits,

@@ -1,7 +1,7 @@
 //! Threads for work that takes long or waits for a disk.
 //!
 //! Their number is fixed, and further work waits. The work of a cancelled request does not start, or stops at
-//! its next step.
+//! its next step. Clients wait for all of this work, so the threads have the normal priority.
 
 use std::io;
 use std::sync::Arc;
@@ -11,8 +11,6 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::task::{AbortHandle, JoinHandle};
 
 use super::EtcdError;
-use super::limits::BACKGROUND_THREADS;
-use crate::background;
 
 /// Clones share the threads.
 #[derive(Clone)]
@@ -22,30 +20,10 @@ pub(super) struct ReadThreads(Arc<Pool>);
 struct Pool(Option<Runtime>);
 
 impl ReadThreads {
-    /// For reads that a client waits for.
-    pub(super) fn for_requests(threads: usize) -> io::Result<ReadThreads> {
+    /// A pool of at most `threads` threads with this name.
+    pub(super) fn new(name: &str, threads: usize) -> io::Result<ReadThreads> {
         let mut builder = Builder::new_current_thread();
-        builder.thread_name("reader").max_blocking_threads(threads);
-        ReadThreads::new(builder)
-    }
-
-    /// So many for hashes of passwords. Anybody can ask for one, so other requests come first.
-    pub(super) fn for_passwords(threads: usize) -> io::Result<ReadThreads> {
-        let mut builder = Builder::new_current_thread();
-        builder.thread_name("passwords").max_blocking_threads(threads);
-        builder.on_thread_start(background::lower_priority);
-        ReadThreads::new(builder)
-    }
-
-    /// For reads of all data, on threads of low priority.
-    pub(super) fn in_background() -> io::Result<ReadThreads> {
-        let mut builder = Builder::new_current_thread();
-        builder.thread_name("background").max_blocking_threads(BACKGROUND_THREADS);
-        builder.on_thread_start(background::lower_priority);
-        ReadThreads::new(builder)
-    }
-
-    fn new(mut builder: Builder) -> io::Result<ReadThreads> {
+        builder.thread_name(name).max_blocking_threads(threads);
         Ok(ReadThreads(Arc::new(Pool(Some(builder.build()?)))))
     }
 
@@ -123,7 +101,7 @@ mod tests {
     #[tokio::test]
     async fn work_whose_request_is_given_up_stops_or_does_not_begin() {
         const READER_THREADS: usize = 3;
-        let threads = ReadThreads::for_requests(READER_THREADS).expect("threads");
+        let threads = ReadThreads::new("reader", READER_THREADS).expect("threads");
         let (running, has_begun) = mpsc::channel();
         let (ended, has_ended) = mpsc::channel();
         // All threads are busy until they are cancelled.

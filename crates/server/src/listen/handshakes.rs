@@ -1,4 +1,4 @@
-//! Threads of low priority for the handshakes of TLS.
+//! Threads for TLS handshakes.
 //!
 //! A handshake takes up to two milliseconds of a processor, and anybody can ask for one. On the connection threads, a thousand
 //! per second would stop the requests of all established connections.
@@ -10,8 +10,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 use tokio_util::sync::{CancellationToken, DropGuard};
-
-use crate::background;
 
 /// Clones share the threads, which end with the last one.
 #[derive(Clone)]
@@ -30,7 +28,7 @@ impl HandshakeThreads {
         let start = |_| {
             let runtime = Builder::new_current_thread().enable_all().build()?;
             let (handle, ended) = (runtime.handle().clone(), ended.clone());
-            background::spawn("handshakes", move || {
+            std::thread::Builder::new().name("handshakes".to_owned()).spawn(move || {
                 runtime.block_on(ended.cancelled());
                 runtime.shutdown_background();
             })?;

@@ -11,7 +11,6 @@ use node::messages::{ConsensusInput, SegmentId};
 use node::wal::{LogRange, read_range};
 use storage::log_disk::{LogDir, LogError};
 
-use crate::background;
 use crate::member::messages::{CoreInput, CoreSender};
 
 /// The sending side; see the module.
@@ -44,7 +43,8 @@ impl LogReader {
                 let _ = core.send(CoreInput::Consensus([input].into()));
             }
         };
-        background::spawn("log-reader", || crate::supervised::vital_thread("log-reader", run))?;
+        let thread = std::thread::Builder::new().name("log-reader".to_owned());
+        thread.spawn(|| crate::supervised::vital_thread("log-reader", run))?;
         Ok(LogReader(ranges))
     }
 

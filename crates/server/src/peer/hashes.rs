@@ -7,7 +7,7 @@
 //! The answer covers the history up to a revision of the member that asks. That member has applied the log up to an entry, and
 //! the other one answers when it has done so as well: if it lacks the revision then, its data differs.
 //!
-//! No value is read for a hash, and a thread of low priority computes it.
+//! No value is read for a hash, and one thread at a time computes it.
 
 use std::io;
 use std::time::Instant;
@@ -25,7 +25,6 @@ use tokio::time::{sleep, timeout};
 
 use super::outgoing::{ConnectError, Link, connect, request, spawn_connection};
 use super::{PATH, Peers, lock};
-use crate::background;
 use crate::config::Url;
 use crate::limits::{HASH_ANSWER_MAX, HASH_APPLY_MAX, HASH_POLL};
 
@@ -79,7 +78,8 @@ pub async fn hash_up_to(reader: &Reader, revision: i64) -> Result<DataHash, Hash
     let permit = THREAD.acquire().await.expect("it is never closed");
     let (reply, hashed) = oneshot::channel();
     let reader = reader.clone();
-    background::spawn("hash", move || drop((reply.send(hash(&reader, revision)), permit)))?;
+    let thread = std::thread::Builder::new().name("hash".to_owned());
+    thread.spawn(move || drop((reply.send(hash(&reader, revision)), permit)))?;
     let hashed = hashed.await.map_err(|_| HashError::Panicked)??;
     let HashKv { hash, compact_revision, hash_revision: revision, .. } = hashed;
     Ok(DataHash { hash, compact_revision, revision })

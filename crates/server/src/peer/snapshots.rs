@@ -221,7 +221,8 @@ fn read_state(
             }
         }
     };
-    crate::background::spawn("snapshot-sender", read).map_err(SendError::Thread)?;
+    let thread = std::thread::Builder::new().name("snapshot-sender".to_owned());
+    thread.spawn(read).map_err(SendError::Thread)?;
     Ok(StateParts { parts: receiver, failed })
 }
 

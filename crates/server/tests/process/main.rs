@@ -33,6 +33,8 @@ mod offline;
 mod panics;
 mod permissions;
 mod places;
+#[cfg(target_os = "linux")]
+mod priorities;
 mod refusals;
 mod releases;
 mod reload;
