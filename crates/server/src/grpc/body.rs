@@ -39,7 +39,27 @@ pub struct GrpcBody {
     memory: Option<MemoryBudget>,
     /// The stream charges its messages itself.
     charges_itself: bool,
-    deadline: Option<Pin<Box<Sleep>>>,
+    deadline: Option<Deadline>,
+}
+
+/// Ends a stream between two messages, never inside one: the Go client reports half a message as
+/// `Internal: unexpected EOF`, whatever status follows it. A client that stops waiting earlier resets the stream.
+struct Deadline {
+    sleep: Pin<Box<Sleep>>,
+    /// The rest of a message that has begun.
+    unsent_bytes: usize,
+}
+
+impl Deadline {
+    /// Follows the message boundaries through the next bytes of the stream.
+    fn count(&mut self, mut bytes: &[u8]) {
+        while let Some(next) = bytes.get(self.unsent_bytes..).filter(|next| !next.is_empty()) {
+            let ([_, length @ ..], rest) =
+                next.split_first_chunk::<PREFIX_BYTES>().expect("no piece ends inside a prefix");
+            (self.unsent_bytes, bytes) = (u32::from_be_bytes(*length) as usize, rest);
+        }
+        self.unsent_bytes -= bytes.len();
+    }
 }
 
 #[derive(Default)]
@@ -95,7 +115,8 @@ impl GrpcBody {
     /// Ends a stream when its client does not wait any longer.
     pub(super) fn end_at(&mut self, deadline: Instant) {
         if let Content::Stream(_) = self.content {
-            self.deadline = Some(Box::pin(tokio::time::sleep_until(deadline)));
+            let sleep = Box::pin(tokio::time::sleep_until(deadline));
+            self.deadline = Some(Deadline { sleep, unsent_bytes: 0 });
         }
     }
 
@@ -114,6 +135,9 @@ impl GrpcBody {
         let poll = AssertUnwindSafe(|| stream.as_mut().poll_next(context));
         match std::panic::catch_unwind(poll) {
             Ok(Poll::Ready(item)) => {
+                if let (Some(deadline), Some(Ok(bytes))) = (&mut self.deadline, &item) {
+                    deadline.count(bytes);
+                }
                 return Poll::Ready(item.unwrap_or_else(|| Err(Status::ok(""))));
             }
             Ok(Poll::Pending) => {}
@@ -123,8 +147,8 @@ impl GrpcBody {
                 return Poll::Ready(Err(status));
             }
         }
-        if let Some(deadline) = &mut self.deadline {
-            ready!(deadline.as_mut().poll(context));
+        if let Some(Deadline { sleep, unsent_bytes: 0 }) = &mut self.deadline {
+            ready!(sleep.as_mut().poll(context));
             return Poll::Ready(Err(deadline_exceeded()));
         }
         Poll::Pending
@@ -218,4 +242,24 @@ fn trailers(status: &Status) -> HeaderMap {
         trailers.insert("grpc-status", HeaderValue::from(status.code() as i32));
     }
     trailers
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deadline_ends_a_stream_only_between_messages() {
+    use std::time::Duration;
+
+    use http_body_util::BodyExt as _;
+    use tokio_stream::StreamExt as _;
+
+    let message = frame(&vec![7_u8; 98]);
+    let bytes = Bytes::from(message.repeat(4));
+    // Pieces with the beginning of a message, its middle, several messages, and the end of one.
+    let pieces = [0..5, 5..50, 50..250, 250..315, 315..420].map(|range| Ok(bytes.slice(range)));
+    let pieces = tokio_stream::iter(pieces).throttle(Duration::from_secs(2));
+    let mut body = GrpcBody::stream(pieces);
+    body.end_at(Instant::now() + Duration::from_secs(1));
+    let sent = body.collect().await.expect("it cannot fail");
+    let status = Status::from_header_map(sent.trailers().expect("trailers")).expect("a status");
+    assert_eq!(status.code(), tonic::Code::DeadlineExceeded);
+    assert_eq!(sent.to_bytes(), message.repeat(3));
 }

@@ -5,7 +5,8 @@
 //! | `grpc-timeout: 5S` | a call that is not answered by then ends with `DeadlineExceeded` |
 //! | `content-type: application/grpc+proto` | the answer's content type has the same subtype |
 //!
-//! After a timeout, a write that is under way continues, and the client does not learn its outcome.
+//! After a timeout, a write that is under way continues, and the client does not learn its outcome. A message that has
+//! begun is sent to its end first.
 
 use std::time::Duration;
 

@@ -17,6 +17,7 @@ mod authority;
 mod backups;
 mod cluster;
 mod connections;
+mod deadlines;
 mod engines;
 mod flags;
 mod flight;
