@@ -97,7 +97,7 @@ use admit::Inadmissible;
 pub use clock::Clock;
 use committed::CommittedWork;
 use forwarding::Unconfirmed;
-use leadership::DiskWatch;
+use leadership::{DiskWatch, Responsive};
 pub use open::{Config, EngineState, OpenError, bootstrap, encode_voters, join, restored};
 use pipeline::{InFlight, Pipeline};
 use proposals::Proposals;
@@ -131,6 +131,7 @@ pub struct Consensus {
     /// On the leader: the ticks for which each member has not answered.
     silent_ticks: BTreeMap<u64, usize>,
     disk_watch: DiskWatch,
+    responsive: Responsive,
     replacement: Replacement,
     /// Committed entries and snapshots that have not been sent to the applier yet.
     committed_work: VecDeque<CommittedWork>,
@@ -386,7 +387,10 @@ impl Consensus {
             ConsensusInput::SnapshotSent { to, is_complete } => {
                 self.snapshot_sent(to, is_complete, emit);
             }
-            ConsensusInput::Unreachable(member) => self.raw.report_unreachable(member.0),
+            ConsensusInput::Unreachable(member) => {
+                self.responsive.remove(member);
+                self.raw.report_unreachable(member.0);
+            }
             ConsensusInput::Connected(member) => self.note_unknown_member(member),
             ConsensusInput::Stopped(member) => self.stopped(member),
             ConsensusInput::Transfer(target) => self.transfer(target),
@@ -423,6 +427,7 @@ impl Consensus {
         self.ticks_since_write = self.ticks_since_write.saturating_add(1);
         let is_leader = self.raw.raft.state == StateRole::Leader;
         self.ticks_as_leader = if is_leader { self.ticks_as_leader + 1 } else { 0 };
+        self.responsive.tick();
         self.watch_disk();
         self.count_silent_ticks();
         self.ask_for_state();
@@ -469,6 +474,7 @@ impl Consensus {
             _ => {}
         }
         self.note_unknown_member(MemberId(message.from));
+        self.responsive.insert(from);
         self.cancel_snapshot_request(&message);
         if let Err(error) = self.raw.step(message) {
             tracing::debug!("raft declined a message: {error}");

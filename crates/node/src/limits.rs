@@ -77,6 +77,10 @@ pub const UNCONFIRMED_BYTES_MAX: usize = 160 << 20;
 /// How much of the leader's log a learner must have before it can become a voter; etcd's number.
 pub const LEARNER_READY_PERCENT: u8 = 90;
 
+/// Ticks after its last message for which a member is preferred as the next leader. A follower responds to a heartbeat in
+/// each tick.
+pub const RESPONSIVE_TICKS: usize = 2;
+
 /// Election timeouts during which a leader's disk must have been slower than a majority of the others before it transfers the
 /// leadership: a short load on its disk is no reason.
 pub const SLOW_DISK_ELECTIONS: usize = 5;

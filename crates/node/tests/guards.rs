@@ -2,6 +2,8 @@
 //! it.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+#[path = "guards/successor.rs"]
+mod successor;
 mod support;
 
 use std::collections::VecDeque;

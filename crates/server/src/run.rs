@@ -322,6 +322,8 @@ async fn stop(
         frontend.join();
     }
     shutdown.closed.cancel();
+    // Another member that stops may have chosen this one meanwhile.
+    hand_over(&member, config.raft.election).await;
     // A core thread that has failed receives no messages.
     let _ = member.handle.send(CoreInput::Stop);
     let begun = Instant::now();

@@ -2,7 +2,7 @@
 //!
 //! | the leader | what it does |
 //! |---|---|
-//! | is asked to, or stops | transfers to the follower with the longest log |
+//! | is asked to, or stops | transfers to the responsive follower with the longest log |
 //! | has a disk that does not answer | transfers after an election timeout, and steps down after another one |
 //! | has a disk much slower than those of the others | transfers |
 //! | has an applier that completes no entry for many election timeouts | transfers |
@@ -13,10 +13,14 @@
 //! Each transfer restarts the election timeout of raft, and so keeps it from finding out that the leader has lost its
 //! quorum. Therefore there is at most one attempt in an election timeout.
 
+use std::collections::BTreeMap;
+
 use raft::StateRole;
 use state::MemberId;
 
-use crate::limits::{SLOW_DISK_ELECTIONS, SLOW_DISK_MS, STALLED_APPLIER_ELECTIONS};
+use crate::limits::{
+    RESPONSIVE_TICKS, SLOW_DISK_ELECTIONS, SLOW_DISK_MS, STALLED_APPLIER_ELECTIONS,
+};
 
 use super::Consensus;
 
@@ -58,6 +62,31 @@ impl DiskWatch {
     }
 }
 
+/// The members that have sent a message in the last ticks and have not lost their connection since, with the ticks that
+/// they have left.
+///
+/// Raft counts a member as active for up to an election timeout after it has stopped. A transfer to it blocks all writes
+/// for another one, and the former leader that has just stopped has the longest log.
+#[derive(Debug, Default)]
+pub(super) struct Responsive(BTreeMap<u64, usize>);
+
+impl Responsive {
+    pub(super) fn insert(&mut self, member: MemberId) {
+        self.0.insert(member.0, RESPONSIVE_TICKS);
+    }
+
+    pub(super) fn remove(&mut self, member: MemberId) {
+        self.0.remove(&member.0);
+    }
+
+    pub(super) fn tick(&mut self) {
+        self.0.retain(|_, ticks_left| {
+            *ticks_left -= 1;
+            *ticks_left > 0
+        });
+    }
+}
+
 impl Consensus {
     /// Transfers the leadership to `target`, or to the voter with the longest log. Has no effect on a follower.
     pub(super) fn transfer(&mut self, target: Option<MemberId>) {
@@ -79,14 +108,16 @@ impl Consensus {
         self.raw.transfer_leader(target);
     }
 
-    /// The voter that has answered lately and has the most entries.
+    /// The voter that has answered lately and has the most entries. A [`Responsive`] one comes first.
     pub(super) fn best_successor(&self) -> Option<u64> {
         let raft = &self.raw.raft;
         let voters = self.voters();
         let others = raft.prs().iter().filter(|(id, progress)| {
             **id != raft.id && progress.recent_active && voters.contains(*id)
         });
-        others.max_by_key(|(id, progress)| (progress.matched, **id)).map(|(id, _)| *id)
+        let is_responsive = |id| self.responsive.0.contains_key(id);
+        let best = others.max_by_key(|(id, progress)| (is_responsive(*id), progress.matched, **id));
+        best.map(|(id, _)| *id)
     }
 
     /// Compares this member's disk with those of the others, after each turn.

@@ -256,6 +256,7 @@ fn start(
         unlogged_time: UnloggedTime::new(config.tick_ms),
         silent_ticks: Default::default(),
         disk_watch: DiskWatch::default(),
+        responsive: Default::default(),
         replacement: Replacement::default(),
         committed_work: VecDeque::new(),
         membership_ready: 0,
