@@ -57,7 +57,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize};
 use arc_swap::ArcSwap;
 use state::command::Operation;
 use state::outcome::Outcome;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{Semaphore, SetOnce, mpsc};
 use tokio_util::sync::CancellationToken;
 
 pub use auth::AuthState;
@@ -105,6 +105,8 @@ pub struct Api {
     late_lock_memory: Arc<Semaphore>,
     /// Ends the wait for locks: the member stops.
     draining: CancellationToken,
+    /// Set when the member has joined its cluster and checked its data. Until then it serves only probes.
+    ready: SetOnce<()>,
     list_paces: Arc<ListPaces>,
     passwords: Passwords,
     audit: Option<AuditLog>,
@@ -158,6 +160,7 @@ impl Api {
             lists,
             late_lock_memory: Arc::new(Semaphore::new(limits::LATE_LOCK_BYTES_MAX)),
             draining: CancellationToken::new(),
+            ready: SetOnce::new_with(Some(())),
             list_paces: Arc::default(),
             passwords,
             audit,

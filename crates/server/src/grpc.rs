@@ -206,7 +206,24 @@ impl Services {
             "metastore.v1.Batch" => call.batch(method),
             _ => return Err(Status::unimplemented(format!("unknown service {service}"))),
         }
+        .map(|answer| self.after_start(path, answer))
         .ok_or_else(|| unknown_method(service, method))
+    }
+
+    /// Delays a call that arrives while the member starts: its data may be old, or not checked yet.
+    fn after_start(&self, path: &str, answer: ResponseFuture) -> ResponseFuture {
+        if self.api.is_ready() {
+            return answer;
+        }
+        let (api, is_for_learners) = (Arc::clone(&self.api), LEARNER_METHODS.contains(&path));
+        Box::pin(async move {
+            api.until_ready().await?;
+            // A member that joins finds out only now that it has no vote.
+            if api.is_learner() && !is_for_learners {
+                return Err(EtcdError::NotSupportedForLearner.into());
+            }
+            answer.await
+        })
     }
 
     /// Returns whether the client needs a leader.

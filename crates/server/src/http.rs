@@ -15,6 +15,8 @@
 //! /config, /config/…               settings of the running member: see `settings`
 //! ```
 //!
+//! Version, health, metrics and the flight record are served while the member waits for its cluster. The rest waits with it.
+//!
 //! Every other path is `404 page not found`. Texts, content types and headers are etcd's: load
 //! balancers and kubelets compare them.
 
@@ -34,6 +36,7 @@ use http::{HeaderValue, Method, StatusCode};
 use crate::api::{Api, Caller};
 use crate::config::ETCD_VERSION;
 use crate::grpc::Services;
+use crate::limits::PROBE_WAIT_ELECTIONS;
 use crate::member::handle::MemberHandle;
 use crate::member::status::MEMBER_VERSION;
 use gateway::websocket;
@@ -63,17 +66,42 @@ pub fn router(api: Arc<Api>, origins: Origins, services: Option<Services>) -> Ro
             .route("/v3beta/{*call}", any(answer))
     });
     Router::new()
-        .route("/version", get(version))
-        .merge(metrics::routes(metrics::Listener::Clients))
         .route("/revision/{seconds}", get(revision))
-        .merge(health::routes())
         .merge(settings::routes())
         .merge(stacks::routes(api.config().diagnosis.shows_stacks))
         .merge(gateway)
         .merge(rest)
+        .route_layer(from_fn_with_state(Arc::clone(&api), after_start))
+        .merge(probes(&api))
         .fallback(not_found)
         .layer(from_fn_with_state(origins, cross_origin))
         .with_state(api)
+}
+
+/// Version, health and metrics on a port for clients.
+///
+/// Scripts ask once after a start, and rely on etcd's client port to delay the response until the member is ready. So these
+/// requests wait as well, but only for as long as a start with a quorum takes.
+fn probes(api: &Arc<Api>) -> Router<Arc<Api>> {
+    let deadline = Instant::now() + PROBE_WAIT_ELECTIONS * api.config().raft.election;
+    let wait = move |State(api): State<Arc<Api>>, request: Request, next: Next| async move {
+        // In any case the handler reports the state of the member.
+        let _ = tokio::time::timeout_at(deadline.into(), api.until_ready()).await;
+        next.run(request).await
+    };
+    Router::new()
+        .route("/version", get(version))
+        .merge(metrics::routes(metrics::Listener::Clients))
+        .merge(health::routes())
+        .route_layer(from_fn_with_state(Arc::clone(api), wait))
+}
+
+/// Delays a request that arrives while the member starts: its data, with its users and roles, may be old.
+async fn after_start(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
+    match api.until_ready().await {
+        Ok(()) => next.run(request).await,
+        Err(error) => settings::refuse(error),
+    }
 }
 
 /// The endpoints of `--listen-metrics-urls`: metrics and health.

@@ -46,6 +46,10 @@ pub const DEADLINE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Size of the block whose release makes the allocator return free memory to the system.
 pub const ALLOCATOR_RELEASE_BYTES: usize = 1 << 20;
 
+/// Election timeouts after a start during which probes of the client port wait for the member to become ready. An election
+/// takes up to two.
+pub const PROBE_WAIT_ELECTIONS: u32 = 3;
+
 /// How often a stop checks whether the core thread has ended.
 pub const CORE_STOP_POLL: Duration = Duration::from_millis(2);
 

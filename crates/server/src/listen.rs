@@ -14,7 +14,8 @@
 //! several threads costs a quarter more per request. A connection stays on its thread.
 //!
 //! Binding and serving are two steps. A member binds at once, so that nobody else takes its address and clients can
-//! connect; it serves when it has state to serve, and the kernel holds connections until then.
+//! connect; it serves when it has opened its data, and the kernel holds connections until then. Until it has joined its cluster
+//! as well, only probes get a response.
 //!
 //! Stopping is bounded: no new connections and streams, unary requests may finish within the grace period, watches
 //! and keep-alives end with `Unavailable`; then the remaining ones are cut.

@@ -1,13 +1,13 @@
 //! Runs the process: lock, bind, open, serve, stop.
 //!
 //! ```text
-//! lock the data ─▶ bind addresses ─▶ open the member ─▶ publish ─▶ serve ─▶ SIGTERM, SIGINT or a failure
-//!                                                                             └▶ drain clients ─▶ stop the core thread
+//! lock the data ─▶ bind addresses ─▶ open the member ─▶ serve probes ─▶ publish ─▶ serve clients
+//!                          stop the core thread ◀─ drain clients ◀─ SIGTERM, SIGINT or a failure ◀┘
 //! ```
 //!
 //! The data directory is locked first: a second start by mistake must not take a unix socket away from the
 //! member that runs. Then addresses are bound, before a long start and before a new directory is created;
-//! clients that connect early wait until the member serves.
+//! clients that connect early wait until the member serves. Probes and metrics do not wait for a quorum.
 
 use std::io::{IsTerminal as _, Write as _};
 use std::process::ExitCode;
@@ -19,14 +19,15 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{mpsc, watch};
 
-use crate::api::Api;
+use crate::api::{Api, SettingsRequest};
 use crate::config::{AutoCompaction, BindAddress, Config, Loaded, Program, Url};
 use crate::grpc::Services;
 use crate::http::{self, HostNames, Origins};
 use crate::jwt::JwtTokens;
 use crate::limits::{CORE_STOP_POLL, RELOADS_WAITING};
 use crate::listen::{
-    self, Bound, Endpoint, Frontend, ListenAddress, ListenSettings, Routes, SocketOptions,
+    self, Bound, ConnectionLimits, Endpoint, Frontend, ListenAddress, ListenSettings, Routes,
+    SocketOptions,
 };
 use crate::member::core::StopReason;
 use crate::member::directory;
@@ -146,16 +147,23 @@ async fn serve(
     let mut sockets = sockets;
     let members = PeerListener::start(config, &member, std::mem::take(&mut sockets.peers), &tls)?;
     let shutdown = Shutdown::default();
+    let mut frontend = None;
+    let starting = async {
+        let (settings, requests) = mpsc::channel(RELOADS_WAITING);
+        let api = Api::new(member.handle.clone(), jwt.clone())?.with_settings(settings);
+        let api = Arc::new(api.with_draining(shutdown.draining.clone()).starting());
+        let connections = frontend.insert(listen(config, &api, sockets, &tls, &shutdown)?).limits();
+        let clients = ClientListener { api, connections, settings_requests: requests };
+        start_serving(loaded, &member, clients, jwt, hangups, &shutdown).await
+    };
     let started = tokio::select! {
-        ready = start_serving(loaded, &member, sockets, tls, jwt, hangups, &shutdown) => {
-            ready.map(Some)
-        }
+        ready = starting => ready.map(Some),
         _ = terminate.recv() => Ok(None),
         _ = interrupt.recv() => Ok(None),
         error = supervised::failure() => Err(error),
     };
     let mut served = Ok(());
-    if let Ok(Some(_)) = started {
+    if let Ok(Some(())) = started {
         systemd::ready(member.handle.core().clone());
         tokio::select! {
             _ = terminate.recv() => tracing::info!("received SIGTERM, stopping"),
@@ -166,14 +174,10 @@ async fn serve(
         }
     }
     systemd::stopping();
-    let (frontend, failed) = match started {
-        Ok(frontend) => (frontend, served),
-        Err(error) => (None, Err(error)),
-    };
     // If the core thread has failed, its error is the cause of the others.
     let stopped = stop(config, member, frontend, &shutdown).await;
     members.stop();
-    stopped.and(failed)
+    stopped.and(started).and(served)
 }
 
 /// The listener for other members. It starts before the listeners for clients, and stops after them: without the other
@@ -209,15 +213,34 @@ impl PeerListener {
     }
 }
 
+/// Starts the listeners for clients and monitoring.
+fn listen(
+    config: &Config,
+    api: &Arc<Api>,
+    sockets: Sockets,
+    tls: &ListenerTls,
+    shutdown: &Shutdown,
+) -> Result<Frontend> {
+    let services = Services::new(Arc::clone(api), shutdown.clone());
+    let endpoints = sockets.endpoints(api, services, Origins(config.cors.clone().into()), tls);
+    Frontend::start(endpoints, shutdown, &ListenSettings::new(config)).context("start to serve")
+}
+
+/// The listeners for clients, while they serve only probes.
+struct ClientListener {
+    api: Arc<Api>,
+    connections: ConnectionLimits,
+    settings_requests: mpsc::Receiver<SettingsRequest>,
+}
+
 async fn start_serving(
     loaded: &Loaded,
     member: &Running,
-    sockets: Sockets,
-    tls: ListenerTls,
+    clients: ClientListener,
     jwt: Option<Arc<JwtTokens>>,
     hangups: Option<Signal>,
     shutdown: &Shutdown,
-) -> Result<Frontend> {
+) -> Result<()> {
     let config = &loaded.config;
     member.become_ready(config).await?;
     let handle = &member.handle;
@@ -225,14 +248,9 @@ async fn start_serving(
         rebuild::replace_data(member).await?;
     }
     corruption::check_at_start(handle).await?;
-    let (settings, settings_requests) = mpsc::channel(RELOADS_WAITING);
-    let api = Api::new(handle.clone(), jwt.clone())?.with_settings(settings);
-    let api = Arc::new(api.with_draining(shutdown.draining.clone()));
+    let ClientListener { api, connections, settings_requests } = clients;
+    api.set_ready();
     let revision_times = Arc::clone(&api.revision_times);
-    let services = Services::new(Arc::clone(&api), shutdown.clone());
-    let endpoints = sockets.endpoints(&api, services, Origins(config.cors.clone().into()), &tls);
-    let frontend = Frontend::start(endpoints, shutdown, &ListenSettings::new(config))
-        .context("start to serve")?;
     log_addresses(&config.listen.client);
     let (compaction, changes) = watch::channel(config.auto_compaction);
     spawn_tasks(member, changes, shutdown);
@@ -244,7 +262,7 @@ async fn start_serving(
         file: loaded.file.clone(),
         settings: loaded.settings.clone(),
         api,
-        connections: frontend.limits(),
+        connections,
         compaction,
     };
     let reloading = reloader.run(hangups, settings_requests, shutdown.draining.clone());
@@ -276,7 +294,7 @@ async fn start_serving(
         cluster = format!("{:x}", handle.header().cluster_id),
         "ready to serve client requests"
     );
-    Ok(frontend)
+    Ok(())
 }
 
 /// Starts what every member does beside its requests.

@@ -1,13 +1,45 @@
 //! The calls of health checks. They reveal no data, so they need no permission.
 
 use state::outcome::AlarmMember;
+use tokio::sync::SetOnce;
+use tokio::time::timeout;
 
 use super::{Api, EtcdError};
 
 impl Api {
+    /// The same for a member that starts: it is not ready before [`Api::set_ready`].
+    pub fn starting(self) -> Api {
+        Api { ready: SetOnce::new(), ..self }
+    }
+
+    /// Lets the requests in that wait for the start of the member.
+    pub fn set_ready(&self) {
+        // An error says that it is ready already.
+        let _ = self.ready.set(());
+    }
+
+    /// Whether the member has started. It stays ready when it loses its quorum.
+    pub fn is_ready(&self) -> bool {
+        self.ready.initialized()
+    }
+
+    /// Waits until the member has started. Cancel safe.
+    ///
+    /// # Errors
+    /// It stops before that.
+    pub async fn until_ready(&self) -> Result<(), EtcdError> {
+        if self.is_ready() {
+            return Ok(());
+        }
+        let ready = self.draining.run_until_cancelled(self.ready.wait()).await;
+        ready.copied().ok_or(EtcdError::Stopped)
+    }
+
     /// Whether the member can read its own data, and unless `serializable` whether the cluster confirms it.
     pub async fn check_read(&self, serializable: bool) -> Result<(), EtcdError> {
         if !serializable {
+            let ready = timeout(self.config().raft.request_timeout(), self.until_ready());
+            ready.await.unwrap_or(Err(EtcdError::Timeout))?;
             self.store.read_barrier().await?;
         }
         self.store.read_any_key()

@@ -147,7 +147,11 @@ impl Server {
             return;
         }
         // An established connection does not need the memory of the handshake.
-        let opening = Box::pin(self.open(socket, address, Arc::clone(slot)));
+        let opening = Box::pin(async {
+            let mut opened = self.open(socket, address, Arc::clone(slot)).await?;
+            self.hold_while_starting(&mut opened.socket).await.ok()?;
+            Some(opened)
+        });
         let opened = slot.until_opened(opening, &self.shutdown.draining).await;
         let Some(opened) = opened else { return };
         let Some(source) = self.sources.take(address.ip()) else {
@@ -192,6 +196,16 @@ impl Server {
                 tracing::warn!("remote-addr" = %address, %error, "rejected connection");
                 None
             }
+        }
+    }
+
+    /// Leaves a gRPC client unconnected while the member starts, so that it sends its calls to other members. Probes pass.
+    async fn hold_while_starting(&self, socket: &mut OpenedSocket<Socket>) -> io::Result<()> {
+        let Some(services) = &self.routes.grpc else { return Ok(()) };
+        tokio::select! {
+            biased;
+            ready = services.api().until_ready() => ready.map_err(|_| ErrorKind::ConnectionAborted.into()),
+            request = socket.until_request() => request,
         }
     }
 

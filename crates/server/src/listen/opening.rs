@@ -46,6 +46,35 @@ impl<S: AsyncRead + Unpin> OpenedSocket<S> {
         }
         Ok(OpenedSocket { first_bytes, socket })
     }
+
+    /// Waits until the client has sent a request although the server has said nothing. Cancel safe.
+    ///
+    /// HTTP clients do so. gRPC clients wait for the settings of the server, and use their other endpoints meanwhile.
+    ///
+    /// # Errors
+    /// The connection has ended before.
+    pub(super) async fn until_request(&mut self) -> io::Result<()> {
+        while !has_request(&self.first_bytes) {
+            if self.socket.read_buf(&mut self.first_bytes).await? == 0 {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether a client that has begun speaks HTTP/1, or has sent a frame of a stream.
+fn has_request(bytes: &[u8]) -> bool {
+    let Some(mut frames) = bytes.strip_prefix(PREFACE) else { return true };
+    while let Some((head, rest)) = frames.split_first_chunk::<FRAME_HEAD_BYTES>() {
+        let [high, middle, low, _kind, _flags, stream @ ..] = *head;
+        if stream != [0; 4] {
+            return true;
+        }
+        let length = u32::from_be_bytes([0, high, middle, low]) as usize;
+        frames = rest.get(length..).unwrap_or_default();
+    }
+    bytes.len() >= OPENING_BYTES_MAX
 }
 
 fn has_begun(bytes: &[u8]) -> bool {

@@ -32,6 +32,7 @@ mod memory;
 mod metrics;
 mod names;
 mod new_authority;
+mod no_quorum;
 mod offline;
 mod panics;
 mod permissions;
