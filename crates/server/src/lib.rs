@@ -36,6 +36,7 @@ pub mod changed_files;
 pub mod coarse_clock;
 pub mod limits;
 pub mod memory;
+pub mod open_files;
 pub mod shutdown;
 pub mod supervised;
 

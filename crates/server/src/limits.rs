@@ -217,6 +217,28 @@ pub const PEER_MESSAGE_OVERHEAD_BYTES: usize = 256;
 /// hashes; the rest is for tools that ask for versions and members.
 pub const PEER_CONNECTIONS_MAX: usize = 512;
 
+/// The same under a low limit on open files: enough for a cluster of seven.
+pub const PEER_CONNECTIONS_MIN: usize = 16;
+
+/// Open files for the log, snapshots, backups, the audit log, connections to members, and the files that RocksDB writes and
+/// merges; etcd's number.
+pub const FILES_RESERVED: usize = 150;
+
+/// Open files of the runtime of a thread: two for its poller, and one each for wake-ups and signals.
+pub const FILES_PER_THREAD: usize = 4;
+
+/// A listening socket, and the accepted connection that waits for a slot.
+pub const FILES_PER_LISTENER: usize = 2;
+
+/// Open files if the process may open as many as it likes.
+pub const FILES_UNLIMITED: usize = 1 << 20;
+
+/// Table files that RocksDB keeps open. It accepts no lower number.
+pub const TABLE_FILES_MIN: usize = 20;
+
+/// The same at most: 256 GiB of data. With more files, a look-up may have to open one again.
+pub const TABLE_FILES_MAX: usize = 4096;
+
 /// Requests on one connection of another member. Members send one.
 pub const PEER_STREAMS_MAX: u32 = 16;
 

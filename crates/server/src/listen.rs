@@ -31,6 +31,7 @@ use crate::config::{Config, Keepalive, Limits};
 use crate::grpc::Services;
 use crate::limits::{PEER_CONNECTIONS_MAX, PEER_STREAMS_MAX};
 use crate::memory;
+use crate::open_files::{FileShares, connection_threads};
 use crate::tls::ServerTls;
 
 mod accept;
@@ -92,7 +93,7 @@ pub struct ListenSettings {
     pub grace: Duration,
     /// Memory of requests and answers.
     pub memory: MemoryLimits,
-    /// Connections of all endpoints at the same time; see [`connections_max`].
+    /// Connections of all endpoints at the same time; see [`FileShares`].
     pub connections_max: usize,
     /// Connections from one address to one endpoint; `None` means half of those that it may have.
     pub source_connections_max: Option<usize>,
@@ -102,13 +103,11 @@ impl ListenSettings {
     /// The settings of the configuration.
     pub fn new(config: &Config) -> ListenSettings {
         let Keepalive { interval, timeout } = config.keepalive;
-        // The others are for members.
-        let possible = connections_max() - connections_max() / shares::SHARES_MIN;
+        let possible = FileShares::new(config).client_connections;
         let configured = config.limits.connections.map_or(possible, NonZeroUsize::get);
         let connections_max = configured.min(possible);
-        let threads = config.threads.clients.or(std::thread::available_parallelism().ok());
         ListenSettings {
-            threads: threads.map_or(1, usize::from),
+            threads: connection_threads(config),
             limits: config.limits,
             // Without a timeout the answer to a ping makes no difference, so none is sent.
             keepalive_interval: timeout.and(interval),
@@ -127,7 +126,7 @@ impl ListenSettings {
             keepalive_interval: Some(config.raft.incoming_silence / 2),
             keepalive_timeout: config.raft.incoming_silence / 2,
             // An address gets one of so many shares, as the others that are not for clients.
-            connections_max: connections_max().min(shares::SHARES_MIN * PEER_CONNECTIONS_MAX),
+            connections_max: shares::SHARES_MIN * FileShares::new(config).peer_connections,
             source_connections_max: Some(PEER_CONNECTIONS_MAX),
             // A pause would delay heartbeats.
             limits: Limits {
@@ -141,11 +140,6 @@ impl ListenSettings {
     }
 }
 
-/// Files that connections must leave to the rest of the member; etcd's number.
-const FILES_RESERVED: u64 = 150;
-/// Connections if the process may open as many files as it likes.
-const CONNECTIONS_MAX_UNLIMITED: u64 = 1 << 20;
-
 /// Raises the soft limit on open files to the hard one, as every Go program does. The soft limit is often 1,024, for
 /// programs that use `select`.
 pub fn raise_files_limit() {
@@ -156,15 +150,6 @@ pub fn raise_files_limit() {
     {
         tracing::warn!(%error, "failed to raise the limit on open files");
     }
-}
-
-/// How many connections the process may have open: its files, less those that the rest of the member needs.
-pub fn connections_max() -> usize {
-    let connections =
-        getrlimit(Resource::Nofile).current.map_or(CONNECTIONS_MAX_UNLIMITED, |files| {
-            files.saturating_sub(FILES_RESERVED).clamp(1, CONNECTIONS_MAX_UNLIMITED)
-        });
-    usize::try_from(connections).expect("bounded by CONNECTIONS_MAX_UNLIMITED")
 }
 
 #[cfg(test)]

@@ -27,8 +27,8 @@ use storage::data_dir::DataDir;
 use crate::api::memory_budget;
 use crate::config::{Config, Engine};
 use crate::limits::{CLOCK_BEHIND_MAX, CONNECTIONS_FEW, SYNC_TEST_TIME_MAX, SYNC_TEST_WRITES};
-use crate::listen::connections_max;
 use crate::memory;
+use crate::open_files::FileShares;
 use crate::telemetry::line;
 
 /// No release is older than this: 2026-01-01, in seconds since 1970.
@@ -57,7 +57,7 @@ pub(crate) fn run(config: &Config, data_dir: &DataDir) {
         Some(check_clock(SystemTime::now(), last_write(&log))),
         sync_time.map(|time| check_disk(time, config.diagnosis.slow_sync)),
         free.map(|bytes| check_space(bytes, disk_needed(config))),
-        Some(check_files(connections_max())),
+        Some(check_files(FileShares::new(config).client_connections)),
         memory::limit(config.limits.memory_bytes)
             .map(|bytes| check_memory(bytes, memory_needed(config))),
     ];

@@ -38,9 +38,14 @@ pub(crate) const PACED_SYNC_BYTES: u64 = 1 << 20;
 #[cfg(feature = "rocksdb")]
 pub(crate) const ROCKS_SYNC_BYTES: u64 = PACED_SYNC_BYTES;
 
-/// Files of 64 MiB that RocksDB keeps open. With more files, each look-up opens one again.
+/// Files of 64 MiB that RocksDB keeps open by default. With more files, each look-up opens one again.
 #[cfg(feature = "rocksdb")]
-pub(crate) const ROCKS_OPEN_FILES: i32 = 4096;
+pub(crate) const ROCKS_OPEN_FILES: usize = 4096;
+
+/// Open files for each shard of RocksDB's table cache, at least. Each shard rounds its capacity up, so that many small ones
+/// exceed the limit on open files.
+#[cfg(feature = "rocksdb")]
+pub(crate) const ROCKS_SHARD_FILES_MIN: usize = 64;
 
 /// Size at which RocksDB starts a new manifest. Opening the engine reads the whole manifest.
 #[cfg(feature = "rocksdb")]

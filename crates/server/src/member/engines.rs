@@ -168,7 +168,7 @@ mod rocks {
     use state::checkpoint::restore;
     use state::engine::EngineError;
     use storage::data_dir::DataDir;
-    use storage::rocks::{Flusher, OpenError, Owner, RocksEngine};
+    use storage::rocks::{Flusher, OpenError, Owner, RocksEngine, RocksOptions};
     use storage::snapshots::{SnapshotFiles, SnapshotName};
 
     use super::OpenEngine;
@@ -176,6 +176,7 @@ mod rocks {
     use crate::limits::{FREE_SPACE_BUFFERS, SNAPSHOT_READ_BYTES, UNFLUSHED_DELETIONS_MAX};
     use crate::member::messages::SavedState;
     use crate::member::state_saver::{AppliedState, SaveMethod};
+    use crate::open_files::FileShares;
     use crate::telemetry::metrics::METRICS;
     use crate::telemetry::metrics::data::{EngineMetrics, MeasuredEngine, signed};
 
@@ -211,7 +212,9 @@ mod rocks {
     ) -> Result<RocksEngine, OpenError> {
         let stamp = data_dir.stamp();
         let owner = Owner { cluster: stamp.cluster, member: stamp.member };
-        RocksEngine::open_with(path, &config.rocksdb, owner, data_dir.keys())
+        let open_files = FileShares::new(config).tables;
+        let options = RocksOptions { open_files, ..config.rocksdb.clone() };
+        RocksEngine::open_with(path, &options, owner, data_dir.keys())
     }
 
     fn open_in(config: &Config, data_dir: &DataDir, path: PathBuf) -> Result<OpenEngine> {

@@ -34,6 +34,8 @@ mod names;
 mod new_authority;
 mod no_quorum;
 mod offline;
+#[cfg(feature = "rocksdb")]
+mod open_files;
 mod panics;
 mod permissions;
 mod places;

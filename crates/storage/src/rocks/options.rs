@@ -17,7 +17,8 @@ use rocksdb::{
 
 use super::layout::{CHANGES, HISTORY, METADATA, TABLES};
 use crate::limits::{
-    ROCKS_LOG_FILE_BYTES, ROCKS_MANIFEST_BYTES, ROCKS_OPEN_FILES, ROCKS_SYNC_BYTES,
+    ROCKS_LOG_FILE_BYTES, ROCKS_MANIFEST_BYTES, ROCKS_OPEN_FILES, ROCKS_SHARD_FILES_MIN,
+    ROCKS_SYNC_BYTES,
 };
 
 /// The options that an operator can set.
@@ -35,6 +36,8 @@ pub struct RocksOptions {
     /// Threads that open the files at the start, separately for each column family. RocksDB starts
     /// all of them even for a single file.
     pub opening_threads: u32,
+    /// Table files that stay open. A compaction or a scan may open a few more.
+    pub open_files: usize,
     /// Whether closing the engine flushes it, so that the next start replays little of the log.
     /// `false` makes closing equal to a crash.
     pub flush_at_close: bool,
@@ -57,6 +60,7 @@ impl Default for RocksOptions {
             compression: Compression::Lz4,
             background_jobs: 2,
             opening_threads: 16,
+            open_files: ROCKS_OPEN_FILES,
             flush_at_close: true,
         }
     }
@@ -90,7 +94,9 @@ impl RocksOptions {
         options.set_max_background_jobs(threads(self.background_jobs));
         // The syncs of the log on the same disk wait for dirty pages.
         options.set_bytes_per_sync(ROCKS_SYNC_BYTES);
-        options.set_max_open_files(ROCKS_OPEN_FILES);
+        options.set_max_open_files(i32::try_from(self.open_files).unwrap_or(i32::MAX));
+        let shards = (self.open_files / ROCKS_SHARD_FILES_MIN).max(1);
+        options.set_table_cache_num_shard_bits(shards.ilog2().cast_signed());
         options.set_max_file_opening_threads(threads(self.opening_threads));
         options.set_max_manifest_file_size(ROCKS_MANIFEST_BYTES);
         options.set_max_log_file_size(ROCKS_LOG_FILE_BYTES);
