@@ -70,6 +70,9 @@ pub const WATCH_QUEUE_BYTES_SHORT: usize = 64 << 10;
 /// fraction of a millisecond.
 pub const WATCH_EVENTS_BYTES_PRUNED: usize = 2 << 20;
 
+/// How often a member looks for received snapshots that it no longer needs. The check does not touch the disk.
+pub const LEFTOVERS_INTERVAL: Duration = Duration::from_secs(2);
+
 /// Snapshot files kept: the newest, and one to fall back to.
 pub const SNAPSHOT_FILES_KEPT: usize = 2;
 

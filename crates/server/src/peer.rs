@@ -138,7 +138,7 @@ impl Peers {
             runtime.shutdown_background();
         };
         let thread = std::thread::Builder::new().name("peers".to_owned()).spawn(run)?;
-        Ok(Peers(Arc::new(Shared {
+        let peers = Peers(Arc::new(Shared {
             cluster: parts.cluster,
             member: parts.member,
             dialer: parts.dialer,
@@ -157,7 +157,9 @@ impl Peers {
             snapshot_rate: parts.snapshot_rate,
             reader: parts.reader,
             closed,
-        })))
+        }));
+        peers.0.runtime.spawn(snapshots::leftovers::remove(peers.clone()));
+        Ok(peers)
     }
 
     /// Keeps connections to these members, and to those that this one has not learned of.

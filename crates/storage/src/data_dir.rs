@@ -269,12 +269,18 @@ impl DataDir {
         index: LogIndex,
         fill: impl FnOnce(&Path) -> Result<(), E>,
     ) -> Result<PathBuf, E> {
-        let folder = self.path.join(format!("{ROCKSDB}-{:016x}", index.0));
+        // The same state can be installed twice, and the new folder must have the highest number.
+        let newest = self.rocksdb_folders()?.pop().and_then(|name| rocksdb_number(&name));
+        let number = newest.map_or(index.0, |newest| index.0.max(newest.saturating_add(1)));
+        let folder = self.path.join(format!("{ROCKSDB}-{number:016x}"));
         let unfinished = temporary_name(&folder);
         if unfinished.exists() {
             fs::remove_dir_all(&unfinished).map_err(FileError::new("remove", &unfinished))?;
         }
-        fill(&unfinished)?;
+        fill(&unfinished).inspect_err(|_| {
+            // The disk may be full. If the removal fails, the next start tries again.
+            let _ = fs::remove_dir_all(&unfinished);
+        })?;
         fs::rename(&unfinished, &folder).map_err(FileError::new("rename to", &folder))?;
         sync_dir(&self.path)?;
         Ok(folder)
@@ -298,12 +304,14 @@ impl DataDir {
 
     /// The finished folders, oldest first.
     fn rocksdb_folders(&self) -> Result<Vec<String>, FileError> {
-        let is_finished = |name: &String| {
-            let number = name.strip_prefix(ROCKSDB).and_then(|rest| rest.strip_prefix('-'));
-            name == ROCKSDB || number.is_some_and(|number| u64::from_str_radix(number, 16).is_ok())
-        };
+        let is_finished = |name: &String| name == ROCKSDB || rocksdb_number(name).is_some();
         Ok(names_in(&self.path)?.into_iter().filter(is_finished).collect())
     }
+}
+
+/// The number in the name of a folder that was filled from a snapshot.
+fn rocksdb_number(name: &str) -> Option<u64> {
+    u64::from_str_radix(name.strip_prefix(ROCKSDB)?.strip_prefix('-')?, 16).ok()
 }
 
 impl LogMarker for DataDir {

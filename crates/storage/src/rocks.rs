@@ -52,6 +52,7 @@ use state::{LogIndex, Version};
 
 mod activity;
 mod flusher;
+mod folder;
 mod layout;
 mod open;
 mod options;
@@ -68,6 +69,7 @@ pub use options::{Compression, RocksOptions};
 
 use crate::encryption::DataKeys;
 use crate::limits::ROCKS_SIZE_QUERY_MS;
+use folder::EngineFolder;
 use layout::{CHANGES, COUNTS, HISTORY, TABLES, history_key};
 use open::RowSizes;
 use rows::{Rows, TableRow};
@@ -89,6 +91,8 @@ pub struct RocksEngine {
 /// What the engine shares with its views and its flusher.
 struct Shared {
     db: DB,
+    /// After `db`, because fields are dropped in order, and the files are removed after the database is closed.
+    folder: EngineFolder,
     rows: Rows,
     values: Values,
     /// The log index of the last commit.
@@ -137,6 +141,7 @@ impl RocksEngine {
         let engine = RocksEngine {
             shared: Arc::new(Shared {
                 db: opened.db,
+                folder: EngineFolder::new(path),
                 rows,
                 values: Values::new(options.value_cache_bytes()),
                 applied: AtomicU64::new(opened.applied.0),

@@ -244,6 +244,24 @@ impl SnapshotFiles {
         Ok(surplus)
     }
 
+    /// Removes the snapshots up to `index`, also those that were set aside: an engine has that state in its own files.
+    ///
+    /// # Errors
+    /// A file cannot be removed.
+    pub fn remove_through(&self, index: LogIndex) -> Result<(), FileError> {
+        self.remove_with_suffix("", |name| name.index <= index)?;
+        self.remove_with_suffix(DAMAGED, |name| name.index <= index)
+    }
+
+    /// Removes received snapshots before `applied`, whole or not: raft installs no state that is older than its own.
+    ///
+    /// # Errors
+    /// A file cannot be removed.
+    pub fn discard_overtaken(&self, applied: LogIndex) -> Result<(), FileError> {
+        self.remove_with_suffix(received::PART, |name| name.index < applied)?;
+        self.remove_with_suffix(received::RECEIVED, |name| name.index < applied)
+    }
+
     /// Renames a damaged snapshot, durably, so that it is no longer listed. The file is kept for
     /// inspection.
     ///

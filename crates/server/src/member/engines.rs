@@ -183,7 +183,10 @@ mod rocks {
     pub(super) fn open(config: &Config, data_dir: &DataDir) -> Result<OpenEngine> {
         // Nobody has opened them since the start.
         data_dir.remove_old_rocksdb()?;
-        open_in(config, data_dir, data_dir.rocksdb()?)
+        let opened = open_in(config, data_dir, data_dir.rocksdb()?)?;
+        // A crash at the end of an installation leaves its file.
+        SnapshotFiles::of(data_dir)?.remove_through(opened.engine.durable_index())?;
+        Ok(opened)
     }
 
     /// Fills a new folder from a snapshot file, which is not needed after that.
@@ -260,6 +263,10 @@ mod rocks {
 
         fn compact(&self) -> Result<(), EngineError> {
             self.flusher.compact()
+        }
+
+        fn discard(&self) {
+            self.flusher.discard();
         }
 
         /// RocksDB refuses every write after one of its flushes has failed, so the data must stop growing

@@ -203,6 +203,7 @@ fn open_data(config: &Config, data_dir: &Arc<DataDir>, installer: &Installer) ->
         // The member has stopped while it was installing this snapshot.
         let entry = EntryId { index: LogIndex(mark.index), term: Term(mark.term) };
         let opened = installer.install(entry).context("install the snapshot of another member")?;
+        save_method.discard();
         (save_method, older) = (opened.save_method, opened.older);
         let opened = State::open(opened.engine, Quota(config.limits.quota_bytes));
         state = opened.context("open the data of another member")?;

@@ -62,6 +62,9 @@ pub trait SaveMethod: Send + Sync {
         Ok(())
     }
 
+    /// Frees the disk space of the engine's state, which an installed snapshot has replaced durably. Readers may still use it.
+    fn discard(&self);
+
     /// Whether the disk has the room that the engine needs to go on. An engine that survives a failed save
     /// needs none: the log then fills the disk and reports it.
     fn has_room(&self) -> bool {
@@ -212,7 +215,7 @@ impl StateSaver {
     /// Uses another engine from now on.
     pub fn replace(&mut self, method: Arc<dyn SaveMethod>) {
         self.end();
-        self.method = method;
+        std::mem::replace(&mut self.method, method).discard();
         self.log_bytes = 0;
     }
 
@@ -276,6 +279,14 @@ impl SaveMethod for SnapshotMethod {
         let older = self.files.list()?.into_iter().find(|name| name.index < index);
         let log_kept_after = older.map_or(LogIndex(0), |name| name.index);
         Ok(SavedState { index, log_kept_after })
+    }
+
+    /// The installed snapshot is the newest one. No log leads to it from the older ones.
+    fn discard(&self) {
+        if let Err(error) = self.files.keep_newest(1) {
+            let error = anyhow::Error::new(error);
+            tracing::warn!("failed to remove the snapshots of replaced data: {error:#}");
+        }
     }
 }
 

@@ -31,6 +31,8 @@ use super::{PATH, Peers, lock};
 use crate::config::Url;
 use crate::limits::{SNAPSHOT_ATTEMPTS, SNAPSHOT_PARTS_WAITING, SNAPSHOT_PAUSE_MIN};
 
+pub(super) mod leftovers;
+
 /// The answer for a snapshot that has arrived as a whole.
 const COMPLETE: &str = "complete";
 

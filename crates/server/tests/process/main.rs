@@ -26,6 +26,7 @@ mod group;
 mod guesses;
 mod handover;
 mod http;
+mod leftovers;
 mod locks;
 mod member;
 mod memory;

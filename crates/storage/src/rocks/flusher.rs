@@ -54,6 +54,12 @@ impl Flusher {
         Ok(LogIndex(applied))
     }
 
+    /// Removes the files of the engine as soon as it and all its views and flushers are dropped. Another engine must have
+    /// replaced it durably.
+    pub fn discard(&self) {
+        self.shared.folder.discard();
+    }
+
     /// See [`RocksActivity`].
     pub fn activity(&self) -> RocksActivity {
         RocksActivity::of(&self.shared)

@@ -1,0 +1,34 @@
+//! Removes the files of a replaced engine when its last user is gone.
+//!
+//! Views of the old data outlive the installation of a snapshot, and RocksDB opens table files on demand. So the files
+//! cannot be removed earlier. After a crash, the next startup removes them.
+
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// The directory of an open engine.
+pub(super) struct EngineFolder {
+    path: PathBuf,
+    is_discarded: AtomicBool,
+}
+
+impl EngineFolder {
+    pub(super) fn new(path: &Path) -> EngineFolder {
+        EngineFolder { path: path.to_path_buf(), is_discarded: AtomicBool::new(false) }
+    }
+
+    pub(super) fn discard(&self) {
+        self.is_discarded.store(true, Ordering::Release);
+    }
+}
+
+impl Drop for EngineFolder {
+    fn drop(&mut self) {
+        if *self.is_discarded.get_mut()
+            && let Err(error) = std::fs::remove_dir_all(&self.path)
+        {
+            let path = self.path.display();
+            tracing::warn!(%path, %error, "failed to remove replaced data; the next startup tries again");
+        }
+    }
+}
