@@ -132,6 +132,7 @@ errors! {
     // Our text as well: an incomplete copy must not look complete.
     SnapshotCut = Unavailable, "etcdserver: snapshot ended early";
     StorageFailed = Internal, "etcdserver: read from the storage engine failed";
+    DefragmentFailed = Internal, "etcdserver: defragment failed, the disk may be full";
 }
 
 impl EtcdError {

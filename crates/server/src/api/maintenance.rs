@@ -73,7 +73,7 @@ impl Api {
     ///
     /// Compacted data is removed continuously, so there is nothing to rewrite. The call waits for the removal that is under
     /// way, because operators check the size next. An engine with files then frees its space at once, while it serves
-    /// requests.
+    /// requests. The call fails if the engine cannot write.
     pub async fn defragment(&self, caller: &Caller) -> Result<(), EtcdError> {
         let permission = self.authorize(caller, Maintenance::Defragment).await?;
         let _duration = METRICS.defragmentations.start_timer();
@@ -82,7 +82,7 @@ impl Api {
             Ok(_) | Err(EtcdError::Timeout) => {}
             Err(error) => return Err(error),
         }
-        self.store.free_space(&permission)
+        self.store.free_space(&permission).await
     }
 
     /// Hashes everything this member holds.

@@ -273,9 +273,15 @@ impl AuthorizedStore {
         self.member.members().iter().any(|member| member.id == target && !member.is_learner)
     }
 
-    /// Makes the engine return free space to the disk now.
-    pub(super) fn free_space(&self, _request: &Authorized<Maintenance>) -> Result<(), EtcdError> {
-        Ok(self.member.send(CoreInput::Applier(ApplierMessage::FreeSpace))?)
+    /// Makes the engine return free space to the disk now, and waits until it has written its deletions.
+    pub(super) async fn free_space(
+        &self,
+        _request: &Authorized<Maintenance>,
+    ) -> Result<(), EtcdError> {
+        let (reply, has_succeeded) = tokio::sync::oneshot::channel();
+        self.member.send(CoreInput::Applier(ApplierMessage::FreeSpace(reply)))?;
+        let has_succeeded = has_succeeded.await.map_err(|_| EtcdError::Stopped)?;
+        has_succeeded.then_some(()).ok_or(EtcdError::DefragmentFailed)
     }
 
     /// Subscribes a watch stream to changes. Whether it may see a key is asked for each watcher.

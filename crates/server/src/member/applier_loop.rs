@@ -252,7 +252,7 @@ impl ApplierLoop {
                     outputs.to_consensus.push_back(input);
                 }
             }
-            ApplierMessage::FreeSpace => outputs.state_saver.free_space(),
+            ApplierMessage::FreeSpace(reply) => outputs.state_saver.free_space(reply),
             ApplierMessage::Settings { quota, slow_apply } => {
                 outputs.slow.set_limit(slow_apply);
                 self.applier.set_quota(quota);

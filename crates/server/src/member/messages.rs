@@ -106,8 +106,8 @@ pub enum ApplierMessage {
     Watch(HubInput),
     /// The state was saved, or could not be.
     StateSaved(Result<SavedState, String>),
-    /// Free disk space now, without waiting for more garbage.
-    FreeSpace,
+    /// Free disk space now, without waiting for more garbage. The reply says whether that has succeeded.
+    FreeSpace(oneshot::Sender<bool>),
     /// Use these settings from now on.
     Settings {
         quota: Quota,

@@ -26,6 +26,7 @@ use state::checkpoint::CheckpointWriter;
 use state::engine::{EngineError, EngineView};
 use state::{ClusterId, LogIndex, State, Term};
 use storage::snapshots::{SnapshotFiles, SnapshotName};
+use tokio::sync::oneshot;
 
 use crate::background;
 use crate::limits::{FREE_SPACE_CHECK_BYTES, SNAPSHOT_FILES_KEPT};
@@ -91,8 +92,8 @@ pub struct StateSaver {
     log_bytes: u64,
     /// Log bytes since the free space of the disk was checked.
     unchecked_bytes: u64,
-    /// The next save begins at once, even if the log has hardly grown.
-    is_requested: bool,
+    /// Clients that wait for the next save: it begins at once, even if the log has hardly grown.
+    requests: Vec<oneshot::Sender<bool>>,
     running: Option<RunningSave>,
 }
 
@@ -119,7 +120,7 @@ impl StateSaver {
             saved_bytes,
             log_bytes: 0,
             unchecked_bytes: 0,
-            is_requested: false,
+            requests: Vec::new(),
             running: None,
         }
     }
@@ -140,9 +141,15 @@ impl StateSaver {
         self.log_bytes = self.log_bytes.max(bytes);
     }
 
-    /// Lets the next save begin at once if it frees space.
-    pub fn free_space(&mut self) {
-        self.is_requested |= self.method.frees_space();
+    /// Lets the next save begin at once if it frees space. `reply` gets whether it has succeeded.
+    pub fn free_space(&mut self, reply: oneshot::Sender<bool>) {
+        if self.method.frees_space() {
+            self.requests.retain(|request| !request.is_closed());
+            self.requests.push(reply);
+        } else {
+            // The client may have gone.
+            let _ = reply.send(true);
+        }
     }
 
     /// Begins to save the published state if the log has grown enough, or it was requested.
@@ -152,10 +159,10 @@ impl StateSaver {
         }
         let data_bytes = state.reader().published().size.total_bytes;
         let due_bytes = self.method.due_bytes(self.saved_bytes, data_bytes);
-        if self.log_bytes < due_bytes && !self.is_requested {
+        if self.log_bytes < due_bytes && self.requests.is_empty() {
             return;
         }
-        self.is_requested = false;
+        let requests = std::mem::take(&mut self.requests);
         self.saved_bytes = data_bytes;
         self.log_bytes = 0;
         let (index, term) = (state.applied(), state.applied_term());
@@ -174,6 +181,10 @@ impl StateSaver {
                 // The member stops.
                 Err(_) if cancelled.load(Ordering::Relaxed) => {}
                 Err(_) => METRICS.data.saves_failed.inc(),
+            }
+            for request in requests {
+                // The client may have gone.
+                let _ = request.send(saved.is_ok());
             }
             // The core thread may have ended meanwhile.
             let saved = saved.map_err(|error| format!("{error:#}"));

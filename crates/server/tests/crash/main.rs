@@ -24,6 +24,8 @@ mod damage;
 mod encryption;
 #[cfg(feature = "rocksdb")]
 mod engine_files;
+#[cfg(feature = "rocksdb")]
+mod full_defrag;
 mod full_disk;
 mod keyspace;
 mod kills;

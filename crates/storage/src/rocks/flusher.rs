@@ -68,7 +68,7 @@ impl Flusher {
     /// Rewrites all files without what was deleted. Takes as long as reading and writing all data.
     ///
     /// # Errors
-    /// The files cannot be written.
+    /// The files cannot be written, or another compaction has failed since the engine was opened.
     pub fn compact(&self) -> Result<(), EngineError> {
         self.flush()?;
         let mut options = CompactOptions::default();
@@ -78,8 +78,16 @@ impl Flusher {
             let family = self.shared.family(name);
             self.shared.db.compact_range_cf_opt(family, None::<&[u8]>, None::<&[u8]>, &options);
         }
-        // RocksDB reports a failed compaction only to the next flush.
-        self.flush().map(|_| ())
+        self.flush()?;
+        // The call above returns no error, and RocksDB recovers from a full disk by dropping the new files. Only this
+        // counter remains.
+        let failures = self.shared.db.property_int_value(rocksdb::properties::BACKGROUND_ERRORS);
+        if failures.map_err(|error| engine_error("compact", error))? == Some(0) {
+            return Ok(());
+        }
+        let source =
+            std::io::Error::other("the disk may be full; RocksDB's file LOG has the cause");
+        Err(EngineError::Storage { operation: "compact", source })
     }
 
     /// The number of deletions of history that are still in memory. Readers of the history step
