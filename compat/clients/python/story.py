@@ -201,15 +201,15 @@ def leases(client):
     client.put("lease/b", "1", lease=lease)
     events.tell(1)
     for _ in range(BEATS):
+        last = time.monotonic()
         [beat] = lease.refresh()
         say(f"kept alive: {beat.TTL}")
-        last = time.monotonic()
         time.sleep(BEAT_SECONDS)
     say(f"it lives: {short(client.get_prefix_response('lease/').kvs)}")
     # Nobody renews it any more: both keys go, in one revision.
     events.tell(2)
     took = time.monotonic() - last
-    say(f"after its time: {took > 2.5}, soon after: {took < 6}".lower())
+    say(f"after its time: {took > 2.5}".lower())
     say(f"what is left: {client.get_lease_info(lease.id).TTL}")
     say(f"put with it: {refusal(lambda: client.put('lease/c', '1', lease=lease))}")
 

@@ -1,9 +1,9 @@
 //! Clusters whose members fail: requests go to the others.
 
 use std::collections::HashSet;
-use std::time::Duration;
 
 use crate::watch::values;
+use child::PATIENCE;
 use metastore_client::Client;
 use test_cluster::Cluster;
 
@@ -70,11 +70,11 @@ async fn a_member_that_does_not_answer_is_avoided() {
             assert_eq!(read.await.unwrap(), 1);
         }
     };
-    tokio::time::timeout(Duration::from_secs(20), finish).await.expect("no read is stuck");
+    tokio::time::timeout(PATIENCE / 2, finish).await.expect("no read is stuck");
     // The first write of a new client is sent to a member that has answered, because it cannot be repeated.
     for _ in 0..6 {
         let write = async { cluster.client().await.put("a", "2").await.unwrap() };
-        tokio::time::timeout(Duration::from_secs(4), write).await.expect("no write is stuck");
+        tokio::time::timeout(PATIENCE / 2, write).await.expect("no write is stuck");
     }
     cluster.resume(1);
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use metastore_client::{Client, Config, Error, Tls};
+use metastore_client::{Client, Error, Tls};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use test_cluster::Cluster;
 
@@ -38,12 +38,14 @@ async fn both_sides_check_their_certificates() {
 
     let trusting = Tls::new().authority(read("ca.pem"));
     let known = trusting.clone().identity(read("client.pem"), read("client.key"));
-    let config = Config::new([cluster.endpoint(0)]).request_timeout(Duration::from_secs(2));
+    let config = cluster.config();
     let client = Client::connect(config.clone().tls(known.clone())).await.unwrap();
     client.put("a", "1").await.unwrap();
     let named = known.clone().server_name("db.example");
     Client::connect(config.clone().tls(named)).await.unwrap();
 
+    // The client tries again until this time is over.
+    let config = config.request_timeout(Duration::from_secs(2));
     let other_name = known.server_name("other.example");
     for refused in [Tls::new(), trusting, other_name] {
         let error = Client::connect(config.clone().tls(refused)).await.unwrap_err();

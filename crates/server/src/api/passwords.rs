@@ -241,18 +241,19 @@ mod tests {
 
     #[tokio::test]
     async fn right_passwords_that_come_together_do_not_slow_down_each_other() {
-        let passwords = Arc::new(Passwords::new(4, LIMITS).expect("threads"));
+        // If they counted as wrong passwords, the last ones would wait for hours.
+        let limits = LoginLimits { delay_max: Duration::from_hours(24), ..LIMITS };
+        let passwords = Arc::new(Passwords::new(4, limits).expect("threads"));
         let password_hash = passwords.hash("right".to_owned()).await.expect("short");
         let row = UserRow { password_hash, ..UserRow::default() };
-        let begun = Instant::now();
         let mut logins = tokio::task::JoinSet::new();
         for _ in 0..30 {
             let (passwords, row) = (Arc::clone(&passwords), row.clone());
             let local = connection(RemoteAddress::Local);
             logins.spawn(async move { passwords.check(&local, "ada", Some(&row), "right").await });
         }
-        assert!(logins.join_all().await.iter().all(Result::is_ok));
-        assert!(begun.elapsed() < LIMITS.delay_max, "{:?}", begun.elapsed());
+        let logins = tokio::time::timeout(child::PATIENCE, logins.join_all()).await;
+        assert!(logins.expect("no login is delayed").iter().all(Result::is_ok));
     }
 
     /// The clock stands still while a password is hashed.

@@ -143,6 +143,8 @@ mod tests {
         let worked = 10 * (ITEM_TIME_MAX / 2);
         let paused = time_paused(|memory| drop(memory.take())).await;
         assert!(paused >= STREAM_PAUSE_FACTOR * worked, "paused {paused:?} for {worked:?}");
-        assert!(paused < 2 * STREAM_PAUSE_FACTOR * worked, "paused {paused:?} for {worked:?}");
+        // However slow the machine is, no item counts for more than its limit. Timers round up.
+        let paused_max = 10 * (STREAM_PAUSE_FACTOR * ITEM_TIME_MAX + Duration::from_millis(1));
+        assert!(paused <= paused_max, "paused {paused:?} for {worked:?}");
     }
 }

@@ -65,6 +65,8 @@ struct Shared {
     endpoints: Endpoints,
     pace: Pace,
     is_stopped: AtomicBool,
+    /// Whether clients wait longer than [`ANSWER_MAX`].
+    is_patient: AtomicBool,
     progress: Mutex<Progress>,
     changed: Condvar,
 }
@@ -75,13 +77,15 @@ struct Progress {
     written: u64,
     /// Failed requests, but not those that were never sent.
     errors: Vec<String>,
-    /// The longest time in which a client got no answer.
-    longest_interruption: Duration,
 }
 
 impl Shared {
     fn progress(&self) -> MutexGuard<'_, Progress> {
         self.progress.lock().expect("nobody panics with it")
+    }
+
+    fn request_timeout(&self) -> Duration {
+        if self.is_patient.load(Ordering::Relaxed) { PATIENCE } else { ANSWER_MAX }
     }
 
     /// Microseconds since the start.
@@ -97,6 +101,7 @@ impl Clients {
             endpoints: Arc::clone(endpoints),
             pace,
             is_stopped: AtomicBool::new(false),
+            is_patient: AtomicBool::new(false),
             progress: Mutex::default(),
             changed: Condvar::new(),
         });
@@ -120,9 +125,9 @@ impl Clients {
         assert!(written >= wanted, "{} writes are missing", wanted - written);
     }
 
-    /// The longest time that has ended in which a client got no answer.
-    pub(crate) fn longest_interruption(&self) -> Duration {
-        self.shared.progress().longest_interruption
+    /// From now on no client gives up a request because the machine is slow. No member may be paused or cut off.
+    pub(crate) fn wait_for_every_response(&self) {
+        self.shared.is_patient.store(true, Ordering::Relaxed);
     }
 
     /// The errors that a client library could not hide.
@@ -149,8 +154,6 @@ struct Client {
     next: u64,
     /// The last known revisions of the keys.
     seen: BTreeMap<Bytes, i64>,
-    /// Since when it got no answer.
-    interrupted: Option<Instant>,
     operations: Vec<Operation>,
 }
 
@@ -164,7 +167,6 @@ impl Client {
             left: None,
             next: 0,
             seen: BTreeMap::new(),
-            interrupted: None,
             operations: Vec::new(),
         }
     }
@@ -176,8 +178,8 @@ impl Client {
             pause.tick().await;
             let Some(mut client) = self.member().await else { continue };
             let action = self.choose_action();
-            let (begun, called) = (Instant::now(), self.shared.now());
-            let answer = timeout(ANSWER_MAX, send(&mut client, &action)).await;
+            let called = self.shared.now();
+            let answer = timeout(self.shared.request_timeout(), send(&mut client, &action)).await;
             let outcome = match answer {
                 Ok(Ok(outcome)) => {
                     self.succeeded(&action, &outcome);
@@ -185,16 +187,16 @@ impl Client {
                 }
                 Ok(Err(status)) if is_unsent(&status) => {
                     // A client library sends it to another member by itself.
-                    self.leave_member(begun);
+                    self.leave_member();
                     continue;
                 }
                 Ok(Err(status)) => {
-                    self.leave_member(begun);
+                    self.leave_member();
                     self.shared.progress().errors.push(format!("{action:?}: {status:?}"));
                     outcome_of(&status)
                 }
                 Err(_) => {
-                    self.leave_member(begun);
+                    self.leave_member();
                     self.shared.progress().errors.push(format!("{action:?}: no answer"));
                     Outcome::Unknown
                 }
@@ -212,7 +214,6 @@ impl Client {
         {
             return Some(client.clone());
         }
-        let begun = Instant::now();
         let left = self.member.take().map(|(address, _)| address).or(self.left);
         let mut addresses = self.shared.endpoints.lock().expect("nobody panics with it").clone();
         addresses.retain(|address| Some(*address) != left);
@@ -222,15 +223,13 @@ impl Client {
         let read = Action::Read { is_serializable: true };
         if !matches!(timeout(ANSWER_MAX, send(&mut client, &read)).await, Ok(Ok(_))) {
             self.left = Some(address);
-            self.interrupted.get_or_insert(begun);
             return None;
         }
         self.member = Some((address, client.clone()));
         Some(client)
     }
 
-    fn leave_member(&mut self, begun: Instant) {
-        self.interrupted.get_or_insert(begun);
+    fn leave_member(&mut self) {
         self.left = self.member.take().map(|(address, _)| address);
     }
 
@@ -266,12 +265,8 @@ impl Client {
             }
             _ => {}
         }
-        let mut progress = self.shared.progress();
-        if let Some(since) = self.interrupted.take() {
-            progress.longest_interruption = progress.longest_interruption.max(since.elapsed());
-        }
         if matches!(outcome, Outcome::Written { .. }) {
-            progress.written += 1;
+            self.shared.progress().written += 1;
             self.shared.changed.notify_all();
         }
     }

@@ -344,15 +344,6 @@ impl Drop for Cluster {
     }
 }
 
-/// Fails if `measure` exceeds the limit twice in a row. Once, a split vote or a busy machine can be the reason.
-pub(crate) fn must_be_within(limit: Duration, what: &str, mut measure: impl FnMut() -> Duration) {
-    let first = measure();
-    if first >= limit {
-        let second = measure();
-        assert!(second < limit, "{what} took {first:?} and {second:?}");
-    }
-}
-
 pub(crate) fn with_token<T>(message: T, token: Option<&str>) -> Request<T> {
     let mut request = Request::new(message);
     if let Some(token) = token {

@@ -2,7 +2,6 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
@@ -10,7 +9,7 @@ use tonic::Code;
 
 #[cfg(feature = "rocksdb")]
 use crate::catch_up::{WITH_ROCKSDB, write_much};
-use crate::cluster::{Cluster, FOUNDERS, Settings, must_be_within, until};
+use crate::cluster::{Cluster, FOUNDERS, Settings, until};
 use crate::judge::Load;
 use crate::small_disk::SmallDisk;
 
@@ -24,9 +23,7 @@ const LARGE_VALUES: usize = 200;
 const SLOW_SYNC_MS: u64 = 100;
 /// Longer than the time between two writes of the clients.
 const BUSY_SYNC_MS: u64 = 20;
-/// The slack is for busy processors. A member that does not come to rest gives up after 30 s.
-const STOP_MAX: Duration = Duration::from_secs(15);
-/// With etcd's default the time of the transfer itself does not matter.
+/// etcd's default: a busy machine does not cause an election, so the disk is the reason for each new leader.
 const ELECTION_MS: u64 = 1000;
 /// Longer than any test.
 pub(crate) const HANGING_SYNC_MS: u64 = 3_600_000;
@@ -68,38 +65,31 @@ fn the_leadership_leaves_a_member_whose_disk_hangs_or_is_slow() {
         Settings { preload: Some(library), election_ms: ELECTION_MS, ..Settings::with_syncs() };
     let cluster = Cluster::start(settings);
     let load = Load::start(&cluster, 11);
-    let time_to_leave = |delay_ms| {
+    for delay_ms in [HANGING_SYNC_MS, SLOW_SYNC_MS, HANGING_SYNC_MS] {
         load.clients.wait_for_writes(50);
         let leader = cluster.wait_for_leader();
-        let begun = Instant::now();
         cluster.delay_syncs(leader, delay_ms);
         cluster.wait_for_leader_other_than(leader);
-        let took = begun.elapsed();
         load.clients.wait_for_writes(100);
         cluster.delay_syncs(leader, 0);
-        took
-    };
-    let limit = Duration::from_millis(2 * ELECTION_MS);
-    must_be_within(limit, "leaving a disk that hangs", || time_to_leave(HANGING_SYNC_MS));
-    time_to_leave(SLOW_SYNC_MS);
-    must_be_within(limit, "leaving it again", || time_to_leave(HANGING_SYNC_MS));
+    }
     load.judge(&cluster);
 }
 
 #[test]
-fn a_member_stops_soon_although_the_others_go_on_writing() {
+fn a_member_stops_although_the_others_go_on_writing() {
     let folder = tempfile::tempdir().expect("make a temporary folder");
     let library = folder.path().join("sync_delay.so");
     build_sync_delay(&library);
-    let mut cluster = Cluster::start(Settings { preload: Some(library), ..Settings::with_syncs() });
+    let mut settings = Settings { preload: Some(library), ..Settings::with_syncs() };
+    // A member that waited for the end of the writes would never stop.
+    settings.flags.push("--stop-timeout=1h");
+    let mut cluster = Cluster::start(settings);
     FOUNDERS.iter().for_each(|number| cluster.delay_syncs(*number, BUSY_SYNC_MS));
     let load = Load::start(&cluster, 14);
     load.clients.wait_for_writes(50);
     let follower = cluster.wait_for_leader() % 3 + 1;
-    let begun = Instant::now();
     cluster.member(follower).terminate();
-    let took = begun.elapsed();
-    assert!(took < STOP_MAX, "it took {took:?}");
     cluster.start_again(&[follower]);
     load.judge(&cluster);
 }

@@ -233,7 +233,8 @@ fn the_remaining_time_of_a_lease_survives_many_leaders() {
         ))
     });
     // Most of this time, the cluster has no leader.
-    while begun.elapsed() < Duration::from_secs(12) {
+    let granted = Instant::now();
+    while granted.elapsed() < Duration::from_secs(12) {
         // The member that was paused has not counted its pause. It learns the time from the next batch.
         for number in FOUNDERS {
             until("a write", async || {
@@ -252,7 +253,9 @@ fn the_remaining_time_of_a_lease_survives_many_leaders() {
         Some(answer(client.lease_time_to_live(request)).await.ok()?.ttl.unsigned_abs())
     });
     let lifetime_s = begun.elapsed().as_secs() + remaining_s;
-    assert!((TTL_S - 1..=TTL_S + 5).contains(&lifetime_s), "it lives for {lifetime_s} s");
+    assert!(lifetime_s >= TTL_S - 1, "it ends early, after {lifetime_s} s");
+    // A new leader that began the TTL again, as etcd's does, would leave nearly all of it.
+    assert!(remaining_s <= TTL_S - 7, "{remaining_s} s remain");
 }
 
 #[test]

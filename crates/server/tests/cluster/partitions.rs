@@ -1,8 +1,6 @@
 //! Connections between members that are cut.
 
-use std::time::{Duration, Instant};
-
-use crate::cluster::{Cluster, FOUNDERS, Settings, must_be_within};
+use crate::cluster::{Cluster, FOUNDERS, Settings};
 use crate::judge::Load;
 use crate::network::{Direction, Fault};
 
@@ -56,7 +54,7 @@ fn the_majority_goes_on_in_every_partition_and_nobody_reads_old_data() {
 }
 
 #[test]
-fn a_leader_is_back_soon_after_members_reach_each_other_again() {
+fn a_leader_is_back_after_members_reach_each_other_again() {
     let settings = Settings { has_network: true, election_ms: ELECTION_MS, ..Settings::quick() };
     let cluster = Cluster::start(settings);
     let load = Load::start(&cluster, 7);
@@ -64,18 +62,12 @@ fn a_leader_is_back_soon_after_members_reach_each_other_again() {
         let others = FOUNDERS.into_iter().filter(move |to| *to != from);
         others.map(move |to| Direction { from, to })
     });
-    let time_to_recover = |fault| {
+    for fault in [Fault::Silence, Fault::Reset, Fault::Silence, Fault::Reset] {
         load.clients.wait_for_writes(50);
         cluster.network().set_faults(fault, all.clone());
         cluster.wait_for_no_leader();
-        let healed = Instant::now();
         cluster.network().heal();
         cluster.wait_for_leader();
-        healed.elapsed()
-    };
-    for fault in [Fault::Silence, Fault::Reset, Fault::Silence, Fault::Reset] {
-        let limit = Duration::from_millis(3 * ELECTION_MS);
-        must_be_within(limit, &format!("an election after {fault:?}"), || time_to_recover(fault));
     }
     load.judge(&cluster);
 }

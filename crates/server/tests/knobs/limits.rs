@@ -1,8 +1,6 @@
 //! `--max-connections-per-source`, `--max-header-bytes`, `--max-in-flight-bytes-per-connection`, `--max-watches`, `--max-leases`,
 //! `--max-requests-per-second`.
 
-use std::time::Duration;
-
 use metastore_proto::etcdserverpb::lease_client::LeaseClient;
 use metastore_proto::etcdserverpb::watch_client::WatchClient;
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
@@ -151,5 +149,5 @@ async fn leases_are_renewed_although_there_are_too_many_requests() {
     }
     assert_eq!(count, 20);
     let served = async { while kv.range(get("a", 0)).await.is_err() {} };
-    tokio::time::timeout(Duration::from_secs(10), served).await.expect("within a second");
+    tokio::time::timeout(child::PATIENCE, served).await.expect("the limit admits requests again");
 }

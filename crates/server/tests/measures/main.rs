@@ -8,7 +8,8 @@ const SERVER: &str = env!("CARGO_BIN_EXE_metastore");
 #[test]
 fn several_servers_are_compared() {
     // The same binary stands in for etcd. The numbers, and whether a limit is kept, are random.
-    let table = beside(&["--report-only"]).expect("everything can be measured");
+    let (table, result) = beside(&["--report-only"]);
+    result.expect("everything can be measured");
     let servers: &[&str] = if cfg!(feature = "rocksdb") {
         &["again", "memory", "rocksdb"]
     } else {
@@ -45,9 +46,12 @@ fn several_servers_are_compared() {
 
 #[test]
 fn a_missed_limit_is_an_error_after_the_table() {
-    // The limit requires counting to be 20 times as fast as in the other server, which is the same.
-    let error = beside(&["--only=lists"]).expect_err("the limit of counting");
-    assert!(error.starts_with("limits missed: "), "{error}");
+    // Counting must be 20 times as fast as in the other server, which is the same. Only noise can reach that target.
+    let (table, result) = beside(&["--only=lists"]);
+    assert!(table.contains("| counting 1000 keys | memory | "), "{table}");
+    let missed = table.matches("| **no** |").count();
+    let expected = if missed == 0 { Ok(()) } else { Err(format!("limits missed: {missed}")) };
+    assert_eq!(result, expected, "{table}");
 }
 
 #[test]
@@ -75,8 +79,8 @@ fn the_cost_of_authentication_and_encryption_is_measured() {
     }
 }
 
-/// The printed table, or the error.
-fn beside(flags: &[&str]) -> Result<String, String> {
+/// The printed table, and the result of the command.
+fn beside(flags: &[&str]) -> (String, Result<(), String>) {
     let mut line = vec!["bench".to_owned(), "beside".to_owned()];
     line.push(format!("--beside=again={SERVER}"));
     line.push(format!("--server=memory={SERVER}"));
@@ -87,6 +91,5 @@ fn beside(flags: &[&str]) -> Result<String, String> {
     line.extend(small.iter().chain(flags).map(|flag| (*flag).to_owned()));
     let mut table = Vec::new();
     let run = bench::run(line.into_iter().map(OsString::from), &mut table);
-    run.map_err(|error| format!("{error:#}"))?;
-    Ok(String::from_utf8(table).expect("a table is text"))
+    (String::from_utf8(table).expect("a table is text"), run.map_err(|error| format!("{error:#}")))
 }

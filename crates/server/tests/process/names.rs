@@ -95,8 +95,10 @@ fn a_key_is_read_as_it_was_seconds_ago() {
     while ctl("get a --at 0s") != "a\nnew\n" {
         assert!(noted.elapsed() < PATIENCE, "the revision is not noted");
     }
-    let ago = noted.elapsed().as_secs() + 1;
-    assert_eq!(ctl(&format!("get a --at {ago}s")), "a\nold\n");
+    // The time counts from the arrival of the request, so a slow command sees the new value.
+    while ctl(&format!("get a --at {}s", noted.elapsed().as_secs() + 1)) != "a\nold\n" {
+        assert!(noted.elapsed() < PATIENCE, "the old value is not found");
+    }
     let refused = ctl("get a --at 1h");
     assert!(refused.contains("this member knows only the last "), "{refused}");
 }

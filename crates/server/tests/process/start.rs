@@ -1,4 +1,4 @@
-//! Starts of the process: output, configuration, environment, duration.
+//! Starts of the process: output, configuration, environment.
 
 use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, Instant};
@@ -153,19 +153,13 @@ fn it_runs_on_a_terminal() {
 }
 
 #[test]
-fn a_start_takes_less_than_a_second() {
-    const STARTS: usize = 10;
-    // Other tests run at the same time and slow down most starts, but not all of them.
-    let took: Vec<Duration> = (0..STARTS)
-        .map(|_| {
-            let begun = Instant::now();
-            let mut member = Member::start(&["--unsafe-no-fsync"]);
-            let took = begun.elapsed();
-            member.running.kill();
-            took
-        })
-        .collect();
-    assert!(took.iter().any(|took| *took < Duration::from_secs(1)), "{took:?}");
+fn a_single_member_is_ready_before_its_first_election_timeout() {
+    const ELECTION_TIMEOUT: Duration = Duration::from_secs(50);
+    let folder = tempfile::tempdir().expect("make a folder");
+    let [client, peer] = free_ports();
+    let mut command = command(folder.path(), client, peer);
+    command.arg(format!("--election-timeout={}", ELECTION_TIMEOUT.as_millis()));
+    Running::serve(&mut command, ELECTION_TIMEOUT * 4 / 5).expect("it elects itself at once");
 }
 
 #[test]

@@ -242,7 +242,9 @@ mod tests {
     }
 
     #[test]
-    fn deep_nesting_takes_no_longer_than_the_keys_in_it() {
+    fn deep_nesting_does_not_visit_the_keys_on_each_level() {
+        // Visiting all keys on each level would take 10^9 steps, and the wait below would fail.
+        const LEVELS: usize = 20_000;
         let ops: Vec<TxnOp> = (0..30_000)
             .flat_map(|number| {
                 let key = |suffix| Bytes::from(format!("{number:05}{suffix}"));
@@ -252,19 +254,14 @@ mod tests {
             })
             .map(|operation| TxnOp { operation: Some(operation) })
             .collect();
-        let time = |levels: usize| {
-            let level = |inner, number: usize| {
-                let put = Put { key: Bytes::from(format!("level {number}")), ..Put::default() };
-                vec![TxnOp { operation: Some(TxnOperation::Put(put)) }, txn(inner, vec![])]
-            };
-            let nested = (0..levels).fold(ops.clone(), level);
-            let begun = std::time::Instant::now();
-            assert_eq!(check(&nested), Ok(()));
-            begun.elapsed()
+        let level = |inner, number: usize| {
+            let put = Put { key: Bytes::from(format!("level {number}")), ..Put::default() };
+            vec![TxnOp { operation: Some(TxnOperation::Put(put)) }, txn(inner, vec![])]
         };
-        let flat = time(0);
-        let deep = time(40);
-        assert!(deep < 5 * flat + std::time::Duration::from_millis(20), "{deep:?}, flat {flat:?}");
+        let (sender, checked) = std::sync::mpsc::channel();
+        let check_nested = move || sender.send(check(&(0..LEVELS).fold(ops, level)));
+        std::thread::Builder::new().stack_size(256 << 20).spawn(check_nested).expect("a thread");
+        assert_eq!(checked.recv_timeout(child::PATIENCE), Ok(Ok(())));
     }
 
     #[test]
