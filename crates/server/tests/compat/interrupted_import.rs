@@ -128,6 +128,8 @@ impl Trial<'_> {
             format!("--listen-client-urls=http://{client}"),
             format!("--advertise-client-urls=http://{client}"),
             format!("--listen-peer-urls=http://{peer}"),
+            // Each of the many startups fills four segments with zeros.
+            "--log-segment-bytes=1048576".to_owned(),
         ]);
         command
     }
