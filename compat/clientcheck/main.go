@@ -118,8 +118,8 @@ func play(name, endpoint string, pid int) {
 		if scene.name != name {
 			continue
 		}
-		// Three times the patience: what waits inside a scene gives up first and says where.
-		ctx, cancel := context.WithTimeout(context.Background(), 3*patience)
+		// A busy machine takes minutes for a scene. What waits inside a scene gives up first and says where.
+		ctx, cancel := context.WithTimeout(context.Background(), 20*patience)
 		defer cancel()
 		s := &stage{endpoint: endpoint, ctx: ctx, pid: pid}
 		s.client = s.connect()

@@ -25,8 +25,9 @@ use crate::step::call;
 
 /// The smallest window of HTTP/2, so that a list is running until the client reads it.
 const WINDOW_BYTES: u32 = 65_535;
-/// A list of this many values is larger than the buffers of both ends.
-const VALUES: usize = 16;
+/// A list of this many values is larger than the buffers of both ends. It is no larger, because etcd waits only five seconds for
+/// the calls, however busy the machine is.
+const VALUES: usize = 4;
 const VALUE_BYTES: usize = 1 << 20;
 /// The interval and the limit of attempts to connect.
 const TRIED_EVERY: Duration = Duration::from_millis(5);

@@ -30,7 +30,9 @@ fn people_are_asked_before_something_is_lost() {
         }
         assert_eq!(member.run("get --prefix a/ --keys-only"), "a/1\n\na/2\n\n");
         assert_eq!(member.run("user list") + &member.run("role list"), "ada\nreader\n");
-        assert!(member.run_on_terminal("del --prefix a/1", "y\n").contains("[y/N] 1"));
+        // The terminal echoes the input before the question or after it.
+        let text = member.run_on_terminal("del --prefix a/1", "y\n").replace("y\r\n", "");
+        assert!(text.contains("[y/N] 1"), "{text}");
         let text = member.run_on_terminal("del --prefix a/ --yes", "");
         assert!(text.starts_with("1\r\n"), "{text}");
         assert_eq!(member.run("get --prefix a/ --keys-only"), "");

@@ -14,7 +14,16 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 async fn session(client: &Client) -> Session {
-    Session::start(client).await.unwrap()
+    let start = async {
+        loop {
+            match Session::start(client).await {
+                // etcd rejects renewals whenever a busy machine delays its raft loop for three ticks.
+                Err(Error::Refused { message, .. }) if message == "not a primary lessor" => {}
+                started => return started,
+            }
+        }
+    };
+    in_time(start).await
 }
 
 /// Waits until this number of keys exists.

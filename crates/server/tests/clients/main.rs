@@ -92,8 +92,8 @@ fn play_with(
     let mut client = Running::start(&mut command, Follow::Stdout).expect("the program starts");
     let mut lines = Vec::new();
     loop {
-        // A scene times out by itself after three times this and prints where it was.
-        let Some(line) = client.next_line(Instant::now() + PATIENCE * 4) else {
+        // A scene times out by itself after ten minutes and prints where it was.
+        let Some(line) = client.next_line(Instant::now() + PATIENCE * 11) else {
             panic!("{} ends early, after:\n{}", server.display(), lines.join("\n"));
         };
         match line.as_str() {

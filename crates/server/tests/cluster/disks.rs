@@ -45,15 +45,23 @@ fn a_member_with_a_full_disk_loses_the_leadership_and_catches_up_later() {
 /// Writes large values. None may be refused for lack of space: two members have room.
 fn write_until_another_leads(cluster: &Cluster, full: u16) {
     let mut random = fastrand::Rng::with_seed(10);
-    until("another leader", async || {
-        let mut client = KvClient::new(cluster.channel(2));
-        let key = format!("large/{}", random.usize(..LARGE_VALUES)).into();
-        let value = std::iter::repeat_with(|| random.u8(..)).take(VALUE_BYTES).collect();
-        let put = pb::PutRequest { key, value, ..pb::PutRequest::default() };
-        let code = client.put(put).await.err().map(|refused| refused.code());
-        assert_ne!(code, Some(Code::ResourceExhausted));
-        cluster.leader().await.filter(|leader| *leader != full)
-    });
+    // The bound is a number of writes, because a busy machine fills the disk slowly.
+    for _ in 0..10 * DISK_BYTES / VALUE_BYTES {
+        let leader = until("a write or another leader", async || {
+            let mut client = KvClient::new(cluster.channel(2));
+            let key = format!("large/{}", random.usize(..LARGE_VALUES)).into();
+            let mut value = vec![0; VALUE_BYTES];
+            random.fill(&mut value);
+            let put = pb::PutRequest { key, value: value.into(), ..pb::PutRequest::default() };
+            let code = client.put(put).await.err().map(|refused| refused.code());
+            assert_ne!(code, Some(Code::ResourceExhausted));
+            cluster.leader().await.filter(|leader| code.is_none() || *leader != full)
+        });
+        if leader != full {
+            return;
+        }
+    }
+    panic!("member {full} still leads");
 }
 
 #[test]

@@ -17,6 +17,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
+use tokio::task::spawn_blocking;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::cluster::block_on;
@@ -125,7 +126,10 @@ async fn serve(shared: Arc<Shared>, place: Place, listener: TcpListener) {
     while let Ok((dialed, dialer)) = listener.accept().await {
         let shared = Arc::clone(&shared);
         tokio::spawn(async move {
-            let Some(from) = shared.member_of(dialer, place.advertised) else { return };
+            // The search is slow while other tests have many sockets, and must not delay the other connections.
+            let of_search = Arc::clone(&shared);
+            let search = spawn_blocking(move || of_search.member_of(dialer, place.advertised));
+            let Ok(Some(from)) = search.await else { return };
             let there = Direction { from, to: place.number };
             tokio::select! {
                 // Whoever has lost the connection tries again.
@@ -206,7 +210,7 @@ impl Shared {
             let is_it = local.ends_with(&ends[0]) && remote.ends_with(&ends[1]);
             is_it.then(|| format!("socket:[{inode}]"))
         })?;
-        let processes = self.processes.lock().expect("nobody panics with it");
+        let processes = self.processes.lock().expect("nobody panics with it").clone();
         let has_opened_it = |process: &u32| {
             let files = std::fs::read_dir(format!("/proc/{process}/fd")).into_iter().flatten();
             let mut links = files.flatten().filter_map(|file| std::fs::read_link(file.path()).ok());

@@ -77,6 +77,12 @@ impl Tools<'_> {
     pub(crate) fn etcdctl_at(&self, address: SocketAddr, line: &str, input: &str) -> String {
         let mut command = Command::new(&self.binaries.etcdctl);
         command.arg(format!("--endpoints={address}")).args(words(line));
+        // Long enough for a busy machine. The dial timeout also bounds the login.
+        for flag in ["--dial-timeout", "--command-timeout"] {
+            if !line.contains(flag) {
+                command.arg(format!("{flag}=30s"));
+            }
+        }
         self.output_with(command, input)
     }
 
@@ -229,7 +235,9 @@ fn etcd_with_content(tools: &Tools<'_>) -> Server {
 
 /// A server with all content, and a lease that one key has.
 pub(crate) fn with_content(tools: &Tools<'_>, binary: &Path, flags: &[String]) -> Server {
-    let server = Server::start(binary, flags).unwrap_or_else(|error| panic!("{error:#}"));
+    // Each command with a user checks a password.
+    let flags = [flags, &["--bcrypt-cost=4".to_owned()]].concat();
+    let server = Server::start(binary, &flags).unwrap_or_else(|error| panic!("{error:#}"));
     let granted = tools.etcdctl(&server, "lease grant 3600");
     let lease = granted.split(' ').nth(1).expect("lease 1234 granted").to_owned();
     tools.etcdctl(&server, &format!("put leased x --lease={lease}"));

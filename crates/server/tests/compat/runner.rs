@@ -27,7 +27,9 @@ pub(crate) fn run_session(
     steps: &[Step],
     ports: &Arc<PortBlock>,
 ) -> Vec<String> {
-    let all = |flags: &[String]| [flags, more_flags].concat();
+    // Each command with a user checks a password.
+    let cheap_logins = ["--bcrypt-cost=4".to_owned()];
+    let all = |flags: &[String]| [&cheap_logins, flags, more_flags].concat();
     let (flags, members, steps) = match steps.split_first() {
         Some((Step { action: Action::Cluster(flags), .. }, rest)) => {
             (all(flags), Server::start_cluster(server, &all(flags), ports), rest)
@@ -225,6 +227,8 @@ impl Runner<'_> {
             .env("ETCDCTL_ENDPOINTS", endpoints.collect::<Vec<_>>().join(","))
             // Long enough for a busy machine.
             .env("ETCDCTL_COMMAND_TIMEOUT", "30s")
+            // It also bounds the login.
+            .env("ETCDCTL_DIAL_TIMEOUT", "30s")
             .args(words.iter().map(|word| self.names.expand(word)));
         command
     }
