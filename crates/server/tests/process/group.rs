@@ -101,9 +101,11 @@ impl Group {
         eventually("the member listens", async || TcpStream::connect(address).is_ok()).await;
     }
 
-    /// Stops a member with SIGTERM.
-    pub(crate) fn stop(&mut self, at: usize) {
-        let status = self.running[at].take().expect("it runs").terminate();
+    /// Stops a member with SIGTERM. The clients of this runtime keep running: it waits until they have closed their connections.
+    pub(crate) async fn stop(&mut self, at: usize) {
+        let mut running = self.running[at].take().expect("it runs");
+        let status = tokio::task::spawn_blocking(move || running.terminate());
+        let status = status.await.expect("it does not panic");
         assert_eq!(status.expect("it ends in time").code(), Some(0), "exit code");
     }
 

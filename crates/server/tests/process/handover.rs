@@ -28,7 +28,7 @@ async fn each_stop_of_a_leader_costs_one_term() {
     for _ in 0..2 {
         let term = group.status(leader).await.raft_term;
         running.retain(|at| *at != leader);
-        group.stop(leader);
+        group.stop(leader).await;
         let mut known = Vec::new();
         for at in &running {
             known.push(group.status(*at).await.leader);

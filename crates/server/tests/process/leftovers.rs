@@ -22,7 +22,7 @@ async fn installs_leave_one_copy(engine: &str) -> Group {
     let mut group = Group::start(3, &[TIMING[0], TIMING[1], engine]);
     for round in 0..2 {
         group.put(0, "a", &round.to_string()).await;
-        group.stop(2);
+        group.stop(2).await;
         group.spawn(2, &["--rebuild"]);
         group.wait_for_line(2, READY);
         eventually("one copy of the data", async || copies(&group.data_dir(2)).len() == 1).await;
@@ -39,7 +39,7 @@ async fn an_installed_snapshot_replaces_the_older_ones() {
 #[tokio::test]
 async fn an_installed_snapshot_replaces_the_database_and_a_start_removes_what_a_crash_has_left() {
     let mut group = installs_leave_one_copy("--engine=rocksdb").await;
-    group.stop(2);
+    group.stop(2).await;
     let data_dir = group.data_dir(2);
     let before = copies(&data_dir);
     for folder in ["rocksdb", "rocksdb-00000000000000ff.tmp"] {

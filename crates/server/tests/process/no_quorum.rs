@@ -57,7 +57,7 @@ async fn a_member_can_be_observed_at_its_first_start_after_losing_its_quorum_and
     group.wait_for_ports(0).await;
     assert_alive_and_not_ready(&group);
     assert!(!group.has_logged(0, READY));
-    group.stop(0);
+    group.stop(0).await;
 }
 
 #[tokio::test]
