@@ -13,6 +13,7 @@ mod forwarding;
 mod keep_alives;
 mod membership;
 mod own_commands;
+mod progress;
 mod queries;
 #[cfg(test)]
 mod tests;
@@ -27,13 +28,15 @@ use state::engine::Engine;
 use state::mutants::{self, Mutant};
 use state::outcome::{Event, Outcome};
 use state::state::SweepProgress;
+use state::view::Tables;
 use state::watch::{HubInput, StreamId, StreamInput, WatchHub};
-use state::{ClusterTime, LogIndex, MemberId, RequestId, Revision, State};
+use state::{ClusterTime, EntryId, LogIndex, MemberId, RequestId, Revision, State};
 
 use forwarding::ForwardedQueries;
 use keep_alives::WaitingKeepAlives;
 use membership::PendingChange;
 use own_commands::PendingAlarm;
+use progress::Progress;
 
 use crate::lessor::Lessor;
 use crate::messages::{
@@ -79,6 +82,11 @@ pub struct Applier {
     forwarded: ForwardedQueries,
     waiting_for_sweep: Vec<RequestId>,
     garbage: Garbage,
+    progress: Option<Progress>,
+    /// The tables that the consensus has got last.
+    reported_tables: Option<Arc<Tables>>,
+    /// The log continues after a snapshot that could not be loaded, so its entries do not fit the data.
+    lacks_snapshot: bool,
 }
 
 /// Superseded versions that have not been removed yet.
@@ -119,6 +127,9 @@ impl Applier {
             forwarded: ForwardedQueries::default(),
             waiting_for_sweep: Vec::new(),
             garbage: Garbage::None,
+            progress: None,
+            reported_tables: None,
+            lacks_snapshot: false,
         }
     }
 
@@ -148,6 +159,7 @@ impl Applier {
         let mut new_status = false;
         for input in inbox.drain(..) {
             match input {
+                ApplierInput::Apply(_) if self.lacks_snapshot => {}
                 ApplierInput::Apply(entries) => {
                     for entry in entries {
                         applied = Some(entry.index);
@@ -180,6 +192,7 @@ impl Applier {
                     applied = Some(self.install(engine, outputs)?);
                     replies.clear();
                 }
+                ApplierInput::InstallFailed(entry) => self.install_failed(entry, outputs),
             }
         }
         if applied.is_some() {
@@ -196,15 +209,33 @@ impl Applier {
         self.forward_again(now, outputs);
         self.propose_changes(now, outputs);
         self.answer_keep_alives(now, outputs);
+        self.end_turn(now, applied, outputs);
+        Ok(())
+    }
+
+    /// Reports to the consensus, and proposes the member's own commands.
+    fn end_turn(
+        &mut self,
+        now: ClusterTime,
+        applied: Option<LogIndex>,
+        outputs: &mut dyn ApplierOutputs,
+    ) {
+        let tables = self.state.tables();
+        if self.reported_tables.as_ref().is_none_or(|reported| !Arc::ptr_eq(reported, tables)) {
+            self.reported_tables = Some(Arc::clone(tables));
+            outputs.emit(ApplierOutput::Consensus(ConsensusInput::Tables(Arc::clone(tables))));
+        }
         if let Some(index) = applied {
             outputs.emit(ApplierOutput::Consensus(ConsensusInput::Applied { index }));
         }
-        self.propose_due(now, outputs);
+        if !self.lacks_snapshot {
+            self.propose_due(now, outputs);
+            self.publish_progress(now, outputs);
+        }
         self.look_for_garbage();
         if self.state.is_resized() {
             self.publish_again();
         }
-        Ok(())
     }
 
     fn look_for_garbage(&mut self) {
@@ -247,8 +278,15 @@ impl Applier {
         for (stream, input) in self.hub.replaced(self.state.revision()) {
             outputs.mark_lagging(stream, input);
         }
-        self.garbage = Garbage::None;
+        (self.garbage, self.lacks_snapshot) = (Garbage::None, false);
         Ok(self.state.applied())
+    }
+
+    fn install_failed(&mut self, entry: EntryId, outputs: &mut dyn ApplierOutputs) {
+        if !mutants::is(Mutant::DamagedSnapshotSkipped) {
+            self.lacks_snapshot = true;
+            outputs.emit(ApplierOutput::Consensus(ConsensusInput::InstallFailed(entry)));
+        }
     }
 
     /// Publishes changes that no command has made.

@@ -45,6 +45,7 @@
 //! | removed voter stays | it stops although only it has the newest entries: the others wait for ever | `own_removal_index` |
 //! | snapshots always reported | a follower whose snapshot got lost gets nothing any more | `SnapshotSent` |
 //! | log kept while a snapshot travels | the follower needs the next snapshot, for ever | `retention` |
+//! | history checked | an emptied or restored member takes other entries for its own, and votes without what it has acknowledged | `history` |
 //! | backlog limited | a follower with a slow disk takes entries without a limit | `queues` |
 //! | early messages capped | a heartbeat response contains a commit index that is not durable yet | `readies` |
 //! | ReadIndex contexts unique | late acknowledgements confirm a repeated request: the read is stale | `reads` |
@@ -60,7 +61,9 @@ mod committed;
 mod failover;
 mod force_new_cluster;
 mod forwarding;
+mod history;
 mod leadership;
+mod levels;
 mod log_bridge;
 mod membership;
 mod open;
@@ -81,12 +84,15 @@ mod writes;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::mem::take;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use raft::{RawNode, StateRole};
 use state::mutants::{self, Mutant};
+use state::view::Tables;
 use state::{ClusterTime, LogIndex, MemberId, Term};
 
+use crate::identity::Outdated;
 use crate::messages::{
     ConsensusInput, ConsensusOutput, EntryId, Fatal, ProposalError, RaftStatus, SegmentId,
 };
@@ -97,7 +103,9 @@ use admit::Inadmissible;
 pub use clock::Clock;
 use committed::CommittedWork;
 use forwarding::Unconfirmed;
+use history::PendingProofs;
 use leadership::{DiskWatch, Responsive};
+use levels::PeerLevels;
 pub use open::{Config, EngineState, OpenError, bootstrap, encode_voters, join, restored};
 use pipeline::{InFlight, Pipeline};
 use proposals::Proposals;
@@ -152,6 +160,10 @@ pub struct Consensus {
     /// The entry that removes this voter, while others may still need it.
     own_removal_index: Option<u64>,
     removed_members: RemovedMembers,
+    /// The tables of the applier; `None` before its first turn.
+    tables: Option<Arc<Tables>>,
+    proofs: PendingProofs,
+    peer_levels: PeerLevels,
     /// This member is removed, and nobody needs it.
     is_retired: bool,
     /// Whether [`ConsensusOutput::Retired`] was emitted.
@@ -203,7 +215,7 @@ impl Consensus {
     /// runs backwards; where it starts does not matter.
     ///
     /// # Errors
-    /// The member must stop: the log contradicts itself.
+    /// The member must stop: the log contradicts itself, or is older than the cluster.
     ///
     /// # Panics
     /// If a write is reported durable out of order.
@@ -240,6 +252,7 @@ impl Consensus {
                 break;
             }
         }
+        self.check_history()?;
         self.compare_disks(now_ms);
         self.free_memory();
         self.request_old_entries(emit);
@@ -391,11 +404,19 @@ impl Consensus {
                 self.responsive.remove(member);
                 self.raw.report_unreachable(member.0);
             }
-            ConsensusInput::Connected(member) => self.note_unknown_member(member),
+            ConsensusInput::Connected { from, handshake } => {
+                self.note_unknown_member(from);
+                self.note_history(from, handshake);
+                if let Some(highest) = handshake.highest_level {
+                    self.note_level(from, highest);
+                }
+            }
             ConsensusInput::Stopped(member) => self.stopped(member),
             ConsensusInput::Transfer(target) => self.transfer(target),
             ConsensusInput::ReplaceState => self.replacement.is_wanted = true,
-            ConsensusInput::Expelled => self.is_retired = true,
+            ConsensusInput::Expelled { by, is_recorded } => self.expelled(by, is_recorded),
+            ConsensusInput::InstallFailed(entry) => self.install_failed(entry),
+            ConsensusInput::Tables(tables) => self.tables = Some(tables),
         }
         Ok(())
     }
@@ -431,8 +452,8 @@ impl Consensus {
         self.watch_disk();
         self.count_silent_ticks();
         self.ask_for_state();
-        self.ask_about_unknown_members();
-        if self.is_campaign_unsafe() {
+        self.find_removed_members();
+        if self.is_campaign_unsafe() || self.awaits_witnesses() {
             return;
         }
         let timeout = self.election_timeout();
@@ -452,11 +473,17 @@ impl Consensus {
         if self.is_campaign_unsafe() && kind == MessageType::MsgTimeoutNow {
             return Ok(());
         }
+        if self.is_of_other_history(from) || self.is_too_old(from) {
+            self.note_unknown_member(from);
+            return Ok(());
+        }
         match admit::admit(&self.raw.raft, &message) {
             Ok(()) => {}
             Err(Inadmissible::LogLost) => {
-                let (last, acknowledged) = (self.last_entry().index, LogIndex(message.commit));
-                return Err(Fatal::LogLost { last, acknowledged });
+                let (last, known) = (self.last_entry().index, LogIndex(message.commit));
+                return Err(
+                    Outdated::LostEntries { member: self.config.member, last, known }.into()
+                );
             }
             Err(error) => {
                 self.invalid_messages += 1;
@@ -485,8 +512,9 @@ impl Consensus {
     /// A lone voter needs no election timeout.
     fn campaign_alone(&mut self) {
         let raft = &self.raw.raft;
-        let may = raft.state != StateRole::Leader && self.is_sole_voter();
-        if may && !self.is_retired && !self.is_campaign_unsafe() {
+        let may =
+            raft.state != StateRole::Leader && self.is_sole_voter() && !self.awaits_witnesses();
+        if may && !self.is_retired && !self.is_campaign_unsafe() && self.proofs.is_empty() {
             // Raft declines while a membership change is committed and not applied; it is asked
             // again in the next turn.
             if let Err(error) = self.raw.campaign() {

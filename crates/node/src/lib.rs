@@ -4,12 +4,18 @@
 pub mod messages;
 
 pub mod applier;
+pub mod applier_timer;
 pub mod compactor;
+pub mod comparison;
 pub mod consensus;
+pub mod identity;
 pub mod lessor;
 pub mod peer;
 pub mod replay;
 pub mod request_ids;
+pub mod roster;
+pub mod snapshots;
+pub mod upgrade;
 pub mod wal;
 
 pub mod limits;

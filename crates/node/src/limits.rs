@@ -127,6 +127,13 @@ pub const LEASE_TIME_MARK_MS_MIN: u64 = 200;
 /// Between these two, the interval is the age of the term divided by this.
 pub const LEASE_TIME_MARKS_PER_TERM: u64 = 20;
 
+/// The longest time between two turns of the applier, in milliseconds. A lease can expire this late.
+pub const APPLIER_TURN_INTERVAL_MS: u64 = 250;
+
+/// How often a member tells the others how far it has applied the log, if keys have changed, in milliseconds. A copy of its data
+/// directory that is older than this is recognized by every member.
+pub const PROGRESS_INTERVAL_MS: u64 = 5000;
+
 /// A command of the member itself that has not been applied is proposed again after this, in
 /// milliseconds: etcd's request timeout at default settings.
 pub const OWN_COMMAND_RETRY_MS: u64 = 7000;

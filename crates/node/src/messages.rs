@@ -10,6 +10,7 @@
 //! Each turn is given the time, in milliseconds of a clock that never runs backwards.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use bytes::Bytes;
 pub use state::EntryId;
@@ -19,10 +20,13 @@ use state::engine::Engine;
 use state::members::MemberChange;
 use state::outcome::Refusal;
 use state::state::StateError;
+use state::view::Tables;
 use state::watch::HubInput;
 use state::{LeaseId, LogIndex, MemberId, RequestId, Term};
 
+use crate::identity::Outdated;
 use crate::peer::{ToApplier, ToConsensus};
+use crate::roster::Handshake;
 use crate::wal::LogRange;
 
 /// Inputs of [`Consensus`](crate::consensus::Consensus).
@@ -52,6 +56,8 @@ pub enum ConsensusInput {
     },
     /// The applier has applied everything up to this entry.
     Applied { index: LogIndex },
+    /// The applier has new tables. It reports them in its first turn, and before the [`Applied`](ConsensusInput::Applied) of each change.
+    Tables(Arc<Tables>),
     /// The state at this entry has been made durable outside the log.
     StateSaved {
         index: LogIndex,
@@ -72,8 +78,8 @@ pub enum ConsensusInput {
     SnapshotSent { to: MemberId, is_complete: bool },
     /// Messages to this member were lost.
     Unreachable(MemberId),
-    /// Another member has connected. A removed learner sends no messages, but it connects.
-    Connected(MemberId),
+    /// Another member has connected, or has sent its report. It comes before the messages of that connection.
+    Connected { from: MemberId, handshake: Handshake },
     /// The process of this member has ended: its machine refuses connections.
     Stopped(MemberId),
     /// Transfer the leadership to this member, or to the voter with the longest log.
@@ -81,7 +87,13 @@ pub enum ConsensusInput {
     /// Replace the data of this member by that of the leader, which comes with [`ConsensusOutput::Install`].
     ReplaceState,
     /// Another member says that this one has been removed from the cluster, and that nobody needs it any more.
-    Expelled,
+    Expelled {
+        by: MemberId,
+        /// It has a record of the removal. Members of format level 1 do not say that, and also expel members they never knew.
+        is_recorded: bool,
+    },
+    /// The snapshot of [`ConsensusOutput::Install`] cannot be loaded, and the applier drops all entries until the next one.
+    InstallFailed(EntryId),
 }
 
 /// How urgent a message to another member is. Messages of different lanes may overtake each other.
@@ -155,8 +167,7 @@ pub enum ConsensusOutput {
     MembershipRefused { request: RequestId, why: ProposalError },
     /// The member's status in its cluster has changed.
     RaftStatus(RaftStatus),
-    /// That member was removed from the cluster, and nobody needs it any more: tell it with [`ConsensusInput::Expelled`],
-    /// and take no more messages of it.
+    /// The removal of that member is recorded, and nobody needs it any more: see [`Roster::expel`](crate::roster::Roster::expel).
     Expel(MemberId),
     /// This member was removed from the cluster, and nobody needs it any more: stop it.
     Retired,
@@ -169,7 +180,8 @@ pub enum ProposalError {
     Overloaded,
     #[error("no leader")]
     NoLeader,
-    /// The leader cannot read the command. A newer program has sent it.
+    /// The leader cannot read the command or must not log it at the active format level, or it has named a reason that this
+    /// program does not know.
     #[error("the leader does not know this request")]
     Unknown,
     /// Another change of the membership has not been applied yet.
@@ -210,6 +222,8 @@ pub enum ApplierInput {
     },
     /// Replace all data by this state, which another member has sent.
     Install(ReceivedSnapshot),
+    /// The snapshot at this entry is damaged or missing. The data stays as it is, and takes no entries until another snapshot comes.
+    InstallFailed(EntryId),
     /// The clients of these queries no longer wait.
     Withdrawn(BTreeSet<RequestId>),
     /// The disk of the log or of the engine is full: raise the alarm that stops writes.
@@ -324,12 +338,9 @@ pub enum Fatal {
     /// The log holds something impossible.
     #[error("consensus: {0}")]
     Consensus(String),
-    /// The leader knows that this member had entries that it no longer has.
-    #[error(
-        "this member has lost entries that it had acknowledged: its log ends at {last}, but {acknowledged} was durable; \
-         remove it from the cluster, delete its data directory, and add it again"
-    )]
-    LogLost { last: LogIndex, acknowledged: LogIndex },
+    /// Another member knows a newer history than this one has.
+    #[error(transparent)]
+    Outdated(#[from] Outdated),
     #[error("storage engine failed")]
     Engine(#[from] state::engine::EngineError),
     /// A committed batch cannot be read.

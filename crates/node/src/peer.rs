@@ -10,7 +10,8 @@
 //! 6 traced       the request of a command is traced
 //! ```
 //!
-//! A member ignores kinds that it does not know.
+//! A member ignores kinds that it does not know, and requests with fields that it does not know. New ones need a new
+//! [format level](state::format_level).
 //!
 //! A member takes requests of clients whether it leads or not, and forwards what only the leader can do. The member that
 //! has forwarded a command gets the outcome when it applies the entry itself.
@@ -96,6 +97,9 @@ pub enum PeerMessageError {
     /// A newer program has sent it.
     #[error("a message of a member has the unknown kind {0}")]
     Unknown(u8),
+    /// The same.
+    #[error("a request of a member has an unknown field")]
+    UnknownField,
     #[error("a message of a member lacks a part")]
     Incomplete,
 }
@@ -155,7 +159,7 @@ impl PeerMessage {
         Ok(match kind {
             RAFT => PeerMessage::Consensus(ToConsensus::Raft(content)),
             COMMANDS => {
-                let CommandsRow { commands, origin, term } = CommandsRow::decode(content)?;
+                let CommandsRow { commands, origin, term } = decode_whole(content)?;
                 let commands = commands.into_iter().map(|row| ForwardedCommand {
                     request: RequestId(row.request),
                     command: row.command,
@@ -170,7 +174,7 @@ impl PeerMessage {
                 PeerMessage::Consensus(ToConsensus::Refused { request, term, why })
             }
             QUERY => {
-                let row = QueryRow::decode(content)?;
+                let row: QueryRow = decode_whole(content)?;
                 let request = RequestId(row.request);
                 let query = row.query().ok_or(PeerMessageError::Incomplete)?;
                 PeerMessage::Applier(ToApplier::Query { request, query })
@@ -190,6 +194,13 @@ impl PeerMessage {
             other => return Err(PeerMessageError::Unknown(other)),
         })
     }
+}
+
+/// Decodes a request. Without a field that this program does not know, it might mean something else.
+fn decode_whole<T: Message + Default>(content: Bytes) -> Result<T, PeerMessageError> {
+    let length = content.len();
+    let row = T::decode(content)?;
+    if row.encoded_len() == length { Ok(row) } else { Err(PeerMessageError::UnknownField) }
 }
 
 fn with_kind(kind: u8, row: &impl Message) -> Bytes {

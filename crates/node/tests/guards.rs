@@ -10,20 +10,25 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use node::consensus::{Config, Consensus, EngineState, OpenError, bootstrap};
+use node::identity::Outdated;
 use node::messages::{
     ConsensusInput, ConsensusOutput, EntryId, Fatal, LogWrite, MembershipChange, ProposalError,
     ReadRound,
 };
 use node::peer::{ForwardedCommand, ForwardedCommands, PeerMessage, ToConsensus};
+use node::roster::Handshake;
 use node::wal::LogRange;
 use prost::Message as _;
 use protobuf::Message as _;
 use raft::eraftpb::{
     ConfChange, ConfChangeType, ConfState, Entry, EntryType, Message, MessageType,
 };
+use state::alarms::Quota;
 use state::apply::{CommittedEntry, Payload};
 use state::command::{Command, LeaseRenew, Operation};
-use state::{ClusterTime, LogIndex, MemberId, RequestId, Term};
+use state::engine::memory::MemoryEngine;
+use state::members::{MemberChange, MembershipEntry};
+use state::{ClusterTime, LogIndex, MemberId, RequestId, State, Term};
 use support::{CLUSTER, Disk, recover};
 
 /// Member 1, whose peers are the test.
@@ -456,20 +461,93 @@ fn a_removed_member_is_told_once_the_others_know() {
     assert_eq!(member.expelled, [MemberId(3)]);
 }
 
+/// The tables of an applier that has applied the removal of this member.
+fn tables_without(removed: u64) -> ConsensusInput {
+    let mut state = State::open(Box::new(MemoryEngine::new()), Quota(None)).unwrap();
+    let removal = MembershipEntry::new(RequestId(1), &MemberChange::Remove(MemberId(removed)));
+    let context = prost::Message::encode_to_vec(&removal).into();
+    let payload = Payload::Membership { context, conf_state: Bytes::new() };
+    state.apply_entry(CommittedEntry { index: LogIndex(1), term: Term(1), payload }).unwrap();
+    ConsensusInput::Tables(state.tables().clone())
+}
+
+fn connected(from: u64, known: Option<u64>) -> ConsensusInput {
+    let handshake = Handshake { highest_level: None, known: known.map(LogIndex) };
+    ConsensusInput::Connected { from: MemberId(from), handshake }
+}
+
 #[test]
-fn only_a_leader_that_still_leads_tells_strangers_to_go() {
+fn a_leader_expels_only_members_whose_removal_is_recorded() {
     let mut member = Member::of(3, 2);
     member.elect();
     member.acknowledge();
     let mut ack = message(MessageType::MsgHeartbeatResponse, 2, member.term());
     ack.commit = member.last();
     member.receive(&ack);
-    member.take(ConsensusInput::Connected(MemberId(4)));
-    member.tick(1);
-    assert_eq!(member.expelled, [], "another leader may have added it");
-    ack.context = member.sent(MessageType::MsgHeartbeat).last().unwrap().context.clone();
-    member.receive(&ack);
-    assert_eq!(member.expelled, [MemberId(4)]);
+    member.take(tables_without(5));
+    member.take(connected(4, None));
+    member.take(connected(5, None));
+    member.tick(3);
+    assert_eq!(member.expelled, [MemberId(5)]);
+}
+
+#[test]
+fn a_member_stops_only_if_a_member_shows_a_record_of_its_removal() {
+    let mut member = Member::of(3, 2);
+    member.take(ConsensusInput::Expelled { by: MemberId(2), is_recorded: false });
+    member.take(ConsensusInput::Expelled { by: MemberId(4), is_recorded: true });
+    assert!(!member.is_retired);
+    member.take(ConsensusInput::Expelled { by: MemberId(2), is_recorded: true });
+    assert!(member.is_retired);
+}
+
+#[test]
+fn a_member_stops_for_a_proof_of_a_newer_history_and_for_nothing_less() {
+    let (me, unknown) = (MemberId(1), MemberId(4));
+    let lost = Outdated::LostEntries { member: me, last: LogIndex(3), known: LogIndex(4) };
+    for (voters, from, known, expected) in [
+        (3, 2, Some(4), Some(lost)),
+        (3, 2, Some(3), None),
+        // Two others can add a member without this one.
+        (3, 4, Some(0), None),
+        (2, 4, Some(0), Some(Outdated::UnknownMember { member: me, witness: unknown })),
+        (1, 4, Some(0), Some(Outdated::UnknownMember { member: me, witness: unknown })),
+        // It does not claim that they belong together.
+        (1, 4, None, None),
+        // It was removed.
+        (1, 5, Some(99), None),
+    ] {
+        let mut member = Member::of(voters, 2);
+        member.take(tables_without(5));
+        member.applied();
+        member.inbox.push_back(connected(from, known));
+        let stopped = match member.consensus.turn(1, &mut member.inbox, &mut |_| {}) {
+            Ok(()) => None,
+            Err(Fatal::Outdated(proof)) => Some(proof),
+            Err(error) => panic!("{error}"),
+        };
+        assert_eq!(stopped, expected, "{voters} voters, {from} knows {known:?}");
+    }
+}
+
+#[test]
+fn an_emptied_first_member_is_recognized_before_it_has_applied_anything() {
+    let mut disk = Disk::default();
+    disk.write(&bootstrap(&config(2), 99, &[(MemberId(1), Bytes::from_static(b"r"))]));
+    let mut member = Member::open(disk, 2, &EngineState::default());
+    member.take(connected(4, Some(0)));
+    member.persist();
+    member.inbox.extend([tables_without(5), ConsensusInput::Applied { index: LogIndex(1) }]);
+    let stopped = member.consensus.turn(1, &mut member.inbox, &mut |_| {}).unwrap_err();
+    assert!(matches!(stopped, Fatal::Outdated(Outdated::UnknownMember { .. })), "{stopped}");
+}
+
+#[test]
+fn a_sole_voter_takes_no_entries_of_a_member_that_it_has_never_added() {
+    let mut member = Member::of(1, 2);
+    member.take(tables_without(5));
+    member.receive(&message(MessageType::MsgHeartbeat, 4, 9));
+    assert!(member.consensus.status().is_leader);
 }
 
 #[test]
@@ -751,11 +829,9 @@ fn a_member_that_has_lost_acknowledged_entries_stops() {
     let message = Bytes::from(heartbeat.write_to_bytes().unwrap());
     member.inbox.push_back(from_peer(2, ToConsensus::Raft(message)));
     let stopped = member.consensus.turn(1, &mut member.inbox, &mut |_| {}).unwrap_err();
-    let (last, acknowledged) = (LogIndex(3), LogIndex(99));
-    assert!(
-        matches!(stopped, Fatal::LogLost { last: l, acknowledged: a } if (l, a) == (last, acknowledged)),
-        "{stopped}"
-    );
+    let lost =
+        Outdated::LostEntries { member: MemberId(1), last: LogIndex(3), known: LogIndex(99) };
+    assert!(matches!(stopped, Fatal::Outdated(proof) if proof == lost), "{stopped}");
 }
 
 #[test]

@@ -134,7 +134,7 @@ pub const CERTIFICATE_END_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60)
 /// etcd's number.
 pub const BOOTSTRAP_REQUEST_MAX: Duration = Duration::from_secs(1);
 
-/// Comparisons in a row while members differ and it is not clear which of them is right.
+/// Comparisons in a row while members differ and it is not clear which of them is right, or a member could not be compared.
 pub const COMPARISON_ATTEMPTS: usize = 5;
 /// The pause between them.
 pub const COMPARISON_PAUSE: Duration = Duration::from_secs(1);
@@ -146,9 +146,6 @@ pub const HASH_POLL: Duration = Duration::from_millis(5);
 /// How long the member that asks waits for the hash.
 pub const HASH_ANSWER_MAX: Duration = Duration::from_secs(10);
 const _: () = assert!(HASH_APPLY_MAX.as_nanos() < HASH_ANSWER_MAX.as_nanos());
-
-/// How often a member tells the others how far it has applied the log, if there were changes.
-pub const PROGRESS_INTERVAL: Duration = Duration::from_secs(60);
 
 /// How often `--rebuild` checks whether the data has been replaced.
 pub const REBUILD_POLL: Duration = Duration::from_millis(20);
@@ -253,7 +250,18 @@ pub const PEER_RECONNECT_MIN: Duration = Duration::from_millis(20);
 /// See [`PEER_RECONNECT_MIN`]: short, because a member that comes back has to be found soon.
 pub const PEER_RECONNECT_MAX: Duration = Duration::from_millis(500);
 
-/// How often the time of an answer from another member is measured. An alert needs some dozens of them in five minutes.
+/// The longest pause while the machine of that member refuses connections. Such an attempt costs little.
+pub const PEER_RECONNECT_DOWN_MAX: Duration = Duration::from_millis(100);
+
+/// How long a sole voter waits after its startup before it leads, in milliseconds. If its data directory is older than its cluster,
+/// the other members tell it meanwhile.
+pub const SOLE_VOTER_WAIT_MS: u64 = 200;
+const _: () = assert!(PEER_RECONNECT_DOWN_MAX.as_millis() < SOLE_VOTER_WAIT_MS as u128);
+
+/// How long a member waits for the format levels of another one.
+pub const REPORT_RESPONSE_MAX: Duration = Duration::from_secs(2);
+
+/// How often another member is asked for its report, and the time of its response is measured. An alert needs some dozens of them in five minutes.
 pub const PEER_ROUND_TRIP_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A connection between members is closed after this time without a sign of life, unless a flag allows more. A ping is sent

@@ -32,9 +32,9 @@ pub mod watch_queue;
 
 pub mod cluster_version;
 pub mod corruption;
-pub mod progress;
 pub mod rebuild;
 pub mod revision_times;
+pub mod upgrade;
 
 pub mod compaction_times;
 pub mod compactor;

@@ -14,7 +14,7 @@
 //!
 //! The messages are opaque here; [`node::peer`] describes them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::num::NonZeroU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -24,10 +24,11 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use node::messages::{ConsensusInput, EntryId, PeerLane};
 use node::peer::PeerMessage;
+use node::roster::Roster;
 use state::engine::{EngineError, EngineView};
 use state::members::Members;
 use state::view::Reader;
-use state::{ClusterId, MemberId};
+use state::{ClusterId, FormatLevel, LogIndex, MemberId};
 use storage::snapshots::SnapshotFiles;
 use tokio::runtime::{Builder, Handle};
 use tokio_util::sync::CancellationToken;
@@ -39,15 +40,19 @@ use crate::tls::ClientTls;
 pub mod dial;
 mod frames;
 mod hashes;
+mod headers;
 mod incoming;
 mod outgoing;
+mod reports;
+mod requests;
 mod snapshots;
 
 use dial::Dialer;
 use frames::PendingBytes;
-pub use hashes::{DataHash, HashError, hash_up_to};
+pub use hashes::{HashError, digest_up_to};
 pub use incoming::router;
 use outgoing::Link;
+pub use reports::{MEMBERS_PATH, ReceivedReport, encode_report, read_report};
 use snapshots::{OutgoingSnapshot, Receiving};
 
 /// The path of all requests between members, with the version of their protocol.
@@ -88,8 +93,7 @@ struct Shared {
     links: Mutex<BTreeMap<MemberId, Link>>,
     /// The URLs that other members have named when they connected. This member may not have applied their last move yet.
     announced: Mutex<BTreeMap<MemberId, Vec<Url>>>,
-    /// Members that were removed and are told so when they connect.
-    expelled: Mutex<BTreeSet<MemberId>>,
+    roster: Mutex<Roster>,
     /// Cancelled and replaced when a member is expelled: open streams look whether it is theirs.
     expelling: Mutex<CancellationToken>,
     outgoing_snapshot: Mutex<Option<OutgoingSnapshot>>,
@@ -97,7 +101,7 @@ struct Shared {
     /// The memory of messages that have arrived in part.
     pending_bytes: PendingBytes,
     snapshot_rate: Option<NonZeroU64>,
-    /// For hashes of the data.
+    /// For hashes of the data, and for reports.
     reader: Reader,
     /// Ends all streams.
     closed: CancellationToken,
@@ -149,7 +153,7 @@ impl Peers {
             members: Mutex::default(),
             links: Mutex::default(),
             announced: Mutex::default(),
-            expelled: Mutex::default(),
+            roster: Mutex::new(Roster::new(parts.cluster, parts.member, FormatLevel::HIGHEST)),
             expelling: Mutex::default(),
             outgoing_snapshot: Mutex::default(),
             receiving: Receiving::new(parts.snapshots),
@@ -201,11 +205,6 @@ impl Peers {
         }
     }
 
-    /// Whether this member knows the other one from the log.
-    fn is_member(&self, member: MemberId) -> bool {
-        lock(&self.0.members).get(member).is_some()
-    }
-
     /// The URLs at which other members reach this one.
     fn own_urls(&self) -> Vec<String> {
         let members = lock(&self.0.members);
@@ -234,13 +233,14 @@ impl Peers {
 
     /// Tells a removed member that nobody needs it, now or when it connects.
     pub fn expel(&self, member: MemberId) {
-        if lock(&self.0.expelled).insert(member) {
+        if lock(&self.0.roster).expel(member) {
             std::mem::take(&mut *lock(&self.0.expelling)).cancel();
         }
     }
 
-    fn is_expelled(&self, member: MemberId) -> bool {
-        lock(&self.0.expelled).contains(&member)
+    /// See [`Roster::note_acknowledged`].
+    pub fn note_acknowledged(&self, entries: impl Iterator<Item = (MemberId, LogIndex)>) {
+        lock(&self.0.roster).note_acknowledged(entries);
     }
 
     /// Keeps a state for members that are far behind, until [`Peers::drop_snapshot`].

@@ -35,7 +35,7 @@ use crate::member::messages::CoreInput;
 use crate::member::open::{self, Running};
 use crate::member::status::NodeStatus;
 use crate::member::{
-    cluster_version, compactor, corruption, encryption_key, progress, rebuild, revision_times,
+    cluster_version, compactor, corruption, encryption_key, rebuild, revision_times,
 };
 use crate::peer::{self, Peers};
 use crate::reload::Reloader;
@@ -306,8 +306,6 @@ fn spawn_tasks(member: &Running, compaction: watch::Receiver<AutoCompaction>, sh
     let (handle, stop) = (member.handle.clone(), shutdown.draining.clone());
     supervised::spawn("comparison", move || corruption::run(handle.clone(), stop.clone()));
     let (handle, stop) = (member.handle.clone(), shutdown.draining.clone());
-    supervised::spawn("progress", move || progress::run(handle.clone(), stop.clone()));
-    let (handle, stop) = (member.handle.clone(), shutdown.draining.clone());
     supervised::spawn("version", move || cluster_version::run(handle.clone(), stop.clone()));
 }
 
@@ -355,9 +353,9 @@ async fn stop(
     match member.core.join() {
         Ok(ended) => match ended? {
             StopReason::Requested => tracing::info!("stopped"),
-            StopReason::Removed => tracing::warn!(
-                "this member was removed from its cluster and has stopped; its data directory can be deleted"
-            ),
+            StopReason::Removed => {
+                tracing::warn!("this member was removed from its cluster and has stopped")
+            }
         },
         Err(_) => anyhow::bail!("the core thread panicked"),
     }

@@ -86,7 +86,7 @@ impl TestMember {
             core,
             reader: running.handle.reader().clone(),
             status: Arc::clone(&status),
-            peers: Some(running.peers.clone()),
+            peers: running.peers.clone(),
             config: config.clone(),
             cluster: ClusterId(running.handle.header().cluster_id),
             member: running.handle.member_id(),

@@ -141,6 +141,8 @@ async fn stop(member: Running) {
     member.handle.send(CoreInput::Stop).expect("it runs");
     member.ended.await.expect_err("the sender is dropped without a value");
     member.core.join().expect("it does not panic").expect("nothing fails");
+    // Their tasks keep the engine open.
+    member.peers.close();
 }
 
 /// Creates the files that a start leaves when it is interrupted after `step`.

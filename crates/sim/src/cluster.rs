@@ -10,17 +10,21 @@
 
 mod clients;
 mod clocks;
+mod connections;
 mod faults;
+mod impostor;
 mod lease_holders;
 mod member;
 mod membership;
 mod network;
 mod outputs;
 mod recovery;
+mod releases;
 mod report;
 mod route;
 mod scenarios;
 mod settings;
+mod snapshots;
 mod verdict;
 mod watchers;
 
@@ -28,12 +32,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use fastrand::Rng;
-use node::consensus::{bootstrap, join};
-use node::messages::{ConsensusInput, EntryId};
+use node::consensus::{Config, bootstrap, join};
+use node::messages::{ConsensusInput, LogWrite};
 use node::wal::LogRange;
 use prost::Message as _;
 use state::members::Member as MemberRow;
-use state::{LeaseId, MemberId, RequestId};
+use state::{ClusterId, LeaseId, MemberId, RequestId};
 
 use crate::checks::committed::CommittedLog;
 use crate::checks::durability::Durability;
@@ -43,12 +47,14 @@ use crate::checks::leases::LeasePromises;
 use crate::checks::{Violation, history};
 
 use clients::Client;
+use impostor::Impostor;
 use lease_holders::{LeaseHolder, LeaseRequest};
-use member::{Member, StartError};
+use member::{Member, Replayed};
 use network::Network;
 pub use report::{Counts, Fault, Rare, Report};
-use settings::{HEARTBEAT_MS, config};
+use settings::{CLUSTER, HEARTBEAT_MS, config};
 pub use settings::{NetworkFaults, Settings};
+use snapshots::Transfer;
 use watchers::Watcher;
 
 /// Events in one millisecond: with more, time would never go on.
@@ -97,16 +103,15 @@ enum Event {
         message: Bytes,
     },
     /// A part of a snapshot arrives.
-    Snapshot {
-        from: Run,
-        to: MemberId,
-        entry: EntryId,
-        message: Bytes,
-    },
+    Snapshot(Box<Transfer>),
     /// A member that has stopped starts again.
     Start(MemberId),
     /// A member connects to another one.
     Connect(Run, MemberId),
+    /// The report of another member arrives.
+    Report(Run, ConsensusInput),
+    /// A heartbeat interval of the impostor has passed.
+    Impostor,
     /// A member learns something about itself or another one.
     Tell(MemberId, ConsensusInput),
     Client(usize),
@@ -145,6 +150,15 @@ struct Cluster {
     damaged: Option<MemberId>,
     /// A member that must be in the cluster at the end.
     newcomer: Option<MemberId>,
+    /// Members that the administrator has asked to remove.
+    removals: BTreeSet<MemberId>,
+    impostor: Option<Impostor>,
+    /// Older copies of the directories of members.
+    copies: BTreeMap<MemberId, Member>,
+    /// The operator has asked to raise the format level, and installs no older release any more.
+    has_finalized: bool,
+    /// Members of the healed cluster that have not taken a write yet.
+    unprobed: BTreeSet<MemberId>,
     /// A broken promise that was found where no error can be returned.
     broken: Option<Violation>,
     committed: CommittedLog,
@@ -161,6 +175,8 @@ enum Waiting {
     Client(usize),
     Lease(LeaseRequest),
     Admin,
+    /// A write that shows that a member of the healed cluster takes writes.
+    Probe,
 }
 
 /// Events happen by time, and in the order in which they were added.
@@ -171,30 +187,15 @@ struct EventOrder {
 }
 
 impl Cluster {
-    fn new(settings: Settings, mut rng: Rng) -> Result<Cluster, Violation> {
+    fn new(settings: Settings, rng: Rng) -> Result<Cluster, Violation> {
         let ids: Vec<MemberId> = (1..=settings.members).map(MemberId).collect();
-        let row = |id: &MemberId| {
-            let peer_urls = vec![format!("http://{}", id.0)];
-            let row = MemberRow { id: id.0, peer_urls, ..MemberRow::default() };
-            (*id, Bytes::from(row.encode_to_vec()))
-        };
-        let rows: Vec<_> = ids.iter().map(row).collect();
-        let mut durability = Durability::default();
-        durability.add_membership(ids.clone());
-        let members = ids.iter().map(|id| {
-            let first = bootstrap(&config(*id, &mut rng), 99, &rows);
-            durability.appended(*id, &first);
-            durability.persisted(*id, first.number);
-            (*id, Member::new(*id, first, settings.clock_drift, &mut rng))
-        });
-        let members = members.collect();
         let mut cluster = Cluster {
             now_ms: 0,
             events: BTreeMap::new(),
             event_count: 0,
             postponed: BTreeSet::new(),
             events_now: 0,
-            members,
+            members: BTreeMap::new(),
             network: Network::default(),
             clients: (0..settings.clients).map(|_| Client::default()).collect(),
             watchers: (0..settings.watchers).map(|_| Watcher::default()).collect(),
@@ -205,9 +206,14 @@ impl Cluster {
             is_healed: false,
             damaged: None,
             newcomer: None,
+            removals: BTreeSet::new(),
+            impostor: None,
+            copies: BTreeMap::new(),
+            has_finalized: false,
+            unprobed: BTreeSet::new(),
             broken: None,
             committed: CommittedLog::default(),
-            durability,
+            durability: Durability::default(),
             hashes: Hashes::default(),
             leaders: Leaders::default(),
             leases: LeasePromises::default(),
@@ -215,8 +221,13 @@ impl Cluster {
             settings,
             rng,
         };
+        cluster.durability.add_membership(ids.clone());
+        ids.iter().for_each(|id| cluster.add_member(*id));
         for id in ids {
             cluster.start(id)?;
+            if cluster.happens(Fault::OlderCopy, 2) {
+                cluster.copy_directory(id)?;
+            }
         }
         for at in 0..cluster.clients.len() {
             cluster.after(at as u64, Event::Client(at));
@@ -278,21 +289,19 @@ impl Cluster {
 
     fn handle(&mut self, event: Event) -> Result<(), Violation> {
         match event {
-            Event::Tick(run) if self.is_current(run) => {
-                let interval = self.members[&run.member].clock.duration(HEARTBEAT_MS);
-                self.after(interval, Event::Tick(run));
-                self.consensus(run.member, ConsensusInput::Tick)?;
-                self.schedule_applier(run);
-                Ok(())
+            Event::Tick(run) if self.is_current(run) => self.tick(run),
+            Event::Report(run, report) if self.is_current(run) => {
+                self.consensus(run.member, report)
             }
             Event::Disk(run) if self.is_current(run) => self.disk(run),
             Event::Apply(run) if self.is_current(run) => self.applier(run),
             Event::Fetch(run, range) if self.is_current(run) => self.fetch(run, &range),
             Event::Connect(run, to) if self.is_current(run) => self.connect_members(run, to),
             Event::Tick(_) | Event::Disk(_) | Event::Apply(_) => Ok(()),
-            Event::Fetch(..) | Event::Connect(..) => Ok(()),
+            Event::Fetch(..) | Event::Connect(..) | Event::Report(..) => Ok(()),
             Event::Message { from, to, message } => self.receive(from, to, &message),
-            Event::Snapshot { from, to, entry, message } => self.transfer(from, to, entry, message),
+            Event::Snapshot(transfer) => self.transfer(transfer),
+            Event::Impostor => self.tick_impostor(),
             Event::Start(member) => self.start(member),
             Event::Tell(member, input) => self.consensus(member, input),
             Event::Client(client) => self.client(client),
@@ -324,31 +333,31 @@ impl Cluster {
     /// Starts a member unless it runs or has gone for good.
     fn start(&mut self, id: MemberId) -> Result<(), Violation> {
         let member = &self.members[&id];
-        if member.running.is_some() || member.is_retired {
-            return Ok(());
-        }
-        if !self.may_start(id) {
+        if member.running.is_some()
+            || member.is_retired
+            || self.is_displaced(id)
+            || !self.may_start(id)?
+        {
             return Ok(());
         }
         let member = self.members.get_mut(&id).expect("members are never forgotten");
-        let mut config = config(id, &mut self.rng);
+        let mut config = config(CLUSTER, id, &mut self.rng);
         config.election_ticks = self.settings.election_ticks;
         // Request ids contain the time of the start. After a stop the clock of the machine may show anything.
         let started_ms = self.rng.u64(..=u64::from(u32::MAX));
-        let (committed, rare) = (&mut self.committed, &mut self.report.rare);
-        let started = member.start(config, started_ms, committed, rare, &mut self.rng);
-        let flipped = member.flipped.take();
-        match started {
-            Ok(()) => {}
-            Err(StartError::Refused(_)) if flipped.is_some() => {
-                self.refused_to_start(id);
-                return Ok(());
-            }
-            Err(StartError::Refused(what) | StartError::Wrong(what)) => return Err(what),
+        let started = member.start(config, started_ms, &mut self.report.rare, &mut self.rng);
+        if member.flipped.take().is_some() && started.is_err() {
+            self.refused_to_start(id);
+            return Ok(());
         }
+        let Replayed { after, entries } = started?;
+        member.check_level(&entries)?;
+        self.committed.goes_on_after(id, after.0);
+        self.committed.sent_to_applier(id, &entries)?;
         let run = Run { member: id, run: member.run };
         let running = member.running.as_ref().expect("it has just started");
         self.durability.started(id, running.consensus.last_entry().index.0)?;
+        self.check_restart(id)?;
         self.after_commit()?;
         let first_tick = self.delay(HEARTBEAT_MS);
         self.after(first_tick, Event::Tick(run));
@@ -363,11 +372,43 @@ impl Cluster {
     /// A new member that has been added to the cluster.
     fn create(&mut self, id: MemberId) {
         self.report.rare.add(Rare::MemberAdded);
-        let first = join(&config(id, &mut self.rng), 99);
-        let member = Member::new(id, first, self.settings.clock_drift, &mut self.rng);
-        self.members.insert(id, member);
+        self.add_member(id);
         let delay = self.delay(2_000);
         self.after(delay, Event::Start(id));
+    }
+
+    fn add_member(&mut self, id: MemberId) {
+        let first = self.first_write(id, CLUSTER).1;
+        self.durability.appended(id, &first);
+        self.durability.persisted(id, first.number);
+        let mut member = self.new_member(id, CLUSTER);
+        member.highest_level = self.choose_release();
+        self.members.insert(id, member);
+    }
+
+    /// A member before its first startup.
+    fn new_member(&mut self, id: MemberId, cluster: ClusterId) -> Member {
+        let (config, first) = self.first_write(id, cluster);
+        Member::new(&config, first, self.settings.clock_drift, &mut self.rng)
+    }
+
+    /// The first members bootstrap the cluster, and later ones join it.
+    fn first_write(&mut self, id: MemberId, cluster: ClusterId) -> (Config, LogWrite) {
+        let config = config(cluster, id, &mut self.rng);
+        let row = |id| {
+            let row =
+                MemberRow { id, peer_urls: vec![format!("http://{id}")], ..MemberRow::default() };
+            (MemberId(id), Bytes::from(row.encode_to_vec()))
+        };
+        let founders: Vec<_> = (1..=self.settings.members).map(row).collect();
+        let is_founder = id.0 <= self.settings.members;
+        let first = if is_founder { bootstrap(&config, 99, &founders) } else { join(&config, 99) };
+        (config, first)
+    }
+
+    /// Whether an impostor runs instead of this member.
+    fn is_displaced(&self, id: MemberId) -> bool {
+        self.impostor.as_ref().is_some_and(|impostor| impostor.displaces(id))
     }
 
     /// What the clock of a member shows now.

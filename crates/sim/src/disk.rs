@@ -103,6 +103,14 @@ impl Disk {
         self.in_flight_max = self.in_flight_max.max(self.in_flight.len());
     }
 
+    /// Makes everything in the cache durable. No write is in flight.
+    pub fn sync(&mut self) {
+        self.dirty.clear();
+        for file in self.files.values_mut() {
+            (file.medium, file.named) = (file.cache.clone(), true);
+        }
+    }
+
     /// How many writes wait to be acknowledged.
     pub fn in_flight(&self) -> usize {
         self.in_flight.len()

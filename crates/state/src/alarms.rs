@@ -128,6 +128,7 @@ fn changes_data(operation: &Operation) -> bool {
         | Operation::Publish(_)
         | Operation::MemberUpdate(_)
         | Operation::Downgrade(_)
+        | Operation::RaiseLevel(_)
         | Operation::Auth(_)
         | Operation::ClusterVersion(_) => false,
     }
@@ -193,6 +194,7 @@ pub fn cost(operation: &Operation) -> u64 {
         | Operation::Publish(_)
         | Operation::MemberUpdate(_)
         | Operation::Downgrade(_)
+        | Operation::RaiseLevel(_)
         | Operation::Auth(_)
         | Operation::ClusterVersion(_)
         | Operation::Range(_) => 0,

@@ -10,9 +10,10 @@ use prost::Message;
 use crate::alarms;
 use crate::auth::needs;
 use crate::command::{
-    self, Alarm, Command, CommandError, Compact, Downgrade, LeaseExpire, LeaseGrant, LeaseRenew,
-    MemberUpdate, Operation, Publish,
+    self, Alarm, Command, Compact, Downgrade, LeaseExpire, LeaseGrant, LeaseRenew, MemberUpdate,
+    Operation, Publish,
 };
+use crate::format_level::FormatLevel;
 use crate::lease::{self, LeaseRow};
 use crate::limits::LEASE_TTL_MAX_S;
 use crate::members::{self, Member, MembershipEntry};
@@ -74,10 +75,8 @@ impl State {
         match payload {
             Payload::Empty => {}
             Payload::Membership { context, conf_state } => {
-                let entry = MembershipEntry::decode(context).map_err(|source| {
-                    let source = CommandError::Membership(source);
-                    StateError::Batch { index, source }
-                })?;
+                let entry = MembershipEntry::read(context);
+                let entry = entry.map_err(|source| StateError::Batch { index, source })?;
                 self.apply_membership(&entry, conf_state);
                 if entry.request != 0 {
                     replies.push(CommandReply {
@@ -162,6 +161,7 @@ impl State {
             Operation::MemberUpdate(update) => self.apply_member_update(update),
             Operation::Downgrade(downgrade) => Ok(self.apply_downgrade(downgrade)),
             Operation::Auth(command) => self.apply_auth(command),
+            Operation::RaiseLevel(raise) => Ok(self.raise_level(FormatLevel(raise.level))),
             Operation::ClusterVersion(decided) => {
                 let version = Bytes::from(decided.version.clone());
                 self.set_row(Table::Meta, Bytes::from_static(meta::CLUSTER_VERSION), version);
@@ -210,6 +210,7 @@ impl State {
         }
         let ttl_s = grant.ttl_s.max(grant.ttl_min_s);
         self.leases.insert(id, ttl_s, lease::deadline(self.time, ttl_s));
+        self.last_changes.leases = self.applying();
         self.write_lease(id);
         Ok(Outcome::LeaseGrant { id, ttl_s })
     }
@@ -222,6 +223,7 @@ impl State {
 
     fn apply_revoke(&mut self, id: LeaseId) -> Result<CommandResult, StateError> {
         let Some(lease) = self.leases.remove(id) else { return Ok(Err(Refusal::LeaseNotFound)) };
+        self.last_changes.leases = self.applying();
         self.delete_row(Table::Lease, lease::row_key(id));
         self.change(|state, change| {
             state.delete_keys(change, lease.keys.into_iter());
@@ -326,6 +328,14 @@ impl State {
             None => self.delete_row(Table::Meta, key),
         }
         std::sync::Arc::make_mut(&mut self.tables).downgrade_target = target;
+        Outcome::Done
+    }
+
+    fn raise_level(&mut self, level: FormatLevel) -> Outcome {
+        if level > self.tables.format_level {
+            self.set_number(meta::FORMAT_LEVEL, level.0);
+            std::sync::Arc::make_mut(&mut self.tables).format_level = level;
+        }
         Outcome::Done
     }
 

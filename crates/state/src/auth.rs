@@ -26,6 +26,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use crate::command::auth::Permission;
+use crate::schema::meta;
 use crate::types::KeyRange;
 
 mod apply;
@@ -168,6 +169,16 @@ impl Auth {
     /// The names of all roles, sorted.
     pub fn role_names(&self) -> impl Iterator<Item = &str> {
         self.roles.keys().map(String::as_str)
+    }
+
+    /// A checksum of the users, the roles and the switch.
+    pub(crate) fn digest(&self) -> u32 {
+        let users = self.users.iter().map(|(name, user)| (name, user.row.encode_to_vec()));
+        let roles = self.roles.iter().map(|(name, role)| (name, role.row.encode_to_vec()));
+        let switch = crc32c::crc32c(&meta::encode_auth(self.is_enabled, self.revision));
+        users.chain(roles).fold(switch, |crc, (name, row)| {
+            crc32c::crc32c_append(crc32c::crc32c_append(crc, name.as_bytes()), &row)
+        })
     }
 
     fn set_user(&mut self, name: String, row: UserRow) {

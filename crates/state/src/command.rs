@@ -10,8 +10,9 @@
 //! ```
 //!
 //! The schema is our own, not etcd's: the log must stay readable for years, whatever changes in the API.
-//! Field numbers are never reused; a command of a newer version than this program knows is a
-//! [`CommandError`], which stops the member before it could apply half of what others applied.
+//! Field numbers are never reused, and a new operation or field needs a new [format level](crate::format_level).
+//! A command with anything that this program does not know is a [`CommandError`]. A leader keeps such a command out of the log.
+//! If the log has one nevertheless, it stops the member before it could apply half of what others applied.
 //!
 //! Requests are stored as the client sent them (a put with `ignore_value` has no value), because only
 //! the state at the time of apply can resolve them.
@@ -19,6 +20,8 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use prost::Message;
 
+use crate::format_level::{FormatLevel, LevelTooHigh};
+use crate::mutants::{self, Mutant};
 use crate::types::{ClusterTime, KeyRange, LeaseId, RequestId};
 
 pub mod auth;
@@ -50,7 +53,7 @@ pub struct Command {
     /// What to do.
     #[prost(
         oneof = "Operation",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26"
     )]
     pub operation: Option<Operation>,
 }
@@ -69,31 +72,20 @@ impl Command {
     /// Reads one command.
     ///
     /// # Errors
-    /// The bytes are no command, or one that this program does not know.
+    /// The bytes are no command, or one with an operation, a field or a format level that this program does not know.
     pub fn read(bytes: Bytes) -> Result<Command, CommandError> {
+        let length = bytes.len();
         let command = Command::decode(bytes)?;
-        let known = match &command.operation {
+        // The decoder skips unknown fields and operations, at any depth. Without them the encoding is shorter.
+        let is_whole = command.encoded_len() == length || mutants::is(Mutant::UnknownFieldDropped);
+        let is_known = match &command.operation {
             None => false,
             Some(Operation::Txn(txn)) => knows_all_steps(txn),
             Some(Operation::Replay(replay)) => replay.txn.as_ref().is_some_and(knows_all_steps),
             Some(Operation::Auth(change)) => change.operation.is_some(),
-            Some(
-                Operation::Put(_)
-                | Operation::DeleteRange(_)
-                | Operation::Compact(_)
-                | Operation::LeaseGrant(_)
-                | Operation::LeaseRevoke(_)
-                | Operation::LeaseExpire(_)
-                | Operation::LeaseRenew(_)
-                | Operation::Alarm(_)
-                | Operation::Publish(_)
-                | Operation::ClusterVersion(_)
-                | Operation::MemberUpdate(_)
-                | Operation::Downgrade(_)
-                | Operation::Range(_),
-            ) => true,
+            Some(operation) => operation.level().readable_by(FormatLevel::HIGHEST).map(|_| true)?,
         };
-        if known {
+        if is_whole && is_known {
             Ok(command)
         } else {
             Err(CommandError::Unknown { request: command.request_id() })
@@ -172,6 +164,33 @@ pub enum Operation {
     /// Repeat a change of the store that this one follows.
     #[prost(message, tag = "25")]
     Replay(Replay),
+    #[prost(message, tag = "26")]
+    RaiseLevel(RaiseLevel),
+}
+
+impl Operation {
+    /// The format level that a member must read to apply it.
+    pub fn level(&self) -> FormatLevel {
+        match self {
+            Operation::Put(_)
+            | Operation::DeleteRange(_)
+            | Operation::Txn(_)
+            | Operation::Compact(_)
+            | Operation::LeaseGrant(_)
+            | Operation::LeaseRevoke(_)
+            | Operation::LeaseExpire(_)
+            | Operation::LeaseRenew(_)
+            | Operation::Alarm(_)
+            | Operation::Publish(_)
+            | Operation::ClusterVersion(_)
+            | Operation::Range(_)
+            | Operation::MemberUpdate(_)
+            | Operation::Downgrade(_)
+            | Operation::Auth(_)
+            | Operation::Replay(_) => FormatLevel::FIRST,
+            Operation::RaiseLevel(raise) => FormatLevel(raise.level.max(2)),
+        }
+    }
 }
 
 /// A read of keys, with the semantics of etcd's `RangeRequest`.
@@ -437,6 +456,13 @@ pub struct ClusterVersion {
     pub version: String,
 }
 
+/// Make a [format level](crate::format_level) the active one, unless a higher one is. All members must read it.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct RaiseLevel {
+    #[prost(uint64, tag = "1")]
+    pub level: u64,
+}
+
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Downgrade {
     /// `major.minor.patch`; empty to cancel it.
@@ -532,8 +558,10 @@ pub enum CommandError {
     #[error("decode a change of the membership")]
     Membership(#[source] prost::DecodeError),
     /// A newer program wrote it.
-    #[error("{request} asks for an operation that this program does not know")]
+    #[error("{request} has an operation or a field that this program does not know")]
     Unknown { request: RequestId },
+    #[error(transparent)]
+    Level(#[from] LevelTooHigh),
 }
 
 #[cfg(test)]
@@ -552,5 +580,41 @@ mod tests {
         assert_eq!(requests(&batch), [3, u64::MAX, 4]);
         assert_eq!(requests(&batch[..batch.len() - 1]), [3, u64::MAX]);
         assert!(requests(b"").is_empty());
+    }
+
+    #[test]
+    fn an_unknown_field_is_an_error_at_any_depth() {
+        use prost::encoding::{bytes, uint64};
+        let nested = |tag, content: &[u8]| {
+            let mut message = Vec::new();
+            bytes::encode(tag, &content.to_vec(), &mut message);
+            message
+        };
+        let mut unknown = Vec::new();
+        uint64::encode(999, &42, &mut unknown);
+        let put = Put { key: "k".into(), ..Put::default() }.encode_to_vec();
+        let newer_put = [&put[..], &unknown].concat();
+        let in_txn = |put: &[u8]| nested(12, &nested(2, &nested(2, put)));
+        for known in [nested(10, &put), in_txn(&put)] {
+            Command::read(known.into()).expect("all fields are known");
+        }
+        let beside_put = [nested(10, &put), unknown.clone()].concat();
+        let in_user = [nested(2, &unknown), nested(10, &put)].concat();
+        for newer in [beside_put, in_user, nested(10, &newer_put), in_txn(&newer_put)] {
+            let error = Command::read(newer.into()).expect_err("a field would be dropped");
+            assert!(matches!(error, CommandError::Unknown { .. }), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_level_that_this_program_does_not_read_is_an_error() {
+        let raise = |level| {
+            let command =
+                Command::of_member(RequestId(1), Operation::RaiseLevel(RaiseLevel { level }));
+            Command::read(command.encode_to_vec().into())
+        };
+        raise(FormatLevel::HIGHEST.0).expect("it is known");
+        let error = raise(FormatLevel::HIGHEST.0 + 1).expect_err("it is not");
+        assert!(error.to_string().contains("use a newer version"), "{error}");
     }
 }

@@ -272,4 +272,7 @@ pub enum EngineError {
     /// A row does not have the form its table prescribes.
     #[error("decode a row of table {table:?}")]
     Row { table: Table },
+    /// A newer program has written the data.
+    #[error(transparent)]
+    Level(#[from] crate::format_level::LevelTooHigh),
 }

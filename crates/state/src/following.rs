@@ -36,6 +36,7 @@ impl State {
             | Operation::Publish(_)
             | Operation::MemberUpdate(_)
             | Operation::Downgrade(_)
+            | Operation::RaiseLevel(_)
             | Operation::Auth(_)
             | Operation::ClusterVersion(_) => false,
         };

@@ -27,6 +27,8 @@ pub struct Leases {
     by_id: BTreeMap<LeaseId, Lease>,
     /// Earliest deadline first.
     by_deadline: BTreeSet<(ClusterTime, LeaseId)>,
+    /// The sum of [`checksum`] over all leases.
+    digest: u64,
 }
 
 /// A row of [`crate::schema::Table::Lease`].
@@ -51,7 +53,17 @@ pub fn deadline(time: ClusterTime, ttl_s: i64) -> ClusterTime {
     ClusterTime(time.0.saturating_add(ttl_ms))
 }
 
+fn checksum(id: LeaseId, ttl_s: i64) -> u64 {
+    let crc = crc32c::crc32c_append(crc32c::crc32c(&id.0.to_be_bytes()), &ttl_s.to_be_bytes());
+    u64::from(crc)
+}
+
 impl Leases {
+    /// A checksum of the ids and lifetimes. Deadlines are left out: they change too often to be compared.
+    pub(crate) fn digest(&self) -> u64 {
+        self.digest
+    }
+
     pub fn get(&self, id: LeaseId) -> Option<&Lease> {
         self.by_id.get(&id)
     }
@@ -81,6 +93,7 @@ impl Leases {
         let before = self.by_id.insert(id, lease);
         assert!(before.is_none(), "{id} is granted twice");
         self.by_deadline.insert((deadline, id));
+        self.digest = self.digest.wrapping_add(checksum(id, ttl_s));
     }
 
     /// Moves the deadline; never to an earlier one, so that renewals may arrive in any order.
@@ -98,6 +111,7 @@ impl Leases {
     pub(crate) fn remove(&mut self, id: LeaseId) -> Option<Lease> {
         let lease = self.by_id.remove(&id)?;
         self.by_deadline.remove(&(lease.deadline, id));
+        self.digest = self.digest.wrapping_sub(checksum(id, lease.ttl_s));
         Some(lease)
     }
 

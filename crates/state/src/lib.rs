@@ -13,7 +13,9 @@ pub mod outcome;
 pub mod alarms;
 pub mod apply;
 pub mod auth;
+pub mod digest;
 mod following;
+pub mod format_level;
 pub mod lease;
 pub mod members;
 pub mod mvcc;
@@ -29,6 +31,7 @@ pub mod limits;
 pub mod mutants;
 pub mod schema;
 
+pub use format_level::FormatLevel;
 pub use state::State;
 
 pub use types::{

@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use prost::Message;
 
+use crate::command::CommandError;
 use crate::outcome::Refusal;
 use crate::types::{MemberId, RequestId};
 
@@ -97,6 +98,20 @@ pub struct MembershipEntry {
 }
 
 impl MembershipEntry {
+    /// Reads the context of an entry.
+    ///
+    /// # Errors
+    /// It is not a change of the membership, or has a field that this program does not know.
+    pub fn read(context: Bytes) -> Result<MembershipEntry, CommandError> {
+        let length = context.len();
+        let entry = MembershipEntry::decode(context).map_err(CommandError::Membership)?;
+        // The row of an initial member may have further fields.
+        if entry.request != 0 && entry.encoded_len() != length {
+            return Err(CommandError::Unknown { request: RequestId(entry.request) });
+        }
+        Ok(entry)
+    }
+
     /// The entry for a change that was checked.
     pub fn new(request: RequestId, change: &MemberChange) -> MembershipEntry {
         let entry = MembershipEntry { id: change.member().0, ..MembershipEntry::default() };

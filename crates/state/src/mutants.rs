@@ -82,6 +82,15 @@ mutants! {
     LateRefusalCounts: "A refusal of an earlier term counts for a command that was sent again",
     LogCutAtNewestState: "The log is cut at the newest saved state, although an older one may be needed",
     DamageTakenForTail: "A start cuts off damaged records that were durable",
+    // Mistakes of operators, and releases that are mixed.
+    ExpelsUnknownMembers: "A leader tells members that it does not know that they were removed",
+    NewerHistoryIgnored: "A member goes on although another one knows a newer history of it",
+    ClusterIdIgnored: "A member takes messages of another cluster",
+    DamagedSnapshotSkipped: "A member keeps its older data if a received snapshot is damaged, and applies later entries to it",
+    LevelRaisedEarly: "The format level is raised although a member cannot read it",
+    UnknownFieldDropped: "A command is applied without a field that the member does not know",
+    UnknownRefusalEndsTerm: "A follower forwards nothing for the rest of the term after a refusal that it does not know",
+    TimerLostOnMove: "The timer of the applier does not move with it to its own thread",
 }
 
 #[cfg(feature = "mutants")]

@@ -74,6 +74,8 @@ pub mod meta {
     pub const CLUSTER_VERSION: &[u8] = b"cluster-version";
     /// Version to which the cluster is downgraded, as text; absent if it is not.
     pub const DOWNGRADE_TARGET: &[u8] = b"downgrade-target";
+    /// The active [format level](crate::format_level); absent at level 1.
+    pub const FORMAT_LEVEL: &[u8] = b"format-level";
     /// Voters and learners at the applied index, as the consensus needs them on opening.
     pub const CONF_STATE: &[u8] = b"conf-state";
     /// Whether authentication is on, and the revision of users and roles: 9 bytes.

@@ -21,7 +21,9 @@ use prost::Message;
 use crate::alarms::{self, Alarms, Quota};
 use crate::auth::{Auth, AuthRows, RoleRow, Token, TokenDeadlines, UserRow};
 use crate::command::CommandError;
+use crate::digest::{DigestInputs, LastChanges};
 use crate::engine::{Engine, EngineBatch, EngineError, EngineView, Write};
+use crate::format_level::FormatLevel;
 use crate::lease::{LeaseRow, Leases};
 use crate::limits::SWEEP_VERSIONS_PER_SLICE;
 use crate::members::Member;
@@ -59,6 +61,7 @@ pub struct State {
     pub(crate) token_deadlines: TokenDeadlines,
     pub(crate) tables: Arc<Tables>,
     pub(crate) quota: Quota,
+    pub(crate) last_changes: LastChanges,
     /// The events of the turn that is not published yet.
     pub(crate) events: Vec<Event>,
 }
@@ -124,11 +127,14 @@ impl State {
             token_deadlines: tables.auth.tokens.deadlines(),
             tables,
             quota,
+            last_changes: LastChanges::all_at(applied),
             events: Vec::new(),
         };
         state.publish();
         state.attach_keys(&mut leases);
         state.leases = leases;
+        // Readers see the leases as well.
+        state.publish();
         Ok(state)
     }
 
@@ -219,6 +225,8 @@ impl State {
         published.size = self.engine.size();
         published.leases = self.leases.len();
         published.hashes = self.hashes.view(self.revision, self.compacted);
+        let (compacted, last_changes) = (self.compacted, self.last_changes);
+        published.digests = DigestInputs { compacted, leases: self.leases.digest(), last_changes };
         // Readers load the index first and the engine's view after it, so with this order their history
         // is never older than their index.
         self.published.store(Arc::new(published));
@@ -294,11 +302,18 @@ impl State {
     }
 
     pub(crate) fn set_row(&mut self, table: Table, key: Bytes, value: Bytes) {
+        self.last_changes.note_row(table, &key, self.applying());
         self.batch.writes.push(Write::Put(table, key, value));
     }
 
     pub(crate) fn delete_row(&mut self, table: Table, key: Bytes) {
+        self.last_changes.note_row(table, &key, self.applying());
         self.batch.writes.push(Write::Delete(table, key));
+    }
+
+    /// The entry that is being applied.
+    pub(crate) fn applying(&self) -> LogIndex {
+        LogIndex(self.applied.0 + 1)
     }
 
     pub(crate) fn set_number(&mut self, key: &'static [u8], value: u64) {
@@ -318,7 +333,7 @@ impl State {
     /// Commits everything that the entry at `index` changed. Its index is in the same batch as the data, so
     /// that no entry is applied twice after a crash.
     pub(crate) fn commit_entry(&mut self, index: LogIndex, term: Term) -> Result<(), EngineError> {
-        assert!(index > self.applied, "applied {index} after {}", self.applied);
+        assert!(index.0 == self.applied.0 + 1, "applied {index} after {}", self.applied);
         if mutants::is(Mutant::AppliedIndexApart) {
             self.engine.commit(std::mem::take(&mut self.batch))?;
         }
@@ -415,7 +430,8 @@ fn read_rows<T>(
 }
 
 fn read_tables(view: &dyn EngineView) -> Result<Tables, EngineError> {
-    let mut tables = Tables::default();
+    // First, because a newer program may have written the other rows differently.
+    let mut tables = Tables { format_level: read_format_level(view)?, ..Tables::default() };
     for member in read_rows(view, Table::Member, |_, value| Member::decode(value).ok())? {
         tables.members.insert(member);
     }
@@ -430,6 +446,15 @@ fn read_tables(view: &dyn EngineView) -> Result<Tables, EngineError> {
     tables.downgrade_target = read_text(view, meta::DOWNGRADE_TARGET)?;
     tables.auth = read_auth(view)?;
     Ok(tables)
+}
+
+/// The active format level of a state.
+///
+/// # Errors
+/// The engine failed, or this program cannot read that level.
+pub fn read_format_level(view: &dyn EngineView) -> Result<FormatLevel, EngineError> {
+    let level = read_number(view, meta::FORMAT_LEVEL)?.map_or(FormatLevel::FIRST, FormatLevel);
+    Ok(level.readable_by(FormatLevel::HIGHEST)?)
 }
 
 fn read_auth(view: &dyn EngineView) -> Result<Auth, EngineError> {

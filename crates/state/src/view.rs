@@ -11,7 +11,9 @@ pub use budget::ReadBudget;
 
 use crate::alarms::Alarms;
 use crate::auth::Auth;
+use crate::digest::DigestInputs;
 use crate::engine::{EngineError, EngineSize, EngineView};
+use crate::format_level::FormatLevel;
 use crate::members::Members;
 use crate::mvcc::hash::HashView;
 use crate::mvcc::index::{HistoryHold, IndexReader, IndexView, ViewError};
@@ -52,6 +54,7 @@ pub struct Published {
     /// Members, alarms, users and cluster version.
     pub tables: Arc<Tables>,
     pub(crate) hashes: HashView,
+    pub(crate) digests: DigestInputs,
 }
 
 impl Published {
@@ -65,6 +68,7 @@ impl Published {
             leases: 0,
             tables,
             hashes: HashView::default(),
+            digests: DigestInputs::default(),
         }
     }
 }
@@ -80,6 +84,8 @@ pub struct Tables {
     pub cluster_version: Option<String>,
     /// The version to which the cluster is downgraded, if it is.
     pub downgrade_target: Option<String>,
+    /// The active format level.
+    pub format_level: FormatLevel,
     /// Users, roles and tokens.
     pub auth: Auth,
 }

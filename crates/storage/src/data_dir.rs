@@ -9,6 +9,7 @@
 //!     rocksdb/    see rocks; used by the RocksDB engine
 //!     rocksdb-…/  takes its place after a snapshot of another member was installed
 //!     BORN        exists once the log was created; empty
+//!     OUTDATED    exists if the directory is known to be older than its cluster; says why
 //! ```
 //!
 //! ```no_run
@@ -34,21 +35,23 @@ mod creation;
 mod keys;
 mod log_folder;
 mod manifest;
+mod outdated;
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
-use state::{ClusterId, LogIndex, MemberId};
+use state::format_level::LevelTooHigh;
+use state::{ClusterId, FormatLevel, LogIndex, MemberId};
 
 use crate::encryption::{DataKeys, MasterKeys, NoRandomness};
 use crate::etcd::FoundDatabase;
 use crate::files::{FileError, create_dir, sync_dir, temporary_name, write_atomically};
 use crate::log_start::LogMarker;
 use keys::DirectoryKeys;
-use manifest::{ENCRYPTED_FORMAT, MANIFEST, Manifest};
+use manifest::{LEVEL_FORMAT, MANIFEST, Manifest};
 
 pub use manifest::ManifestError;
 
@@ -117,11 +120,13 @@ pub enum DataDirError {
     #[error("read the manifest of data directory {}", path.display())]
     ManifestDamaged { path: PathBuf, source: ManifestError },
     #[error(
-        "data directory {} has format {found}, and this version reads formats up to {ENCRYPTED_FORMAT}: \
+        "data directory {} has format {found}, and this version reads formats up to {LEVEL_FORMAT}: \
          use the version that wrote it or a newer one",
         path.display()
     )]
     Newer { path: PathBuf, found: u32 },
+    #[error("open data directory {}", path.display())]
+    Level { path: PathBuf, source: LevelTooHigh },
     #[error(
         "data directory {} was created with engine {found:?}, not {wanted:?}: \
          start with engine {found:?} or use an empty directory",
@@ -156,6 +161,8 @@ pub struct DataDir {
     stamp: Stamp,
     /// `None` if the directory is not encrypted.
     keys: Option<DirectoryKeys>,
+    /// Held while the manifest is read and written again.
+    manifest_change: Mutex<()>,
     /// Closing the file releases the lock.
     _lock: File,
 }
@@ -195,7 +202,8 @@ impl DataDir {
         // A power cut during the creation may have kept the manifest and lost the folders.
         create_dir(&path.join(LOG))?;
         create_dir(&path.join(SNAP))?;
-        Ok(DataDir { path: path.to_path_buf(), stamp: stamp.clone(), keys, _lock: lock })
+        let (path, stamp) = (path.to_path_buf(), stamp.clone());
+        Ok(DataDir { path, stamp, keys, manifest_change: Mutex::default(), _lock: lock })
     }
 
     /// Replaces the key of the operator while the directory is in use. What is written from now on has a new data key.
@@ -206,7 +214,22 @@ impl DataDir {
     pub fn rotate(&self, master: &MasterKeys) -> Result<bool, DataDirError> {
         let path = self.path.clone();
         let keys = self.keys.as_ref().ok_or(DataDirError::NotEncrypted { path })?;
+        let _change = self.manifest_change.lock().unwrap_or_else(PoisonError::into_inner);
         keys.rotate(&self.path, &self.stamp, master)
+    }
+
+    /// Records the active format level in the manifest, unless that has a higher one.
+    ///
+    /// # Errors
+    /// The manifest cannot be read or written.
+    pub fn raise_level(&self, level: FormatLevel) -> Result<(), DataDirError> {
+        let _change = self.manifest_change.lock().unwrap_or_else(PoisonError::into_inner);
+        match manifest::read(&self.path)? {
+            Some(manifest) if manifest.level < level => {
+                Ok(manifest::write(&self.path, &Manifest { level, ..manifest })?)
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Reads the stamp of a directory without locking or changing it. Returns `None` if the
@@ -400,7 +423,7 @@ fn create(
     if let Some(master) = master {
         return Ok(Some(DirectoryKeys::create(path, stamp, master)?));
     }
-    manifest::write(path, &Manifest { stamp: stamp.clone(), wrapped_keys: Vec::new() })?;
+    manifest::write_keys(path, stamp, Vec::new())?;
     Ok(None)
 }
 

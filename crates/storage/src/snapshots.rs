@@ -40,7 +40,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use lz4_flex::frame::FrameDecoder;
-use state::{LogIndex, Term};
+use state::{EntryId, LogIndex, Term};
 
 use crate::data_dir::DataDir;
 use crate::encryption::{DataKeys, SealedReader};
@@ -59,6 +59,12 @@ pub struct SnapshotName {
     pub index: LogIndex,
     /// The term of that entry.
     pub term: Term,
+}
+
+impl From<EntryId> for SnapshotName {
+    fn from(EntryId { index, term }: EntryId) -> SnapshotName {
+        SnapshotName { index, term }
+    }
 }
 
 impl fmt::Display for SnapshotName {

@@ -5,8 +5,9 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use state::{ClusterId, LogIndex, MemberId};
+use state::{ClusterId, FormatLevel, LogIndex, MemberId};
 use storage::data_dir::{DataDir, DataDirError, Stamp};
+use storage::encryption::MasterKeys;
 use storage::files::FileError;
 
 fn stamp() -> Stamp {
@@ -140,10 +141,10 @@ fn data_without_a_manifest_is_refused() {
 fn a_newer_format_is_refused_even_if_other_fields_differ() {
     let folder = tempfile::tempdir().expect("temporary folder");
     drop(open(folder.path()).expect("create"));
-    let manifest = r#"{"magic": "metastore data directory", "format": 3, "engines": []}"#;
+    let manifest = r#"{"magic": "metastore data directory", "format": 4, "engines": []}"#;
     fs::write(folder.path().join("MANIFEST"), manifest).expect("write");
     let text = format!(
-        "data directory {} has format 3, and this version reads formats up to 2: \
+        "data directory {} has format 4, and this version reads formats up to 3: \
          use the version that wrote it or a newer one",
         folder.path().display()
     );
@@ -270,4 +271,26 @@ fn the_log_can_be_in_a_folder_outside() {
     fs::rename(&outside, &other).expect("move the log");
     DataDir::place_log(&path, &other).expect("it is there now");
     assert_eq!(names(&open(&path).expect("open").log()), ["segment"]);
+}
+
+#[test]
+fn the_format_level_only_rises_and_survives_a_new_key() {
+    let folder = tempfile::tempdir().expect("temporary folder");
+    let key = |byte: &str| MasterKeys::parse(&byte.repeat(32)).expect("a key");
+    let manifest = || fs::read_to_string(folder.path().join("MANIFEST")).expect("it exists");
+    let data_dir = DataDir::open_with(folder.path(), &stamp(), Some(&key("01"))).expect("create");
+    data_dir.raise_level(FormatLevel::FIRST).expect("nothing to do");
+    assert!(manifest().contains("\"format\": 2") && !manifest().contains("level"));
+    data_dir.raise_level(FormatLevel(2)).expect("write");
+    data_dir.raise_level(FormatLevel::FIRST).expect("nothing to do");
+    assert!(data_dir.rotate(&key("02")).expect("write"));
+    drop(data_dir);
+    DataDir::open_with(folder.path(), &stamp(), Some(&key("02"))).expect("the new key opens it");
+    assert!(manifest().contains("\"format\": 3") && manifest().contains("\"level\": 2"));
+
+    fs::write(folder.path().join("MANIFEST"), manifest().replace("\"level\": 2", "\"level\": 99"))
+        .expect("write");
+    let error = open(folder.path()).expect_err("a newer version has written it");
+    let cause = error.source().expect("it says why").to_string();
+    assert!(cause.starts_with("format level 99 is active, and this version reads"), "{cause}");
 }

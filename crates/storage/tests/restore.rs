@@ -471,3 +471,16 @@ proptest::proptest! {
         proptest::prop_assert_eq!(history(&database), history(&*engine.view()));
     }
 }
+
+#[test]
+fn a_state_of_a_higher_format_level_is_neither_restored_nor_opened() {
+    let mut newer = everything();
+    let level = Bytes::copy_from_slice(&(state::FormatLevel::HIGHEST.0 + 1).to_be_bytes());
+    let writes = vec![Write::Put(Table::Meta, Bytes::from_static(meta::FORMAT_LEVEL), level)];
+    newer.commit(EngineBatch { writes }).expect("memory");
+    let restored = RestoredState::new(newer.view(), &new_members(), RevisionBump::default());
+    for error in [restored.err(), State::open(Box::new(newer), Quota(None)).err()] {
+        let error = error.expect("its rows may mean something else").to_string();
+        assert!(error.ends_with("use a newer version of MetaStore"), "{error}");
+    }
+}

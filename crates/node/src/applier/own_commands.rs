@@ -93,7 +93,11 @@ impl Applier {
         late && has_deadlines
     }
 
-    fn propose(&mut self, operation: Operation, outputs: &mut dyn ApplierOutputs) -> RequestId {
+    pub(super) fn propose(
+        &mut self,
+        operation: Operation,
+        outputs: &mut dyn ApplierOutputs,
+    ) -> RequestId {
         self.own_commands += 1;
         let request = self.request_ids.of_member(self.own_commands);
         let command = Bytes::from(Command::of_member(request, operation).encode_to_vec());

@@ -73,6 +73,7 @@ impl ApplierOutputs for RecordedOutputs {
             ApplierOutput::Consensus(ConsensusInput::Applied { index }) => {
                 self.note(format!("applied {}", index.0));
             }
+            ApplierOutput::Consensus(ConsensusInput::Tables(_)) => {}
             ApplierOutput::Consensus(input) => panic!("the applier has sent {input:?}"),
             ApplierOutput::Send { to, message } => {
                 let message = PeerMessage::decode(&message).expect("it was just encoded");

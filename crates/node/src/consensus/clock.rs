@@ -15,7 +15,8 @@ use state::ClusterTime;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Clock {
     anchor: Anchor,
-    started: bool,
+    /// The first reading of the process clock.
+    started_ms: Option<u64>,
     /// The newest reading of the process clock.
     now_ms: u64,
     /// The clock never shows an earlier time than this.
@@ -33,16 +34,21 @@ impl Clock {
     /// Continues from the last time in the log.
     pub(super) fn new(log_time: ClusterTime) -> Clock {
         let anchor = Anchor { cluster_time: log_time, process_ms: 0 };
-        Clock { anchor, started: false, now_ms: 0, lowest: ClusterTime(0) }
+        Clock { anchor, started_ms: None, now_ms: 0, lowest: ClusterTime(0) }
     }
 
     /// Takes a reading of the process clock.
     pub(super) fn advance(&mut self, now_ms: u64) {
-        if !self.started {
+        if self.started_ms.is_none() {
             self.anchor.process_ms = now_ms;
-            self.started = true;
+            self.started_ms = Some(now_ms);
         }
         self.now_ms = self.now_ms.max(now_ms);
+    }
+
+    /// The time between the first reading and the newest.
+    pub(super) fn running_ms(&self) -> u64 {
+        self.started_ms.map_or(0, |started_ms| self.now_ms - started_ms)
     }
 
     /// Sets the clock.
@@ -57,7 +63,7 @@ impl Clock {
 
     /// The cluster time at a reading of the process clock.
     pub fn at(&self, now_ms: u64) -> ClusterTime {
-        let passed = if self.started { now_ms.saturating_sub(self.anchor.process_ms) } else { 0 };
+        let passed = self.started_ms.map_or(0, |_| now_ms.saturating_sub(self.anchor.process_ms));
         ClusterTime(self.anchor.cluster_time.0.saturating_add(passed)).max(self.lowest)
     }
 

@@ -11,7 +11,7 @@
 use state::apply::{CommittedEntry, Payload};
 use state::{LogIndex, Term};
 
-use crate::messages::{ConsensusOutput, EntryId, Fatal};
+use crate::messages::{ConsensusOutput, Fatal};
 use crate::wal::SnapshotMark;
 
 use super::wire::{Entry, EntryType};
@@ -41,8 +41,7 @@ impl Consensus {
         {
             match work {
                 Work::Install(mark) => {
-                    let entry = EntryId { index: LogIndex(mark.index), term: Term(mark.term) };
-                    let conf_state = mark.conf_state;
+                    let (entry, conf_state) = (mark.entry(), mark.conf_state);
                     self.unconfirmed.forget();
                     emit(ConsensusOutput::Install { entry, conf_state });
                 }

@@ -149,13 +149,25 @@ impl Consensus {
         for ForwardedCommand { request, command } in commands {
             if !is_leader {
                 refuse_forwarded(origin, term, request, ProposalError::NoLeader, emit);
-            } else if let Err(error) = Command::read(command.clone()) {
-                tracing::warn!(%from, "refused a forwarded command: {error}");
+            } else if !self.is_loggable(from, &command) {
                 refuse_forwarded(origin, term, request, ProposalError::Unknown, emit);
             } else if !self.proposals.push_forwarded(request, command, origin, term.0) {
                 refuse_forwarded(origin, term, request, ProposalError::Overloaded, emit);
             }
         }
+    }
+
+    fn is_loggable(&self, from: MemberId, command: &Bytes) -> bool {
+        match Command::read(command.clone()) {
+            Ok(command) if command.operation.as_ref().is_some_and(|it| self.may_log(it)) => {
+                return true;
+            }
+            Ok(_) => {
+                tracing::warn!(%from, "refused a forwarded command above the format level of a member")
+            }
+            Err(error) => tracing::warn!(%from, "refused a forwarded command: {error}"),
+        }
+        false
     }
 
     /// The term in which this member leads.

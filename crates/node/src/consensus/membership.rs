@@ -115,6 +115,16 @@ impl Consensus {
         })
     }
 
+    /// Whether the log has the removal of this member, committed or not.
+    pub(super) fn has_own_removal_in_log(&self) -> bool {
+        let mut changes = self.raw.raft.store().membership_changes_after(self.sent_to_applier);
+        let is_own = |change: ConfChange| {
+            change.get_change_type() == ConfChangeType::RemoveNode
+                && change.node_id == self.config.member.0
+        };
+        self.own_removal_index.is_some() || changes.any(|entry| decode(entry).is_ok_and(is_own))
+    }
+
     pub(super) fn voters(&self) -> Vec<u64> {
         self.raw.raft.prs().conf().to_conf_state().voters
     }

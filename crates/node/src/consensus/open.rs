@@ -51,6 +51,8 @@ pub struct Config {
     pub pre_vote: bool,
     /// Begin the first election without the election timeout, only after its random part.
     pub early_election: bool,
+    /// How long a sole voter waits after its startup before it leads: members that it has forgotten connect within this time.
+    pub sole_voter_wait_ms: u64,
 }
 
 impl Config {
@@ -75,6 +77,7 @@ impl Config {
             queues: QueueLimits::default(),
             pre_vote: true,
             early_election: false,
+            sole_voter_wait_ms: 0,
         }
     }
 }
@@ -125,6 +128,11 @@ pub enum OpenError {
     /// It cannot go on alone.
     #[error("{0} was removed from its cluster, or has not received the data of its cluster yet")]
     NotAMember(MemberId),
+    /// The data before the log is lost.
+    #[error(
+        "the log continues after a snapshot at {0} that cannot be read, and no other member can send it"
+    )]
+    SnapshotLost(LogIndex),
     #[error("start raft")]
     Raft(#[from] raft::Error),
     #[error("replay the log")]

@@ -211,6 +211,8 @@ impl Consensus {
         let raft = &self.raw.raft;
         match raft.state {
             _ if self.is_retired || self.own_removal_index.is_some() => ProposalRoute::Refuse,
+            // Without the data it may not know the cluster time, and it is about to transfer the leadership.
+            StateRole::Leader if self.missing_snapshot().is_some() => ProposalRoute::Wait,
             StateRole::Leader if raft.lead_transferee.is_none() => ProposalRoute::Append,
             StateRole::Leader => ProposalRoute::Wait,
             _ if raft.leader_id != 0 && raft.term > self.ended_term => {

@@ -85,8 +85,10 @@ impl Consensus {
     /// fill the limit for ever, because only further messages decide about them.
     pub fn backlog_bytes(&self) -> u64 {
         let (log, storage) = (&self.raw.raft.raft_log, self.raw.raft.store());
-        let ready = log.committed.min(log.persisted).max(self.applied);
-        let for_applier = storage.bytes_above(self.applied) - storage.bytes_above(ready);
+        // An applier without data drops what it gets.
+        let applied = self.missing_snapshot().map_or(self.applied, |_| self.sent_to_applier);
+        let ready = log.committed.min(log.persisted).max(applied);
+        let for_applier = storage.bytes_above(applied) - storage.bytes_above(ready);
         storage.bytes_above(log.persisted) + for_applier
     }
 }

@@ -237,6 +237,12 @@ impl RaftStorage {
         looked_at.into_iter().any(|logged| logged.entry.get_entry_type() != EntryType::EntryNormal)
     }
 
+    /// The changes of the membership after an entry that the applier has got.
+    pub(super) fn membership_changes_after(&self, index: u64) -> impl Iterator<Item = &Entry> {
+        let later = self.entries.range(self.place(index + 1)..).map(|logged| &logged.entry);
+        later.filter(|entry| entry.get_entry_type() != EntryType::EntryNormal)
+    }
+
     pub(super) fn set_outgoing_snapshot(&mut self, state: Option<OutgoingSnapshot>) {
         self.outgoing_snapshot = state;
     }

@@ -52,8 +52,6 @@ impl Consensus {
         for read in ready.take_read_states() {
             if let Some(round) = self.reads.answered(&read.request_ctx) {
                 emit(ConsensusOutput::ReadAt { round, index: LogIndex(read.index) });
-            } else {
-                self.removed_members.confirmed(&read.request_ctx);
             }
         }
         let committed = ready.take_committed_entries().into_iter();
@@ -121,7 +119,7 @@ impl Consensus {
         let is_dropped = self.installing > 0 && mutants::is(Mutant::SecondSnapshotDropped);
         (self.installing, self.sent_to_applier) = (index, index);
         (self.scanned_through, self.membership_index) = (index, index);
-        self.replacement.is_wanted = false;
+        self.replacement.begin_install(index);
         let metadata = snapshot.get_metadata();
         let conf_state = wire::encode_conf_state(metadata.get_conf_state());
         let mark = SnapshotMark { index, term: metadata.term, conf_state };
@@ -150,6 +148,10 @@ impl Consensus {
             let kind = message.get_msg_type();
             if kind == MessageType::MsgReadIndexResp {
                 reads::restore_context(&mut message);
+            }
+            // Raft sends a snapshot only to a member that has responded, and waits for a report of each.
+            if kind != MessageType::MsgSnapshot && self.is_too_old(to) {
+                continue;
             }
             let encoded = wire::encode(&message);
             if kind == MessageType::MsgSnapshot {

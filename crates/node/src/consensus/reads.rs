@@ -88,7 +88,7 @@ impl Reads {
     }
 
     /// A context for a ReadIndex request that no read waits for.
-    pub(super) fn next_context(&mut self) -> Vec<u8> {
+    fn next_context(&mut self) -> Vec<u8> {
         self.attempts += 1;
         self.context(self.attempts)
     }

@@ -1,18 +1,17 @@
-//! Tells removed members to stop when no other member needs them.
+//! Tells removed members to stop when no other member needs them, and stops when it is told so.
 //!
 //! ```text
-//! a member is removed ──────────────────────────────────────▶ enough others know it ─▶ Expel
-//! an unknown member connects ─▶ does this member still lead? ─ yes ─┘
+//! this leader has applied a removal ─────────────────────┬─▶ enough others know it ─▶ Expel
+//! an unknown member connects ─▶ the table has its removal ┘
 //! ```
 //!
-//! A removed member that was away meanwhile connects or asks for votes, perhaps at a leader that has removed nobody itself.
-//! But an unknown member may also be new: a leader that was cut off does not know which members another leader has added
-//! since. So it first confirms its leadership, as for a read.
+//! Nobody stops on hearsay. A member that is merely unknown is never expelled: it may be new, or this member may have lost its
+//! data ([`super::history`]).
 
 use std::collections::BTreeSet;
 
-use raft::StateRole;
 use state::MemberId;
+use state::mutants::{self, Mutant};
 
 use crate::messages::ConsensusOutput;
 
@@ -22,30 +21,15 @@ use super::{Consensus, Emit};
 #[derive(Debug, Default)]
 pub(super) struct RemovedMembers {
     removed: BTreeSet<MemberId>,
-    /// Members that have sent something, but are not in the membership.
-    unknown_members: BTreeSet<MemberId>,
-    /// The last confirmation of the leadership that was requested.
-    check: Option<LeadershipCheck>,
-}
-
-#[derive(Debug)]
-struct LeadershipCheck {
-    context: Vec<u8>,
-    unknown_members: BTreeSet<MemberId>,
+    /// Members that have connected or sent something, but are not in the membership.
+    unknown: BTreeSet<MemberId>,
+    /// A claim that this member was removed has been ignored and logged.
+    has_ignored_claim: bool,
 }
 
 impl RemovedMembers {
     pub(super) fn add(&mut self, removed: MemberId) {
         self.removed.insert(removed);
-    }
-
-    /// This member was the leader when the round with this context began.
-    pub(super) fn confirmed(&mut self, context: &[u8]) {
-        if let Some(check) = self.check.take_if(|check| check.context == context) {
-            self.unknown_members
-                .retain(|unknown_member| !check.unknown_members.contains(unknown_member));
-            self.removed.extend(check.unknown_members);
-        }
     }
 }
 
@@ -53,26 +37,24 @@ impl Consensus {
     /// Another member has connected or sent something.
     pub(super) fn note_unknown_member(&mut self, member: MemberId) {
         if !self.is_member(member) {
-            self.removed_members.unknown_members.insert(member);
+            self.removed_members.unknown.insert(member);
         }
     }
 
-    /// Requests a confirmation of the leadership once a tick, if there are unknown members.
-    pub(super) fn ask_about_unknown_members(&mut self) {
-        let mut unknown_members = std::mem::take(&mut self.removed_members.unknown_members);
-        unknown_members.retain(|unknown_member| !self.is_member(*unknown_member));
-        let raft = &self.raw.raft;
-        let can_ask = raft.state == StateRole::Leader && raft.commit_to_current_term();
-        if can_ask && !unknown_members.is_empty() {
-            let context = self.reads.next_context();
-            let check = LeadershipCheck {
-                context: context.clone(),
-                unknown_members: unknown_members.clone(),
-            };
-            self.removed_members.check = Some(check);
-            self.raw.read_index(context);
+    /// Looks up the unknown members in the table, once a tick.
+    pub(super) fn find_removed_members(&mut self) {
+        for member in std::mem::take(&mut self.removed_members.unknown) {
+            let tables = self.tables.as_ref();
+            let is_recorded = tables.is_some_and(|tables| tables.members.was_removed(member));
+            if self.is_member(member) {
+                continue;
+            }
+            if is_recorded || mutants::is(Mutant::ExpelsUnknownMembers) {
+                self.removed_members.removed.insert(member);
+            } else {
+                self.removed_members.unknown.insert(member);
+            }
         }
-        self.removed_members.unknown_members = unknown_members;
     }
 
     /// Expels removed members that no other member needs.
@@ -87,7 +69,24 @@ impl Consensus {
         }
     }
 
-    fn is_member(&self, member: MemberId) -> bool {
+    /// Another member says that this one was removed. That counts if one of the two has a record of it.
+    pub(super) fn expelled(&mut self, by: MemberId, is_recorded: bool) {
+        // Unknown members can name any address, so anybody may respond there.
+        if !self.is_member(by) {
+            return;
+        }
+        if is_recorded || self.has_own_removal_in_log() {
+            self.is_retired = true;
+        } else if !std::mem::replace(&mut self.removed_members.has_ignored_claim, true) {
+            tracing::warn!(
+                %by,
+                "another member says that this one was removed, but shows no record of it; stop this member if \
+                 `metastorectl member list` at the other members does not show it"
+            );
+        }
+    }
+
+    pub(super) fn is_member(&self, member: MemberId) -> bool {
         self.raw.raft.prs().get(member.0).is_some()
     }
 }

@@ -1,10 +1,11 @@
 //! Replaces the data of a member whose log is intact.
 //!
 //! The data can be wrong although the log is right: a bug or a broken machine has applied an entry differently. The leader
-//! then sends its state, as to a member that is far behind.
+//! then sends its state, as to a member that is far behind. The same happens if a snapshot of the leader cannot be loaded.
 //!
 //! ```text
-//! ReplaceState ─▶ take no new entries ─▶ the whole log is committed ─▶ ask the leader ─▶ Install
+//! ReplaceState ──┬▶ take no new entries ─▶ the whole log is committed ─▶ ask the leader ─▶ Install
+//! InstallFailed ─┘
 //! ```
 //!
 //! # Why that is safe
@@ -17,9 +18,13 @@
 //! If it asked earlier, the state might lack entries that it has acknowledged, or wait for ever for entries that are only
 //! committed with its own acknowledgement.
 //!
+//! A member without data may be elected, because it may have the longest log. It then only completes the log of another member,
+//! and transfers the leadership.
+//!
 //! A member that has lost its *log* must not do this: it would vote without knowing what it has acknowledged.
 
 use raft::StateRole;
+use state::{EntryId, LogIndex};
 
 use super::Consensus;
 use super::wire::Message;
@@ -30,9 +35,33 @@ pub(super) struct Replacement {
     pub(super) is_wanted: bool,
     /// Ticks until the leadership may be transferred again: see `leadership`.
     pause: usize,
+    /// The last entry of the newest snapshot in the log of this run.
+    pub(super) snapshot_index: u64,
+    /// That snapshot cannot be loaded.
+    is_snapshot_missing: bool,
+}
+
+impl Replacement {
+    pub(super) fn begin_install(&mut self, snapshot_index: u64) {
+        *self = Replacement { pause: self.pause, snapshot_index, ..Replacement::default() };
+    }
 }
 
 impl Consensus {
+    /// The last entry of a snapshot that the log continues after, but that the applier could not load.
+    pub fn missing_snapshot(&self) -> Option<LogIndex> {
+        let replacement = &self.replacement;
+        replacement.is_snapshot_missing.then_some(LogIndex(replacement.snapshot_index))
+    }
+
+    pub(super) fn install_failed(&mut self, entry: EntryId) {
+        // A later snapshot may be on its way to the applier already.
+        if entry.index.0 == self.replacement.snapshot_index {
+            (self.replacement.is_wanted, self.replacement.is_snapshot_missing) = (true, true);
+            self.installing = 0;
+        }
+    }
+
     /// Asks the leader for its state, once a tick until it has come.
     pub(super) fn ask_for_state(&mut self) {
         self.replacement.pause = self.replacement.pause.saturating_sub(1);

@@ -198,6 +198,33 @@ fn raft_of(config: &Config, members: ConfState) -> Result<RawNode<RaftStorage>, 
 }
 
 impl Consensus {
+    /// Starts the machine of a member whose log continues after a snapshot that cannot be loaded. It asks the leader for another
+    /// one. `saved` is the older state that the engine holds; the first input of the applier must be
+    /// [`InstallFailed`](crate::messages::ApplierInput::InstallFailed).
+    ///
+    /// # Errors
+    /// The log cannot be read, or the snapshot names no other member.
+    pub fn without_snapshot(
+        config: Config,
+        log: CheckedLog<impl SegmentSource>,
+        mark: SnapshotMark,
+        saved: &EngineState,
+    ) -> Result<Consensus, OpenError> {
+        let entry = mark.entry();
+        let members = wire::decode_conf_state(&mark.conf_state)?;
+        if members.voters.iter().all(|voter| *voter == config.member.0) {
+            return Err(OpenError::SnapshotLost(entry.index));
+        }
+        let (index, term, time) = (entry.index, entry.term, saved.time);
+        let missing = EngineState { index, term, time, conf_state: mark.conf_state };
+        let mut consensus = Restart::new(config, log, missing, None).finish()?;
+        // No segment is released, so that the next startup finds the mark again.
+        (consensus.applied, consensus.log_kept_after) = (saved.index.0, 0);
+        (consensus.membership_index, consensus.replacement.snapshot_index) = (index.0, index.0);
+        consensus.install_failed(entry);
+        Ok(consensus)
+    }
+
     /// Starts the machine from a log in memory, without replaying it first: it sends the applier everything that
     /// the engine lacks.
     ///
@@ -228,16 +255,13 @@ fn start(
     let (writer, log_record) =
         begin_segment(&config, &recovered, saved, log_kept_after, hard, is_alone)?;
     let applied = replayed.index.0;
-    let entries = std::mem::take(&mut recovered.entries);
-    let mut storage = storage_of(&recovered, entries, hard, members, replayed);
+    let mut storage = storage_of(&mut recovered, hard, members, replayed);
     if let Some(mark) = &log_record.snapshot {
         // The first write replaces the segments with the entries up to the mark.
         storage.remove_from_disk(mark.index);
     }
     let time = storage.last_time();
     let raw = start_raft(&config, applied, storage)?;
-    let mut pipeline = Pipeline::new(hard.term);
-    pipeline.durable_commit = hard.commit;
     Ok(Consensus {
         first_write: FirstWrite::Due {
             log_record: Box::new(log_record),
@@ -246,7 +270,7 @@ fn start(
         },
         raw,
         writer,
-        pipeline,
+        pipeline: pipeline_after(hard),
         proposals: Proposals::new(config.queues.waiting_bytes),
         unconfirmed: Unconfirmed::new(config.queues.unconfirmed_bytes),
         ended_term: 0,
@@ -268,6 +292,9 @@ fn start(
         membership_index: 0,
         own_removal_index: None,
         removed_members: RemovedMembers::default(),
+        tables: None,
+        proofs: Default::default(),
+        peer_levels: Default::default(),
         is_retired: removed,
         is_retirement_reported: false,
         is_snapshot_asked: false,
@@ -283,6 +310,12 @@ fn start(
     })
 }
 
+fn pipeline_after(hard: HardState) -> Pipeline {
+    let mut pipeline = Pipeline::new(hard.term);
+    pipeline.durable_commit = hard.commit;
+    pipeline
+}
+
 fn start_raft(
     config: &Config,
     applied: u64,
@@ -296,15 +329,15 @@ fn start_raft(
     Ok(raw)
 }
 
-/// The log as raft reads it.
+/// The log as raft reads it. Takes the entries.
 fn storage_of(
-    recovered: &Recovered,
-    entries: Vec<crate::wal::Entry>,
+    recovered: &mut Recovered,
     hard: HardState,
     members: ConfState,
     replayed: &EngineState,
 ) -> RaftStorage {
     let applied = replayed.index.0;
+    let entries = std::mem::take(&mut recovered.entries);
     let KnownTerms { removed_through, terms } = known_terms(recovered, replayed);
     let base = (recovered.first_index - 1).max(removed_through);
     assert!(base <= applied, "the memory begins after {base}, the engine holds {applied}");

@@ -1,8 +1,9 @@
-//! The parts of messages between members, as protobuf: new versions can add fields.
+//! The parts of messages between members, as protobuf.
 
 use bytes::Bytes;
 use prost::Message;
 use state::members::{Member, MemberChange};
+use state::mutants::{self, Mutant};
 use state::outcome::Refusal;
 use state::{LeaseId, MemberId, RequestId};
 
@@ -50,10 +51,12 @@ pub(super) fn refused_number(why: ProposalError) -> u32 {
     u32::try_from(at).expect("a few")
 }
 
-/// A reason that this program does not know is one for which a client may try again.
+/// A reason that this program does not know concerns only that command. [`ProposalError::NoLeader`] would end the whole term.
 pub(super) fn refused_of(number: u32) -> ProposalError {
     let at = usize::try_from(number).unwrap_or(usize::MAX);
-    REFUSED.get(at).copied().unwrap_or(ProposalError::NoLeader)
+    let ends_term = mutants::is(Mutant::UnknownRefusalEndsTerm);
+    let unknown = if ends_term { ProposalError::NoLeader } else { ProposalError::Unknown };
+    REFUSED.get(at).copied().unwrap_or(unknown)
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]

@@ -51,6 +51,19 @@ fn every_message_reads_back() {
     }
 }
 
+#[test]
+fn a_request_with_an_unknown_field_is_not_read_without_it() {
+    let query = Query::KeepAlive(LeaseId(5));
+    let query = PeerMessage::Applier(ToApplier::Query { request: RequestId(9), query });
+    let commands = PeerMessage::Consensus(ToConsensus::Commands(ForwardedCommands::default()));
+    for message in [query, commands] {
+        let mut newer = message.encode().to_vec();
+        prost::encoding::uint64::encode(999, &42, &mut newer);
+        let error = PeerMessage::decode(&newer.into()).expect_err("it may mean something else");
+        assert!(matches!(error, PeerMessageError::UnknownField), "{error}");
+    }
+}
+
 proptest! {
     #[test]
     fn any_bytes_are_a_message_or_an_error(kind in 0..8_u8, rest in proptest::collection::vec(any::<u8>(), 0..60)) {

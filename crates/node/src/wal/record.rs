@@ -96,6 +96,13 @@ pub struct SnapshotMark {
     pub conf_state: Bytes,
 }
 
+impl SnapshotMark {
+    /// The last entry that the snapshot contains.
+    pub fn entry(&self) -> state::EntryId {
+        state::EntryId { index: state::LogIndex(self.index), term: state::Term(self.term) }
+    }
+}
+
 /// One entry of the log. Its index follows from its position.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Entry {

@@ -132,6 +132,7 @@ impl Audited for Operation {
                 admin("MemberUpdate").on([format!("{:x}", update.member)]).on(&update.peer_urls)
             }
             Operation::Downgrade(_) => admin("Downgrade"),
+            Operation::RaiseLevel(raise) => admin("RaiseLevel").on([raise.level.to_string()]),
             Operation::Auth(change) => change.operation.as_ref().map_or(admin("Auth"), auth_action),
             Operation::Range(range) => range.action(),
             Operation::LeaseExpire(_)
@@ -280,6 +281,7 @@ impl Audited for Maintenance {
             Maintenance::Snapshot => (AuditLevel::Admin, "Snapshot"),
             Maintenance::MoveLeader => (AuditLevel::Admin, "MoveLeader"),
             Maintenance::Downgrade => (AuditLevel::Admin, "Downgrade"),
+            Maintenance::UpgradeFinalize => (AuditLevel::Admin, "UpgradeFinalize"),
             Maintenance::ShowSettings => (AuditLevel::All, "ShowSettings"),
             Maintenance::ShowStacks => (AuditLevel::All, "ShowStacks"),
             Maintenance::Reload => (AuditLevel::Admin, "Reload"),

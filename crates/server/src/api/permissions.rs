@@ -60,6 +60,7 @@ impl RequiresPermission for Operation {
             | Operation::ClusterVersion(_)
             | Operation::MemberUpdate(_)
             | Operation::Downgrade(_)
+            | Operation::RaiseLevel(_)
             | Operation::Auth(_) => false,
         }
     }
@@ -82,6 +83,7 @@ impl RequiresPermission for Operation {
             | Operation::ClusterVersion(_)
             | Operation::MemberUpdate(_)
             | Operation::Downgrade(_)
+            | Operation::RaiseLevel(_)
             | Operation::Auth(_) => Ok(()),
         }
     }
@@ -156,6 +158,7 @@ pub(super) enum Maintenance {
     Snapshot,
     MoveLeader,
     Downgrade,
+    UpgradeFinalize,
     ShowSettings,
     ShowStacks,
     Reload,
@@ -175,6 +178,7 @@ impl RequiresPermission for Maintenance {
             | Maintenance::Snapshot
             | Maintenance::MoveLeader
             | Maintenance::Downgrade
+            | Maintenance::UpgradeFinalize
             | Maintenance::ShowSettings
             | Maintenance::ShowStacks
             | Maintenance::Reload

@@ -54,7 +54,8 @@ pub(super) fn replay(
             // All leases begin anew, so time does not matter.
             let mut batch = begin_batch(ClusterTime(0));
             push_command(&mut batch, &command.encode_to_vec());
-            let (index, term) = (LogIndex(entry.index), Term(entry.term));
+            // Entries that change no data are left out, and the state takes no gap.
+            let (index, term) = (LogIndex(state.applied().0 + 1), Term(entry.term));
             let payload = Payload::Batch(batch.freeze());
             let applied = state.apply_entry(CommittedEntry { index, term, payload });
             applied.with_context(|| format!("apply entry {} of etcd's log", entry.index))?;

@@ -15,6 +15,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use node::applier::{Applier, ApplierOutputs};
+use node::applier_timer::ApplierTimer;
 use node::consensus::Clock;
 use node::messages::{ApplierInput, ApplierOutput, ConsensusInput, EntryId, Fatal, PeerLane};
 use state::outcome::{AlarmMember, AlarmType};
@@ -43,6 +44,7 @@ use crate::telemetry::stages::{LogTimes, Stage};
 /// The applier with everything that its outputs need.
 pub struct ApplierLoop {
     applier: Applier,
+    timer: ApplierTimer,
     inbox: VecDeque<ApplierInput>,
     outputs: Outputs,
     installer: Installer,
@@ -67,6 +69,10 @@ pub struct ApplierLoop {
 
 pub struct ApplierParts {
     pub applier: Applier,
+    /// The clock of the consensus.
+    pub clock: Clock,
+    /// The log continues after this snapshot, which cannot be loaded.
+    pub missing_snapshot: Option<EntryId>,
     /// When to write snapshots.
     pub state_saver: StateSaver,
     pub installer: Installer,
@@ -122,7 +128,8 @@ impl ApplierLoop {
         let compaction_times = CompactionTimes::new(state);
         let mut applier_loop = ApplierLoop {
             applier: parts.applier,
-            inbox: VecDeque::new(),
+            timer: ApplierTimer::new(parts.clock),
+            inbox: parts.missing_snapshot.map(ApplierInput::InstallFailed).into_iter().collect(),
             outputs: Outputs {
                 state_saver: parts.state_saver,
                 slow: SlowApply::new(parts.slow_apply),
@@ -148,6 +155,7 @@ impl ApplierLoop {
             is_installing: false,
         };
         applier_loop.publish_members();
+        applier_loop.installer.record_level(applier_loop.tables.format_level);
         applier_loop
     }
 
@@ -159,21 +167,26 @@ impl ApplierLoop {
         self.status.is_learner.store(is_learner, Ordering::Release);
     }
 
-    /// The cluster time now.
-    pub fn read_clock(&self, clock: Clock) -> ClusterTime {
-        clock.at(u64::try_from(self.started.elapsed().as_millis()).expect("below 2^64 ms"))
+    /// See [`ApplierTimer`].
+    pub fn timer(&mut self) -> &mut ApplierTimer {
+        &mut self.timer
     }
 
-    /// Takes the messages and lets the applier run. `now` is the time at which the thread has last read its inbox. With a
-    /// later time, leases would expire whose keep-alives wait there.
+    /// A reading of the clock of the machines.
+    pub fn now_ms(&self) -> u64 {
+        u64::try_from(self.started.elapsed().as_millis()).expect("below 2^64 ms")
+    }
+
+    /// Takes the messages and lets the applier run; see [`ApplierTimer::begin_turn`] for `now_ms`.
     ///
     /// # Errors
     /// The engine failed, or a committed entry cannot be read: the member must stop.
     pub fn turn(
         &mut self,
-        now: ClusterTime,
+        now_ms: u64,
         messages: &mut Vec<ApplierMessage>,
     ) -> Result<(), CoreError> {
+        let now = self.timer.begin_turn(now_ms);
         for message in messages.drain(..) {
             self.take(message)?;
         }
@@ -200,6 +213,9 @@ impl ApplierLoop {
             let old = std::mem::replace(&mut self.tables, Arc::clone(tables));
             table_changes::log(&old, &self.tables);
             self.publish_members();
+            if old.format_level != self.tables.format_level {
+                self.installer.record_level(self.tables.format_level);
+            }
             let auth = &self.tables.auth;
             if (old.auth.is_enabled, old.auth.revision) != (auth.is_enabled, auth.revision) {
                 self.outputs.streams.permissions_changed(self.outputs.pending.batcher());
@@ -294,7 +310,11 @@ impl ApplierLoop {
         self.outputs.pending.send_replies();
         self.inbox.push_back(ApplierInput::Withdrawn(given_up));
         self.outputs.state_saver.end();
-        let installed = self.installer.install(entry).map_err(CoreError::Install)?;
+        let Some(installed) = self.installer.install(entry).map_err(CoreError::Install)? else {
+            tracing::warn!(index = entry.index.0, "asking the leader for another snapshot");
+            self.inbox.push_back(ApplierInput::InstallFailed(entry));
+            return self.installer.discard(entry).map_err(CoreError::Install);
+        };
         self.outputs.state_saver.replace(installed.save_method);
         self.inbox
             .push_back(ApplierInput::Install(node::messages::ReceivedSnapshot(installed.engine)));
@@ -345,7 +365,8 @@ impl ApplierLoop {
         self.outputs.state_saver.maybe_begin(self.applier.state());
         let now = Instant::now();
         if now >= self.next_check {
-            self.next_check = now + DEADLINE_CHECK_INTERVAL;
+            // Together with the next turn, so that an idle member wakes up only once.
+            self.next_check = self.next_turn();
             let withdrawn = self.outputs.pending.expire(now);
             if !withdrawn.is_empty() {
                 self.inbox.push_back(ApplierInput::Withdrawn(withdrawn));
@@ -360,9 +381,14 @@ impl ApplierLoop {
         Ok(())
     }
 
-    /// When [`ApplierLoop::maintain`] has something to do.
+    /// When [`ApplierLoop::turn`] or [`ApplierLoop::maintain`] has something to do.
     pub fn due(&self) -> Instant {
-        self.sweep_pace.due().map_or(self.next_check, |due| due.min(self.next_check))
+        let due = self.next_turn().min(self.next_check);
+        self.sweep_pace.due().map_or(due, |sweep| sweep.min(due))
+    }
+
+    fn next_turn(&self) -> Instant {
+        self.started + Duration::from_millis(self.timer.due_ms())
     }
 
     /// Records that requests arrive: sweeping then pauses more.

@@ -48,6 +48,7 @@ impl ApplierRunner {
     /// The applier has failed.
     pub fn turn(
         &mut self,
+        now_ms: u64,
         clock: Clock,
         messages: &mut Vec<ApplierMessage>,
         inputs: &mut VecDeque<ConsensusInput>,
@@ -55,7 +56,8 @@ impl ApplierRunner {
     ) -> Result<bool, CoreError> {
         match self {
             ApplierRunner::CoreThread(applier) => {
-                applier.turn(clock.now(), messages)?;
+                applier.timer().set_clock(clock);
+                applier.turn(now_ms, messages)?;
                 Ok(applier.take_consensus_inputs(inputs))
             }
             ApplierRunner::OwnThread(applier) => {
@@ -81,13 +83,14 @@ impl ApplierRunner {
     /// # Errors
     /// The thread cannot be started.
     pub fn move_to_thread(&mut self, core: &CoreSender) -> Result<(), CoreError> {
-        let applier = match std::mem::replace(self, ApplierRunner::Ended) {
+        let mut applier = match std::mem::replace(self, ApplierRunner::Ended) {
             ApplierRunner::CoreThread(applier) => applier,
             other => {
                 *self = other;
                 return Ok(());
             }
         };
+        applier.timer().move_to_own_thread();
         let (batches, inbox) = mpsc::channel();
         let core = core.clone();
         let run = move || run(*applier, &inbox, &core);
@@ -159,12 +162,11 @@ fn run(
 ) -> Result<(), CoreError> {
     let mut messages = Vec::new();
     let mut inputs = VecDeque::new();
-    let mut clock = None;
     loop {
         let patience = applier.due().saturating_duration_since(Instant::now());
         match inbox.recv_timeout(patience) {
             Ok(batch) => {
-                clock = Some(batch.clock);
+                applier.timer().set_clock(batch.clock);
                 messages.extend(batch.messages);
                 applier.had_input();
             }
@@ -172,12 +174,10 @@ fn run(
             Err(RecvTimeoutError::Disconnected) => return Ok(()),
         }
         while let Ok(batch) = inbox.try_recv() {
-            clock = Some(batch.clock);
+            applier.timer().set_clock(batch.clock);
             messages.extend(batch.messages);
         }
-        if let Some(clock) = clock {
-            applier.turn(applier.read_clock(clock), &mut messages)?;
-        }
+        applier.turn(applier.now_ms(), &mut messages)?;
         if applier.take_consensus_inputs(&mut inputs) {
             // A core thread that has ended needs nothing.
             let _ = core.send(CoreInput::Consensus(std::mem::take(&mut inputs)));

@@ -1,6 +1,7 @@
-//! Decides the version of the cluster as etcd's leader does: the lowest version of the members, or the target of a downgrade.
+//! Decides the version of the cluster as etcd's leader does: it only rises, except for a downgrade.
 //!
-//! All releases of MetaStore speak etcd 3.7. So a downgrade lasts until it is cancelled.
+//! All format levels speak etcd 3.7, so a downgrade lasts until it is cancelled. A release that speaks a later version ties it to a
+//! new level. So the version does not depend on which member starts last, or leads.
 
 use state::command::{ClusterVersion, Operation};
 use tokio_util::sync::CancellationToken;
@@ -11,9 +12,19 @@ use crate::member::status::MEMBER_VERSION;
 /// The command that corrects the version of the cluster, if it needs one.
 pub fn correction(handle: &MemberHandle) -> Option<Operation> {
     let status = handle.status();
-    let version = status.downgrade_target.unwrap_or_else(|| MEMBER_VERSION.to_owned());
-    let differs = status.cluster_version.as_ref() != Some(&version);
-    differs.then_some(Operation::ClusterVersion(ClusterVersion { version }))
+    let version = wanted(status.cluster_version.as_deref(), status.downgrade_target.as_deref())?;
+    Some(Operation::ClusterVersion(ClusterVersion { version: version.to_owned() }))
+}
+
+/// The version that the cluster should have instead of the present one.
+fn wanted<'a>(present: Option<&str>, downgrade_target: Option<&'a str>) -> Option<&'a str> {
+    let numbers = |version: &str| -> Vec<u64> {
+        version.split('.').map(|number| number.parse().unwrap_or(0)).collect()
+    };
+    match downgrade_target {
+        Some(target) => (present != Some(target)).then_some(target),
+        None => (present.map(numbers) < Some(numbers(MEMBER_VERSION))).then_some(MEMBER_VERSION),
+    }
 }
 
 /// Corrects the version at the interval of `--downgrade-check-time` while this member leads.
@@ -24,6 +35,15 @@ pub async fn run(handle: MemberHandle, draining: CancellationToken) {
             // After a failure, the next check proposes it again.
             let _ = handle.propose(correction).await;
         }
+    }
+}
+
+#[test]
+fn a_later_version_is_not_overwritten() {
+    assert_eq!(wanted(None, None), Some("3.7.0"));
+    assert_eq!(wanted(Some("3.6.0"), None), Some("3.7.0"));
+    for later in ["3.7.0", "3.8.0", "3.10.0"] {
+        assert_eq!(wanted(Some(later), None), None, "{later}");
     }
 }
 

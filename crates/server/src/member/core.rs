@@ -73,7 +73,7 @@ pub struct Core {
     next_check: Instant,
     /// The applier must check the deadlines of waiting requests in this turn.
     is_check_due: bool,
-    /// The last entry of a snapshot that the applier installs.
+    /// The last entry of a snapshot that the applier installs, or waits for.
     installing: Option<LogIndex>,
     refusals: ReplyBatcher,
     /// The member has been told to stop.
@@ -104,6 +104,7 @@ impl Core {
     pub fn new(parts: CoreParts) -> Core {
         let now = Instant::now();
         Core {
+            installing: parts.consensus.missing_snapshot(),
             consensus: parts.consensus,
             disk: parts.disk,
             log_reader: parts.log_reader,
@@ -122,7 +123,6 @@ impl Core {
             next_tick: now + parts.tick,
             next_check: now + DEADLINE_CHECK_INTERVAL,
             is_check_due: false,
-            installing: None,
             refusals: ReplyBatcher::default(),
             is_stopping: false,
             is_removed: false,
@@ -198,6 +198,7 @@ impl Core {
             release_freed_memory();
             METRICS.data.set_memory("log", self.consensus.log_memory_bytes());
             METRICS.peers.invalid_messages.inc_by(self.consensus.take_invalid_messages());
+            self.peers.note_acknowledged(self.consensus.acknowledged());
             self.reads.expire(now);
         }
     }
@@ -312,7 +313,7 @@ impl Core {
             // Inputs that the consensus has left in its inbox wait for the disk, not for another turn.
             let is_check_due = std::mem::take(&mut self.is_check_due);
             let Core { applier, to_applier, consensus_inbox, .. } = self;
-            if !applier.turn(clock, to_applier, consensus_inbox, is_check_due)? {
+            if !applier.turn(now_ms, clock, to_applier, consensus_inbox, is_check_due)? {
                 break;
             }
         }
@@ -402,6 +403,8 @@ fn release_freed_memory() {
 
 impl Drop for Core {
     fn drop(&mut self) {
+        // Linearizable reads fail from now on: this member may have learned that its data is outdated.
+        self.status.sole_member.store(false, Ordering::Release);
         self.status.stopped.store(true, Ordering::Release);
     }
 }

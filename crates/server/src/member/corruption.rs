@@ -1,7 +1,7 @@
 //! Members compare their data. A member whose data differs does not show it to clients.
 //!
 //! ```text
-//! the leader, once a minute ─▶ hashes of all members at one revision ─▶ a minority differs ─▶ alarm CORRUPT for each
+//! the leader, once a minute ─▶ digests of all members at one entry ─▶ a minority differs ─▶ alarm CORRUPT for each
 //! a member with this alarm  ─▶ the same comparison ─▶ it differs itself ─▶ it serves no data and does not lead
 //! ```
 //!
@@ -10,19 +10,20 @@
 //!
 //! It finds members that have applied different changes, not bytes that were damaged on a disk: those have checksums.
 
-use std::collections::BTreeMap;
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, bail};
 use futures_util::future::join_all;
+use node::comparison::{Responses, Verdict, has_overtaken, judge};
 use state::MemberId;
 use state::command::{Alarm, Operation};
+use state::digest::Digest;
 use state::outcome::{AlarmMember, AlarmType};
 use tokio_util::sync::CancellationToken;
 
 use crate::limits::{COMPARISON_ATTEMPTS, COMPARISON_PAUSE};
 use crate::member::handle::MemberHandle;
-use crate::peer::{DataHash, HashError, hash_up_to};
+use crate::peer::{HashError, digest_up_to};
 
 /// The instruction for an operator whose member has different data.
 const WHAT_TO_DO: &str = "stop it and start it with --rebuild, which replaces its data by that of the leader; then \
@@ -31,81 +32,37 @@ const WHAT_TO_DO: &str = "stop it and start it with --rebuild, which replaces it
 /// The member id of an alarm that no single member has caused, as in etcd.
 const NOBODY: MemberId = MemberId(0);
 
-/// The result of a comparison.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
-    /// All members have the same data.
-    Same,
-    /// No difference was found. Some members are down or behind, or have compacted differently.
-    Incomplete,
-    /// These members differ from the majority.
-    Minority(Vec<MemberId>),
-    /// Members differ, and no majority of all members is known to have the same data.
-    Unclear { is_complete: bool },
-}
-
-impl Verdict {
-    /// Whether the members that have not answered cannot change it.
-    fn is_final(&self) -> bool {
-        match self {
-            Verdict::Same | Verdict::Minority(_) => true,
-            Verdict::Incomplete => false,
-            Verdict::Unclear { is_complete } => *is_complete,
-        }
-    }
-}
-
-/// Compares the hashes of all members with that of `own`. The hash of a member that has not answered is `None`.
-fn judge(own: DataHash, hashes: &BTreeMap<MemberId, Option<DataHash>>) -> Verdict {
-    let mut groups: BTreeMap<DataHash, Vec<MemberId>> = BTreeMap::new();
-    for (member, hash) in hashes {
-        let comparable = hash.filter(|hash| hash.compact_revision == own.compact_revision);
-        if let Some(hash) = comparable {
-            groups.entry(hash).or_default().push(*member);
-        }
-    }
-    let is_complete = groups.values().map(Vec::len).sum::<usize>() == hashes.len();
-    let is_majority = |group: &[MemberId]| group.len() * 2 > hashes.len();
-    match groups.len() {
-        1 if is_complete => Verdict::Same,
-        1 => Verdict::Incomplete,
-        _ if groups.values().any(|group| is_majority(group)) => {
-            let others = groups.into_values().filter(|group| !is_majority(group));
-            Verdict::Minority(others.flatten().collect())
-        }
-        _ => Verdict::Unclear { is_complete },
-    }
-}
-
 /// Compares the data of all members, as far as they answer.
 ///
 /// # Errors
 /// This member cannot hash its data.
 pub(super) async fn compare(handle: &MemberHandle) -> Result<Verdict, HashError> {
-    for _ in 1..COMPARISON_ATTEMPTS {
-        let verdict = compare_once(handle).await?;
-        if verdict != (Verdict::Unclear { is_complete: false }) {
+    let mut attempt = 1;
+    loop {
+        let own = digest_up_to(handle.reader(), i64::MAX).await?;
+        let responses = ask_all(handle, own).await;
+        let verdict = judge(&own, &responses);
+        let may_change = match verdict {
+            // With the answers of more members the majority may become known.
+            Verdict::Unclear { is_complete } => !is_complete,
+            Verdict::Incomplete => has_overtaken(&own, &responses),
+            Verdict::Same | Verdict::Minority(_) => false,
+        };
+        if !may_change || attempt == COMPARISON_ATTEMPTS {
             return Ok(verdict);
         }
-        // With the answers of more members the majority may become known.
+        attempt += 1;
         tokio::time::sleep(COMPARISON_PAUSE).await;
     }
-    compare_once(handle).await
 }
 
-async fn compare_once(handle: &MemberHandle) -> Result<Verdict, HashError> {
-    let own = hash_up_to(handle.reader(), i64::MAX).await?;
-    // Read after the hash: who has applied this entry has the revision.
-    let applied = handle.reader().published().applied;
-    let others = handle.members().into_iter().map(|member| member.member_id());
-    let others = others.filter(|member| *member != handle.member_id());
-    let hashes = others.map(async |member| {
-        let hash = handle.hash_of(member, applied, own.revision).await;
-        (member, hash)
+async fn ask_all(handle: &MemberHandle, own: Digest) -> Responses {
+    let members = handle.members().into_iter().map(|member| member.member_id());
+    let responses = members.map(async |member| match member == handle.member_id() {
+        true => (member, Some(own.into())),
+        false => (member, handle.digest_of(member, own.applied, own.history.hash_revision).await),
     });
-    let mut hashes: BTreeMap<_, _> = join_all(hashes).await.into_iter().collect();
-    hashes.insert(handle.member_id(), Some(own));
-    Ok(judge(own, &hashes))
+    join_all(responses).await.into_iter().collect()
 }
 
 /// Compares before the member serves clients, if the configuration asks for it or an alarm names this member.
@@ -224,51 +181,5 @@ async fn raise_alarm(handle: &MemberHandle, member: MemberId) {
     if let Err(error) = handle.propose(alarm).await {
         // The next comparison raises it.
         tracing::warn!("failed to raise the alarm CORRUPT: {error}");
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn hash(hash: u32) -> Option<DataHash> {
-        Some(DataHash { hash, compact_revision: 5, revision: 9 })
-    }
-
-    fn verdict(hashes: &[Option<DataHash>]) -> Verdict {
-        let members = (1..).map(MemberId).zip(hashes.iter().copied());
-        judge(hashes[0].expect("the own hash"), &members.collect())
-    }
-
-    #[test]
-    fn members_that_differ_from_the_majority_are_found() {
-        let minority = |members: &[u64]| {
-            Verdict::Minority(members.iter().map(|member| MemberId(*member)).collect())
-        };
-        for (hashes, expected) in [
-            (&[hash(1), hash(1), hash(1)][..], Verdict::Same),
-            (&[hash(1), hash(2), hash(1)], minority(&[2])),
-            (&[hash(2), hash(1), hash(1)], minority(&[1])),
-            (&[hash(1), hash(2), hash(3), hash(1), hash(1)], minority(&[2, 3])),
-            (&[hash(1), hash(2)], Verdict::Unclear { is_complete: true }),
-            (&[hash(1), hash(2), hash(3)], Verdict::Unclear { is_complete: true }),
-            (&[hash(1), hash(2), None], Verdict::Unclear { is_complete: false }),
-            (&[hash(1), hash(1), None], Verdict::Incomplete),
-            (&[hash(1), None, None], Verdict::Incomplete),
-        ] {
-            assert_eq!(verdict(hashes), expected, "{hashes:?}");
-        }
-    }
-
-    #[test]
-    fn a_member_that_has_compacted_differently_is_not_blamed() {
-        let other = Some(DataHash { hash: 7, compact_revision: 6, revision: 9 });
-        assert_eq!(verdict(&[hash(1), hash(1), other]), Verdict::Incomplete);
-    }
-
-    #[test]
-    fn a_member_that_lacks_revisions_differs() {
-        let short = Some(DataHash { hash: 1, compact_revision: 5, revision: 8 });
-        assert_eq!(verdict(&[hash(1), short, hash(1)]), Verdict::Minority(vec![MemberId(2)]));
     }
 }

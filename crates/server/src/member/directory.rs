@@ -8,7 +8,7 @@
 //! A new member asks before it binds its addresses. Members that start at the same time would otherwise wait for each
 //! other: a bound address accepts connections, but no request is answered yet.
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
 use node::consensus;
 use node::messages::LogWrite;
@@ -44,7 +44,7 @@ pub struct MemberDir {
 /// Locks the data directory, or finds out who the member is if it has none.
 ///
 /// # Errors
-/// The directory is in use or not that of this member, the encryption key is missing or wrong, or the member cannot bootstrap or
+/// The directory is in use, outdated or not that of this member, the encryption key is missing or wrong, or the member cannot bootstrap or
 /// join a cluster.
 pub fn prepare(config: &Config) -> Result<Prepared> {
     let master = encryption_key::read(config.encryption_key.as_ref())?;
@@ -54,7 +54,11 @@ pub fn prepare(config: &Config) -> Result<Prepared> {
     // The flags that bootstrap a cluster count only for the first start.
     let stamp = Stamp::new(engines::name(config.engine), cluster, member);
     place_log(config)?;
-    Ok(Prepared::Existing(DataDir::open_with(&config.data_dir, &stamp, master.as_ref())?))
+    let data_dir = DataDir::open_with(&config.data_dir, &stamp, master.as_ref())?;
+    if let Some(reason) = data_dir.outdated()?.filter(|_| !config.force_new_cluster) {
+        bail!("an earlier run with {} has found that {reason}", config.data_dir.display());
+    }
+    Ok(Prepared::Existing(data_dir))
 }
 
 impl Prepared {
@@ -96,7 +100,7 @@ pub(super) fn first_write(
             ensure!(
                 (identity.cluster, identity.member) == (consensus.cluster, consensus.member),
                 "the first start of this member was interrupted, and the flags --initial-* have changed since: \
-                 remove the data directory"
+                 start it with the earlier flags, or with a new data directory"
             );
             identity.start
         }

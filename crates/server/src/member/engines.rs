@@ -12,12 +12,14 @@ use std::sync::Arc;
 use anyhow::{Result, bail};
 use bytes::Bytes;
 use node::messages::EntryId;
-use state::ClusterId;
+use node::snapshots::{LoadError, load};
 use state::checkpoint::restore;
 use state::engine::memory::MemoryEngine;
 use state::engine::{Engine, EngineError, EngineView};
 use state::schema::{Table, meta};
+use state::{ClusterId, FormatLevel};
 use storage::data_dir::DataDir;
+use storage::files::FileError;
 use storage::snapshots::{SnapshotFiles, SnapshotName};
 
 use crate::config::{self, Config};
@@ -84,20 +86,77 @@ impl Installer {
         Installer { config, data_dir }
     }
 
-    /// Opens an engine with the received snapshot at `entry`. From then on a start begins with it. The previous engine is
-    /// not touched: readers may still use it.
+    /// Opens an engine with the received snapshot at `entry`, and with nothing else. From then on a start begins with it. The
+    /// previous engine is not touched: readers may still use it. Returns `None` if the snapshot is missing or damaged.
     ///
     /// # Errors
-    /// There is no such snapshot, or it cannot be read or written.
-    pub fn install(&self, entry: EntryId) -> Result<OpenEngine> {
-        let files = SnapshotFiles::of(&self.data_dir)?;
-        files.adopt(SnapshotName { index: entry.index, term: entry.term })?;
-        match self.config.engine {
-            config::Engine::Memory => open_memory(&self.config, &self.data_dir),
+    /// The disk or the new engine fails.
+    pub fn install(&self, entry: EntryId) -> Result<Option<OpenEngine>> {
+        let (files, name) = (SnapshotFiles::of(&self.data_dir)?, SnapshotName::from(entry));
+        let file = files.path_of(name).display().to_string();
+        if !files.has_received(name)? && !files.list()?.contains(&name) {
+            tracing::error!(file, "the snapshot that the log continues after is missing");
+            return Ok(None);
+        }
+        files.adopt(name)?;
+        let installed = match self.config.engine {
+            config::Engine::Memory => install_memory(&self.config, &self.data_dir, files, entry),
             #[cfg(feature = "rocksdb")]
             config::Engine::RocksDb => rocks::install(&self.config, &self.data_dir, &files, entry),
+        };
+        installed.map(Some).or_else(|error| match error.downcast_ref::<LoadError<FileError>>() {
+            Some(LoadError::Damaged(_) | LoadError::Other { .. }) => {
+                tracing::error!(
+                    file,
+                    "the snapshot that the log continues after cannot be loaded: {error:#}"
+                );
+                Ok(None)
+            }
+            Some(LoadError::Engine(_)) | None => Err(error),
+        })
+    }
+
+    /// Frees the space of a snapshot that cannot be installed.
+    ///
+    /// # Errors
+    /// It cannot be removed.
+    pub fn discard(&self, entry: EntryId) -> Result<()> {
+        Ok(SnapshotFiles::of(&self.data_dir)?.discard(entry.into())?)
+    }
+
+    /// Lets programs that cannot read this format level reject the data directory. After a failure, the next startup tries again.
+    pub fn record_level(&self, level: FormatLevel) {
+        if let Err(error) = self.data_dir.raise_level(level) {
+            let error = anyhow::Error::new(error);
+            tracing::warn!("failed to record the format level in the manifest: {error:#}");
         }
     }
+}
+
+fn install_memory(
+    config: &Config,
+    data_dir: &DataDir,
+    files: SnapshotFiles,
+    entry: EntryId,
+) -> Result<OpenEngine> {
+    let cluster = data_dir.stamp().cluster;
+    let mut engine = Box::new(MemoryEngine::new());
+    load_file(&files, cluster, entry, &mut *engine)?;
+    let log_bytes_min = config.log.snapshot_after_bytes;
+    let save_method = Arc::new(SnapshotMethod::new(Arc::new(files), cluster, log_bytes_min));
+    Ok(OpenEngine { engine, save_method, older: None, damaged: Vec::new() })
+}
+
+/// See [`load`].
+fn load_file(
+    files: &SnapshotFiles,
+    cluster: ClusterId,
+    entry: EntryId,
+    engine: &mut dyn Engine,
+) -> Result<()> {
+    let mut file = files.read(entry.into())?;
+    let next: &mut dyn FnMut() -> Result<_, FileError> = &mut || file.chunk(SNAPSHOT_READ_BYTES);
+    Ok(load(cluster, entry, next, engine)?)
 }
 
 /// Voters and learners as of a state.
@@ -165,15 +224,14 @@ mod rocks {
 
     use anyhow::Result;
     use node::messages::EntryId;
-    use state::checkpoint::restore;
     use state::engine::EngineError;
     use storage::data_dir::DataDir;
     use storage::rocks::{Flusher, OpenError, Owner, RocksEngine, RocksOptions};
-    use storage::snapshots::{SnapshotFiles, SnapshotName};
+    use storage::snapshots::SnapshotFiles;
 
     use super::OpenEngine;
     use crate::config::Config;
-    use crate::limits::{FREE_SPACE_BUFFERS, SNAPSHOT_READ_BYTES, UNFLUSHED_DELETIONS_MAX};
+    use crate::limits::{FREE_SPACE_BUFFERS, UNFLUSHED_DELETIONS_MAX};
     use crate::member::messages::SavedState;
     use crate::member::state_saver::{AppliedState, SaveMethod};
     use crate::open_files::FileShares;
@@ -196,11 +254,9 @@ mod rocks {
         files: &SnapshotFiles,
         entry: EntryId,
     ) -> Result<OpenEngine> {
-        let name = SnapshotName { index: entry.index, term: entry.term };
         let folder = data_dir.new_rocksdb(entry.index, |folder| -> Result<()> {
             let mut engine = open_engine(config, data_dir, folder)?;
-            let mut file = files.read(name)?;
-            restore(&mut || file.chunk(SNAPSHOT_READ_BYTES), &mut engine)?;
+            super::load_file(files, data_dir.stamp().cluster, entry, &mut engine)?;
             engine.flusher().flush()?;
             Ok(())
         })?;

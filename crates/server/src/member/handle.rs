@@ -9,8 +9,10 @@ use std::time::{Duration, Instant};
 
 use arc_swap::{ArcSwap, Guard};
 use bytes::Bytes;
+use node::comparison::MemberDigest;
 use node::messages::{ConsensusInput, Query, QueryReply};
 use node::request_ids::RequestIds;
+use node::roster::ClusterReport;
 use prost::Message;
 use state::alarms::Quota;
 use state::command::{Alarm, Command, Operation, Principal};
@@ -27,7 +29,7 @@ use crate::member::replies::{ProposalReply, ReplySender, RequestError};
 use crate::member::status::{NodeStatus, SharedStatus};
 use crate::member::submissions::submit;
 use crate::member::timeout::Wait;
-use crate::peer::{DataHash, Peers};
+use crate::peer::Peers;
 use crate::telemetry::metrics::{Counted, METRICS};
 use crate::telemetry::stages::CommandTimes;
 use crate::telemetry::traces::SpanId;
@@ -80,7 +82,7 @@ struct Inner {
     core: Arc<CoreSender>,
     reader: Reader,
     status: Arc<SharedStatus>,
-    peers: Option<Peers>,
+    peers: Peers,
     config: ArcSwap<Config>,
     cluster: ClusterId,
     member: MemberId,
@@ -97,8 +99,7 @@ pub struct HandleParts {
     pub reader: Reader,
     /// The status that the core thread publishes.
     pub status: Arc<SharedStatus>,
-    /// The other members; `None` in tests without any.
-    pub peers: Option<Peers>,
+    pub peers: Peers,
     pub config: Config,
     pub cluster: ClusterId,
     pub member: MemberId,
@@ -246,7 +247,7 @@ impl MemberHandle {
     /// Why a command that was proposed at `begun` has timed out.
     pub fn timeout_cause(&self, begun: Instant) -> RequestError {
         let is_connected = |member: MemberId| {
-            let since = self.0.peers.as_ref().and_then(|peers| peers.connected_since(member));
+            let since = self.0.peers.connected_since(member);
             member == self.0.member || since.is_some_and(|since| since <= begun)
         };
         let leader = Some(MemberId(self.0.status.leader.load(Ordering::Acquire)));
@@ -290,7 +291,7 @@ impl MemberHandle {
 
     /// How long another member has been connected; `None` if it is not.
     pub fn connected_for(&self, member: MemberId) -> Option<Duration> {
-        self.0.peers.as_ref()?.connected_since(member).map(|since| since.elapsed())
+        self.0.peers.connected_since(member).map(|since| since.elapsed())
     }
 
     /// Whether this member has no vote.
@@ -403,17 +404,31 @@ impl MemberHandle {
         self.0.status.has_replaced_data.load(Ordering::Acquire)
     }
 
-    /// The hash of another member; see `Peers::hash_of`. `None` if it cannot be fetched.
-    pub async fn hash_of(
+    /// Whether the core thread has ended.
+    pub fn has_stopped(&self) -> bool {
+        self.0.status.stopped.load(Ordering::Acquire)
+    }
+
+    /// What this member tells the others.
+    pub fn own_report(&self) -> ClusterReport {
+        self.0.peers.own_report()
+    }
+
+    /// Asks another member for its report; `None` if it does not respond.
+    pub async fn report_of(&self, member: MemberId) -> Option<ClusterReport> {
+        self.0.peers.report_of(member).await
+    }
+
+    /// The digest of another member; see `Peers::digest_of`. `None` if it cannot be fetched.
+    pub async fn digest_of(
         &self,
         member: MemberId,
         applied: LogIndex,
         revision: i64,
-    ) -> Option<DataHash> {
-        match self.0.peers.as_ref()?.hash_of(member, applied, revision).await {
+    ) -> Option<MemberDigest> {
+        match self.0.peers.digest_of(member, applied, revision).await {
             Ok(hash) => Some(hash),
             Err(error) => {
-                let error = anyhow::Error::new(error);
                 tracing::debug!(%member, "no hash of another member: {error:#}");
                 None
             }

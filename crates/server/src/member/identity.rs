@@ -7,8 +7,7 @@
 //!
 //! The members can also be listed in DNS (`identity/dns.rs`) or in the keys of another cluster (`identity/registry.rs`).
 //!
-//! A member whose data was lost must not start again with its old ids: it has acknowledged entries and given votes that
-//! it no longer knows. So the others are asked in both cases whether it has run before.
+//! This module asks the other members. [`node::identity`] judges their reports.
 
 mod dns;
 mod join;
@@ -22,13 +21,13 @@ use std::io;
 
 use hickory_resolver::net::NetError;
 use hickory_resolver::{ResolverBuilder, TokioResolver};
+use node::identity::{StartRejected, check_bootstrap};
 use state::members::Member;
-use state::{ClusterId, LogIndex, MemberId};
+use state::{ClusterId, MemberId};
 use tokio::runtime::Builder;
 
-pub use members::{CLUSTER_ID_HEADER, MemberInfo, VERSION_HEADER};
 pub use registry::DiscoveryError;
-pub use restart::{Restarted, refuse_old_copy, refuse_others};
+pub use restart::{Restarted, refuse_others, refuse_outdated};
 
 use crate::config::{
     Bootstrap, BootstrapError, Config, Discovery, InitialCluster, InitialState, Url, UrlError,
@@ -81,18 +80,8 @@ pub enum IdentityError {
     DiscoveredUrl { source: UrlError },
     #[error("discovery URL should not be set when joining existing initial cluster")]
     DiscoveryWhenJoining,
-    #[error(
-        "{0} has already been bootstrapped, and its data directory was lost or emptied since: remove it from the \
-         cluster with `metastorectl member remove`, add it again with `metastorectl member add`, and start it with \
-         --initial-cluster-state=existing"
-    )]
-    AlreadyBootstrapped(MemberId),
-    #[error(
-        "the members in --initial-cluster run a cluster already, which this member would not join: start it with \
-         --initial-cluster-state=existing. If `metastorectl member list` does not show it, add it first with \
-         `metastorectl member add`"
-    )]
-    ClusterExists,
+    #[error(transparent)]
+    Rejected(#[from] StartRejected),
     #[error(
         "cannot fetch cluster info from peer urls: could not retrieve cluster information from the given URLs: \
          --initial-cluster-state is existing, but no other member in --initial-cluster answers"
@@ -109,22 +98,6 @@ pub enum IdentityError {
         "incompatible with current running cluster: its members are etcd, and a member of MetaStore cannot join them"
     )]
     Etcd,
-    #[error(
-        "membership: too many learner members in cluster: start this member with the --max-learners of the others"
-    )]
-    TooManyLearners,
-    #[error(
-        "the data directory of {member} is an older copy: its log ends at {last}, but the member had applied {applied}. It no \
-         longer knows what it has acknowledged, and must not take part: remove it from the cluster with `metastorectl member \
-         remove`, delete its data directory, add it again with `metastorectl member add`, and start it with \
-         --initial-cluster-state=existing"
-    )]
-    OldCopy { member: MemberId, last: LogIndex, applied: LogIndex },
-    #[error(
-        "--force-new-cluster: other members of this cluster still run: stop them for good first. If this member goes on alone \
-         already, start it without this flag"
-    )]
-    NotAlone,
 }
 
 /// The identity for a data directory that is new. Asks the other members, and blocks until they have answered or a time
@@ -191,20 +164,8 @@ async fn refuse_second_bootstrap(
     dialer: &Dialer,
 ) -> Result<(), IdentityError> {
     let mut answers = members::ask(dialer, initial_cluster.urls_of_others(), BOOTSTRAP_REQUEST_MAX);
-    while let Some(cluster) = answers.recv().await {
-        let own = cluster.members.iter().find(|found| found.id == member.0);
-        match own {
-            Some(own) if own.has_started() => {
-                return Err(IdentityError::AlreadyBootstrapped(member));
-            }
-            // One of the first members, which the others did not wait for.
-            Some(_) => {}
-            // `member add` gives other ids than a bootstrap. Without a member that has started, the list may be incomplete.
-            None if cluster.members.iter().any(MemberInfo::has_started) => {
-                return Err(IdentityError::ClusterExists);
-            }
-            None => {}
-        }
+    while let Some(received) = answers.recv().await {
+        check_bootstrap(member, &received.report)?;
     }
     Ok(())
 }

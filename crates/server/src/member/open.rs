@@ -12,18 +12,20 @@ use std::sync::mpsc;
 use std::thread::JoinHandle;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-use anyhow::{Context as _, Result, anyhow, bail};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use node::applier::Applier;
 use node::consensus::{self, Consensus, EngineState, OpenError, Restart};
-use node::messages::{EntryId, SegmentId};
+use node::identity::Outdated;
+use node::messages::{EntryId, Fatal, SegmentId};
 use node::replay::ReplayedState;
 use node::request_ids::RequestIds;
-use node::wal::{CheckedLog, ReplayError};
+use node::snapshots::due_at_startup;
+use node::wal::{CheckedLog, ReplayError, SnapshotMark};
 use state::alarms::Quota;
-use state::command::Operation;
+use state::command::{Operation, Publish};
 use state::members::Member;
 use state::view::Reader;
-use state::{LogIndex, State, Term};
+use state::{LogIndex, MemberId, State};
 use storage::data_dir::{DataDir, Stamp};
 use storage::log_disk::{LogDir, LogOptions, PairSyncs, segment_path};
 use storage::log_start::{LogStart, LogStartError, Segments};
@@ -32,7 +34,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use crate::config::Config;
-use crate::limits::READY_POLL;
+use crate::limits::{READY_POLL, SOLE_VOTER_WAIT_MS};
 use crate::member::applier_loop::{ApplierLoop, ApplierParts};
 use crate::member::core::{Core, CoreParts, StopReason};
 use crate::member::directory::{MemberDir, first_write};
@@ -45,7 +47,7 @@ use crate::member::messages::{CoreInput, CoreSender};
 use crate::member::peer_inbox::PeerInbox;
 use crate::member::state_saver::{SaveMethod, StateSaver};
 use crate::member::status::SharedStatus;
-use crate::member::{cluster_version, progress};
+use crate::member::{cluster_version, upgrade};
 use crate::peer::dial::Dialer;
 use crate::peer::{PeerEvent, PeerParts, Peers};
 use crate::telemetry::metrics::METRICS;
@@ -86,8 +88,8 @@ pub fn start(config: &Config, directory: MemberDir) -> Result<Running> {
                 return Ok(StopReason::Requested);
             }
         };
-        let _ = opened.send(Ok((handle, peers, data_dir)));
-        core.run()
+        let _ = opened.send(Ok((handle, peers, Arc::clone(&data_dir))));
+        core.run().inspect_err(|error| remember_outdated(error, &data_dir))
     };
     let core = std::thread::Builder::new()
         .name("core".to_owned())
@@ -95,6 +97,16 @@ pub fn start(config: &Config, directory: MemberDir) -> Result<Running> {
         .context("start the core thread")?;
     let (handle, peers, data_dir) = opening.recv().context("the core thread ended")??;
     Ok(Running { peers, handle, core, ended, data_dir })
+}
+
+/// Keeps a member from starting again if it could serve its outdated data without the others.
+fn remember_outdated(error: &CoreError, data_dir: &DataDir) {
+    if let CoreError::Fatal(Fatal::Outdated(proof @ Outdated::UnknownMember { .. })) = error
+        && let Err(error) = data_dir.mark_outdated(&proof.to_string())
+    {
+        let error = anyhow::Error::new(error);
+        tracing::error!("failed to mark the data directory as outdated: {error:#}");
+    }
 }
 
 /// A member that has been opened.
@@ -108,23 +120,23 @@ struct Opened {
 fn open(config: &Config, directory: MemberDir) -> Result<Opened> {
     let MemberDir { data_dir, first_start } = directory;
     let data_dir = Arc::new(data_dir);
-    let (cluster, member) = (data_dir.stamp().cluster, data_dir.stamp().member);
+    let Stamp { cluster, member, .. } = *data_dir.stamp();
     let installer = Installer::new(config.clone(), Arc::clone(&data_dir));
-    let SavedData { state, log, save_method, older, damaged } =
+    let SavedData { state, log, save_method, older, damaged, missing } =
         open_data(config, &data_dir, &installer)?;
-    SnapshotFiles::of(&data_dir)?.discard_received()?;
-
     let (core_sender, inbox) = mpsc::channel();
     // With the size of the saved data: the replay adds to it.
     let saved_bytes = state.reader().published().size.total_bytes;
     let mut state_saver = StateSaver::new(core_sender.clone(), save_method, saved_bytes);
     let log = open_or_create_log(config, &data_dir, log, state.applied(), first_start)?;
-    let (state, consensus) = replay(config, &data_dir, state, older, log, &mut state_saver)?;
+    let missing_snapshot = missing.as_ref().map(SnapshotMark::entry);
+    let (state, consensus) = match missing {
+        None => replay(config, &data_dir, state, older, log, &mut state_saver)?,
+        Some(mark) => start_without_snapshot(config, &data_dir, state, log, mark)?,
+    };
     // They were not needed. Under their names they would count among the snapshots to keep, and sound ones
     // would be removed in their place.
-    for snapshot in damaged {
-        snapshot.set_aside()?;
-    }
+    damaged.into_iter().try_for_each(DamagedSnapshot::set_aside)?;
 
     let report = core_sender.clone();
     let log = || LogDir::new(&data_dir.log(), log_options(config, &data_dir));
@@ -138,7 +150,7 @@ fn open(config: &Config, directory: MemberDir) -> Result<Opened> {
         core: core_sender.clone(),
         reader: state.reader().clone(),
         status: Arc::clone(&status),
-        peers: Some(peers.clone()),
+        peers: peers.clone(),
         config: config.clone(),
         cluster,
         member,
@@ -146,7 +158,10 @@ fn open(config: &Config, directory: MemberDir) -> Result<Opened> {
     });
     let request_ids = RequestIds::new(member, started_ms);
     let applier = ApplierLoop::new(ApplierParts {
-        applier: Applier::new(state, member, request_ids, config.max_learners),
+        applier: Applier::new(state, member, request_ids, config.max_learners)
+            .with_progress(publish(config, member)),
+        clock: consensus.clock(),
+        missing_snapshot,
         state_saver,
         installer,
         peers: peers.clone(),
@@ -179,6 +194,8 @@ struct SavedData {
     save_method: Arc<dyn SaveMethod>,
     older: Option<EntryId>,
     damaged: Vec<DamagedSnapshot>,
+    /// The log continues after this snapshot, which is newer than `state` and cannot be loaded.
+    missing: Option<SnapshotMark>,
 }
 
 /// Opens the saved state, checks the log, and finishes the installation of a snapshot that a stop has interrupted.
@@ -197,18 +214,19 @@ fn open_data(config: &Config, data_dir: &Arc<DataDir>, installer: &Installer) ->
     let (mut state, mut save_method, mut older, damaged) = opened?;
     let log = log.map_err(|_| anyhow!("the thread that checks the log panicked"))??;
     let mark = log.as_ref().map_or(Ok(None), CheckedLog::snapshot);
-    if let Some(mark) = mark.map_err(|error| log_error(error.into(), data_dir))?
-        && mark.index > state.applied().0
+    let mark = mark.map_err(|error| log_error(error.into(), data_dir))?;
+    let mut missing = due_at_startup(mark, state.applied());
+    if let Some(mark) = &missing
+        && let Some(opened) =
+            installer.install(mark.entry()).context("install the snapshot of another member")?
     {
-        // The member has stopped while it was installing this snapshot.
-        let entry = EntryId { index: LogIndex(mark.index), term: Term(mark.term) };
-        let opened = installer.install(entry).context("install the snapshot of another member")?;
         save_method.discard();
-        (save_method, older) = (opened.save_method, opened.older);
+        (save_method, older, missing) = (opened.save_method, opened.older, None);
         let opened = State::open(opened.engine, Quota(config.limits.quota_bytes));
         state = opened.context("open the data of another member")?;
     }
-    Ok(SavedData { state, log, save_method, older, damaged })
+    SnapshotFiles::of(data_dir)?.discard_received()?;
+    Ok(SavedData { state, log, save_method, older, damaged, missing })
 }
 
 /// Starts to receive messages of other members. Nothing is sent before the applier has published the members.
@@ -257,12 +275,13 @@ fn start_consensus(
     if config.force_new_cluster {
         identity::refuse_others(config, &restarted)?;
         let alone = restart.finish_alone().context("--force-new-cluster")?;
+        data_dir.clear_outdated()?;
         tracing::warn!("all other members are removed from the cluster");
         return Ok(alone);
     }
     let consensus = restart.finish().map_err(|error| replay_error(error, config, data_dir))?;
     if restarted.members.get(member).is_some_and(Member::has_started) {
-        identity::refuse_old_copy(config, &restarted, consensus.last_entry().index)?;
+        identity::refuse_outdated(config, &restarted, consensus.last_entry().index)?;
     }
     Ok(consensus)
 }
@@ -297,6 +316,26 @@ fn replay(
     let EntryId { index, term } = consensus.last_entry();
     tracing::info!(term = term.0, index = index.0, "last entry of the log");
     state_saver.count_segments(consensus.log_bytes_after(saved_index));
+    Ok((state, consensus))
+}
+
+/// Starts the consensus of a member that needs the data of the leader.
+fn start_without_snapshot(
+    config: &Config,
+    data_dir: &DataDir,
+    state: State,
+    log: CheckedLog<Segments>,
+    mark: SnapshotMark,
+) -> Result<(State, Consensus)> {
+    ensure!(
+        !config.force_new_cluster,
+        "--force-new-cluster: this member cannot load its newest snapshot: continue with another member, or restore a backup"
+    );
+    let saved = engine_state(&state)?;
+    let consensus =
+        Consensus::without_snapshot(consensus_config(config, data_dir), log, mark, &saved);
+    let consensus = consensus.map_err(|error| replay_error(error, config, data_dir))?;
+    tracing::warn!("asking the leader for another snapshot");
     Ok((state, consensus))
 }
 
@@ -385,9 +424,14 @@ impl Running {
     /// # Errors
     /// The core thread has ended.
     pub async fn become_ready(&self, config: &Config) -> Result<()> {
-        self.until_applied(config, progress::publish(&self.handle)).await?;
-        if let Some(correction) = cluster_version::correction(&self.handle) {
-            self.until_applied(config, correction).await?;
+        let publish = Operation::Publish(publish(config, self.handle.member_id()));
+        self.until_applied(config, publish).await?;
+        // The first members of a cluster find no version. Later on, only the leader changes it.
+        if self.handle.status().cluster_version.is_none() {
+            upgrade::start_at_highest_level(&self.handle).await;
+            if let Some(version) = cluster_version::correction(&self.handle) {
+                self.until_applied(config, version).await?;
+            }
         }
         Ok(())
     }
@@ -408,6 +452,13 @@ impl Running {
             tokio::time::sleep(READY_POLL).await;
         }
     }
+}
+
+/// The name and the addresses of a member.
+fn publish(config: &Config, member: MemberId) -> Publish {
+    let client_urls = config.advertise_client_urls.iter().map(|url| url.as_str().to_owned());
+    let (name, client_urls) = (config.name.clone(), client_urls.collect());
+    Publish { member: member.0, name, client_urls, applied: 0 }
 }
 
 fn segment_of(error: &ReplayError) -> Option<SegmentId> {
@@ -445,6 +496,7 @@ fn consensus_config(config: &Config, data_dir: &DataDir) -> consensus::Config {
         let elections = u32::try_from(elections).unwrap_or(u32::MAX) as usize;
         consensus.proposal_elections_max = consensus.proposal_elections_max.max(elections);
     }
+    consensus.sole_voter_wait_ms = SOLE_VOTER_WAIT_MS;
     consensus.pre_vote = config.pre_vote;
     consensus.early_election = config.initial_election_tick_advance;
     consensus

@@ -8,12 +8,13 @@
 //! that is safe. It cannot replace a log that is lost or damaged.
 
 use anyhow::{Context as _, Result, ensure};
+use node::comparison::Verdict;
 use node::messages::ConsensusInput;
 use state::command::{Alarm, Operation};
 use state::outcome::AlarmType;
 
 use crate::limits::REBUILD_POLL;
-use crate::member::corruption::{Verdict, compare};
+use crate::member::corruption::compare;
 use crate::member::messages::CoreInput;
 use crate::member::open::Running;
 

@@ -1,4 +1,4 @@
-//! Logs changes of the members and of the alarms of the cluster. Every member logs them.
+//! Logs changes of the members, the format level and the alarms of the cluster. Every member logs them.
 
 use state::view::Tables;
 
@@ -23,6 +23,9 @@ pub(super) fn log(old: &Tables, new: &Tables) {
     for member in old.members.iter().filter(|member| new.members.get(member.member_id()).is_none())
     {
         tracing::info!(member = %member.member_id(), name = member.name, "removed member");
+    }
+    if new.format_level != old.format_level {
+        tracing::info!(format_level = new.format_level.0, "raised the format level");
     }
     for alarm in new.alarms.iter().filter(|alarm| !old.alarms.contains(*alarm)) {
         tracing::warn!(member = %alarm.member, alarm = %alarm.alarm, "alarm raised");

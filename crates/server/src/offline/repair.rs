@@ -14,12 +14,13 @@ use anyhow::{Context as _, Result, bail};
 use node::consensus::{self, Restart};
 use node::messages::EntryId;
 use node::replay::ReplayedState;
+use node::snapshots::due_at_startup;
 use node::wal::CheckedLog;
 use node::wal::replay::Place;
 use sha2::{Digest as _, Sha256};
+use state::State;
 use state::alarms::Quota;
 use state::engine::EngineView;
-use state::{LogIndex, State, Term};
 use storage::data_dir::Stamp;
 use storage::etcd::EtcdImage;
 
@@ -36,13 +37,12 @@ pub(super) fn run(arguments: &Arguments) -> Result<String> {
     let mut state = State::open(engine, Quota(None)).context("open the saved state")?;
     let (log, damage) = readable_log(&member)?;
     let mark = log.as_ref().map_or(Ok(None), CheckedLog::snapshot).context("read the log")?;
-    if let Some(mark) = mark
-        && mark.index > state.applied().0
-    {
+    if let Some(mark) = due_at_startup(mark, state.applied()) {
         // As at a start: the member was restored and never started, or stopped while it installed this snapshot.
-        let entry = EntryId { index: LogIndex(mark.index), term: Term(mark.term) };
         let installer = Installer::new(member.config.clone(), Arc::clone(&member.data_dir));
-        let opened = installer.install(entry).context("install the snapshot in the log")?;
+        let opened = installer.install(mark.entry()).context("install the snapshot in the log")?;
+        let opened =
+            opened.context("the snapshot that the log continues after is missing or damaged")?;
         older = opened.older;
         state = State::open(opened.engine, Quota(None)).context("open the snapshot")?;
     }

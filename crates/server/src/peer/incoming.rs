@@ -8,26 +8,27 @@
 //! ```
 //!
 //! Each request names cluster, sender and receiver. One of another cluster, or for another member, is refused with 412, and
-//! one of a member that was removed with 410: it then knows that it may stop.
+//! one of a member whose removal is recorded with 410: it then knows that it may stop.
 
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{Path, Request, State};
-use axum::middleware::map_request_with_state;
+use axum::middleware::{map_request_with_state, map_response};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use http::{HeaderMap, StatusCode};
+use http::{HeaderMap, HeaderValue, StatusCode};
 use http_body_util::BodyExt as _;
 use node::messages::ConsensusInput;
 use node::peer::PeerMessage;
+use node::roster::{Envelope, Rejection};
+use node::snapshots::TransferId;
 use state::members::Member;
-use state::{LogIndex, MemberId};
+use state::{ClusterId, EntryId, LogIndex, MemberId};
+use storage::snapshots::SnapshotName;
 
 use super::frames::FrameReader;
-use super::hashes;
-use super::outgoing::{CLUSTER, FROM, PEER_URLS, TO};
-use super::snapshots::TransferId;
-use super::{PATH, PeerEvent, Peers, lock, parse};
+use super::headers::{CLUSTER, FROM, PEER_URLS, REMOVAL, TO};
+use super::{PATH, PeerEvent, Peers, hashes, lock, parse, reports};
 use crate::telemetry::metrics::METRICS;
 use crate::telemetry::metrics::peers::label;
 use crate::tls::MemberCertificate;
@@ -40,6 +41,7 @@ pub fn router(peers: Peers) -> Router {
         .route(&format!("{PATH}/snapshot/{{name}}/{{view}}/{{offset}}"), post(snapshot))
         .route(&format!("{PATH}/hash/{{applied}}/{{revision}}"), get(hash))
         .route_layer(map_request_with_state(peers.clone(), check_certificate))
+        .route_layer(map_response(confirm_removal))
         .with_state(peers)
 }
 
@@ -73,23 +75,28 @@ type Refusal = (StatusCode, String);
 /// The sender of a request, if it belongs to this cluster and means this member.
 fn sender(peers: &Peers, headers: &HeaderMap) -> Result<MemberId, Refusal> {
     let id = |name: &str| {
-        let text = headers.get(name).and_then(|value| value.to_str().ok());
-        text.and_then(|text| u64::from_str_radix(text, 16).ok())
+        reports::id(headers, name)
             .ok_or_else(|| (StatusCode::BAD_REQUEST, format!("no valid {name}\n")))
     };
-    let (cluster, to, from) = (id(CLUSTER)?, id(TO)?, MemberId(id(FROM)?));
-    if cluster != peers.0.cluster.0 {
-        let own = peers.0.cluster;
-        return Err((StatusCode::PRECONDITION_FAILED, format!("this member belongs to {own}\n")));
-    }
-    if to != peers.0.member.0 {
-        let own = peers.0.member;
-        return Err((StatusCode::PRECONDITION_FAILED, format!("this is {own}\n")));
-    }
-    if peers.is_expelled(from) {
-        return Err((StatusCode::GONE, format!("{from} was removed from the cluster\n")));
-    }
+    let (cluster, to, from) = (ClusterId(id(CLUSTER)?), MemberId(id(TO)?), MemberId(id(FROM)?));
+    lock(&peers.0.roster).admit(Envelope { cluster, from, to }).map_err(|rejection| {
+        let status = match rejection {
+            Rejection::OtherCluster(_) | Rejection::OtherMember(_) => {
+                StatusCode::PRECONDITION_FAILED
+            }
+            Rejection::Removed(_) => StatusCode::GONE,
+        };
+        (status, format!("{rejection}\n"))
+    })?;
     Ok(from)
+}
+
+/// This program expels a member only if its removal is recorded, and says so.
+async fn confirm_removal(mut response: Response) -> Response {
+    if response.status() == StatusCode::GONE {
+        response.headers_mut().insert(REMOVAL, HeaderValue::from_static("recorded"));
+    }
+    response
 }
 
 async fn stream(
@@ -105,7 +112,7 @@ async fn stream(
     let mut reader = FrameReader::default();
     let mut pending = peers.0.pending_bytes.stream();
     let received = METRICS.peers.received_bytes.with_label_values(&[&label(from)]);
-    peers.report(ConsensusInput::Connected(from));
+    peers.report(ConsensusInput::Connected { from, handshake: reports::read_handshake(&headers) });
     loop {
         let expelling = lock(&peers.0.expelling).clone();
         // It may have been expelled before the cancellation token was cloned.
@@ -146,9 +153,9 @@ async fn stream(
 
 fn transfer(name: &str, view_id: u64) -> Result<TransferId, Refusal> {
     let name = format!("{name}.snap").parse();
-    let name =
+    let SnapshotName { index, term } =
         name.map_err(|_| (StatusCode::BAD_REQUEST, "not the name of a snapshot\n".to_owned()))?;
-    Ok(TransferId { name, view_id })
+    Ok(TransferId { entry: EntryId { index, term }, view_id })
 }
 
 async fn snapshot_progress(
@@ -167,7 +174,7 @@ async fn hash(
 ) -> Result<String, Refusal> {
     sender(&peers, &headers)?;
     match hashes::answer(&peers.0.reader, LogIndex(applied), revision).await {
-        Ok(hash) => Ok(serde_json::to_string(&hash).expect("numbers")),
+        Ok(json) => Ok(json),
         Err(error) => {
             let error = anyhow::Error::new(error);
             Err((StatusCode::SERVICE_UNAVAILABLE, format!("{error:#}\n")))

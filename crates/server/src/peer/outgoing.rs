@@ -12,8 +12,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
-use http::{HeaderValue, Request, StatusCode};
-use http_body_util::{BodyExt as _, StreamBody};
+use http::{HeaderValue, Request, Response, StatusCode};
+use http_body_util::StreamBody;
 use hyper::body::Frame;
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -24,23 +24,17 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use super::headers::{CLUSTER, FROM, PEER_URLS, REMOVAL, TO};
+use super::reports::{MEMBERS_PATH, encode_handshake, read_report};
 use super::{PATH, Peers, frames, lock, parse};
 use crate::config::Url;
 use crate::limits::{
-    PEER_BODY_BYTES, PEER_QUEUE_BYTES_MAX, PEER_RECONNECT_MAX, PEER_RECONNECT_MIN,
-    PEER_ROUND_TRIP_INTERVAL,
+    PEER_BODY_BYTES, PEER_QUEUE_BYTES_MAX, PEER_RECONNECT_DOWN_MAX, PEER_RECONNECT_MAX,
+    PEER_RECONNECT_MIN, PEER_ROUND_TRIP_INTERVAL,
 };
 use crate::supervised;
 use crate::telemetry::metrics::METRICS;
 use crate::telemetry::metrics::peers::label;
-
-/// The headers of every request between members.
-pub(super) const FROM: &str = "x-metastore-from";
-pub(super) const TO: &str = "x-metastore-to";
-/// This is etcd's name.
-pub(super) const CLUSTER: &str = "x-etcd-cluster-id";
-/// The peer URLs of the sender, separated by commas. This is etcd's name.
-pub(super) const PEER_URLS: &str = "x-peerurls";
 
 /// Both connections to a member. Dropping it closes them.
 pub(super) struct Link {
@@ -71,6 +65,8 @@ enum LaneError {
     Http(#[from] hyper::Error),
     #[error("the other member answers {0}")]
     Refused(StatusCode),
+    #[error("the other member says that this one was removed")]
+    Expelled { is_recorded: bool },
     #[error("the member has no valid URL")]
     NoUrl,
     #[error("the task has panicked")]
@@ -171,7 +167,8 @@ impl LaneTask {
                 None => Err(LaneError::NoUrl),
             };
             let to = self.to;
-            if was_connected && ended.as_ref().is_err_and(LaneError::is_connection_refused) {
+            let is_down = ended.as_ref().is_err_and(LaneError::is_connection_refused);
+            if was_connected && is_down {
                 self.peers.report(ConsensusInput::Stopped(to));
             }
             was_connected = lock(&self.state.connected_since).take().is_some();
@@ -179,12 +176,8 @@ impl LaneTask {
             while let Ok(message) = self.messages.try_recv() {
                 self.state.queued_bytes.fetch_sub(message.len(), Ordering::Relaxed);
             }
-            if let Err(LaneError::Refused(StatusCode::GONE)) = ended {
-                // Unknown members can name any URL, so they are ignored here.
-                if self.peers.is_member(to) {
-                    self.peers.report(ConsensusInput::Expelled);
-                }
-                return;
+            if let Err(LaneError::Expelled { is_recorded }) = ended {
+                self.peers.report(ConsensusInput::Expelled { by: to, is_recorded });
             }
             if was_connected || ended.is_err() {
                 failures.inc();
@@ -202,6 +195,9 @@ impl LaneTask {
             {
                 let error = anyhow::Error::new(error);
                 tracing::warn!(%to, "no connection to another member, trying again: {error:#}");
+            }
+            if is_down {
+                pause = pause.min(PEER_RECONNECT_DOWN_MAX);
             }
             tokio::time::sleep(pause.saturating_sub(begun.elapsed())).await;
             pause = (pause * 2).min(PEER_RECONNECT_MAX);
@@ -228,8 +224,10 @@ impl LaneTask {
             request = request.header(PEER_URLS, urls);
         }
         let request = request.body(LaneBody::new(ReceiverStream::new(chunks)));
-        let request = request.expect("all parts are valid");
+        let mut request = request.expect("all parts are valid");
         let (mut sender, connection) = connect(&self.peers, url).await?;
+        let handshake = self.peers.own_report().handshake(self.peers.0.member, self.to);
+        request.headers_mut().extend(encode_handshake(handshake));
         let _closed_with_this_stream = spawn_connection(connection);
         let measured = (self.lane == PeerLane::Control).then(|| sender.clone());
         let answer = sender.send_request(request);
@@ -241,19 +239,19 @@ impl LaneTask {
             measured.map(|sender| self.spawn_round_trips(url.clone(), sender));
         loop {
             let message = tokio::select! {
-                answer = &mut answer => return ended(answer?.status()),
+                answer = &mut answer => return ended(&answer?),
                 message = self.messages.recv() => message,
             };
             let Some(message) = message else { return Ok(()) };
             let chunk = self.chunk(&message);
             tokio::select! {
-                answer = &mut answer => return ended(answer?.status()),
+                answer = &mut answer => return ended(&answer?),
                 _ = body.send(Ok(Frame::data(chunk))) => {}
             }
         }
     }
 
-    /// Measures from time to time how long the other member takes to answer, until the returned guard is dropped.
+    /// Asks the other member for its report from time to time, and measures how long that takes, until the returned guard is dropped.
     fn spawn_round_trips(&self, url: Url, mut sender: http2::SendRequest<LaneBody>) -> DropGuard {
         let (peers, to, ended) = (self.peers.clone(), self.to, CancellationToken::new());
         let guard = ended.clone().drop_guard();
@@ -261,14 +259,18 @@ impl LaneTask {
         let measure = async move {
             loop {
                 let (_, nothing) = mpsc::channel(1);
-                let request = request(&peers, to, &url, "GET", "/version");
+                let request = request(&peers, to, &url, "GET", MEMBERS_PATH);
                 let request = request.body(LaneBody::new(ReceiverStream::new(nothing)));
                 let begun = Instant::now();
                 let answer = sender.send_request(request.expect("all parts are valid")).await;
                 // The stream of messages ends with the connection, and reports it.
                 let Ok(answer) = answer else { return };
                 seconds.observe(begun.elapsed().as_secs_f64());
-                let _ = answer.into_body().collect().await;
+                let received = read_report(answer).await.ok();
+                if let Some(report) = received.and_then(|it| it.of(peers.0.cluster, to)) {
+                    let handshake = report.handshake(to, peers.0.member);
+                    peers.report(ConsensusInput::Connected { from: to, handshake });
+                }
                 tokio::time::sleep(PEER_ROUND_TRIP_INTERVAL).await;
             }
         };
@@ -296,9 +298,15 @@ impl LaneTask {
 type LaneBody = StreamBody<ReceiverStream<Result<Frame<Bytes>, Infallible>>>;
 
 /// The other member has answered, and takes no more messages of this stream.
-fn ended(status: StatusCode) -> Result<(), LaneError> {
-    // A success status means that the other member is stopping.
-    if status.is_success() { Ok(()) } else { Err(LaneError::Refused(status)) }
+fn ended<B>(response: &Response<B>) -> Result<(), LaneError> {
+    match response.status() {
+        // The other member is stopping.
+        status if status.is_success() => Ok(()),
+        StatusCode::GONE => {
+            Err(LaneError::Expelled { is_recorded: response.headers().contains_key(REMOVAL) })
+        }
+        status => Err(LaneError::Refused(status)),
+    }
 }
 
 /// A request to another member, without its body.

@@ -6,9 +6,7 @@
 //! a thread reads the state, skips these, sends the rest ▶ a thread checks and writes them ─▶ durable
 //! ```
 //!
-//! The state is a view: the sender goes on with its work, and one view gives the same bytes however often it is read. So a
-//! transfer goes on where it broke. Another view of the same entry may give other bytes: its member has removed more or fewer
-//! of the compacted versions. So each view has an id, and the receiver begins anew if it changes.
+//! The state is a view, so the sender goes on with its work. [`node::snapshots`] decides where a broken transfer continues.
 
 use std::io;
 use std::sync::Arc;
@@ -18,8 +16,8 @@ use bytes::Bytes;
 use http_body_util::{BodyExt as _, Empty, StreamBody};
 use hyper::body::{Body, Frame};
 use node::messages::EntryId;
+use node::snapshots::{Reception, SnapshotSource, TransferId, WrongOffset};
 use state::MemberId;
-use state::checkpoint::CheckpointWriter;
 use state::engine::{EngineError, EngineView};
 use storage::snapshots::{ReceiveError, ReceivingSnapshot, SnapshotFiles, SnapshotName};
 use tokio::sync::{mpsc, oneshot};
@@ -50,33 +48,13 @@ impl OutgoingSnapshot {
     }
 }
 
-/// Says which bytes are sent; see the module.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct TransferId {
-    pub(super) name: SnapshotName,
-    pub(super) view_id: u64,
-}
-
 /// The snapshots that this member receives.
 pub(super) struct Receiving {
     files: SnapshotFiles,
     /// Locked while bytes arrive.
-    received: tokio::sync::Mutex<Received>,
+    received: tokio::sync::Mutex<Reception<ReceivingSnapshot>>,
     /// Ends the transfer under way. This member may notice later than the sender that their connection is broken.
     transfer: std::sync::Mutex<CancellationToken>,
-}
-
-#[derive(Default)]
-struct Received {
-    /// The snapshot whose transfer is not complete.
-    part: Option<Part>,
-    /// The last one that is.
-    complete: Option<SnapshotName>,
-}
-
-struct Part {
-    transfer: TransferId,
-    snapshot: ReceivingSnapshot,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -100,8 +78,8 @@ enum SendError {
 pub(super) enum PartError {
     #[error(transparent)]
     Receive(#[from] ReceiveError),
-    #[error("it begins at byte {offset}, but {expected} have arrived")]
-    Offset { offset: u64, expected: u64 },
+    #[error(transparent)]
+    Offset(#[from] WrongOffset),
     #[error("the connection broke after {0} bytes")]
     Broken(u64),
     #[error("the writing thread panicked")]
@@ -145,7 +123,7 @@ async fn send_rest(
     url: &Url,
     snapshot: &OutgoingSnapshot,
 ) -> Result<(), SendError> {
-    let name = SnapshotName { index: snapshot.entry.index, term: snapshot.entry.term }.to_string();
+    let name = SnapshotName::from(snapshot.entry).to_string();
     let name = name.strip_suffix(".snap").unwrap_or(&name);
     let path = format!("{PATH}/snapshot/{name}/{}", snapshot.view_id);
     let (mut sender, connection) = connect::<Empty<Bytes>>(peers, url).await?;
@@ -194,14 +172,14 @@ fn read_state(
     snapshot: &OutgoingSnapshot,
     offset: u64,
 ) -> Result<StateParts, SendError> {
-    let mut writer = CheckpointWriter::new(Arc::clone(&snapshot.view), peers.0.cluster)?;
+    let mut source = SnapshotSource::new(Arc::clone(&snapshot.view), peers.0.cluster, offset)?;
     let (parts, receiver) = mpsc::channel(SNAPSHOT_PARTS_WAITING);
     let (failing, failed) = oneshot::channel();
     let rate = peers.0.snapshot_rate;
     let read = move || {
-        let (mut skip, mut sent, begun) = (offset, 0, Instant::now());
+        let (mut sent, begun) = (0, Instant::now());
         loop {
-            let mut part = match writer.next_chunk() {
+            let part = match source.next_part() {
                 Ok(Some(part)) => part,
                 Ok(None) => return,
                 Err(error) => {
@@ -210,11 +188,8 @@ fn read_state(
                     return;
                 }
             };
-            let skipped = usize::try_from(skip).unwrap_or(usize::MAX).min(part.len());
-            let _ = part.split_to(skipped);
-            skip -= skipped as u64;
             sent += part.len() as u64;
-            if !part.is_empty() && parts.blocking_send(Ok(Frame::data(part))).is_err() {
+            if parts.blocking_send(Ok(Frame::data(part))).is_err() {
                 return; // The connection is gone.
             }
             if let Some(rate) = rate {
@@ -241,11 +216,11 @@ impl Receiving {
     pub(super) async fn progress(&self, transfer: TransferId) -> String {
         lock(&self.transfer).cancel();
         let received = self.received.lock().await;
-        if received.complete == Some(transfer.name) {
+        // Whoever has sent it: the data is that of the entry. If the directory cannot be listed, the transfer says why.
+        if self.files.has_received(transfer.entry.into()).unwrap_or(false) {
             return COMPLETE.to_owned();
         }
-        let part = received.part.as_ref().filter(|part| part.transfer == transfer);
-        part.map_or(0, |part| part.snapshot.bytes()).to_string()
+        received.progress(transfer).to_string()
     }
 
     /// Receives the rest of a snapshot, and makes it durable. If the connection breaks, it keeps what has arrived: it must
@@ -262,15 +237,10 @@ impl Receiving {
         let mut received = self.received.lock().await;
         let ended = CancellationToken::new();
         *lock(&self.transfer) = ended.clone();
-        let part = received.part.take().filter(|part| part.transfer == transfer);
-        let mut snapshot = match part {
-            Some(part) if offset > 0 => part.snapshot,
-            _ => self.files.receive(transfer.name).map_err(ReceiveError::from)?,
+        let mut snapshot = match received.resume(transfer, offset)? {
+            Some(snapshot) => snapshot,
+            None => self.files.receive(transfer.entry.into()).map_err(ReceiveError::from)?,
         };
-        if snapshot.bytes() != offset {
-            let expected = snapshot.bytes();
-            return Err(PartError::Offset { offset, expected });
-        }
         let (parts, mut waiting) = mpsc::channel::<Bytes>(SNAPSHOT_PARTS_WAITING);
         let write = tokio::task::spawn_blocking(move || {
             while let Some(bytes) = waiting.blocking_recv() {
@@ -305,21 +275,21 @@ impl Receiving {
         };
         if !is_whole {
             let bytes = snapshot.bytes();
-            received.part = Some(Part { transfer, snapshot });
+            received.interrupt(transfer, bytes, snapshot);
             return Err(PartError::Broken(bytes));
         }
         let finished = tokio::task::spawn_blocking(move || snapshot.finish()).await;
         finished.map_err(|_| PartError::Panicked)??;
-        received.complete = Some(transfer.name);
         Ok(())
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use state::ClusterId;
+    use state::checkpoint::CheckpointWriter;
     use state::engine::Engine as _;
     use state::engine::memory::MemoryEngine;
-    use state::{ClusterId, LogIndex, Term};
 
     use super::*;
 
@@ -341,27 +311,33 @@ mod tests {
     async fn a_transfer_goes_on_with_the_same_view_and_begins_anew_with_another() {
         let folder = tempfile::tempdir().expect("a folder");
         let files = SnapshotFiles::open(folder.path()).expect("a folder");
-        let receiving = Receiving::new(files);
+        let receiving = Receiving::new(files.clone());
         let view = MemoryEngine::new().view();
         let mut writer = CheckpointWriter::new(view, ClusterId(7)).expect("a state");
         let mut bytes = Vec::new();
         while let Some(chunk) = writer.next_chunk().expect("memory") {
             bytes.extend(chunk);
         }
-        let name = SnapshotName { index: LogIndex(0), term: Term(0) };
-        let [first, second] = [1, 2].map(|view_id| TransferId { name, view_id });
+        let entry = EntryId::default();
+        let [first, second] = [1, 2].map(|view_id| TransferId { entry, view_id });
 
         let broken = send(&receiving, first, 0, &bytes[..100], false).await;
         assert!(matches!(broken, Err(PartError::Broken(100))), "{broken:?}");
         assert_eq!(receiving.progress(first).await, "100");
         assert_eq!(receiving.progress(second).await, "0");
         let joined = send(&receiving, second, 100, &bytes[100..], true).await;
-        assert!(matches!(joined, Err(PartError::Offset { expected: 0, .. })), "{joined:?}");
+        assert!(
+            matches!(joined, Err(PartError::Offset(WrongOffset { expected: 0, .. }))),
+            "{joined:?}"
+        );
 
         let broken = send(&receiving, second, 0, &bytes[..200], false).await;
         assert!(matches!(broken, Err(PartError::Broken(200))), "{broken:?}");
         send(&receiving, second, 200, &bytes[200..], true).await.expect("it is whole");
         // Whoever has sent it: the data is that of the entry.
         assert_eq!(receiving.progress(first).await, COMPLETE);
+        // It is sent again after an installation has used it up.
+        files.adopt(entry.into()).expect("it has arrived");
+        assert_eq!(receiving.progress(first).await, "0");
     }
 }

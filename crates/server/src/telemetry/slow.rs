@@ -205,6 +205,7 @@ pub fn describe(command: &Command) -> String {
         Some(Operation::Downgrade(_)) => &"downgrade_info_set:<>",
         // Neither hashes of passwords nor of tokens belong into a log.
         Some(Operation::Auth(_)) => &"auth:<>",
+        Some(Operation::RaiseLevel(_)) => &"raise_level:<>",
         Some(Operation::ClusterVersion(_)) => &"cluster_version_set:<>",
         Some(Operation::Range(range)) => {
             &format!("range:<{} >", keys(&range.key, &range.range_end))

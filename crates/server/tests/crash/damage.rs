@@ -379,11 +379,11 @@ fn the_log_of_a_newer_program_or_of_another_member_is_refused() {
     let copy = original.copy();
     let manifest = copy.data().join("MANIFEST");
     let text = fs::read_to_string(&manifest).expect("read the manifest");
-    let newer = text.replace("\"format\": 1", "\"format\": 3");
+    let newer = text.replace("\"format\": 3", "\"format\": 4");
     assert_ne!(text, newer, "the manifest has its format");
     fs::write(&manifest, newer).expect("write the manifest");
     let Outcome::Refused(log) = copy.start() else { panic!("a newer format: it started") };
-    assert!(log.contains("has format 3"), "the format is named:\n{log}");
+    assert!(log.contains("has format 4"), "the format is named:\n{log}");
 }
 
 /// The records of a segment, with their places.
@@ -407,7 +407,8 @@ fn must_name(log: &str, segment: &Path, offset: usize) {
 fn damage_middle(path: &Path) {
     change(path, |bytes| {
         let middle = bytes.len() / 2;
-        bytes[middle] ^= 0x40;
+        // One byte is not enough: in a run of equal bytes, LZ4 unpacks the same data from another distance.
+        bytes[middle..].iter_mut().take(32).for_each(|byte| *byte ^= 0x40);
     });
 }
 

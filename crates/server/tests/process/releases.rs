@@ -2,11 +2,11 @@
 //!
 //! ```text
 //! testdata/releases/0.1.0-memory.tar.gz ─▶ a member of this build ─▶ what clients read ═ that of a new member
-//!                              formats ═ those that this build writes: the release can open them
+//!                              formats ═ those in the archive: the release can still open them
 //! ```
 //!
-//! Before a release, `UPDATE_GOLDENFILES=1` adds the archives of its version. Existing ones are never replaced.
-//! If a format must change, the release before the change has to read the new one already.
+//! Before a release, `UPDATE_GOLDENFILES=1` adds the archives of its version and format level. Existing ones are never replaced.
+//! A format changes only when the operator raises the format level.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -46,7 +46,8 @@ async fn compare_with_releases(engine: &str) {
     let expected = read(&new).await;
     let new = new.stopped().await;
     let archives = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/releases");
-    let present = archives.join(format!("{}-{engine}.tar.gz", env!("CARGO_PKG_VERSION")));
+    let (version, level) = (env!("CARGO_PKG_VERSION"), state::FormatLevel::HIGHEST);
+    let present = archives.join(format!("{version}-level{level}-{engine}.tar.gz"));
     if !present.exists() && std::env::var_os("UPDATE_GOLDENFILES").is_some() {
         tar(&["--create", "--gzip", "--file"], &present, new.folder.path());
     }
@@ -54,13 +55,19 @@ async fn compare_with_releases(engine: &str) {
     let archives = fs::read_dir(archives).expect("the folder of the archives");
     let archives = archives.map(|archive| archive.expect("a file").path()).filter(of_engine);
     let archives: Vec<PathBuf> = archives.collect();
-    assert!(!archives.is_empty(), "add an archive with UPDATE_GOLDENFILES=1");
+    assert!(archives.contains(&present), "add an archive with UPDATE_GOLDENFILES=1");
     for archive in archives {
         let old = open(&archive, &flags);
         assert_eq!(read(&old).await, expected, "{}", archive.display());
         old.kv().await.put(put("after", "the upgrade")).await.expect("it can be changed");
         let old = old.stopped().await;
-        assert_eq!(formats(&old.data_dir()), formats(&new.data_dir()), "{}", archive.display());
+        let released = tempfile::tempdir().expect("make a directory");
+        tar(&["--extract", "--gzip", "--file"], &archive, released.path());
+        let released = formats(&released.path().join("data"));
+        assert_eq!(formats(&old.data_dir()), released, "{}", archive.display());
+        if archive == present {
+            assert_eq!(formats(&new.data_dir()), released, "a new format needs a new level");
+        }
     }
 }
 

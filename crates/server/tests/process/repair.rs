@@ -1,9 +1,12 @@
 //! Members that differ, that are lost or that come back with old data; see `docs/repair.md`.
 
 use std::path::Path;
+use std::time::Instant;
 
+use child::PATIENCE;
 use tonic::Code;
 
+use crate::http;
 use crate::trio::{Trio, replace_in_log};
 
 #[tokio::test]
@@ -40,6 +43,47 @@ async fn a_member_whose_data_differs_is_found_and_rebuilt() {
     trio.stop(2);
     trio.serve(2, &[]);
     assert_eq!(trio.get(2, "key").await.expect("it serves"), "newer");
+}
+
+/// Each change is made through the gateway. One member then finds other bytes in its log.
+#[tokio::test]
+async fn other_roles_leases_and_compactions_are_found_as_well() {
+    let compaction = |revision| [13 << 3 | 2, 2, 1 << 3, revision];
+    let changes: [(&str, &str, &[u8], &[u8]); 3] = [
+        ("auth/role/add", r#"{"name":"right"}"#, b"right", b"wrong"),
+        // The id is a varint with these bytes.
+        (
+            "lease/grant",
+            r#"{"ID":"268435455","TTL":"9999"}"#,
+            b"\x08\xff\xff\xff\x7f",
+            b"\x08\xfe\xff\xff\x7f",
+        ),
+        ("kv/compaction", r#"{"revision":"2"}"#, &compaction(2), &compaction(3)),
+    ];
+    for (call, body, right, wrong) in changes {
+        let mut trio = Trio::start();
+        for value in ["1", "2", "3"] {
+            trio.put(0, "key", value).await;
+        }
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            let (status, response) =
+                http::send(trio.client_port(0), &format!("POST /v3/{call}"), "", body);
+            // An attempt that an election has interrupted may have had its effect.
+            if status == 200
+                || response.contains("already exists")
+                || response.contains("compacted")
+            {
+                break;
+            }
+            assert!(Instant::now() < deadline, "{call}: {response}");
+        }
+        trio.read(2, "key").await;
+        trio.stop(2);
+        replace_in_log(&trio.data_dir(2), right, wrong);
+        trio.serve(2, &[]);
+        trio.wait_for_line(2, "the data of this member differs from that of the majority");
+    }
 }
 
 #[tokio::test]

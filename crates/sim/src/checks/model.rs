@@ -127,6 +127,7 @@ impl Model {
             | Operation::Publish(_)
             | Operation::MemberUpdate(_)
             | Operation::Downgrade(_)
+            | Operation::RaiseLevel(_)
             | Operation::Auth(_)
             | Operation::ClusterVersion(_) => {}
         }

@@ -236,6 +236,7 @@ impl Cluster {
                 };
                 self.finish(at, outcome);
             }
+            Waiting::Probe => drop(self.unprobed.remove(&member)),
             Waiting::Lease(request) if reply.result.is_ok() => self.lease_confirmed(request),
             Waiting::Lease(_) | Waiting::Admin => {}
         }
@@ -252,7 +253,7 @@ impl Cluster {
     pub(super) fn refused(&mut self, member: MemberId, request: RequestId) {
         match self.requests.remove(&(member, request)) {
             Some(Waiting::Client(at)) => self.finish(at, Outcome::Refused),
-            Some(Waiting::Lease(_) | Waiting::Admin) | None => {}
+            Some(Waiting::Lease(_) | Waiting::Admin | Waiting::Probe) | None => {}
         }
     }
 
@@ -262,7 +263,7 @@ impl Cluster {
         for (_, waiting) in lost.collect::<Vec<_>>() {
             match waiting {
                 Waiting::Client(at) => self.finish(at, Outcome::Unknown),
-                Waiting::Lease(_) | Waiting::Admin => {}
+                Waiting::Lease(_) | Waiting::Admin | Waiting::Probe => {}
             }
         }
         for at in 0..self.clients.len() {

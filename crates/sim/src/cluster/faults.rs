@@ -40,12 +40,28 @@ impl Cluster {
             return Ok(());
         };
         let (one, fault) = (*one, *fault);
+        self.compare_members(one)?;
         tracing::debug!(at_ms = self.now_ms, member = one.0, fault = fault.text());
+        self.inject(fault, one, running)
+    }
+
+    fn inject(
+        &mut self,
+        fault: Fault,
+        one: MemberId,
+        running: Vec<MemberId>,
+    ) -> Result<(), Violation> {
         match fault {
             // They happen by themselves.
-            Fault::CrashInDiskCall | Fault::DamagedSnapshot | Fault::LeaderCutOff => {
-                return Ok(());
+            Fault::CrashInDiskCall
+            | Fault::DamagedSnapshot
+            | Fault::DamagedSnapshotFile
+            | Fault::LeaderCutOff => return Ok(()),
+            Fault::WipedDirectory | Fault::OlderCopy | Fault::Clone | Fault::ForeignMember => {
+                return self.start_impostor(one, fault);
             }
+            Fault::MixedReleases => self.change_release(one)?,
+            Fault::NewerMessage => self.forward_newer_command(one)?,
             Fault::Kill => self.crash(one, false),
             Fault::PowerCut => self.crash(one, true),
             Fault::PowerCutOfAll => {
@@ -95,6 +111,11 @@ impl Cluster {
         Ok(())
     }
 
+    /// Whether a fault that happens by itself does so now, once in so many times.
+    pub(super) fn happens(&mut self, fault: Fault, once_in: u32) -> bool {
+        !self.is_healed && self.settings.faults.contains(&fault) && self.rng.u32(..once_in) == 0
+    }
+
     fn partition(&mut self, running: &[MemberId]) {
         self.network.partition(running, &mut self.rng);
         let duration = self.rng.u64(50..6_000);
@@ -102,7 +123,7 @@ impl Cluster {
     }
 
     /// Kills the process, or cuts the power.
-    fn crash(&mut self, id: MemberId, is_power_cut: bool) {
+    pub(super) fn crash(&mut self, id: MemberId, is_power_cut: bool) {
         let member = self.members.get_mut(&id).expect("it exists");
         if member.disk.in_flight() > 1 {
             self.report.rare.add(Rare::WritesInFlight);
@@ -203,13 +224,14 @@ impl Cluster {
     pub(super) fn paused_until(&self, event: &Event) -> Option<u64> {
         let of = |id: &MemberId| self.members.get(id).map(|member| member.pauses);
         let until = match event {
-            Event::Tick(run) | Event::Fetch(run, _) => of(&run.member)?.process,
+            Event::Tick(run) | Event::Fetch(run, _) | Event::Report(run, _) => {
+                of(&run.member)?.process
+            }
             Event::Disk(run) => of(&run.member).map(|of| of.process.max(of.disk))?,
             Event::Apply(run) => of(&run.member).map(|of| of.process.max(of.applier))?,
             Event::Message { to, .. } | Event::Tell(to, _) => of(to)?.process,
-            Event::Snapshot { from, to, .. } | Event::Connect(from, to) => {
-                of(&from.member)?.process.max(of(to)?.process)
-            }
+            Event::Connect(from, to) => of(&from.member)?.process.max(of(to)?.process),
+            Event::Snapshot(it) => of(&it.from.member)?.process.max(of(&it.to)?.process),
             _ => return None,
         };
         (until > self.now_ms).then_some(until)
@@ -230,7 +252,7 @@ impl Cluster {
     }
 
     /// Stops a member cleanly: everything is durable, and a later record says so.
-    fn stop(&mut self, id: MemberId) -> Result<(), Violation> {
+    pub(super) fn stop(&mut self, id: MemberId) -> Result<(), Violation> {
         let now_ms = self.now_ms;
         let member = self.member(id);
         member.disk.full = false;
@@ -256,7 +278,7 @@ impl Cluster {
     /// A bit changes while the member is down.
     fn flip_bit(&mut self, id: MemberId) -> Result<(), Violation> {
         let is_another = self.members.values().any(|member| member.flipped.is_some());
-        if self.damaged.is_some() || is_another {
+        if self.damaged.is_some() || self.impostor.is_some() || is_another {
             return Ok(());
         }
         self.stop(id)?;

@@ -4,37 +4,42 @@
 //! start: saved state ─▶ install a received snapshot if the log names one ─▶ replay the log ─▶ Running
 //! ```
 
-use std::cell::OnceCell;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use bytes::Bytes;
 use fastrand::Rng;
 use node::applier::Applier;
+use node::applier_timer::ApplierTimer;
 use node::consensus::{Config, Consensus, EngineState, Restart};
 use node::messages::{ApplierInput, ConsensusInput, EntryId, LogWrite, RaftStatus};
 use node::replay::ReplayedState;
 use node::request_ids::RequestIds;
-use node::wal::CheckedLog;
+use node::roster::Roster;
+use node::snapshots::{Reception, TransferId, due_at_startup};
+use node::wal::{CheckedLog, SnapshotMark};
 use state::alarms::Quota;
-use state::checkpoint::{CheckpointWriter, restore};
+use state::apply::CommittedEntry;
+use state::command::Publish;
 use state::engine::forgetful::{ForgetfulEngine, Values};
 use state::engine::{Engine, EngineBatch, EngineError, EngineSize, EngineView};
 use state::schema::{Table, meta};
-use state::{LogIndex, MemberId, RequestId, State};
+use state::{ClusterId, FormatLevel, LogIndex, MemberId, RequestId, State};
 
 use super::clocks::MachineClock;
 use super::faults::Pauses;
 use super::outputs::Outputs;
 use super::report::{Counts, Rare};
-use super::settings::{self, CLUSTER};
+use super::settings::{self, LEARNERS_MAX};
+use super::snapshots::{OutgoingSnapshot, SnapshotFile};
 use crate::checks::Violation;
-use crate::checks::committed::CommittedLog;
 use crate::checks::queues::Limits;
 use crate::disk::{Disk, FlippedBit};
 
 pub(super) struct Member {
+    pub(super) cluster: ClusterId,
     pub(super) id: MemberId,
+    /// Stands for the release that is installed.
+    pub(super) highest_level: FormatLevel,
     /// Counts the starts: events of an earlier run are void.
     pub(super) run: u64,
     pub(super) disk: Disk,
@@ -48,9 +53,9 @@ pub(super) struct Member {
     older: Option<SavedState>,
     keeps_older: bool,
     /// Snapshots of other members that have arrived as a whole.
-    received: BTreeMap<LogIndex, ForgetfulEngine>,
-    /// The beginnings of those that have not. Each sender may have removed other old revisions, so its bytes differ.
-    pub(super) partial: BTreeMap<Transfer, PartialSnapshot>,
+    pub(super) received: BTreeMap<LogIndex, SnapshotFile>,
+    /// The last snapshot that it needed could not be loaded.
+    lacks_snapshot: bool,
     pub(super) running: Option<Running>,
     /// It was removed and has stopped, or its log is damaged: it does not start again.
     pub(super) is_retired: bool,
@@ -63,66 +68,35 @@ struct SavedState {
     entry: EntryId,
 }
 
-/// A snapshot on its way from one run of a member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Transfer {
-    pub(super) from: MemberId,
-    pub(super) run: u64,
-    pub(super) index: LogIndex,
-}
-
-/// The part of a snapshot that has arrived.
-#[derive(Clone, Debug, Default)]
-pub(super) struct PartialSnapshot {
-    pub(super) entry: EntryId,
-    pub(super) bytes: Vec<u8>,
-    /// A bit has changed on the way.
-    pub(super) is_damaged: bool,
-}
-
 /// A member that runs.
 pub(super) struct Running {
     pub(super) consensus: Consensus,
     pub(super) applier: Applier,
+    pub(super) timer: ApplierTimer,
     engine: SharedEngine,
     pub(super) consensus_inbox: VecDeque<ConsensusInput>,
     pub(super) applier_inbox: VecDeque<ApplierInput>,
     pub(super) outputs: Outputs,
     /// The state that is sent to other members.
     pub(super) outgoing_snapshot: Option<OutgoingSnapshot>,
+    pub(super) reception: Reception<SnapshotFile>,
     pub(super) status: RaftStatus,
     request_ids: RequestIds,
     pub(super) limits: Limits,
     /// The last revision that was hashed.
     pub(super) hashed: i64,
-    /// Members that are told to go when they connect.
-    pub(super) expelled: BTreeSet<MemberId>,
+    pub(super) roster: Roster,
     /// Requests of clients since the start.
     request_count: u64,
     /// The last entry of the newest saved state.
     saved_index: LogIndex,
 }
 
-/// A state that other members can have.
-pub(super) struct OutgoingSnapshot {
-    pub(super) entry: EntryId,
-    view: Arc<dyn EngineView>,
-    encoded: OnceCell<Bytes>,
-}
-
-/// Why a member does not start.
-pub(super) enum StartError {
-    /// It has found something wrong, and says so.
-    Refused(Violation),
-    /// It has not.
-    Wrong(Violation),
-}
-
-/// Whether a snapshot of another member was taken.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Received {
-    Whole,
-    Damaged,
+/// What a member has replayed at its startup.
+pub(super) struct Replayed {
+    /// The entry that the others follow.
+    pub(super) after: LogIndex,
+    pub(super) entries: Vec<CommittedEntry>,
 }
 
 /// An engine whose state can be saved while the state machine uses it.
@@ -159,7 +133,7 @@ impl Engine for SharedEngine {
 
 impl Member {
     /// A member whose log begins with this write.
-    pub(super) fn new(id: MemberId, first: LogWrite, clock_drift: u64, rng: &mut Rng) -> Member {
+    pub(super) fn new(config: &Config, first: LogWrite, clock_drift: u64, rng: &mut Rng) -> Member {
         let mut disk = Disk::default();
         disk.submit(first);
         while disk.is_busy() {
@@ -168,7 +142,9 @@ impl Member {
         let values = settings::values(rng);
         let saved = SavedState { engine: ForgetfulEngine::new(values), entry: EntryId::default() };
         Member {
-            id,
+            cluster: config.cluster,
+            id: config.member,
+            highest_level: FormatLevel::HIGHEST,
             run: 0,
             disk,
             clock: MachineClock::new(clock_drift, rng),
@@ -179,76 +155,128 @@ impl Member {
             older: None,
             keeps_older: rng.bool(),
             received: BTreeMap::new(),
-            partial: BTreeMap::new(),
+            lacks_snapshot: false,
             running: None,
             is_retired: false,
         }
     }
 
-    /// Starts like a real member. Entries that it replays are checked against what is committed.
+    /// A member with what a power cut would leave of this one now.
+    pub(super) fn copy(&self, rng: &mut Rng) -> Result<Member, Violation> {
+        let mut disk = self.disk.clone();
+        disk.power_cut(rng);
+        disk.full = false;
+        // A record belongs to the index of one state, so the engine is not cloned.
+        let entry = self.saved.entry;
+        let engine = SnapshotFile::of(self.saved.engine.view()).load(entry, self.values)?;
+        let saved = SavedState { engine: engine.expect("it is not damaged"), entry };
+        let (received, highest_level) = (self.received.clone(), FormatLevel::HIGHEST);
+        Ok(Member { disk, saved, older: None, received, highest_level, running: None, ..*self })
+    }
+
+    /// Whether it has the data that its log continues after, and will keep it.
+    pub(super) fn is_sound(&self) -> bool {
+        !self.lacks_snapshot && !self.received.values().any(|file| file.is_damaged)
+    }
+
+    /// Starts like a real member.
+    ///
+    /// # Errors
+    /// It has found something wrong, and says so.
     pub(super) fn start(
         &mut self,
         config: Config,
         started_ms: u64,
-        committed: &mut CommittedLog,
         rare: &mut Counts<Rare>,
         rng: &mut Rng,
-    ) -> Result<(), StartError> {
+    ) -> Result<Replayed, Violation> {
         if let Some(older) = self.older.take_if(|_| rng.u8(..8) == 0) {
             // The newest saved state cannot be read.
             self.saved = older;
             rare.add(Rare::OlderStateUsed);
         }
-        let log = CheckedLog::open(&self.disk, CLUSTER, self.id).map_err(|e| self.refused(&e))?;
+        let disk = self.disk.clone();
+        let log = CheckedLog::open(&disk, self.cluster, self.id).map_err(|e| self.refused(&e))?;
         let log = log.ok_or_else(|| self.refused(&"there is no log"))?;
         let mark = log.snapshot().map_err(|error| self.refused(&error))?;
-        if let Some(mark) = mark.as_ref().filter(|mark| mark.index > self.saved.entry.index.0) {
-            // It stopped while it was installing this snapshot.
+        let mut missing = due_at_startup(mark, self.saved.entry.index);
+        if let Some(mark) = &missing {
             rare.add(Rare::InstallContinued);
-            let received = self.received.get(&LogIndex(mark.index));
-            let received = received.ok_or_else(|| self.refused(&"a received snapshot is lost"))?;
-            let entry = EntryId { index: LogIndex(mark.index), term: state::Term(mark.term) };
-            self.saved = SavedState { engine: received.clone(), entry };
-            self.older = None;
+            // A server syncs each segment that it reads. Only this step relies on that.
+            self.disk.sync();
+            if self.load(mark.entry())? {
+                missing = None;
+            }
         }
-        tracing::debug!(member = self.id.0, saved = ?self.saved.entry, older = ?self.older.as_ref().map(|older| older.entry), ?mark, "start");
-        committed.goes_on_after(self.id, self.saved.entry.index.0);
+        self.received.clear();
+        tracing::debug!(member = self.id.0, saved = ?self.saved.entry, older = ?self.older.as_ref().map(|older| older.entry), ?missing, "start");
         let engine = SharedEngine(Arc::new(Mutex::new(self.saved.engine.clone())));
         let state = State::open(Box::new(engine.clone()), Quota(None));
         let state = state.map_err(|error| self.refused(&error))?;
-        let older = self.older.as_ref().map(|older| older.entry);
-        let (member, limits) = (config.member, Limits::of(&config));
-        let mut restart = Restart::new(config, log, engine_state(&state), older);
-        let mut replayed = ReplayedState::new(state);
-        while let Some(entry) = restart.next_committed().map_err(|error| self.refused(&error))? {
-            let entries = std::slice::from_ref(&entry);
-            committed.sent_to_applier(self.id, entries).map_err(StartError::Wrong)?;
-            replayed.apply(entry).map_err(|error| self.refused(&error))?;
-        }
-        let state = replayed.finish().map_err(|error| self.refused(&error))?;
-        let request_ids = RequestIds::new(member, started_ms);
+        let limits = Limits::of(&config);
+        let missing_entry = missing.as_ref().map(SnapshotMark::entry);
+        let after = missing_entry.unwrap_or(self.saved.entry).index;
+        let mut entries = Vec::new();
+        let (consensus, state) = match missing {
+            None => self.replay(config, log, state, &mut entries)?,
+            Some(mark) => {
+                rare.add(Rare::StartedWithoutSnapshot);
+                let started = Consensus::without_snapshot(config, log, mark, &engine_state(&state));
+                (started.map_err(|error| self.refused(&error))?, state)
+            }
+        };
+        let level = state.tables().format_level.readable_by(self.highest_level);
+        level.map_err(|error| self.refused(&error))?;
+        let request_ids = RequestIds::new(self.id, started_ms);
         self.run += 1;
         self.running = Some(Running {
-            consensus: restart.finish().map_err(|error| self.refused(&error))?,
+            timer: ApplierTimer::new(consensus.clock()),
+            consensus,
             outputs: Outputs::new(state.reader().clone()),
-            applier: Applier::new(state, member, request_ids, 2),
+            applier: Applier::new(state, self.id, request_ids, LEARNERS_MAX)
+                .with_progress(self.publish()),
             engine,
             consensus_inbox: VecDeque::new(),
-            applier_inbox: VecDeque::new(),
+            applier_inbox: missing_entry.map(ApplierInput::InstallFailed).into_iter().collect(),
             outgoing_snapshot: None,
+            reception: Reception::default(),
             status: RaftStatus::default(),
             request_ids,
             limits,
             hashed: 0,
-            expelled: BTreeSet::new(),
+            roster: Roster::new(self.cluster, self.id, self.highest_level),
             request_count: 0,
             saved_index: self.saved.entry.index,
         });
-        Ok(())
+        Ok(Replayed { after, entries })
     }
 
-    fn refused(&self, error: &dyn std::fmt::Display) -> StartError {
-        StartError::Refused(format!("{} does not start: {error}", self.id))
+    /// Applies the committed entries of the log, and adds them to `entries`.
+    fn replay(
+        &self,
+        config: Config,
+        log: CheckedLog<&Disk>,
+        state: State,
+        entries: &mut Vec<CommittedEntry>,
+    ) -> Result<(Consensus, State), Violation> {
+        let older = self.older.as_ref().map(|older| older.entry);
+        let mut restart = Restart::new(config, log, engine_state(&state), older);
+        let mut replayed = ReplayedState::new(state);
+        while let Some(entry) = restart.next_committed().map_err(|error| self.refused(&error))? {
+            entries.push(entry.clone());
+            replayed.apply(entry).map_err(|error| self.refused(&error))?;
+        }
+        let state = replayed.finish().map_err(|error| self.refused(&error))?;
+        Ok((restart.finish().map_err(|error| self.refused(&error))?, state))
+    }
+
+    fn publish(&self) -> Publish {
+        let name = format!("m{}", self.id.0);
+        Publish { member: self.id.0, client_urls: vec![format!("http://{name}")], name, applied: 0 }
+    }
+
+    fn refused(&self, error: &dyn std::fmt::Display) -> Violation {
+        format!("{} does not start: {error}", self.id)
     }
 
     /// Everything that stands still goes on.
@@ -287,64 +315,34 @@ impl Member {
         self.received.retain(|received, _| *received >= index);
     }
 
-    /// A snapshot has arrived as a whole: its file is durable, unless it is damaged.
-    pub(super) fn receive(&mut self, snapshot: PartialSnapshot) -> Result<Received, Violation> {
-        let mut engine = ForgetfulEngine::new(self.values);
-        let PartialSnapshot { entry, bytes, is_damaged } = snapshot;
-        let mut bytes = Some(Bytes::from(bytes));
-        let next = &mut || Ok::<_, std::convert::Infallible>(bytes.take());
-        let header = match (restore(next, &mut engine), is_damaged) {
-            (Err(_), true) => return Ok(Received::Damaged),
-            (Ok(_), true) => return Err(format!("{} takes a damaged snapshot", self.id)),
-            (Err(error), false) => {
-                let id = self.id;
-                return Err(format!("{id} received a snapshot that cannot be read: {error}"));
-            }
-            (Ok(header), false) => header,
-        };
-        if header.applied_index != entry.index {
-            return Err(format!("a snapshot of {entry:?} holds {header:?}"));
-        }
-        engine.flush();
-        self.received.insert(entry.index, engine);
-        Ok(Received::Whole)
+    /// Makes a received snapshot the saved state; `false` if it is damaged or missing.
+    fn load(&mut self, entry: EntryId) -> Result<bool, Violation> {
+        let file = self.received.remove(&entry.index);
+        let engine = file.map_or(Ok(None), |file| file.load(entry, self.values))?;
+        self.lacks_snapshot = engine.is_none();
+        let Some(engine) = engine else { return Ok(false) };
+        (self.saved, self.older) = (SavedState { engine, entry }, None);
+        Ok(true)
     }
 
-    /// Replaces the data by a snapshot that was received.
-    pub(super) fn install(&mut self, entry: EntryId) -> Result<(), Violation> {
-        let Some(received) = self.received.get(&entry.index) else {
-            return Err(format!("{} lacks the snapshot at {}", self.id, entry.index));
-        };
-        let engine = SharedEngine(Arc::new(Mutex::new(received.clone())));
-        self.saved = SavedState { engine: received.clone(), entry };
-        self.older = None;
+    /// Replaces the data by a snapshot that was received; `false` if it is damaged or missing.
+    pub(super) fn install(&mut self, entry: EntryId) -> Result<bool, Violation> {
+        let is_loaded = self.load(entry)?;
         let running = self.running.as_mut().expect("it has asked for it");
-        running.engine = engine.clone();
-        running.saved_index = entry.index;
-        running.applier_inbox.push_back(ApplierInput::Install(engine.into()));
-        Ok(())
+        if is_loaded {
+            running.engine = SharedEngine(Arc::new(Mutex::new(self.saved.engine.clone())));
+            running.saved_index = entry.index;
+            running.applier_inbox.push_back(ApplierInput::Install(running.engine.clone().into()));
+        } else {
+            running.applier_inbox.push_back(ApplierInput::InstallFailed(entry));
+        }
+        Ok(is_loaded)
     }
 }
 
 impl From<SharedEngine> for node::messages::ReceivedSnapshot {
     fn from(engine: SharedEngine) -> node::messages::ReceivedSnapshot {
         node::messages::ReceivedSnapshot(Box::new(engine))
-    }
-}
-
-impl OutgoingSnapshot {
-    /// Everything, as it is sent.
-    pub(super) fn encoded(&self) -> Bytes {
-        let encode = || {
-            let writer = CheckpointWriter::new(Arc::clone(&self.view), CLUSTER);
-            let mut writer = writer.expect("the memory engine has nothing that can fail");
-            let mut bytes = Vec::new();
-            while let Some(chunk) = writer.next_chunk().expect("the memory engine does not fail") {
-                bytes.extend_from_slice(&chunk);
-            }
-            Bytes::from(bytes)
-        };
-        self.encoded.get_or_init(encode).clone()
     }
 }
 
@@ -356,12 +354,12 @@ impl Running {
     }
 
     /// Keeps the applied state for other members.
-    pub(super) fn prepare_snapshot(&mut self) -> ConsensusInput {
+    pub(super) fn prepare_snapshot(&mut self, view_id: u64) -> ConsensusInput {
         let state = self.applier.state();
         let saved = engine_state(state);
         let entry = saved.last_entry();
         let view = state.reader().engine_view();
-        self.outgoing_snapshot = Some(OutgoingSnapshot { entry, view, encoded: OnceCell::new() });
+        self.outgoing_snapshot = Some(OutgoingSnapshot { id: TransferId { entry, view_id }, view });
         ConsensusInput::SnapshotReady { entry, conf_state: saved.conf_state }
     }
 }

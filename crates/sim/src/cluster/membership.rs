@@ -11,8 +11,6 @@ use crate::checks::Violation;
 
 /// Members that the administrator adds at most.
 const ADDED_MAX: u64 = 6;
-/// Time between two attempts of a new member to start.
-const JOIN_MS: u64 = 300;
 /// Time between two attempts to replace a member.
 const REPLACE_MS: u64 = 700;
 
@@ -56,24 +54,6 @@ impl Cluster {
         Ok(())
     }
 
-    /// Whether a member may start. A new one looks first whether the cluster knows it, and tries again later.
-    pub(super) fn may_start(&mut self, id: MemberId) -> bool {
-        if id.0 <= self.settings.members || self.members[&id].run > 0 {
-            return true;
-        }
-        let running = self.members.values().filter_map(|member| member.running.as_ref());
-        let mut tables = running.map(|running| &running.applier.state().tables().members);
-        let is_known = tables.clone().any(|members| members.get(id).is_some());
-        if tables.any(|members| members.was_removed(id)) {
-            self.member(id).is_retired = true;
-            return false;
-        }
-        if !is_known {
-            self.after(JOIN_MS, Event::Start(id));
-        }
-        is_known
-    }
-
     /// The leader, and the members that it has applied.
     fn newest_members(&self) -> Option<(MemberId, Vec<MemberRow>)> {
         let leader = self.leader()?;
@@ -96,6 +76,9 @@ impl Cluster {
         let running = self.running();
         let Some(asked) = self.rng.choice(&running).copied() else { return };
         tracing::debug!(at_ms = self.now_ms, asked = asked.0, ?change, "change of the membership");
+        if let MemberChange::Remove(member) = change {
+            self.removals.insert(member);
+        }
         match change {
             MemberChange::Promote(_) => self.report.rare.add(Rare::LearnerPromoted),
             MemberChange::Remove(member) if Some(member) == self.leader() => {

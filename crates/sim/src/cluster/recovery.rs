@@ -1,14 +1,15 @@
 //! The end of a run: all faults end, and the cluster must recover by itself.
 //!
-//! It must find a leader, answer its clients, and bring all members to the same state. If the membership has changed during
+//! It must find a leader, take writes at each member, answer its clients, and bring all members to the same state. If the membership has changed during
 //! the run, it must also take another member.
 
-use state::MemberId;
+use state::command::{Operation, Range};
+use state::{FormatLevel, MemberId};
 
 use super::clients::Client;
 use super::network::Network;
 use super::watchers::Watcher;
-use super::{Cluster, Member};
+use super::{Cluster, Member, Waiting};
 use crate::checks::Violation;
 
 /// How long a healed cluster may take until all is well, in milliseconds.
@@ -27,6 +28,7 @@ impl Cluster {
         for id in self.members.keys().copied().collect::<Vec<_>>() {
             self.start(id)?;
         }
+        self.write_through_each_member()?;
         self.wait_until_calm("the healed cluster")?;
         if self.settings.changes_membership {
             self.new_voter();
@@ -35,15 +37,55 @@ impl Cluster {
         Ok(())
     }
 
+    /// Each member must take a write, whatever it has been told before.
+    fn write_through_each_member(&mut self) -> Result<(), Violation> {
+        let begun_ms = self.now_ms;
+        self.unprobed = self.members.keys().copied().collect();
+        while self.now_ms < begun_ms + RECOVERY_MS_MAX {
+            let present: Vec<MemberId> = self.present_members().map(|member| member.id).collect();
+            if self.leader().is_some() && !present.iter().any(|id| self.unprobed.contains(id)) {
+                return Ok(());
+            }
+            for id in self.serving().into_iter().filter(|id| present.contains(id)) {
+                if self.unprobed.contains(&id) && self.members[&id].running.is_some() {
+                    self.propose(id, Operation::Range(Range::default()), Some(Waiting::Probe))?;
+                }
+            }
+            self.run_until(self.now_ms + 500)?;
+        }
+        Err(format!(
+            "{:?} take no writes in the healed cluster: {}",
+            self.unprobed,
+            self.describe()
+        ))
+    }
+
     fn wait_until_calm(&mut self, what: &str) -> Result<(), Violation> {
-        let (begun_ms, before) = (self.now_ms, self.committed.last());
+        let begun_ms = self.now_ms;
         while self.now_ms < begun_ms + RECOVERY_MS_MAX {
             self.run_until(self.now_ms + 500)?;
-            if self.committed.last() > before && self.is_calm() {
+            if self.now_ms > begun_ms + RECOVERY_MS_MAX / 2 {
+                self.stop_uninformed_members();
+            }
+            if self.leader().is_some() && self.is_calm() {
                 return Ok(());
             }
         }
         Err(format!("{what} does not recover: {}", self.describe()))
+    }
+
+    /// The operator stops removed members that cannot learn of their removal: they do not know the leader, or its release shows no record.
+    fn stop_uninformed_members(&mut self) {
+        let Some(leader) = self.leader() else { return };
+        let is_older = self.members[&leader].highest_level == FormatLevel::FIRST;
+        let present: Vec<MemberId> = self.present_members().map(|member| member.id).collect();
+        for id in self.running().into_iter().filter(|id| !present.contains(id)) {
+            let report = self.members[&id].report().expect("it runs");
+            if is_older || report.member(leader).is_none() {
+                self.member(id).is_retired = true;
+                self.stopped(id);
+            }
+        }
     }
 
     fn describe(&self) -> String {
@@ -92,6 +134,7 @@ impl Cluster {
         let no_lease_is_late = self.leases.open().all(|lease| !model.has_lease(lease));
         have_applied
             && self.damaged.is_none()
+            && self.impostor.is_none()
             && self.newcomer.is_none_or(is_present)
             && are_answered
             && have_seen

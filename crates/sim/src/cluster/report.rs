@@ -41,6 +41,13 @@ kinds! {
         ClockJump: "clock-jump",
         ReplaceState: "replace-state",
         DamagedSnapshot: "damaged-snapshot",
+        DamagedSnapshotFile: "damaged-snapshot-file",
+        WipedDirectory: "wiped-directory",
+        OlderCopy: "older-copy",
+        Clone: "clone",
+        ForeignMember: "foreign-member",
+        MixedReleases: "mixed-releases",
+        NewerMessage: "newer-message",
     }
 }
 
@@ -57,6 +64,13 @@ kinds! {
         MemberReplaced: "a member with a damaged log is replaced",
         SnapshotInstalled: "a member installs a snapshot",
         SnapshotLost: "a snapshot does not arrive",
+        TransferResumed: "a snapshot continues where its connection broke",
+        InstallFailed: "a member cannot load a snapshot and asks for another one",
+        StartedWithoutSnapshot: "a member starts without the snapshot that its log continues after",
+        ImpostorRejected: "an outdated directory is rejected at the startup",
+        ImpostorStopped: "a member with an outdated directory stops while it runs",
+        FinalizeRejected: "an upgrade cannot be finalized yet",
+        Finalized: "an upgrade is finalized",
         EntriesFetched: "old entries are read from the log for a follower",
         MemberAdded: "a member is added",
         LearnerPromoted: "a learner becomes a voter",

@@ -2,24 +2,23 @@
 
 use bytes::Bytes;
 use node::messages::{
-    ApplierInput, ApplierOutput, ConsensusInput, ConsensusOutput, EntryId, MembershipChange,
+    ApplierInput, ApplierOutput, ConsensusInput, ConsensusOutput, MembershipChange,
 };
-use node::peer::PeerMessage;
+use node::peer::{PeerMessage, ToConsensus};
 use node::request_ids::is_own;
 use node::wal::{LogRange, SegmentSource as _, read_range};
 use state::MemberId;
 use state::mvcc::hash::hash_kv;
 
-use super::member::{OutgoingSnapshot, PartialSnapshot, Received, Transfer};
 use super::network::{Arrival, Network};
 use super::report::{Fault, Rare};
-use super::settings::NetworkFaults;
+use super::settings::{HEARTBEAT_MS, NetworkFaults};
 use super::{Cluster, Event, Run};
 use crate::checks::Violation;
 use crate::checks::queues::{self, Backlog, LeaderLoad};
 
-/// Time between two attempts to connect.
-const RECONNECT_MS: u64 = 500;
+/// A member asks the others for their reports once in so many ticks.
+const REPORT_TICKS: u32 = 20;
 /// All members hash their data at the multiples of this revision.
 const HASHED_REVISIONS: i64 = 8;
 
@@ -59,19 +58,10 @@ impl Cluster {
 
     pub(super) fn carry_out(&mut self, run: Run, output: ConsensusOutput) -> Result<(), Violation> {
         let id = run.member;
-        let uses_disk = matches!(
-            output,
-            ConsensusOutput::Append(_)
-                | ConsensusOutput::Release { .. }
-                | ConsensusOutput::Discard { .. }
-                | ConsensusOutput::Install { .. }
-        );
-        // To install a snapshot takes many calls.
-        let calls = if matches!(output, ConsensusOutput::Install { .. }) { 100 } else { 1 };
         if !is_frequent(&output) {
             tracing::debug!(member = id.0, ?output);
         }
-        if uses_disk && (0..calls).any(|_| self.crashes_in_disk_call(id)) {
+        if (0..disk_calls(&output)).any(|_| self.crashes_in_disk_call(id)) {
             return Ok(());
         }
         let member = self.members.get_mut(&id).expect("it exists");
@@ -93,17 +83,22 @@ impl Cluster {
                 }
             }
             ConsensusOutput::Apply(entries) => {
-                self.durability.sent_to_applier(id, &entries)?;
                 running.applier_inbox.push_back(ApplierInput::Apply(entries.clone()));
+                self.durability.sent_to_applier(id, &entries)?;
+                member.check_level(&entries)?;
                 if self.committed.sent_to_applier(id, &entries)? {
                     self.after_commit()?;
                 }
                 self.schedule_applier(run);
             }
             ConsensusOutput::Install { entry, .. } => {
-                self.report.rare.add(Rare::SnapshotInstalled);
                 self.committed.goes_on_after(id, entry.index.0);
-                member.install(entry)?;
+                let is_installed = member.install(entry)?;
+                self.report.rare.add(if is_installed {
+                    Rare::SnapshotInstalled
+                } else {
+                    Rare::InstallFailed
+                });
                 self.schedule_applier(run);
             }
             ConsensusOutput::RaftStatus(status) => {
@@ -118,6 +113,9 @@ impl Cluster {
                     self.cut_off_leader(id);
                     self.crash_soon(run);
                 }
+            }
+            ConsensusOutput::Retired if !self.removals.contains(&id) => {
+                return Err(format!("{id} stops although nobody has removed it"));
             }
             output => self.pass_on(run, output),
         }
@@ -145,10 +143,10 @@ impl Cluster {
             }
             ConsensusOutput::Send { to, message, .. } => self.send(id, to, message),
             ConsensusOutput::SendSnapshot { to, entry, message } => {
-                self.after(1, Event::Snapshot { from: run, to, entry, message });
+                self.send_snapshot(run, to, entry, message);
             }
             ConsensusOutput::SnapshotWanted => {
-                let input = running.prepare_snapshot();
+                let input = running.prepare_snapshot(self.rng.u64(..));
                 running.consensus_inbox.push_back(input);
             }
             ConsensusOutput::SnapshotUnneeded => running.outgoing_snapshot = None,
@@ -158,7 +156,7 @@ impl Cluster {
                 self.after(delay, Event::Fetch(run, range));
             }
             ConsensusOutput::Expel(removed) => {
-                running.expelled.insert(removed);
+                running.roster.expel(removed);
                 if self.members.contains_key(&removed) {
                     // The connection is closed, and made again.
                     self.after(1, Event::Connect(self.run_of(removed), id));
@@ -186,9 +184,38 @@ impl Cluster {
         self.forget_requests(id);
     }
 
+    /// The consensus sends the applier its inputs, and its clock with them.
     pub(super) fn schedule_applier(&mut self, run: Run) {
+        if let Some(running) = &mut self.member(run.member).running {
+            running.timer.set_clock(running.consensus.clock());
+        }
         let delay = self.delay(self.settings.apply_ms);
         self.after(delay, Event::Apply(run));
+    }
+
+    /// What a member does once in a heartbeat interval.
+    pub(super) fn tick(&mut self, run: Run) -> Result<(), Violation> {
+        let (id, now_ms) = (run.member, self.local_ms(run.member));
+        let interval = self.members[&id].clock.duration(HEARTBEAT_MS);
+        self.after(interval, Event::Tick(run));
+        self.consensus(id, ConsensusInput::Tick)?;
+        let Some(running) = &mut self.member(id).running else { return Ok(()) };
+        running.roster.note_acknowledged(running.consensus.acknowledged());
+        if !running.timer.has_own_thread() {
+            self.schedule_applier(run);
+        } else if running.timer.due_ms() <= now_ms {
+            self.after(0, Event::Apply(run));
+        }
+        if self.rng.u32(..REPORT_TICKS) == 0 {
+            let others = self
+                .running()
+                .into_iter()
+                .filter(|other| *other != id && self.can_connect(id, *other));
+            for other in others.collect::<Vec<_>>() {
+                self.after(1, Event::Connect(run, other));
+            }
+        }
+        Ok(())
     }
 
     /// How long the next operation of a disk takes.
@@ -221,10 +248,13 @@ impl Cluster {
         let now_ms = self.local_ms(run.member);
         let member = self.members.get_mut(&run.member).expect("it exists");
         let running = member.running.as_mut().expect("the run is current");
-        let now = running.consensus.clock().at(now_ms);
+        let now = running.timer.begin_turn(now_ms);
         let turn = running.applier.turn(now, &mut running.applier_inbox, &mut running.outputs);
         turn.and_then(|()| running.applier.sweep(&mut running.outputs))
             .map_err(|error| format!("{} stops: {error}", run.member))?;
+        if !running.consensus.is_alone() {
+            running.timer.move_to_own_thread();
+        }
         running.outputs.check().map_err(|error| format!("{}: {error}", run.member))?;
         if std::mem::take(&mut running.outputs.overflows) > 0 {
             self.report.rare.add(Rare::StreamLagged);
@@ -301,20 +331,7 @@ impl Cluster {
         self.consensus(run.member, ConsensusInput::Fetched { low: range.low, entries })
     }
 
-    /// A member connects to another one, or tries it again later. If it was removed, it learns that now.
-    pub(super) fn connect_members(&mut self, from: Run, to: MemberId) -> Result<(), Violation> {
-        if self.network.is_cut(from.member, to) || self.network.is_cut(to, from.member) {
-            self.after(RECONNECT_MS, Event::Connect(from, to));
-            return Ok(());
-        }
-        let Some(running) = &self.members[&to].running else { return Ok(()) };
-        if running.expelled.contains(&from.member) {
-            return self.consensus(from.member, ConsensusInput::Expelled);
-        }
-        self.consensus(to, ConsensusInput::Connected(from.member))
-    }
-
-    fn send(&mut self, from: MemberId, to: MemberId, message: Bytes) {
+    pub(super) fn send(&mut self, from: MemberId, to: MemberId, message: Bytes) {
         if self.network.is_cut(from, to) {
             return;
         }
@@ -349,6 +366,13 @@ impl Cluster {
             return Ok(());
         }
         match PeerMessage::decode(message).map_err(|error| error.to_string())? {
+            message if self.is_displaced(to) => self.receive_at_impostor(from, message),
+            PeerMessage::Consensus(ToConsensus::Commands(commands))
+                if self.happens(Fault::NewerMessage, 50) =>
+            {
+                self.refuse_for_newer_reason(to, &commands);
+                Ok(())
+            }
             PeerMessage::Consensus(content) => {
                 let before = self.members.get(&to).and_then(|member| member.running.as_ref());
                 let before = before.map(|running| Backlog::of(&running.consensus));
@@ -368,73 +392,16 @@ impl Cluster {
             PeerMessage::Traced(_) => Ok(()),
         }
     }
+}
 
-    /// The next part of a snapshot arrives, or the connection breaks. What has arrived is not sent again.
-    pub(super) fn transfer(
-        &mut self,
-        from: Run,
-        to: MemberId,
-        entry: EntryId,
-        message: Bytes,
-    ) -> Result<(), Violation> {
-        if !self.is_current(from) {
-            return Ok(());
-        }
-        let running = self.members[&from.member].running.as_ref().expect("the run is current");
-        let state = running.outgoing_snapshot.as_ref().filter(|state| state.entry == entry);
-        let bytes = state.map(OutgoingSnapshot::encoded);
-        let is_cut = self.network.is_cut(from.member, to)
-            || !self.is_healed && self.rng.u32(..1000) < self.settings.network.lost;
-        let damages = !self.is_healed
-            && self.settings.faults.contains(&Fault::DamagedSnapshot)
-            && self.rng.u8(..10) == 0;
-        let receiver = self.members.get_mut(&to).filter(|member| member.running.is_some());
-        tracing::trace!(
-            at_ms = self.now_ms,
-            from = from.member.0,
-            to = to.0,
-            ?entry,
-            is_cut,
-            "snapshot"
-        );
-        let (Some(bytes), Some(receiver), false) = (bytes, receiver, is_cut) else {
-            return self.snapshot_lost(from, to);
-        };
-        let transfer = Transfer { from: from.member, run: from.run, index: entry.index };
-        let partial = receiver.partial.remove(&transfer);
-        let mut partial =
-            partial.unwrap_or(PartialSnapshot { entry, ..PartialSnapshot::default() });
-        let rest = &bytes[partial.bytes.len()..];
-        // Without faults it must not take longer than the cluster has to recover.
-        let part_bytes =
-            if self.is_healed { usize::MAX } else { self.settings.snapshot_part_bytes };
-        let part = rest.len().min(part_bytes);
-        partial.bytes.extend_from_slice(&rest[..part]);
-        if damages && part > 0 && !partial.is_damaged {
-            self.report.faults.add(Fault::DamagedSnapshot);
-            let at = partial.bytes.len() - 1 - self.rng.usize(..part);
-            partial.bytes[at] ^= 1 << self.rng.u8(..8);
-            partial.is_damaged = true;
-        }
-        if partial.bytes.len() < bytes.len() {
-            receiver.partial.insert(transfer, partial);
-            let delay = self.delay(20);
-            self.after(delay, Event::Snapshot { from, to, entry, message });
-            return Ok(());
-        }
-        if receiver.receive(partial)? == Received::Damaged {
-            return self.snapshot_lost(from, to);
-        }
-        if !self.crashes_in_disk_call(to) {
-            self.receive(from.member, to, &message)?;
-        }
-        self.consensus(from.member, ConsensusInput::SnapshotSent { to, is_complete: true })
-    }
-
-    fn snapshot_lost(&mut self, from: Run, to: MemberId) -> Result<(), Violation> {
-        self.report.rare.add(Rare::SnapshotLost);
-        let lost = ConsensusInput::SnapshotSent { to, is_complete: false };
-        self.consensus(from.member, lost)
+/// How often a member uses its disk to carry out an output.
+fn disk_calls(output: &ConsensusOutput) -> usize {
+    match output {
+        ConsensusOutput::Install { .. } => 100,
+        ConsensusOutput::Append(_)
+        | ConsensusOutput::Release { .. }
+        | ConsensusOutput::Discard { .. } => 1,
+        _ => 0,
     }
 }
 

@@ -7,6 +7,7 @@
 //! | [`restless`] | leaders come and go while writes and commands of earlier terms are still on their way |
 //! | [`handovers`] | a former leader leads again before the commands arrive that were sent to it in its earlier term |
 //! | [`duplicates`] | a leader that is cut off receives copies of old messages, while another member leads |
+//! | [`grown`] | the first member of a cluster that has grown from one comes back with an empty or an old directory |
 //! | [`overload`] | more commands wait at a member than its queues take |
 
 use std::collections::BTreeSet;
@@ -16,15 +17,16 @@ use fastrand::Rng;
 use super::report::Fault;
 use super::settings::{Settings, pick};
 
-/// Two of eight runs have no scenario: what nobody has thought of must stay possible.
+/// Two of nine runs have no scenario: what nobody has thought of must stay possible.
 pub(super) fn choose(settings: &mut Settings, rng: &mut Rng) {
-    match rng.u8(..8) {
+    match rng.u8(..9) {
         0 => lone_voter(settings, rng),
         1 => two_voters(settings, rng),
         2 | 3 => restless(settings, rng),
         4 => handovers(settings),
         5 if rng.bool() => duplicates(settings),
         5 => overload(settings),
+        6 => grown(settings),
         _ => {}
     }
 }
@@ -83,6 +85,13 @@ fn duplicates(settings: &mut Settings) {
     settings.network.drains_after_cut = true;
     settings.faults = BTreeSet::from([Fault::Partition, Fault::Transfer]);
     settings.fault_ms = 1_000;
+}
+
+/// One member, to which others are added, as Kubernetes installers do it.
+fn grown(settings: &mut Settings) {
+    (settings.members, settings.changes_membership, settings.promotes) = (1, true, true);
+    (settings.admin_ms, settings.disk_ms, settings.fault_ms) = (1_000, 3, 1_000);
+    settings.faults = BTreeSet::from([Fault::WipedDirectory, Fault::OlderCopy, Fault::Partition]);
 }
 
 /// Many clients, whose commands accumulate while a disk or a link stands still.

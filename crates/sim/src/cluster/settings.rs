@@ -15,6 +15,7 @@ use super::report::Fault;
 use super::scenarios;
 
 pub(super) const CLUSTER: ClusterId = ClusterId(0xc1);
+pub(super) const LEARNERS_MAX: usize = 2;
 /// Time between two heartbeats.
 pub(super) const HEARTBEAT_MS: u64 = 100;
 
@@ -128,6 +129,11 @@ impl Settings {
             snapshot_part_bytes: pick(rng, &[200, 3_000, 100_000]),
         };
         scenarios::choose(&mut settings, rng);
+        let may_lose_members = settings.changes_membership && settings.promotes;
+        if may_lose_members || settings.faults.contains(&Fault::BitFlip) {
+            // The members that have the data must stay until it has been sent again.
+            settings.faults.remove(&Fault::DamagedSnapshotFile);
+        }
         settings
     }
 
@@ -157,8 +163,9 @@ impl Settings {
 }
 
 /// The settings of one member: small, so that everything overflows often.
-pub(super) fn config(member: MemberId, rng: &mut Rng) -> Config {
-    let mut config = Config::new(CLUSTER, member, rng.u64(..));
+pub(super) fn config(cluster: ClusterId, member: MemberId, rng: &mut Rng) -> Config {
+    let mut config = Config::new(cluster, member, rng.u64(..));
+    config.sole_voter_wait_ms = pick(rng, &[0, 200]);
     config.writes_in_flight_max = rng.usize(1..=3);
     config.second_write_bytes_min = pick(rng, &[0, 100, 1 << 20]);
     config.segment_bytes = rng.u64(500..6_000);

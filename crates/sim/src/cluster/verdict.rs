@@ -1,5 +1,8 @@
-//! Checks that need the whole run.
+//! Checks that need the whole run, or all members.
 
+use node::comparison::{Verdict, judge};
+use state::MemberId;
+use state::digest::digest;
 use state::mvcc::hash::hash_kv;
 
 use super::Cluster;
@@ -21,6 +24,7 @@ impl Cluster {
         }
         self.search()?;
         self.compare_hashes()?;
+        self.check_newer_commands()?;
         let report = &mut self.report;
         if self.watchers.iter().any(|watcher| watcher.compactions > 0) {
             report.rare.add(Rare::WatcherCompacted);
@@ -54,6 +58,21 @@ impl Cluster {
             let change = changes.iter().find(|change| change.revision == revision)?;
             change.value.clone()
         })
+    }
+
+    /// The comparison of the product, begun by this member: it must never blame one.
+    pub(super) fn compare_members(&self, id: MemberId) -> Result<(), Violation> {
+        let reader_of = |id| Some(self.members[id].running.as_ref()?.applier.state().reader());
+        let own = digest(reader_of(&id).expect("it runs"), i64::MAX);
+        let response = |member| {
+            let reader = reader_of(member).filter(|it| it.published().applied >= own.applied)?;
+            Some(digest(reader, own.history.hash_revision).into())
+        };
+        let responses = self.members.keys().map(|member| (*member, response(member))).collect();
+        match judge(&own, &responses) {
+            Verdict::Same | Verdict::Incomplete => Ok(()),
+            verdict => Err(format!("the comparison of {id} finds {verdict:?}: {responses:?}")),
+        }
     }
 
     fn compare_hashes(&self) -> Result<(), Violation> {

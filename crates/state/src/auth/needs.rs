@@ -35,6 +35,7 @@ pub fn permit(rights: &Rights, leases: &Leases, operation: &Operation) -> Result
         | Operation::Alarm(_)
         | Operation::MemberUpdate(_)
         | Operation::Downgrade(_)
+| Operation::RaiseLevel(_)
         | Operation::Auth(_)
         // Only members propose these.
         | Operation::LeaseExpire(_)

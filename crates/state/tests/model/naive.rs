@@ -208,8 +208,9 @@ impl Model {
                 self.downgrade_target = (!version.is_empty()).then_some(version);
                 Ok(Outcome::Done)
             }
-            // Members have tests of their own.
+            // Members and levels have tests of their own.
             Operation::Range(_)
+            | Operation::RaiseLevel(_)
             | Operation::Publish(_)
             | Operation::MemberUpdate(_)
             | Operation::Auth(_) => Ok(Outcome::Done),

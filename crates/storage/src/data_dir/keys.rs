@@ -28,7 +28,7 @@ impl DirectoryKeys {
     ) -> Result<DirectoryKeys, DataDirError> {
         let data_keys = vec![random()?];
         let wrapped_keys = master.wrap(&owner(stamp), &data_keys)?;
-        manifest::write(path, &Manifest { stamp: stamp.clone(), wrapped_keys })?;
+        manifest::write_keys(path, stamp, wrapped_keys)?;
         Ok(DirectoryKeys::new(DataKeys::new(data_keys)?, master))
     }
 
@@ -39,7 +39,7 @@ impl DirectoryKeys {
         manifest: &Manifest,
         master: &MasterKeys,
     ) -> Result<DirectoryKeys, DataDirError> {
-        let Manifest { stamp, wrapped_keys } = manifest;
+        let Manifest { stamp, wrapped_keys, .. } = manifest;
         let unwrapped = master.unwrap(&owner(stamp), wrapped_keys);
         let Unwrapped { data_keys, is_current } =
             unwrapped.ok_or_else(|| DataDirError::OtherKey { path: path.to_path_buf() })?;
@@ -79,7 +79,7 @@ impl DirectoryKeys {
         let data_keys = self.data_keys.next_data_keys()?;
         let wrapped_keys = master.wrap(&owner(stamp), &data_keys)?;
         // Before anything is encrypted with the new data key.
-        manifest::write(path, &Manifest { stamp: stamp.clone(), wrapped_keys })?;
+        manifest::write_keys(path, stamp, wrapped_keys)?;
         Ok(self.data_keys.replace(&data_keys)?)
     }
 }

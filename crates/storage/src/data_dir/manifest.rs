@@ -3,7 +3,8 @@
 //! ```json
 //! {
 //!   "magic": "metastore data directory",
-//!   "format": 2,
+//!   "format": 3,
+//!   "level": 2,
 //!   "engine": "memory",
 //!   "cluster": "00000000000000c1",
 //!   "member": "00000000000000a1",
@@ -11,14 +12,21 @@
 //! }
 //! ```
 //!
-//! Directories that are not encrypted have format 1 and no `data_keys`.
+//! | format | format level | `data_keys` |
+//! |---|---|---|
+//! | 1 | 1, not written | absent: the directory is not encrypted |
+//! | 2 | 1, not written | present |
+//! | 3 | `level` | present if it is encrypted |
+//!
+//! The state has the [format level](state::format_level) too. The copy here lets an older program reject the directory before
+//! it reads or changes anything.
 
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
-use state::{ClusterId, MemberId};
+use state::{ClusterId, FormatLevel, MemberId};
 
 use super::{DataDirError, Stamp};
 use crate::files::{FileError, write_atomically};
@@ -29,8 +37,10 @@ pub(super) const MANIFEST: &str = "MANIFEST";
 
 /// The format of directories that are not encrypted.
 const FORMAT: u32 = 1;
-/// The format of encrypted directories, and the newest one that this version can read.
-pub(super) const ENCRYPTED_FORMAT: u32 = 2;
+/// The format of encrypted directories.
+const ENCRYPTED_FORMAT: u32 = 2;
+/// The format of directories above the first format level, and the newest one that this version can read.
+pub(super) const LEVEL_FORMAT: u32 = 3;
 
 const MAGIC: &str = "metastore data directory";
 
@@ -39,6 +49,7 @@ pub(super) struct Manifest {
     pub(super) stamp: Stamp,
     /// The data keys, encrypted; none if the directory is not.
     pub(super) wrapped_keys: Vec<String>,
+    pub(super) level: FormatLevel,
 }
 
 /// What is wrong with a manifest.
@@ -62,6 +73,8 @@ pub enum ManifestError {
 struct Json {
     magic: String,
     format: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    level: Option<u64>,
     engine: String,
     cluster: String,
     member: String,
@@ -74,14 +87,32 @@ struct Json {
 struct Heading {
     magic: String,
     format: u32,
+    level: Option<u64>,
+}
+
+/// Creates the manifest of the directory with these data keys, or replaces them in it.
+pub(super) fn write_keys(
+    path: &Path,
+    stamp: &Stamp,
+    wrapped_keys: Vec<String>,
+) -> Result<(), DataDirError> {
+    let level = read(path)?.map(|manifest| manifest.level).unwrap_or_default();
+    Ok(write(path, &Manifest { stamp: stamp.clone(), wrapped_keys, level })?)
 }
 
 /// Writes the manifest of the directory, durably, or replaces it.
 pub(super) fn write(path: &Path, manifest: &Manifest) -> Result<(), FileError> {
-    let Manifest { stamp, wrapped_keys } = manifest;
+    let Manifest { stamp, wrapped_keys, level } = manifest;
+    let level = (*level > FormatLevel::FIRST).then_some(level.0);
+    let format = match level {
+        Some(_) => LEVEL_FORMAT,
+        None if wrapped_keys.is_empty() => FORMAT,
+        None => ENCRYPTED_FORMAT,
+    };
     let json = Json {
         magic: MAGIC.to_owned(),
-        format: if wrapped_keys.is_empty() { FORMAT } else { ENCRYPTED_FORMAT },
+        format,
+        level,
         engine: stamp.engine.clone(),
         cluster: format!("{:016x}", stamp.cluster.0),
         member: format!("{:016x}", stamp.member.0),
@@ -108,10 +139,13 @@ pub(super) fn read(path: &Path) -> Result<Option<Manifest>, DataDirError> {
         return Err(damaged(ManifestError::Magic { found: heading.magic }));
     }
     match heading.format {
-        FORMAT | ENCRYPTED_FORMAT => {}
+        FORMAT | ENCRYPTED_FORMAT | LEVEL_FORMAT => {}
         0 => return Err(damaged(ManifestError::Format { found: 0 })),
         found => return Err(DataDirError::Newer { path: path.to_path_buf(), found }),
     }
+    let level = heading.level.map_or(FormatLevel::FIRST, FormatLevel);
+    let level = level.readable_by(FormatLevel::HIGHEST);
+    let level = level.map_err(|source| DataDirError::Level { path: path.to_path_buf(), source })?;
     let json: Json = serde_json::from_slice(&text).map_err(|error| damaged(error.into()))?;
     if heading.format == ENCRYPTED_FORMAT && json.data_keys.is_empty() {
         return Err(damaged(ManifestError::NoDataKeys));
@@ -119,7 +153,7 @@ pub(super) fn read(path: &Path) -> Result<Option<Manifest>, DataDirError> {
     let cluster = parse_id("cluster", json.cluster).map_err(damaged)?;
     let member = parse_id("member", json.member).map_err(damaged)?;
     let stamp = Stamp::new(&json.engine, ClusterId(cluster), MemberId(member));
-    Ok(Some(Manifest { stamp, wrapped_keys: json.data_keys }))
+    Ok(Some(Manifest { stamp, wrapped_keys: json.data_keys, level }))
 }
 
 fn parse_id(field: &'static str, text: String) -> Result<u64, ManifestError> {

@@ -14,6 +14,7 @@ use state::members::{self, Member};
 use state::mvcc::record::Record;
 use state::outcome::{AlarmMember, AlarmType};
 use state::schema::{Table, meta};
+use state::state::read_format_level;
 use state::{ClusterId, MemberId, Revision, Version};
 
 use super::{FIRST_ENTRY, LayeredEngine, RevisionBump, conf_state};
@@ -30,12 +31,14 @@ impl RestoredState {
     /// Prepares the state of a new cluster of these members.
     ///
     /// # Errors
-    /// A row of the backup cannot be read.
+    /// A row of the backup cannot be read, or it has a higher format level than this program reads.
     pub fn new(
         backup: Arc<dyn EngineView>,
         members: &[Member],
         bump: RevisionBump,
     ) -> Result<RestoredState, EngineError> {
+        // The level is not copied: a new cluster chooses its own.
+        read_format_level(&*backup)?;
         let mut writes = Vec::new();
         for table in Table::ALL {
             copy_rows(&*backup, table, &mut writes)?;

@@ -56,6 +56,22 @@ impl SnapshotFiles {
         Ok(ReceivingSnapshot { files, name, file, reader, bytes: 0 })
     }
 
+    /// Whether a snapshot has arrived as a whole, and waits for [`SnapshotFiles::adopt`].
+    ///
+    /// # Errors
+    /// The directory cannot be listed.
+    pub fn has_received(&self, name: SnapshotName) -> Result<bool, FileError> {
+        Ok(self.names()?.contains(&format!("{name}{RECEIVED}")))
+    }
+
+    /// Removes an adopted snapshot that cannot be loaded, if it is there. Its sender has the data.
+    ///
+    /// # Errors
+    /// It cannot be removed.
+    pub fn discard(&self, name: SnapshotName) -> Result<(), FileError> {
+        self.remove_with_suffix("", |other| other == name)
+    }
+
     /// Makes a received snapshot the newest of this member, durably. Does nothing if that has been done.
     ///
     /// # Errors
@@ -63,7 +79,7 @@ impl SnapshotFiles {
     pub fn adopt(&self, name: SnapshotName) -> Result<(), FileError> {
         let received = format!("{name}{RECEIVED}");
         // This member may have saved a state at the same entry, which is to be replaced.
-        if !self.names()?.contains(&received) && self.list()?.contains(&name) {
+        if !self.has_received(name)? && self.list()?.contains(&name) {
             return Ok(());
         }
         self.rename_durably(&received, &name.to_string())?;

@@ -10,11 +10,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use state::MemberId;
+use node::identity::{Starting, check_join};
+use state::members::Member;
+use state::{FormatLevel, MemberId};
 
-use super::members::{self, ClusterInfo, MemberInfo};
-use super::{FirstStart, Identity, IdentityError};
+use super::{FirstStart, Identity, IdentityError, members};
 use crate::config::{Config, InitialCluster, Url};
+use crate::peer::ReceivedReport;
 use crate::peer::dial::Dialer;
 
 /// The identity that the cluster has given to this member.
@@ -37,28 +39,28 @@ pub(super) async fn join(
 
 async fn identity(
     initial_cluster: &InitialCluster,
-    cluster: &ClusterInfo,
+    received: &ReceivedReport,
     learners_max: usize,
 ) -> Result<Identity, IdentityError> {
-    if !cluster.is_metastore {
+    if !received.is_metastore {
         return Err(IdentityError::Etcd);
     }
-    let own = find_self(initial_cluster, &cluster.members).await?;
-    let member = MemberId(own.id);
-    if own.has_started() {
-        return Err(IdentityError::AlreadyBootstrapped(member));
-    }
-    if cluster.members.iter().filter(|member| member.is_learner).count() > learners_max {
-        return Err(IdentityError::TooManyLearners);
-    }
-    Ok(Identity { cluster: cluster.id, member, start: FirstStart::Join })
+    let report = &received.report;
+    let member = find_self(initial_cluster, &report.members).await?.member_id();
+    let cluster = report.cluster;
+    check_join(
+        Starting { cluster, member, highest_level: FormatLevel::HIGHEST },
+        learners_max,
+        report,
+    )?;
+    Ok(Identity { cluster, member, start: FirstStart::Join })
 }
 
 /// Finds this member, and checks that all others are listed.
 async fn find_self<'a>(
     initial_cluster: &InitialCluster,
-    found: &'a [MemberInfo],
-) -> Result<&'a MemberInfo, IdentityError> {
+    found: &'a [Member],
+) -> Result<&'a Member, IdentityError> {
     if found.len() != initial_cluster.initial_members.len() {
         return Err(IdentityError::MemberCount { found: listing(found) });
     }
@@ -71,9 +73,9 @@ async fn find_self<'a>(
 
 async fn match_urls<'a>(
     initial_cluster: &InitialCluster,
-    found: &'a [MemberInfo],
+    found: &'a [Member],
     names: Names,
-) -> Result<&'a MemberInfo, IdentityError> {
+) -> Result<&'a Member, IdentityError> {
     let mut listed = BTreeMap::new();
     for (name, urls) in &initial_cluster.initial_members {
         listed.insert(names.addresses(urls).await, name);
@@ -120,7 +122,7 @@ impl Names {
 }
 
 /// Members for an error message: `8e9e05c52164694d=http://a:2380`.
-fn listing(members: &[MemberInfo]) -> String {
+fn listing(members: &[Member]) -> String {
     let members =
         members.iter().map(|member| format!("{:x}={}", member.id, member.peer_urls.join("+")));
     members.collect::<Vec<_>>().join(",")

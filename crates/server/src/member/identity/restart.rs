@@ -4,15 +4,14 @@
 //! log of this member      … 97 98
 //! GET /members            "appliedIndex":120     it had applied 120: the data directory is an older copy
 //! ```
-//!
-//! If nobody answers soon, the member starts: after a power failure all of them ask at the same time.
 
+use node::identity::{Starting, check_alone, check_restart};
+use node::roster::ClusterReport;
 use state::members::Members;
-use state::{ClusterId, LogIndex, MemberId};
+use state::{ClusterId, FormatLevel, LogIndex, MemberId};
 use tokio::runtime::Builder;
 
-use super::IdentityError;
-use super::members::{self, ClusterInfo};
+use super::{IdentityError, members};
 use crate::config::{Config, Url};
 use crate::peer::dial::Dialer;
 
@@ -23,35 +22,32 @@ pub struct Restarted<'a> {
     pub members: &'a Members,
 }
 
-/// Refuses a data directory that is older than what the member has told the others.
+/// Rejects a data directory that is older than what the others know of this member, or a program that is too old for them.
 ///
 /// # Errors
 /// See above.
-pub fn refuse_old_copy(
+pub fn refuse_outdated(
     config: &Config,
     restarted: &Restarted<'_>,
     last: LogIndex,
 ) -> Result<(), IdentityError> {
-    let member = restarted.member;
-    let answers = ask(config, restarted)?;
-    let known = answers.iter().flat_map(|cluster| &cluster.members);
-    let applied = known.filter(|known| known.id == member.0).map(|known| known.applied).max();
-    match applied.map(LogIndex) {
-        Some(applied) if applied > last => Err(IdentityError::OldCopy { member, last, applied }),
-        _ => Ok(()),
-    }
+    let Restarted { cluster, member, .. } = *restarted;
+    let starting = Starting { cluster, member, highest_level: FormatLevel::HIGHEST };
+    let reports = ask(config, restarted)?;
+    Ok(reports.iter().try_for_each(|report| check_restart(starting, last, report))?)
 }
 
-/// Refuses to go on alone while others run: they would go on as well, with the same identity.
+/// Refuses to go on alone while others run.
 ///
 /// # Errors
 /// One of them answers.
 pub fn refuse_others(config: &Config, restarted: &Restarted<'_>) -> Result<(), IdentityError> {
-    if ask(config, restarted)?.is_empty() { Ok(()) } else { Err(IdentityError::NotAlone) }
+    let reports = ask(config, restarted)?;
+    Ok(reports.iter().try_for_each(|report| check_alone(restarted.cluster, report))?)
 }
 
 /// The other members that answer within half an election timeout.
-fn ask(config: &Config, restarted: &Restarted<'_>) -> Result<Vec<ClusterInfo>, IdentityError> {
+fn ask(config: &Config, restarted: &Restarted<'_>) -> Result<Vec<ClusterReport>, IdentityError> {
     let others = restarted.members.iter().filter(|other| other.member_id() != restarted.member);
     let urls = others.flat_map(|other| &other.peer_urls).filter_map(|url| Url::parse(url).ok());
     let urls: Vec<Url> = urls.collect();
@@ -63,10 +59,8 @@ fn ask(config: &Config, restarted: &Restarted<'_>) -> Result<Vec<ClusterInfo>, I
     runtime.block_on(async {
         let mut answers = members::ask(&dialer, urls, config.raft.election / 2);
         let mut found = Vec::new();
-        while let Some(cluster) = answers.recv().await {
-            if cluster.id == restarted.cluster {
-                found.push(cluster);
-            }
+        while let Some(received) = answers.recv().await {
+            found.push(received.report);
         }
         Ok(found)
     })

@@ -29,9 +29,7 @@ impl Receiving {
     /// Removes what was received of states before `applied`, unless a transfer is under way.
     fn discard_before(&self, applied: LogIndex) -> Result<(), FileError> {
         let Ok(mut received) = self.received.try_lock() else { return Ok(()) };
-        let had_part = received.part.take_if(|part| part.transfer.name.index < applied).is_some();
-        let had_whole = received.complete.take_if(|name| name.index < applied).is_some();
-        if had_part || had_whole { self.files.discard_overtaken(applied) } else { Ok(()) }
+        if received.forget_before(applied) { self.files.discard_overtaken(applied) } else { Ok(()) }
     }
 }
 
@@ -43,8 +41,8 @@ async fn a_received_snapshot_is_removed_once_the_log_has_overtaken_it() {
     use state::checkpoint::CheckpointWriter;
     use state::engine::Engine as _;
     use state::engine::memory::MemoryEngine;
-    use state::{ClusterId, Term};
-    use storage::snapshots::{SnapshotFiles, SnapshotName};
+    use state::{ClusterId, EntryId};
+    use storage::snapshots::SnapshotFiles;
 
     for is_whole in [false, true] {
         let folder = tempfile::tempdir().expect("a directory");
@@ -54,8 +52,7 @@ async fn a_received_snapshot_is_removed_once_the_log_has_overtaken_it() {
         let chunks = std::iter::from_fn(|| writer.next_chunk().expect("memory"));
         let frames =
             chunks.map(|chunk| Ok(Frame::data(chunk))).chain((!is_whole).then_some(Err(())));
-        let name = SnapshotName { index: LogIndex(0), term: Term(0) };
-        let transfer = super::TransferId { name, view_id: 1 };
+        let transfer = super::TransferId { entry: EntryId::default(), view_id: 1 };
         let received = receiving.receive(transfer, 0, StreamBody::new(iter(frames))).await;
         assert_eq!(received.is_ok(), is_whole);
         for (applied, files) in [(0, 1), (1, 0)] {

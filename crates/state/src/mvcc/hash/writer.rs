@@ -118,8 +118,13 @@ impl HashWriter {
 }
 
 impl HashView {
+    /// The revision of the store.
+    pub(crate) fn revision(&self) -> Revision {
+        self.revision
+    }
+
     /// See [`hash_kv`](super::hash_kv).
-    pub(super) fn hash(self, revision: i64) -> Result<HashKv, Refusal> {
+    pub(crate) fn hash(self, revision: i64) -> Result<HashKv, Refusal> {
         let compacted = self.compacted.unwrap_or(NEVER);
         let store_revision = self.revision.0;
         let answer = |hash, compacted: Revision, hash_revision| {

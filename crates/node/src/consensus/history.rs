@@ -1,0 +1,114 @@
+//! Stops a member whose data directory is older than its cluster, before it takes a message of a member that knows better.
+//!
+//! Raft trusts each member to remember what it has acknowledged. A directory that was emptied, restored or cloned does not. The
+//! [`Handshake`] of another member, the *witness*, proves that in one of two ways:
+//!
+//! | the witness says | why that is a proof |
+//! |---|---|
+//! | this member had an entry that its log lacks | committed entries never leave the log of a member |
+//! | both are members, but this one has never heard of the witness, and is one of at most two voters | no change of the membership is committed without this member |
+//!
+//! A witness whose removal is recorded here proves nothing: it belongs to the history that `--force-new-cluster` has left.
+//!
+//! A sole voter could lead before any witness has connected. So it waits for
+//! [`Config::sole_voter_wait_ms`](super::Config::sole_voter_wait_ms) after its startup.
+
+use std::collections::BTreeMap;
+
+use raft::StateRole;
+use state::members::Members;
+use state::mutants::{self, Mutant};
+use state::{LogIndex, MemberId};
+
+use crate::identity::Outdated;
+use crate::roster::Handshake;
+
+use super::Consensus;
+use super::wire::{self, ConfChangeType, Entry};
+
+/// Proofs that wait until the applier has told whether their witnesses were removed.
+pub(super) type PendingProofs = BTreeMap<MemberId, Outdated>;
+
+impl Consensus {
+    /// On the leader: the last committed entry that each other member has acknowledged.
+    pub fn acknowledged(&self) -> impl Iterator<Item = (MemberId, LogIndex)> {
+        let raft = &self.raw.raft;
+        let is_leader = raft.state == StateRole::Leader;
+        let others = raft.prs().iter().filter(move |(id, _)| is_leader && **id != raft.id);
+        let committed = raft.raft_log.committed;
+        others.map(move |(id, progress)| (MemberId(*id), LogIndex(progress.matched.min(committed))))
+    }
+
+    /// Looks for a proof in the handshake of another member.
+    pub(super) fn note_history(&mut self, witness: MemberId, handshake: Handshake) {
+        let Some(known) = handshake.known else { return };
+        let is_taken_for_removed =
+            mutants::is(Mutant::ExpelsUnknownMembers) && !self.is_member(witness);
+        if is_taken_for_removed || mutants::is(Mutant::NewerHistoryIgnored) {
+            return;
+        }
+        let (member, last) = (self.config.member, self.last_entry().index);
+        if !self.is_member(witness) && self.knows_every_change() {
+            self.proofs.insert(witness, Outdated::UnknownMember { member, witness });
+        } else if known > last {
+            self.proofs.insert(witness, Outdated::LostEntries { member, last, known });
+        }
+    }
+
+    /// Judges the proofs, at the end of a turn.
+    ///
+    /// # Errors
+    /// One of them holds.
+    pub(super) fn check_history(&mut self) -> Result<(), Outdated> {
+        for (witness, proof) in std::mem::take(&mut self.proofs) {
+            match self.applied_members() {
+                _ if self.is_member(witness) => return Err(proof),
+                Some(members) if members.was_removed(witness) => {}
+                Some(_) => return Err(proof),
+                None => drop(self.proofs.insert(witness, proof)),
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether this member may be of another history. Raft would take equal indexes and terms for equal entries.
+    pub(super) fn is_of_other_history(&self, member: MemberId) -> bool {
+        // A member of format level 1 sends no handshake. Its report comes a moment later.
+        let was_never_added = || {
+            let members = self.applied_members();
+            members.is_some_and(|members| !members.was_removed(member)) && self.knows_every_change()
+        };
+        self.proofs.contains_key(&member) || !self.is_member(member) && was_never_added()
+    }
+
+    /// Whether this member is a sole voter that has only just started.
+    pub(super) fn awaits_witnesses(&self) -> bool {
+        self.clock.running_ms() < self.config.sole_voter_wait_ms && self.is_sole_voter()
+    }
+
+    /// Whether the membership of this member is the newest of its cluster: a later change would be in its log.
+    fn knows_every_change(&self) -> bool {
+        let voters = self.voters();
+        let is_in_every_quorum = voters.len() <= 2 && voters.contains(&self.config.member.0);
+        // The first entries of a cluster add the voters that it has from the beginning.
+        let is_no_change = |entry: &Entry| {
+            wire::decode_conf_change(&entry.data).is_ok_and(|change| {
+                change.get_change_type() == ConfChangeType::AddNode
+                    && voters.contains(&change.node_id)
+            })
+        };
+        let mut later = self.raw.raft.store().membership_changes_after(self.sent_to_applier);
+        // A snapshot that has just arrived has changed the membership, and is not in the log yet.
+        let has_snapshot = self.raw.snap().is_some();
+        is_in_every_quorum
+            && self.own_removal_index.is_none()
+            && later.all(is_no_change)
+            && !has_snapshot
+    }
+
+    /// The table of members, if it has every change that raft has made.
+    fn applied_members(&self) -> Option<&Members> {
+        let tables = self.tables.as_ref().filter(|_| self.applied >= self.membership_index)?;
+        Some(&tables.members)
+    }
+}

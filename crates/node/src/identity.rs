@@ -1,0 +1,146 @@
+//! Whether a member may start under its identity, judged by the reports of the others.
+//!
+//! | startup | rejected if another member reports |
+//! |---|---|
+//! | [bootstrap](check_bootstrap) | that this member has run before, or a running cluster without it |
+//! | [join](check_join) | that this member has run before, or a format level that it cannot read |
+//! | [restart](check_restart) | an entry of this member that its log lacks, or a format level that it cannot read |
+//! | [alone](check_alone) | anything: the others still run |
+//!
+//! A member that has lost data must not take part with its old id: it has acknowledged entries and given votes that it no longer
+//! knows. If nobody responds, the member starts, because after a power failure all of them ask at the same time. The consensus
+//! repeats the check of a restart for each connection.
+
+use state::format_level::LevelTooHigh;
+use state::members::Member;
+use state::mutants::{self, Mutant};
+use state::{ClusterId, FormatLevel, LogIndex, MemberId};
+
+use crate::roster::ClusterReport;
+
+/// The member that starts.
+#[derive(Clone, Copy, Debug)]
+pub struct Starting {
+    pub cluster: ClusterId,
+    pub member: MemberId,
+    /// The highest format level that its program reads.
+    pub highest_level: FormatLevel,
+}
+
+/// Why a member must not start. The texts begin as those of etcd.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum StartRejected {
+    #[error(
+        "{0} has already been bootstrapped, and its data directory was lost or emptied since: remove it from the \
+         cluster with `metastorectl member remove`, add it again with `metastorectl member add`, and start it with \
+         --initial-cluster-state=existing"
+    )]
+    AlreadyBootstrapped(MemberId),
+    #[error(
+        "the members in --initial-cluster run a cluster already, which this member would not join: start it with \
+         --initial-cluster-state=existing. If `metastorectl member list` does not show it, add it first with \
+         `metastorectl member add`"
+    )]
+    ClusterExists,
+    #[error(
+        "membership: too many learner members in cluster: start this member with the --max-learners of the others"
+    )]
+    TooManyLearners,
+    #[error(
+        "--force-new-cluster: other members of this cluster still run: stop them for good first. If this member goes on alone \
+         already, start it without this flag"
+    )]
+    NotAlone,
+    #[error(transparent)]
+    Outdated(#[from] Outdated),
+    #[error("this member cannot take part in its cluster")]
+    Level(#[from] LevelTooHigh),
+}
+
+/// The proof that the data directory of a member is older than its cluster: it was emptied, restored or cloned.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Outdated {
+    #[error(
+        "the data directory of {member} is an older copy, and has lost entries that it had acknowledged: its log ends at {last}, \
+         but it had {known}. {REJOIN}. If this is a clone of a member that still runs, leave the clone stopped"
+    )]
+    LostEntries { member: MemberId, last: LogIndex, known: LogIndex },
+    /// Such a member could lead without the others, so the proof must survive a restart.
+    #[error(
+        "the data directory of {member} is older than its cluster: {witness} belongs to the same cluster, but this member has no \
+         record of adding it. The directory was emptied or is an older copy, and the other members have newer data. {REJOIN}. \
+         To keep the data of this directory instead, stop the other members for good, and start it with --force-new-cluster"
+    )]
+    UnknownMember { member: MemberId, witness: MemberId },
+}
+
+const REJOIN: &str = "It must not take part: remove it with `metastorectl member remove` at one of the other members, add it \
+    again with `metastorectl member add`, and start it with a new data directory and --initial-cluster-state=existing";
+
+/// Checks the first startup of a member that bootstraps its cluster.
+///
+/// # Errors
+/// See the module.
+pub fn check_bootstrap(member: MemberId, report: &ClusterReport) -> Result<(), StartRejected> {
+    match report.member(member) {
+        Some(own) if has_served(own) => Err(StartRejected::AlreadyBootstrapped(member)),
+        // One of the first members, which the others did not wait for.
+        Some(_) => Ok(()),
+        // `member add` gives other ids than a bootstrap. Without a member that has started, the list may be incomplete.
+        None if report.members.iter().any(has_served) => Err(StartRejected::ClusterExists),
+        None => Ok(()),
+    }
+}
+
+/// Checks the first startup of a member that was added, and that the report lists.
+///
+/// # Errors
+/// See the module.
+pub fn check_join(
+    starting: Starting,
+    learners_max: usize,
+    report: &ClusterReport,
+) -> Result<(), StartRejected> {
+    if report.member(starting.member).is_some_and(has_served) {
+        return Err(StartRejected::AlreadyBootstrapped(starting.member));
+    }
+    if report.members.iter().filter(|member| member.is_learner).count() > learners_max {
+        return Err(StartRejected::TooManyLearners);
+    }
+    report.active_level.readable_by(starting.highest_level)?;
+    Ok(())
+}
+
+/// Checks the restart of a member whose log ends at `last`.
+///
+/// # Errors
+/// See the module.
+pub fn check_restart(
+    starting: Starting,
+    last: LogIndex,
+    report: &ClusterReport,
+) -> Result<(), StartRejected> {
+    let Starting { cluster, member, highest_level } = starting;
+    if report.cluster != cluster {
+        return Ok(());
+    }
+    let known = LogIndex(report.member(member).map_or(0, |own| own.applied));
+    if known > last && !mutants::is(Mutant::NewerHistoryIgnored) {
+        return Err(Outdated::LostEntries { member, last, known }.into());
+    }
+    report.active_level.readable_by(highest_level)?;
+    Ok(())
+}
+
+/// Checks the startup of a member that is to go on without the others. They would go on as well, with the same identity.
+///
+/// # Errors
+/// See the module.
+pub fn check_alone(cluster: ClusterId, report: &ClusterReport) -> Result<(), StartRejected> {
+    if report.cluster == cluster { Err(StartRejected::NotAlone) } else { Ok(()) }
+}
+
+/// Whether it has served clients: then it has published their URLs.
+fn has_served(member: &Member) -> bool {
+    !member.client_urls.is_empty()
+}

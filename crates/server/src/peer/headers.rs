@@ -1,0 +1,16 @@
+//! The names of the headers between members.
+
+/// In every request, with [`TO`] and [`CLUSTER`].
+pub(super) const FROM: &str = "x-metastore-from";
+pub(super) const TO: &str = "x-metastore-to";
+/// This is etcd's name.
+pub(super) const CLUSTER: &str = "x-etcd-cluster-id";
+/// The peer URLs of the sender, separated by commas. This is etcd's name.
+pub(super) const PEER_URLS: &str = "x-peerurls";
+/// In a response with 410: the removal of the sender is recorded.
+pub(super) const REMOVAL: &str = "x-metastore-removal";
+/// The version of MetaStore. Members of etcd do not send it.
+pub(super) const VERSION: &str = "x-metastore-version";
+pub(super) const ACTIVE_LEVEL: &str = "x-metastore-active-level";
+pub(super) const HIGHEST_LEVEL: &str = "x-metastore-highest-level";
+pub(super) const KNOWN_INDEX: &str = "x-metastore-known-index";

@@ -1,0 +1,56 @@
+//! Format levels: which commands, rows and messages the members of a cluster may use.
+//!
+//! | level | adds |
+//! |---|---|
+//! | 1 | everything that needs no level |
+//! | 2 | the command [`RaiseLevel`](crate::command::RaiseLevel), the row [`FORMAT_LEVEL`](crate::schema::meta::FORMAT_LEVEL), and format 3 of the manifest |
+//!
+//! A program reads all levels up to [`FormatLevel::HIGHEST`]. A cluster has an *active* level, which is replicated and only
+//! rises. Nothing above it is proposed, sent or written, so programs of different releases can be mixed and rolled back until
+//! the operator raises it.
+//!
+//! A release that adds an operation, a field of a command, a table or a kind of message adds a level here, and uses the
+//! addition only while that level is active.
+
+use std::fmt;
+
+/// A format level; see the module.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct FormatLevel(pub u64);
+
+/// Data, or a cluster, uses a level that a program cannot read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "format level {active} is active, and this version reads levels up to {highest}: use a newer version of MetaStore"
+)]
+pub struct LevelTooHigh {
+    pub active: FormatLevel,
+    pub highest: FormatLevel,
+}
+
+impl FormatLevel {
+    /// The level of data without a recorded level, and of members that publish none.
+    pub const FIRST: FormatLevel = FormatLevel(1);
+    /// The highest level that this program reads.
+    pub const HIGHEST: FormatLevel = FormatLevel(2);
+
+    /// Checks that a program which reads up to `highest` can work at this level.
+    ///
+    /// # Errors
+    /// It cannot.
+    pub fn readable_by(self, highest: FormatLevel) -> Result<FormatLevel, LevelTooHigh> {
+        if self <= highest { Ok(self) } else { Err(LevelTooHigh { active: self, highest }) }
+    }
+}
+
+impl Default for FormatLevel {
+    fn default() -> FormatLevel {
+        FormatLevel::FIRST
+    }
+}
+
+impl fmt::Display for FormatLevel {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}

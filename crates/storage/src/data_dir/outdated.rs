@@ -1,0 +1,50 @@
+//! The mark of a data directory that is older than its cluster. Without it, a supervisor would restart the member, and it would
+//! serve its old data whenever it is faster than the other members.
+
+use std::path::PathBuf;
+use std::{fs, io};
+
+use super::DataDir;
+use crate::files::{FileError, sync_dir, write_atomically};
+
+const OUTDATED: &str = "OUTDATED";
+
+impl DataDir {
+    /// Writes the mark, durably. `reason` is for the operator.
+    ///
+    /// # Errors
+    /// It cannot be written.
+    pub fn mark_outdated(&self, reason: &str) -> Result<(), FileError> {
+        write_atomically(&self.outdated_mark(), format!("{reason}\n").as_bytes())
+    }
+
+    /// The reason in the mark; `None` if there is no mark.
+    ///
+    /// # Errors
+    /// It cannot be read.
+    pub fn outdated(&self) -> Result<Option<String>, FileError> {
+        let path = self.outdated_mark();
+        match fs::read(&path) {
+            Ok(reason) => Ok(Some(String::from_utf8_lossy(&reason).trim().to_owned())),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(FileError::new("read", &path)(error)),
+        }
+    }
+
+    /// Removes the mark, if there is one.
+    ///
+    /// # Errors
+    /// It cannot be removed.
+    pub fn clear_outdated(&self) -> Result<(), FileError> {
+        if self.outdated()?.is_none() {
+            return Ok(());
+        }
+        let path = self.outdated_mark();
+        fs::remove_file(&path).map_err(FileError::new("remove", &path))?;
+        sync_dir(&self.path)
+    }
+
+    fn outdated_mark(&self) -> PathBuf {
+        self.path.join(OUTDATED)
+    }
+}
