@@ -25,7 +25,8 @@ const PAGE: &str = "docs/api.md";
 const BEGIN: &str = "<!-- calls: cargo xtask api -->\n";
 const END: &str = "<!-- end of calls -->\n";
 /// In the order of the page's imports, so that the messages of keys come first.
-const PROTO_FILES: [&str; 7] = ["kv", "auth", "rpc", "v3lock", "v3election", "batch", "health"];
+const PROTO_FILES: [&str; 8] =
+    ["kv", "auth", "rpc", "v3lock", "v3election", "batch", "upgrade", "health"];
 
 /// Updates the page.
 pub(crate) fn write(root: &Path) -> anyhow::Result<bool> {

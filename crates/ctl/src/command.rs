@@ -24,6 +24,7 @@ mod snapshot;
 mod top;
 mod transfer;
 mod txn;
+mod upgrade;
 pub(crate) mod user;
 mod watch;
 mod who_can;
@@ -62,6 +63,9 @@ pub(crate) enum Command {
     /// Downgrades to an older version.
     #[command(subcommand, infer_subcommands = true)]
     Downgrade(maintenance::Downgrade),
+    /// Finishes an upgrade of MetaStore.
+    #[command(subcommand, infer_subcommands = true)]
+    Upgrade(upgrade::Upgrade),
     Lock(concurrency::Lock),
     Elect(concurrency::Elect),
     /// Turns authentication on and off.
@@ -115,6 +119,7 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<(), Failu
         Command::MoveLeader(command) => command.run(context).await,
         Command::Snapshot(command) => command.run(context).await,
         Command::Downgrade(command) => command.run(context).await,
+        Command::Upgrade(command) => command.run(context).await,
         Command::Lock(command) => command.run(context).await,
         Command::Elect(command) => command.run(context).await,
         Command::Auth(command) => command.run(context).await,

@@ -48,6 +48,7 @@ mod snapshot;
 mod store;
 mod threads;
 mod token;
+mod upgrade;
 pub mod validate;
 mod watch;
 
@@ -75,6 +76,7 @@ pub use maintenance::MemberStatus;
 pub use settings::{ReloadError, SettingsRequest};
 pub use snapshot::{SnapshotPart, SnapshotReader};
 pub use token::Token;
+pub use upgrade::UpgradeStatus;
 
 use crate::audit::{AuditError, AuditLog};
 use crate::jwt::JwtTokens;

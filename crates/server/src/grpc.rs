@@ -62,6 +62,7 @@ mod shutdown_stream;
 mod snapshot_message;
 mod status;
 mod stream_end;
+mod upgrade;
 mod watch;
 
 /// All services. Cheap to clone: every call has its own.
@@ -204,6 +205,7 @@ impl Services {
             "v3lockpb.Lock" => call.lock(method),
             "v3electionpb.Election" => call.election(method),
             "metastore.v1.Batch" => call.batch(method),
+            "metastore.v1.Upgrade" => call.upgrade(method),
             _ => return Err(Status::unimplemented(format!("unknown service {service}"))),
         }
         .map(|answer| self.after_start(path, answer))

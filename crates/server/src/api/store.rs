@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
 use node::messages::{ConsensusInput, Query, QueryReply};
+use node::upgrade::Levels;
 use state::auth::Auth;
 use state::command::{Operation, Range};
 use state::engine::EngineView;
@@ -31,6 +32,7 @@ use crate::member::handle::{CurrentConfig, Header, MemberHandle, Proposer};
 use crate::member::messages::{ApplierMessage, CoreInput};
 use crate::member::replies::RequestError;
 use crate::member::status::NodeStatus;
+use crate::member::upgrade;
 use crate::member::watch_queue::WatchQueue;
 use crate::telemetry::stages::RequestTimes;
 
@@ -235,6 +237,11 @@ impl AuthorizedStore {
 
     pub(super) fn members(&self, _request: &Authorized<MemberList>) -> Vec<Member> {
         self.member.members()
+    }
+
+    /// Asks all members for their format levels.
+    pub(super) async fn levels(&self, _request: &Authorized<MemberList>) -> Levels {
+        upgrade::levels(&self.member).await
     }
 
     /// The members, for the checks of a change.

@@ -66,8 +66,11 @@ async fn check(port: u16, caller: &'static Caller, token: Option<Bytes>) -> usiz
     count
 }
 
-/// MetaStore's own service, which the descriptors do not contain.
-const BATCH: &str = include_str!("../../../metastore-proto/proto/batch.proto");
+/// MetaStore's own services, which the descriptors do not contain.
+const OWN_SERVICES: [(&str, &str); 2] = [
+    ("Batch", include_str!("../../../metastore-proto/proto/batch.proto")),
+    ("Upgrade", include_str!("../../../metastore-proto/proto/upgrade.proto")),
+];
 
 /// The paths of all methods.
 fn methods() -> Vec<String> {
@@ -78,9 +81,13 @@ fn methods() -> Vec<String> {
         };
         service.methods().map(path).collect::<Vec<_>>()
     });
-    let own = BATCH.lines().filter_map(|line| line.trim().strip_prefix("rpc ")?.split('(').next());
-    let own: Vec<String> = own.map(|method| format!("/metastore.v1.Batch/{method}")).collect();
-    assert!(own.len() >= 3, "{own:?}");
+    let own = OWN_SERVICES.into_iter().flat_map(|(service, file)| {
+        let methods =
+            file.lines().filter_map(|line| line.trim().strip_prefix("rpc ")?.split('(').next());
+        methods.map(move |method| format!("/metastore.v1.{service}/{method}"))
+    });
+    let own: Vec<String> = own.collect();
+    assert!(own.len() >= 5, "{own:?}");
     paths.chain(own).collect()
 }
 

@@ -6,7 +6,10 @@ use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use metastore_proto::etcdserverpb::request_op::Request;
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
-use metastore_proto::metastore::v1::{BatchDeleteRequest, BatchGetRequest, BatchPutRequest};
+use metastore_proto::metastore::v1::{
+    BatchDeleteRequest, BatchGetRequest, BatchPutRequest, UpgradeFinalizeRequest,
+    UpgradeStatusRequest,
+};
 use metastore_proto::{v3electionpb, v3lockpb};
 use prost::Message;
 use state::KeyRange;
@@ -129,6 +132,7 @@ pub(super) fn requests(path: &str) -> Option<Vec<Case>> {
         "v3lockpb.Lock" => locks(method),
         "v3electionpb.Election" => elections(method),
         "metastore.v1.Batch" => batches(method),
+        "metastore.v1.Upgrade" => upgrades(method),
         // Probes have no token.
         "grpc.health.v1.Health" => Some(Vec::new()),
         _ => None,
@@ -318,6 +322,14 @@ fn auth(method: &str) -> Option<Vec<Case>> {
 }
 
 /// Each with one key that many callers may read or write, and another one.
+fn upgrades(method: &str) -> Option<Vec<Case>> {
+    Some(match method {
+        "UpgradeStatus" => vec![harmless(UpgradeStatusRequest {}, [Need::User])],
+        "UpgradeFinalize" => vec![harmless(UpgradeFinalizeRequest {}, [Need::Root])],
+        _ => return None,
+    })
+}
+
 fn batches(method: &str) -> Option<Vec<Case>> {
     let pairs = [("a1", "b1"), ("b1", "c1"), ("c1", "d"), ("d", "d1")];
     let each = |case: fn(&'static str, &'static str) -> Case| {

@@ -1,0 +1,101 @@
+//! `upgrade status`, `upgrade finalize`.
+
+use clap::Subcommand;
+use metastore_client::Rpc;
+use metastore_proto::metastore::v1 as own_pb;
+use metastore_proto::metastore::v1::upgrade_client::UpgradeClient;
+use serde_json::json;
+
+use crate::cluster::{Cluster, Context, send};
+use crate::failure::Failure;
+use crate::output::{Format, Output, Table, Text};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Upgrade {
+    /// Prints the active format level, and the highest one that each member reads.
+    Status,
+    /// Activates the highest format level that all members read. Older releases cannot run the cluster afterwards.
+    Finalize,
+}
+
+impl Upgrade {
+    pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
+        let output = context.output()?;
+        if !matches!(output.format, Format::Simple | Format::Table | Format::Json) {
+            return Err(output.unsupported());
+        }
+        let (cluster, mut status) = find_member(context).await?;
+        if let Upgrade::Finalize = self {
+            if status.available_level > 0 {
+                let level = status.available_level;
+                context.confirm(&format!("This activates format level {level}, and rules out a rollback to an older release"))?;
+            }
+            let (rpc, send) =
+                (Rpc::repeatable("UpgradeFinalize"), send!(UpgradeClient.upgrade_finalize));
+            status = cluster.call(rpc, own_pb::UpgradeFinalizeRequest {}, send).await?;
+        }
+        print(output, &status)
+    }
+}
+
+/// The first endpoint that tells the levels, and its response. During an upgrade, some members are down or lack the service.
+async fn find_member(context: &Context) -> Result<(Cluster, own_pb::UpgradeResponse), Failure> {
+    let mut failed = Failure::arguments("no endpoints given");
+    for endpoint in &context.options.endpoints {
+        let ask = async {
+            let cluster = context.connect_to(std::slice::from_ref(endpoint)).await?;
+            let (rpc, send) =
+                (Rpc::repeatable("UpgradeStatus"), send!(UpgradeClient.upgrade_status));
+            let status = cluster.call(rpc, own_pb::UpgradeStatusRequest {}, send).await?;
+            Ok::<_, Failure>((cluster, status))
+        };
+        match ask.await {
+            Ok(found) => return Ok(found),
+            Err(failure) => failed = failure,
+        }
+    }
+    if failed.message().contains("unknown service") {
+        return Err(failed.advise(
+            "This member is etcd, or a MetaStore of format level 1. Ask a member that is upgraded.",
+        ));
+    }
+    Err(failed)
+}
+
+fn print(output: Output, status: &own_pb::UpgradeResponse) -> Result<(), Failure> {
+    let own_pb::UpgradeResponse { active_level, members, available_level, obstacle, .. } = status;
+    let mut text = Text::default();
+    if output.format == Format::Json {
+        let member = |member: &own_pb::MemberLevel| {
+            let id = if output.hex { json!(format!("{:x}", member.id)) } else { json!(member.id) };
+            json!({"id": id, "name": member.name, "highest_level": member.highest_level})
+        };
+        text.line(json!({
+            "active_level": active_level,
+            "available_level": available_level,
+            "obstacle": obstacle,
+            "members": members.iter().map(member).collect::<Vec<_>>(),
+        }));
+        return text.print();
+    }
+    let rows = members.iter().map(|member| {
+        let level = match member.highest_level {
+            0 => "no response".to_owned(),
+            level => format!("reads up to level {level}"),
+        };
+        vec![format!("{:x}", member.id), member.name.clone(), level]
+    });
+    let table = Table { columns: &["ID", "NAME", "FORMAT LEVELS"], rows: rows.collect() };
+    if output.format == Format::Table {
+        table.add(&mut text);
+    } else {
+        table.add_simple(&mut text);
+    }
+    let next = match (available_level, obstacle.as_str()) {
+        (0, "") => "There is nothing to finalize.".to_owned(),
+        (0, obstacle) => format!("The upgrade cannot be finalized: {obstacle}."),
+        (level, _) => format!("`upgrade finalize` activates level {level}."),
+    };
+    text.line(format_args!("Format level {active_level} is active. {next}"));
+    text.print()
+}
