@@ -24,7 +24,7 @@ const WITHOUT_ROCKSDB: &[&str] = &["--workspace", "--locked", "--test", "process
 /// Most doctests wait for a member.
 const DOCTEST_THREADS: &str = "--test-threads=8";
 
-/// The scripts that build etcd, its tests and the client programs into the user's cache.
+/// The scripts that build etcd, its tests, the client programs and an older release into the user's cache.
 const REFERENCE_BUILDS: &[&[&str]] = &[
     &["compat/build"],
     &["compat/conformance/build"],
@@ -33,6 +33,7 @@ const REFERENCE_BUILDS: &[&[&str]] = &[
     &["compat/clients/build", "node"],
     &["compat/clients/build", "python"],
     &["compat/clients/build", "rust"],
+    &["scripts/build-release", "ca0a8d4"],
 ];
 
 /// The test programs that `coverage` runs alongside the unit tests. The others take half of the time and execute few further lines:

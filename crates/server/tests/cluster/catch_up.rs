@@ -1,10 +1,15 @@
-//! Members that were away for so long that they need a snapshot: its transfer breaks, or its sender has another engine.
+//! Members that were away for so long that they need a snapshot: its transfer breaks, its file is damaged, or its sender has another engine.
+
+use std::fs::File;
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
 
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 
 use crate::cluster::{Cluster, Settings, until};
 use crate::judge::Load;
+use crate::mistakes::{get, put};
 
 /// More than the leader keeps in memory for followers, in values that cannot be compressed.
 const VALUES: usize = 100;
@@ -63,6 +68,56 @@ fn members_with_different_engines_send_each_other_snapshots() {
         cluster.member(behind).wait_until_ready();
     }
     load.judge(&cluster);
+}
+
+/// Overwrites four bytes in the snapshot file of a member that has this suffix, once it has them.
+fn damage_snapshot(data_dir: &Path, suffix: &str) {
+    const AT: u64 = 50_000;
+    until("a snapshot file", async || {
+        let files =
+            std::fs::read_dir(data_dir.join("snap")).ok()?.flatten().map(|file| file.path());
+        let path = files.filter(|path| path.to_string_lossy().ends_with(suffix)).max()?;
+        let file = File::options().write(true).open(path).ok()?;
+        (file.metadata().ok()?.len() > 2 * AT).then(|| file.write_all_at(b"XXXX", AT).ok())?
+    });
+}
+
+/// A cluster whose member `behind` is down, and lacks a value that it can only get with a snapshot.
+fn leave_behind(behind: u16, flag: &'static str) -> Cluster {
+    let mut settings = Settings::with_stable_leader();
+    settings.flags.extend(["--follower-log-bytes=0", flag]);
+    let mut cluster = Cluster::start(settings);
+    cluster.member(behind).kill();
+    put(&cluster, 1, "precious");
+    write_much(&cluster);
+    cluster
+}
+
+#[test]
+fn a_snapshot_that_is_damaged_on_the_disk_of_its_receiver_is_sent_again() {
+    for behind in [WITH_ROCKSDB, 3] {
+        // The transfer takes some seconds.
+        let mut cluster = leave_behind(behind, "--snapshot-bytes-per-second=4000000");
+        cluster.spawn(behind);
+        let member = cluster.member(behind);
+        damage_snapshot(&member.data_dir, ".part");
+        member.wait_for_line("asking the leader for another snapshot");
+        member.wait_until_ready();
+        assert_eq!(get(&cluster, behind).as_deref(), Some("precious"));
+    }
+}
+
+#[test]
+fn a_member_whose_installed_snapshot_is_damaged_at_its_restart_asks_for_another() {
+    let mut cluster = leave_behind(3, "--corrupt-check-time=0s");
+    cluster.start_again(&[3]);
+    let member = cluster.member(3);
+    member.wait_for_line("installed the snapshot of another member");
+    member.terminate();
+    damage_snapshot(&member.data_dir, ".snap");
+    cluster.start_again(&[3]);
+    cluster.member(3).wait_for_line("asking the leader for another snapshot");
+    assert_eq!(get(&cluster, 3).as_deref(), Some("precious"));
 }
 
 pub(crate) fn write_much(cluster: &Cluster) {

@@ -47,6 +47,8 @@ pub(crate) struct Settings {
     pub(crate) data_dirs: BTreeMap<u16, PathBuf>,
     /// A library that all members load first. Each gets the path of a file as `SYNC_DELAY`.
     pub(crate) preload: Option<PathBuf>,
+    /// The program of all members, if it is not that of this build.
+    pub(crate) program: Option<PathBuf>,
 }
 
 impl Settings {
@@ -84,6 +86,16 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Starts three members and waits until they are ready.
     pub(crate) fn start(settings: Settings) -> Cluster {
+        Cluster::found(settings, &FOUNDERS)
+    }
+
+    /// Starts a cluster of these members, to which others can be added at once.
+    pub(crate) fn start_small(mut settings: Settings, founders: &[u16]) -> Cluster {
+        settings.flags.push("--strict-reconfig-check=false");
+        Cluster::found(settings, founders)
+    }
+
+    fn found(settings: Settings, founders: &[u16]) -> Cluster {
         let ports = PortBlock::reserve().expect("free ports");
         let place = |number| Place {
             number,
@@ -101,10 +113,10 @@ impl Cluster {
             ports,
             folder: tempfile::tempdir().expect("make a temporary folder"),
         };
-        for number in FOUNDERS {
-            cluster.prepare(number, &FOUNDERS, "new");
+        for number in founders {
+            cluster.prepare(*number, founders, "new");
         }
-        cluster.start_again(&FOUNDERS);
+        cluster.start_again(founders);
         cluster.publish_endpoints();
         cluster
     }
@@ -136,6 +148,9 @@ impl Cluster {
         let folder = self.folder.path().join(format!("m{number}"));
         let data_dir = self.settings.data_dirs.get(&number).cloned().unwrap_or(folder);
         let mut member = Member::new(data_dir, client, flags);
+        if let Some(program) = &self.settings.program {
+            member.program.clone_from(program);
+        }
         if let Some(library) = &self.settings.preload {
             let delay = self.sync_delay_file(number).into_os_string();
             let library = library.clone().into_os_string();
@@ -304,8 +319,8 @@ impl Cluster {
         self.publish_endpoints();
     }
 
-    /// Adds a member and starts it. A learner becomes a voter as soon as it can.
-    pub(crate) fn add(&mut self, number: u16, is_learner: bool) {
+    /// Adds a member without starting it.
+    pub(crate) fn announce(&mut self, number: u16, is_learner: bool) {
         let url = self.peer_url(number);
         until("the addition of a member", async || {
             let peer_ur_ls = vec![url.clone()];
@@ -314,6 +329,11 @@ impl Cluster {
         });
         let listed: Vec<u16> = self.members.keys().copied().chain([number]).collect();
         self.prepare(number, &listed, "existing");
+    }
+
+    /// Adds a member and starts it. A learner becomes a voter as soon as it can.
+    pub(crate) fn add(&mut self, number: u16, is_learner: bool) {
+        self.announce(number, is_learner);
         self.start_again(&[number]);
         if is_learner {
             let id = self.member_id(number);

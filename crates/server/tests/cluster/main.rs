@@ -13,6 +13,8 @@
 //! | [`partitions`] | connections between members that are cut, in one direction or both |
 //! | [`membership`] | members that are replaced |
 //! | [`catch_up`] | members that need a snapshot, and do not get it at once |
+//! | [`mistakes`] | data directories that are emptied, restored or cloned |
+//! | [`upgrade`] | members of an older release |
 //! | [`disks`] | full, slow and damaged disks |
 //! | [`soak`] | all that leave the data alone, for minutes or hours: `cargo xtask soak` |
 //! | [`backups`] | killed leaders, while the backups must miss nothing |
@@ -40,6 +42,7 @@ mod member;
 mod member_faults;
 mod membership;
 mod memory;
+mod mistakes;
 mod mixin;
 mod network;
 mod partitions;
@@ -47,4 +50,5 @@ mod prometheus;
 #[path = "../support/disk.rs"]
 mod small_disk;
 mod soak;
+mod upgrade;
 mod watchers;

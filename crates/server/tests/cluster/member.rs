@@ -10,10 +10,13 @@ use std::time::Instant;
 use child::{Follow, PATIENCE, READY, Running};
 use tonic::transport::Channel;
 
+pub(crate) const THIS_BUILD: &str = env!("CARGO_BIN_EXE_metastore");
+
 /// Lines of the log that [`Member::shorten_log`] keeps.
 const LINES_KEPT: usize = 20_000;
 
 pub(crate) struct Member {
+    pub(crate) program: PathBuf,
     pub(crate) data_dir: PathBuf,
     /// Where clients reach it.
     pub(crate) client: SocketAddr,
@@ -31,6 +34,7 @@ pub(crate) struct Member {
 impl Member {
     pub(crate) fn new(data_dir: PathBuf, client: SocketAddr, flags: Vec<String>) -> Member {
         Member {
+            program: THIS_BUILD.into(),
             data_dir,
             client,
             channel: OnceLock::new(),
@@ -63,7 +67,7 @@ impl Member {
     /// Starts the process without waiting, and returns its id.
     pub(crate) fn spawn(&mut self) -> u32 {
         assert!(self.running.is_none(), "{} runs already", self.client);
-        let mut command = Command::new(env!("CARGO_BIN_EXE_metastore"));
+        let mut command = Command::new(&self.program);
         command.arg("--data-dir").arg(&self.data_dir).args(&self.flags).env_clear();
         command.env("RUST_BACKTRACE", "1").envs(self.environment.iter().cloned());
         let running = Running::start(&mut command, Follow::Stderr).expect("start a member");
