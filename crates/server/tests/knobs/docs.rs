@@ -109,7 +109,7 @@ These limits have no flag:
 |---|---|---|
 | 60 s to begin with the protocol | a connection that says nothing needs a file | the connection is closed |
 | headers in more frames than their size needs, and 100 empty frames on a connection | no client sends them, and each takes time | the connection is closed |
-| a password that was not used before is checked on half of the processors, with low priority. Connections take turns, and so do addresses | a check takes tens of milliseconds | `etcdserver: too many requests` after `--login-queue-timeout` |
+| a password that was not used before is checked on half of the cores. Connections take turns, and so do addresses | a check takes tens of milliseconds | `etcdserver: too many requests` after `--login-queue-timeout` |
 | about ten wrong passwords of any users from an address | guessing passwords | connections whose last password was wrong share one check a second |
 ",
 );
