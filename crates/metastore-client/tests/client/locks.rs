@@ -11,7 +11,7 @@ use test_cluster::Cluster;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{MissedTickBehavior, interval, timeout};
 
 async fn session(client: &Client) -> Session {
     let start = async {
@@ -78,18 +78,28 @@ async fn metric(cluster: &Cluster, name: &str) -> u64 {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_released_lock_wakes_one_of_a_thousand_waiting_sessions() {
     const WAITING: u64 = 1000;
+    const GROUP: u64 = 50;
     let cluster = Cluster::single(&[]);
     let client = cluster.client().await;
     let mut lock = Mutex::new(&session(&client).await, "lock").lock().await.unwrap();
     let mut waiting = JoinSet::new();
-    for _ in 0..WAITING {
-        let client = client.clone();
-        waiting.spawn(async move { Mutex::new(&session(&client).await, "lock").lock().await });
+    // In groups, so that the deadline of each wait holds on a busy machine.
+    for count in (GROUP..=WAITING).step_by(usize::try_from(GROUP).unwrap()) {
+        for _ in 0..GROUP {
+            let client = client.clone();
+            waiting.spawn(async move { Mutex::new(&session(&client).await, "lock").lock().await });
+        }
+        // Each watches the key before its own.
+        let all_wait = async {
+            // A scrape is expensive for etcd.
+            let mut pause = interval(Duration::from_millis(100));
+            pause.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            while metric(&cluster, "etcd_debugging_mvcc_watcher_total").await < count {
+                pause.tick().await;
+            }
+        };
+        timeout(PATIENCE, all_wait).await.unwrap_or_else(|_| panic!("fewer than {count} wait"));
     }
-    // Each watches the key before its own.
-    let watchers = "etcd_debugging_mvcc_watcher_total";
-    let all_wait = async { while metric(&cluster, watchers).await < WAITING {} };
-    timeout(PATIENCE, all_wait).await.expect("they wait in time");
     let reads = "etcd_mvcc_range_total";
     let before = metric(&cluster, reads).await;
     for _ in 0..5 {
