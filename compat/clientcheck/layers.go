@@ -34,7 +34,8 @@ func playLayers(s *stage) {
 	s.say("namespace txn: %s", answer((*pb.TxnResponse)(txn), err))
 	s.tell("namespace", events, 3)
 	lease := namespace.NewLease(s.client.Lease, "space/")
-	granted, err := lease.Grant(s.ctx, 60)
+	// It must outlast the scene on a busy machine: its end would add a revision.
+	granted, err := lease.Grant(s.ctx, 3600)
 	must(err)
 	_, err = kv.Put(s.ctx, "leased", "", clientv3.WithLease(granted.ID))
 	must(err)
