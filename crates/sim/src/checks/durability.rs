@@ -54,7 +54,9 @@ impl Durability {
         let log = self.logs.entry(member).or_default();
         let Some(record) = log.in_flight.remove(&number) else { return };
         if let Some(mark) = &record.snapshot {
-            if mark.index > log.last {
+            // A snapshot also replaces a longer log that has other entries.
+            let has_diverged = log.terms.term_of(mark.index).is_some_and(|term| term != mark.term);
+            if mark.index > log.last || has_diverged {
                 log.last = mark.index;
                 log.terms = Terms::default();
             }
