@@ -95,10 +95,9 @@ pub fn digest(reader: &Reader, revision: i64) -> Digest {
 
 fn history(hashes: HashView, revision: i64, compacted: Option<Revision>) -> HashKv {
     let is_compacted = compacted.is_some_and(|compacted| revision < compacted.0);
-    // The newest is not asked for by its number: members that have restarted since a compaction at this revision would answer with
-    // another hash.
-    let is_newest = revision >= hashes.revision().0;
-    let hashed = hashes.hash(if is_compacted || is_newest { 0 } else { revision });
+    let is_ahead = revision > hashes.revision().0;
+    let revision = if is_compacted || is_ahead { 0 } else { revision };
+    let hashed = hashes.without_compaction_hashes().hash(revision);
     hashed.expect("the revision is neither compacted nor in the future")
 }
 
@@ -109,5 +108,44 @@ fn parts(tables: &Tables, inputs: DigestInputs) -> Parts {
         compaction: Part { value: compacted, since: since.compaction },
         users_and_roles: Part { value: tables.auth.digest().into(), since: since.users_and_roles },
         leases: Part { value: leases, since: since.leases },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::alarms::Quota;
+    use crate::apply::{CommittedEntry, Payload};
+    use crate::command::{
+        Command, Compact, DeleteRange, Operation, Put, begin_batch, push_command,
+    };
+    use crate::engine::memory::MemoryEngine;
+    use crate::{ClusterTime, RequestId, State, Term};
+
+    fn apply(state: &mut State, operation: Operation) {
+        let index = LogIndex(state.applied().0 + 1);
+        let mut batch = begin_batch(ClusterTime(1));
+        let command = Command::new(RequestId(index.0), operation);
+        push_command(&mut batch, &prost::Message::encode_to_vec(&command));
+        let entry =
+            CommittedEntry { index, term: Term(1), payload: Payload::Batch(batch.freeze()) };
+        state.apply_entry(entry).expect("the memory engine does not fail");
+        state.publish();
+    }
+
+    #[test]
+    fn a_member_that_has_compacted_an_empty_store_meanwhile_does_not_differ() {
+        let mut state = State::open(Box::new(MemoryEngine::new()), Quota(None)).expect("empty");
+        let put = || Operation::Put(Put { key: "k".into(), ..Put::default() });
+        apply(&mut state, put());
+        apply(&mut state, Operation::Compact(Compact { revision: 2 }));
+        let delete = DeleteRange { key: "k".into(), ..DeleteRange::default() };
+        apply(&mut state, Operation::DeleteRange(delete));
+        let before = digest(state.reader(), 3).history;
+        apply(&mut state, Operation::Compact(Compact { revision: 3 }));
+        apply(&mut state, put());
+        let after = digest(state.reader(), 3).history;
+        // Hashes are compared only if they have the same compacted revision.
+        assert_eq!((before.compact_revision, after.compact_revision), (2, 3));
     }
 }

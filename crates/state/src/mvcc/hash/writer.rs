@@ -123,6 +123,11 @@ impl HashView {
         self.revision
     }
 
+    /// Forgets the hashes of compactions. For a store without keys they differ from a hash that was taken just before.
+    pub(crate) fn without_compaction_hashes(self) -> HashView {
+        HashView { compactions: Arc::default(), ..self }
+    }
+
     /// See [`hash_kv`](super::hash_kv).
     pub(crate) fn hash(self, revision: i64) -> Result<HashKv, Refusal> {
         let compacted = self.compacted.unwrap_or(NEVER);
