@@ -80,8 +80,8 @@ pub fn router(api: Arc<Api>, origins: Origins, services: Option<Services>) -> Ro
 
 /// Version, health and metrics on a port for clients.
 ///
-/// Scripts ask once after a start, and rely on etcd's client port to delay the response until the member is ready. So these
-/// requests wait as well, but only for as long as a start with a quorum takes.
+/// Scripts ask once after startup, and rely on etcd's client port to delay the response until the member is ready. So these
+/// requests wait as well, but only for as long as startup with a quorum takes.
 fn probes(api: &Arc<Api>) -> Router<Arc<Api>> {
     let deadline = Instant::now() + PROBE_WAIT_ELECTIONS * api.config().raft.election;
     let wait = move |State(api): State<Arc<Api>>, request: Request, next: Next| async move {
@@ -96,9 +96,10 @@ fn probes(api: &Arc<Api>) -> Router<Arc<Api>> {
         .route_layer(from_fn_with_state(Arc::clone(api), wait))
 }
 
-/// Delays a request that arrives while the member starts: its data, with its users and roles, may be old.
+/// Delays a request that arrives while the member starts: its data, with its users and roles, may be old. The wait has a
+/// limit, because the end of a connection goes unnoticed while the body is unread.
 async fn after_start(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
-    match api.until_ready().await {
+    match api.until_ready_or_timeout().await {
         Ok(()) => next.run(request).await,
         Err(error) => settings::refuse(error),
     }

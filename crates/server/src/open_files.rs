@@ -11,7 +11,7 @@
 
 use rustix::process::{Resource, getrlimit};
 
-use crate::config::{Config, Engine};
+use crate::config::{Config, Engine, Url};
 use crate::limits::{
     FILES_PER_LISTENER, FILES_PER_THREAD, FILES_RESERVED, FILES_UNLIMITED, PEER_CONNECTIONS_MAX,
     PEER_CONNECTIONS_MIN, TABLE_FILES_MAX, TABLE_FILES_MIN,
@@ -31,8 +31,7 @@ pub struct FileShares {
 impl FileShares {
     /// The shares of the present limit of the process.
     pub fn new(config: &Config) -> FileShares {
-        let limit = getrlimit(Resource::Nofile).current.and_then(|limit| limit.try_into().ok());
-        FileShares::of(limit.unwrap_or(usize::MAX).min(FILES_UNLIMITED), config)
+        FileShares::of(files_max(), config)
     }
 
     fn of(limit: usize, config: &Config) -> FileShares {
@@ -50,18 +49,37 @@ impl FileShares {
     }
 }
 
+fn files_max() -> usize {
+    let limit = getrlimit(Resource::Nofile).current.and_then(|limit| limit.try_into().ok());
+    limit.unwrap_or(usize::MAX).min(FILES_UNLIMITED)
+}
+
 fn reserved(config: &Config) -> usize {
     let listen = &config.listen;
     let kinds = [&listen.client, &listen.http, &listen.peer, &listen.metrics];
     let listeners: usize = kinds.map(Vec::len).iter().sum();
-    // Each connection thread has a thread for TLS handshakes as well.
-    let threads = 2 * connection_threads(config);
+    // With TLS, each connection thread has a thread for handshakes as well.
+    let has_tls = kinds.into_iter().flatten().any(Url::is_tls);
+    let threads = connection_threads(config) * if has_tls { 2 } else { 1 };
     FILES_RESERVED + FILES_PER_THREAD * threads + FILES_PER_LISTENER * listeners
 }
 
 /// The number of threads that serve clients.
 pub fn connection_threads(config: &Config) -> usize {
-    config.threads.clients.or(std::thread::available_parallelism().ok()).map_or(1, usize::from)
+    let cores = || std::thread::available_parallelism().map_or(1, usize::from);
+    config.threads.clients.map_or_else(|| default_threads(cores(), files_max()), usize::from)
+}
+
+/// One for each core, as long as they take at most a quarter of the files, also with TLS.
+fn default_threads(cores: usize, files_max: usize) -> usize {
+    cores.min(files_max / 4 / (2 * FILES_PER_THREAD)).max(1)
+}
+
+#[test]
+fn many_cores_leave_files_for_clients() {
+    assert_eq!((default_threads(128, 1024), default_threads(128, 65_536)), (32, 128));
+    let config = Config::from_flags(&["--client-threads=128"]).expect("good flags").config;
+    assert!(FileShares::of(1024, &config).client_connections > 100);
 }
 
 #[test]

@@ -12,7 +12,7 @@ impl Api {
         Api { ready: SetOnce::new(), ..self }
     }
 
-    /// Lets the requests in that wait for the start of the member.
+    /// Releases the requests that wait for startup.
     pub fn set_ready(&self) {
         // An error says that it is ready already.
         let _ = self.ready.set(());
@@ -35,11 +35,19 @@ impl Api {
         ready.copied().ok_or(EtcdError::Stopped)
     }
 
+    /// As [`until_ready`](Api::until_ready), for no longer than a request may take.
+    pub async fn until_ready_or_timeout(&self) -> Result<(), EtcdError> {
+        if self.is_ready() {
+            return Ok(());
+        }
+        let ready = timeout(self.config().raft.request_timeout(), self.until_ready());
+        ready.await.unwrap_or(Err(EtcdError::Timeout))
+    }
+
     /// Whether the member can read its own data, and unless `serializable` whether the cluster confirms it.
     pub async fn check_read(&self, serializable: bool) -> Result<(), EtcdError> {
         if !serializable {
-            let ready = timeout(self.config().raft.request_timeout(), self.until_ready());
-            ready.await.unwrap_or(Err(EtcdError::Timeout))?;
+            self.until_ready_or_timeout().await?;
             self.store.read_barrier().await?;
         }
         self.store.read_any_key()

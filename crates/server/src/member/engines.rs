@@ -86,7 +86,7 @@ impl Installer {
         Installer { config, data_dir }
     }
 
-    /// Opens an engine with the received snapshot at `entry`, and with nothing else. From then on a start begins with it. The
+    /// Opens an engine with the received snapshot at `entry`, and with nothing else. From then on startup begins with it. The
     /// previous engine is not touched: readers may still use it. Returns `None` if the snapshot is missing or damaged.
     ///
     /// # Errors
@@ -317,7 +317,15 @@ mod rocks {
             self.flusher.unflushed_deletions() > 0
         }
 
+        fn has_room_to_save(&self) -> bool {
+            self.has_free_bytes(self.flusher.unflushed_bytes())
+        }
+
         fn compact(&self) -> Result<(), EngineError> {
+            if !self.has_room_to_save() {
+                let source = std::io::ErrorKind::StorageFull.into();
+                return Err(EngineError::Storage { operation: "compact", source });
+            }
             self.flusher.compact()
         }
 
@@ -328,9 +336,14 @@ mod rocks {
         /// RocksDB refuses every write after one of its flushes has failed, so the data must stop growing
         /// while there is still room for what is in memory.
         fn has_room(&self) -> bool {
-            rustix::fs::statvfs(&self.path).is_ok_and(|disk| {
-                disk.f_bavail.saturating_mul(disk.f_frsize) >= self.free_bytes_min
-            })
+            self.has_free_bytes(self.free_bytes_min)
+        }
+    }
+
+    impl FlushMethod {
+        fn has_free_bytes(&self, bytes: u64) -> bool {
+            let disk = rustix::fs::statvfs(&self.path);
+            disk.is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) >= bytes)
         }
     }
 

@@ -55,6 +55,11 @@ pub trait SaveMethod: Send + Sync {
         false
     }
 
+    /// Whether a save that a client requests can be risked: a failed one may stop the engine.
+    fn has_room_to_save(&self) -> bool {
+        true
+    }
+
     /// Rewrites the files of the engine without what was deleted from it. Takes as long as reading and writing all data.
     ///
     /// # Errors
@@ -143,12 +148,13 @@ impl StateSaver {
 
     /// Lets the next save begin at once if it frees space. `reply` gets whether it has succeeded.
     pub fn free_space(&mut self, reply: oneshot::Sender<bool>) {
-        if self.method.frees_space() {
+        let frees_space = self.method.frees_space();
+        if frees_space && self.method.has_room_to_save() {
             self.requests.retain(|request| !request.is_closed());
             self.requests.push(reply);
         } else {
             // The client may have gone.
-            let _ = reply.send(true);
+            let _ = reply.send(!frees_space);
         }
     }
 
@@ -163,6 +169,7 @@ impl StateSaver {
             return;
         }
         let requests = std::mem::take(&mut self.requests);
+        let is_awaited = !requests.is_empty();
         self.saved_bytes = data_bytes;
         self.log_bytes = 0;
         let (index, term) = (state.applied(), state.applied_term());
@@ -190,7 +197,11 @@ impl StateSaver {
             let saved = saved.map_err(|error| format!("{error:#}"));
             let _ = core.send(CoreInput::Applier(ApplierMessage::StateSaved(saved)));
         };
-        match background::spawn("save", work) {
+        let started = match is_awaited {
+            true => std::thread::Builder::new().name("save".to_owned()).spawn(work),
+            false => background::spawn("save", work),
+        };
+        match started {
             Ok(thread) => self.running = Some(RunningSave { thread, is_cancelled }),
             Err(error) => tracing::error!(%error, "failed to start the saving thread"),
         }

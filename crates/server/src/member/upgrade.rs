@@ -4,12 +4,16 @@ use futures_util::future::join_all;
 use node::upgrade::{Levels, NotFinalizable};
 use state::FormatLevel;
 use state::command::Operation;
+use tokio::sync::Semaphore;
 
 use crate::member::handle::MemberHandle;
 use crate::member::replies::RequestError;
 
 /// The active level as this member has applied it, and what each member reads now.
 pub async fn levels(handle: &MemberHandle) -> Levels {
+    // Each round opens a connection to every member, so clients must not start any number of them.
+    static ROUND: Semaphore = Semaphore::const_new(1);
+    let _permit = ROUND.acquire().await.expect("it is never closed");
     let own = handle.own_report();
     let members = own.members.iter().map(|member| member.member_id()).map(async |member| {
         let highest = match member == handle.member_id() {
@@ -24,12 +28,12 @@ pub async fn levels(handle: &MemberHandle) -> Levels {
 /// Raises the level of a cluster that has just been created. If some of its members have not started yet, a task goes on trying.
 /// A cluster that is created with an older member stays at its level until the operator finalizes.
 pub(super) async fn start_at_highest_level(handle: &MemberHandle) {
-    if is_decided(handle).await {
+    if try_raise_level(handle).await {
         return;
     }
     let handle = handle.clone();
     tokio::spawn(async move {
-        while !handle.has_stopped() && !is_decided(&handle).await {
+        while !handle.has_stopped() && !try_raise_level(&handle).await {
             let pause = handle.config().raft.election;
             tokio::time::sleep(pause).await;
         }
@@ -37,7 +41,7 @@ pub(super) async fn start_at_highest_level(handle: &MemberHandle) {
 }
 
 /// Tries once; returns whether another attempt is pointless.
-async fn is_decided(handle: &MemberHandle) -> bool {
+async fn try_raise_level(handle: &MemberHandle) -> bool {
     match levels(handle).await.finalize() {
         Ok(None) | Err(NotFinalizable::Older { .. }) => true,
         Err(NotFinalizable::Silent(_)) => false,

@@ -79,8 +79,14 @@ fn defragment_of_a_running_member_fails_without_room() {
             .compact(pb::CompactionRequest { revision, physical: true })
             .await
             .expect("compact");
-        let _filler = fill(disk.path());
+        let filler = fill(disk.path());
         client.maintenance.defragment(pb::DefragmentRequest {}).await.expect_err("no room");
+        drop(filler);
+        // A flush that has failed would stop the member at its next change.
+        let put = pb::PutRequest { key: "other".into(), ..Default::default() };
+        let code = client.kv.put(put).await.err().map(|status| status.code());
+        assert!(matches!(code, None | Some(tonic::Code::ResourceExhausted)), "{code:?}");
+        client.maintenance.defragment(pb::DefragmentRequest {}).await.expect("there is room");
     });
     member.kill();
     assert_has_all_keys(&mut member);

@@ -41,6 +41,7 @@ async fn a_member_can_be_observed_at_its_first_start_after_losing_its_quorum_and
     group.spawn(0, &[]);
     group.wait_for_ports(0).await;
     assert_alive_and_not_ready(&group);
+    assert_eq!(http::get(group.ports[0].client, "/config").0, 503, "no request waits for ever");
     assert!(!group.has_logged(0, READY));
 
     group.spawn(1, &[]);
@@ -62,7 +63,7 @@ async fn a_member_can_be_observed_at_its_first_start_after_losing_its_quorum_and
 
 #[tokio::test]
 async fn clients_wait_until_a_member_has_started() {
-    let mut group = Group::new(2, &TIMING);
+    let mut group = Group::new(2, &[TIMING[0], TIMING[1], "--request-timeout=1h"]);
     group.spawn(0, &[]);
     group.wait_for_ports(0).await;
     let address = std::net::SocketAddr::from(([127, 0, 0, 1], group.ports[0].client));

@@ -90,6 +90,15 @@ impl Flusher {
         Err(EngineError::Storage { operation: "compact", source })
     }
 
+    /// The bytes in memory that a flush writes, before compression.
+    pub fn unflushed_bytes(&self) -> u64 {
+        let bytes = |name| {
+            let property = rocksdb::properties::CUR_SIZE_ALL_MEM_TABLES;
+            self.shared.db.property_int_value_cf(self.shared.family(name), property).ok()?
+        };
+        FAMILIES.into_iter().filter_map(bytes).sum()
+    }
+
     /// The number of deletions of history that are still in memory. Readers of the history step
     /// over each of them.
     pub fn unflushed_deletions(&self) -> u64 {

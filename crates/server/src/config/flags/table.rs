@@ -60,7 +60,7 @@ const MEMBER: &[Flag] = &[
     works("peer-dial-timeout", Duration, "1s", "Time in which another member must accept a connection, in addition to an election timeout."),
     works("join-timeout", Duration, "10s", "Time for which a member that joins a cluster waits for the answer of another member."),
     works("stop-timeout", Duration, "30s", "Time for which a stop waits for the disk after the last request. After that, the next start recovers as after a crash. systemd and Kubernetes have limits of their own, which must be longer."),
-    works("client-threads", Uint, "0", "Threads that serve the connections of clients. 0 means one for each processor."),
+    works("client-threads", Uint, "0", "Threads that serve the connections of clients. 0 means one for each processor, and at most one for 32 open files."),
     works("reader-threads", Uint, "16", "Threads for reads that take long or wait for the disk."),
     works("enable-grpc-gateway", Bool, "true", "Serve JSON under /v3/."),
     works("feature-gates", Gates, "", "Features to enable or disable, as Name=true,Other=false, with etcd's names."),
