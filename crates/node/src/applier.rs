@@ -36,7 +36,7 @@ use forwarding::ForwardedQueries;
 use keep_alives::WaitingKeepAlives;
 use membership::PendingChange;
 use own_commands::PendingAlarm;
-use progress::Progress;
+use progress::ProgressPublisher;
 
 use crate::lessor::Lessor;
 use crate::messages::{
@@ -82,7 +82,7 @@ pub struct Applier {
     forwarded: ForwardedQueries,
     waiting_for_sweep: Vec<RequestId>,
     garbage: Garbage,
-    progress: Option<Progress>,
+    progress: Option<ProgressPublisher>,
     /// The tables that the consensus has got last.
     reported_tables: Option<Arc<Tables>>,
     /// The log continues after a snapshot that could not be loaded, so its entries do not fit the data.

@@ -453,7 +453,7 @@ impl Consensus {
         self.count_silent_ticks();
         self.ask_for_state();
         self.find_removed_members();
-        if self.is_campaign_unsafe() || self.awaits_witnesses() {
+        if self.is_campaign_unsafe() || self.waits_for_peers() {
             return;
         }
         let timeout = self.election_timeout();
@@ -513,7 +513,7 @@ impl Consensus {
     fn campaign_alone(&mut self) {
         let raft = &self.raw.raft;
         let may =
-            raft.state != StateRole::Leader && self.is_sole_voter() && !self.awaits_witnesses();
+            raft.state != StateRole::Leader && self.is_sole_voter() && !self.waits_for_peers();
         if may && !self.is_retired && !self.is_campaign_unsafe() && self.proofs.is_empty() {
             // Raft declines while a membership change is committed and not applied; it is asked
             // again in the next turn.

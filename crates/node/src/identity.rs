@@ -65,17 +65,18 @@ pub enum Outdated {
          but it had {known}. {REJOIN}. If this is a clone of a member that still runs, leave the clone stopped"
     )]
     LostEntries { member: MemberId, last: LogIndex, known: LogIndex },
-    /// Such a member could lead without the others, so the proof must survive a restart.
     #[error(
-        "the data directory of {member} is older than its cluster: {witness} belongs to the same cluster, but this member has no \
-         record of adding it. The directory was emptied or is an older copy, and the other members have newer data. {REJOIN}. \
-         To keep the data of this directory instead, stop the other members for good, and start it with --force-new-cluster"
+        "the data directory of {member} is older than its cluster, or from another attempt to create it: {peer} has the same \
+         cluster id, but this member has no record of adding it. Keep this directory until you know which data is right. If that \
+         of this member is, stop the other members for good, then start this one with --force-new-cluster. If not: {REJOIN}"
     )]
-    UnknownMember { member: MemberId, witness: MemberId },
+    UnknownMember { member: MemberId, peer: MemberId },
 }
 
-const REJOIN: &str = "It must not take part: remove it with `metastorectl member remove` at one of the other members, add it \
-    again with `metastorectl member add`, and start it with a new data directory and --initial-cluster-state=existing";
+const REJOIN: &str = "Leave it stopped, remove it with `metastorectl member remove` at one of the other members, and add it again \
+    with `metastorectl member add`. Then start it with a new data directory, --initial-cluster-state=existing and the \
+    --initial-cluster that `member add` prints. If the others have no quorum, first start the one with the newest log with \
+    --force-new-cluster: see \"Most members are lost\" in docs/repair.md";
 
 /// Checks the first startup of a member that bootstraps its cluster.
 ///

@@ -39,7 +39,7 @@ pub struct Envelope {
 
 /// Why a member takes nothing from a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Rejection {
+pub enum ConnectionRejected {
     #[error("this member belongs to {0}")]
     OtherCluster(ClusterId),
     #[error("this is {0}")]
@@ -79,15 +79,15 @@ impl Roster {
     ///
     /// # Errors
     /// Nothing of it may be used.
-    pub fn admit(&self, envelope: Envelope) -> Result<(), Rejection> {
+    pub fn admit(&self, envelope: Envelope) -> Result<(), ConnectionRejected> {
         if envelope.cluster != self.cluster && !mutants::is(Mutant::ClusterIdIgnored) {
-            return Err(Rejection::OtherCluster(self.cluster));
+            return Err(ConnectionRejected::OtherCluster(self.cluster));
         }
         if envelope.to != self.member {
-            return Err(Rejection::OtherMember(self.member));
+            return Err(ConnectionRejected::OtherMember(self.member));
         }
         if self.expelled.contains(&envelope.from) {
-            return Err(Rejection::Removed(envelope.from));
+            return Err(ConnectionRejected::Removed(envelope.from));
         }
         Ok(())
     }
@@ -124,6 +124,16 @@ impl Roster {
 impl ClusterReport {
     pub fn member(&self, id: MemberId) -> Option<&Member> {
         self.members.iter().find(|member| member.member_id() == id)
+    }
+
+    /// What the reporting member learns from the handshake of a connection for [another id](ConnectionRejected::OtherMember).
+    ///
+    /// A first member that has lost its data bootstraps with its first id, although the others may have replaced that id since. For a
+    /// member that is not alone, such a connection means only that the sender has an old address.
+    pub fn misaddressed(&self, handshake: Handshake) -> Option<Handshake> {
+        // The index is about the other id.
+        let known = handshake.known.and(Some(LogIndex(0)));
+        (self.members.len() == 1).then_some(Handshake { highest_level: None, known })
     }
 
     /// What this report of `from` means for `to`.

@@ -22,7 +22,7 @@ use state::{ClusterId, EntryId, LogIndex};
 
 use crate::wal::SnapshotMark;
 
-/// Says which bytes are sent; see the module.
+/// Identifies a transfer: an entry and one view of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TransferId {
     pub entry: EntryId,
@@ -131,7 +131,7 @@ pub enum LoadError<E: std::error::Error + 'static> {
     /// Another copy of the snapshot can help.
     #[error("the snapshot is damaged")]
     Damaged(#[source] RestoreError<E>),
-    /// The same.
+    /// Another copy can help here too.
     #[error("the snapshot contains the state of {cluster} at {}", found.index)]
     Other { cluster: ClusterId, found: EntryId },
     #[error("fill the engine from the snapshot")]

@@ -510,8 +510,8 @@ fn a_member_stops_for_a_proof_of_a_newer_history_and_for_nothing_less() {
         (3, 2, Some(3), None),
         // Two others can add a member without this one.
         (3, 4, Some(0), None),
-        (2, 4, Some(0), Some(Outdated::UnknownMember { member: me, witness: unknown })),
-        (1, 4, Some(0), Some(Outdated::UnknownMember { member: me, witness: unknown })),
+        (2, 4, Some(0), Some(Outdated::UnknownMember { member: me, peer: unknown })),
+        (1, 4, Some(0), Some(Outdated::UnknownMember { member: me, peer: unknown })),
         // It does not claim that they belong together.
         (1, 4, None, None),
         // It was removed.

@@ -101,7 +101,7 @@ pub struct Api {
     /// Reads that take long, and those that wait for a disk.
     readers: ReadThreads,
     /// Snapshots and hashes, which read all data: they must not occupy the `readers`.
-    background: ReadThreads,
+    scans: ReadThreads,
     lists: ResponseMemory,
     /// The memory of lock requests that wait beyond their timeout, in bytes.
     late_lock_memory: Arc<Semaphore>,
@@ -158,7 +158,7 @@ impl Api {
         Ok(Api {
             store: AuthorizedStore::new(handle),
             readers,
-            background: ReadThreads::new("background", limits::BACKGROUND_THREADS)?,
+            scans: ReadThreads::new("scan", limits::SCAN_THREADS)?,
             lists,
             late_lock_memory: Arc::new(Semaphore::new(limits::LATE_LOCK_BYTES_MAX)),
             draining: CancellationToken::new(),

@@ -46,7 +46,7 @@ pub const DEADLINE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Size of the block whose release makes the allocator return free memory to the system.
 pub const ALLOCATOR_RELEASE_BYTES: usize = 1 << 20;
 
-/// Election timeouts after a start during which probes of the client port wait for the member to become ready. An election
+/// Election timeouts after startup during which probes of the client port wait for the member to become ready. An election
 /// takes up to two.
 pub const PROBE_WAIT_ELECTIONS: u32 = 3;
 
@@ -236,7 +236,7 @@ pub const FILES_UNLIMITED: usize = 1 << 20;
 /// Table files that RocksDB keeps open. It accepts no lower number.
 pub const TABLE_FILES_MIN: usize = 20;
 
-/// The same at most: 256 GiB of data. With more files, a look-up may have to open one again.
+/// The most table files that RocksDB keeps open: 256 GiB of data. With more files, a look-up may have to open one again.
 pub const TABLE_FILES_MAX: usize = 4096;
 
 /// Requests on one connection of another member. Members send one.
@@ -261,7 +261,7 @@ const _: () = assert!(PEER_RECONNECT_DOWN_MAX.as_millis() < SOLE_VOTER_WAIT_MS a
 /// How long a member waits for the format levels of another one.
 pub const REPORT_RESPONSE_MAX: Duration = Duration::from_secs(2);
 
-/// How often another member is asked for its report, and the time of its response is measured. An alert needs some dozens of them in five minutes.
+/// How often another member is asked for its report. Each request also measures the round trip, and the alert on it needs dozens of samples in five minutes.
 pub const PEER_ROUND_TRIP_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A connection between members is closed after this time without a sign of life, unless a flag allows more. A ping is sent

@@ -2,7 +2,7 @@
 //!
 //! | level | adds |
 //! |---|---|
-//! | 1 | everything that needs no level |
+//! | 1 | the formats of releases without format levels |
 //! | 2 | the command [`RaiseLevel`](crate::command::RaiseLevel), the row [`FORMAT_LEVEL`](crate::schema::meta::FORMAT_LEVEL), and format 3 of the manifest |
 //!
 //! A program reads all levels up to [`FormatLevel::HIGHEST`]. A cluster has an *active* level, which is replicated and only

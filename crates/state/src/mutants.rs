@@ -89,7 +89,7 @@ mutants! {
     DamagedSnapshotSkipped: "A member keeps its older data if a received snapshot is damaged, and applies later entries to it",
     LevelRaisedEarly: "The format level is raised although a member cannot read it",
     UnknownFieldDropped: "A command is applied without a field that the member does not know",
-    UnknownRefusalEndsTerm: "A follower forwards nothing for the rest of the term after a refusal that it does not know",
+    UnknownRejectionEndsTerm: "A follower forwards nothing for the rest of the term after a rejection that it does not know",
     TimerLostOnMove: "The timer of the applier does not move with it to its own thread",
 }
 

@@ -10,6 +10,7 @@
 //!     rocksdb-…/  takes its place after a snapshot of another member was installed
 //!     BORN        exists once the log was created; empty
 //!     OUTDATED    exists if the directory is known to be older than its cluster; says why
+//!     FORCED      exists after a startup with --force-new-cluster; empty
 //! ```
 //!
 //! ```no_run
@@ -292,7 +293,7 @@ impl DataDir {
         index: LogIndex,
         fill: impl FnOnce(&Path) -> Result<(), E>,
     ) -> Result<PathBuf, E> {
-        // The same state can be installed twice, and the new folder must have the highest number.
+        // The same state can be installed twice, and the new directory must have the highest number.
         let newest = self.rocksdb_folders()?.pop().and_then(|name| rocksdb_number(&name));
         let number = newest.map_or(index.0, |newest| index.0.max(newest.saturating_add(1)));
         let folder = self.path.join(format!("{ROCKSDB}-{number:016x}"));
@@ -332,7 +333,7 @@ impl DataDir {
     }
 }
 
-/// The number in the name of a folder that was filled from a snapshot.
+/// The number in the name of a directory that was filled from a snapshot.
 fn rocksdb_number(name: &str) -> Option<u64> {
     u64::from_str_radix(name.strip_prefix(ROCKSDB)?.strip_prefix('-')?, 16).ok()
 }

@@ -1,4 +1,4 @@
-//! Any batch is refused, or can be encoded again without a change, and applied.
+//! Any batch is rejected, or can be encoded again without a change, and applied.
 
 use bytes::Bytes;
 use prost::Message;

@@ -1,4 +1,4 @@
-//! Any log is refused, or can be opened and gives the same when it is read twice.
+//! Any log is rejected, or can be opened and gives the same when it is read twice.
 
 use node::consensus::{Config, Consensus, EngineState};
 use node::wal::replay;

@@ -1,4 +1,4 @@
-//! Any request is refused, or validated and applied.
+//! Any request is rejected, or validated and applied.
 //!
 //! The first byte is the type of the message.
 

@@ -1,4 +1,4 @@
-//! Any stream is refused, or can be restored and written again with the same bytes.
+//! Any stream is rejected, or can be restored and written again with the same bytes.
 
 use bytes::Bytes;
 use state::State;

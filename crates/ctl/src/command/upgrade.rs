@@ -25,6 +25,7 @@ impl Upgrade {
             return Err(output.unsupported());
         }
         let (cluster, mut status) = find_member(context).await?;
+        let level_before = status.active_level;
         if let Upgrade::Finalize = self {
             if status.available_level > 0 {
                 let level = status.available_level;
@@ -34,7 +35,7 @@ impl Upgrade {
                 (Rpc::repeatable("UpgradeFinalize"), send!(UpgradeClient.upgrade_finalize));
             status = cluster.call(rpc, own_pb::UpgradeFinalizeRequest {}, send).await?;
         }
-        print(output, &status)
+        print(output, &status, level_before)
     }
 }
 
@@ -62,7 +63,11 @@ async fn find_member(context: &Context) -> Result<(Cluster, own_pb::UpgradeRespo
     Err(failed)
 }
 
-fn print(output: Output, status: &own_pb::UpgradeResponse) -> Result<(), Failure> {
+fn print(
+    output: Output,
+    status: &own_pb::UpgradeResponse,
+    level_before: u64,
+) -> Result<(), Failure> {
     let own_pb::UpgradeResponse { active_level, members, available_level, obstacle, .. } = status;
     let mut text = Text::default();
     if output.format == Format::Json {
@@ -92,6 +97,7 @@ fn print(output: Output, status: &own_pb::UpgradeResponse) -> Result<(), Failure
         table.add_simple(&mut text);
     }
     let next = match (available_level, obstacle.as_str()) {
+        _ if *active_level > level_before => "The upgrade is finalized.".to_owned(),
         (0, "") => "There is nothing to finalize.".to_owned(),
         (0, obstacle) => format!("The upgrade cannot be finalized: {obstacle}."),
         (level, _) => format!("`upgrade finalize` activates level {level}."),

@@ -12,7 +12,7 @@ use crate::limits::PROGRESS_INTERVAL_MS;
 
 /// What this member publishes, and what it has proposed last.
 #[derive(Debug)]
-pub(super) struct Progress {
+pub(super) struct ProgressPublisher {
     /// Its name and addresses.
     publish: Publish,
     last: Option<Proposed>,
@@ -29,7 +29,7 @@ struct Proposed {
 impl Applier {
     /// Publishes the progress of this member from now on, with this name and these addresses.
     pub fn with_progress(mut self, publish: Publish) -> Applier {
-        self.progress = Some(Progress { publish, last: None });
+        self.progress = Some(ProgressPublisher { publish, last: None });
         self
     }
 

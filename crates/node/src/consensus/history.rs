@@ -1,16 +1,17 @@
-//! Stops a member whose data directory is older than its cluster, before it takes a message of a member that knows better.
+//! Stops a member whose data directory is older than its cluster, before it takes a message of a member with a newer history.
 //!
 //! Raft trusts each member to remember what it has acknowledged. A directory that was emptied, restored or cloned does not. The
-//! [`Handshake`] of another member, the *witness*, proves that in one of two ways:
+//! [`Handshake`] of another member, the peer, proves that in one of two ways:
 //!
-//! | the witness says | why that is a proof |
+//! | the peer says | why that is a proof |
 //! |---|---|
 //! | this member had an entry that its log lacks | committed entries never leave the log of a member |
-//! | both are members, but this one has never heard of the witness, and is one of at most two voters | no change of the membership is committed without this member |
+//! | both are members, but this one has never heard of the peer, and is one of at most two voters | no change of the membership is committed without this member |
 //!
-//! A witness whose removal is recorded here proves nothing: it belongs to the history that `--force-new-cluster` has left.
+//! A peer whose removal is recorded here proves nothing: it belongs to the history that `--force-new-cluster` has left. Neither does
+//! any unknown peer after such a startup: the directory may have been a copy from before that peer was added.
 //!
-//! A sole voter could lead before any witness has connected. So it waits for
+//! A sole voter could lead before any peer has connected. So it waits for
 //! [`Config::sole_voter_wait_ms`](super::Config::sole_voter_wait_ms) after its startup.
 
 use std::collections::BTreeMap;
@@ -26,7 +27,7 @@ use crate::roster::Handshake;
 use super::Consensus;
 use super::wire::{self, ConfChangeType, Entry};
 
-/// Proofs that wait until the applier has told whether their witnesses were removed.
+/// Proofs that wait until the applier has told whether their peers were removed.
 pub(super) type PendingProofs = BTreeMap<MemberId, Outdated>;
 
 impl Consensus {
@@ -40,18 +41,22 @@ impl Consensus {
     }
 
     /// Looks for a proof in the handshake of another member.
-    pub(super) fn note_history(&mut self, witness: MemberId, handshake: Handshake) {
+    pub(super) fn note_history(&mut self, peer: MemberId, handshake: Handshake) {
         let Some(known) = handshake.known else { return };
         let is_taken_for_removed =
-            mutants::is(Mutant::ExpelsUnknownMembers) && !self.is_member(witness);
+            mutants::is(Mutant::ExpelsUnknownMembers) && !self.is_member(peer);
         if is_taken_for_removed || mutants::is(Mutant::NewerHistoryIgnored) {
             return;
         }
+        if self.config.was_forced && !self.is_member(peer) {
+            tracing::warn!(%peer, "a member from before --force-new-cluster still runs: stop it");
+            return;
+        }
         let (member, last) = (self.config.member, self.last_entry().index);
-        if !self.is_member(witness) && self.knows_every_change() {
-            self.proofs.insert(witness, Outdated::UnknownMember { member, witness });
+        if !self.is_member(peer) && self.knows_every_change() {
+            self.proofs.insert(peer, Outdated::UnknownMember { member, peer });
         } else if known > last {
-            self.proofs.insert(witness, Outdated::LostEntries { member, last, known });
+            self.proofs.insert(peer, Outdated::LostEntries { member, last, known });
         }
     }
 
@@ -60,12 +65,12 @@ impl Consensus {
     /// # Errors
     /// One of them holds.
     pub(super) fn check_history(&mut self) -> Result<(), Outdated> {
-        for (witness, proof) in std::mem::take(&mut self.proofs) {
+        for (peer, proof) in std::mem::take(&mut self.proofs) {
             match self.applied_members() {
-                _ if self.is_member(witness) => return Err(proof),
-                Some(members) if members.was_removed(witness) => {}
+                _ if self.is_member(peer) => return Err(proof),
+                Some(members) if members.was_removed(peer) => {}
                 Some(_) => return Err(proof),
-                None => drop(self.proofs.insert(witness, proof)),
+                None => drop(self.proofs.insert(peer, proof)),
             }
         }
         Ok(())
@@ -82,7 +87,7 @@ impl Consensus {
     }
 
     /// Whether this member is a sole voter that has only just started.
-    pub(super) fn awaits_witnesses(&self) -> bool {
+    pub(super) fn waits_for_peers(&self) -> bool {
         self.clock.running_ms() < self.config.sole_voter_wait_ms && self.is_sole_voter()
     }
 

@@ -108,7 +108,7 @@ impl Consensus {
         self.raw.transfer_leader(target);
     }
 
-    /// The voter that has answered lately and has the most entries. A [`Responsive`] one comes first.
+    /// The voter that has responded lately and has the most entries. A [`Responsive`] one comes first.
     pub(super) fn best_successor(&self) -> Option<u64> {
         let raft = &self.raw.raft;
         let voters = self.voters();

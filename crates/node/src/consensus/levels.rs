@@ -16,7 +16,7 @@ impl Consensus {
     pub(super) fn note_level(&mut self, member: MemberId, highest: FormatLevel) {
         let is_news = self.peer_levels.insert(member, highest) != Some(highest);
         if is_news && let Err(error) = self.active_level().readable_by(highest) {
-            tracing::error!(%member, "another member is left out until it is upgraded: {error}");
+            tracing::error!(%member, "another member gets no raft messages until it is upgraded: {error}");
         }
     }
 

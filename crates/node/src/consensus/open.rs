@@ -53,6 +53,8 @@ pub struct Config {
     pub early_election: bool,
     /// How long a sole voter waits after its startup before it leads: members that it has forgotten connect within this time.
     pub sole_voter_wait_ms: u64,
+    /// The operator has once made this member go on alone, and has thereby chosen its history over any other.
+    pub was_forced: bool,
 }
 
 impl Config {
@@ -78,6 +80,7 @@ impl Config {
             pre_vote: true,
             early_election: false,
             sole_voter_wait_ms: 0,
+            was_forced: false,
         }
     }
 }

@@ -5,7 +5,7 @@
 //! an unknown member connects ─▶ the table has its removal ┘
 //! ```
 //!
-//! Nobody stops on hearsay. A member that is merely unknown is never expelled: it may be new, or this member may have lost its
+//! A member stops only if its removal is recorded. A member that is merely unknown is never expelled: it may be new, or this member may have lost its
 //! data ([`super::history`]).
 
 use std::collections::BTreeSet;

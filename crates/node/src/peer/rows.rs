@@ -54,7 +54,7 @@ pub(super) fn refused_number(why: ProposalError) -> u32 {
 /// A reason that this program does not know concerns only that command. [`ProposalError::NoLeader`] would end the whole term.
 pub(super) fn refused_of(number: u32) -> ProposalError {
     let at = usize::try_from(number).unwrap_or(usize::MAX);
-    let ends_term = mutants::is(Mutant::UnknownRefusalEndsTerm);
+    let ends_term = mutants::is(Mutant::UnknownRejectionEndsTerm);
     let unknown = if ends_term { ProposalError::NoLeader } else { ProposalError::Unknown };
     REFUSED.get(at).copied().unwrap_or(unknown)
 }

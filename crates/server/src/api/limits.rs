@@ -70,7 +70,7 @@ pub(super) const FAILURES_FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
 pub(super) const TOKEN_RENEWALS_PER_LIFETIME: u64 = 8;
 
 /// Threads for snapshots and hashes: one that waits for its client takes none, see `snapshot`.
-pub(super) const BACKGROUND_THREADS: usize = 4;
+pub(super) const SCAN_THREADS: usize = 4;
 
 /// Bytes of data in one message of a snapshot; etcd's number.
 pub(super) const SNAPSHOT_MESSAGE_BYTES: usize = 32 << 10;

@@ -89,7 +89,7 @@ impl Api {
     pub async fn hash(&self, caller: &Caller) -> Result<Reply<u32>, EtcdError> {
         let permission = self.authorize(caller, Maintenance::Hash).await?;
         let view = self.store.engine_view(&permission);
-        let hash = self.background.run(move |budget| hash_all(&*view, &budget)).await??;
+        let hash = self.scans.run(move |budget| hash_all(&*view, &budget)).await??;
         Ok(Reply { header: self.header(), outcome: hash })
     }
 
@@ -102,7 +102,7 @@ impl Api {
         let permission = self.authorize(caller, Maintenance::Hash).await?;
         let reader = self.store.reader(&permission).clone();
         let hash = move |budget| hash_kv(&reader.within(budget), request.revision);
-        let hash = self.background.run(hash).await??;
+        let hash = self.scans.run(hash).await??;
         Ok(Reply { header: self.header().at(Revision(hash.store_revision)), outcome: hash })
     }
 
@@ -111,7 +111,7 @@ impl Api {
         let permission = self.authorize(caller, Maintenance::Snapshot).await?;
         let view = self.store.engine_view(&permission);
         let format = self.config().snapshot_format;
-        let (threads, memory) = (self.background.clone(), caller.connection.memory.clone());
+        let (threads, memory) = (self.scans.clone(), caller.connection.memory.clone());
         SnapshotReader::open(view, self.store.cluster_id(), format, threads, memory).await
     }
 

@@ -7,7 +7,7 @@
 //!
 //! Tools append all parts to a file and take it for whole if its size is a multiple of 512, which that of
 //! both formats is, plus the 32 bytes of the checksum. While the client takes some parts the next are read on
-//! a background thread; a client that reads nothing keeps no thread.
+//! a thread for scans; a client that reads nothing keeps no thread.
 //!
 //! etcd's format needs a first pass that computes the layout of the file (*measuring*).
 

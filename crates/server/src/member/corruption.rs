@@ -43,7 +43,7 @@ pub(super) async fn compare(handle: &MemberHandle) -> Result<Verdict, HashError>
         let responses = ask_all(handle, own).await;
         let verdict = judge(&own, &responses);
         let may_change = match verdict {
-            // With the answers of more members the majority may become known.
+            // With the responses of more members the majority may become known.
             Verdict::Unclear { is_complete } => !is_complete,
             Verdict::Incomplete => has_overtaken(&own, &responses),
             Verdict::Same | Verdict::Minority(_) => false,

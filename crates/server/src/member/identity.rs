@@ -27,7 +27,7 @@ use state::{ClusterId, MemberId};
 use tokio::runtime::Builder;
 
 pub use registry::DiscoveryError;
-pub use restart::{Restarted, refuse_others, refuse_outdated};
+pub use restart::{Restarted, reject_if_others_run, reject_outdated};
 
 use crate::config::{
     Bootstrap, BootstrapError, Config, Discovery, InitialCluster, InitialState, Url, UrlError,

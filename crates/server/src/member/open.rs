@@ -15,7 +15,7 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use node::applier::Applier;
 use node::consensus::{self, Consensus, EngineState, OpenError, Restart};
-use node::identity::Outdated;
+use node::identity::{Outdated, StartRejected};
 use node::messages::{EntryId, Fatal, SegmentId};
 use node::replay::ReplayedState;
 use node::request_ids::RequestIds;
@@ -41,7 +41,7 @@ use crate::member::directory::{MemberDir, first_write};
 use crate::member::engines::{self, DamagedSnapshot, Installer, OpenEngine};
 use crate::member::error::CoreError;
 use crate::member::handle::{HandleParts, MemberHandle};
-use crate::member::identity::{self, FirstStart, Restarted};
+use crate::member::identity::{self, FirstStart, IdentityError, Restarted};
 use crate::member::log_reader::LogReader;
 use crate::member::messages::{CoreInput, CoreSender};
 use crate::member::peer_inbox::PeerInbox;
@@ -89,7 +89,11 @@ pub fn start(config: &Config, directory: MemberDir) -> Result<Running> {
             }
         };
         let _ = opened.send(Ok((handle, peers, Arc::clone(&data_dir))));
-        core.run().inspect_err(|error| remember_outdated(error, &data_dir))
+        core.run().inspect_err(|error| {
+            if let CoreError::Fatal(Fatal::Outdated(proof)) = error {
+                remember_outdated(proof, &data_dir);
+            }
+        })
     };
     let core = std::thread::Builder::new()
         .name("core".to_owned())
@@ -99,11 +103,9 @@ pub fn start(config: &Config, directory: MemberDir) -> Result<Running> {
     Ok(Running { peers, handle, core, ended, data_dir })
 }
 
-/// Keeps a member from starting again if it could serve its outdated data without the others.
-fn remember_outdated(error: &CoreError, data_dir: &DataDir) {
-    if let CoreError::Fatal(Fatal::Outdated(proof @ Outdated::UnknownMember { .. })) = error
-        && let Err(error) = data_dir.mark_outdated(&proof.to_string())
-    {
+/// Keeps a member from starting again: while the others are down, it could serve its outdated data.
+fn remember_outdated(proof: &Outdated, data_dir: &DataDir) {
+    if let Err(error) = data_dir.mark_outdated(&proof.to_string()) {
         let error = anyhow::Error::new(error);
         tracing::error!("failed to mark the data directory as outdated: {error:#}");
     }
@@ -273,15 +275,19 @@ fn start_consensus(
     let Stamp { cluster, member, .. } = *data_dir.stamp();
     let restarted = Restarted { cluster, member, members: &state.tables().members };
     if config.force_new_cluster {
-        identity::refuse_others(config, &restarted)?;
+        identity::reject_if_others_run(config, &restarted)?;
         let alone = restart.finish_alone().context("--force-new-cluster")?;
-        data_dir.clear_outdated()?;
+        data_dir.mark_forced()?;
         tracing::warn!("all other members are removed from the cluster");
         return Ok(alone);
     }
     let consensus = restart.finish().map_err(|error| replay_error(error, config, data_dir))?;
     if restarted.members.get(member).is_some_and(Member::has_started) {
-        identity::refuse_outdated(config, &restarted, consensus.last_entry().index)?;
+        let checked = identity::reject_outdated(config, &restarted, consensus.last_entry().index);
+        if let Err(IdentityError::Rejected(StartRejected::Outdated(proof))) = &checked {
+            remember_outdated(proof, data_dir);
+        }
+        checked?;
     }
     Ok(consensus)
 }
@@ -497,6 +503,7 @@ fn consensus_config(config: &Config, data_dir: &DataDir) -> consensus::Config {
         consensus.proposal_elections_max = consensus.proposal_elections_max.max(elections);
     }
     consensus.sole_voter_wait_ms = SOLE_VOTER_WAIT_MS;
+    consensus.was_forced = config.force_new_cluster || data_dir.was_forced();
     consensus.pre_vote = config.pre_vote;
     consensus.early_election = config.initial_election_tick_advance;
     consensus

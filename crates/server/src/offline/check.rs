@@ -43,6 +43,9 @@ pub(super) fn run(arguments: &Arguments) -> Result<String> {
         }
         Err(error) => problems.push(format!("the log: {}", chain(&error))),
     }
+    if let Some(reason) = member.data_dir.outdated()? {
+        problems.push(format!("an earlier run has found that {reason}"));
+    }
     if problems.is_empty() {
         return Ok(text + "No file is damaged.\n");
     }

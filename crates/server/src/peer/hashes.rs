@@ -121,7 +121,7 @@ impl Peers {
 }
 
 async fn read_digest(response: Response<Incoming>) -> anyhow::Result<MemberDigest> {
-    ensure!(response.status().is_success(), "the other member answers {}", response.status());
+    ensure!(response.status().is_success(), "the other member responds with {}", response.status());
     let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await;
     let body = body.map_err(anyhow::Error::from_boxed)?.to_bytes();
     let DigestJson { hash, compact_revision, revision, parts } = serde_json::from_slice(&body)?;

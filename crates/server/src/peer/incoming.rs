@@ -20,7 +20,7 @@ use http::{HeaderMap, HeaderValue, StatusCode};
 use http_body_util::BodyExt as _;
 use node::messages::ConsensusInput;
 use node::peer::PeerMessage;
-use node::roster::{Envelope, Rejection};
+use node::roster::{ConnectionRejected, Envelope};
 use node::snapshots::TransferId;
 use state::members::Member;
 use state::{ClusterId, EntryId, LogIndex, MemberId};
@@ -79,12 +79,19 @@ fn sender(peers: &Peers, headers: &HeaderMap) -> Result<MemberId, Refusal> {
             .ok_or_else(|| (StatusCode::BAD_REQUEST, format!("no valid {name}\n")))
     };
     let (cluster, to, from) = (ClusterId(id(CLUSTER)?), MemberId(id(TO)?), MemberId(id(FROM)?));
-    lock(&peers.0.roster).admit(Envelope { cluster, from, to }).map_err(|rejection| {
+    let admitted = lock(&peers.0.roster).admit(Envelope { cluster, from, to });
+    admitted.map_err(|rejection| {
+        if let ConnectionRejected::OtherMember(_) = rejection
+            && let Some(handshake) =
+                peers.own_report().misaddressed(reports::read_handshake(headers))
+        {
+            peers.report(ConsensusInput::Connected { from, handshake });
+        }
         let status = match rejection {
-            Rejection::OtherCluster(_) | Rejection::OtherMember(_) => {
+            ConnectionRejected::OtherCluster(_) | ConnectionRejected::OtherMember(_) => {
                 StatusCode::PRECONDITION_FAILED
             }
-            Rejection::Removed(_) => StatusCode::GONE,
+            ConnectionRejected::Removed(_) => StatusCode::GONE,
         };
         (status, format!("{rejection}\n"))
     })?;

@@ -65,6 +65,8 @@ enum LaneError {
     Http(#[from] hyper::Error),
     #[error("the other member answers {0}")]
     Refused(StatusCode),
+    #[error("the URL belongs to another cluster, or to a member with another id")]
+    OtherIdentity,
     #[error("the other member says that this one was removed")]
     Expelled { is_recorded: bool },
     #[error("the member has no valid URL")]
@@ -305,6 +307,7 @@ fn ended<B>(response: &Response<B>) -> Result<(), LaneError> {
         StatusCode::GONE => {
             Err(LaneError::Expelled { is_recorded: response.headers().contains_key(REMOVAL) })
         }
+        StatusCode::PRECONDITION_FAILED => Err(LaneError::OtherIdentity),
         status => Err(LaneError::Refused(status)),
     }
 }

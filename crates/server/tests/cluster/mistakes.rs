@@ -10,7 +10,7 @@ use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::lease_client::LeaseClient;
 
 use crate::cluster::{Cluster, Settings, is_done, until};
-use crate::member::Member;
+use crate::member::{Member, THIS_BUILD};
 
 pub(crate) fn put(cluster: &Cluster, number: u16, value: &'static str) {
     let put = pb::PutRequest { key: "key".into(), value: value.into(), ..Default::default() };
@@ -73,6 +73,11 @@ fn a_first_member_that_has_lost_its_disk_stops_and_stays_stopped() {
     cluster.member(2).kill();
     cluster.member(3).kill();
     must_stop(cluster.member(1), "is older than its cluster");
+    let mut check = Command::new(THIS_BUILD);
+    let checked = check.args(["check", "--data-dir"]).arg(&cluster.member(1).data_dir).output();
+    let checked = checked.expect("it runs");
+    let said = String::from_utf8_lossy(&checked.stderr);
+    assert!(!checked.status.success() && said.contains("is older than its cluster"), "{said}");
     // The operator decides that this directory counts.
     cluster.member(1).flags.push("--force-new-cluster".to_owned());
     cluster.start_again(&[1]);
@@ -153,4 +158,66 @@ fn a_lease_ends_on_a_quiet_member_after_a_learner_was_added() {
         let found = KvClient::new(cluster.channel(1)).range(get.clone()).await.ok()?;
         found.get_ref().kvs.is_empty().then_some(())
     });
+}
+
+#[test]
+fn an_emptied_first_member_stops_also_after_the_others_have_replaced_its_id() {
+    let mut cluster = Cluster::start_small(Settings::quick(), &[1]);
+    put(&cluster, 1, "precious");
+    cluster.add(2, false);
+    cluster.add(3, false);
+    let first_flags = cluster.member(1).flags.clone();
+    replace_directory(cluster.member(1), None);
+    cluster.remove(1);
+    cluster.announce(1, true);
+    cluster.member(1).flags = first_flags;
+    must_stop(cluster.member(1), "is older than its cluster");
+    others_go_on(&cluster, [2, 3]);
+}
+
+#[test]
+fn a_member_that_was_forced_to_go_on_alone_is_not_stopped_by_an_unknown_one() {
+    let mut cluster = Cluster::start_small(Settings::quick(), &[1]);
+    put(&cluster, 1, "old");
+    cluster.member(1).terminate();
+    let copy = copy_of(cluster.member(1));
+    cluster.start_again(&[1]);
+    cluster.add(2, false);
+    put(&cluster, 2, "lost");
+    cluster.member(2).kill();
+    replace_directory(cluster.member(1), Some(&copy));
+    cluster.member(1).flags.push("--force-new-cluster".to_owned());
+    cluster.start_again(&[1]);
+    cluster.member(1).terminate();
+    cluster.member(1).flags.pop();
+    cluster.start_again(&[1]);
+    put(&cluster, 1, "precious");
+
+    cluster.member(2).spawn();
+    cluster.member(1).wait_for_line("a member from before --force-new-cluster still runs");
+    assert_eq!(get(&cluster, 1).as_deref(), Some("precious"));
+}
+
+#[test]
+fn a_sole_voter_remembers_that_its_learner_has_proved_it_outdated() {
+    let mut cluster = Cluster::start_small(Settings::quick(), &[1]);
+    cluster.announce(2, true);
+    cluster.start_again(&[2]);
+    cluster.member(1).terminate();
+    let copy = copy_of(cluster.member(1));
+    cluster.start_again(&[1]);
+    put(&cluster, 1, "precious");
+    // Each startup publishes how far the member has come.
+    cluster.member(1).terminate();
+    cluster.start_again(&[1]);
+    put(&cluster, 1, "newest");
+    let read = pb::RangeRequest { key: "key".into(), serializable: true, ..Default::default() };
+    until("the learner has it", async || {
+        let found = KvClient::new(cluster.channel(2)).range(read.clone()).await.ok()?;
+        found.get_ref().kvs.iter().any(|kv| kv.value == "newest").then_some(())
+    });
+    replace_directory(cluster.member(1), Some(&copy));
+    must_stop(cluster.member(1), "is an older copy");
+    cluster.member(2).kill();
+    must_stop(cluster.member(1), "is an older copy");
 }

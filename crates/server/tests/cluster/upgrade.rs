@@ -5,15 +5,18 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use child::finished::run;
+use futures_util::future::join_all;
+use metastore_proto::metastore::v1::UpgradeStatusRequest;
+use metastore_proto::metastore::v1::upgrade_client::UpgradeClient;
 
 use crate::binaries::{built, checkout};
-use crate::cluster::{Cluster, FOUNDERS, Settings, until};
+use crate::cluster::{Cluster, FOUNDERS, Settings, block_on, until};
 use crate::judge::Load;
 use crate::member::THIS_BUILD;
 use crate::mistakes::{get, put, replace_directory};
 
 /// The commit of that release.
-const LEVEL_1: &str = "ca0a8d4";
+const LEVEL_1: &str = "ca0a8d42a2691e57129e8f4f2703b2eadec6ad0b";
 
 /// Its program; `None` if this checkout lacks the history.
 fn older_release() -> Option<PathBuf> {
@@ -83,7 +86,7 @@ fn a_cluster_under_load_is_upgraded_rolled_back_upgraded_and_finalized() {
     cluster.member(3).terminate();
     until_upgrade(&cluster, "finalize", Err("does not respond"));
     cluster.start_again(&[3]);
-    until_upgrade(&cluster, "finalize", Ok("level 2 is active"));
+    until_upgrade(&cluster, "finalize", Ok("level 2 is active. The upgrade is finalized."));
 
     let member = cluster.member(1);
     member.wait_for_line("raised the format level");
@@ -107,11 +110,32 @@ fn a_new_cluster_has_the_highest_level_and_leaves_out_an_older_member() {
     cluster.announce(3, true);
     cluster.member(3).program = older;
     cluster.spawn(3);
-    cluster.member(1).wait_for_line("another member is left out until it is upgraded");
+    cluster.member(1).wait_for_line("another member gets no raft messages until it is upgraded");
     put(&cluster, 1, "value");
     cluster.member(3).kill();
     cluster.member(3).program = THIS_BUILD.into();
     cluster.start_again(&[3]);
+}
+
+#[test]
+fn many_requests_for_the_status_do_not_use_up_the_open_files() {
+    let mut cluster = Cluster::start_small(Settings::with_stable_leader(), &[1, 2]);
+    cluster.member(1).terminate();
+    let process = cluster.member(1).spawn();
+    cluster.member(1).wait_until_ready();
+    let open_files = || std::fs::read_dir(format!("/proc/{process}/fd")).expect("Linux").count();
+    put(&cluster, 1, "value");
+    let before = open_files();
+    let most = block_on(async {
+        let client = UpgradeClient::new(cluster.channel(1));
+        let ask = async |_| {
+            // A request that times out on a busy machine has had its chance to open files as well.
+            let _ = client.clone().upgrade_status(UpgradeStatusRequest {}).await;
+            open_files()
+        };
+        join_all((0..300).map(ask)).await.into_iter().max()
+    });
+    assert!(most < Some(before + 50), "{most:?} files after {before}");
 }
 
 #[test]

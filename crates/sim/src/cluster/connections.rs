@@ -2,7 +2,7 @@
 
 use node::identity::{Starting, check_join, check_restart};
 use node::messages::ConsensusInput;
-use node::roster::{ClusterReport, Envelope, Handshake, Rejection};
+use node::roster::{ClusterReport, ConnectionRejected, Envelope, Handshake};
 use state::{FormatLevel, MemberId};
 
 use super::member::Member;
@@ -38,11 +38,13 @@ impl Member {
                 let handshake = report.handshake(self.id, envelope.from);
                 Response::Admitted(ConsensusInput::Connected { from: self.id, handshake })
             }
-            Err(Rejection::Removed(_)) => {
+            Err(ConnectionRejected::Removed(_)) => {
                 let is_recorded = self.highest_level > FormatLevel::FIRST;
                 Response::Rejected(ConsensusInput::Expelled { by: self.id, is_recorded })
             }
-            Err(Rejection::OtherCluster(_) | Rejection::OtherMember(_)) => Response::Nothing,
+            Err(ConnectionRejected::OtherCluster(_) | ConnectionRejected::OtherMember(_)) => {
+                Response::Nothing
+            }
         }
     }
 }

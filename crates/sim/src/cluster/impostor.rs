@@ -8,7 +8,7 @@
 //! | foreign member | the directory of a member of another cluster with the same ids | instead of the member |
 //!
 //! The *impostor* runs the machines of the product, outside the checks of the cluster. It must stop once it is connected to a member
-//! that knows better, and never follow a leader. No other member may stop or change because of it. Then the operator brings the
+//! with a newer history, and never follow a leader. No other member may stop or change because of it. Then the operator brings the
 //! right directory back.
 //!
 //! A copy cannot be recognized by a member that knows nothing newer about it. The impostor does not reach such members.
@@ -29,7 +29,7 @@ use super::settings::{self, CLUSTER, HEARTBEAT_MS, LEARNERS_MAX};
 use super::{Cluster, Event};
 use crate::checks::Violation;
 
-/// How long an impostor may run after it has met a member that knows better.
+/// How long an impostor may run after it has met a member with a newer history.
 const STOP_MS_MAX: u64 = 1_000;
 /// The operator notices the mistake after this time at the latest.
 const MISTAKE_MS_MAX: u64 = 4_000;
@@ -40,7 +40,7 @@ pub(super) struct Impostor {
     member: Member,
     fault: Fault,
     ends_ms: u64,
-    /// When it first met a member that knows better.
+    /// When it first met a member with a newer history.
     exposed_ms: Option<u64>,
     /// Members whose connection it has admitted.
     connected: BTreeSet<MemberId>,
@@ -53,18 +53,18 @@ impl Impostor {
     }
 
     /// Whether a member knows that this is not the data of its identity.
-    fn is_known_to(&self, witness: &Member) -> bool {
-        let (Some(own), Some(other)) = (&self.member.running, &witness.running) else {
+    fn is_known_to(&self, peer: &Member) -> bool {
+        let (Some(own), Some(other)) = (&self.member.running, &peer.running) else {
             return false;
         };
         let (own_table, table) =
             (&own.applier.state().tables().members, &other.applier.state().tables().members);
-        let (Some(row), Some(_)) = (table.get(self.member.id), table.get(witness.id)) else {
+        let (Some(row), Some(_)) = (table.get(self.member.id), table.get(peer.id)) else {
             return false;
         };
         let is_alone = own_table.iter().count() == 1 && own.status.is_leader;
         let is_newer = row.applied > own.consensus.last_entry().index.0;
-        (is_newer || is_alone) && !own_table.was_removed(witness.id)
+        (is_newer || is_alone) && !own_table.was_removed(peer.id)
     }
 }
 
@@ -134,7 +134,7 @@ impl Cluster {
         match impostor.exposed_ms {
             Some(exposed_ms) if self.now_ms > exposed_ms + STOP_MS_MAX => {
                 return Err(format!(
-                    "an outdated {id} goes on although another member knows better"
+                    "an outdated {id} goes on although another member has a newer history"
                 ));
             }
             None if self.is_healed || self.now_ms > impostor.ends_ms => {
@@ -156,17 +156,17 @@ impl Cluster {
     }
 
     fn reaches_impostor(&self, other: MemberId) -> bool {
-        let (Some(impostor), Some(witness)) = (&self.impostor, self.members.get(&other)) else {
+        let (Some(impostor), Some(peer)) = (&self.impostor, self.members.get(&other)) else {
             return false;
         };
-        let knows_better = impostor.fault == Fault::ForeignMember || impostor.is_known_to(witness);
+        let knows_better = impostor.fault == Fault::ForeignMember || impostor.is_known_to(peer);
         knows_better && self.can_connect(impostor.member.id, other) && !self.is_paused(other)
     }
 
     /// Opens the connections between the impostor and a member, in both directions if they can be.
     fn connect_impostor(&mut self, other: MemberId) -> Result<(), Violation> {
         let impostor = self.impostor.as_mut().expect("it is reached");
-        let (id, cluster, witness) =
+        let (id, cluster, peer) =
             (impostor.member.id, impostor.member.cluster, &self.members[&other]);
         if impostor.fault != Fault::ForeignMember {
             impostor.exposed_ms.get_or_insert(self.now_ms);
@@ -176,12 +176,12 @@ impl Cluster {
             match impostor.member.respond(Envelope { cluster: CLUSTER, from: other, to: id }) {
                 Response::Admitted(report) => {
                     // The messages of a member of level 1 come without a handshake, and may be faster than its report.
-                    if witness.handshake(id).known.is_some() {
+                    if peer.handshake(id).known.is_some() {
                         impostor.connected.insert(other);
                     }
                     to_impostor.push(ConsensusInput::Connected {
                         from: other,
-                        handshake: witness.handshake(id),
+                        handshake: peer.handshake(id),
                     });
                     to_witness.push(report);
                 }
@@ -189,7 +189,7 @@ impl Cluster {
                 Response::Nothing => {}
             }
         }
-        match witness.respond(Envelope { cluster, from: id, to: other }) {
+        match peer.respond(Envelope { cluster, from: id, to: other }) {
             Response::Admitted(report) => {
                 to_witness.push(ConsensusInput::Connected {
                     from: id,
@@ -248,9 +248,9 @@ impl Cluster {
             Err(Stop::Failed(error)) => return Err(format!("an impostor of {id} fails: {error}")),
         };
         for (to, message) in sent {
-            let is_admitted = |witness: &Member| {
+            let is_admitted = |peer: &Member| {
                 let cluster = if is_foreign { OTHER_CLUSTER } else { CLUSTER };
-                matches!(witness.respond(Envelope { cluster, from: id, to }), Response::Admitted(_))
+                matches!(peer.respond(Envelope { cluster, from: id, to }), Response::Admitted(_))
             };
             if self.reaches_impostor(to) && is_admitted(&self.members[&to]) {
                 self.send(id, to, message);

@@ -1,6 +1,6 @@
 //! The end of a run: all faults end, and the cluster must recover by itself.
 //!
-//! It must find a leader, take writes at each member, answer its clients, and bring all members to the same state. If the membership has changed during
+//! It must find a leader, take writes at each member, respond to its clients, and bring all members to the same state. If the membership has changed during
 //! the run, it must also take another member.
 
 use state::command::{Operation, Range};

@@ -20,7 +20,7 @@ use crate::checks::Violation;
 
 /// The key of a put that has a field of a newer release.
 const NEWER_KEY: &[u8] = b"newer";
-/// A number that no field and no reason of a refusal has.
+/// A number that no field and no reason of a rejection has.
 const UNKNOWN: u32 = 999;
 
 impl Member {
@@ -104,8 +104,8 @@ impl Cluster {
         self.consensus(leader, ConsensusInput::Peer { from: origin, message })
     }
 
-    /// A leader refuses these commands, for a reason that nobody knows.
-    pub(super) fn refuse_for_newer_reason(
+    /// A leader rejects these commands, for a reason that nobody knows.
+    pub(super) fn reject_for_newer_reason(
         &mut self,
         leader: MemberId,
         refused: &ForwardedCommands,

@@ -370,7 +370,7 @@ impl Cluster {
             PeerMessage::Consensus(ToConsensus::Commands(commands))
                 if self.happens(Fault::NewerMessage, 50) =>
             {
-                self.refuse_for_newer_reason(to, &commands);
+                self.reject_for_newer_reason(to, &commands);
                 Ok(())
             }
             PeerMessage::Consensus(content) => {

@@ -8,6 +8,7 @@ use super::DataDir;
 use crate::files::{FileError, sync_dir, write_atomically};
 
 const OUTDATED: &str = "OUTDATED";
+const FORCED: &str = "FORCED";
 
 impl DataDir {
     /// Writes the mark, durably. `reason` is for the operator.
@@ -31,11 +32,17 @@ impl DataDir {
         }
     }
 
-    /// Removes the mark, if there is one.
+    /// Whether [`mark_forced`](DataDir::mark_forced) was ever called.
+    pub fn was_forced(&self) -> bool {
+        self.path.join(FORCED).exists()
+    }
+
+    /// Records that the operator has chosen the history of this directory, and removes the mark of an outdated one.
     ///
     /// # Errors
-    /// It cannot be removed.
-    pub fn clear_outdated(&self) -> Result<(), FileError> {
+    /// The files cannot be changed.
+    pub fn mark_forced(&self) -> Result<(), FileError> {
+        write_atomically(&self.path.join(FORCED), b"")?;
         if self.outdated()?.is_none() {
             return Ok(());
         }

@@ -26,7 +26,7 @@ pub struct Restarted<'a> {
 ///
 /// # Errors
 /// See above.
-pub fn refuse_outdated(
+pub fn reject_outdated(
     config: &Config,
     restarted: &Restarted<'_>,
     last: LogIndex,
@@ -37,16 +37,19 @@ pub fn refuse_outdated(
     Ok(reports.iter().try_for_each(|report| check_restart(starting, last, report))?)
 }
 
-/// Refuses to go on alone while others run.
+/// Rejects going on alone while others run.
 ///
 /// # Errors
-/// One of them answers.
-pub fn refuse_others(config: &Config, restarted: &Restarted<'_>) -> Result<(), IdentityError> {
+/// One of them responds.
+pub fn reject_if_others_run(
+    config: &Config,
+    restarted: &Restarted<'_>,
+) -> Result<(), IdentityError> {
     let reports = ask(config, restarted)?;
     Ok(reports.iter().try_for_each(|report| check_alone(restarted.cluster, report))?)
 }
 
-/// The other members that answer within half an election timeout.
+/// The other members that respond within half an election timeout.
 fn ask(config: &Config, restarted: &Restarted<'_>) -> Result<Vec<ClusterReport>, IdentityError> {
     let others = restarted.members.iter().filter(|other| other.member_id() != restarted.member);
     let urls = others.flat_map(|other| &other.peer_urls).filter_map(|url| Url::parse(url).ok());
