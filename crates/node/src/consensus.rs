@@ -371,6 +371,9 @@ impl Consensus {
             ConsensusInput::Propose { request, command } => {
                 self.take_local(request, command, emit);
             }
+            ConsensusInput::ProposeAsLeader { term, request, command } => {
+                self.take_as_leader(term, request, command, emit);
+            }
             ConsensusInput::ProposeMembership { request, change, context, checked_at } => {
                 if let Err(why) = self.propose_membership(change, context, checked_at) {
                     emit(ConsensusOutput::MembershipRefused { request, why });
@@ -531,7 +534,8 @@ impl Consensus {
     fn refuse(&mut self, input: ConsensusInput, emit: Emit<'_>) {
         let why = ProposalError::NoLeader;
         match input {
-            ConsensusInput::Propose { request, .. } => {
+            ConsensusInput::Propose { request, .. }
+            | ConsensusInput::ProposeAsLeader { request, .. } => {
                 emit(ConsensusOutput::Refused { request, why });
             }
             ConsensusInput::ReadIndex(round) => emit(ConsensusOutput::ReadLost(round)),

@@ -36,6 +36,9 @@ pub enum ConsensusInput {
     Tick,
     /// Put this encoded [`state::command::Command`] into the log.
     Propose { request: RequestId, command: Bytes },
+    /// The same for a command that depends on the clock of this leader. It is dropped unless it enters the log in this term: the
+    /// clock of a later leader may be far behind.
+    ProposeAsLeader { term: Term, request: RequestId, command: Bytes },
     /// Put a change of the membership into the log.
     ProposeMembership {
         request: RequestId,

@@ -926,6 +926,29 @@ fn a_leader_that_loses_its_term_forwards_what_was_cut_off() {
 }
 
 #[test]
+fn what_a_leader_has_decided_by_its_clock_ends_with_its_term() {
+    let mut member = Member::of(3, 2);
+    member.elect();
+    member.acknowledge();
+    let (term, last) = (member.term(), member.last());
+    let decided = |number| ConsensusInput::ProposeAsLeader {
+        term: Term(term),
+        request: RequestId(number),
+        command: command(number),
+    };
+    member.take(decided(5));
+    assert_eq!(member.last(), last + 1);
+    // One is cut off from the log, one still waits when the term ends, and one comes later.
+    member.inbox.push_back(decided(6));
+    member.receive(&append(2, term + 1, (last, term), &[(last + 1, term + 1)], last + 1));
+    member.settle();
+    member.take(decided(7));
+    for number in 5..=7 {
+        assert_eq!(terms_forwarded(&member, number), [0; 0], "command {number}");
+    }
+}
+
+#[test]
 fn a_leader_takes_forwarded_commands_for_its_own_term_only() {
     let mut member = Member::of(3, 2);
     member.elect();

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Such a command may get lost when the leader changes or the log has no room: each is proposed again
-//! until it has taken effect. No client waits for its reply.
+//! until it has taken effect. No client waits for its reply. Commands about leases and time are never forwarded to another leader.
 
 use bytes::Bytes;
 use prost::Message;
@@ -72,7 +72,9 @@ impl Applier {
             due.push(Operation::LeaseRenew(LeaseRenew::default()));
         }
         for operation in due {
-            self.propose(operation, outputs);
+            let (term, (request, command)) = (self.status.term, self.own_command(operation));
+            let proposal = ConsensusInput::ProposeAsLeader { term, request, command };
+            outputs.emit(ApplierOutput::Consensus(proposal));
         }
     }
 
@@ -98,10 +100,14 @@ impl Applier {
         operation: Operation,
         outputs: &mut dyn ApplierOutputs,
     ) -> RequestId {
-        self.own_commands += 1;
-        let request = self.request_ids.of_member(self.own_commands);
-        let command = Bytes::from(Command::of_member(request, operation).encode_to_vec());
+        let (request, command) = self.own_command(operation);
         outputs.emit(ApplierOutput::Consensus(ConsensusInput::Propose { request, command }));
         request
+    }
+
+    fn own_command(&mut self, operation: Operation) -> (RequestId, Bytes) {
+        self.own_commands += 1;
+        let request = self.request_ids.of_member(self.own_commands);
+        (request, Bytes::from(Command::of_member(request, operation).encode_to_vec()))
     }
 }

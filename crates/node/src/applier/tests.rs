@@ -64,7 +64,10 @@ impl ApplierOutputs for RecordedOutputs {
                 self.note(format!("answer {}", request.0));
                 self.answers.insert(request, answer);
             }
-            ApplierOutput::Consensus(ConsensusInput::Propose { request, command }) => {
+            ApplierOutput::Consensus(
+                ConsensusInput::Propose { request, command }
+                | ConsensusInput::ProposeAsLeader { request, command, .. },
+            ) => {
                 self.proposed.push((request, command));
             }
             ApplierOutput::Consensus(ConsensusInput::ProposeMembership {

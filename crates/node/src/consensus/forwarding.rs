@@ -128,6 +128,21 @@ impl Consensus {
         }
     }
 
+    /// Takes a command that must never be forwarded.
+    pub(super) fn take_as_leader(
+        &mut self,
+        term: Term,
+        request: RequestId,
+        command: Bytes,
+        emit: Emit<'_>,
+    ) {
+        if self.leads_in() == Some(term.0)
+            && !self.proposals.push_as_leader(request, command, self.config.member, term.0)
+        {
+            emit(ConsensusOutput::Refused { request, why: ProposalError::Overloaded });
+        }
+    }
+
     /// Takes commands that another member has forwarded. Commands that cannot be read are refused: every member would
     /// stop when it applies them.
     pub(super) fn take_forwarded(

@@ -21,8 +21,9 @@ pub(super) struct Proposals {
     waiting: VecDeque<Proposal>,
     bytes: usize,
     bytes_max: usize,
-    /// The term in which other members have forwarded some of them. They may enter the log in this term only.
-    forwarded_in: Option<u64>,
+    /// The term in which some of them were forwarded by other members, or decided by this one as the leader. They may enter the log
+    /// in this term only.
+    bound_to: Option<u64>,
     /// Ticks since the start.
     ticks: usize,
 }
@@ -35,6 +36,8 @@ pub(super) struct Proposal {
     pub(super) command: Bytes,
     /// The member whose client waits for the outcome.
     pub(super) origin: MemberId,
+    /// This member has decided it as the leader, so it is never proposed again.
+    is_of_leader: bool,
     /// The tick at which it came.
     since: usize,
 }
@@ -48,7 +51,7 @@ pub(super) struct ProposedBatch {
 impl Proposals {
     pub(super) fn new(bytes_max: usize) -> Proposals {
         let waiting = VecDeque::new();
-        Proposals { waiting, bytes: 0, bytes_max, forwarded_in: None, ticks: 0 }
+        Proposals { waiting, bytes: 0, bytes_max, bound_to: None, ticks: 0 }
     }
 
     /// Takes a command; returns whether there is room for it.
@@ -59,7 +62,8 @@ impl Proposals {
             return false;
         }
         self.bytes += command.len();
-        self.waiting.push_back(Proposal { request, command, origin, since: self.ticks });
+        let since = self.ticks;
+        self.waiting.push_back(Proposal { request, command, origin, is_of_leader: false, since });
         true
     }
 
@@ -71,8 +75,23 @@ impl Proposals {
         origin: MemberId,
         term: u64,
     ) -> bool {
-        self.forwarded_in = Some(term);
+        self.bound_to = Some(term);
         self.push(request, command, origin)
+    }
+
+    /// Takes a command that this member has decided as the leader of `term`.
+    pub(super) fn push_as_leader(
+        &mut self,
+        request: RequestId,
+        command: Bytes,
+        me: MemberId,
+        term: u64,
+    ) -> bool {
+        let has_room = self.push_forwarded(request, command, me, term);
+        if has_room && let Some(proposal) = self.waiting.back_mut() {
+            proposal.is_of_leader = true;
+        }
+        has_room
     }
 
     /// Takes back commands that did not enter the log, in their order.
@@ -128,15 +147,16 @@ impl Proposals {
         self.waiting.drain(..).collect()
     }
 
-    /// Takes out what other members have forwarded in another term than the one in which this member `leads`.
+    /// Takes out what other members have forwarded in another term than the one in which this member `leads`. Drops what it has
+    /// decided as the leader of that term.
     pub(super) fn take_forwarded_unless(&mut self, leads: Option<u64>, me: MemberId) -> Returned {
-        let Some(term) = self.forwarded_in.take_if(|term| Some(*term) != leads) else {
+        let Some(term) = self.bound_to.take_if(|term| Some(*term) != leads) else {
             return Returned::default();
         };
         let (forwarded, own) =
             self.take_all().into_iter().partition(|proposal| proposal.origin != me);
         let own: Vec<Proposal> = own;
-        self.retry(own.into_iter());
+        self.retry(own.into_iter().filter(|proposal| !proposal.is_of_leader));
         Returned { term, commands: forwarded }
     }
 }
@@ -196,7 +216,7 @@ impl Consensus {
                 let is_final = self.is_sole_voter();
                 let term = self.raw.raft.term;
                 for proposal in self.proposals.take_first(batch.commands) {
-                    if proposal.origin == me && !is_final {
+                    if proposal.origin == me && !proposal.is_of_leader && !is_final {
                         self.unconfirmed.insert(term, proposal);
                     }
                 }
