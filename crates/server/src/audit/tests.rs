@@ -112,7 +112,9 @@ fn each_change_of_the_log_is_found() {
 #[test]
 fn a_log_that_cannot_be_written_refuses_or_counts() {
     let folder = tempfile::tempdir().expect("a folder");
-    let path = folder.path().join("audit.log");
+    let logs = folder.path().join("logs");
+    std::fs::create_dir(&logs).expect("a folder");
+    let path = logs.join("audit.log");
     let mut settings = settings(&path);
     settings.file_bytes_max = 1;
     let log = AuditLog::open(&settings).expect("it can be opened");
@@ -121,8 +123,9 @@ fn a_log_that_cannot_be_written_refuses_or_counts() {
     while !path.metadata().is_ok_and(|file| file.len() > 0) {
         std::thread::yield_now();
     }
-    drop(folder);
+    // The writer may still be busy with the first record, and fail as soon as the folder is gone.
     assert!(!log.must_refuse(AuditLevel::Write));
+    std::fs::rename(&logs, folder.path().join("gone")).expect("the same file system");
     while !log.must_refuse(AuditLevel::Write) {
         log.record(put("b"), None, None, Ok(1));
         std::thread::yield_now();

@@ -36,7 +36,7 @@ fn handshakes_passwords_and_hashes_have_the_normal_priority() {
     .unwrap_or_else(|error| panic!("{error}"));
     for (line, threads) in [
         ("user add root:pw", ["handshakes", "passwords"]),
-        ("endpoint hashkv", ["background", "log-reader"]),
+        ("endpoint hashkv", ["scan", "log-reader"]),
     ] {
         let mut ctl = bare(binary(), folder.path());
         ctl.arg("ctl").args(line.split(' ')).arg(format!("--endpoints=https://127.0.0.1:{port}"));
