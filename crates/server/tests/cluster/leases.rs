@@ -232,9 +232,8 @@ fn the_remaining_time_of_a_lease_survives_many_leaders() {
             answer(LeaseClient::new(cluster.channel(1)).lease_grant(grant)).await.ok()?.id,
         ))
     });
-    // Most of this time, the cluster has no leader.
-    let granted = Instant::now();
-    while granted.elapsed() < Duration::from_secs(12) {
+    // How much of an election counts depends on its length, and on stalls of the machine. So the test counts leaders, not seconds.
+    for _ in 0..20 {
         // The member that was paused has not counted its pause. It learns the time from the next batch.
         for number in FOUNDERS {
             until("a write", async || {
@@ -246,16 +245,18 @@ fn the_remaining_time_of_a_lease_survives_many_leaders() {
         cluster.member(leader).pause();
         cluster.wait_for_leader_other_than(leader);
         cluster.member(leader).resume();
+        let remaining_s = until("the remaining time", async || {
+            let request = pb::LeaseTimeToLiveRequest { id, keys: false };
+            let mut client = LeaseClient::new(cluster.channel(1));
+            Some(answer(client.lease_time_to_live(request)).await.ok()?.ttl.unsigned_abs())
+        });
+        let lifetime_s = begun.elapsed().as_secs() + remaining_s;
+        assert!(lifetime_s >= TTL_S - 1, "it ends early, after {lifetime_s} s");
+        if remaining_s <= TTL_S - 7 {
+            return;
+        }
     }
-    let remaining_s = until("the remaining time", async || {
-        let request = pb::LeaseTimeToLiveRequest { id, keys: false };
-        let mut client = LeaseClient::new(cluster.channel(1));
-        Some(answer(client.lease_time_to_live(request)).await.ok()?.ttl.unsigned_abs())
-    });
-    let lifetime_s = begun.elapsed().as_secs() + remaining_s;
-    assert!(lifetime_s >= TTL_S - 1, "it ends early, after {lifetime_s} s");
-    // A new leader that began the TTL again, as etcd's does, would leave nearly all of it.
-    assert!(remaining_s <= TTL_S - 7, "{remaining_s} s remain");
+    panic!("each new leader leaves nearly all of the TTL, as if it began again");
 }
 
 #[test]
