@@ -83,7 +83,8 @@
 # recovers as after a crash. systemd and Kubernetes have limits of their own, which must be longer.
 #stop-timeout: "30s"
 
-# Threads that serve the connections of clients. 0 means one for each processor, and at most one for 32 open files.
+# Threads that serve the connections of clients. 0 means one for each processor, and at most one for
+# 32 open files.
 #client-threads: 0
 
 # Threads for reads that take long or wait for the disk.
