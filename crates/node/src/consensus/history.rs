@@ -1,7 +1,7 @@
 //! Stops a member whose data directory is older than its cluster, before it takes a message of a member with a newer history.
 //!
 //! Raft trusts each member to remember what it has acknowledged. A directory that was emptied, restored or cloned does not. The
-//! [`Handshake`] of another member, the peer, proves that in one of two ways:
+//! [`Handshake`] of a peer proves that in one of two ways:
 //!
 //! | the peer says | why that is a proof |
 //! |---|---|

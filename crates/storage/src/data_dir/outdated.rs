@@ -1,5 +1,7 @@
-//! The mark of a data directory that is older than its cluster. Without it, a supervisor would restart the member, and it would
-//! serve its old data whenever it is faster than the other members.
+//! The marks that say whether the history of a data directory counts.
+//!
+//! `OUTDATED`: the directory is older than its cluster. Without it, a supervisor would restart the member, and it would serve its
+//! old data whenever it is faster than the other members. `FORCED`: the operator has chosen this directory over all others.
 
 use std::path::PathBuf;
 use std::{fs, io};
