@@ -39,7 +39,6 @@ use std::process::ExitCode;
 use crate::cluster::Context;
 use crate::environment::Parsed;
 use crate::failure::Failure;
-pub use crate::output::size;
 
 /// Runs a command. The first argument is the name of the program.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {

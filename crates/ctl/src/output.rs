@@ -17,7 +17,6 @@ mod json_line;
 pub(crate) mod key_values;
 mod progress;
 pub(crate) mod quote;
-mod size;
 mod table;
 
 use std::fmt::{Display, Write as _};
@@ -28,10 +27,10 @@ use prost::Message;
 
 use crate::failure::{Exit, Failure};
 pub(crate) use change::Change;
+pub(crate) use interop::size;
 pub(crate) use json_line::{JsonEvent, JsonLine};
 pub(crate) use progress::Progress;
 pub(crate) use quote::quoted;
-pub use size::size;
 pub(crate) use table::Table;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -25,13 +25,16 @@ mod http;
 mod increments;
 pub mod store;
 
+/// How often the member checks whether a backup is due.
+pub(crate) const BACKUP_POLL: Duration = Duration::from_secs(1);
+
 #[cfg(test)]
 mod tests;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Error, Result, anyhow};
 use state::{ClusterId, Revision};
@@ -41,10 +44,9 @@ use storage::encryption::MasterKeys;
 use tokio::runtime::Builder;
 use tokio_util::sync::CancellationToken;
 
-use crate::background;
 use crate::config::BackupSettings;
 use crate::member::handle::MemberHandle;
-use crate::supervised;
+use crate::{background, supervised};
 use history::UnsavedHistory;
 use store::{BackupFolder, BackupStore};
 

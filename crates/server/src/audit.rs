@@ -32,7 +32,9 @@ use arc_swap::ArcSwap;
 pub use record::{Access, Action, Record};
 
 use crate::config::{AuditLevel, AuditSettings};
-use crate::limits::AUDIT_RECORDS_WAITING;
+
+/// Records of the audit log that wait for the disk: some megabytes. More are lost, or what they are about is refused.
+const AUDIT_RECORDS_WAITING: usize = 10_000;
 
 /// Dropping it writes the records that wait.
 pub struct AuditLog {

@@ -5,8 +5,12 @@
 //! ```
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use sha2::{Digest, Sha256};
+
+/// How often the files of TLS are compared with those that were read. A change is used after two looks.
+pub(crate) const TLS_FILES_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The digests of files; `None` for a file that cannot be read.
 type Digests = Vec<Option<[u8; 32]>>;

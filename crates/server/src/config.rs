@@ -45,6 +45,8 @@ mod numbers;
 pub(crate) mod program;
 mod reload;
 mod repeated_key;
+#[cfg(feature = "rocksdb")]
+mod rocksdb;
 mod settings;
 mod show;
 mod tls;
@@ -74,6 +76,8 @@ pub use notice::Notice;
 pub use program::{ETCD_VERSION, METASTORE_VERSION, Program};
 pub use reload::Changes;
 pub use repeated_key::RepeatedKey;
+#[cfg(feature = "rocksdb")]
+pub use rocksdb::{Compression, RocksSettings};
 pub use settings::{Settings, Source};
 pub use tls::{
     AllowedNames, Certificate, CertificateFiles, CipherSuites, GeneratedCertificate, TlsConfig,
@@ -85,13 +89,22 @@ pub use value::{Kind, Value};
 
 use settings::Given;
 
+/// Bytes of events in a short queue. A stream that keeps up collects some during the pause of a fan-out.
+pub(crate) const WATCH_QUEUE_BYTES_SHORT: usize = 64 << 10;
+
+/// After this many bytes of new events, the core thread checks which older ones are still in memory. That takes a
+/// fraction of a millisecond.
+pub(crate) const WATCH_EVENTS_BYTES_PRUNED: usize = 2 << 20;
+
+/// Prefixes that are counted.
+pub(crate) const PREFIXES_MAX: usize = 100;
+
 /// etcd advises against larger requests.
 pub const RECOMMENDED_REQUEST_BYTES: u64 = 10 * 1024 * 1024;
 
 /// The largest value of `--max-request-bytes`: a request becomes one record of the log, and several
 /// copies of it are in memory at once.
 pub const REQUEST_BYTES_MAX: u64 = 128 << 20;
-const _: () = assert!(REQUEST_BYTES_MAX < crate::limits::COMMANDS_BYTES_MAX as u64);
 
 /// A configuration and the remarks about it.
 #[derive(Debug)]
@@ -120,7 +133,7 @@ pub struct Config {
     /// Encrypts the data directory. `None` if it is not encrypted.
     pub encryption_key: Option<KeySource>,
     #[cfg(feature = "rocksdb")]
-    pub rocksdb: storage::rocks::RocksOptions,
+    pub rocksdb: RocksSettings,
     pub listen: Listeners,
     /// TLS of the listeners for clients, HTTP and metrics.
     pub client_tls: TlsConfig,

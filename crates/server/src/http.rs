@@ -36,7 +36,6 @@ use http::{HeaderValue, Method, StatusCode};
 use crate::api::{Api, Caller};
 use crate::config::ETCD_VERSION;
 use crate::grpc::Services;
-use crate::limits::PROBE_WAIT_ELECTIONS;
 use crate::member::handle::MemberHandle;
 use crate::member::status::MEMBER_VERSION;
 use gateway::websocket;
@@ -50,6 +49,10 @@ pub mod next_protocol;
 mod rest;
 mod settings;
 mod stacks;
+
+/// Election timeouts after startup during which probes of the client port wait for the member to become ready. An election
+/// takes up to two.
+const PROBE_WAIT_ELECTIONS: u32 = 3;
 
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 const JSON: HeaderValue = HeaderValue::from_static("application/json");

@@ -20,9 +20,8 @@ use serde::{Deserialize, Serialize};
 use state::command::User;
 use tokio_util::sync::CancellationToken;
 
-use crate::changed_files::ChangedFiles;
+use crate::changed_files::{ChangedFiles, TLS_FILES_INTERVAL};
 use crate::config::{JwtSettings, chain};
-use crate::limits::TLS_FILES_INTERVAL;
 pub use keys::JwtError;
 use keys::Keys;
 
@@ -109,14 +108,14 @@ async fn on_another_thread<T: Send + 'static>(read: impl FnOnce() -> T + Send + 
 
 #[cfg(test)]
 mod tests {
-    use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
-    use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_SHA384, PKCS_ED25519};
-
     use std::fs::File;
     use std::path::Path;
     use std::process::Command;
     use std::sync::mpsc;
     use std::time::Duration;
+
+    use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
+    use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_SHA384, PKCS_ED25519};
 
     use super::*;
     use crate::config::TokenAlgorithm;

@@ -34,7 +34,6 @@ pub mod telemetry;
 pub mod background;
 pub mod changed_files;
 pub mod coarse_clock;
-pub mod limits;
 pub mod memory;
 pub mod open_files;
 pub mod shutdown;

@@ -29,9 +29,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use crate::api::memory_budget::MemoryLimits;
 use crate::config::{Config, Keepalive, Limits};
 use crate::grpc::Services;
-use crate::limits::{PEER_CONNECTIONS_MAX, PEER_STREAMS_MAX};
 use crate::memory;
-use crate::open_files::{FileShares, connection_threads};
+use crate::open_files::{FileShares, PEER_CONNECTIONS_MAX, connection_threads};
 use crate::tls::ServerTls;
 
 mod accept;
@@ -54,6 +53,9 @@ mod useless_frames;
 pub use bind::{BindError, Bound, ListenAddress, SocketOptions};
 pub use shares::ConnectionLimits;
 pub use threads::Frontend;
+
+/// Requests on one connection of another member. Members send one.
+const PEER_STREAMS_MAX: u32 = 16;
 
 /// A socket and what it serves.
 pub struct Endpoint {

@@ -16,11 +16,21 @@ mod lock;
 
 use std::num::NonZeroU64;
 use std::sync::atomic::{AtomicBool, Ordering};
-
-use crate::limits::{MEMORY_RESERVE_DIVISOR, MEMORY_RESERVE_DIVISOR_MIN, MEMORY_SAMPLE_INTERVAL};
+use std::time::Duration;
 
 pub use huge_pages::disable_huge_pages;
 pub use lock::lock;
+
+/// How often the memory of the process is compared with its limit. Reading it takes some 20 µs, and requests can add some
+/// 50 MB in this time.
+const MEMORY_SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The default reserve is the memory limit divided by this. Memory is scarce when less than the reserve is free. The reserve is
+/// for requests that are served already.
+const MEMORY_RESERVE_DIVISOR: u64 = 8;
+
+/// The largest reserve is the memory limit divided by this, because twice the reserve must become free again.
+const MEMORY_RESERVE_DIVISOR_MIN: u64 = 3;
 
 static IS_SCARCE: AtomicBool = AtomicBool::new(false);
 

@@ -12,10 +12,32 @@
 use rustix::process::{Resource, getrlimit};
 
 use crate::config::{Config, Engine, Url};
-use crate::limits::{
-    FILES_PER_LISTENER, FILES_PER_THREAD, FILES_RESERVED, FILES_UNLIMITED, PEER_CONNECTIONS_MAX,
-    PEER_CONNECTIONS_MIN, TABLE_FILES_MAX, TABLE_FILES_MIN,
-};
+
+/// Connections that other members may have open to one address of this member. Each has two, and more for snapshots and
+/// hashes; the rest is for tools that ask for versions and members.
+pub(crate) const PEER_CONNECTIONS_MAX: usize = 512;
+
+/// The same under a low limit on open files: enough for a cluster of seven.
+const PEER_CONNECTIONS_MIN: usize = 16;
+
+/// Open files for the log, snapshots, backups, the audit log, connections to members, and the files that RocksDB writes and
+/// merges; etcd's number.
+const FILES_RESERVED: usize = 150;
+
+/// Open files of the runtime of a thread: two for its poller, and one each for wake-ups and signals.
+const FILES_PER_THREAD: usize = 4;
+
+/// A listening socket, and the accepted connection that waits for a slot.
+const FILES_PER_LISTENER: usize = 2;
+
+/// Open files if the process may open as many as it likes.
+const FILES_UNLIMITED: usize = 1 << 20;
+
+/// Table files that RocksDB keeps open. It accepts no lower number.
+const TABLE_FILES_MIN: usize = 20;
+
+/// The most table files that RocksDB keeps open: 256 GiB of data. With more files, a look-up may have to open one again.
+const TABLE_FILES_MAX: usize = 4096;
 
 /// How many files each part of the member may open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -42,7 +42,7 @@ mod frames;
 mod hashes;
 mod headers;
 mod incoming;
-mod outgoing;
+pub(crate) mod outgoing;
 mod reports;
 mod requests;
 mod snapshots;

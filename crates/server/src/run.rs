@@ -24,26 +24,31 @@ use crate::config::{AutoCompaction, BindAddress, Config, Loaded, Program, Url};
 use crate::grpc::Services;
 use crate::http::{self, HostNames, Origins};
 use crate::jwt::JwtTokens;
-use crate::limits::{CORE_STOP_POLL, RELOADS_WAITING};
 use crate::listen::{
     self, Bound, ConnectionLimits, Endpoint, Frontend, ListenAddress, ListenSettings, Routes,
     SocketOptions,
 };
 use crate::member::core::StopReason;
-use crate::member::directory;
 use crate::member::messages::CoreInput;
 use crate::member::open::{self, Running};
 use crate::member::status::NodeStatus;
 use crate::member::{
-    cluster_version, compactor, corruption, encryption_key, rebuild, revision_times,
+    cluster_version, compactor, corruption, directory, encryption_key, rebuild, revision_times,
 };
 use crate::peer::{self, Peers};
 use crate::reload::Reloader;
 use crate::shutdown::Shutdown;
+use crate::telemetry;
 use crate::telemetry::flight::{self, FlightRecorder, Progress, Reason};
 use crate::telemetry::traces::Traces;
 use crate::tls::{ServerTls, TlsFiles};
-use crate::{archive, backup, memory, self_test, supervised, systemd, telemetry};
+use crate::{archive, backup, memory, self_test, supervised, systemd};
+
+/// How often a stop checks whether the core thread has ended.
+const CORE_STOP_POLL: Duration = Duration::from_millis(2);
+
+/// Reloads that wait for the one before. Each reads one file.
+const RELOADS_WAITING: usize = 4;
 
 /// Starts the log, runs a member, and ends the process. Returns only if there can be no log.
 pub fn run_process(program: Program, loaded: &Loaded) -> ExitCode {

@@ -21,15 +21,25 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 
-use ctl::size;
+use interop::size;
 use storage::data_dir::DataDir;
 
 use crate::api::memory_budget;
 use crate::config::{Config, Engine};
-use crate::limits::{CLOCK_BEHIND_MAX, CONNECTIONS_FEW, SYNC_TEST_TIME_MAX, SYNC_TEST_WRITES};
 use crate::memory;
 use crate::open_files::FileShares;
 use crate::telemetry::line;
+
+/// A clock that is so far behind the last write to the log was set back; time services correct less without notice.
+const CLOCK_BEHIND_MAX: Duration = Duration::from_secs(10);
+
+/// Writes that measure the disk at the start, and the time after which no further one begins.
+const SYNC_TEST_WRITES: usize = 5;
+/// See [`SYNC_TEST_WRITES`].
+const SYNC_TEST_TIME_MAX: Duration = Duration::from_millis(100);
+
+/// Fewer possible connections are reported at the start. A cluster of Kubernetes has some thousand.
+const CONNECTIONS_FEW: usize = 4000;
 
 /// No release is older than this: 2026-01-01, in seconds since 1970.
 const FIRST_RELEASE: Duration = Duration::from_secs(1_767_225_600);

@@ -11,11 +11,13 @@
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
 use std::sync::LazyLock;
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use tokio_util::sync::CancellationToken;
 
-use crate::limits::TASK_RESTART_PAUSE;
+/// The pause before a task that has panicked starts again.
+const TASK_RESTART_PAUSE: Duration = Duration::from_secs(1);
 
 /// Runs a task in the background. If it panics, `start` makes a new one.
 pub fn spawn<T>(name: &'static str, start: impl FnMut() -> T + Send + 'static)

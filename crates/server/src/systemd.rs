@@ -11,8 +11,10 @@ use std::time::Duration;
 use sd_notify::NotifyState;
 use tokio::sync::oneshot;
 
-use crate::limits::WATCHDOG_MESSAGES;
 use crate::member::messages::{CoreInput, CoreSender};
+
+/// Messages to systemd in the time of its watchdog: a late one does no harm.
+const WATCHDOG_MESSAGES: u32 = 3;
 
 /// The member serves clients. From now on systemd also learns whether the core thread runs, if the unit asks for it.
 pub(crate) fn ready(core: CoreSender) {

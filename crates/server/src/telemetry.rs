@@ -205,7 +205,7 @@ mod tests {
 
     use super::output::Output;
     use super::{FATAL, Lines, LogFormat, LogLevel, LogLevels, PANIC, filter};
-    use crate::limits::LOG_QUEUE_LINES;
+    use crate::telemetry::output::LOG_QUEUE_LINES;
 
     impl Lines {
         fn lines(&self) -> Vec<String> {

@@ -10,11 +10,10 @@ use state::command::{LeaseGrant, LeaseRevoke, Operation};
 use state::limits::LEASE_OVERHEAD_BYTES;
 use state::outcome::Outcome;
 
-use crate::limits::LEADER_POLL;
-use crate::telemetry::metrics::METRICS;
-
 use super::audit::Audited as _;
 use super::{Api, Caller, EtcdError, Reply, mismatched};
+use crate::member::handle::LEADER_POLL;
+use crate::telemetry::metrics::METRICS;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GrantedLease {

@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+/// Bytes of headers that honest clients need: the longest token, and some more.
+pub(crate) const USUAL_HEADER_BYTES: u32 = 10 << 10;
+
 /// Bytes of requests and answers in memory at the same time, over all connections, unless a flag sets them. More is answered
 /// with "too many requests". Far above what a healthy member ever has in flight: it bounds memory, not load.
 ///
@@ -17,8 +20,7 @@ pub(super) const REQUEST_OVERHEAD_BYTES: u64 = 4 << 10;
 
 /// Each connection may use so much for health checks and for renewing leases when its other requests are refused: eight streams, and the headers with a long
 /// token. That is about as much as its HTTP/2 buffers take anyway.
-pub(super) const LIVENESS_BYTES_MAX: u64 =
-    8 * REQUEST_OVERHEAD_BYTES + crate::limits::USUAL_HEADER_BYTES as u64;
+pub(super) const LIVENESS_BYTES_MAX: u64 = 8 * REQUEST_OVERHEAD_BYTES + USUAL_HEADER_BYTES as u64;
 
 /// Levels of transactions inside transactions. A log entry nests one message deeper than the
 /// request, and both decoders stop at 100 messages, two per level: what is accepted here can be

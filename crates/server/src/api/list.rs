@@ -13,7 +13,7 @@ use super::list_pace::{ListCost, ListPace};
 use super::memory_budget::ResponseReservation;
 use super::threads::ReadThreads;
 use super::{Api, Caller, EtcdError};
-use crate::limits::SCARCE_REQUEST_BYTES_MAX;
+use crate::api::memory_budget::SCARCE_REQUEST_BYTES_MAX;
 use crate::member::handle::Header;
 use crate::memory;
 use crate::telemetry::metrics::METRICS;

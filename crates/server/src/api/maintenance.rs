@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::permissions::Maintenance;
 use super::{Api, Caller, EtcdError, Reply, SnapshotReader, mismatched};
-use crate::limits::LEADER_POLL;
+use crate::member::handle::LEADER_POLL;
 use crate::member::status::NodeStatus;
 use crate::telemetry::metrics::METRICS;
 

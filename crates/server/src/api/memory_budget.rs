@@ -21,9 +21,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use super::error::EtcdError;
 use super::limits::{IN_FLIGHT_BYTES_MAX, LIVENESS_BYTES_MAX, REQUEST_OVERHEAD_BYTES};
 use crate::config::{Limits, RECOMMENDED_REQUEST_BYTES};
-use crate::limits::SCARCE_REQUEST_BYTES_MAX;
 use crate::memory;
 use crate::telemetry::metrics::METRICS;
+
+/// Bytes of a request that is served although memory is scarce: what frees memory is smaller.
+pub(crate) const SCARCE_REQUEST_BYTES_MAX: u64 = 64 << 10;
 
 /// How many bytes there are for all connections together, and for one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

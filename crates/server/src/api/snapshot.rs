@@ -30,7 +30,9 @@ use super::limits::{
 use super::memory_budget::MemoryBudget;
 use super::threads::{ReadThreads, Running};
 use crate::config::SnapshotFormat;
-use crate::limits::STREAM_PAUSE_FACTOR;
+
+/// A long stream pauses this many times as long as it has worked while other requests arrive.
+pub(crate) const STREAM_PAUSE_FACTOR: u32 = 3;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotPart {

@@ -7,10 +7,10 @@ use anyhow::{Result, bail};
 use state::checkpoint::{CheckpointHeader, CheckpointWriter};
 use state::engine::EngineView;
 use state::mvcc::index::HistoryHold;
-use storage::archive::BackupName;
+use storage::archive::{BackupName, Retention};
 
-use super::{Archiver, now_ms};
-use crate::limits::BACKUP_POLL;
+use super::{Archiver, BACKUP_POLL, now_ms};
+use crate::config::BackupSettings;
 use crate::telemetry::metrics::METRICS;
 
 impl Archiver {
@@ -106,7 +106,8 @@ impl Archiver {
         if newest != self.written_full.get().as_ref() {
             return Ok(());
         }
-        let expired = self.settings.retention.expired(&backups, now_ms());
+        let BackupSettings { fulls_max, age_max, interval, .. } = self.settings;
+        let expired = Retention { fulls_max, age_max, interval }.expired(&backups, now_ms());
         let (mut deleted, mut kept) = (0, 0);
         for name in &expired {
             // It may be the only copy of an earlier cluster with the same id.

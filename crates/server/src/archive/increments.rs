@@ -12,7 +12,7 @@ use storage::archive::{BackupName, Increment, tables_digest};
 
 use super::store::Stored;
 use super::{Archiver, now_ms};
-use crate::limits::BACKUP_POLL;
+use crate::archive::BACKUP_POLL;
 use crate::telemetry::metrics::METRICS;
 
 /// The state that was saved last.

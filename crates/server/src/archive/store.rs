@@ -11,6 +11,7 @@
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use futures_util::{StreamExt as _, TryStreamExt as _};
@@ -26,10 +27,21 @@ use storage::encryption::MasterKeys;
 
 use super::http::Connector;
 use crate::config::StoreTimeouts;
-use crate::limits::{
-    BACKUP_ABANDONED, BACKUP_HEADING_BYTES, BACKUP_PART_BYTES, BACKUP_PARTS_IN_FLIGHT,
-    BACKUP_PARTS_MAX,
-};
+
+/// The beginning of a backup that shows which key and which release it needs.
+const BACKUP_HEADING_BYTES: usize = 256 << 10;
+
+/// Bytes that are sent to S3 together: the least that it accepts. A smaller backup is one request.
+const BACKUP_PART_BYTES: u64 = 5 << 20;
+
+/// Parts of a backup in S3, which accepts 10,000. A larger backup has larger parts.
+const BACKUP_PARTS_MAX: u64 = 9000;
+
+/// Parts that are sent at the same time. Each is in memory.
+const BACKUP_PARTS_IN_FLIGHT: usize = 2;
+
+/// An incomplete backup in a directory is deleted if nobody has written to it for this time.
+pub(crate) const BACKUP_ABANDONED: Duration = Duration::from_secs(3600);
 
 /// The prefix of addresses in S3.
 const S3: &str = "s3://";

@@ -9,15 +9,14 @@ use bytes::Bytes;
 use state::command::{Compact, Operation, Put};
 use state::engine::EngineView;
 use state::{ClusterId, Revision, Version};
-use storage::archive::{ArchivedState, BackupName, Moment, Plan, Retention, restorable};
+use storage::archive::{ArchivedState, BackupName, Moment, Plan, restorable};
 use storage::encryption::MasterKeys;
 use tokio_util::sync::CancellationToken;
 
 use super::store::{BackupFolder, BackupStore};
 use super::{Archiver, start};
-use crate::config::{BackupSettings, Config, Engine, KeySource};
-use crate::config::{KeyCommand, StoreTimeouts};
-use crate::limits::BACKUP_ABANDONED;
+use crate::archive::store::BACKUP_ABANDONED;
+use crate::config::{BackupSettings, Config, Engine, KeyCommand, KeySource, StoreTimeouts};
 use crate::test_member::TestMember;
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -28,7 +27,8 @@ fn settings(store: &Path) -> BackupSettings {
         store: store.to_str().expect("a text").to_owned(),
         interval: Duration::from_millis(500),
         increment_interval: Some(Duration::from_millis(50)),
-        retention: Retention { fulls_max: None, age_max: None, interval: Duration::ZERO },
+        fulls_max: None,
+        age_max: None,
         compaction_delay_max: PATIENCE,
         writes_always: false,
         timeouts: StoreTimeouts { answer: PATIENCE, retry: PATIENCE },
@@ -286,8 +286,7 @@ async fn a_backup_that_is_cut_off_is_replaced_by_the_next_writer() {
 async fn a_backup_of_a_newer_release_is_kept_and_a_full_one_follows() {
     // After the eight bytes that every backup begins with.
     const VERSION: std::ops::Range<usize> = 8..12;
-    let mut archived =
-        Archived::start(|settings| settings.retention.age_max = Some(Duration::ZERO)).await;
+    let mut archived = Archived::start(|settings| settings.age_max = Some(Duration::ZERO)).await;
     archived.archiver().write_full_if_due().await.expect("written");
     let names = archived.names().await;
     let file = archived.folder.file(&names[0]).expect("a directory");
@@ -341,7 +340,7 @@ async fn backups_of_an_earlier_cluster_are_not_continued_after_a_compaction() {
     ] {
         let mut archived = Archived::start(|settings| {
             settings.interval = Duration::ZERO;
-            settings.retention.fulls_max = Some(1);
+            settings.fulls_max = Some(1);
         })
         .await;
         let archiver = archived.archiver();

@@ -8,8 +8,11 @@ use sha2::{Digest, Sha256};
 use time::OffsetDateTime;
 
 use crate::config::AuditLevel;
-use crate::limits::{AUDIT_KEY_BYTES, AUDIT_KEYS};
 use crate::telemetry::line;
+
+/// Keys of a transaction that a record shows, and bytes of each.
+pub(crate) const AUDIT_KEYS: usize = 16;
+const AUDIT_KEY_BYTES: usize = 256;
 
 /// A request, as the audit log shows it.
 #[derive(Clone, Debug)]

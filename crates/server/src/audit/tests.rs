@@ -191,7 +191,7 @@ fn many_reads_do_not_hide_a_write_and_many_writes_show_their_range() {
         "write 2 more within a to secret",
         "delete 1 more within d and after",
     ];
-    assert_eq!(keys[crate::limits::AUDIT_KEYS..], rest);
+    assert_eq!(keys[crate::audit::record::AUDIT_KEYS..], rest);
 }
 
 #[test]

@@ -10,10 +10,14 @@ use std::time::Duration;
 
 use super::record::{Action, Chain, Line, Record};
 use super::{AuditError, AuditState};
-use crate::config::Rotation;
-use crate::config::{AuditLevel, AuditSettings};
-use crate::limits::{AUDIT_RECORDS_TOGETHER, AUDIT_RETRY_INTERVAL};
+use crate::config::{AuditLevel, AuditSettings, Rotation};
 use crate::telemetry::rotation::{RotatingFile, rotated};
+
+/// Records that are synced together. Some hundred lines are on the disk as fast as one.
+const AUDIT_RECORDS_TOGETHER: usize = 1000;
+
+/// How often an audit log that cannot be written is tried again.
+const AUDIT_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) struct Writer {
     file: RotatingFile,

@@ -22,7 +22,12 @@ use state::command::auth::{
 use state::command::{Alarm, Command, Compact, LeaseGrant, LeaseRevoke, Operation, User};
 
 use crate::api::{EtcdError, validate};
-use crate::limits::{ETCD_BCRYPT_COST, ETCD_LEASE_TTL_MIN_S};
+
+/// The shortest lease of an etcd with default settings, in seconds. Its log contains what clients have asked for.
+const ETCD_LEASE_TTL_MIN_S: i64 = 2;
+
+/// The logarithm of the rounds of bcrypt in an etcd with default settings.
+const ETCD_BCRYPT_COST: u32 = 10;
 
 #[derive(Clone, PartialEq, Message)]
 struct Request {

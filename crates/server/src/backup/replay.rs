@@ -20,7 +20,9 @@ use storage::etcd::LogEntry;
 use storage::restore::{LayeredEngine, Progress};
 
 use super::log_request::command;
-use crate::limits::REPLAY_ENTRIES_PER_TURN;
+
+/// Entries of etcd's log that an import applies before it forgets their events.
+const REPLAY_ENTRIES_PER_TURN: usize = 1000;
 
 /// The database with the changes of a log.
 pub(super) struct Replayed {

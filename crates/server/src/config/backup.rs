@@ -2,13 +2,10 @@
 
 use std::time::Duration;
 
-use storage::archive::Retention;
-
 use super::error::InvalidConfig;
 use super::numbers::{nonzero, positive};
 use super::settings::Settings;
 
-/// See [`crate::archive`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackupSettings {
     /// A directory, or an address that begins with `s3://`.
@@ -17,7 +14,10 @@ pub struct BackupSettings {
     pub interval: Duration,
     /// Time between two increments; `None` means none.
     pub increment_interval: Option<Duration>,
-    pub retention: Retention,
+    /// Full backups that are kept; `None` means all.
+    pub fulls_max: Option<usize>,
+    /// Every moment within this time can be restored; `None` means for ever.
+    pub age_max: Option<Duration>,
     /// How long a compaction waits for the next increment.
     pub compaction_delay_max: Duration,
     /// Whether this member writes backups even if it does not lead.
@@ -47,11 +47,8 @@ pub(super) fn read(settings: &Settings) -> Result<Option<BackupSettings>, Invali
         store: store.to_owned(),
         interval,
         increment_interval: positive(settings, "backup-increment-interval"),
-        retention: Retention {
-            fulls_max: Some(fulls_max).filter(|fulls| *fulls > 0),
-            age_max: positive(settings, "backup-keep-for"),
-            interval,
-        },
+        fulls_max: Some(fulls_max).filter(|fulls| *fulls > 0),
+        age_max: positive(settings, "backup-keep-for"),
         compaction_delay_max: settings.duration("backup-compaction-delay").as_std(),
         writes_always: settings.text("backup-writer") == "member",
         timeouts: StoreTimeouts::read(settings)?,

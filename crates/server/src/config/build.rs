@@ -12,17 +12,18 @@ use super::gates::GateSupport;
 use super::notice::Notice;
 use super::numbers::{Bounds, bounded, bounded_size, nonzero, positive};
 use super::settings::Settings;
-use super::{audit, auth, backup, compaction, logging};
-use super::{tls, traces};
-
 use super::{
     AutoCompaction, Comparisons, Config, Diagnosis, Engine, Keepalive, Limits, Listeners, Loaded,
     LogFiles, RECOMMENDED_REQUEST_BYTES, REQUEST_BYTES_MAX, RaftTiming, RestAccess, SnapshotFormat,
     Threads, Timeouts, WatchQueueLimits,
 };
-use crate::limits::{
-    PEER_SILENCE_MIN, PREFIXES_MAX, WATCH_EVENTS_BYTES_PRUNED, WATCH_QUEUE_BYTES_SHORT,
-};
+use super::{audit, auth, backup, compaction, logging};
+use super::{tls, traces};
+use crate::config::{PREFIXES_MAX, WATCH_EVENTS_BYTES_PRUNED, WATCH_QUEUE_BYTES_SHORT};
+
+/// A connection between members is closed after this time without a sign of life, unless a flag allows more. A ping is sent
+/// after half of it.
+const PEER_SILENCE_MIN: Duration = Duration::from_secs(4);
 
 /// etcd's default.
 const DEFAULT_QUOTA_BYTES: u64 = 2 * 1024 * 1024 * 1024;
@@ -62,18 +63,6 @@ const READER_THREADS: Bounds = Bounds { min: 1, ..CLIENT_THREADS };
 const FLIGHT_FILES: Bounds = Bounds { min: 1, max: 100_000 };
 const PREFIXES: Bounds = Bounds { min: 0, max: PREFIXES_MAX as u64 };
 
-#[cfg(feature = "rocksdb")]
-const ROCKSDB_CACHE_BYTES: Bounds = Bounds { min: 8 << 20, max: 1 << 44 };
-/// With a smaller buffer every turn would flush; with a larger one a restart replays gigabytes.
-#[cfg(feature = "rocksdb")]
-const ROCKSDB_BUFFER_BYTES: Bounds = Bounds { min: 1 << 20, max: 4 << 30 };
-/// With 30 bits one look-up in a million is a false positive.
-#[cfg(feature = "rocksdb")]
-const ROCKSDB_BLOOM_BITS: Bounds = Bounds { min: 0, max: 30 };
-/// RocksDB needs a thread to flush and one to compact.
-#[cfg(feature = "rocksdb")]
-const ROCKSDB_JOBS: Bounds = Bounds { min: 2, max: 64 };
-
 pub(super) fn build(mut settings: Settings) -> Result<Loaded, InvalidConfig> {
     let logging = logging::read(&mut settings)?;
     let listen = listeners(&settings)?;
@@ -95,7 +84,7 @@ pub(super) fn build(mut settings: Settings) -> Result<Loaded, InvalidConfig> {
         },
         encryption_key: encryption::read(&settings)?,
         #[cfg(feature = "rocksdb")]
-        rocksdb: rocksdb(&settings)?,
+        rocksdb: super::rocksdb::read(&settings)?,
         listen,
         client_tls: tls.clients,
         peer_tls: tls.members,
@@ -191,28 +180,6 @@ fn engine(settings: &Settings) -> Result<Engine, InvalidConfig> {
         // The flag accepts no other word.
         other => Err(InvalidConfig::Engine(other.to_owned())),
     }
-}
-
-#[cfg(feature = "rocksdb")]
-fn rocksdb(settings: &Settings) -> Result<storage::rocks::RocksOptions, InvalidConfig> {
-    use storage::rocks::{Compression, RocksOptions};
-
-    let number = |name, bounds| -> Result<u32, InvalidConfig> {
-        Ok(u32::try_from(bounded(settings, name, bounds)?).expect("the bounds have 32 bits"))
-    };
-    Ok(RocksOptions {
-        cache_bytes: bounded(settings, "rocksdb-cache-bytes", ROCKSDB_CACHE_BYTES)?,
-        write_buffer_bytes: bounded(settings, "rocksdb-write-buffer-bytes", ROCKSDB_BUFFER_BYTES)?,
-        bloom_bits: number("rocksdb-bloom-bits", ROCKSDB_BLOOM_BITS)?,
-        compression: match settings.text("rocksdb-compression") {
-            "none" => Compression::None,
-            "lz4" => Compression::Lz4,
-            // The flag accepts no other word.
-            _ => Compression::Zstd,
-        },
-        background_jobs: number("rocksdb-background-jobs", ROCKSDB_JOBS)?,
-        ..RocksOptions::default()
-    })
 }
 
 fn listeners(settings: &Settings) -> Result<Listeners, InvalidConfig> {

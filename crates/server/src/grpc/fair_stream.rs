@@ -21,7 +21,7 @@ use tokio_stream::Stream;
 
 use super::limits::{ITEM_TIME_MAX, WORK_MIN};
 use crate::api::memory_budget::MemoryBudget;
-use crate::limits::STREAM_PAUSE_FACTOR;
+use crate::api::snapshot::STREAM_PAUSE_FACTOR;
 
 /// Forwards the inner stream, at most one item for each poll.
 pub(crate) struct FairStream<S> {

@@ -19,7 +19,9 @@ use super::gateway::http_status;
 use super::{JSON, TEXT, error, get};
 use crate::api::{Api, Caller, EtcdError, ReloadError};
 use crate::config::LogLevels;
-use crate::limits::LOG_LEVELS_BYTES_MAX;
+
+/// Bytes of the levels in a request to change them: some hundred modules.
+const LOG_LEVELS_BYTES_MAX: usize = 16 << 10;
 
 pub(super) fn routes() -> Router<Arc<Api>> {
     Router::new()

@@ -5,7 +5,9 @@
 use std::time::{Duration, Instant};
 
 use super::authority::FRAME_HEAD_BYTES;
-use crate::limits::EARLY_PINGS_MAX;
+
+/// Pings that may come too early before a connection is closed; the number of gRPC for Go.
+const EARLY_PINGS_MAX: u32 = 2;
 
 const ANSWER_BYTES: usize = FRAME_HEAD_BYTES + 8;
 

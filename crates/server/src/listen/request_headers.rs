@@ -11,8 +11,10 @@ use tonic::Status;
 
 use crate::api::EtcdError;
 use crate::api::memory_budget::{MemoryBudget, MemoryPriority, MemoryReservation};
-use crate::limits::UNCHARGED_HEADER_BYTES_MAX;
 use crate::telemetry::metrics::METRICS;
+
+/// Headers of up to so many bytes are not charged as memory of their request: nearly all are smaller, and to charge takes time.
+const UNCHARGED_HEADER_BYTES_MAX: usize = 2 << 10;
 
 /// What HTTP/2 adds for each field to the size of headers.
 const FIELD_OVERHEAD_BYTES: usize = 32;

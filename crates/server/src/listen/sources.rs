@@ -13,12 +13,21 @@ use std::convert::Infallible;
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use quick_cache::sync::Cache;
 
 use crate::api::memory_budget::AddressBytes;
-use crate::limits::{THROTTLE_BURST, THROTTLE_PAUSE_MAX, THROTTLED_ADDRESSES_MAX};
 use crate::pace::Pace;
+
+/// An address may send a burst of useless frames, the allowed rate times this duration: a client that gives up cancels all its requests together.
+const THROTTLE_BURST: Duration = Duration::from_secs(100);
+
+/// The longest pause of a connection for useless frames. Another client at its address may have sent most of them.
+const THROTTLE_PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// Addresses whose useless frames are remembered, also without a connection: a hundred bytes each.
+const THROTTLED_ADDRESSES_MAX: usize = 10_000;
 
 /// The connections to one endpoint by their address. Clones share them.
 #[derive(Clone, Debug)]

@@ -18,9 +18,14 @@ use tokio::time::Sleep;
 
 use super::pings;
 use super::useless_frames::UselessFrames;
-use crate::limits::{FREE_USELESS_FRAMES, THROTTLED_READ_BYTES};
 use crate::pace::Pace;
 use crate::telemetry::metrics::METRICS;
+
+/// Bytes that a connection reads between two such pauses: about twenty requests.
+const THROTTLED_READ_BYTES: usize = 512;
+
+/// Useless frames that each connection may send, whatever others at its address do.
+const FREE_USELESS_FRAMES: u32 = 16;
 
 #[derive(Debug)]
 pub(super) struct ThrottledSocket<S> {

@@ -11,11 +11,17 @@
 //!
 //! It reads only the heads of frames and the length of padding, and leaves all errors to the HTTP/2 library.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::authority::{FRAME_HEAD_BYTES, PREFACE};
 use super::pings::Pings;
-use crate::limits::{CONTROL_FRAMES_PER_READ, RAPID_RESET_TIME, USUAL_HEADER_BYTES};
+use crate::api::limits::USUAL_HEADER_BYTES;
+
+/// A request that is cancelled after this time may have reached its deadline.
+const RAPID_RESET_TIME: Duration = Duration::from_millis(50);
+
+/// Pings, settings and priorities that honest clients send together.
+const CONTROL_FRAMES_PER_READ: u32 = 8;
 
 /// Types of frames.
 const DATA: u8 = 0;

@@ -24,13 +24,12 @@ use state::watch::{StreamId, StreamInput};
 use state::{ClusterTime, LogIndex, MemberId};
 
 use crate::config::{CompactionBatches, WatchQueueLimits};
-use crate::limits::DEADLINE_CHECK_INTERVAL;
 use crate::member::compaction_times::CompactionTimes;
 use crate::member::engines::{self, Installer};
 use crate::member::error::CoreError;
 use crate::member::lease_counts::LeaseCounts;
 use crate::member::messages::{ApplierMessage, SavedState};
-use crate::member::pending::PendingRequests;
+use crate::member::pending::{DEADLINE_CHECK_INTERVAL, PendingRequests};
 use crate::member::state_saver::StateSaver;
 use crate::member::status::SharedStatus;
 use crate::member::sweep_pace::SweepPace;

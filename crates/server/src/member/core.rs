@@ -27,7 +27,6 @@ use state::command::Principal;
 use state::{LogIndex, MemberId};
 use storage::log_disk::{LogDisk, LogEvent};
 
-use crate::limits::{ALLOCATOR_RELEASE_BYTES, CORE_INPUTS_PER_TURN, DEADLINE_CHECK_INTERVAL};
 use crate::member::applier_loop::ApplierLoop;
 use crate::member::applier_runner::ApplierRunner;
 use crate::member::decisions;
@@ -36,6 +35,7 @@ use crate::member::error::CoreError;
 use crate::member::log_reader::LogReader;
 use crate::member::messages::{ApplierMessage, CoreInput, CoreReceiver, CoreSender};
 use crate::member::peer_inbox::InboxReservation;
+use crate::member::pending::DEADLINE_CHECK_INTERVAL;
 use crate::member::pending_reads::PendingReads;
 use crate::member::replies::{ReplyBatcher, RequestError};
 use crate::member::status::SharedStatus;
@@ -43,6 +43,13 @@ use crate::peer::Peers;
 use crate::telemetry::flight;
 use crate::telemetry::metrics::METRICS;
 use crate::telemetry::traces::{self, SpanId};
+
+/// Inputs that one turn of the core thread takes together: bounds how long a turn holds up the
+/// answers of its first request.
+const CORE_INPUTS_PER_TURN: usize = 4096;
+
+/// Size of the block whose release makes the allocator return free memory to the system.
+const ALLOCATOR_RELEASE_BYTES: usize = 1 << 20;
 
 /// Why the member has stopped without an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,7 +10,7 @@
 //!
 //! It finds members that have applied different changes, not bytes that were damaged on a disk: those have checksums.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
 use futures_util::future::join_all;
@@ -21,9 +21,14 @@ use state::digest::Digest;
 use state::outcome::{AlarmMember, AlarmType};
 use tokio_util::sync::CancellationToken;
 
-use crate::limits::{COMPARISON_ATTEMPTS, COMPARISON_PAUSE};
 use crate::member::handle::MemberHandle;
 use crate::peer::{HashError, digest_up_to};
+
+/// Comparisons in a row while members differ and it is not clear which of them is right, or a member could not be compared.
+const COMPARISON_ATTEMPTS: usize = 5;
+
+/// The pause between them.
+const COMPARISON_PAUSE: Duration = Duration::from_secs(1);
 
 /// The instruction for an operator whose member has different data.
 const WHAT_TO_DO: &str = "stop it and start it with --rebuild, which replaces its data by that of the leader; then \

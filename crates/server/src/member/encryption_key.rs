@@ -12,6 +12,7 @@ use std::io::Read;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::{Arc, mpsc};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
@@ -20,7 +21,12 @@ use storage::encryption::MasterKeys;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::{KeyCommand, KeySource};
-use crate::limits::{KEY_FILE_BYTES_MAX, KEY_FILE_INTERVAL};
+
+/// Bytes of a file with encryption keys that are read: a thousand keys.
+const KEY_FILE_BYTES_MAX: u64 = 64 << 10;
+
+/// How often the file with the encryption key is read again. An operator who has replaced it waits for the result.
+const KEY_FILE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Reads the keys. `None` if none are configured.
 ///

@@ -23,8 +23,10 @@ use storage::files::FileError;
 use storage::snapshots::{SnapshotFiles, SnapshotName};
 
 use crate::config::{self, Config};
-use crate::limits::SNAPSHOT_READ_BYTES;
 use crate::member::state_saver::{SaveMethod, SnapshotMethod};
+
+/// Bytes of a snapshot file read at a time.
+const SNAPSHOT_READ_BYTES: usize = 1 << 20;
 
 /// An engine with what the data directory held for it.
 pub struct OpenEngine {
@@ -226,17 +228,24 @@ mod rocks {
     use node::messages::EntryId;
     use state::engine::EngineError;
     use storage::data_dir::DataDir;
-    use storage::rocks::{Flusher, OpenError, Owner, RocksEngine, RocksOptions};
+    use storage::rocks::{Compression, Flusher, OpenError, Owner, RocksEngine, RocksOptions};
     use storage::snapshots::SnapshotFiles;
 
     use super::OpenEngine;
     use crate::config::Config;
-    use crate::limits::{FREE_SPACE_BUFFERS, UNFLUSHED_DELETIONS_MAX};
     use crate::member::messages::SavedState;
     use crate::member::state_saver::{AppliedState, SaveMethod};
     use crate::open_files::FileShares;
     use crate::telemetry::metrics::METRICS;
     use crate::telemetry::metrics::data::{EngineMetrics, MeasuredEngine, signed};
+
+    /// Deleted versions in the memory of RocksDB before it is flushed. Readers of the history skip each of them, which
+    /// takes 10 ms for this many.
+    const UNFLUSHED_DELETIONS_MAX: u64 = 100_000;
+
+    /// Free disk space that RocksDB needs, in write buffers: one that is being flushed, one that fills meanwhile, and
+    /// one for writes before the next check.
+    const FREE_SPACE_BUFFERS: u64 = 3;
 
     pub(super) fn open(config: &Config, data_dir: &DataDir) -> Result<OpenEngine> {
         // Nobody has opened them since the start.
@@ -271,8 +280,20 @@ mod rocks {
     ) -> Result<RocksEngine, OpenError> {
         let stamp = data_dir.stamp();
         let owner = Owner { cluster: stamp.cluster, member: stamp.member };
-        let open_files = FileShares::new(config).tables;
-        let options = RocksOptions { open_files, ..config.rocksdb.clone() };
+        let settings = config.rocksdb;
+        let options = RocksOptions {
+            cache_bytes: settings.cache_bytes,
+            write_buffer_bytes: settings.write_buffer_bytes,
+            bloom_bits: settings.bloom_bits,
+            compression: match settings.compression {
+                crate::config::Compression::None => Compression::None,
+                crate::config::Compression::Lz4 => Compression::Lz4,
+                crate::config::Compression::Zstd => Compression::Zstd,
+            },
+            background_jobs: settings.background_jobs,
+            open_files: FileShares::new(config).tables,
+            ..RocksOptions::default()
+        };
         RocksEngine::open_with(path, &options, owner, data_dir.keys())
     }
 

@@ -11,10 +11,13 @@ use std::time::{Duration, Instant};
 use state::LogIndex;
 use state::apply::CommittedEntry;
 
-use crate::limits::WRITES_TIMED_MAX;
 use crate::member::messages::ApplierMessage;
 use crate::telemetry::metrics::METRICS;
 use crate::telemetry::stages::LogTimes;
+
+/// Log writes whose times are kept until their entries are committed. A leader without a majority has more, whose commands
+/// time out anyway.
+const WRITES_TIMED_MAX: usize = 1024;
 
 /// The writes whose entries are not all applied, oldest first.
 #[derive(Debug, Default)]

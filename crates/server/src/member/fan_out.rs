@@ -11,11 +11,18 @@
 //! The first change after a quiet time does not wait, nor does one that few streams watch.
 
 use std::task::Waker;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use tokio::sync::mpsc;
 
-use crate::limits::{FAN_OUT_PAUSE_FACTOR, FAN_OUT_PAUSE_MAX, FAN_OUT_STREAMS_MIN};
+/// Watch streams of one thread that make a fan-out large. Fewer take less time than the shortest pause of a timer.
+const FAN_OUT_STREAMS_MIN: usize = 128;
+
+/// The pause after a large fan-out is this many times as long as the fan-out.
+const FAN_OUT_PAUSE_FACTOR: u32 = 2;
+
+/// The longest such pause, and so the longest delay of an event.
+const FAN_OUT_PAUSE_MAX: Duration = Duration::from_millis(8);
 
 /// Wakes the watch streams of one thread.
 pub(super) struct FanOut {

@@ -23,7 +23,6 @@ use state::{ClusterId, ClusterTime, LogIndex, MemberId, RequestId, Revision};
 use tokio::sync::oneshot;
 
 use crate::config::Config;
-use crate::limits::MEMBER_CHANGE_MAX;
 use crate::member::messages::{ApplierMessage, CommandMemory, CoreInput, CoreSender};
 use crate::member::replies::{ProposalReply, ReplySender, RequestError};
 use crate::member::status::{NodeStatus, SharedStatus};
@@ -33,6 +32,12 @@ use crate::peer::Peers;
 use crate::telemetry::metrics::{Counted, METRICS};
 use crate::telemetry::stages::CommandTimes;
 use crate::telemetry::traces::SpanId;
+
+/// The longest time that a change of the membership waits for a leader and a quorum. etcd has no limit but its client's.
+const MEMBER_CHANGE_MAX: Duration = Duration::from_secs(600);
+
+/// How often a transfer of the leadership checks whether the new leader is known.
+pub(crate) const LEADER_POLL: Duration = Duration::from_millis(5);
 
 /// The header of every response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -14,10 +14,15 @@ mod join;
 mod members;
 mod registry;
 mod restart;
+
+/// How long a member that bootstraps a cluster waits for the others to say whether it has run before. They may not run yet;
+/// etcd's number.
+const BOOTSTRAP_REQUEST_MAX: Duration = Duration::from_secs(1);
 #[cfg(test)]
 mod tests;
 
 use std::io;
+use std::time::Duration;
 
 use hickory_resolver::net::NetError;
 use hickory_resolver::{ResolverBuilder, TokioResolver};
@@ -32,7 +37,6 @@ pub use restart::{Restarted, reject_if_others_run, reject_outdated};
 use crate::config::{
     Bootstrap, BootstrapError, Config, Discovery, InitialCluster, InitialState, Url, UrlError,
 };
-use crate::limits::BOOTSTRAP_REQUEST_MAX;
 use crate::peer::dial::Dialer;
 use crate::tls::TlsError;
 use registry::Registry;

@@ -22,12 +22,16 @@ use state::{LogIndex, MemberId, RequestId};
 use storage::log_disk::LogEvent;
 use tokio::sync::oneshot;
 
-use crate::limits::COMMANDS_BYTES_MAX;
 use crate::member::peer_inbox::InboxReservation;
 use crate::member::replies::{ProposalReply, ReplySender, RequestError};
 use crate::member::watch_queue::WatchQueue;
 use crate::telemetry::stages::LogTimes;
 use crate::telemetry::traces::SpanId;
+
+/// Bytes of commands that wait for the core thread and for the log. Far above what a healthy member has: it bounds
+/// memory, not load.
+const COMMANDS_BYTES_MAX: usize = 256 << 20;
+const _: () = assert!(crate::config::REQUEST_BYTES_MAX < COMMANDS_BYTES_MAX as u64);
 
 /// A message to the core thread.
 pub enum CoreInput {

@@ -10,7 +10,7 @@
 use std::sync::Arc;
 use std::sync::mpsc;
 use std::thread::JoinHandle;
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use node::applier::Applier;
@@ -34,7 +34,6 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use crate::config::Config;
-use crate::limits::{READY_POLL, SOLE_VOTER_WAIT_MS};
 use crate::member::applier_loop::{ApplierLoop, ApplierParts};
 use crate::member::core::{Core, CoreParts, StopReason};
 use crate::member::directory::{MemberDir, first_write};
@@ -51,6 +50,16 @@ use crate::member::{cluster_version, upgrade};
 use crate::peer::dial::Dialer;
 use crate::peer::{PeerEvent, PeerParts, Peers};
 use crate::telemetry::metrics::METRICS;
+
+/// Pause between two attempts to publish a member that has just started.
+const READY_POLL: Duration = Duration::from_millis(20);
+
+/// How long a sole voter waits after its startup before it leads, in milliseconds. If its data directory is older than its cluster,
+/// the other members tell it meanwhile.
+const SOLE_VOTER_WAIT_MS: u64 = 200;
+const _: () = assert!(
+    crate::peer::outgoing::PEER_RECONNECT_DOWN_MAX.as_millis() < SOLE_VOTER_WAIT_MS as u128
+);
 
 /// A member whose core thread runs.
 pub struct Running {

@@ -8,7 +8,11 @@ use std::sync::Arc;
 use node::peer::PeerMessage;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::limits::{PEER_INBOX_BYTES_MAX, PEER_MESSAGE_OVERHEAD_BYTES};
+/// Bytes of complete messages of other members that wait for one machine: more than the largest message.
+const PEER_INBOX_BYTES_MAX: usize = 260 << 20;
+
+/// Charged for each such message on top of its own bytes: its place in the channels.
+const PEER_MESSAGE_OVERHEAD_BYTES: usize = 256;
 
 pub struct PeerInbox {
     consensus: Arc<Semaphore>,

@@ -1,7 +1,7 @@
 //! The requests that wait for the applier.
 
 use std::collections::BTreeSet;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use foldhash::HashMap;
 use node::messages::{ProposalError, QueryReply};
@@ -13,6 +13,9 @@ use crate::member::replies::{ProposalReply, ReplyBatcher, ReplySender, RequestEr
 use crate::member::traced_commands::TracedCommands;
 use crate::telemetry::metrics::METRICS;
 use crate::telemetry::stages::{CommandTimes, LogTimes, Stage};
+
+/// How often the core thread checks the deadlines of pending requests. A timeout can be this late.
+pub(crate) const DEADLINE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The reply channels of all requests at the applier. Replies are collected until [`PendingRequests::send_replies`].
 #[derive(Debug, Default)]

@@ -7,16 +7,20 @@
 //! The member keeps its identity, its vote and its log; [`node::messages::ConsensusInput::ReplaceState`] has the argument why
 //! that is safe. It cannot replace a log that is lost or damaged.
 
+use std::time::Duration;
+
 use anyhow::{Context as _, Result, ensure};
 use node::comparison::Verdict;
 use node::messages::ConsensusInput;
 use state::command::{Alarm, Operation};
 use state::outcome::AlarmType;
 
-use crate::limits::REBUILD_POLL;
 use crate::member::corruption::compare;
 use crate::member::messages::CoreInput;
 use crate::member::open::Running;
+
+/// How often `--rebuild` checks whether the data has been replaced.
+const REBUILD_POLL: Duration = Duration::from_millis(20);
 
 /// Replaces the data, and waits until that is done.
 ///

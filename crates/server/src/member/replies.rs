@@ -20,9 +20,11 @@ use node::messages::QueryReply;
 use state::apply::CommandReply;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::limits::REPLIES_PER_MESSAGE;
 use crate::member::fan_out::FanOut;
 use crate::telemetry::stages::CommandTimes;
+
+/// A message with this many replies is sent before the turn ends, so that the connection thread starts early.
+const REPLIES_PER_MESSAGE: usize = 64;
 
 /// Why a request got no result. After a timeout and after `Stopped`, a write may still be applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -14,8 +14,13 @@ use std::time::{Duration, Instant};
 use state::Revision;
 use tokio_util::sync::CancellationToken;
 
-use crate::limits::{REVISION_TIMES_INTERVAL, REVISION_TIMES_MAX};
 use crate::member::handle::MemberHandle;
+
+/// How often a member notes its revision: the precision of `metastorectl get --at`.
+const REVISION_TIMES_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Noted revisions, of 24 bytes each: more than a day with changes in every second.
+const REVISION_TIMES_MAX: usize = 100_000;
 
 #[derive(Debug, Default)]
 pub struct RevisionTimes(Mutex<VecDeque<Sample>>);

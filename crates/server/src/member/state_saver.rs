@@ -29,9 +29,15 @@ use storage::snapshots::{SnapshotFiles, SnapshotName};
 use tokio::sync::oneshot;
 
 use crate::background;
-use crate::limits::{FREE_SPACE_CHECK_BYTES, SNAPSHOT_FILES_KEPT};
 use crate::member::messages::{ApplierMessage, CoreInput, CoreSender, SavedState};
 use crate::telemetry::metrics::METRICS;
+
+/// Snapshot files kept: the newest, and one to fall back to.
+const SNAPSHOT_FILES_KEPT: usize = 2;
+
+/// After this many log bytes, the free disk space is checked at once: a fast disk can be full before the next
+/// regular check.
+const FREE_SPACE_CHECK_BYTES: u64 = 256 << 10;
 
 /// Saves the state of an engine.
 pub trait SaveMethod: Send + Sync {

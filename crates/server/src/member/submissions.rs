@@ -14,9 +14,12 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
-use crate::limits::REQUESTS_PER_MESSAGE;
 use crate::member::messages::{CoreInput, CoreSender};
 use crate::member::replies::ReplyRoute;
+
+/// A connection thread sends this many requests to the core thread even if more tasks are ready, so that the log starts early.
+/// Measured: with 16, a put takes more processor time than with 64 or 256.
+const REQUESTS_PER_MESSAGE: usize = 128;
 
 /// Requests that have not been sent yet.
 struct RequestBatch {

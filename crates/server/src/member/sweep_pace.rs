@@ -23,7 +23,17 @@ use node::applier::Garbage;
 use state::limits::SWEEP_VERSIONS_PER_SLICE;
 
 use crate::config::CompactionBatches;
-use crate::limits::{SWEEP_LATE_MAX, SWEEP_PAUSE_FACTOR, SWEEP_RETRY, SWEEP_RETRY_MAX};
+
+/// While requests arrive, the pause after a sweep is this many times as long as the sweep.
+const SWEEP_PAUSE_FACTOR: u32 = 3;
+
+/// The longest delay that one sweep compensates for, and the longest pause between two sweeps.
+const SWEEP_LATE_MAX: Duration = Duration::from_millis(300);
+
+/// The first pause while an open view holds all garbage. It doubles up to [`SWEEP_RETRY_MAX`].
+const SWEEP_RETRY: Duration = Duration::from_millis(1);
+/// See [`SWEEP_RETRY`].
+const SWEEP_RETRY_MAX: Duration = Duration::from_millis(64);
 
 /// Tells when superseded versions are removed and for how long.
 #[derive(Debug)]

@@ -7,14 +7,19 @@
 //! A command that is never applied, or was applied before its message came, is forgotten after a while.
 
 use std::collections::HashMap;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use node::peer::TracedRequest;
 use state::RequestId;
 
-use crate::limits::{TRACED_COMMAND_WAIT_MAX, TRACED_COMMANDS_MAX};
 use crate::telemetry::stages::{CommandTimes, LogTimes};
 use crate::telemetry::traces::{self, SpanId};
+
+/// Commands of other members whose requests are traced and that are not applied yet. Further ones have no spans.
+const TRACED_COMMANDS_MAX: usize = 1024;
+
+/// How long such a command may take until it is applied. Most requests time out earlier.
+const TRACED_COMMAND_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// The commands that have not been applied yet.
 #[derive(Debug, Default)]

@@ -15,19 +15,21 @@
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Poll, Waker};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use state::Revision;
 use state::watch::{EventBatch, HubInput, StreamId, StreamInput};
 
-use crate::config::WatchQueueLimits;
-use crate::limits::{
-    WATCH_DELAY_INTERVAL, WATCH_EVENTS_BYTES_PRUNED, WATCH_QUEUE_BYTES_SHORT,
-    WATCH_QUEUE_INPUTS_MAX,
-};
+use crate::config::{WATCH_EVENTS_BYTES_PRUNED, WATCH_QUEUE_BYTES_SHORT, WatchQueueLimits};
 use crate::member::replies::{ReplyBatcher, ReplyRoute};
 use crate::telemetry::metrics::METRICS;
 use crate::telemetry::metrics::data::signed;
+
+/// Messages in the queue of one watch stream. When it is full, the stream reads the history.
+const WATCH_QUEUE_INPUTS_MAX: usize = 128;
+
+/// The pause between two turns whose watch events are timed. There may be thousands of streams, and each reads the clock.
+const WATCH_DELAY_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
 pub struct WatchQueue {

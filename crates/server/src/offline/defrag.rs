@@ -4,7 +4,7 @@
 //! memory engine have no unused space.
 
 use anyhow::{Context as _, Result};
-use ctl::size;
+use interop::size;
 
 use super::StoppedMember;
 use crate::backup::arguments::Arguments;

@@ -9,7 +9,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use crate::limits::PEER_PENDING_BYTES_MAX;
+/// Bytes of messages that have arrived in part, from all members: two of the largest size.
+const PEER_PENDING_BYTES_MAX: usize = 520 << 20;
 
 /// The longest message: above the largest request, with which an entry may be filled.
 const MESSAGE_BYTES_MAX: u32 = 1 << 28;

@@ -12,7 +12,7 @@
 //! No value is read for a digest, and one thread at a time computes it.
 
 use std::io;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use http::Response;
@@ -27,7 +27,16 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio::time::sleep;
 
 use super::{PATH, Peers};
-use crate::limits::{HASH_ANSWER_MAX, HASH_APPLY_MAX, HASH_POLL};
+
+/// How long a member that is asked for a hash may take to apply what the other one has applied.
+const HASH_APPLY_MAX: Duration = Duration::from_secs(2);
+
+/// How often it checks whether it has.
+const HASH_POLL: Duration = Duration::from_millis(5);
+
+/// How long the member that asks waits for the hash.
+const HASH_ANSWER_MAX: Duration = Duration::from_secs(10);
+const _: () = assert!(HASH_APPLY_MAX.as_nanos() < HASH_ANSWER_MAX.as_nanos());
 
 /// Bytes of a response: many times what its numbers take.
 const RESPONSE_BYTES_MAX: usize = 64 << 10;

@@ -9,7 +9,7 @@ use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use http::{HeaderValue, Request, Response, StatusCode};
@@ -28,13 +28,26 @@ use super::headers::{CLUSTER, FROM, PEER_URLS, REMOVAL, TO};
 use super::reports::{MEMBERS_PATH, encode_handshake, read_report};
 use super::{PATH, Peers, frames, lock, parse};
 use crate::config::Url;
-use crate::limits::{
-    PEER_BODY_BYTES, PEER_QUEUE_BYTES_MAX, PEER_RECONNECT_DOWN_MAX, PEER_RECONNECT_MAX,
-    PEER_RECONNECT_MIN, PEER_ROUND_TRIP_INTERVAL,
-};
 use crate::supervised;
 use crate::telemetry::metrics::METRICS;
 use crate::telemetry::metrics::peers::label;
+
+/// Bytes of messages that wait on one connection to another member. Beyond, messages are dropped: raft sends them again.
+const PEER_QUEUE_BYTES_MAX: usize = 64 << 20;
+
+/// Messages to another member are sent together up to this size.
+const PEER_BODY_BYTES: usize = 256 << 10;
+
+/// The pause before a broken connection to another member is opened again. It doubles up to [`PEER_RECONNECT_MAX`].
+const PEER_RECONNECT_MIN: Duration = Duration::from_millis(20);
+/// See [`PEER_RECONNECT_MIN`]: short, because a member that comes back has to be found soon.
+const PEER_RECONNECT_MAX: Duration = Duration::from_millis(500);
+
+/// The longest pause while the machine of that member refuses connections. Such an attempt costs little.
+pub(crate) const PEER_RECONNECT_DOWN_MAX: Duration = Duration::from_millis(100);
+
+/// How often another member is asked for its report. Each request also measures the round trip, and the alert on it needs dozens of samples in five minutes.
+const PEER_ROUND_TRIP_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Both connections to a member. Dropping it closes them.
 pub(super) struct Link {

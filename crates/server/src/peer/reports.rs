@@ -14,6 +14,8 @@
 //!
 //! Members of format level 1 send none of the headers about levels and indexes, and ignore them.
 
+use std::time::Duration;
+
 use anyhow::{Context as _, Result, ensure};
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
@@ -26,7 +28,12 @@ use state::{ClusterId, FormatLevel, LogIndex, MemberId};
 use super::Peers;
 use super::headers::{ACTIVE_LEVEL, CLUSTER, FROM, HIGHEST_LEVEL, KNOWN_INDEX, VERSION};
 use crate::config::METASTORE_VERSION;
-use crate::limits::{MEMBER_LIST_BYTES_MAX, REPORT_RESPONSE_MAX};
+
+/// Bytes of a list of members: thousands of them.
+const MEMBER_LIST_BYTES_MAX: usize = 1 << 20;
+
+/// How long a member waits for the format levels of another one.
+const REPORT_RESPONSE_MAX: Duration = Duration::from_secs(2);
 
 /// The path of the report.
 pub const MEMBERS_PATH: &str = "/members";

@@ -27,9 +27,17 @@ use tokio_util::sync::CancellationToken;
 use super::outgoing::{ConnectError, connect, request, spawn_connection};
 use super::{PATH, Peers, lock};
 use crate::config::Url;
-use crate::limits::{SNAPSHOT_ATTEMPTS, SNAPSHOT_PARTS_WAITING, SNAPSHOT_PAUSE_MIN};
 
 pub(super) mod leftovers;
+
+/// Attempts to send a snapshot before the consensus is told that it failed. Each goes on where the last one broke.
+const SNAPSHOT_ATTEMPTS: usize = 3;
+
+/// The pause after an attempt to send a snapshot has failed. It doubles with each.
+const SNAPSHOT_PAUSE_MIN: Duration = Duration::from_millis(500);
+
+/// Parts of a snapshot in memory on their way between disk and network: 128 KiB each.
+const SNAPSHOT_PARTS_WAITING: usize = 8;
 
 /// The answer for a snapshot that has arrived as a whole.
 const COMPLETE: &str = "complete";

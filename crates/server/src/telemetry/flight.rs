@@ -24,11 +24,19 @@ use time::OffsetDateTime;
 
 use super::metrics::METRICS;
 use super::rotation::FILE_TIME;
-use crate::limits::{FLIGHT_FILES_PAUSE, FLIGHT_SAMPLE_INTERVAL, FLIGHT_WRITE_MAX};
 use crate::supervised;
 use record::Record;
 pub use stall::Progress;
 use stall::StallWatch;
+
+/// How often the flight recorder takes a sample.
+const FLIGHT_SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The pause between two files of the flight recorder, unless an operator wants one: a client may be able to cause a panic with each request.
+const FLIGHT_FILES_PAUSE: Duration = Duration::from_secs(10);
+
+/// How long the end of the process waits for the last of them.
+const FLIGHT_WRITE_MAX: Duration = Duration::from_secs(2);
 
 /// The record of this process.
 static RECORD: Mutex<Record> = Mutex::new(Record::new());

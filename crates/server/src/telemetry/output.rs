@@ -28,9 +28,11 @@ use super::format::EventFormat;
 use super::repeats::Repeats;
 use super::rotation::RotatingFile;
 use super::{FATAL, PANIC, TelemetryError, line};
-use crate::config::Rotation;
-use crate::config::{LogFormat, LogOutput};
-use crate::limits::{LOG_QUEUE_LINES, LOG_REPEAT_INTERVAL_MIN};
+use crate::config::{LogFormat, LogOutput, Rotation};
+use crate::telemetry::repeats::LOG_REPEAT_INTERVAL_MIN;
+
+/// Lines in the queue of a log output, a few MB. Further lines are dropped and counted.
+pub(crate) const LOG_QUEUE_LINES: usize = 1 << 13;
 
 /// An opened output.
 pub(super) struct Output {

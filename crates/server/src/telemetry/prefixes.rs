@@ -12,7 +12,13 @@
 
 use std::sync::{Mutex, PoisonError};
 
-use crate::limits::{PREFIX_BYTES_MAX, PREFIX_SAMPLING, PREFIXES_MAX};
+use crate::config::PREFIXES_MAX;
+
+/// One request in so many is looked at for the prefixes with the most requests: looking at each would cost a lock.
+const PREFIX_SAMPLING: u64 = 64;
+
+/// Bytes of a prefix. Longer ones are not counted.
+const PREFIX_BYTES_MAX: usize = 100;
 
 /// Parts of a path that a prefix has.
 const PARTS: usize = 2;

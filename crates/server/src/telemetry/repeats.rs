@@ -15,7 +15,14 @@ use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant};
 
 use crate::config::LogFormat;
-use crate::limits::{LOG_LINES_REMEMBERED, LOG_REPEAT_INTERVAL_MAX, LOG_REPEAT_INTERVAL_MIN};
+
+/// Lines that repeat are counted, and the count is written after this time. It doubles up to [`LOG_REPEAT_INTERVAL_MAX`].
+pub(crate) const LOG_REPEAT_INTERVAL_MIN: Duration = Duration::from_secs(1);
+/// See [`LOG_REPEAT_INTERVAL_MIN`].
+const LOG_REPEAT_INTERVAL_MAX: Duration = Duration::from_secs(60);
+
+/// Lines that are compared with new ones, each for a second at least. Further lines are not compared.
+const LOG_LINES_REMEMBERED: usize = 1000;
 
 pub(super) struct Repeats {
     format: LogFormat,

@@ -5,9 +5,12 @@
 
 use std::process::{Command, Stdio};
 use std::sync::Mutex;
+use std::time::Duration;
 
 use super::flight::threads;
-use crate::limits::STACKS_TIME_MAX;
+
+/// The longest time that reading the stacks of all threads may take. A thread that waits for a broken disk cannot be stopped.
+const STACKS_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// A thread can have only one tracer.
 static READING: Mutex<()> = Mutex::new(());

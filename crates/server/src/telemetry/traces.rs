@@ -16,7 +16,7 @@
 use std::io;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Instant, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use opentelemetry::trace::{
     Span as _, SpanBuilder, SpanContext, SpanKind, Status, TraceContextExt as _, TraceFlags,
@@ -33,8 +33,10 @@ use super::metrics::METRICS;
 use super::stages::{CommandTimes, StageTime};
 use super::trace_context::TraceContext;
 use crate::config::{METASTORE_VERSION, TraceSettings};
-use crate::limits::TRACES_FLUSH_MAX;
 use crate::supervised;
+
+/// How long the end of the process waits until the last traces are sent.
+const TRACES_FLUSH_MAX: Duration = Duration::from_secs(3);
 
 /// Traces requests, if traces are on.
 static TRACER: OnceLock<Tracer> = OnceLock::new();

@@ -15,9 +15,11 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant, SystemTime};
 
 use super::{ClientTls, ServerTls, TlsError, expiry};
-use crate::changed_files::ChangedFiles;
+use crate::changed_files::{ChangedFiles, TLS_FILES_INTERVAL};
 use crate::config::{Certificate, Config, TlsConfig, chain};
-use crate::limits::{CERTIFICATE_END_INTERVAL, TLS_FILES_INTERVAL};
+
+/// How often a certificate is reported that ends soon.
+const CERTIFICATE_END_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The files of TLS as they were when this was created.
 pub struct TlsFiles {

@@ -18,7 +18,7 @@ use super::leases::{grant_for, renew_lease, revoke_lease};
 use super::parameters::{Parameters, path_of, rest_of_path};
 use super::{Answer, Problem};
 use crate::api::EtcdError;
-use crate::limits::LEADER_POLL;
+use crate::member::handle::LEADER_POLL;
 
 /// The lifetime of a lock whose holder does not say another one.
 const LOCK_TTL_DEFAULT: i64 = 60;

@@ -25,9 +25,13 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 
 use crate::config::{DiscoveryService, Login, Url};
-use crate::limits::{DISCOVERY_RETRY, DISCOVERY_RETRY_MAX};
 use crate::peer::dial::{Dialer, PeerSocket};
 use crate::tls::TlsError;
+
+/// The first pause before the discovery service is asked again. It doubles up to [`DISCOVERY_RETRY_MAX`].
+const DISCOVERY_RETRY: Duration = Duration::from_secs(1);
+/// See [`DISCOVERY_RETRY`].
+const DISCOVERY_RETRY_MAX: Duration = Duration::from_secs(64);
 
 /// Why the discovery service does not say who bootstraps the cluster. The texts begin as those of etcd.
 #[derive(Debug, thiserror::Error)]

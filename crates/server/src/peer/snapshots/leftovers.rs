@@ -3,12 +3,16 @@
 //! A leader may fail during a transfer, or right after it. If the next one still has the entries, this member catches up from
 //! the log, and nothing else touches the file again.
 
+use std::time::Duration;
+
 use state::LogIndex;
 use storage::files::FileError;
 
 use super::Receiving;
-use crate::limits::LEFTOVERS_INTERVAL;
 use crate::peer::Peers;
+
+/// How often a member looks for received snapshots that it no longer needs. The check does not touch the disk.
+const LEFTOVERS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Runs until the runtime of the peers ends.
 pub(in crate::peer) async fn remove(peers: Peers) {

@@ -8,10 +8,15 @@ use time::OffsetDateTime;
 
 use super::stall::Progress;
 use crate::config::METASTORE_VERSION;
-use crate::limits::{FLIGHT_DECISIONS_MAX, FLIGHT_SAMPLES_MAX};
 use crate::telemetry::line::timestamp;
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::stages::{Stage, StageTotal};
+
+/// Samples in memory: those of a minute, 100 kB.
+const FLIGHT_SAMPLES_MAX: usize = 600;
+
+/// Decisions in memory. There are few in a minute, unless something is wrong.
+const FLIGHT_DECISIONS_MAX: usize = 500;
 
 const STAGES: usize = Stage::ALL.len();
 

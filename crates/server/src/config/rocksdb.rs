@@ -1,0 +1,48 @@
+//! The settings of the RocksDB engine.
+
+use super::error::InvalidConfig;
+use super::numbers::{Bounds, bounded};
+use super::settings::Settings;
+
+const CACHE_BYTES: Bounds = Bounds { min: 8 << 20, max: 1 << 44 };
+/// With a smaller buffer every turn would flush; with a larger one a restart replays gigabytes.
+const BUFFER_BYTES: Bounds = Bounds { min: 1 << 20, max: 4 << 30 };
+/// With 30 bits one look-up in a million is a false positive.
+const BLOOM_BITS: Bounds = Bounds { min: 0, max: 30 };
+/// RocksDB needs a thread to flush and one to compact.
+const JOBS: Bounds = Bounds { min: 2, max: 64 };
+
+/// The `--rocksdb-*` flags.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RocksSettings {
+    pub cache_bytes: u64,
+    pub write_buffer_bytes: u64,
+    pub bloom_bits: u32,
+    pub compression: Compression,
+    pub background_jobs: u32,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Compression {
+    None,
+    Lz4,
+    Zstd,
+}
+
+pub(super) fn read(settings: &Settings) -> Result<RocksSettings, InvalidConfig> {
+    let number = |name, bounds| -> Result<u32, InvalidConfig> {
+        Ok(u32::try_from(bounded(settings, name, bounds)?).expect("the bounds have 32 bits"))
+    };
+    Ok(RocksSettings {
+        cache_bytes: bounded(settings, "rocksdb-cache-bytes", CACHE_BYTES)?,
+        write_buffer_bytes: bounded(settings, "rocksdb-write-buffer-bytes", BUFFER_BYTES)?,
+        bloom_bits: number("rocksdb-bloom-bits", BLOOM_BITS)?,
+        compression: match settings.text("rocksdb-compression") {
+            "none" => Compression::None,
+            "lz4" => Compression::Lz4,
+            // The flag accepts no other word.
+            _ => Compression::Zstd,
+        },
+        background_jobs: number("rocksdb-background-jobs", JOBS)?,
+    })
+}
