@@ -12,7 +12,7 @@
 //! | `snapshot` | `state::checkpoint::restore`, then `State::open` | a stream with correct checksums |
 //! | `commands` | `state::command::decode_batch`, then `State::apply_entry` | batches |
 //! | `requests` | `server`'s checks and conversions, then `State::apply_entry` | protobuf messages |
-//! | `authority` | `server::listen::authority` | frames of HTTP/2 |
+//! | `authority` | `frontend::listen::authority` | frames of HTTP/2 |
 //! | `planted` | the fuzzer itself | a panic that it has to find |
 //!
 //! `node/tests/recovery.rs` tests damage that a checksum finds. Here the checksums are corrected first, so

@@ -3,7 +3,7 @@
 //! ```text
 //! crates/metastore-proto/proto  messages, fields, comments ─┐
 //! api/calls.txt                 permissions, examples ──────┼─▶ docs/api.md, between its two markers
-//! crates/server/src/api/error.rs  codes of the errors ──────┘
+//! crates/api/src/error.rs  codes of the errors ──────┘
 //! ```
 //!
 //! A test fails if the page is not up to date, or if a call is missing in `calls.txt`. The tests of the pages run the
@@ -41,7 +41,7 @@ fn page(root: &Path) -> anyhow::Result<String> {
     for file in PROTO_FILES {
         schema.read(&read(&format!("crates/metastore-proto/proto/{file}.proto"))?);
     }
-    let codes = error_codes(&read("crates/server/src/api/error.rs")?);
+    let codes = error_codes(&read("crates/api/src/error.rs")?);
     let calls = calls::parse(&read("xtask/src/api/calls.txt")?)?;
     let old = read(PAGE)?;
     let (before, rest) = old.split_once(BEGIN).context("the first marker is missing")?;

@@ -30,8 +30,8 @@ pub(crate) fn print(root: &Path) -> anyhow::Result<bool> {
 
 fn components(root: &Path) -> anyhow::Result<Vec<Value>> {
     let mut command = steps::cargo(root);
-    command.args(["tree", "--locked", "--package=server", "--package=ctl"]);
-    command.args(["--features=server/rocksdb", "--edges=normal,no-proc-macro"]);
+    command.args(["tree", "--locked", "--package=metastore", "--package=ctl"]);
+    command.args(["--features=metastore/rocksdb", "--edges=normal,no-proc-macro"]);
     command.args(["--prefix=none", "--no-dedupe", "--format={p}|{l}"]);
     let output = command.output().context("start cargo")?;
     let errors = String::from_utf8_lossy(&output.stderr);
@@ -68,7 +68,7 @@ fn only_what_is_in_the_programs_is_listed() {
     assert_eq!(raft["purl"], "pkg:cargo/raft@0.7.0");
     assert_eq!(raft["licenses"][0]["expression"], "Apache-2.0");
     assert!(find("librocksdb-sys").is_some() && find("clap").is_some());
-    for absent in ["proptest", "bindgen", "clap_derive", "server"] {
+    for absent in ["proptest", "bindgen", "clap_derive", "metastore"] {
         assert!(find(absent).is_none(), "{absent} is not a library in the programs");
     }
 }

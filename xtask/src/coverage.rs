@@ -201,7 +201,7 @@ mod tests {
             ("crates/state/src/b.rs", 10),
             ("crates/node/src/a.rs", 0),
             ("crates/node/src/a/tests.rs", 10),
-            ("crates/server/tests/process/main.rs", 10),
+            ("crates/metastore/tests/process/main.rs", 10),
             ("crates/sim/src/lib.rs", 10),
             ("xtask/src/main.rs", 0),
         ]);

@@ -1,4 +1,4 @@
-//! Starts the long test of a cluster: `crates/server/tests/cluster/soak.rs`.
+//! Starts the long test of a cluster: `crates/metastore/tests/cluster/soak.rs`.
 
 use std::path::Path;
 
@@ -36,6 +36,6 @@ pub(crate) fn run(
 #[test]
 fn the_test_exists() {
     // A name that selects no test would pass.
-    let file = include_str!("../../crates/server/tests/cluster/soak.rs");
+    let file = include_str!("../../crates/metastore/tests/cluster/soak.rs");
     assert!(file.contains(&format!("\nfn {TEST}()")));
 }

@@ -55,7 +55,7 @@ pub(crate) fn succeeds(mut command: Command) -> anyhow::Result<bool> {
 }
 
 /// The tests and lints run with RocksDB. Other features would compile the libraries again.
-pub(crate) const EVERY_ENGINE: &str = "server/rocksdb";
+pub(crate) const EVERY_ENGINE: &str = "metastore/rocksdb";
 
 /// The arguments of a cargo run, and its environment.
 type CargoRun = (&'static [&'static str], &'static [(&'static str, &'static str)]);

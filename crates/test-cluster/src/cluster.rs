@@ -16,7 +16,7 @@ pub fn binary() -> PathBuf {
         return other.into();
     }
     let path = build_folder().join("metastore");
-    assert!(path.exists(), "{} is missing: run `cargo build -p server`", path.display());
+    assert!(path.exists(), "{} is missing: run `cargo build -p metastore`", path.display());
     path
 }
 

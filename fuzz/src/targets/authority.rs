@@ -2,7 +2,7 @@
 //!
 //! The first byte says into which pieces the others are cut.
 
-use server::listen::authority::Frames;
+use frontend::listen::authority::Frames;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 

@@ -2,10 +2,10 @@
 //!
 //! The first byte is the type of the message.
 
+use api::validate;
 use bytes::Bytes;
 use metastore_proto::etcdserverpb as pb;
 use prost::Message;
-use server::api::validate;
 use state::command::{Command, Compact, LeaseGrant, Operation};
 
 use crate::store::Store;

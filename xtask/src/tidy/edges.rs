@@ -1,33 +1,39 @@
 //! The allowed dependencies between our crates.
 //!
-//! A new dependency changes the architecture: it needs a decision record and an entry here.
+//! A new dependency changes the architecture: it needs an entry here and in `ARCHITECTURE.md`.
 
 use super::Violation;
 use super::tree::Tree;
 
-/// Each crate, the crates that it may use, and those that only its tests may use.
+/// Each crate, the crates that it may use, and those that only its tests may use. A crate may also use what those of its
+/// first list may use. A crate stands after all of them, so there is no circle.
 const EDGES: &[(&str, &[&str], &[&str])] = &[
-    ("metastore-proto", &[], &[]),
-    ("metastore-client", &["metastore-proto"], &["child", "test-cluster"]),
-    ("test-cluster", &["child", "metastore-client"], &[]),
-    ("bbolt", &[], &[]),
-    ("interop", &[], &[]),
     ("state", &[], &[]),
     ("node", &["state"], &[]),
-    ("storage", &["bbolt", "state", "node"], &[]),
-    (
-        "server",
-        &["ctl", "interop", "metastore-proto", "state", "node", "storage"],
-        &["bench", "child", "compat", "raw-grpc", "sim"],
-    ),
-    ("ctl", &["interop", "metastore-client", "metastore-proto"], &["child", "compat"]),
-    ("sim", &["state", "node"], &[]),
+    ("bbolt", &[], &[]),
+    ("storage", &["bbolt", "node"], &[]),
+    ("metastore-proto", &[], &[]),
+    ("interop", &[], &[]),
+    ("metastore-client", &["metastore-proto"], &["child", "test-cluster"]),
+    ("ctl", &["interop", "metastore-client"], &["child", "compat"]),
+    ("config", &["interop", "state"], &[]),
+    ("telemetry", &["config", "metastore-proto"], &["node"]),
+    ("tls", &["config"], &[]),
+    ("admission", &["telemetry"], &[]),
+    ("member", &["admission", "storage", "tls"], &["child"]),
+    ("api", &["member"], &["child"]),
+    ("frontend", &["api"], &["child", "raw-grpc"]),
+    ("backup", &["api"], &[]),
+    ("metastore", &["backup", "ctl", "frontend"], &["bench", "child", "compat", "raw-grpc", "sim"]),
+    // For development.
+    ("sim", &["node"], &[]),
     ("child", &[], &[]),
     ("raw-grpc", &[], &[]),
+    ("test-cluster", &["child", "metastore-client"], &[]),
     ("bench", &["child", "metastore-proto", "raw-grpc"], &[]),
     ("compat", &["child", "metastore-proto", "raw-grpc"], &[]),
+    ("fuzz", &["frontend"], &[]),
     ("xtask", &[], &[]),
-    ("fuzz", &["metastore-proto", "state", "node", "server"], &[]),
     // The client program in Rust, outside the workspace.
     ("rust", &[], &[]),
 ];
@@ -46,7 +52,7 @@ pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
         let folder = path.trim_end_matches("/Cargo.toml");
         let name = folder.rsplit('/').next().unwrap_or(folder);
         let violation = |line, what| Violation { path: path.to_owned(), line, rule: "edges", what };
-        let Some((_, uses, tests_use)) = EDGES.iter().find(|(known, ..)| *known == name) else {
+        let Some((.., tests_use)) = EDGES.iter().find(|(known, ..)| *known == name) else {
             found.push(violation(0, format!("the crate {name} is not in the table of edges")));
             continue;
         };
@@ -54,7 +60,7 @@ pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
             let used = dependency.name.as_str();
             let is_ours = EDGES.iter().any(|(known, ..)| *known == used);
             let is_allowed =
-                uses.contains(&used) || (dependency.is_for_tests && tests_use.contains(&used));
+                may_use(name, used) || (dependency.is_for_tests && tests_use.contains(&used));
             if is_ours && !is_allowed {
                 found.push(violation(dependency.line, format!("{name} may not use {used}")));
             }
@@ -65,6 +71,12 @@ pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
         }
     }
     found
+}
+
+fn may_use(user: &str, used: &str) -> bool {
+    let Some(place) = EDGES.iter().position(|(name, ..)| *name == user) else { return false };
+    let is_below = |other: &&&str| EDGES[..place].iter().any(|(name, ..)| name == *other);
+    EDGES[place].1.iter().filter(is_below).any(|other| *other == used || may_use(other, used))
 }
 
 struct Dependency {
@@ -100,9 +112,14 @@ fn a_dependency_that_is_not_in_the_table_is_found() {
             "crates/node/Cargo.toml",
             "[dependencies]\nstate.workspace = true\ntokio = \"1\"\n[dev-dependencies]\nrustix = \"1\"\n",
         ),
+        (
+            "crates/api/Cargo.toml",
+            "[dependencies]\nconfig.workspace = true\nctl.workspace = true\n",
+        ),
         ("crates/extra/Cargo.toml", "[package]\nname = \"extra\"\n"),
     ];
     let expected = [
+        ("crates/api/Cargo.toml", 3),
         ("crates/extra/Cargo.toml", 0),
         ("crates/node/Cargo.toml", 3),
         ("crates/state/Cargo.toml", 3),

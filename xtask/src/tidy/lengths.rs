@@ -4,7 +4,7 @@
 //!
 //! ```text
 //! crates/state/src/txn.rs::check 84
-//! crates/server/src/flags.rs 1040
+//! crates/config/src/flags.rs 1040
 //! ```
 //!
 //! The list may only shrink: when a file or function becomes shorter, its entry must be updated or removed.

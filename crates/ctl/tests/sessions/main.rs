@@ -18,15 +18,15 @@ mod conformance;
 mod flags;
 mod member;
 mod more_commands;
-#[path = "../../../server/tests/compat/normalise.rs"]
+#[path = "../../../metastore/tests/compat/normalise.rs"]
 mod normalise;
-#[path = "../../../server/tests/compat/runner.rs"]
+#[path = "../../../metastore/tests/compat/runner.rs"]
 mod runner;
-#[path = "../../../server/tests/compat/script.rs"]
+#[path = "../../../metastore/tests/compat/script.rs"]
 mod script;
 mod shells;
 mod terminal;
-#[path = "../../../server/tests/compat/transcript.rs"]
+#[path = "../../../metastore/tests/compat/transcript.rs"]
 mod transcript;
 
 use std::path::Path;

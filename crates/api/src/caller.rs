@@ -1,0 +1,225 @@
+//! The sender of a request: its connection, its certificate and its token.
+//!
+//! The connection creates a [`Caller`] for each request, from the headers. Authorization finds the user with it, and the
+//! audit log and the log of slow requests name its address.
+
+use std::fmt;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use http::{HeaderMap, HeaderValue, header};
+use prost::Message as _;
+use state::command::Principal;
+use state::command::client_info::ClientInfo;
+use telemetry::stages::RequestTimes;
+use telemetry::trace_context::TraceContext;
+use telemetry::traces::SpanId;
+
+use super::login_queue::ConnectionLogins;
+use super::memory_budget::MemoryBudget;
+use super::token::{FirstToken, Token};
+use crate::header_names;
+
+/// Cheap to clone and to move: what few requests have is boxed.
+#[derive(Clone, Debug)]
+pub struct Caller {
+    /// Where the request comes from.
+    pub connection: Arc<Connection>,
+    /// The token of a user, if the request has one. `api/identity.rs` verifies it.
+    pub token: Option<Arc<Token>>,
+    /// The certificate of the connection does not tell who has sent it: the JSON gateway of another server passes it on, or a
+    /// browser sends it for a page of another origin.
+    pub ignores_certificate: bool,
+    /// The header `metastore-revision`: the revision that a transaction must get when it is copied from another cluster.
+    pub replay_revision: Option<i64>,
+    /// The trace that the client is following, if any.
+    pub trace: Option<Box<TraceContext>>,
+    /// What happens to the request on its way, for its response and for the log of slow requests.
+    pub notes: RequestNotes,
+    /// The user, if it was identified before a long wait. The token may expire during the wait.
+    pub identified: Option<Box<Principal>>,
+    /// Whether its commands wait for their outcome beyond the request timeout, because the member may have to undo them.
+    pub awaits_late_outcome: bool,
+}
+
+/// Keys and times of a request. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub struct RequestNotes(Arc<Notes>);
+
+#[derive(Debug, Default)]
+struct Notes {
+    /// Empty until the request is decoded, and if it has no key.
+    range: OnceLock<RequestRange>,
+    /// Empty until the stages are passed, and if the request has none.
+    times: OnceLock<RequestTimes>,
+    /// Empty if the request is not traced.
+    span: OnceLock<SpanId>,
+    has_paused: AtomicBool,
+}
+
+/// As in the request.
+#[derive(Clone, Debug, Default)]
+pub struct RequestRange {
+    pub key: Bytes,
+    pub range_end: Bytes,
+}
+
+impl RequestNotes {
+    /// Stores the range. Later calls have no effect.
+    pub fn set_range(&self, key: &Bytes, range_end: &Bytes) {
+        let range = RequestRange { key: key.clone(), range_end: range_end.clone() };
+        // A request is decoded once.
+        let _ = self.0.range.set(range);
+    }
+
+    pub fn range(&self) -> Option<&RequestRange> {
+        self.0.range.get()
+    }
+
+    /// Stores when the request reached its stages. Later calls have no effect.
+    pub fn set_times(&self, times: RequestTimes) {
+        // A call that changes several things one after the other has the times of the first.
+        let _ = self.0.times.set(times);
+    }
+
+    pub fn times(&self) -> Option<&RequestTimes> {
+        self.0.times.get()
+    }
+
+    /// The request is traced. Later calls have no effect.
+    pub fn set_span(&self, span: SpanId) {
+        // A request has one measurement, which begins once.
+        let _ = self.0.span.set(span);
+    }
+
+    pub fn span(&self) -> Option<SpanId> {
+        self.0.span.get().copied()
+    }
+
+    /// A list of the request pauses, because its user has exceeded `--max-user-list-bytes-per-second`.
+    pub(super) fn set_paused(&self) {
+        self.0.has_paused.store(true, Ordering::Relaxed);
+    }
+
+    pub fn has_paused(&self) -> bool {
+        self.0.has_paused.load(Ordering::Relaxed)
+    }
+}
+
+/// What all requests of a connection have in common.
+#[derive(Debug)]
+pub struct Connection {
+    pub remote_address: RemoteAddress,
+    /// The common name in the certificate of the client, which `--client-cert-auth` has verified. Without this flag it is
+    /// `None`.
+    pub certificate: Option<String>,
+    /// Limits the memory of its requests and answers.
+    pub memory: MemoryBudget,
+    /// Limits the logins of this connection that need bcrypt.
+    pub logins: ConnectionLogins,
+    first_token: FirstToken,
+    /// The encoded [`ClientInfo`] of commands without a trace.
+    client_info: Bytes,
+}
+
+/// The other end of a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RemoteAddress {
+    /// By network.
+    Tcp(SocketAddr),
+    /// Through a unix socket, on this machine.
+    Local,
+}
+
+impl Connection {
+    pub fn new(
+        remote_address: RemoteAddress,
+        certificate: Option<String>,
+        memory: MemoryBudget,
+    ) -> Connection {
+        let client_info = encode_client_info(remote_address, certificate.as_deref(), None);
+        Connection {
+            remote_address,
+            certificate,
+            memory,
+            logins: ConnectionLogins::default(),
+            first_token: FirstToken::default(),
+            client_info,
+        }
+    }
+}
+
+impl Caller {
+    /// The caller behind a request with these headers.
+    pub fn new(connection: Arc<Connection>, headers: &HeaderMap) -> Caller {
+        let trace = header_names::find(headers, &header_names::TRACE_PARENT)
+            .and_then(|value| TraceContext::parse(value.as_bytes()));
+        let token = header_names::find(headers, &header_names::TOKEN)
+            .or_else(|| headers.get(header::AUTHORIZATION));
+        let ignores_certificate =
+            header_names::find(headers, &header_names::GATEWAY_ACCEPT).is_some();
+        let token = token.map(|token| connection.first_token.get_or_new(without_scheme(token)));
+        let revision = header_names::find(headers, &header_names::REVISION)
+            .and_then(|value| value.to_str().ok());
+        Caller {
+            connection,
+            token,
+            ignores_certificate,
+            replay_revision: revision.and_then(|revision| revision.parse().ok()),
+            trace: trace.map(Box::new),
+            notes: RequestNotes::default(),
+            identified: None,
+            awaits_late_outcome: false,
+        }
+    }
+
+    /// The encoded [`ClientInfo`] of its commands.
+    pub(super) fn client_info(&self) -> Bytes {
+        let Connection { remote_address, certificate, client_info, .. } = &*self.connection;
+        match &self.trace {
+            None => client_info.clone(),
+            Some(trace) => {
+                encode_client_info(*remote_address, certificate.as_deref(), Some(trace.trace_id))
+            }
+        }
+    }
+}
+
+fn encode_client_info(
+    remote_address: RemoteAddress,
+    certificate: Option<&str>,
+    trace_id: Option<u128>,
+) -> Bytes {
+    ClientInfo::new(remote_address.tcp(), certificate, trace_id).encode_to_vec().into()
+}
+
+/// The token in a header, which may begin with `Bearer `.
+fn without_scheme(value: &HeaderValue) -> &[u8] {
+    let value = value.as_bytes();
+    value.strip_prefix(b"Bearer ").unwrap_or(value)
+}
+
+impl RemoteAddress {
+    /// The address of the other machine.
+    pub fn ip(&self) -> Option<IpAddr> {
+        self.tcp().map(|address| address.ip())
+    }
+
+    pub fn tcp(&self) -> Option<SocketAddr> {
+        match self {
+            RemoteAddress::Tcp(address) => Some(*address),
+            RemoteAddress::Local => None,
+        }
+    }
+}
+
+impl fmt::Display for RemoteAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            RemoteAddress::Tcp(address) => address.fmt(f),
+            RemoteAddress::Local => f.write_str("@"),
+        }
+    }
+}

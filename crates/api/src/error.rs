@@ -1,0 +1,234 @@
+//! Why a request fails: one table of etcd's errors.
+//!
+//! Clients of every language recognise an error by its exact text first and by its code second, so
+//! both are etcd's, byte for byte. Two rows differ from what etcd declares, and say so.
+//!
+//! ```
+//! use api::EtcdError;
+//! let (code, text) = EtcdError::EmptyKey.row();
+//! assert_eq!(code, tonic::Code::InvalidArgument);
+//! assert_eq!(text, "etcdserver: key is not provided");
+//! ```
+
+use member::replies::RequestError;
+use state::engine::EngineError;
+use state::mvcc::range::ReadError;
+use state::outcome::Refusal;
+use tonic::{Code, Status};
+
+/// Defines [`EtcdError`] by its rows: name, code and text.
+macro_rules! errors {
+    ($($name:ident = $code:ident, $text:literal;)*) => {
+        /// A row of the table.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+        pub enum EtcdError {
+            $($name),*
+        }
+
+        impl EtcdError {
+            /// Every row, for tests.
+            pub const ALL: &[EtcdError] = &[$(EtcdError::$name),*];
+
+            /// The code and the text that go out.
+            pub fn row(self) -> (Code, &'static str) {
+                match self {
+                    $(EtcdError::$name => (Code::$code, $text)),*
+                }
+            }
+        }
+    };
+}
+
+errors! {
+    PermissionDenied = PermissionDenied, "etcdserver: permission denied";
+    RootUserNotExist = FailedPrecondition, "etcdserver: root user does not exist";
+    RootRoleNotExist = FailedPrecondition, "etcdserver: root user does not have root role";
+    UserExists = FailedPrecondition, "etcdserver: user name already exists";
+    UserEmpty = InvalidArgument, "etcdserver: user name is empty";
+    UserNotFound = FailedPrecondition, "etcdserver: user name not found";
+    RoleExists = FailedPrecondition, "etcdserver: role name already exists";
+    RoleNotFound = FailedPrecondition, "etcdserver: role name not found";
+    RoleEmpty = InvalidArgument, "etcdserver: role name is empty";
+    AuthFailed = InvalidArgument, "etcdserver: authentication failed, invalid user ID or password";
+    PermissionNotGiven = InvalidArgument, "etcdserver: permission not given";
+    RoleNotGranted = FailedPrecondition, "etcdserver: role is not granted to the user";
+    PermissionNotGranted = FailedPrecondition, "etcdserver: permission is not granted to the role";
+    AuthNotEnabled = FailedPrecondition, "etcdserver: authentication is not enabled";
+    InvalidAuthToken = Unauthenticated, "etcdserver: invalid auth token";
+    InvalidAuthManagement = InvalidArgument, "etcdserver: invalid auth management";
+    AuthOldRevision = InvalidArgument, "etcdserver: revision of auth store is old";
+    // Clients open the stream again and continue where it ended.
+    PermissionsChanged = Unavailable, "etcdserver: permissions have changed";
+    // The texts of etcd's libraries, which it passes on.
+    SessionExpired = Unknown, "mutex: session is expired";
+    ElectionNotLeader = Unknown, "election: not leader";
+    ElectionNoLeader = Unknown, "election: no leader";
+    NoLeaderField = Unknown, "\"leader\" field must be provided";
+    NoPasswordUser = Unknown, "auth: authentication failed, password was given for no password user";
+    VerifyOnlyKey = Unknown, "auth: token signing attempted with verify-only key";
+    PasswordTooLong = Unknown, "bcrypt: password length exceeds 72 bytes";
+    NoRandomness = Internal, "etcdserver: the system has no random numbers";
+    EmptyKey = InvalidArgument, "etcdserver: key is not provided";
+    // Not `NotFound`: a put that keeps a value or lease names a key that is absent.
+    KeyNotFound = InvalidArgument, "etcdserver: key not found";
+    ValueProvided = InvalidArgument, "etcdserver: value is provided";
+    LeaseProvided = InvalidArgument, "etcdserver: lease is provided";
+    TooManyOps = InvalidArgument, "etcdserver: too many operations in txn request";
+    DuplicateKey = InvalidArgument, "etcdserver: duplicate key given in txn request";
+    InvalidClientApiVersion = InvalidArgument, "etcdserver: invalid client api version";
+    InvalidSortOption = InvalidArgument, "etcdserver: invalid sort option";
+    Compacted = OutOfRange, "etcdserver: mvcc: required revision has been compacted";
+    FutureRevision = OutOfRange, "etcdserver: mvcc: required revision is a future revision";
+    NoSpace = ResourceExhausted, "etcdserver: mvcc: database space exceeded";
+    LeaseNotFound = NotFound, "etcdserver: requested lease not found";
+    LeaseExists = FailedPrecondition, "etcdserver: lease already exists";
+    LeaseTtlTooLarge = OutOfRange, "etcdserver: too large lease TTL";
+    WatchCanceled = Cancelled, "etcdserver: watch canceled";
+    RequestTooLarge = InvalidArgument, "etcdserver: request is too large";
+    // etcd declares it as ResourceExhausted but sends it as Unknown; clients know the text.
+    TooManyRequests = Unknown, "etcdserver: too many requests";
+    // Limits that etcd does not have.
+    TooManyWatches = ResourceExhausted, "etcdserver: too many watches";
+    TooManyLeases = ResourceExhausted, "etcdserver: too many leases";
+    RateExceeded = ResourceExhausted, "etcdserver: too many requests per second";
+    NoLeader = Unavailable, "etcdserver: no leader";
+    NotLeader = FailedPrecondition, "etcdserver: not leader";
+    BadLeaderTransferee = FailedPrecondition, "etcdserver: bad leader transferee";
+    LeaderChanged = Unavailable, "etcdserver: leader changed";
+    MemberExists = FailedPrecondition, "etcdserver: member ID already exist";
+    PeerUrlExists = FailedPrecondition, "etcdserver: Peer URLs already exists";
+    // Like `TooManyRequests`.
+    MemberNotEnoughStarted = Unknown, "etcdserver: re-configuration failed due to not enough started members";
+    MemberBadUrls = InvalidArgument, "etcdserver: given member URLs are invalid";
+    MemberNotFound = NotFound, "etcdserver: member not found";
+    MemberNotLearner = FailedPrecondition, "etcdserver: can only promote a learner member";
+    LearnerNotReady = FailedPrecondition, "etcdserver: can only promote a learner member which is in sync with leader";
+    TooManyLearners = FailedPrecondition, "etcdserver: too many learner members in cluster";
+    Unhealthy = Unavailable, "etcdserver: unhealthy cluster";
+    NotSupportedForLearner = FailedPrecondition, "etcdserver: rpc not supported for learner";
+    WrongDowngradeVersion = InvalidArgument, "etcdserver: wrong downgrade target version format";
+    InvalidDowngradeTarget = InvalidArgument, "etcdserver: invalid downgrade target version";
+    ClusterVersionUnavailable = FailedPrecondition, "etcdserver: cluster version not found during downgrade";
+    DowngradeInProgress = FailedPrecondition, "etcdserver: cluster has a downgrade job in progress";
+    TransferTimeout = Unknown, "etcdserver: request timed out, leader transfer took too long";
+    Stopped = Unavailable, "etcdserver: server stopped";
+    Timeout = Unavailable, "etcdserver: request timed out";
+    TimeoutLeaderFailed = Unavailable, "etcdserver: request timed out, possibly due to previous leader failure";
+    TimeoutConnectionLost = Unavailable, "etcdserver: request timed out, possibly due to connection lost";
+    // The text of Go's library, which etcd passes on.
+    DeadlineExceeded = DeadlineExceeded, "context deadline exceeded";
+    UnknownMethod = Unknown, "etcdserver: unknown method";
+    Corrupt = DataLoss, "etcdserver: corrupt cluster";
+    // Errors about migrations, which etcd does not have.
+    Following = Unavailable, "etcdserver: the cluster follows another one until the cut-over";
+    OtherRevision = FailedPrecondition, "etcdserver: the change would get another revision";
+    NotFollowing = FailedPrecondition, "etcdserver: the cluster follows no other one";
+    StreamSortOrder = Unimplemented, "RangeStream does not support custom sort orders";
+    StreamFilter = Unimplemented, "RangeStream does not support revision filters";
+    // etcd crashes instead, so the text is ours.
+    UnknownAlarmAction = InvalidArgument, "etcdserver: unknown alarm action";
+    NotAudited = Unavailable, "etcdserver: the audit log cannot be written";
+    // Our text as well: an incomplete copy must not look complete.
+    SnapshotCut = Unavailable, "etcdserver: snapshot ended early";
+    StorageFailed = Internal, "etcdserver: read from the storage engine failed";
+    DefragmentFailed = Internal, "etcdserver: defragment failed, the disk may be full";
+}
+
+impl EtcdError {
+    /// The text alone, as it stands in a response that reports an error without failing.
+    pub fn text(self) -> &'static str {
+        self.row().1
+    }
+}
+
+impl From<EtcdError> for Status {
+    fn from(error: EtcdError) -> Status {
+        let (code, text) = error.row();
+        Status::new(code, text)
+    }
+}
+
+impl From<Refusal> for EtcdError {
+    fn from(refusal: Refusal) -> EtcdError {
+        match refusal {
+            Refusal::Compacted => EtcdError::Compacted,
+            Refusal::FutureRevision => EtcdError::FutureRevision,
+            Refusal::NoSpace => EtcdError::NoSpace,
+            Refusal::Corrupt => EtcdError::Corrupt,
+            Refusal::Following => EtcdError::Following,
+            Refusal::OtherRevision => EtcdError::OtherRevision,
+            Refusal::KeyNotFound => EtcdError::KeyNotFound,
+            Refusal::LeaseNotFound => EtcdError::LeaseNotFound,
+            Refusal::LeaseExists => EtcdError::LeaseExists,
+            Refusal::LeaseTtlTooLarge => EtcdError::LeaseTtlTooLarge,
+            Refusal::StaleTerm => EtcdError::LeaderChanged,
+            Refusal::UnknownAlarmAction => EtcdError::UnknownAlarmAction,
+            Refusal::UserEmpty => EtcdError::UserEmpty,
+            Refusal::AuthOldRevision => EtcdError::AuthOldRevision,
+            Refusal::PermissionDenied => EtcdError::PermissionDenied,
+            Refusal::RootUserNotExist => EtcdError::RootUserNotExist,
+            Refusal::RootRoleNotExist => EtcdError::RootRoleNotExist,
+            Refusal::UserExists => EtcdError::UserExists,
+            Refusal::UserNotFound => EtcdError::UserNotFound,
+            Refusal::RoleExists => EtcdError::RoleExists,
+            Refusal::RoleNotFound => EtcdError::RoleNotFound,
+            Refusal::RoleEmpty => EtcdError::RoleEmpty,
+            Refusal::PermissionNotGiven => EtcdError::PermissionNotGiven,
+            Refusal::RoleNotGranted => EtcdError::RoleNotGranted,
+            Refusal::PermissionNotGranted => EtcdError::PermissionNotGranted,
+            Refusal::AuthNotEnabled => EtcdError::AuthNotEnabled,
+            Refusal::InvalidAuthManagement => EtcdError::InvalidAuthManagement,
+            Refusal::MemberNotFound => EtcdError::MemberNotFound,
+            Refusal::MemberExists => EtcdError::MemberExists,
+            Refusal::PeerUrlExists => EtcdError::PeerUrlExists,
+            Refusal::TooManyLearners => EtcdError::TooManyLearners,
+            Refusal::NotEnoughVoters => EtcdError::MemberNotEnoughStarted,
+            Refusal::NotLearner => EtcdError::MemberNotLearner,
+            Refusal::LearnerNotReady => EtcdError::LearnerNotReady,
+        }
+    }
+}
+
+impl From<RequestError> for EtcdError {
+    fn from(error: RequestError) -> EtcdError {
+        match error {
+            RequestError::Timeout => EtcdError::Timeout,
+            RequestError::TimeoutLeaderFailed => EtcdError::TimeoutLeaderFailed,
+            RequestError::TimeoutConnectionLost => EtcdError::TimeoutConnectionLost,
+            RequestError::TimeoutWithoutLeader => EtcdError::DeadlineExceeded,
+            RequestError::Stopped => EtcdError::Stopped,
+            RequestError::NoLeader => EtcdError::NoLeader,
+            RequestError::TooManyRequests => EtcdError::TooManyRequests,
+        }
+    }
+}
+
+impl From<ReadError> for EtcdError {
+    fn from(error: ReadError) -> EtcdError {
+        match error {
+            ReadError::Refused(refusal) => refusal.into(),
+            ReadError::Engine(error) => error.into(),
+        }
+    }
+}
+
+/// The client hears that the storage failed; the operator reads why.
+impl From<EngineError> for EtcdError {
+    fn from(error: EngineError) -> EtcdError {
+        tracing::error!(error = &error as &dyn std::error::Error, "failed to read from the engine");
+        EtcdError::StorageFailed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::HashSet;
+
+    use super::*;
+
+    #[test]
+    fn no_two_errors_look_the_same_to_a_client() {
+        let texts: HashSet<&str> = EtcdError::ALL.iter().map(|error| error.text()).collect();
+        assert_eq!(texts.len(), EtcdError::ALL.len());
+    }
+}

@@ -1,0 +1,197 @@
+//! The metrics that are looked up on request. Like health checks, they need no permission and show no keys, except for the prefixes
+//! with the most requests, which only callers see that may read all keys.
+
+use std::sync::atomic::Ordering;
+
+use member::status::NodeStatus;
+use rustix::process::{Resource, getrlimit};
+use state::KeyRange;
+use state::members::Member;
+use state::outcome::AlarmMember;
+use state::view::Published;
+use telemetry::metrics::METRICS;
+use telemetry::prefixes::PrefixCount;
+
+use super::{Api, Caller};
+
+/// A metric with its values at this moment.
+#[derive(Clone, Debug)]
+pub struct Gauge {
+    pub name: &'static str,
+    pub help: &'static str,
+    pub values: Vec<GaugeValue>,
+}
+
+#[derive(Clone, Debug)]
+pub struct GaugeValue {
+    /// Names and values.
+    pub labels: Vec<(&'static str, String)>,
+    pub value: u64,
+}
+
+impl Gauge {
+    /// A metric with one value and without labels.
+    fn new(name: &'static str, help: &'static str, value: impl Into<u64>) -> Gauge {
+        let value = GaugeValue { labels: Vec::new(), value: value.into() };
+        Gauge { name, help, values: vec![value] }
+    }
+}
+
+/// A label with an id, as etcd prints it.
+fn id(label: &'static str, id: u64) -> (&'static str, String) {
+    (label, format!("{id:x}"))
+}
+
+impl Api {
+    /// The prefixes with the most requests, if the caller may read all keys. Neither waits nor counts as a request.
+    pub fn prefixes(&self, caller: &Caller) -> Vec<PrefixCount> {
+        let principal = self.identify_now(caller);
+        let permitted =
+            principal.and_then(|principal| self.authorize_principal(principal, KeyRange::all()));
+        permitted
+            .map(|_| METRICS.prefixes.highest(self.config().diagnosis.prefixes))
+            .unwrap_or_default()
+    }
+
+    pub fn gauges(&self) -> Vec<Gauge> {
+        let (node, published) = (self.store.status(), self.store.published());
+        let mut gauges = self.cluster_gauges(&node, &published);
+        gauges.extend(self.peer_gauges(&published));
+        gauges.extend(self.data_gauges(&node, &published));
+        let files = std::fs::read_dir("/proc/self/fd").map_or(0, |files| files.count() as u64);
+        let files_max = getrlimit(Resource::Nofile).current.unwrap_or(0);
+        gauges.extend([
+            Gauge::new("os_fd_limit", "The most files that the process may open.", files_max),
+            Gauge::new("os_fd_used", "Files that the process has open.", files),
+        ]);
+        gauges
+    }
+
+    /// The member in its cluster.
+    fn cluster_gauges(&self, node: &NodeStatus, published: &Published) -> Vec<Gauge> {
+        let member = self.store.member_id().0;
+        let alarm = |alarm: AlarmMember| {
+            let labels =
+                vec![id("server_id", alarm.member.0), ("alarm_type", alarm.alarm.to_string())];
+            GaugeValue { labels, value: 1 }
+        };
+        let version = node.cluster_version.as_ref().map(|version| {
+            // `3.7`, as in etcd.
+            let version = version.rsplit_once('.').map_or(version.as_str(), |(minor, _)| minor);
+            GaugeValue { labels: vec![("cluster_version", version.to_owned())], value: 1 }
+        });
+        let is_leader = node.leader == member;
+        vec![
+            Gauge::new("etcd_server_has_leader", "Whether a leader is known.", node.leader != 0),
+            Gauge::new("etcd_server_is_leader", "Whether this member leads.", is_leader),
+            Gauge::new(
+                "etcd_server_is_learner",
+                "Whether this member has no vote.",
+                self.store.is_learner(),
+            ),
+            Gauge::new(
+                "etcd_server_proposals_committed_total",
+                "The last committed entry.",
+                node.committed,
+            ),
+            Gauge::new(
+                "etcd_server_proposals_applied_total",
+                "The last applied entry.",
+                node.applied,
+            ),
+            Gauge::new(
+                "metastore_fenced",
+                "Whether clients are kept away from differing data.",
+                self.is_fenced(),
+            ),
+            Gauge {
+                name: "etcd_server_id",
+                help: "The id of this member.",
+                values: vec![GaugeValue { labels: vec![id("server_id", member)], value: 1 }],
+            },
+            Gauge {
+                name: "etcd_cluster_version",
+                help: "The version of the cluster.",
+                values: version.into_iter().collect(),
+            },
+            Gauge {
+                name: "etcd_debugging_server_alarms",
+                help: "Active alarms.",
+                values: published.tables.alarms.iter().map(alarm).collect(),
+            },
+        ]
+    }
+
+    /// The other members, as this one sees them.
+    fn peer_gauges(&self, published: &Published) -> Vec<Gauge> {
+        let member = self.store.member_id();
+        let peers = published.tables.members.iter().map(Member::member_id);
+        let active = peers.filter(|peer| *peer != member).map(|peer| {
+            let labels = vec![id("Local", member.0), id("Remote", peer.0)];
+            GaugeValue { labels, value: self.store.is_connected(peer).into() }
+        });
+        let active: Vec<GaugeValue> = active.collect();
+        let known = active.iter().map(|peer| GaugeValue { value: 1, ..peer.clone() }).collect();
+        vec![
+            Gauge::new("metastore_members", "Members of the cluster.", active.len() as u64 + 1),
+            Gauge::new(
+                "metastore_members_connected",
+                "Other members that are connected.",
+                active.iter().map(|peer| peer.value).sum::<u64>(),
+            ),
+            Gauge { name: "etcd_network_known_peers", help: "The other members.", values: known },
+            Gauge {
+                name: "etcd_network_active_peers",
+                help: "Whether they are connected.",
+                values: active,
+            },
+        ]
+    }
+
+    fn data_gauges(&self, node: &NodeStatus, published: &Published) -> [Gauge; 10] {
+        let positive = |revision: i64| u64::try_from(revision).unwrap_or(0);
+        let auth = &published.tables.auth;
+        let quota_bytes = self.config().limits.quota_bytes.unwrap_or(0);
+        let revision = positive(self.header().revision);
+        // 0 before the first compaction.
+        let compacted = self.store.compacted().map_or(0, |compacted| positive(compacted.0));
+        let keys = self.store.count_keys(&KeyRange::all());
+        let watchers = self.watches.load(Ordering::Relaxed) as u64;
+        [
+            (
+                "etcd_server_quota_backend_bytes",
+                "Size above which writes are refused.",
+                quota_bytes,
+            ),
+            ("etcd_mvcc_db_total_size_in_bytes", "Bytes that the data takes.", node.db_size),
+            (
+                "etcd_mvcc_db_total_size_in_use_in_bytes",
+                "Bytes that hold data.",
+                node.db_size_in_use,
+            ),
+            ("etcd_debugging_mvcc_current_revision", "The newest revision.", revision),
+            ("etcd_debugging_mvcc_compact_revision", "The lowest readable revision.", compacted),
+            ("etcd_debugging_mvcc_keys_total", "Keys that exist.", keys),
+            (
+                "etcd_debugging_auth_revision",
+                "How often users and roles have changed.",
+                auth.revision,
+            ),
+            ("etcd_debugging_mvcc_watcher_total", "Watchers of all clients.", watchers),
+            ("metastore_leases", "Leases that exist.", published.leases as u64),
+            ("metastore_auth_tokens", "Valid simple tokens.", auth.tokens.len() as u64),
+        ]
+        .map(|(name, help, value)| Gauge::new(name, help, value))
+    }
+
+    /// Updates the metrics for the memory of requests: of those that are running, and of answers that clients have not read.
+    pub fn measure_memory(&self, caller: &Caller) {
+        let memory = &caller.connection.memory;
+        METRICS.data.set_memory("requests", memory.taken_bytes());
+        METRICS.data.set_memory("unread_answers", memory.unread_bytes() + self.lists.bytes());
+        METRICS.data.set_memory("commands", self.store.commands_bytes());
+        if self.store.keeps_values_resident() {
+            METRICS.data.set_memory("data", self.store.published().size.total_bytes);
+        }
+    }
+}

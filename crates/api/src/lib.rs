@@ -1,0 +1,291 @@
+//! The API, independent of protocols: one method for each call, with validation and authorization.
+//!
+//! ```text
+//! gRPC, JSON ─▶ Api::put(caller, request) ─▶ Reply<PutOutcome> or EtcdError
+//!                   │ validate ─▶ authorize ─▶ AuthorizedStore ─▶ the running member
+//! ```
+//!
+//! An adapter reads the request and writes the response. The order of the checks, the error texts and what a caller may do
+//! are decided here, once. The gRPC adapter checks only what precedes decoding: headers, sizes, and the methods of a learner.
+//! JSON and REST share these checks, because they call it.
+//!
+//! For example `put` without a key: the quota has room, [`validate::put`] says
+//! [`EtcdError::EmptyKey`], and every adapter tells its client `etcdserver: key is not provided`.
+//!
+//! It does not know sockets or encodings. Of the headers, [`Caller`] contains what identifies the client.
+
+mod audit;
+pub mod audit_log;
+mod auth;
+mod authorize;
+mod authorized_watch;
+mod batch;
+pub mod caller;
+mod cluster;
+mod downgrade;
+mod election;
+pub mod error;
+mod gauges;
+pub mod header_names;
+mod health;
+mod identity;
+pub mod jwt;
+mod kv;
+mod lease;
+pub mod limits;
+mod list;
+mod list_pace;
+mod lock;
+mod lock_queue;
+mod login_queue;
+mod maintenance;
+pub mod memory_budget;
+mod passwords;
+mod permissions;
+mod range_changes;
+mod rates;
+mod read;
+mod settings;
+mod size;
+pub mod snapshot;
+mod store;
+mod threads;
+mod token;
+mod upgrade;
+pub mod validate;
+mod watch;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
+
+use arc_swap::ArcSwap;
+use state::command::Operation;
+use state::outcome::Outcome;
+use tokio::sync::{Semaphore, SetOnce, mpsc};
+use tokio_util::sync::CancellationToken;
+
+pub use auth::AuthState;
+pub use authorized_watch::AuthorizedWatch;
+pub use batch::BatchOutcome;
+pub use caller::Caller;
+pub use cluster::AddedMember;
+pub use election::LeaderObserver;
+pub use error::EtcdError;
+pub use gauges::{Gauge, GaugeValue};
+pub use lease::GrantedLease;
+pub use limits::WHOLE_LIST_BYTES;
+pub use list::List;
+pub use maintenance::MemberStatus;
+pub use settings::{ReloadError, SettingsRequest};
+pub use snapshot::{SnapshotPart, SnapshotReader};
+pub use token::Token;
+pub use upgrade::UpgradeStatus;
+
+use admission::memory;
+use member::handle::{CurrentConfig, Header, MemberHandle};
+use member::revision_times::RevisionTimes;
+use telemetry::metrics::METRICS;
+
+use crate::audit_log::{AuditError, AuditLog};
+use crate::jwt::JwtTokens;
+use audit::Audited as _;
+use authorize::Authorized;
+use identity::TokenRenewals;
+use list_pace::ListPaces;
+use memory_budget::ResponseMemory;
+use passwords::Passwords;
+use permissions::OverQuota;
+use rates::RequestRates;
+use store::AuthorizedStore;
+use threads::ReadThreads;
+
+/// All calls of a member. Adapters share one.
+pub struct Api {
+    store: AuthorizedStore,
+    /// Reads that take long, and those that wait for a disk.
+    readers: ReadThreads,
+    /// Snapshots and hashes, which read all data: they must not occupy the `readers`.
+    scans: ReadThreads,
+    lists: ResponseMemory,
+    /// The memory of lock requests that wait beyond their timeout, in bytes.
+    late_lock_memory: Arc<Semaphore>,
+    /// Ends the wait for locks: the member stops.
+    draining: CancellationToken,
+    /// Set when the member has joined its cluster and checked its data. Until then it serves only probes.
+    ready: SetOnce<()>,
+    list_paces: Arc<ListPaces>,
+    passwords: Passwords,
+    audit: Option<AuditLog>,
+    /// `None` if tokens are simple ones.
+    jwt: Option<Arc<JwtTokens>>,
+    renewals: TokenRenewals,
+    rates: ArcSwap<RequestRates>,
+    /// `None` if the settings cannot change.
+    settings: Option<mpsc::Sender<SettingsRequest>>,
+    /// The id of the watch stream that was opened last.
+    last_stream: AtomicU64,
+    /// How many watchers all streams have.
+    watches: Arc<AtomicUsize>,
+    /// When revisions were written. As the revision itself, this needs no permission.
+    pub revision_times: Arc<RevisionTimes>,
+}
+
+/// Why a member cannot serve requests.
+#[derive(Debug, thiserror::Error)]
+pub enum ApiError {
+    #[error("start the threads for long requests")]
+    Threads(#[from] std::io::Error),
+    #[error(transparent)]
+    Audit(#[from] AuditError),
+}
+
+/// The reply to a call.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reply<T> {
+    /// Contains the revision of the store, or of the change.
+    pub header: Header,
+    pub outcome: T,
+}
+
+impl Api {
+    /// The calls of the member behind `handle`. Without `jwt`, tokens are simple ones.
+    ///
+    /// # Errors
+    /// See [`ApiError`].
+    pub fn new(handle: MemberHandle, jwt: Option<Arc<JwtTokens>>) -> Result<Api, ApiError> {
+        let audit = handle.config().audit.as_ref().map(AuditLog::open).transpose()?;
+        let passwords =
+            Passwords::new(handle.config().auth.bcrypt_cost, handle.config().auth.logins)?;
+        let readers = ReadThreads::new("reader", handle.config().threads.readers)?;
+        let rates = ArcSwap::from_pointee(RequestRates::new(&handle.config().limits));
+        let lists = ResponseMemory::new(handle.config().limits.unread_bytes);
+        Ok(Api {
+            store: AuthorizedStore::new(handle),
+            readers,
+            scans: ReadThreads::new("scan", limits::SCAN_THREADS)?,
+            lists,
+            late_lock_memory: Arc::new(Semaphore::new(limits::LATE_LOCK_BYTES_MAX)),
+            draining: CancellationToken::new(),
+            ready: SetOnce::new_with(Some(())),
+            list_paces: Arc::default(),
+            passwords,
+            audit,
+            jwt,
+            renewals: TokenRenewals::default(),
+            rates,
+            settings: None,
+            last_stream: AtomicU64::default(),
+            watches: Arc::default(),
+            revision_times: Arc::default(),
+        })
+    }
+
+    /// A header with the current revision.
+    pub fn header(&self) -> Header {
+        self.store.header()
+    }
+
+    pub fn config(&self) -> CurrentConfig {
+        self.store.config()
+    }
+
+    /// Whether clients must not see the data, because it differs from that of the other members.
+    pub fn is_fenced(&self) -> bool {
+        self.store.is_fenced()
+    }
+
+    pub fn is_auth_enabled(&self) -> bool {
+        self.store.inspect(|published| published.tables.auth.is_enabled)
+    }
+
+    /// Whether this member knows a leader.
+    pub fn has_leader(&self) -> bool {
+        self.store.status().leader != 0
+    }
+
+    /// Refuses a request that would grow the data while memory is scarce, or beyond the quota.
+    async fn check_quota(
+        &self,
+        caller: &Caller,
+        cost_bytes: u64,
+        operation: impl FnOnce() -> Result<Operation, EtcdError>,
+    ) -> Result<(), EtcdError> {
+        if cost_bytes == 0 {
+            return Ok(());
+        }
+        if memory::is_scarce() {
+            METRICS.refused("memory");
+            return Err(EtcdError::TooManyRequests);
+        }
+        if self.store.quota_available(cost_bytes) {
+            return Ok(());
+        }
+        // Rare paths are boxed: the future of a request is as large as its largest path, and it is copied.
+        Box::pin(self.raise_nospace(caller, operation())).await?;
+        // The client gets the error only after the alarm is active, because clients list the alarms next.
+        Err(EtcdError::NoSpace)
+    }
+
+    /// Raises the NOSPACE alarm, unless the caller may not execute the `operation`: an alarm stops the writes of everybody.
+    async fn raise_nospace(
+        &self,
+        caller: &Caller,
+        operation: Result<Operation, EtcdError>,
+    ) -> Result<(), EtcdError> {
+        // Like etcd, a member without users reports the quota before it validates the request.
+        let operation = if self.is_auth_enabled() { Some(operation?) } else { operation.ok() };
+        let request = self.authorize(caller, OverQuota(operation)).await?;
+        if self.store.alarms().is_empty() {
+            tracing::warn!(
+                size = self.store.status().db_size,
+                quota = self.config().limits.quota_bytes,
+                "the quota is used up: writes are refused until data was compacted or deleted and the \
+                 alarm NOSPACE was cleared"
+            );
+        }
+        self.store.raise_nospace(request).await
+    }
+
+    /// Puts an operation into the log and waits until this member has applied it. `request_bytes` is the
+    /// size of the request that it was made of.
+    async fn propose(
+        &self,
+        caller: &Caller,
+        operation: Operation,
+        request_bytes: usize,
+    ) -> Result<Reply<Outcome>, EtcdError> {
+        let operation = self.authorize(caller, operation).await?;
+        let logged_bytes = size::logged_bytes(request_bytes, self.store.member_id());
+        if logged_bytes > self.config().limits.request_bytes {
+            METRICS.refused("request_bytes");
+            return Err(EtcdError::RequestTooLarge);
+        }
+        if self.check_command(&operation).is_err() {
+            Box::pin(self.confirm_refusal(caller, &operation)).await?;
+        }
+        match self.audit {
+            None => self.store.propose(operation, caller).await,
+            Some(_) => Box::pin(self.propose_audited(caller, operation)).await,
+        }
+    }
+
+    async fn propose_audited(
+        &self,
+        caller: &Caller,
+        operation: Authorized<Operation>,
+    ) -> Result<Reply<Outcome>, EtcdError> {
+        let (action, principal) = (operation.request().action(), operation.principal().clone());
+        let mut record = self.begin_audit(caller, Some(principal), action);
+        let reply = self.store.propose(operation, caller).await;
+        if let Ok(Reply { outcome: Outcome::Txn(txn), .. }) = &reply {
+            record.set_succeeded(txn.succeeded);
+        }
+        record.end(reply.as_ref().map(|reply| reply.header.revision).map_err(|error| *error));
+        reply
+    }
+}
+
+/// The answer of the state machine belongs to another operation than the one proposed.
+fn mismatched(outcome: &Outcome) -> ! {
+    panic!("the state machine answered an operation with the outcome of another: {outcome:?}")
+}

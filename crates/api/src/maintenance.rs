@@ -1,0 +1,170 @@
+//! Calls for operators, which are about a single member.
+
+use member::handle::LEADER_POLL;
+use member::status::NodeStatus;
+use metastore_proto::etcdserverpb::{AlarmRequest, HashKvRequest, MoveLeaderRequest};
+use node::messages::Query;
+use prost::Message;
+use state::command::{Alarm, Operation};
+use state::mvcc::hash::{HashKv, hash_all, hash_kv};
+use state::outcome::{AlarmMember, Outcome};
+use state::{MemberId, Revision};
+use telemetry::metrics::METRICS;
+use tokio::time::Instant;
+
+use super::permissions::Maintenance;
+use super::{Api, Caller, EtcdError, Reply, SnapshotReader, mismatched};
+
+/// What `Status` tells.
+#[derive(Clone, Debug)]
+pub struct MemberStatus {
+    /// The status of the member in its cluster, and the size of its data.
+    pub node: NodeStatus,
+    /// What is wrong, in etcd's words: no leader, alarms.
+    pub errors: Vec<String>,
+    /// The member has no vote.
+    pub is_learner: bool,
+}
+
+impl Api {
+    /// The stacks of all threads of the member, as a text.
+    ///
+    /// # Errors
+    /// The caller may not read them, or the member stops.
+    pub async fn stacks(&self, caller: &Caller) -> Result<String, EtcdError> {
+        let _ = self.authorize(caller, Maintenance::ShowStacks).await?;
+        let stacks = tokio::task::spawn_blocking(telemetry::stacks::text);
+        stacks.await.map_err(|_| EtcdError::Stopped)
+    }
+
+    /// Lists, raises or clears alarms. Listing goes through the log too: it shows every alarm raised
+    /// before it.
+    pub async fn alarm(
+        &self,
+        caller: &Caller,
+        request: AlarmRequest,
+    ) -> Result<Reply<Vec<AlarmMember>>, EtcdError> {
+        let request_bytes = request.encoded_len();
+        let AlarmRequest { action, member_id: member, alarm } = request;
+        let alarm = Operation::Alarm(Alarm { action, member, alarm, is_disk: false });
+        match self.propose(caller, alarm, request_bytes).await? {
+            Reply { header, outcome: Outcome::Alarm(alarms) } => {
+                Ok(Reply { header, outcome: alarms })
+            }
+            Reply { outcome, .. } => mismatched(&outcome),
+        }
+    }
+
+    /// Returns the status of the member.
+    pub async fn status(&self, caller: &Caller) -> Result<Reply<MemberStatus>, EtcdError> {
+        let _ = self.authorize(caller, Maintenance::Status).await?;
+        let node = self.store.status();
+        let mut errors = Vec::new();
+        if node.leader == 0 {
+            errors.push(EtcdError::NoLeader.text().to_owned());
+        }
+        errors.extend(self.store.alarms().into_iter().map(alarm_text));
+        let is_learner = self.store.is_learner();
+        let outcome = MemberStatus { node, errors, is_learner };
+        Ok(Reply { header: self.header(), outcome })
+    }
+
+    /// Returns free space to the disk.
+    ///
+    /// Compacted data is removed continuously, so there is nothing to rewrite. The call waits for the removal that is under
+    /// way, because operators check the size next. An engine with files then frees its space at once, while it serves
+    /// requests. The call fails if the engine cannot write.
+    pub async fn defragment(&self, caller: &Caller) -> Result<(), EtcdError> {
+        let permission = self.authorize(caller, Maintenance::Defragment).await?;
+        let _duration = METRICS.defragmentations.start_timer();
+        match self.store.query(self.authorize(caller, Query::AwaitSweep).await?).await {
+            // A view may be open for longer than the request timeout. The data that it shows is removed later.
+            Ok(_) | Err(EtcdError::Timeout) => {}
+            Err(error) => return Err(error),
+        }
+        self.store.free_space(&permission).await
+    }
+
+    /// Hashes everything this member holds.
+    pub async fn hash(&self, caller: &Caller) -> Result<Reply<u32>, EtcdError> {
+        let permission = self.authorize(caller, Maintenance::Hash).await?;
+        let view = self.store.engine_view(&permission);
+        let hash = self.scans.run(move |budget| hash_all(&*view, &budget)).await??;
+        Ok(Reply { header: self.header(), outcome: hash })
+    }
+
+    /// Hashes the history up to a revision.
+    pub async fn hash_kv(
+        &self,
+        caller: &Caller,
+        request: HashKvRequest,
+    ) -> Result<Reply<HashKv>, EtcdError> {
+        let permission = self.authorize(caller, Maintenance::Hash).await?;
+        let reader = self.store.reader(&permission).clone();
+        let hash = move |budget| hash_kv(&reader.within(budget), request.revision);
+        let hash = self.scans.run(hash).await??;
+        Ok(Reply { header: self.header().at(Revision(hash.store_revision)), outcome: hash })
+    }
+
+    /// Begins to copy everything that the member holds.
+    pub async fn snapshot(&self, caller: &Caller) -> Result<SnapshotReader, EtcdError> {
+        let permission = self.authorize(caller, Maintenance::Snapshot).await?;
+        let view = self.store.engine_view(&permission);
+        let format = self.config().snapshot_format;
+        let (threads, memory) = (self.scans.clone(), caller.connection.memory.clone());
+        SnapshotReader::open(view, self.store.cluster_id(), format, threads, memory).await
+    }
+
+    /// Transfers the leadership of this member, and waits until the other one leads. Only the client limits how long this
+    /// takes.
+    pub async fn move_leader(
+        &self,
+        caller: &Caller,
+        request: MoveLeaderRequest,
+    ) -> Result<(), EtcdError> {
+        let permission = self.authorize(caller, Maintenance::MoveLeader).await?;
+        let target = MemberId(request.target_id);
+        if self.store.status().leader != self.store.member_id().0 {
+            return Err(EtcdError::NotLeader);
+        }
+        if !self.store.is_voter(&permission, target.0) {
+            return Err(EtcdError::BadLeaderTransferee);
+        }
+        let timing = self.config().raft;
+        let begun = Instant::now();
+        let mut next_attempt = begun;
+        while self.store.status().leader != target.0 {
+            if begun.elapsed() > timing.request_timeout() {
+                return Err(EtcdError::TransferTimeout);
+            }
+            if Instant::now() >= next_attempt {
+                // The first may be lost.
+                next_attempt = Instant::now() + 2 * timing.election;
+                self.store.transfer_leadership(&permission, target)?;
+            }
+            tokio::time::sleep(LEADER_POLL).await;
+        }
+        Ok(())
+    }
+}
+
+/// An alarm as the text form of its message.
+fn alarm_text(alarm: AlarmMember) -> String {
+    let name = alarm.alarm;
+    // As everywhere in that form, a zero is left out.
+    match alarm.member.0 {
+        0 => format!("alarm:{name}"),
+        member => format!("memberID:{member} alarm:{name}"),
+    }
+}
+
+#[test]
+fn an_alarm_reads_as_the_text_form_of_its_message() {
+    let text = |member, alarm| {
+        let alarm = state::outcome::AlarmType::from_number(alarm).expect("not 0");
+        alarm_text(AlarmMember { member: state::MemberId(member), alarm })
+    };
+    assert_eq!(text(5, 1), "memberID:5 alarm:NOSPACE");
+    assert_eq!(text(0, 2), "alarm:CORRUPT");
+    assert_eq!(text(1, -7), "memberID:1 alarm:-7");
+}

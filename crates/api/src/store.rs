@@ -1,0 +1,305 @@
+//! The only way from a request to the data of the member.
+//!
+//! Methods that read or change data take an [`Authorized`] request. The others return what every answer, health check and
+//! metric shows: ids, the configuration, the leader, the number of keys. They also serve authorization itself, which needs the
+//! users and roles, and the commands of the member itself.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::time::{Duration, Instant};
+
+use config::Config;
+use futures_util::FutureExt as _;
+use member::handle::{CurrentConfig, Header, MemberHandle, Proposer};
+use member::messages::{ApplierMessage, CoreInput};
+use member::replies::RequestError;
+use member::status::NodeStatus;
+use member::upgrade;
+use member::watch_queue::WatchQueue;
+use node::messages::{ConsensusInput, Query, QueryReply};
+use node::upgrade::Levels;
+use state::auth::Auth;
+use state::command::{Operation, Range};
+use state::engine::EngineView;
+use state::members::{Member, MemberChange};
+use state::mvcc::range::{ReadError, range};
+use state::outcome::{AlarmMember, Outcome};
+use state::schema::Table;
+use state::view::{Published, Reader};
+use state::watch::StreamId;
+use state::{ClusterId, ClusterTime, KeyRange, LeaseId, MemberId, Revision};
+use telemetry::stages::RequestTimes;
+
+use super::authorize::Authorized;
+use super::limits::LATE_OUTCOME_MAX;
+use super::permissions::{Maintenance, MemberList, OverQuota, ReadsKeys, ReadsUsers};
+use super::watch::HubSubscription;
+use super::{Caller, EtcdError, Reply};
+
+pub(super) struct AuthorizedStore {
+    member: MemberHandle,
+}
+
+impl AuthorizedStore {
+    pub(super) fn new(member: MemberHandle) -> AuthorizedStore {
+        AuthorizedStore { member }
+    }
+
+    pub(super) fn header(&self) -> Header {
+        self.member.header()
+    }
+
+    pub(super) fn header_of_read(&self, revision: Revision) -> Header {
+        self.member.header_of_read(revision)
+    }
+
+    pub(super) fn config(&self) -> CurrentConfig {
+        self.member.config()
+    }
+
+    /// Uses these settings from now on.
+    pub(super) fn set_config(&self, config: Config) -> Result<(), RequestError> {
+        self.member.set_config(config)
+    }
+
+    pub(super) fn member_id(&self) -> MemberId {
+        self.member.member_id()
+    }
+
+    pub(super) fn cluster_id(&self) -> ClusterId {
+        ClusterId(self.member.header().cluster_id)
+    }
+
+    pub(super) fn status(&self) -> NodeStatus {
+        self.member.status()
+    }
+
+    pub(super) fn alarms(&self) -> Vec<AlarmMember> {
+        self.member.alarms()
+    }
+
+    /// Bytes of commands that the log has not taken yet.
+    pub(super) fn commands_bytes(&self) -> u64 {
+        self.member.commands_bytes()
+    }
+
+    /// Whether this cluster copies the changes of another one, and refuses those of its own clients.
+    pub(super) fn is_following(&self) -> bool {
+        self.inspect(|published| published.tables.alarms.is_following())
+    }
+
+    /// The published state except the keys: users and roles, alarms, cluster time.
+    pub(super) fn published(&self) -> Arc<Published> {
+        self.member.reader().published()
+    }
+
+    /// The cluster time now, for deadlines.
+    pub(super) fn cluster_time(&self, published: &Published) -> ClusterTime {
+        self.member.cluster_time().max(published.time)
+    }
+
+    /// Looks at the published state for a moment.
+    pub(super) fn inspect<T>(&self, look: impl FnOnce(&Published) -> T) -> T {
+        self.member.reader().inspect(look)
+    }
+
+    /// The lowest revision that may be read; `None` before the first compaction.
+    pub(super) fn compacted(&self) -> Option<Revision> {
+        self.member.reader().compacted()
+    }
+
+    /// How many keys exist. Their number needs no permission.
+    pub(super) fn count_keys(&self, keys: &KeyRange) -> u64 {
+        self.member.reader().latest().index().count(keys)
+    }
+
+    /// Whether the engine keeps all values in memory.
+    pub(super) fn keeps_values_resident(&self) -> bool {
+        self.member.reader().keeps_values_resident()
+    }
+
+    /// Whether clients must not see the data.
+    pub(super) fn is_fenced(&self) -> bool {
+        self.member.is_fenced()
+    }
+
+    /// Whether this member has no vote.
+    pub(super) fn is_learner(&self) -> bool {
+        self.member.is_learner()
+    }
+
+    pub(super) fn new_lease_id(&self) -> i64 {
+        self.member.new_lease_id()
+    }
+
+    pub(super) fn quota_available(&self, cost_bytes: u64) -> bool {
+        self.member.quota_available(cost_bytes)
+    }
+
+    /// Raises this member's NOSPACE alarm, and waits until it is active.
+    pub(super) async fn raise_nospace(
+        &self,
+        _request: Authorized<OverQuota>,
+    ) -> Result<(), EtcdError> {
+        Ok(self.member.raise_nospace().await?)
+    }
+
+    /// Puts a command into the log and waits until this member has applied it.
+    pub(super) fn propose(
+        &self,
+        operation: Authorized<Operation>,
+        caller: &Caller,
+    ) -> impl Future<Output = Result<Reply<Outcome>, EtcdError>> {
+        let (operation, principal) = operation.into_parts();
+        let timeout = match caller.awaits_late_outcome {
+            true => LATE_OUTCOME_MAX,
+            false => self.config().raft.request_timeout(),
+        };
+        let notes = &caller.notes;
+        let proposer =
+            Proposer { principal, client_info: caller.client_info(), span: notes.span(), timeout };
+        self.member.propose_for(proposer, operation).map(|applied| {
+            let applied = applied?;
+            if let Some(times) = applied.times {
+                notes.set_times(RequestTimes::Write(times));
+            }
+            Ok(Reply { header: applied.header, outcome: applied.result? })
+        })
+    }
+
+    /// The same for a command of this member itself, which needs no permission.
+    pub(super) fn propose_as_member(
+        &self,
+        operation: Operation,
+    ) -> impl Future<Output = Result<Reply<Outcome>, EtcdError>> + Send + use<> {
+        let member = self.member.clone();
+        async move {
+            let applied = member.propose(operation).await?;
+            Ok(Reply { header: applied.header, outcome: applied.result? })
+        }
+    }
+
+    /// Why a command that was proposed at `begun` has timed out.
+    pub(super) fn timeout_cause(&self, begun: Instant) -> EtcdError {
+        self.member.timeout_cause(begun).into()
+    }
+
+    /// Sends a query to the applier, and waits for its reply.
+    pub(super) async fn query(&self, query: Authorized<Query>) -> Result<QueryReply, EtcdError> {
+        let (query, principal) = query.into_parts();
+        match self.member.query(principal, query).await? {
+            QueryReply::Refused(refusal) => Err(refusal.into()),
+            reply => Ok(reply),
+        }
+    }
+
+    /// Whether this member has such a lease.
+    pub(super) fn has_lease(
+        &self,
+        _request: &Authorized<Query>,
+        id: LeaseId,
+    ) -> Result<bool, EtcdError> {
+        let row = self.member.reader().engine_view().get(Table::Lease, &id.0.to_be_bytes());
+        Ok(row.map_err(ReadError::from)?.is_some())
+    }
+
+    /// Opens views for a request that reads.
+    pub(super) fn reader<T: ReadsKeys>(&self, _request: &Authorized<T>) -> &Reader {
+        self.member.reader()
+    }
+
+    pub(super) fn users_and_roles<T: ReadsUsers>(&self, _request: &Authorized<T>) -> Auth {
+        self.inspect(|published| published.tables.auth.clone())
+    }
+
+    /// A view of all data, including leases, users and members.
+    pub(super) fn engine_view(&self, _request: &Authorized<Maintenance>) -> Arc<dyn EngineView> {
+        self.member.reader().engine_view()
+    }
+
+    /// Reads the first key, for health checks, and does not return it.
+    pub(super) fn read_any_key(&self) -> Result<(), EtcdError> {
+        let (key, range_end) = (vec![0].into(), vec![0].into());
+        let any = Range { key, range_end, limit: 1, keys_only: true, ..Range::default() };
+        range(self.member.reader(), &any)?;
+        Ok(())
+    }
+
+    /// Whether a read sees every write that was acknowledged, without waiting.
+    pub(super) fn is_sole_member(&self) -> bool {
+        self.member.is_sole_member()
+    }
+
+    /// Waits until a read sees every write that was acknowledged before the call.
+    pub(super) async fn read_barrier(&self) -> Result<(), EtcdError> {
+        Ok(self.member.read_barrier().await?)
+    }
+
+    pub(super) fn members(&self, _request: &Authorized<MemberList>) -> Vec<Member> {
+        self.member.members()
+    }
+
+    /// Asks all members for their format levels.
+    pub(super) async fn levels(&self, _request: &Authorized<MemberList>) -> Levels {
+        upgrade::levels(&self.member).await
+    }
+
+    /// The members, for the checks of a change.
+    pub(super) fn members_for_change(&self, _change: &Authorized<MemberChange>) -> Vec<Member> {
+        self.member.members()
+    }
+
+    /// Changes the membership and waits until this member has applied that.
+    pub(super) async fn change_member(
+        &self,
+        change: Authorized<MemberChange>,
+    ) -> Result<Outcome, EtcdError> {
+        Ok(self.member.change_member(change.into_parts().0).await??)
+    }
+
+    pub(super) fn is_connected(&self, member: MemberId) -> bool {
+        self.member.connected_for(member).is_some()
+    }
+
+    /// How long another member has been connected; `None` if it is not.
+    pub(super) fn connected_for(&self, member: MemberId) -> Option<Duration> {
+        self.member.connected_for(member)
+    }
+
+    pub(super) fn transfer_leadership(
+        &self,
+        _request: &Authorized<Maintenance>,
+        target: MemberId,
+    ) -> Result<(), EtcdError> {
+        let transfer = ConsensusInput::Transfer(Some(target));
+        Ok(self.member.send(CoreInput::Consensus([transfer].into()))?)
+    }
+
+    /// Whether the member may hand its leadership to `target`.
+    pub(super) fn is_voter(&self, _request: &Authorized<Maintenance>, target: u64) -> bool {
+        self.member.members().iter().any(|member| member.id == target && !member.is_learner)
+    }
+
+    /// Makes the engine return free space to the disk now, and waits until it has written its deletions.
+    pub(super) async fn free_space(
+        &self,
+        _request: &Authorized<Maintenance>,
+    ) -> Result<(), EtcdError> {
+        let (reply, has_succeeded) = tokio::sync::oneshot::channel();
+        self.member.send(CoreInput::Applier(ApplierMessage::FreeSpace(reply)))?;
+        let has_succeeded = has_succeeded.await.map_err(|_| EtcdError::Stopped)?;
+        has_succeeded.then_some(()).ok_or(EtcdError::DefragmentFailed)
+    }
+
+    /// Subscribes a watch stream to changes. Whether it may see a key is asked for each watcher.
+    pub(super) fn subscribe(
+        &self,
+        stream: StreamId,
+        queue: Arc<WatchQueue>,
+        all_watches: Arc<AtomicUsize>,
+    ) -> Result<HubSubscription, EtcdError> {
+        let open = ApplierMessage::OpenWatch { stream, queue };
+        self.member.send(CoreInput::Applier(open))?;
+        Ok(HubSubscription::new(self.member.clone(), stream, all_watches))
+    }
+}

@@ -1,0 +1,178 @@
+//! Subscribes watch streams to the hub, and checks what they may watch.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use member::handle::MemberHandle;
+use member::messages::{ApplierMessage, CoreInput};
+use member::watch_queue::WatchQueue;
+use state::command::Principal;
+use state::view::Reader;
+use state::watch::{HubInput, ReadPermission, StreamId};
+use state::{KeyRange, Term};
+use telemetry::metrics::METRICS;
+
+use super::audit::Audited as _;
+use super::{Api, AuthState, Caller, EtcdError};
+
+impl Api {
+    /// Opens a watch stream whose events arrive in `queue`.
+    ///
+    /// # Errors
+    /// The member is stopping.
+    pub(super) fn open_watch(&self, queue: Arc<WatchQueue>) -> Result<HubSubscription, EtcdError> {
+        let stream = StreamId(self.last_stream.fetch_add(1, Ordering::Relaxed) + 1);
+        self.store.subscribe(stream, queue, Arc::clone(&self.watches))
+    }
+
+    /// Waits until this member knows the token of `caller`, which another member may have issued a moment ago. An invalid
+    /// token fails only the watchers.
+    ///
+    /// # Errors
+    /// There is no leader to ask.
+    pub async fn prepare_watch(&self, caller: &Caller) -> Result<(), EtcdError> {
+        match self.identify(caller).await {
+            Ok(_) | Err(EtcdError::InvalidAuthToken) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// The permissions of `caller` for new watchers.
+    pub(super) fn watch_rights<'a>(&'a self, caller: &'a Caller) -> WatchRights<'a> {
+        WatchRights { api: self, principal: self.identify_now(caller), creator: Some(caller) }
+    }
+
+    /// The permissions of a client after users or roles have changed. `principal` was identified before that.
+    pub(super) fn watch_rights_again(&self, principal: &Principal) -> WatchRights<'_> {
+        let principal = self.store.published().tables.auth.identify_again(principal);
+        WatchRights { api: self, principal: principal.map_err(EtcdError::from), creator: None }
+    }
+
+    /// The term for the headers of watch responses, and the state of authentication on which they depend.
+    pub(super) fn watch_context(&self) -> WatchContext {
+        self.store.inspect(|published| WatchContext {
+            term: published.term,
+            auth: AuthState::of(&published.tables.auth),
+        })
+    }
+}
+
+/// See [`Api::watch_context`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct WatchContext {
+    pub(super) term: Term,
+    pub(super) auth: AuthState,
+}
+
+/// See [`Api::watch_rights`].
+pub(super) struct WatchRights<'a> {
+    api: &'a Api,
+    /// The user, or why the client could not be identified.
+    pub(super) principal: Result<Principal, EtcdError>,
+    /// The caller that creates a watcher, for the audit log. `None` if existing watchers are checked again.
+    creator: Option<&'a Caller>,
+}
+
+impl ReadPermission for WatchRights<'_> {
+    fn check(&self, range: &KeyRange) -> Result<(), String> {
+        self.authorize(range).map_err(|error| {
+            let (code, text) = error.row();
+            format!("rpc error: code = {code:?} desc = {text}")
+        })
+    }
+}
+
+impl WatchRights<'_> {
+    fn authorize(&self, range: &KeyRange) -> Result<(), EtcdError> {
+        if self.creator.is_some() {
+            self.api.check_audit(range)?;
+            self.api
+                .rates
+                .load()
+                .check(self.principal.as_ref().unwrap_or(&Principal::Client(None)))?;
+        }
+        let authorized = self.principal.clone().and_then(|principal| {
+            self.api
+                .authorize_principal(principal, range.clone())
+                .map(|_| self.api.header().revision)
+        });
+        if let Some(caller) = self.creator {
+            self.api.audit_request(
+                caller,
+                self.principal.as_ref().ok(),
+                || range.action(),
+                authorized,
+            );
+        }
+        authorized.map(drop)
+    }
+}
+
+/// The subscription of one watch stream to the hub. Dropping it ends the subscription. `reader` checks no permission:
+/// the range of each watcher was authorized when it was created.
+pub(super) struct HubSubscription {
+    member: MemberHandle,
+    stream: StreamId,
+    /// How many watchers the stream has, and how many all streams have.
+    watches: usize,
+    all_watches: Arc<AtomicUsize>,
+}
+
+impl HubSubscription {
+    pub(super) fn new(
+        member: MemberHandle,
+        stream: StreamId,
+        all_watches: Arc<AtomicUsize>,
+    ) -> HubSubscription {
+        HubSubscription { member, stream, watches: 0, all_watches }
+    }
+
+    /// Whether there may be one more watcher.
+    ///
+    /// # Errors
+    /// [`EtcdError::TooManyWatches`]
+    pub(super) fn check_limits(&self) -> Result<(), EtcdError> {
+        let limits = self.member.config().limits;
+        if self.watches < limits.stream_watches
+            && self.all_watches.load(Ordering::Relaxed) < limits.watches
+        {
+            return Ok(());
+        }
+        METRICS.refused("watches");
+        Err(EtcdError::TooManyWatches)
+    }
+
+    /// Counts the watchers that the stream has now.
+    pub(super) fn set_watches(&mut self, count: usize) {
+        if count != self.watches {
+            // Wraps around for a smaller number, and so subtracts.
+            self.all_watches.fetch_add(count.wrapping_sub(self.watches), Ordering::Relaxed);
+            self.watches = count;
+        }
+    }
+
+    pub(super) fn stream(&self) -> StreamId {
+        self.stream
+    }
+
+    /// Tells the hub what the stream is interested in.
+    ///
+    /// # Errors
+    /// The member is stopping.
+    pub(super) fn send(&self, input: HubInput) -> Result<(), EtcdError> {
+        Ok(self.member.send(CoreInput::Applier(ApplierMessage::Watch(input)))?)
+    }
+
+    /// Opens views of the history.
+    pub(super) fn reader(&self) -> &Reader {
+        self.member.reader()
+    }
+}
+
+impl Drop for HubSubscription {
+    fn drop(&mut self) {
+        self.set_watches(0);
+        // A core thread that is gone has no hub either.
+        let _ = self.send(HubInput::Leave { stream: self.stream });
+    }
+}

@@ -1,0 +1,151 @@
+//! Scheduled backups: writes full ones and the increments between them while the member serves clients.
+//!
+//! ```text
+//! every --backup-interval             whole state ─▶ store ─▶ read it back and check it ─▶ delete what the policy allows
+//! every --backup-increment-interval   changes since the last backup ─▶ store ─▶ check
+//! ```
+//!
+//! The leader writes; with `--backup-writer=member` this member does. The names in the store say where the last one has
+//! stopped, so a new leader or a restarted member continues there. [`storage::archive`] explains why that leaves no gap.
+//!
+//! A compaction must not remove changes that are in no backup yet. So each member holds them back (`history`), for a limited
+//! time. If that was not enough, a new full backup begins a new history.
+//!
+//! What another member has written is read back before it is continued: it may be damaged, or belong to another history
+//! of the cluster (`comparison`).
+//!
+//! Backups are encrypted if the data directory is, with the same keys of the operator.
+//!
+//! Everything runs on one thread of low priority.
+
+mod comparison;
+mod fulls;
+mod history;
+mod http;
+mod increments;
+pub mod store;
+
+/// How often the member checks whether a backup is due.
+pub(crate) const BACKUP_POLL: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests;
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use anyhow::{Context as _, Error, Result, anyhow};
+use config::BackupSettings;
+use member::handle::MemberHandle;
+use state::{ClusterId, Revision};
+use storage::archive::BackupName;
+use storage::data_dir::DataDir;
+use storage::encryption::MasterKeys;
+use telemetry::{low_priority, supervised};
+use tokio::runtime::Builder;
+use tokio_util::sync::CancellationToken;
+
+use history::UnsavedHistory;
+use store::{BackupFolder, BackupStore};
+
+/// What both kinds of backups share.
+struct Archiver {
+    settings: BackupSettings,
+    handle: MemberHandle,
+    /// Has the keys of the operator, which may change at any time.
+    data_dir: Arc<DataDir>,
+    folder: BackupFolder,
+    history: RefCell<UnsavedHistory>,
+    /// The last increment that was read back, and can be continued.
+    checked: Cell<Option<BackupName>>,
+    /// The last full backup of this member. It was read back, so that older ones can be deleted.
+    written_full: Cell<Option<BackupName>>,
+    /// Old backups that need another key or a newer release.
+    unreadable: RefCell<BTreeSet<BackupName>>,
+}
+
+/// Starts the backups. They end with `stop`.
+///
+/// # Errors
+/// The setting names no store, or the thread cannot be started.
+pub fn start(
+    settings: &BackupSettings,
+    handle: MemberHandle,
+    data_dir: Arc<DataDir>,
+    stop: CancellationToken,
+) -> Result<()> {
+    let store =
+        BackupStore::create(&settings.store, settings.timeouts).context("--backup-store")?;
+    let runtime = Builder::new_current_thread().enable_all().build()?;
+    let settings = settings.clone();
+    low_priority::spawn("backup", move || {
+        let archiver = Archiver::new(settings, handle, data_dir, &store);
+        runtime.block_on(async {
+            tokio::select! {
+                () = stop.cancelled() => {}
+                () = supervised::run("backup", || archiver.run()) => {}
+            }
+        });
+    })?;
+    Ok(())
+}
+
+impl Archiver {
+    fn new(
+        settings: BackupSettings,
+        handle: MemberHandle,
+        data_dir: Arc<DataDir>,
+        store: &BackupStore,
+    ) -> Archiver {
+        let folder = store.folder(ClusterId(handle.header().cluster_id));
+        let history = RefCell::default();
+        let (checked, written_full) = (Cell::default(), Cell::default());
+        let unreadable = RefCell::default();
+        Archiver { settings, handle, data_dir, folder, history, checked, written_full, unreadable }
+    }
+
+    /// `None` if backups are not encrypted.
+    fn master_keys(&self) -> Option<MasterKeys> {
+        self.data_dir.master_keys()
+    }
+
+    async fn run(&self) {
+        tokio::join!(self.write_fulls(), self.write_increments(), self.limit_delays());
+    }
+
+    /// Whether this member writes the backups.
+    fn is_writer(&self) -> bool {
+        let is_chosen = self.settings.writes_always || self.handle.leads();
+        is_chosen && !self.handle.is_fenced()
+    }
+
+    /// Waits until this member has applied everything up to a saved revision.
+    ///
+    /// # Errors
+    /// The cluster has never written it: nothing can continue these backups.
+    async fn catch_up(&self, saved: Revision) -> Result<()> {
+        if self.handle.reader().revision() < saved {
+            self.handle.read_barrier().await?;
+        }
+        if self.handle.reader().revision() < saved {
+            return Err(self.other_history());
+        }
+        Ok(())
+    }
+
+    fn other_history(&self) -> Error {
+        anyhow!(
+            "the backups of cluster {:016x} in {} are not those of this data: move them away, or use another --backup-store",
+            self.folder.cluster().0,
+            self.settings.store
+        )
+    }
+}
+
+/// The time of the system, in milliseconds since 1970.
+fn now_ms() -> u64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,159 @@
+//! Writes the full backups, and deletes those that are no longer kept.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail};
+use config::BackupSettings;
+use state::checkpoint::{CheckpointHeader, CheckpointWriter};
+use state::engine::EngineView;
+use state::mvcc::index::HistoryHold;
+use storage::archive::{BackupName, Retention};
+use telemetry::metrics::METRICS;
+
+use super::{Archiver, BACKUP_POLL, now_ms};
+
+impl Archiver {
+    /// Writes full backups until the member stops.
+    pub(super) async fn write_fulls(&self) {
+        // When the last one was written, as far as this member knows.
+        let mut last_ms = None;
+        let mut retry = Instant::now();
+        loop {
+            tokio::time::sleep(BACKUP_POLL).await;
+            if !self.is_writer() {
+                // Another member writes them.
+                last_ms = None;
+                continue;
+            }
+            let is_due =
+                last_ms.is_none_or(|last_ms| !self.is_recent(last_ms)) || self.needs_full_backup();
+            if !is_due || Instant::now() < retry {
+                continue;
+            }
+            match self.write_full_if_due().await {
+                Ok(written_ms) => last_ms = Some(written_ms),
+                Err(error) => {
+                    tracing::warn!(
+                        "failed to write a full backup or to delete old ones: {error:#}"
+                    );
+                    METRICS.backup("full", false);
+                    retry = Instant::now() + self.settings.failure_pause;
+                }
+            }
+        }
+    }
+
+    fn needs_full_backup(&self) -> bool {
+        self.history.borrow().needs_full_backup()
+    }
+
+    /// Whether no full backup is due after one of this time. A time far in the future is that of a wrong clock.
+    fn is_recent(&self, time_ms: u64) -> bool {
+        let difference = Duration::from_millis(now_ms().abs_diff(time_ms));
+        difference < self.settings.interval
+    }
+
+    /// Returns the time of the newest full backup.
+    pub(super) async fn write_full_if_due(&self) -> Result<u64> {
+        let backups = self.folder.list().await?;
+        let fulls = backups.iter().filter(|name| name.is_full()).map(|name| name.time_ms);
+        let last_ms = fulls.filter(|time_ms| self.is_recent(*time_ms)).max();
+        let last_ms = match last_ms {
+            Some(last_ms) if !self.needs_full_backup() => last_ms,
+            _ => {
+                // Beside the backups of another history, a new one would let them expire.
+                if let Some(newest) = backups.iter().max()
+                    && !self.check_continued(newest).await?
+                {
+                    tracing::warn!(
+                        backup = %newest,
+                        "the last backup needs another key or a newer release: a full one follows"
+                    );
+                }
+                // Increments continue the last one, and not this backup, which lacks what is compacted by now.
+                if self.settings.increment_interval.is_some() {
+                    self.last_saved().await?;
+                }
+                self.write_full().await?.time_ms
+            }
+        };
+        self.delete_expired().await?;
+        Ok(last_ms)
+    }
+
+    async fn write_full(&self) -> Result<BackupName> {
+        let (view, hold) = self.held_state()?;
+        let cluster = self.folder.cluster();
+        let name = BackupName::full(&CheckpointHeader::of(&*view, cluster)?, now_ms());
+        let checkpoint = CheckpointWriter::new(view, cluster)?;
+        self.folder.write(&name, checkpoint, self.master_keys().as_ref()).await?;
+        self.written_full.set(Some(name));
+        if self.settings.increment_interval.is_some() {
+            self.history.borrow_mut().begin(hold);
+        }
+        METRICS.backup("full", true);
+        tracing::info!(revision = name.revision.0, "wrote a full backup");
+        Ok(name)
+    }
+
+    /// Deletes what the policy does not keep. Only the member that has written the newest full backup does it: nobody else
+    /// has read that one back.
+    async fn delete_expired(&self) -> Result<()> {
+        let backups = self.folder.list().await?;
+        let fulls = backups.iter().filter(|name| name.is_full());
+        let newest = fulls.max_by_key(|full| (full.revision, full.time_ms));
+        if newest != self.written_full.get().as_ref() {
+            return Ok(());
+        }
+        let BackupSettings { fulls_max, age_max, interval, .. } = self.settings;
+        let expired = Retention { fulls_max, age_max, interval }.expired(&backups, now_ms());
+        let (mut deleted, mut kept) = (0, 0);
+        for name in &expired {
+            // It may be the only copy of an earlier cluster with the same id.
+            if self.is_unreadable(name).await {
+                kept += 1;
+            } else {
+                self.folder.delete(name).await?;
+                deleted += 1;
+            }
+        }
+        if deleted > 0 {
+            tracing::info!(count = deleted, "deleted old backups");
+        }
+        if kept > 0 {
+            tracing::warn!(
+                count = kept,
+                "old backups cannot be read, or need another key or a newer release: delete them by hand"
+            );
+        }
+        self.folder.delete_abandoned()
+    }
+
+    /// An answer that lasts is remembered: after a change of the key, there are thousands of such backups.
+    async fn is_unreadable(&self, name: &BackupName) -> bool {
+        if self.unreadable.borrow().contains(name) {
+            return true;
+        }
+        let read = self.folder.is_unreadable(name, self.master_keys().as_ref()).await;
+        if matches!(read, Ok(true)) {
+            self.unreadable.borrow_mut().insert(*name);
+        }
+        read.unwrap_or(true)
+    }
+
+    /// The present state, with a hold on what follows it. The hold must exist before the long write: meanwhile, a compaction can
+    /// pass the state.
+    fn held_state(&self) -> Result<(Arc<dyn EngineView>, HistoryHold)> {
+        const ATTEMPTS: usize = 10;
+        let reader = self.handle.reader();
+        for _ in 0..ATTEMPTS {
+            let revision = reader.revision();
+            let Some(hold) = reader.hold_after(revision) else { continue };
+            if let Some(view) = reader.held_view(&hold) {
+                return Ok((view, hold));
+            }
+        }
+        bail!("the data is compacted faster than it can be read")
+    }
+}

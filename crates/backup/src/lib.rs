@@ -1,0 +1,167 @@
+//! The commands about backups, which need no running member: `metastore snapshot` and `metastore import`.
+//!
+//! ```text
+//! metastore snapshot status  FILE                     what is in it
+//! metastore hashkv           FILE                     the hash of `metastorectl endpoint hashkv`
+//! metastore snapshot restore FILE --data-dir DIR …    the first data directory of a member of a new cluster
+//! metastore snapshot list    STORE                    the scheduled backups in a directory or bucket
+//! metastore snapshot restore STORE --revision N …     the same from them, at any revision
+//! metastore import --from-snapshot FILE …             the same, with progress
+//! metastore import --from-data-dir DIR  …             the same from the directory of an etcd that does not run
+//! ```
+//!
+//! Flags, output and exit codes are those of `etcdutl`, and the program can be called by this name. Files may come from etcd 3.4 to 3.7 or from MetaStore.
+
+mod adopt;
+pub mod archive;
+mod archived;
+mod arguments;
+mod completion;
+mod hash;
+mod log_request;
+mod migrate;
+pub mod offline;
+mod opened;
+mod progress;
+mod replay;
+mod restore;
+mod source;
+mod status;
+mod write_out;
+
+use std::io::Write as _;
+
+use config::ETCD_VERSION;
+
+use arguments::{Arguments, BadArguments};
+use write_out::UnsupportedFormat;
+
+pub use adopt::adopt_etcd_data;
+pub use arguments::command_first;
+
+/// The exit codes of a command that was called in a wrong way, as in etcd's tools.
+const BAD_ARGUMENTS: u8 = 128;
+const UNSUPPORTED_FORMAT: u8 = 4;
+
+/// Runs the command with these words, prints its results, and returns the exit code.
+pub fn run(words: &[String]) -> u8 {
+    finish(run_command(words))
+}
+
+/// Prints the result of a command, and returns the exit code.
+pub(crate) fn finish(result: anyhow::Result<String>) -> u8 {
+    let (text, code) = match result {
+        Ok(output) => {
+            // An error means that the reader has closed the output.
+            let _ = std::io::stdout().write_all(output.as_bytes());
+            return 0;
+        }
+        Err(error) => {
+            let code = if error.is::<BadArguments>() {
+                BAD_ARGUMENTS
+            } else if error.is::<UnsupportedFormat>() {
+                UNSUPPORTED_FORMAT
+            } else {
+                1
+            };
+            (format!("Error: {error:#}\n"), code)
+        }
+    };
+    let _ = std::io::stderr().write_all(text.as_bytes());
+    code
+}
+
+fn run_command(words: &[String]) -> anyhow::Result<String> {
+    let words: Vec<&str> = words.iter().map(String::as_str).collect();
+    let has_no_command = words.first().is_none_or(|word| *word == "help");
+    if has_no_command || words.iter().any(|word| ["-h", "--help"].contains(word)) {
+        return Ok(USAGE.to_owned());
+    }
+    match &words[..] {
+        ["snapshot", "status", rest @ ..] => {
+            let arguments = Arguments::parse(rest, status::FLAGS)?;
+            status::run(&arguments)
+        }
+        ["snapshot", "restore", rest @ ..] => {
+            let arguments = Arguments::parse(rest, &restore::flags())?;
+            let file = arguments.only_file("snapshot restore")?;
+            restore::run(&arguments, &source::Source::at(file, &arguments)?)
+        }
+        ["snapshot", "list", rest @ ..] => {
+            archived::list(&Arguments::parse(rest, archived::FLAGS)?)
+        }
+        ["hashkv", rest @ ..] => hash::run(&Arguments::parse(rest, hash::FLAGS)?),
+        ["import", rest @ ..] => {
+            let arguments = Arguments::parse(rest, &restore::flags())?;
+            restore::run(&arguments, &source::Source::named(&arguments)?)
+        }
+        // Only `etcdutl` has these.
+        ["version"] => {
+            let api_version = ETCD_VERSION.rsplit_once('.').map_or(ETCD_VERSION, |(api, _)| api);
+            Ok(format!("etcdutl version: {ETCD_VERSION}\nAPI version: {api_version}\n"))
+        }
+        ["migrate", rest @ ..] => migrate::run(&Arguments::parse(rest, migrate::FLAGS)?),
+        ["completion", rest @ ..] => completion::run(&Arguments::parse(rest, &[])?),
+        _ => Err(BadArguments(format!("unknown command\n{USAGE}")).into()),
+    }
+}
+
+const USAGE: &str = "\
+Usage:
+
+  metastore snapshot status FILE
+    Print hash, revision, keys and size of a snapshot.
+      -w, --write-out simple|json|table|fields
+
+  metastore hashkv FILE
+    Print the hash of the keys in a snapshot, its revision, and the last compaction in it.
+    A member with the same data has the same hash: see `metastorectl endpoint hashkv`.
+      --rev                       Hash the history up to this revision
+      -w, --write-out simple|json|table|fields
+
+  metastore snapshot restore FILE --data-dir DIR
+    Create the data directory of a member of a new cluster. Each member needs the same file.
+
+  metastore snapshot list STORE
+    Print what the scheduled backups in a directory or in s3://bucket/path can restore.
+
+  metastore snapshot restore STORE --data-dir DIR
+    Restore their newest state, or another one:
+      --revision       The state at this revision
+      --time           The last backup at or before this time, such as 2026-12-22T05:07:33Z
+      --from-cluster   Id of the cluster, if there are several
+      --backup-request-timeout, --backup-retry-timeout
+                       Timeouts of S3, as for a member
+
+All commands above read encrypted backups with --encryption-key-file or --encryption-key-command.
+
+  metastore import --from-snapshot FILE --data-dir DIR
+  metastore import --from-data-dir ETCD_DIR --data-dir DIR
+    The same from etcd, with progress. ETCD_DIR is the directory of an etcd that was stopped or has crashed. It is
+    not changed.
+
+Flags of restore and import:
+
+  --data-dir                      Directory to create, empty or missing (default NAME.etcd)
+  --name                          Name of the member (default \"default\")
+  --initial-cluster               All members, as name=url (default NAME=PEER_URLS)
+  --initial-cluster-token         Text that makes the ids of the cluster unique (default \"etcd-cluster\")
+  --initial-advertise-peer-urls   URLs of this member for other members (default http://localhost:2380)
+  --engine                        memory or rocksdb, as the member will be started with (default memory)
+  --encryption-key-file           Encrypt the directory with this key, which also decrypts the backup
+  --encryption-key-command        The same with a command that prints the key
+  --from-wal-dir                  The --wal-dir of etcd, if it had one
+  --dry-run                       Read and check everything, and create nothing
+  --skip-hash-check               Accept a file without its SHA-256, or with a wrong one
+  --bump-revision                 Revisions to leave out after the newest one, with --mark-compacted
+  --mark-compacted                Compact everything before the new revision
+  --follow                        Refuse changes until `metastorectl migrate --cutover`
+
+With the name etcdutl, the program has these as well:
+
+  etcdutl migrate --data-dir DIR --target-version X.Y
+    Check that a data directory fits this version of etcd. Those of MetaStore always do.
+
+  etcdutl completion SHELL
+    Print a script that completes commands and flags in bash, zsh, fish, powershell or elvish.
+";

@@ -1,0 +1,279 @@
+//! The requests in etcd's log, as commands.
+//!
+//! ```text
+//! InternalRaftRequest { header { username, auth_revision }, put { … } }  ─▶  Command { user, Operation::Put }
+//! ```
+//!
+//! The members of etcd also tell each other about themselves through the log, and log reads and logins. These change no
+//! data. A field that is not known here may: it is an error.
+
+use anyhow::{Context as _, Result, anyhow, bail};
+use api::{EtcdError, validate};
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use bytes::Bytes;
+use metastore_proto::etcdserverpb as pb;
+use prost::Message;
+use prost::encoding::{DecodeContext, decode_key, skip_field};
+use state::RequestId;
+use state::command::auth::{
+    AddUser, Auth, AuthOperation, ChangePassword, GrantPermission, Permission, RevokePermission,
+    UserRole,
+};
+use state::command::{Alarm, Command, Compact, LeaseGrant, LeaseRevoke, Operation, User};
+
+/// The shortest lease of an etcd with default settings, in seconds. Its log contains what clients have asked for.
+const ETCD_LEASE_TTL_MIN_S: i64 = 2;
+
+/// The logarithm of the rounds of bcrypt in an etcd with default settings.
+const ETCD_BCRYPT_COST: u32 = 10;
+
+#[derive(Clone, PartialEq, Message)]
+struct Request {
+    #[prost(message, optional, tag = "100")]
+    header: Option<Header>,
+    #[prost(
+        oneof = "Change",
+        tags = "4, 5, 6, 7, 8, 9, 10, 1000, 1011, 1100, 1101, 1103, 1104, 1105, 1200, 1201, 1203, 1204"
+    )]
+    change: Option<Change>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Header {
+    #[prost(string, tag = "2")]
+    username: String,
+    #[prost(uint64, tag = "3")]
+    auth_revision: u64,
+}
+
+#[derive(Clone, PartialEq, prost::Oneof)]
+enum Change {
+    #[prost(message, tag = "4")]
+    Put(pb::PutRequest),
+    #[prost(message, tag = "5")]
+    DeleteRange(pb::DeleteRangeRequest),
+    #[prost(message, tag = "6")]
+    Txn(pb::TxnRequest),
+    #[prost(message, tag = "7")]
+    Compact(pb::CompactionRequest),
+    #[prost(message, tag = "8")]
+    LeaseGrant(pb::LeaseGrantRequest),
+    #[prost(message, tag = "9")]
+    LeaseRevoke(pb::LeaseRevokeRequest),
+    #[prost(message, tag = "10")]
+    Alarm(pb::AlarmRequest),
+    #[prost(message, tag = "1000")]
+    AuthEnable(pb::AuthEnableRequest),
+    #[prost(message, tag = "1011")]
+    AuthDisable(pb::AuthDisableRequest),
+    #[prost(message, tag = "1100")]
+    UserAdd(pb::AuthUserAddRequest),
+    #[prost(message, tag = "1101")]
+    UserDelete(pb::AuthUserDeleteRequest),
+    #[prost(message, tag = "1103")]
+    UserChangePassword(pb::AuthUserChangePasswordRequest),
+    #[prost(message, tag = "1104")]
+    UserGrantRole(pb::AuthUserGrantRoleRequest),
+    #[prost(message, tag = "1105")]
+    UserRevokeRole(pb::AuthUserRevokeRoleRequest),
+    #[prost(message, tag = "1200")]
+    RoleAdd(pb::AuthRoleAddRequest),
+    #[prost(message, tag = "1201")]
+    RoleDelete(pb::AuthRoleDeleteRequest),
+    #[prost(message, tag = "1203")]
+    RoleGrantPermission(pb::AuthRoleGrantPermissionRequest),
+    #[prost(message, tag = "1204")]
+    RoleRevokePermission(pb::AuthRoleRevokePermissionRequest),
+}
+
+/// The fields of [`Request`].
+const CHANGES: &[u32] =
+    &[4, 5, 6, 7, 8, 9, 10, 1000, 1011, 1100, 1101, 1103, 1104, 1105, 1200, 1201, 1203, 1204];
+
+/// The fields that change no data: id and header, the old store of etcd 2, reads, remaining lifetimes of leases, logins,
+/// and what the members tell each other about themselves.
+const HARMLESS: &[u32] =
+    &[1, 2, 3, 11, 100, 1012, 1013, 1102, 1106, 1107, 1202, 1300, 1301, 1302, 9900];
+
+/// The methods of requests to that store, which the versions up to 3.5 also log in a form of their own.
+const OLD_METHODS: &[&[u8]] = &[b"PUT", b"POST", b"GET", b"QGET", b"DELETE", b"SYNC"];
+
+/// The command that a request in the log is; `None` if it changes no data.
+///
+/// # Errors
+/// The request is damaged, or this release does not know it.
+pub(super) fn command(request: &Bytes) -> Result<Option<Command>> {
+    if !changes_data(request)? {
+        return Ok(None);
+    }
+    let Request { header, change } = Request::decode(request.clone())?;
+    let Some(change) = change else { return Ok(None) };
+    let user = header.filter(|header| !header.username.is_empty());
+    let user =
+        user.map(|Header { username, auth_revision }| User { name: username, auth_revision });
+    let operation = operation(change)?;
+    // The members of etcd also log these for themselves, without a user, and etcd needs no permission to apply them.
+    let is_of_member = matches!(operation, Operation::Compact(_) | Operation::Alarm(_));
+    Ok(Some(Command { user, is_of_member, ..Command::new(RequestId(1), operation) }))
+}
+
+fn changes_data(mut request: &[u8]) -> Result<bool> {
+    let mut changes = false;
+    while !request.is_empty() {
+        let (field, wire_type) = decode_key(&mut request)?;
+        let is_old = |method: &&[u8]| {
+            request.split_first().is_some_and(|(length, rest)| {
+                usize::from(*length) == method.len() && rest.starts_with(method)
+            })
+        };
+        if field == 2 && OLD_METHODS.iter().any(is_old) {
+            return Ok(false);
+        }
+        if !CHANGES.contains(&field) && !HARMLESS.contains(&field) {
+            bail!("it is a request that this release does not know: field {field}");
+        }
+        changes |= CHANGES.contains(&field);
+        skip_field(wire_type, field, &mut request, DecodeContext::default())?;
+    }
+    Ok(changes)
+}
+
+fn operation(change: Change) -> Result<Operation> {
+    Ok(match change {
+        Change::Put(put) => Operation::Put(valid(validate::put(put))?),
+        Change::DeleteRange(delete) => {
+            Operation::DeleteRange(valid(validate::delete_range(delete))?)
+        }
+        // etcd has applied its own limit before it logged the transaction.
+        Change::Txn(txn) => Operation::Txn(valid(validate::txn(txn, usize::MAX))?),
+        Change::Compact(compact) => Operation::Compact(Compact { revision: compact.revision }),
+        Change::LeaseGrant(grant) => {
+            let (id, ttl_s, ttl_min_s) = (grant.id, grant.ttl, ETCD_LEASE_TTL_MIN_S);
+            Operation::LeaseGrant(LeaseGrant { id, ttl_s, ttl_min_s })
+        }
+        Change::LeaseRevoke(revoke) => Operation::LeaseRevoke(LeaseRevoke { id: revoke.id }),
+        Change::Alarm(alarm) => Operation::Alarm(Alarm {
+            action: alarm.action,
+            member: alarm.member_id,
+            alarm: alarm.alarm,
+            is_disk: false,
+        }),
+        change => Operation::Auth(Auth { operation: Some(auth_operation(change)?) }),
+    })
+}
+
+/// etcd has checked the request before it logged it.
+fn valid<T>(checked: Result<T, EtcdError>) -> Result<T> {
+    checked.map_err(|error| anyhow!("{}", error.text()))
+}
+
+fn auth_operation(change: Change) -> Result<AuthOperation> {
+    Ok(match change {
+        Change::AuthEnable(_) => AuthOperation::Enable(true),
+        Change::AuthDisable(_) => AuthOperation::Enable(false),
+        Change::UserAdd(user) => {
+            let has_no_password = user.options.is_some_and(|options| options.no_password);
+            let password_hash = match has_no_password {
+                true => String::new(),
+                false => password_hash(&user.password, &user.hashed_password)?,
+            };
+            AuthOperation::AddUser(AddUser { name: user.name, password_hash, has_no_password })
+        }
+        Change::UserDelete(user) => AuthOperation::DeleteUser(user.name),
+        Change::UserChangePassword(user) => {
+            let password_hash = password_hash(&user.password, &user.hashed_password)?;
+            AuthOperation::ChangePassword(ChangePassword { user: user.name, password_hash })
+        }
+        Change::UserGrantRole(grant) => {
+            AuthOperation::GrantRole(UserRole { user: grant.user, role: grant.role })
+        }
+        Change::UserRevokeRole(revoke) => {
+            AuthOperation::RevokeRole(UserRole { user: revoke.name, role: revoke.role })
+        }
+        Change::RoleAdd(role) => AuthOperation::AddRole(role.name),
+        Change::RoleDelete(role) => AuthOperation::DeleteRole(role.role),
+        Change::RoleGrantPermission(grant) => {
+            let permission = grant.perm.map(|given| Permission {
+                kind: given.perm_type,
+                key: given.key,
+                range_end: given.range_end,
+            });
+            AuthOperation::GrantPermission(GrantPermission { role: grant.name, permission })
+        }
+        Change::RoleRevokePermission(revoke) => {
+            let pb::AuthRoleRevokePermissionRequest { role, key, range_end } = revoke;
+            AuthOperation::RevokePermission(RevokePermission { role, key, range_end })
+        }
+        other => unreachable!("{other:?} changes no users or roles"),
+    })
+}
+
+/// etcd 3.4 logs the password, and hashes it when it applies the entry.
+fn password_hash(password: &str, hashed: &str) -> Result<String> {
+    if hashed.is_empty() {
+        return bcrypt::hash(password, ETCD_BCRYPT_COST).context("hash a password");
+    }
+    let hash = BASE64_STANDARD.decode(hashed).context("read the hash of a password")?;
+    String::from_utf8(hash).context("read the hash of a password")
+}
+
+#[cfg(test)]
+mod tests {
+    use state::command::Principal;
+
+    use super::*;
+
+    fn logged(change: Change) -> Bytes {
+        let header = Header { username: "ada".to_owned(), auth_revision: 4 };
+        Request { header: Some(header), change: Some(change) }.encode_to_vec().into()
+    }
+
+    #[test]
+    fn a_change_keeps_its_user() {
+        let delete = pb::DeleteRangeRequest { key: "a".into(), ..Default::default() };
+        let command = command(&logged(Change::DeleteRange(delete))).expect("known");
+        let command = command.expect("it changes data");
+        assert_eq!(command.user, Some(User { name: "ada".to_owned(), auth_revision: 4 }));
+        assert!(matches!(command.operation, Some(Operation::DeleteRange(_))));
+    }
+
+    #[test]
+    fn compactions_and_alarms_of_a_member_need_no_user() {
+        let compact = pb::CompactionRequest { revision: 3, physical: false };
+        let alarm = pb::AlarmRequest { action: 1, member_id: 7, alarm: 1 };
+        for change in [Change::Compact(compact), Change::Alarm(alarm)] {
+            let request = Request { header: None, change: Some(change) }.encode_to_vec();
+            let command = command(&request.into()).expect("known").expect("it changes data");
+            assert_eq!(command.principal(), Principal::Member);
+        }
+    }
+
+    #[test]
+    fn what_changes_no_data_is_left_out_and_what_is_unknown_refused() {
+        const LOGIN: &[u8] = &[0x08, 5, 0xa2, 0x3f, 1, 0];
+        const OLD_PUT: &[u8] = b"\x08\x05\x12\x03PUT\x1a\x02/0\x22\x01x";
+        for request in [b"", LOGIN, OLD_PUT] {
+            assert_eq!(command(&Bytes::from_static(request)).expect("known"), None);
+        }
+        let unknown = command(&Bytes::from_static(&[0x62, 0])).expect_err("field 12");
+        assert!(unknown.to_string().ends_with("field 12"), "{unknown}");
+        command(&Bytes::from_static(&[0x22, 9])).expect_err("cut off");
+    }
+
+    #[test]
+    fn a_password_of_an_old_version_is_hashed() {
+        let add = pb::AuthUserAddRequest {
+            name: "ada".to_owned(),
+            password: "secret".to_owned(),
+            ..Default::default()
+        };
+        let command = command(&logged(Change::UserAdd(add))).expect("known").expect("a change");
+        let Some(Operation::Auth(Auth { operation: Some(AuthOperation::AddUser(user)) })) =
+            command.operation
+        else {
+            panic!("not a new user");
+        };
+        assert!(bcrypt::verify("secret", &user.password_hash).expect("a hash"));
+    }
+}

@@ -1,0 +1,74 @@
+//! `etcdutl migrate`: scripts call it before they exchange the version of etcd. A data directory of MetaStore needs no change.
+
+use std::path::Path;
+
+use anyhow::{Result, bail};
+use config::ETCD_VERSION;
+use storage::data_dir::DataDir;
+
+use super::arguments::{Arguments, BadArguments, Flag};
+
+pub(super) const FLAGS: &[Flag] = &[
+    Flag::value("data-dir"),
+    Flag::value("target-version"),
+    Flag::switch("force"),
+    Flag::value("timeout"),
+    Flag::value("write-out"),
+];
+
+/// The oldest version of whose files etcdutl knows the format.
+const TARGET_MIN: (u32, u32) = (3, 5);
+
+pub(super) fn run(arguments: &Arguments) -> Result<String> {
+    arguments.refuse_files()?;
+    let required = |name: &str| {
+        let value = arguments.get(name);
+        value.ok_or_else(|| BadArguments(format!("required flag(s) \"{name}\" not set")))
+    };
+    let (data_dir, target) = (required("data-dir")?, required("target-version")?);
+    check_target(target)?;
+    if DataDir::stamp_of(Path::new(data_dir))?.is_some() {
+        return Ok(format!(
+            "{data_dir} needs no migration: the format of MetaStore does not depend on the version of etcd\n"
+        ));
+    }
+    if Path::new(data_dir).join("member/snap/db").exists() {
+        bail!(
+            "{data_dir} belongs to etcd, whose own etcdutl migrates it; `metastore import` reads it as it is"
+        );
+    }
+    bail!("there is no member in {data_dir}")
+}
+
+fn check_target(target: &str) -> Result<(), BadArguments> {
+    let version = |text: &str| {
+        let (major, minor) = text.split_once('.')?;
+        Some((major.parse::<u32>().ok()?, minor.parse::<u32>().ok()?))
+    };
+    let newest = ETCD_VERSION.rsplit_once('.').map_or(ETCD_VERSION, |(newest, _)| newest);
+    match version(target) {
+        None => Err(BadArguments(format!(
+            "wrong target version format, expected \"X.Y\", got {target:?}"
+        ))),
+        Some(found) if found < TARGET_MIN || Some(found) > version(newest) => {
+            Err(BadArguments(format!(
+                "target version {target:?} not supported: it is between \"3.5\" and {newest:?}"
+            )))
+        }
+        Some(_) => Ok(()),
+    }
+}
+
+#[test]
+fn only_versions_that_etcdutl_knows_are_accepted() {
+    for (target, is_accepted) in [
+        ("3.5", true),
+        ("3.7", true),
+        ("3.4", false),
+        ("3.99", false),
+        ("3.6.1", false),
+        ("", false),
+    ] {
+        assert_eq!(check_target(target).is_ok(), is_accepted, "{target}");
+    }
+}

@@ -1,0 +1,129 @@
+//! The commands for the data directory of a member that does not run.
+//!
+//! ```text
+//! metastore check    --data-dir DIR         is it sound, and what is in it?
+//! metastore dump-log --data-dir DIR         the entries of its log
+//! metastore repair   --data-dir DIR FILE    a backup of everything that can still be read
+//! metastore defrag   --data-dir DIR         gives the space of deleted data back to the disk
+//! ```
+//!
+//! None of them repairs a member in its place: one that has forgotten what it acknowledged would be a danger for the others. The
+//! backup begins a new cluster instead.
+
+mod check;
+mod defrag;
+mod dump_log;
+mod log_files;
+mod repair;
+
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::{Context as _, Result};
+use config::Config;
+use member::{encryption_key, engines};
+use node::consensus::EngineState;
+use node::wal::{CheckedLog, ReplayError};
+use state::State;
+use storage::data_dir::{DataDir, Stamp};
+use storage::log_disk::{LogDir, LogOptions};
+
+use crate::arguments::{Arguments, BadArguments, Flag};
+use log_files::LogFiles;
+
+const FLAGS: [Flag; 6] = [
+    Flag::value("data-dir"),
+    Flag::value("from"),
+    Flag::value("encryption-key-file"),
+    Flag::value("encryption-key-command"),
+    // Accepted for scripts that were written for etcdutl.
+    Flag::value("timeout"),
+    Flag::value("write-out"),
+];
+
+const USAGE: &str = "\
+Usage, for a member that does not run:
+
+  metastore check --data-dir DIR
+    Read everything in a data directory, and tell whether it is sound.
+
+  metastore dump-log --data-dir DIR [--from INDEX]
+    Print the entries of the log, without values.
+
+  metastore repair --data-dir DIR FILE
+    Save everything that can still be read as a backup, for `metastore snapshot restore`.
+    The data directory keeps its content.
+
+  metastore defrag --data-dir DIR
+    Give the space of deleted data back to the disk. A running member does it with `metastorectl defrag`.
+
+Flags of all four:
+
+  --encryption-key-file       The key of an encrypted directory
+  --encryption-key-command    The same with a command that prints the key
+";
+
+/// Runs the command with these words, prints its results, and returns the exit code.
+pub fn run(words: &[String]) -> u8 {
+    crate::finish(run_command(words))
+}
+
+fn run_command(words: &[String]) -> Result<String> {
+    let words: Vec<&str> = words.iter().map(String::as_str).collect();
+    if words.iter().any(|word| ["-h", "--help"].contains(word)) {
+        return Ok(USAGE.to_owned());
+    }
+    let (command, rest) = words.split_first().context("a command")?;
+    let arguments = Arguments::parse(rest, &FLAGS)?;
+    match *command {
+        "check" => check::run(&arguments),
+        "dump-log" => dump_log::run(&arguments),
+        "defrag" => defrag::run(&arguments),
+        _ => repair::run(&arguments),
+    }
+}
+
+/// The locked data directory of a member.
+struct StoppedMember {
+    config: Config,
+    data_dir: Arc<DataDir>,
+}
+
+impl StoppedMember {
+    fn open(arguments: &Arguments) -> Result<StoppedMember> {
+        let missing = || BadArguments("--data-dir is missing".to_owned());
+        let path = arguments.get("data-dir").ok_or_else(missing)?;
+        let stamp = DataDir::stamp_of(Path::new(path))?;
+        let stamp = stamp.with_context(|| format!("there is no member in {path}"))?;
+        let mut words = vec![format!("--data-dir={path}"), format!("--engine={}", stamp.engine)];
+        for name in ["encryption-key-file", "encryption-key-command"] {
+            words.extend(arguments.get(name).map(|value| format!("--{name}={value}")));
+        }
+        let words: Vec<&str> = words.iter().map(String::as_str).collect();
+        let config = Config::from_flags(&words)?.config;
+        let master = encryption_key::read(config.encryption_key.as_ref())?;
+        let data_dir = DataDir::open_with(&config.data_dir, &stamp, master.as_ref())?;
+        Ok(StoppedMember { config, data_dir: Arc::new(data_dir) })
+    }
+
+    fn stamp(&self) -> &Stamp {
+        self.data_dir.stamp()
+    }
+
+    fn log_files(&self) -> LogFiles {
+        let options = LogOptions { keys: self.data_dir.keys(), ..LogOptions::default() };
+        LogFiles::new(LogDir::new(&self.data_dir.log(), options))
+    }
+
+    /// Checks the log. `None` if there is none.
+    fn check_log(&self, files: LogFiles) -> Result<Option<CheckedLog<LogFiles>>, ReplayError> {
+        let Stamp { cluster, member, .. } = *self.stamp();
+        CheckedLog::open(files, cluster, member)
+    }
+}
+
+fn engine_state(state: &State) -> Result<EngineState> {
+    let conf_state = engines::conf_state(&*state.reader().engine_view())?;
+    let (index, term) = (state.applied(), state.applied_term());
+    Ok(EngineState { index, term, time: state.time(), conf_state })
+}

@@ -1,0 +1,90 @@
+//! `metastore check`: reads everything in a data directory, as a start does, and repairs nothing. RocksDB writes new files when it is opened.
+
+use std::fmt::Write as _;
+
+use anyhow::{Context as _, Result, bail};
+use config::chain;
+use member::engines;
+use node::wal::CheckedLog;
+use state::State;
+use state::alarms::Quota;
+
+use super::StoppedMember;
+use super::log_files::LogFiles;
+use crate::arguments::Arguments;
+
+/// What a start needs, and what to do without it.
+const ADVICE: &str = "\
+Other members have the data: remove this one from the cluster, and add it again.
+Without others, restore a backup, or save what can be read with `metastore repair`.";
+
+pub(super) fn run(arguments: &Arguments) -> Result<String> {
+    arguments.refuse_files()?;
+    let member = StoppedMember::open(arguments)?;
+    let stamp = member.stamp();
+    let (id, cluster, engine) = (stamp.member.0, stamp.cluster.0, &stamp.engine);
+    let mut text = format!("member {id:x} of cluster {cluster:x}, engine {engine}\n");
+    let mut problems = Vec::new();
+    let applied = match check_state(&member, &mut text) {
+        Ok(applied) => Some(applied),
+        Err(error) => {
+            problems.push(format!("the saved state: {error:#}"));
+            None
+        }
+    };
+    match member.check_log(member.log_files()) {
+        Ok(None) => problems.push("the log is missing".to_owned()),
+        Ok(Some(log)) => {
+            // The next start installs the snapshot that the log begins with.
+            let mark = log.snapshot().ok().flatten().map_or(0, |mark| mark.index);
+            let applied = applied.map(|applied| applied.max(mark));
+            problems
+                .extend(check_entries(log, applied, &mut text).err().map(|why| format!("{why:#}")));
+        }
+        Err(error) => problems.push(format!("the log: {}", chain(&error))),
+    }
+    if let Some(reason) = member.data_dir.outdated()? {
+        problems.push(format!("an earlier run has found that {reason}"));
+    }
+    if problems.is_empty() {
+        return Ok(text + "No file is damaged.\n");
+    }
+    bail!("{}\n{text}{ADVICE}", problems.join("\n"))
+}
+
+/// Returns the last entry that the state contains.
+fn check_state(member: &StoppedMember, text: &mut String) -> Result<u64> {
+    let opened = engines::open(&member.config, &member.data_dir)?;
+    let damaged = opened.damaged.len();
+    let state = State::open(opened.engine, Quota(None)).context("open it")?;
+    let (revision, applied) = (state.reader().revision().0, state.applied().0);
+    writeln!(text, "saved state: revision {revision}, entry {applied}")?;
+    if damaged > 0 {
+        writeln!(text, "{damaged} newer snapshots are damaged; the log replaces them")?;
+    }
+    Ok(applied)
+}
+
+/// Reads all entries, and checks that none is missing between them and the state.
+fn check_entries(log: CheckedLog<LogFiles>, applied: Option<u64>, text: &mut String) -> Result<()> {
+    if let Some(place) = log.cut() {
+        writeln!(text, "unfinished writes at the end of the log are ignored: {place}")?;
+    }
+    let mut replay = log.replay(state::LogIndex(0), 0);
+    while replay.next_committed().context("read the log")?.is_some() {}
+    let log = replay.finish().context("read the log")?;
+    let (first, last) = (log.begins_at, log.last_index());
+    match last < first {
+        true => writeln!(text, "log: no entries after {last}")?,
+        false => writeln!(text, "log: entries {first} to {last}")?,
+    }
+    if let Some(applied) = applied {
+        if first > applied + 1 {
+            bail!("the log begins at entry {first}, but the saved state ends at entry {applied}");
+        }
+        if last < applied {
+            bail!("the log ends at entry {last}, but the saved state has entry {applied}");
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,21 @@
+//! `metastore defrag`: gives the space of deleted data back to the disk.
+//!
+//! RocksDB keeps deleted data in its files until it rewrites them, which it does by itself, but not at once. The files of the
+//! memory engine have no unused space.
+
+use anyhow::{Context as _, Result};
+use interop::size;
+use member::engines;
+
+use super::StoppedMember;
+use crate::arguments::Arguments;
+
+pub(super) fn run(arguments: &Arguments) -> Result<String> {
+    arguments.refuse_files()?;
+    let member = StoppedMember::open(arguments)?;
+    let opened = engines::open(&member.config, &member.data_dir)?;
+    let before = size(opened.engine.size().total_bytes);
+    opened.save_method.compact().context("rewrite the files")?;
+    let after = size(opened.engine.size().total_bytes);
+    Ok(format!("{before} before, {after} after\n"))
+}

@@ -1,0 +1,65 @@
+//! A backup that is open, and the keys to open one.
+
+use std::fs::File;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use anyhow::Result;
+use config::Config;
+use member::encryption_key;
+use state::Revision;
+use state::engine::EngineView;
+use storage::encryption::MasterKeys;
+use storage::restore::Backup;
+
+use super::arguments::Arguments;
+use super::replay::Replayed;
+
+/// An open backup.
+pub(super) struct Opened {
+    pub(super) backup: Backup,
+    /// The same with the log, if it has more than the backup.
+    pub(super) replayed: Option<Replayed>,
+    /// Keeps etcd from starting while its database is read.
+    pub(super) _lock: Option<File>,
+    /// Files that were copied from S3. They are deleted with this value.
+    pub(super) _copies: Option<Copies>,
+    /// When the state was current, if the source says it.
+    pub(super) as_of: Option<SystemTime>,
+    /// The newest revision of the old cluster, if the source says it.
+    pub(super) newest: Option<Revision>,
+}
+
+impl Opened {
+    pub(super) fn new(backup: Backup) -> Opened {
+        Opened { backup, replayed: None, _lock: None, _copies: None, as_of: None, newest: None }
+    }
+
+    /// All data of the source.
+    pub(super) fn view(&self) -> Arc<dyn EngineView> {
+        let replayed = self.replayed.as_ref().map(|replayed| &replayed.view);
+        Arc::clone(replayed.unwrap_or(&self.backup.view))
+    }
+}
+
+/// A folder with copies of backups, which is deleted with this value.
+pub(super) struct Copies(pub(super) PathBuf);
+
+impl Drop for Copies {
+    fn drop(&mut self) {
+        // What remains is in the way of nothing, and has a name that says what it is.
+        let _ = std::fs::remove_dir_all(&self.0);
+    }
+}
+
+/// The flags that give a key. They mean the same to the server.
+pub(super) const KEY_FLAGS: [&str; 2] = ["encryption-key-file", "encryption-key-command"];
+
+/// The keys for encrypted backups, if there are any.
+pub(super) fn master_keys(arguments: &Arguments) -> Result<Option<MasterKeys>> {
+    let given = KEY_FLAGS.iter().filter_map(|name| Some((name, arguments.get(name)?)));
+    let words: Vec<String> = given.map(|(name, value)| format!("--{name}={value}")).collect();
+    let words: Vec<&str> = words.iter().map(String::as_str).collect();
+    encryption_key::read(Config::from_flags(&words)?.config.encryption_key.as_ref())
+}

@@ -1,0 +1,229 @@
+//! `metastore snapshot restore` and `metastore import`: create the data directory of a member of a new cluster.
+//!
+//! The flags that say who the member is are those of the server, with the same rules and the same ids.
+//!
+//! Members of one cluster must be restored from the same data and for the same purpose, or they would disagree for ever. So
+//! the id of the cluster depends on both as well, and members refuse connections from other clusters.
+
+use std::num::NonZeroU32;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use anyhow::{Context as _, Result};
+use config::{Config, StoreTimeouts};
+use member::{encryption_key, engines};
+use sha1::{Digest as _, Sha1};
+use state::checkpoint::CheckpointHeader;
+use state::{ClusterId, Revision};
+use storage::data_dir::{DataDir, Stamp};
+use storage::restore::{BackupFormat, Digest, NewMember, RestoredState, RevisionBump, restore};
+
+use super::arguments::{Arguments, BadArguments, Flag};
+use super::opened::Opened;
+use super::progress::Reporter;
+use super::replay::Replayed;
+use super::source::Source;
+
+/// The flags of `restore` and `import`.
+pub(super) fn flags() -> Vec<Flag> {
+    let mut flags = vec![
+        Flag::value("from-snapshot"),
+        Flag::value("from-data-dir"),
+        Flag::value("from-cluster"),
+        Flag::value("revision"),
+        Flag::value("time"),
+        Flag::switch("dry-run"),
+        Flag::value("from-wal-dir"),
+        Flag::switch("skip-hash-check"),
+        Flag::value("bump-revision"),
+        Flag::switch("mark-compacted"),
+        Flag::switch("follow"),
+        // Accepted for scripts that were written for etcdutl: there is no file to map or to wait for.
+        Flag::value("initial-memory-map-size"),
+        Flag::value("timeout"),
+        Flag::value("write-out"),
+    ];
+    flags.extend(FLAGS_OF_SERVER.map(Flag::value));
+    flags.extend(StoreTimeouts::FLAGS.map(Flag::value));
+    flags
+}
+
+/// The flags that mean the same to the server.
+const FLAGS_OF_SERVER: [&str; 9] = [
+    "name",
+    "data-dir",
+    "wal-dir",
+    "initial-cluster",
+    "initial-cluster-token",
+    "initial-advertise-peer-urls",
+    "engine",
+    "encryption-key-file",
+    "encryption-key-command",
+];
+
+pub(super) fn run(arguments: &Arguments, source: &Source) -> Result<String> {
+    let bump = revision_bump(arguments)?;
+    let config = server_config(arguments)?;
+    let digest =
+        if arguments.is_on("skip-hash-check") { Digest::Ignored } else { Digest::Required };
+    let purpose = if arguments.is_on("follow") { Purpose::Follow } else { Purpose::Serve };
+    let is_dry_run = arguments.is_on("dry-run");
+    create_data_dir(&config, source, digest, bump, purpose, is_dry_run, Reporter::to_stderr())
+}
+
+/// What the new cluster begins with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// It serves clients.
+    Serve,
+    /// It takes only the changes of the old cluster until the cut-over.
+    Follow,
+}
+
+/// Creates the data directory of this configuration unless `is_dry_run`, and returns lines about it.
+pub(super) fn create_data_dir(
+    config: &Config,
+    source: &Source,
+    digest: Digest,
+    bump: RevisionBump,
+    purpose: Purpose,
+    is_dry_run: bool,
+    mut reporter: Reporter,
+) -> Result<String> {
+    let bootstrap = config.initial_cluster.bootstrap()?;
+    let master = encryption_key::read(config.encryption_key.as_ref())?;
+    if !is_dry_run {
+        DataDir::remove_unfinished(&config.data_dir)?;
+    }
+    // Before the backup is read, which may take long.
+    DataDir::refuse_content(&config.data_dir)?;
+    let mut report = |progress| reporter.report(progress);
+    let opened = source.open(digest, master.as_ref(), &config.data_dir, &mut report)?;
+    let cluster = cluster_id(bootstrap.cluster_id, &opened, bump, purpose)?;
+    let state = RestoredState::new(opened.view(), &bootstrap.members, bump);
+    let mut state = state.context("read the backup")?;
+    if purpose == Purpose::Follow {
+        state = state.following()?;
+    }
+    refuse_low_bump(bump, state.revision(), opened.newest)?;
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let member = NewMember {
+        data_dir: &config.data_dir,
+        log_folder: config.log_dir.as_deref(),
+        stamp: Stamp::new(engines::name(config.engine), cluster, bootstrap.member_id),
+        members: &bootstrap.members,
+        master: master.as_ref(),
+        log_segment_bytes: config.log.segment_bytes,
+        salt: since.subsec_nanos(),
+    };
+    if !is_dry_run {
+        restore(&state, &member, &mut report)?;
+    }
+    let done = if is_dry_run { "would create" } else { "created" };
+    Ok(format!("{done} {}", summary(&member, &opened, state.revision().0)))
+}
+
+fn summary(member: &NewMember<'_>, opened: &Opened, revision: i64) -> String {
+    let origin = match opened.backup.format {
+        BackupFormat::Etcd => "etcd",
+        BackupFormat::MetaStore => "MetaStore",
+    };
+    let as_of = opened.as_of.map(humantime::format_rfc3339_seconds);
+    let as_of = as_of.map_or(String::new(), |time| format!(", as of {time}"));
+    let log = opened.replayed.as_ref().map_or(String::new(), |replayed| {
+        let Replayed { requests, last_entry, .. } = replayed;
+        format!(
+            "its log had {requests} requests that its database lacked, up to entry {last_entry}\n"
+        )
+    });
+    format!(
+        "{} from a backup of {origin}: member {:x} of cluster {:x}, revision {revision}{as_of}\n{log}",
+        member.data_dir.display(),
+        member.stamp.member.0,
+        member.stamp.cluster.0,
+    )
+}
+
+/// Both flags belong together: without the compaction, a client could read revisions that never existed.
+fn revision_bump(arguments: &Arguments) -> Result<RevisionBump, BadArguments> {
+    let amount = arguments.get("bump-revision").unwrap_or("0");
+    let amount: u32 = amount.parse().map_err(|_| {
+        BadArguments(format!("--bump-revision is a number below 2^32, not {amount:?}"))
+    })?;
+    let amount = NonZeroU32::new(amount);
+    if amount.is_some() != arguments.is_on("mark-compacted") {
+        return Err(BadArguments("--mark-compacted required if --revision-bump > 0".to_owned()));
+    }
+    Ok(RevisionBump(amount))
+}
+
+/// Scheduled backups know what clients have seen.
+fn refuse_low_bump(
+    bump: RevisionBump,
+    revision: Revision,
+    newest: Option<Revision>,
+) -> Result<(), BadArguments> {
+    match newest {
+        Some(newest) if bump.0.is_some() && revision <= newest => Err(BadArguments(format!(
+            "--bump-revision leads to {revision}, but clients have seen {newest}: leave out more revisions"
+        ))),
+        _ => Ok(()),
+    }
+}
+
+fn server_config(arguments: &Arguments) -> Result<Config> {
+    let given = FLAGS_OF_SERVER.iter().filter_map(|name| Some((name, arguments.get(name)?)));
+    let words: Vec<String> = given.map(|(name, value)| format!("--{name}={value}")).collect();
+    let words: Vec<&str> = words.iter().map(String::as_str).collect();
+    Ok(Config::from_flags(&words)?.config)
+}
+
+fn cluster_id(
+    computed: ClusterId,
+    opened: &Opened,
+    bump: RevisionBump,
+    purpose: Purpose,
+) -> Result<ClusterId> {
+    let header = CheckpointHeader::of(&*opened.view(), ClusterId::default())?;
+    let applied = match (&opened.replayed, &opened.backup.etcd) {
+        (Some(replayed), _) => replayed.last_entry,
+        (None, Some(database)) => database.applied_index(),
+        (None, None) => header.applied_index.0,
+    };
+    let mut sum = Sha1::new();
+    let bump = bump.0.map_or(0, NonZeroU32::get);
+    for number in [computed.0, applied, header.revision.0.cast_unsigned(), u64::from(bump)] {
+        sum.update(number.to_be_bytes());
+    }
+    if purpose == Purpose::Follow {
+        sum.update("follow");
+    }
+    let sum = sum.finalize();
+    let (id, _) = sum.split_first_chunk::<8>().expect("20 bytes");
+    Ok(ClusterId(u64::from_be_bytes(*id)))
+}
+
+#[test]
+fn a_member_that_follows_belongs_to_another_cluster_than_one_that_serves() {
+    use state::engine::Engine as _;
+    let view = state::engine::memory::MemoryEngine::new().view();
+    let format = BackupFormat::MetaStore;
+    let opened = Opened {
+        backup: storage::restore::Backup {
+            format,
+            view,
+            etcd: None,
+            size_bytes: 0,
+            stored_as: None,
+        },
+        replayed: None,
+        _lock: None,
+        _copies: None,
+        as_of: None,
+        newest: None,
+    };
+    let id = |purpose| {
+        let id = cluster_id(ClusterId(1), &opened, RevisionBump::default(), purpose);
+        id.expect("a sound state")
+    };
+    assert_ne!(id(Purpose::Serve), id(Purpose::Follow));
+}

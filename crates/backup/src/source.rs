@@ -1,0 +1,156 @@
+//! Where the data of a new cluster comes from.
+//!
+//! ```text
+//! snapshot file                   ─▶ its SHA-256 must be right
+//! data directory of an old etcd   ─▶ member/snap/db, then what member/wal has after its last entry
+//! store of scheduled backups      ─▶ those with the wanted revision or time: see `archived`
+//! ```
+//!
+//! The flags for the key of the new data directory also give that of encrypted backups.
+
+use std::fs::{File, TryLockError};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::{Context as _, Result, bail};
+use config::StoreTimeouts;
+use storage::archive::BackupName;
+use storage::encryption::MasterKeys;
+use storage::etcd::{self, LogError};
+use storage::restore::{Backup, Digest, Progress};
+
+use super::archived::Archive;
+use super::arguments::{Arguments, BadArguments};
+use super::opened::Opened;
+use super::replay::replay;
+use crate::archive::store;
+
+#[derive(Debug)]
+pub(super) enum Source {
+    Snapshot(PathBuf),
+    EtcdDataDir {
+        data_dir: PathBuf,
+        /// The folder of the log.
+        wal_dir: PathBuf,
+    },
+    Archive(Archive),
+}
+
+impl Source {
+    /// The file or store that a word of the command line names.
+    pub(super) fn at(address: &str, arguments: &Arguments) -> Result<Source, BadArguments> {
+        if store::is_store(address) {
+            return Ok(Source::Archive(Archive::new(address, arguments)?));
+        }
+        let mut of_stores =
+            ["revision", "time", "from-cluster"].into_iter().chain(StoreTimeouts::FLAGS);
+        match of_stores.find(|name| arguments.get(name).is_some()) {
+            Some(name) => {
+                let message = format!("--{name} needs a store of scheduled backups, not a file");
+                Err(BadArguments(message))
+            }
+            None => Ok(Source::Snapshot(address.into())),
+        }
+    }
+
+    /// The source that the flags of `import` name.
+    pub(super) fn named(arguments: &Arguments) -> Result<Source, BadArguments> {
+        arguments.refuse_files()?;
+        match (arguments.get("from-snapshot"), arguments.get("from-data-dir")) {
+            (Some(file), None) => Source::at(file, arguments),
+            (None, Some(data_dir)) => {
+                Ok(Source::etcd(data_dir.as_ref(), arguments.get("from-wal-dir").map(Path::new)))
+            }
+            _ => Err(BadArguments(
+                "import requires either --from-snapshot or --from-data-dir".to_owned(),
+            )),
+        }
+    }
+
+    /// A data directory of etcd. Its log may be in another place.
+    pub(super) fn etcd(data_dir: &Path, wal_dir: Option<&Path>) -> Source {
+        let wal_dir =
+            wal_dir.map_or_else(|| data_dir.join("member").join("wal"), Path::to_path_buf);
+        Source::EtcdDataDir { data_dir: data_dir.to_path_buf(), wal_dir }
+    }
+
+    /// Opens the backup, which reads all of it, with a key if it is encrypted. Copies that are necessary are put beside
+    /// `new_data_dir`.
+    pub(super) fn open(
+        &self,
+        digest: Digest,
+        master: Option<&MasterKeys>,
+        new_data_dir: &Path,
+        report: &mut dyn FnMut(Progress),
+    ) -> Result<Opened> {
+        match self {
+            Source::Snapshot(file) => {
+                let backup = Backup::open_with(file, digest, master, report)?;
+                refuse_increment(file, backup.stored_as)?;
+                Ok(Opened::new(backup))
+            }
+            Source::Archive(archive) => archive.open(master, new_data_dir, report),
+            Source::EtcdDataDir { data_dir, wal_dir } => open_data_dir(data_dir, wal_dir, report),
+        }
+    }
+}
+
+/// An increment looks like a whole state, but has only the keys that were changed last.
+fn refuse_increment(file: &Path, stored_as: Option<BackupName>) -> Result<()> {
+    let named = file.file_name().and_then(|name| BackupName::parse(name.to_str()?));
+    match stored_as.or(named) {
+        Some(name) if !name.is_full() => bail!(
+            "{} has only the changes after revision {}: restore from the store that it belongs to, with --revision {}",
+            file.display(),
+            name.after.0,
+            name.revision.0
+        ),
+        _ => Ok(()),
+    }
+}
+
+fn open_data_dir(
+    data_dir: &Path,
+    wal_dir: &Path,
+    report: &mut dyn FnMut(Progress),
+) -> Result<Opened> {
+    let database = data_dir.join("member").join("snap").join("db");
+    let file = File::open(&database);
+    let file = file.with_context(|| format!("open etcd's database {}", database.display()))?;
+    // etcd holds this lock as long as it runs.
+    match file.try_lock_shared() {
+        Ok(()) => {}
+        Err(TryLockError::WouldBlock) => {
+            bail!("etcd still runs with {}: stop it first", data_dir.display())
+        }
+        Err(TryLockError::Error(error)) => {
+            return Err(error).with_context(|| format!("lock {}", database.display()));
+        }
+    }
+    let backup = Backup::open_with(&database, Digest::Ignored, None, report)?;
+    let applied = backup.etcd.as_ref().map_or(0, |database| database.applied_index());
+    let entries = etcd::entries_after(applied, wal_dir);
+    let advice = match &entries {
+        Err(LogError::Io { .. } | LogError::NoFiles { .. }) => {
+            "if etcd had --wal-dir, use `metastore import --from-data-dir` and give that folder as --from-wal-dir"
+        }
+        _ => {
+            "import a snapshot of `metastorectl snapshot save`, or start etcd with this directory once more \
+             and stop it with SIGTERM"
+        }
+    };
+    let entries = entries.context(advice)?;
+    let replayed = replay(Arc::clone(&backup.view), &entries, report)?;
+    Ok(Opened { replayed, _lock: Some(file), ..Opened::new(backup) })
+}
+
+#[test]
+fn an_increment_is_not_restored_alone() {
+    let name =
+        |kind: &str| format!("00000000000000000540-00000000000000000500-1766379906123.{kind}");
+    let is_refused = |file: &str, stored_as| refuse_increment(file.as_ref(), stored_as).is_err();
+    assert!(is_refused(&name("increment"), None));
+    assert!(is_refused("renamed", BackupName::parse(&name("increment"))));
+    assert!(!is_refused(&name("full"), None));
+    assert!(!is_refused("snapshot.db", None));
+}

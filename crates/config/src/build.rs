@@ -1,0 +1,413 @@
+//! From settings to a [`Config`]: checks of single values and of values that depend on each other.
+
+use std::num::{NonZeroU32, NonZeroU64, NonZeroUsize};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use super::cluster::{InitialCluster, InitialState};
+use super::discovery::{self, Discovery};
+use super::encryption;
+use super::error::InvalidConfig;
+use super::gates::GateSupport;
+use super::notice::Notice;
+use super::numbers::{Bounds, bounded, bounded_size, nonzero, positive};
+use super::settings::Settings;
+use super::{
+    AutoCompaction, Comparisons, Config, Diagnosis, Engine, Keepalive, Limits, Listeners, Loaded,
+    LogFiles, RECOMMENDED_REQUEST_BYTES, REQUEST_BYTES_MAX, RaftTiming, RestAccess, SnapshotFormat,
+    Threads, Timeouts, WatchQueueLimits,
+};
+use super::{audit, auth, backup, compaction, logging};
+use super::{tls, traces};
+use crate::{PREFIXES_MAX, WATCH_EVENTS_BYTES_PRUNED, WATCH_QUEUE_BYTES_SHORT};
+
+/// A connection between members is closed after this time without a sign of life, unless a flag allows more. A ping is sent
+/// after half of it.
+const PEER_SILENCE_MIN: Duration = Duration::from_secs(4);
+
+/// etcd's default.
+const DEFAULT_QUOTA_BYTES: u64 = 2 * 1024 * 1024 * 1024;
+/// etcd warns above this quota.
+const LARGE_QUOTA_BYTES: u64 = 8 * 1024 * 1024 * 1024;
+/// With a shorter interval most messages of a watcher would be progress notifications.
+const PROGRESS_INTERVAL_MIN: Duration = Duration::from_millis(100);
+/// etcd's value when the flag is zero.
+const PROGRESS_INTERVAL_DEFAULT: Duration = Duration::from_secs(600);
+/// The value when the flag is zero: without checks, the version would stay low after a cancelled downgrade.
+const DOWNGRADE_CHECK: Duration = Duration::from_secs(5);
+/// The longest duration of Go: 292 years.
+const PERIOD_SECONDS_MAX: u64 = i64::MAX.unsigned_abs() / 1_000_000_000;
+/// A lost leader must be noticed within this.
+const ELECTION_MS_MAX: u64 = 50_000;
+/// The list of operations of a transaction is allocated at once.
+const TXN_OPS_MAX: u64 = 1 << 24;
+/// A smaller segment holds too few requests; preallocating a larger one blocks the disk.
+const SEGMENT_BYTES: Bounds = Bounds { min: 1 << 20, max: 1 << 30 };
+const SNAPSHOT_BYTES: Bounds = Bounds { min: 1 << 20, max: 1 << 40 };
+const FOLLOWER_LOG_BYTES: Bounds = Bounds { min: 0, max: 1 << 40 };
+/// More than any machine has, and sums of them do not overflow.
+const MEMORY_BYTES: Bounds = Bounds { min: 0, max: 1 << 44 };
+const UNREAD_BYTES: Bounds = Bounds { min: 1 << 20, ..MEMORY_BYTES };
+/// The HTTP library reads so much at once. Above, a request of headers alone would take more memory than most with data.
+const HEADER_BYTES: Bounds = Bounds { min: 8 << 10, max: 16 << 20 };
+/// Without any, a client that gives up a call could lose its connection.
+const RESET_STREAMS: Bounds = Bounds { min: 1, max: u32::MAX as u64 };
+/// Each key of a batch that is not atomic is a request in memory.
+const BATCH_KEYS: Bounds = Bounds { min: 1, max: 100_000 };
+/// Events that all streams have sent count until they are pruned, and must not make memory scarce.
+const WATCH_QUEUES_BYTES: Bounds =
+    Bounds { min: 4 * WATCH_EVENTS_BYTES_PRUNED as u64, ..MEMORY_BYTES };
+const WATCH_QUEUE_BYTES: Bounds = Bounds { min: WATCH_QUEUE_BYTES_SHORT as u64, ..MEMORY_BYTES };
+const CLIENT_THREADS: Bounds = Bounds { min: 0, max: 1024 };
+const READER_THREADS: Bounds = Bounds { min: 1, ..CLIENT_THREADS };
+const FLIGHT_FILES: Bounds = Bounds { min: 1, max: 100_000 };
+const PREFIXES: Bounds = Bounds { min: 0, max: PREFIXES_MAX as u64 };
+
+pub(super) fn build(mut settings: Settings) -> Result<Loaded, InvalidConfig> {
+    let logging = logging::read(&mut settings)?;
+    let listen = listeners(&settings)?;
+    let name = settings.text("name").to_owned();
+    let data_dir: PathBuf = match settings.text("data-dir") {
+        path if settings.is_set("data-dir") && !path.is_empty() => path.into(),
+        _ => format!("{name}.etcd").into(),
+    };
+    let tls = tls::read(&mut settings, &listen, &data_dir)?;
+    let raft = raft_timing(&settings)?;
+    check_unused_settings(&settings)?;
+    let config = Config {
+        data_dir,
+        log_dir: path(&settings, "wal-dir"),
+        engine: engine(&settings)?,
+        snapshot_format: match settings.text("snapshot-format") {
+            "metastore" => SnapshotFormat::MetaStore,
+            _ => SnapshotFormat::Etcd,
+        },
+        encryption_key: encryption::read(&settings)?,
+        #[cfg(feature = "rocksdb")]
+        rocksdb: super::rocksdb::read(&settings)?,
+        listen,
+        client_tls: tls.clients,
+        peer_tls: tls.members,
+        advertise_client_urls: settings.urls("advertise-client-urls"),
+        initial_cluster: initial_cluster(&settings, &name)?,
+        raft,
+        timeouts: timeouts(&settings)?,
+        threads: threads(&settings)?,
+        pre_vote: settings.switch("pre-vote"),
+        initial_election_tick_advance: settings.switch("initial-election-tick-advance"),
+        strict_reconfig_check: settings.switch("strict-reconfig-check"),
+        max_learners: usize::try_from(settings.int("max-learners")).unwrap_or(0),
+        force_new_cluster: settings.switch("force-new-cluster"),
+        adopt_etcd_data: path(&settings, "adopt-etcd-data"),
+        rebuild: settings.switch("rebuild"),
+        comparisons: comparisons(&settings),
+        downgrade_check: positive(&settings, "downgrade-check-time").unwrap_or(DOWNGRADE_CHECK),
+        log: log_files(&mut settings)?,
+        limits: limits(&mut settings)?,
+        locks_memory: settings.switch("memory-mlock"),
+        auto_compaction: auto_compaction(&settings)?,
+        compaction_batches: compaction::batches(&settings),
+        auth: auth::read(&settings)?,
+        audit: audit::read(&settings)?,
+        traces: traces::read(&settings),
+        backup: backup::read(&settings)?,
+        watch_progress_interval: progress_interval(&mut settings),
+        slow_apply: settings.duration("warning-apply-duration").as_std(),
+        stall: positive(&settings, "warning-stall-duration"),
+        slow_request: settings.duration("warning-unary-request-duration").as_std(),
+        diagnosis: diagnosis(&settings)?,
+        keepalive: Keepalive {
+            interval: positive(&settings, "grpc-keepalive-interval"),
+            timeout: positive(&settings, "grpc-keepalive-timeout"),
+        },
+        json_gateway: settings.switch("enable-grpc-gateway"),
+        rest: rest(&settings),
+        cors: settings.texts("cors").to_vec(),
+        host_names: settings.texts("host-whitelist").to_vec(),
+        share_ports: settings.switch("socket-reuse-port"),
+        logging,
+        gates: settings.gates("feature-gates"),
+        name,
+    };
+    let notices = settings.take_notices();
+    Ok(Loaded { config, notices, settings, file: None })
+}
+
+fn path(settings: &Settings, flag: &str) -> Option<PathBuf> {
+    let path = settings.text(flag);
+    (!path.is_empty()).then(|| path.into())
+}
+
+fn timeouts(settings: &Settings) -> Result<Timeouts, InvalidConfig> {
+    Ok(Timeouts {
+        peer_dial: nonzero(settings, "peer-dial-timeout")?,
+        join: nonzero(settings, "join-timeout")?,
+        stop: nonzero(settings, "stop-timeout")?,
+    })
+}
+
+fn threads(settings: &Settings) -> Result<Threads, InvalidConfig> {
+    Ok(Threads {
+        clients: NonZeroUsize::new(bounded_size(settings, "client-threads", CLIENT_THREADS)?),
+        readers: bounded_size(settings, "reader-threads", READER_THREADS)?,
+    })
+}
+
+fn diagnosis(settings: &Settings) -> Result<Diagnosis, InvalidConfig> {
+    Ok(Diagnosis {
+        shows_stacks: settings.switch("enable-pprof"),
+        flight_files: bounded_size(settings, "flight-records-keep", FLIGHT_FILES)?,
+        prefixes: bounded_size(settings, "metrics-prefixes", PREFIXES)?,
+        slow_sync: settings.duration("warning-sync-duration").as_std(),
+        certificate_notice: settings.duration("cert-expiry-warning").as_std(),
+    })
+}
+
+fn rest(settings: &Settings) -> RestAccess {
+    match settings.text("enable-rest") {
+        "on" => RestAccess::On,
+        "off" => RestAccess::Off,
+        // The flag accepts no other word.
+        _ => RestAccess::Auto,
+    }
+}
+
+fn engine(settings: &Settings) -> Result<Engine, InvalidConfig> {
+    match settings.text("engine") {
+        "memory" => Ok(Engine::Memory),
+        #[cfg(feature = "rocksdb")]
+        "rocksdb" => Ok(Engine::RocksDb),
+        // The flag accepts no other word.
+        other => Err(InvalidConfig::Engine(other.to_owned())),
+    }
+}
+
+fn listeners(settings: &Settings) -> Result<Listeners, InvalidConfig> {
+    let listen = Listeners {
+        client: settings.urls("listen-client-urls"),
+        http: settings.urls("listen-client-http-urls"),
+        peer: settings.urls("listen-peer-urls"),
+        metrics: settings.urls("listen-metrics-urls"),
+    };
+    let all = [&listen.peer, &listen.client, &listen.http, &listen.metrics];
+    for url in all.into_iter().flatten() {
+        url.bind_address()?;
+    }
+    if settings.is_set("listen-client-urls") && !settings.is_set("advertise-client-urls") {
+        return Err(InvalidConfig::NotAdvertised);
+    }
+    if listen.client.is_empty() {
+        return Err(InvalidConfig::NoListener);
+    }
+    match listen.client.iter().find(|url| listen.http.contains(url)) {
+        Some(url) => Err(InvalidConfig::SameListener(url.to_string())),
+        None => Ok(listen),
+    }
+}
+
+fn raft_timing(settings: &Settings) -> Result<RaftTiming, InvalidConfig> {
+    let heartbeat = settings.uint("heartbeat-interval");
+    let election = settings.uint("election-timeout");
+    if heartbeat == 0 {
+        return Err(InvalidConfig::Heartbeat(heartbeat));
+    }
+    if heartbeat.saturating_mul(5) > election {
+        return Err(InvalidConfig::ElectionShort { election, heartbeat });
+    }
+    if election > ELECTION_MS_MAX {
+        return Err(InvalidConfig::ElectionLong(election));
+    }
+    let (heartbeat, election) = (Duration::from_millis(heartbeat), Duration::from_millis(election));
+    let silence = |flag| settings.duration(flag).as_std().max(PEER_SILENCE_MIN);
+    Ok(RaftTiming {
+        heartbeat,
+        election,
+        request: positive(settings, "request-timeout")
+            .map(|_| nonzero(settings, "request-timeout"))
+            .transpose()?,
+        incoming_silence: silence("raft-read-timeout"),
+        outgoing_silence: silence("raft-write-timeout"),
+    })
+}
+
+/// Checks settings that the configuration does not contain.
+fn check_unused_settings(settings: &Settings) -> Result<(), InvalidConfig> {
+    if settings.text("discovery-fallback") == "proxy" {
+        return Err(InvalidConfig::ProxyFallback);
+    }
+    let check_time = settings.duration("compact-hash-check-time");
+    if check_time.0 <= 0 {
+        return Err(InvalidConfig::CompactHashCheckTime(check_time));
+    }
+    let gates = settings.gates("feature-gates");
+    if gates.is_on("LeaseCheckpointPersist") && !gates.is_on("LeaseCheckpoint") {
+        return Err(InvalidConfig::GateNeeds("LeaseCheckpointPersist", "LeaseCheckpoint"));
+    }
+    for (gate, on) in gates.iter() {
+        if let (GateSupport::Refused(why), true) = (gate.support, on) {
+            let setting = format!("--feature-gates={}=true", gate.name);
+            return Err(InvalidConfig::Unsafe { setting, why });
+        }
+    }
+    Ok(())
+}
+
+fn initial_cluster(settings: &Settings, name: &str) -> Result<InitialCluster, InvalidConfig> {
+    let advertised = settings.urls("initial-advertise-peer-urls");
+    let discovery = discovery::read(settings)?;
+    let initial_members = if settings.is_set("initial-cluster") {
+        InitialCluster::parse_initial_cluster(settings.text("initial-cluster"))
+            .map_err(|source| InvalidConfig::InitialCluster { source })?
+    } else {
+        [(name.to_owned(), advertised.clone())].into()
+    };
+    Ok(InitialCluster {
+        state: match settings.text("initial-cluster-state") {
+            "existing" => InitialState::Existing,
+            _ => InitialState::New,
+        },
+        token: match &discovery {
+            Some(Discovery::Service(service)) => service.token.clone(),
+            _ => settings.text("initial-cluster-token").to_owned(),
+        },
+        name: name.to_owned(),
+        advertised,
+        initial_members,
+        discovery,
+    })
+}
+
+fn log_files(settings: &mut Settings) -> Result<LogFiles, InvalidConfig> {
+    let sync = !settings.switch("unsafe-no-fsync");
+    if !sync {
+        settings.note(Notice::NoSync);
+    }
+    let segment_bytes = bounded(settings, "log-segment-bytes", SEGMENT_BYTES)?;
+    let files_kept = match settings.uint("max-wals") {
+        0 => u64::MAX,
+        files => files,
+    };
+    Ok(LogFiles {
+        segment_bytes,
+        kept_bytes: segment_bytes.saturating_mul(files_kept),
+        snapshot_after_bytes: bounded(settings, "snapshot-log-bytes", SNAPSHOT_BYTES)?,
+        follower_log_bytes_max: bounded(settings, "follower-log-bytes", FOLLOWER_LOG_BYTES)?,
+        snapshot_rate: NonZeroU64::new(settings.uint("snapshot-bytes-per-second")),
+        sync,
+    })
+}
+
+fn limits(settings: &mut Settings) -> Result<Limits, InvalidConfig> {
+    let request_bytes =
+        bounded(settings, "max-request-bytes", Bounds { min: 0, max: REQUEST_BYTES_MAX })?;
+    if request_bytes > RECOMMENDED_REQUEST_BYTES {
+        settings.note(Notice::LargeRequests(request_bytes));
+    }
+    let quota_bytes = match settings.int("quota-backend-bytes") {
+        0 => Some(DEFAULT_QUOTA_BYTES),
+        bytes => u64::try_from(bytes).ok(),
+    };
+    if let Some(bytes) = quota_bytes.filter(|bytes| *bytes > LARGE_QUOTA_BYTES) {
+        settings.note(Notice::LargeQuota(bytes));
+    }
+    let txn_ops = bounded(settings, "max-txn-ops", Bounds { min: 0, max: TXN_OPS_MAX })?;
+    let streams = settings.uint("max-concurrent-streams");
+    let header_bytes = bounded(settings, "max-header-bytes", HEADER_BYTES)?;
+    let reset_streams = bounded(settings, "max-reset-streams", RESET_STREAMS)?;
+    let memory = |flag| bounded(settings, flag, MEMORY_BYTES);
+    let connection_in_flight_bytes = memory("max-in-flight-bytes-per-connection")?;
+    Ok(Limits {
+        quota_bytes,
+        txn_ops: usize::try_from(txn_ops).expect("the bound fits"),
+        request_bytes: usize::try_from(request_bytes).expect("the bound fits"),
+        streams: u32::try_from(streams).expect("the row says 32 bits"),
+        header_bytes: u32::try_from(header_bytes).expect("the bound fits"),
+        reset_streams: usize::try_from(reset_streams).expect("the bound fits"),
+        useless_frame_rate: rate(settings, "max-useless-frames-per-second"),
+        ping_interval_min: settings.duration("grpc-keepalive-min-time").as_std(),
+        txn_total_ops: NonZeroUsize::new(count(settings, "max-txn-total-ops")),
+        request_receive: positive(settings, "request-receive-timeout").unwrap_or(Duration::MAX),
+        memory_bytes: NonZeroU64::new(settings.uint("max-memory-bytes")),
+        in_flight_bytes: NonZeroU64::new(memory("max-in-flight-bytes")?),
+        connection_in_flight_bytes: NonZeroU64::new(connection_in_flight_bytes),
+        unread_bytes: bounded(settings, "max-unread-bytes", UNREAD_BYTES)?,
+        connections: NonZeroUsize::new(count(settings, "max-connections")),
+        source_connections: NonZeroUsize::new(count(settings, "max-connections-per-source")),
+        watches: count(settings, "max-watches"),
+        stream_watches: count(settings, "max-watches-per-stream"),
+        leases: count(settings, "max-leases"),
+        request_rate: rate(settings, "max-requests-per-second"),
+        user_request_rate: rate(settings, "max-user-requests-per-second"),
+        user_list_rate: NonZeroU64::new(settings.uint("max-user-list-bytes-per-second")),
+        unread_view: nonzero(settings, "unread-stream-timeout")?,
+        tls_handshake: nonzero(settings, "tls-handshake-timeout")?,
+        batch_keys: bounded_size(settings, "max-batch-keys", BATCH_KEYS)?,
+        memory_reserve_bytes: NonZeroU64::new(settings.uint("memory-reserve-bytes")),
+        watch_queues: WatchQueueLimits {
+            total_bytes: bounded_size(settings, "max-watch-queue-bytes", WATCH_QUEUES_BYTES)?,
+            stream_bytes: bounded_size(
+                settings,
+                "max-watch-queue-bytes-per-stream",
+                WATCH_QUEUE_BYTES,
+            )?,
+        },
+    })
+}
+
+fn count(settings: &Settings, flag: &str) -> usize {
+    usize::try_from(settings.uint(flag)).unwrap_or(usize::MAX)
+}
+
+fn rate(settings: &Settings, flag: &str) -> Option<NonZeroU32> {
+    NonZeroU32::new(u32::try_from(settings.uint(flag)).expect("the row says 32 bits"))
+}
+
+fn auto_compaction(settings: &Settings) -> Result<AutoCompaction, InvalidConfig> {
+    let mode = settings.text("auto-compaction-mode");
+    let text = match settings.text("auto-compaction-retention") {
+        "" => "0",
+        text => text,
+    };
+    let invalid = || InvalidConfig::CompactionRetention(text.to_owned());
+    let number: Option<u64> = text.parse().ok();
+    match (mode, number) {
+        ("periodic" | "revision", Some(0)) => Ok(AutoCompaction::Off),
+        ("revision", Some(revisions)) => Ok(AutoCompaction::Revision(revisions)),
+        ("revision", None) => Err(invalid()),
+        ("periodic", Some(hours)) => {
+            let seconds = hours.checked_mul(3600).filter(|seconds| *seconds <= PERIOD_SECONDS_MAX);
+            let seconds = seconds.ok_or_else(invalid)?;
+            Ok(AutoCompaction::Periodic(Duration::from_secs(seconds)))
+        }
+        ("periodic", None) => match super::duration::GoDuration::parse(text) {
+            Some(period) if period.0 > 0 => Ok(AutoCompaction::Periodic(period.as_std())),
+            Some(period) if period.0 == 0 => Ok(AutoCompaction::Off),
+            _ => Err(invalid()),
+        },
+        (other, _) => Err(InvalidConfig::CompactionMode(other.to_owned())),
+    }
+}
+
+/// One comparison finds what etcd looks for in two different ways, so the shorter interval counts.
+fn comparisons(settings: &Settings) -> Comparisons {
+    let periodic = positive(settings, "corrupt-check-time");
+    let gates = settings.gates("feature-gates");
+    let after_compactions = gates.is_on("CompactHashCheck").then_some("compact-hash-check-time");
+    let after_compactions = after_compactions.and_then(|name| positive(settings, name));
+    Comparisons {
+        interval: periodic.into_iter().chain(after_compactions).min(),
+        at_start: gates.is_on("InitialCorruptCheck"),
+    }
+}
+
+fn progress_interval(settings: &mut Settings) -> Duration {
+    let asked = settings.duration("watch-progress-notify-interval");
+    if asked.0 == 0 {
+        return PROGRESS_INTERVAL_DEFAULT;
+    }
+    let used = asked.as_std().max(PROGRESS_INTERVAL_MIN);
+    if used != asked.as_std() {
+        settings.note(Notice::ProgressInterval { used_ms: 100 });
+    }
+    used
+}

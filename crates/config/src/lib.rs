@@ -1,0 +1,466 @@
+//! The configuration of a member: every setting, read and checked once at the start.
+//!
+//! ```text
+//!   --name a   ETCD_NAME=a   name: a
+//!        └─────────┼────────────┘
+//!              Settings          one value per row of `flags::table`, which holds every default
+//!                  │
+//!               Config           typed and consistent; what the rest of the server sees
+//! ```
+//!
+//! The flags, the environment variables and the file format are etcd's, so that MetaStore's binary can
+//! replace etcd's and nothing else changes. Each of the 113 flags of etcd 3.7 works, or has a
+//! purpose that is always met. With a value that promises something else, the member refuses to start.
+//!
+//! ```
+//! let config = config::Config::from_flags(&["--name=a", "--max-txn-ops=256"])?.config;
+//! assert_eq!(config.data_dir.to_str(), Some("a.etcd"));
+//! assert_eq!(config.limits.txn_ops, 256);
+//! # Ok::<(), config::ConfigError>(())
+//! ```
+//!
+//! This module opens no socket and, beside the configuration file, no file.
+
+mod arguments;
+mod audit;
+mod auth;
+mod backup;
+mod build;
+mod cipher_suites;
+pub mod cluster;
+mod compaction;
+mod discovery;
+pub mod duration;
+mod encryption;
+mod environment;
+mod error;
+mod file;
+pub mod flags;
+mod gates;
+pub mod help;
+mod log_levels;
+mod logging;
+mod notice;
+mod numbers;
+mod program;
+mod reload;
+mod repeated_key;
+#[cfg(feature = "rocksdb")]
+mod rocksdb;
+mod settings;
+mod show;
+mod tls;
+mod traces;
+mod urls;
+mod value;
+
+use std::num::{NonZeroU32, NonZeroU64, NonZeroUsize};
+use std::path::PathBuf;
+use std::time::Duration;
+
+pub use arguments::{Arguments, Request};
+pub use audit::{AuditLevel, AuditSettings};
+pub use auth::{AuthSettings, JwtSettings, LoginLimits, TokenAlgorithm};
+pub use backup::{BackupSettings, StoreTimeouts};
+pub use cipher_suites::TLS12_SUITES;
+pub use cluster::{Bootstrap, BootstrapError, InitialCluster, InitialState, member_id};
+pub use compaction::CompactionBatches;
+pub use discovery::{Discovery, DiscoveryService, DnsDiscovery, Login};
+pub use encryption::{KeyCommand, KeySource};
+pub use environment::Variables;
+pub use error::{ConfigError, InvalidConfig, TokenSettingsError, UsageError, chain};
+pub use gates::{FeatureGates, GATES, Gate, GateSupport, Stage};
+pub use log_levels::{LogLevel, LogLevels};
+pub use logging::{LogFormat, LogOutput, Logging, Rotation};
+pub use notice::Notice;
+pub use program::{ETCD_VERSION, METASTORE_VERSION, Program};
+pub use reload::Changes;
+pub use repeated_key::RepeatedKey;
+#[cfg(feature = "rocksdb")]
+pub use rocksdb::{Compression, RocksSettings};
+pub use settings::{Settings, Source};
+pub use tls::{
+    AllowedNames, Certificate, CertificateFiles, CipherSuites, GeneratedCertificate, TlsConfig,
+    TlsVersion, TlsVersions,
+};
+pub use traces::TraceSettings;
+pub use urls::{BindAddress, Scheme, Url, UrlError};
+pub use value::{Kind, Value};
+
+use settings::Given;
+
+/// Bytes of events in a short queue. A stream that keeps up collects some during the pause of a fan-out.
+pub const WATCH_QUEUE_BYTES_SHORT: usize = 64 << 10;
+
+/// After this many bytes of new events, the core thread checks which older ones are still in memory. That takes a
+/// fraction of a millisecond.
+pub const WATCH_EVENTS_BYTES_PRUNED: usize = 2 << 20;
+
+/// Prefixes that are counted.
+pub const PREFIXES_MAX: usize = 100;
+
+/// etcd advises against larger requests.
+pub const RECOMMENDED_REQUEST_BYTES: u64 = 10 * 1024 * 1024;
+
+/// The largest value of `--max-request-bytes`: a request becomes one record of the log, and several
+/// copies of it are in memory at once.
+pub const REQUEST_BYTES_MAX: u64 = 128 << 20;
+
+/// A configuration and the remarks about it.
+#[derive(Debug)]
+pub struct Loaded {
+    pub config: Config,
+    /// To be logged once the log has been started.
+    pub notices: Vec<Notice>,
+    /// What the configuration was made of.
+    pub settings: Settings,
+    /// The file that contains the settings. [`Config::read_file`] reads it again.
+    pub file: Option<PathBuf>,
+}
+
+/// The settings of a member. Only [`Config::load`] and [`Config::from_flags`] create one, so that
+/// every value has been checked.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Config {
+    pub name: String,
+    pub data_dir: PathBuf,
+    /// A folder for the log outside the data directory, for example on a disk of its own.
+    pub log_dir: Option<PathBuf>,
+    pub engine: Engine,
+    /// What clients get as a snapshot.
+    pub snapshot_format: SnapshotFormat,
+    /// Encrypts the data directory. `None` if it is not encrypted.
+    pub encryption_key: Option<KeySource>,
+    #[cfg(feature = "rocksdb")]
+    pub rocksdb: RocksSettings,
+    pub listen: Listeners,
+    /// TLS of the listeners for clients, HTTP and metrics.
+    pub client_tls: TlsConfig,
+    /// TLS between members.
+    pub peer_tls: TlsConfig,
+    pub advertise_client_urls: Vec<Url>,
+    /// Used by the first start only.
+    pub initial_cluster: InitialCluster,
+    pub raft: RaftTiming,
+    pub timeouts: Timeouts,
+    pub threads: Threads,
+    /// Whether a member asks the others before it starts an election, so that one that rejoins does not
+    /// interrupt the leader.
+    pub pre_vote: bool,
+    /// Whether the first election after a start may come early.
+    pub initial_election_tick_advance: bool,
+    /// Whether membership changes that endanger the quorum are refused.
+    pub strict_reconfig_check: bool,
+    pub max_learners: usize,
+    /// Whether this member continues alone with the data of its cluster.
+    pub force_new_cluster: bool,
+    /// The data directory of an etcd whose data a new member begins with.
+    pub adopt_etcd_data: Option<PathBuf>,
+    /// Whether the data of this member is replaced by that of the leader.
+    pub rebuild: bool,
+    pub comparisons: Comparisons,
+    /// Time between two checks of the version of the cluster.
+    pub downgrade_check: Duration,
+    pub log: LogFiles,
+    pub limits: Limits,
+    /// Whether the memory of the process is kept from being swapped out.
+    pub locks_memory: bool,
+    pub auto_compaction: AutoCompaction,
+    /// `None` means that a compaction pauses only for requests.
+    pub compaction_batches: Option<CompactionBatches>,
+    /// Passwords and tokens.
+    pub auth: AuthSettings,
+    /// `None` means no audit log.
+    pub audit: Option<AuditSettings>,
+    /// `None` means no traces.
+    pub traces: Option<TraceSettings>,
+    /// `None` means no scheduled backups.
+    pub backup: Option<BackupSettings>,
+    /// Time between two progress notifications to an idle watcher.
+    pub watch_progress_interval: Duration,
+    /// Applying commands for longer than this is logged as slow.
+    pub slow_apply: Duration,
+    /// A request that takes longer than this is logged as slow.
+    pub slow_request: Duration,
+    /// The flight record is written after so much time without progress; `None` means never.
+    pub stall: Option<Duration>,
+    pub diagnosis: Diagnosis,
+    pub keepalive: Keepalive,
+    /// Whether JSON is served under `/v3/`.
+    pub json_gateway: bool,
+    /// Whether the REST API is served.
+    pub rest: RestAccess,
+    /// Allowed origins of web pages, or `*` for all.
+    pub cors: Vec<String>,
+    /// Names by which HTTP requests without TLS may address this member, or `*` for all.
+    pub host_names: Vec<String>,
+    /// Whether other processes may listen on the same ports.
+    pub share_ports: bool,
+    pub logging: Logging,
+    pub gates: FeatureGates,
+}
+
+/// How long a member waits for other members and for its disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Timeouts {
+    /// Until another member accepts a connection, in addition to an election timeout.
+    pub peer_dial: Duration,
+    /// Until the members of a cluster tell one that joins who it is.
+    pub join: Duration,
+    /// Until the core thread has ended.
+    pub stop: Duration,
+}
+
+/// The threads that serve requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Threads {
+    /// For connections; `None` means one for each processor.
+    pub clients: Option<NonZeroUsize>,
+    /// For reads that take long or wait for a disk.
+    pub readers: usize,
+}
+
+/// What a member shows about itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Diagnosis {
+    /// Whether the stacks of its threads are served.
+    pub shows_stacks: bool,
+    /// Files with flight records that are kept.
+    pub flight_files: usize,
+    /// Prefixes with the most requests that the metrics show.
+    pub prefixes: usize,
+    /// A disk whose syncs take longer is reported at the start.
+    pub slow_sync: Duration,
+    /// How long before its end a certificate is reported.
+    pub certificate_notice: Duration,
+}
+
+/// Who is served by the REST API.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RestAccess {
+    /// Everybody, unless the member has users or requires client certificates.
+    Auto,
+    On,
+    Off,
+}
+
+/// The content of a snapshot that a client saves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SnapshotFormat {
+    /// A database file of etcd.
+    Etcd,
+    /// A checkpoint, which is smaller.
+    MetaStore,
+}
+
+/// The store of the data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Engine {
+    /// Ordered maps in memory; durable through log and snapshot files.
+    Memory,
+    /// RocksDB, for data larger than memory.
+    #[cfg(feature = "rocksdb")]
+    RocksDb,
+}
+
+/// The URLs that a member listens on. None needs DNS to be bound.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Listeners {
+    /// gRPC, and HTTP if `http` is empty.
+    pub client: Vec<Url>,
+    pub http: Vec<Url>,
+    pub peer: Vec<Url>,
+    /// Metrics and health only.
+    pub metrics: Vec<Url>,
+}
+
+/// Timeouts of raft: `0 < 5 × heartbeat ≤ election ≤ 50 s`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RaftTiming {
+    /// Time between two heartbeats of a leader: one tick.
+    pub heartbeat: Duration,
+    /// Time without a heartbeat after which a follower starts an election.
+    pub election: Duration,
+    /// The timeout of requests, if a flag sets it.
+    pub request: Option<Duration>,
+    /// A connection from another member is closed after this time without a sign of life.
+    pub incoming_silence: Duration,
+    /// The same for a connection to another member.
+    pub outgoing_silence: Duration,
+}
+
+impl RaftTiming {
+    pub fn election_ticks(&self) -> u32 {
+        let ticks = self.election.as_millis() / self.heartbeat.as_millis();
+        u32::try_from(ticks).expect("an election takes at most 50,000 ticks")
+    }
+
+    /// The timeout of a proposal or a linearizable read: by default 5 s and two elections, as in etcd.
+    pub fn request_timeout(&self) -> Duration {
+        self.request.unwrap_or(Duration::from_secs(5) + 2 * self.election)
+    }
+
+    /// The shortest lease in seconds: 1.5 election timeouts. As in etcd, ticks are rounded down, then
+    /// seconds are rounded up.
+    pub fn lease_ttl_min_s(&self) -> i64 {
+        let ttl = self.heartbeat * (self.election_ticks() * 3 / 2);
+        i64::try_from(ttl.as_millis().div_ceil(1000)).expect("at most 75 s")
+    }
+}
+
+/// The raft log on disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogFiles {
+    pub segment_bytes: u64,
+    /// A snapshot is due after so many bytes of log.
+    pub snapshot_after_bytes: u64,
+    /// Log that is kept although nobody needs it.
+    pub kept_bytes: u64,
+    /// Log that is kept for members that are behind.
+    pub follower_log_bytes_max: u64,
+    /// The most bytes of a snapshot that are sent to another member in a second.
+    pub snapshot_rate: Option<NonZeroU64>,
+    /// Whether writes are synced to the disk.
+    pub sync: bool,
+}
+
+/// Limits on what clients use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Limits {
+    /// Writes are refused above this size of the data; `None` means no limit.
+    pub quota_bytes: Option<u64>,
+    /// Operations in one list of a transaction.
+    pub txn_ops: usize,
+    /// Operations on all levels of a transaction; `None` means a multiple of `txn_ops`.
+    pub txn_total_ops: Option<NonZeroUsize>,
+    pub batch_keys: usize,
+    pub request_bytes: usize,
+    /// Open HTTP/2 streams of one connection.
+    pub streams: u32,
+    /// Size of the headers of one request.
+    pub header_bytes: u32,
+    /// Requests of a connection that its client may have cancelled before the member has looked at them.
+    pub reset_streams: usize,
+    /// Useless HTTP/2 frames per second from one address; `None` means no limit.
+    pub useless_frame_rate: Option<NonZeroU32>,
+    /// The time between two pings of a client that gets no data; zero means no limit.
+    pub ping_interval_min: Duration,
+    /// The time to send a request; `Duration::MAX` means no limit.
+    pub request_receive: Duration,
+    /// The time to complete the handshake of TLS.
+    pub tls_handshake: Duration,
+    /// Memory of the process; `None` means what its container or machine has.
+    pub memory_bytes: Option<NonZeroU64>,
+    /// Memory is scarce when less of it is free; `None` means a fixed part.
+    pub memory_reserve_bytes: Option<NonZeroU64>,
+    /// Memory of requests and answers in progress: of all, and of one connection. `None` means a quarter of the memory of the
+    /// process, and a quarter of that.
+    pub in_flight_bytes: Option<NonZeroU64>,
+    pub connection_in_flight_bytes: Option<NonZeroU64>,
+    /// Memory of answers that clients have not read.
+    pub unread_bytes: u64,
+    /// Connections of clients; `None` means as many as the limit on open files allows.
+    pub connections: Option<NonZeroUsize>,
+    /// Connections from one address; `None` means half of all.
+    pub source_connections: Option<NonZeroUsize>,
+    /// Watches on all streams, and on one.
+    pub watches: usize,
+    pub stream_watches: usize,
+    pub watch_queues: WatchQueueLimits,
+    pub leases: usize,
+    /// Requests per second, of all clients and of each user; `None` means no limit.
+    pub request_rate: Option<NonZeroU32>,
+    pub user_request_rate: Option<NonZeroU32>,
+    /// Bytes of lists per second of each user while others are active; `None` means no limit.
+    pub user_list_rate: Option<NonZeroU64>,
+    /// A stream that holds a view of the data ends if its client reads nothing for this long.
+    pub unread_view: Duration,
+}
+
+/// Bytes of events that wait for watch streams. Above, streams read the history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct WatchQueueLimits {
+    pub total_bytes: usize,
+    pub stream_bytes: usize,
+}
+
+impl Limits {
+    /// The quota as `Status` reports it: -1 means none.
+    pub fn quota_status(&self) -> i64 {
+        self.quota_bytes.map_or(-1, |bytes| i64::try_from(bytes).unwrap_or(i64::MAX))
+    }
+}
+
+/// Compaction without a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AutoCompaction {
+    Off,
+    /// Keeps the history of this duration.
+    Periodic(Duration),
+    /// Keeps this many revisions.
+    Revision(u64),
+}
+
+/// Comparisons of the data of all members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Comparisons {
+    /// The time between two of them; `None` means never.
+    pub interval: Option<Duration>,
+    /// Whether a member whose data differs does not start.
+    pub at_start: bool,
+}
+
+/// HTTP/2 pings on client connections.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Keepalive {
+    /// Idle time before a ping; `None` means never.
+    pub interval: Option<Duration>,
+    /// A connection is closed if the answer to a ping takes longer. `None` means no pings: their
+    /// answers would make no difference.
+    pub timeout: Option<Duration>,
+}
+
+impl Config {
+    /// Reads and checks everything.
+    pub fn load(arguments: &Arguments, variables: &Variables) -> Result<Loaded, InvalidConfig> {
+        if let Some(stray) = arguments.stray() {
+            return Err(InvalidConfig::Stray(stray.to_owned()));
+        }
+        if let Some(path) = named_file(arguments, variables) {
+            return Config::read_file(path);
+        }
+        let mut given = Given::default();
+        environment::read(variables, arguments, &mut given)?;
+        for (name, value) in arguments.iter() {
+            given.set(name, value.clone(), Source::Flag(name));
+        }
+        build::build(Settings::settle(given)?)
+    }
+
+    /// Reads a configuration file, and checks everything.
+    pub fn read_file(path: PathBuf) -> Result<Loaded, InvalidConfig> {
+        let loaded = file::read(&path, |given| build::build(Settings::settle(given)?))?;
+        Ok(Loaded { file: Some(path), ..loaded })
+    }
+
+    /// The configuration of a command line without environment variables.
+    pub fn from_flags(words: &[&str]) -> Result<Loaded, ConfigError> {
+        let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
+        match Request::parse(&words)? {
+            Request::Start(arguments) => Ok(Config::load(&arguments, &[])?),
+            // They print something instead of starting a member.
+            Request::Help => Err(UsageError::Undefined("help".to_owned()).into()),
+            Request::Version => Err(UsageError::Undefined("version".to_owned()).into()),
+        }
+    }
+}
+
+/// The path of the configuration file. The flag has precedence over the variable.
+fn named_file(arguments: &Arguments, variables: &Variables) -> Option<PathBuf> {
+    let named = match arguments.get("config-file") {
+        Some(Value::Text(path)) if !path.is_empty() => Some(path.as_str()),
+        _ => environment::config_file(variables),
+    };
+    named.map(PathBuf::from)
+}

@@ -1,0 +1,514 @@
+//! The gRPC services of etcd: an adapter between HTTP/2 and [`Api`].
+//!
+//! ```text
+//!  HTTP/2 request ─▶ Services::call ─▶ headers ─▶ method ─▶ message ─▶ Api::put(caller, request)
+//!                                                                          │
+//!                  GrpcBody ◀── response::put ◀── Reply or EtcdError ◀─────┘
+//! ```
+
+use std::future::ready;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use api::memory_budget::MemoryPriority;
+use api::{Api, Caller, EtcdError, header_names};
+use bytes::Bytes;
+use futures_util::poll;
+use futures_util::stream::try_unfold;
+use http::request::Parts;
+use http::{HeaderMap, Request, Response, header};
+use metastore_proto::etcdserverpb as pb;
+use metastore_proto::grpc::health::v1 as health_pb;
+use prost::Message;
+use state::outcome::{TxnOutcome, TxnResponse};
+use telemetry::metrics::METRICS;
+use telemetry::shutdown::Shutdown;
+use telemetry::supervised;
+use tokio::time::{Instant, timeout_at};
+use tokio_stream::{Stream, StreamExt as _};
+use tokio_util::either::Either;
+use tonic::Status;
+
+use body::{GrpcBody, frame};
+use call_options::CallOptions;
+use chunked_list::SendPace;
+use fair_stream::FairStream;
+use idle_timeout::IdleTimeoutStream;
+use limits::{GRPC_OVERHEAD_BYTES, UNCOUNTED_REQUEST_BYTES};
+use messages::{MessageReader, RpcKind};
+use shutdown_stream::ShutdownStream;
+use status::{deadline_exceeded, unknown_method};
+use stream_end::{LeaderLoss, StreamEnds};
+
+mod auth;
+mod batch;
+pub mod body;
+mod call_options;
+mod chunked_list;
+mod fair_stream;
+mod field_count;
+pub mod headers;
+mod health;
+mod idle_timeout;
+mod keep_alive;
+pub mod limits;
+mod lock_and_election;
+mod messages;
+mod range_stream;
+mod response;
+mod shutdown_stream;
+mod snapshot_message;
+mod status;
+mod stream_end;
+mod upgrade;
+mod watch;
+
+/// All services. Cheap to clone: every call has its own.
+#[derive(Clone)]
+pub struct Services {
+    api: Arc<Api>,
+    /// Shared, because the clone of a cancellation token takes a lock.
+    leader_loss: Arc<LeaderLoss>,
+}
+
+/// The body of a request, wherever it comes from.
+pub trait RequestBody: http_body::Body<Data = Bytes> + Send + Unpin + 'static {}
+
+impl<B: http_body::Body<Data = Bytes> + Send + Unpin + 'static> RequestBody for B {}
+
+/// One call on its way to its method.
+struct Call<B> {
+    services: Services,
+    caller: Caller,
+    messages: MessageReader<B>,
+    /// The header `hasleader`: the call fails if this member has no leader.
+    needs_leader: bool,
+}
+
+/// The methods that a learner serves. `Range` must be serializable: a learner cannot confirm that its data is the newest.
+const LEARNER_METHODS: [&str; 3] = [
+    "/etcdserverpb.KV/Range",
+    "/etcdserverpb.Maintenance/Status",
+    "/etcdserverpb.Maintenance/Snapshot",
+];
+
+type ResponseFuture = Pin<Box<dyn Future<Output = Result<GrpcBody, Status>> + Send>>;
+
+impl Services {
+    /// The services of a member, whose streams end with `shutdown`.
+    ///
+    /// # Panics
+    /// Outside of a runtime.
+    pub fn new(api: Arc<Api>, shutdown: Shutdown) -> Services {
+        let leader_loss = Arc::new(LeaderLoss::watch(Arc::clone(&api), shutdown));
+        Services { api, leader_loss }
+    }
+
+    pub fn api(&self) -> &Api {
+        &self.api
+    }
+
+    /// The duration above which a unary call is logged as slow.
+    pub fn slow_request(&self) -> Duration {
+        self.api.config().slow_request
+    }
+
+    /// The most bytes of a message.
+    pub fn request_bytes_max(&self) -> usize {
+        self.api.config().limits.request_bytes + GRPC_OVERHEAD_BYTES
+    }
+
+    /// Waits until a request has arrived. The wait is limited: half a request takes memory that others need.
+    ///
+    /// # Errors
+    /// The client is too slow.
+    pub async fn receive<T>(&self, request: impl Future<Output = T>) -> Result<T, Status> {
+        let time_max = self.api.config().limits.request_receive;
+        let received = tokio::time::timeout(time_max, request).await;
+        received.inspect_err(|_| METRICS.refused("slow_senders")).map_err(|_| deadline_exceeded())
+    }
+
+    /// Answers one request.
+    pub fn call<B: RequestBody>(
+        &self,
+        request: Request<B>,
+        caller: Caller,
+    ) -> impl Future<Output = Response<GrpcBody>> + use<B> {
+        if let Some(refusal) = headers::refusal(&request) {
+            return Either::Left(ready(refusal));
+        }
+        let (head, body) = request.into_parts();
+        let options = CallOptions::new(&head.headers);
+        let memory = caller.connection.memory.clone();
+        let answer = match self.begin(&head, body, caller) {
+            Ok(answer) => answer,
+            Err(status) => return Either::Left(ready(status.into_http())),
+        };
+        // A copy, because the URI keeps a whole buffer of the connection in memory.
+        let path: Box<str> = head.uri.path().into();
+        Either::Right(async move {
+            let deadline = options.timeout.map(|timeout| Instant::now() + timeout);
+            let answered = match deadline {
+                None => contain_panic(answer, &path).await,
+                Some(deadline) => Box::pin(timeout_at(deadline, contain_panic(answer, &path)))
+                    .await
+                    .unwrap_or_else(|_| Err(deadline_exceeded())),
+            };
+            let mut response = match answered {
+                Ok(mut body) => {
+                    body.charge_stream(&memory);
+                    respond(body)
+                }
+                Err(status) => status.into_http(),
+            };
+            if let Some(deadline) = deadline {
+                response.body_mut().end_at(deadline);
+            }
+            if let Some(content_type) = options.content_type {
+                response.headers_mut().insert(header::CONTENT_TYPE, content_type);
+            }
+            response
+        })
+    }
+
+    /// Checks the headers in etcd's order, takes a reservation, and returns the future of the response.
+    fn begin<B: RequestBody>(
+        &self,
+        head: &Parts,
+        body: B,
+        caller: Caller,
+    ) -> Result<ResponseFuture, Status> {
+        let path = head.uri.path();
+        if self.api.is_learner() && !LEARNER_METHODS.contains(&path) {
+            return Err(EtcdError::NotSupportedForLearner.into());
+        }
+        let needs_leader = self.check_metadata(&head.headers)?;
+        let name = path.strip_prefix('/').and_then(|name| name.rsplit_once('/'));
+        let Some((service, method)) = name else {
+            return Err(Status::unimplemented(format!("malformed method name: \"{path}\"")));
+        };
+        let accepts_gzip = headers::accepts_gzip(&head.headers);
+        let bytes_max = self.request_bytes_max();
+        let reservation = caller.connection.memory.take_with(MemoryPriority::of_path(path))?;
+        let messages = MessageReader::new(body, accepts_gzip, bytes_max, reservation);
+        let call = Call { services: self.clone(), caller, messages, needs_leader };
+        match service {
+            "etcdserverpb.KV" => call.kv(method),
+            "etcdserverpb.Watch" => call.watch(method),
+            "etcdserverpb.Lease" => call.lease(method),
+            "etcdserverpb.Cluster" => call.cluster(method),
+            "etcdserverpb.Maintenance" => call.maintenance(method),
+            "etcdserverpb.Auth" => call.auth(method),
+            "grpc.health.v1.Health" => call.health(method),
+            "v3lockpb.Lock" => call.lock(method),
+            "v3electionpb.Election" => call.election(method),
+            "metastore.v1.Batch" => call.batch(method),
+            "metastore.v1.Upgrade" => call.upgrade(method),
+            _ => return Err(Status::unimplemented(format!("unknown service {service}"))),
+        }
+        .map(|answer| self.after_start(path, answer))
+        .ok_or_else(|| unknown_method(service, method))
+    }
+
+    /// Delays a call that arrives while the member starts: its data may be old, or not checked yet.
+    fn after_start(&self, path: &str, answer: ResponseFuture) -> ResponseFuture {
+        if self.api.is_ready() {
+            return answer;
+        }
+        let (api, is_for_learners) = (Arc::clone(&self.api), LEARNER_METHODS.contains(&path));
+        Box::pin(async move {
+            api.until_ready().await?;
+            // A member that joins finds out only now that it has no vote.
+            if api.is_learner() && !is_for_learners {
+                return Err(EtcdError::NotSupportedForLearner.into());
+            }
+            answer.await
+        })
+    }
+
+    /// Returns whether the client needs a leader.
+    fn check_metadata(&self, headers: &HeaderMap) -> Result<bool, EtcdError> {
+        if let Some(version) = header_names::find(headers, &header_names::CLIENT_API_VERSION)
+            && std::str::from_utf8(version.as_bytes()).is_err()
+        {
+            return Err(EtcdError::InvalidClientApiVersion);
+        }
+        let needs_leader = header_names::find(headers, &header_names::HAS_LEADER)
+            .is_some_and(|value| value == "true");
+        if needs_leader && !self.api.has_leader() {
+            return Err(EtcdError::NoLeader);
+        }
+        Ok(needs_leader)
+    }
+}
+
+/// Fails a call whose handler panics, and nothing else. Nothing is left half done: calls own no state, they
+/// convert and hand over.
+async fn contain_panic(answer: ResponseFuture, path: &str) -> Result<GrpcBody, Status> {
+    let answer = supervised::contain(path, answer).await;
+    answer.unwrap_or_else(|| Err(Status::internal("etcdserver: request handler failed")))
+}
+
+fn respond(body: GrpcBody) -> Response<GrpcBody> {
+    let mut response = Response::new(body);
+    *response.headers_mut() = body::one_header(header::CONTENT_TYPE, "application/grpc");
+    response
+}
+
+fn message(message: impl Message) -> Result<GrpcBody, Status> {
+    Ok(GrpcBody::message(&message))
+}
+
+/// Whether a transaction has executed more than reads.
+fn has_changes(outcome: &TxnOutcome) -> bool {
+    outcome.responses.iter().any(|response| match response {
+        TxnResponse::Range(_) => false,
+        TxnResponse::Put(_) | TxnResponse::DeleteRange(_) => true,
+        TxnResponse::Txn(inner) => has_changes(inner),
+    })
+}
+
+/// The methods of each service. Each function returns `None` for an unknown method.
+impl<B: RequestBody> Call<B> {
+    fn kv(self, method: &str) -> Option<ResponseFuture> {
+        Some(match method {
+            "Range" => self.unary(async |api, caller, request: pb::RangeRequest| {
+                if api.is_learner() && !request.serializable {
+                    return Err(EtcdError::NotSupportedForLearner.into());
+                }
+                let reply = api.range(&caller, request).await?;
+                let memory = api.hold_list(&reply.outcome)?;
+                let pace = SendPace::of(&api, &caller);
+                let unread_max = api.config().limits.unread_view;
+                chunked_list::body(response::range(reply), memory, pace, unread_max)
+            }),
+            "RangeStream" => self.range_stream(),
+            "Put" => self.unary(async |api, caller, request| {
+                message(response::put(api.put(&caller, request).await?))
+            }),
+            "DeleteRange" => self.unary(async |api, caller, request| {
+                let reply = api.delete_range(&caller, request).await?;
+                // The keys are deleted, so the error for a lack of memory must not say that nothing was written.
+                chunked_list::message(&api, response::delete_range(reply), EtcdError::Timeout).await
+            }),
+            "Txn" => self.unary(async |api, caller, request| {
+                let reply = api.txn(&caller, request).await?;
+                let refusal = match has_changes(&reply.outcome) {
+                    true => EtcdError::Timeout,
+                    false => EtcdError::TooManyRequests,
+                };
+                chunked_list::message(&api, response::txn(reply), refusal).await
+            }),
+            "Compact" => self.unary(async |api, caller, request| {
+                message(response::compact(api.compact(&caller, request).await?))
+            }),
+            _ => return None,
+        })
+    }
+
+    fn watch(self, method: &str) -> Option<ResponseFuture> {
+        (method == "Watch").then(|| {
+            let end = self.ends().draining;
+            let Call { services, caller, messages, .. } = self;
+            Box::pin(async move {
+                services.api.prepare_watch(&caller).await?;
+                watch::open(services.api, caller, messages, end)
+            }) as ResponseFuture
+        })
+    }
+
+    fn lease(self, method: &str) -> Option<ResponseFuture> {
+        Some(match method {
+            "LeaseGrant" => self.unary(async |api, caller, request| {
+                message(response::lease_grant(api.lease_grant(&caller, request).await?))
+            }),
+            "LeaseRevoke" => self.unary(async |api, caller, request| {
+                message(response::lease_revoke(api.lease_revoke(&caller, request).await?))
+            }),
+            "LeaseKeepAlive" => self.lease_keep_alive(),
+            "LeaseTimeToLive" => {
+                self.unary(async |api, caller, request: pb::LeaseTimeToLiveRequest| {
+                    let id = request.id;
+                    let lease = api.lease_time_to_live(&caller, request).await?;
+                    message(response::lease_time_to_live(id, lease))
+                })
+            }
+            "LeaseLeases" => self.unary(async |api, caller, _: pb::LeaseLeasesRequest| {
+                message(response::leases(api.leases(&caller).await?))
+            }),
+            _ => return None,
+        })
+    }
+
+    fn cluster(self, method: &str) -> Option<ResponseFuture> {
+        Some(match method {
+            "MemberAdd" => self.unary(async |api, caller, request| {
+                message(response::member_add(api.member_add(&caller, request).await?))
+            }),
+            "MemberRemove" => self.unary(async |api, caller, request| {
+                let reply = response::members(api.member_remove(&caller, request).await?);
+                message(pb::MemberRemoveResponse { header: reply.header, members: reply.members })
+            }),
+            "MemberUpdate" => self.unary(async |api, caller, request| {
+                let reply = response::members(api.member_update(&caller, request).await?);
+                message(pb::MemberUpdateResponse { header: reply.header, members: reply.members })
+            }),
+            "MemberList" => self.unary(async |api, caller, request| {
+                message(response::members(api.member_list(&caller, request).await?))
+            }),
+            "MemberPromote" => self.unary(async |api, caller, request| {
+                let reply = response::members(api.member_promote(&caller, request).await?);
+                message(pb::MemberPromoteResponse { header: reply.header, members: reply.members })
+            }),
+            _ => return None,
+        })
+    }
+
+    fn maintenance(self, method: &str) -> Option<ResponseFuture> {
+        Some(match method {
+            "Alarm" => self.unary(async |api, caller, request| {
+                message(response::alarms(api.alarm(&caller, request).await?))
+            }),
+            "Status" => self.unary(async |api, caller, _: pb::StatusRequest| {
+                let quota = api.config().limits.quota_status();
+                message(response::status(api.status(&caller).await?, quota))
+            }),
+            "Defragment" => self.unary(async |api, caller, _: pb::DefragmentRequest| {
+                api.defragment(&caller).await?;
+                message(pb::DefragmentResponse { header: None })
+            }),
+            "Hash" => self.unary(async |api, caller, _: pb::HashRequest| {
+                message(response::hash(api.hash(&caller).await?))
+            }),
+            "HashKV" => self.unary(async |api, caller, request| {
+                message(response::hash_kv(api.hash_kv(&caller, request).await?))
+            }),
+            "Snapshot" => self.snapshot(),
+            "MoveLeader" => self.unary(async |api, caller, request| {
+                api.move_leader(&caller, request).await?;
+                message(pb::MoveLeaderResponse { header: None })
+            }),
+            "Downgrade" => self.unary(async |api, caller, request| {
+                message(response::downgrade(api.downgrade(&caller, request).await?))
+            }),
+            _ => return None,
+        })
+    }
+
+    fn health(self, method: &str) -> Option<ResponseFuture> {
+        Some(match method {
+            "Check" => self.unary(async |_, _, request| message(health::check(request)?)),
+            "List" => self.unary(async |_, _, request| message(health::list(request))),
+            "Watch" => {
+                let end = self.ends().draining;
+                self.server_stream(async move |_, _, request: health_pb::HealthCheckRequest| {
+                    let first = tokio_stream::once(Ok(frame(&health::watch(request))));
+                    let stream = first.chain(tokio_stream::pending());
+                    Ok(GrpcBody::stream(ShutdownStream::new(stream, end)))
+                })
+            }
+            _ => return None,
+        })
+    }
+}
+
+/// How the methods take their requests.
+impl<B: RequestBody> Call<B> {
+    /// The events that end the streams of this call.
+    fn ends(&self) -> StreamEnds {
+        self.services.leader_loss.ends(self.needs_leader)
+    }
+
+    fn unary<M, F, H>(self, handler: H) -> ResponseFuture
+    where
+        M: Message + Default + 'static,
+        F: Future<Output = Result<GrpcBody, Status>> + Send,
+        H: FnOnce(Arc<Api>, Caller, M) -> F + Send + 'static,
+    {
+        self.single(RpcKind::Unary, handler)
+    }
+
+    fn server_stream<M, F, H>(self, handler: H) -> ResponseFuture
+    where
+        M: Message + Default + 'static,
+        F: Future<Output = Result<GrpcBody, Status>> + Send,
+        H: FnOnce(Arc<Api>, Caller, M) -> F + Send + 'static,
+    {
+        self.single(RpcKind::ServerStream, handler)
+    }
+
+    /// Reads the one request, has it handled, and keeps its reservation until the answer has been sent.
+    fn single<M, F, H>(self, kind: RpcKind, handler: H) -> ResponseFuture
+    where
+        M: Message + Default + 'static,
+        F: Future<Output = Result<GrpcBody, Status>> + Send,
+        H: FnOnce(Arc<Api>, Caller, M) -> F + Send + 'static,
+    {
+        let Call { services, caller, messages, .. } = self;
+        Box::pin(async move {
+            // The block ends before the handler begins, so both use the same memory of the future.
+            let (request, reservation) = {
+                let mut received = pin!(messages.only(kind));
+                match poll!(received.as_mut()) {
+                    Poll::Ready(request) => request,
+                    Poll::Pending => services.receive(received).await?,
+                }
+                .map_err(|error| error.status(kind))?
+            };
+            if request.len() > UNCOUNTED_REQUEST_BYTES
+                && field_count::exceeds::<M>(&request, services.api.request_fields_max(&caller))
+            {
+                METRICS.refused("txn_ops");
+                return Err(EtcdError::TooManyOps.into());
+            }
+            let request = messages::decode(request).map_err(|error| error.status(kind))?;
+            let mut body = handler(services.api, caller, request).await?;
+            body.hold(reservation);
+            Ok(body)
+        })
+    }
+
+    fn range_stream(self) -> ResponseFuture {
+        let end = self.ends().closed;
+        self.server_stream(async move |api, caller, request| {
+            let messages = range_stream::messages(api.range_stream(&caller, request).await?);
+            Ok(GrpcBody::stream(ShutdownStream::new(pausing_stream(messages, &api, &caller), end)))
+        })
+    }
+
+    fn snapshot(self) -> ResponseFuture {
+        let end = self.ends().closed;
+        self.server_stream(async move |api, caller, _: pb::SnapshotRequest| {
+            let snapshot = api.snapshot(&caller).await?;
+            let parts = try_unfold(snapshot, async |mut snapshot| {
+                Ok::<_, Status>(snapshot.next().await?.map(|part| (part, snapshot)))
+            });
+            let parts = ShutdownStream::new(pausing_stream(parts, &api, &caller), end);
+            let memory = caller.connection.memory.clone();
+            Ok(snapshot_message::body(parts, api.storage_version(), memory))
+        })
+    }
+
+    fn lease_keep_alive(self) -> ResponseFuture {
+        let end = self.ends().draining;
+        let answers = keep_alive::answers(self.services.api, self.caller, self.messages);
+        let body = GrpcBody::stream(ShutdownStream::new(answers, end));
+        Box::pin(ready(Ok(body)))
+    }
+}
+
+/// A stream of much data: it pauses while other requests arrive, and releases its view of the data when its
+/// client stops reading.
+fn pausing_stream<T: Send + 'static>(
+    messages: impl Stream<Item = Result<T, Status>> + Send + 'static,
+    api: &Api,
+    caller: &Caller,
+) -> impl Stream<Item = Result<T, Status>> + Send + 'static {
+    let messages = FairStream::with_pauses(Box::pin(messages), caller.connection.memory.clone());
+    IdleTimeoutStream::new(messages, api.config().limits.unread_view)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,40 @@
+//! `metastore.v1.Batch`.
+
+use api::{BatchOutcome, EtcdError, Reply};
+use metastore_proto::metastore::v1 as batch_pb;
+
+use super::response::{self, header};
+use super::{Call, RequestBody, ResponseFuture, chunked_list, message};
+
+impl<B: RequestBody> Call<B> {
+    pub(super) fn batch(self, method: &str) -> Option<ResponseFuture> {
+        Some(match method {
+            "BatchPut" => self.unary(async |api, caller, request| {
+                message(changed(api.batch_put(&caller, request).await?))
+            }),
+            "BatchDelete" => self.unary(async |api, caller, request| {
+                message(changed(api.batch_delete(&caller, request).await?))
+            }),
+            "BatchGet" => self.unary(async |api, caller, request| {
+                let reply = api.batch_get(&caller, request).await?;
+                let refusal = EtcdError::TooManyRequests;
+                chunked_list::message(&api, response::range(reply), refusal).await
+            }),
+            _ => return None,
+        })
+    }
+}
+
+fn changed(reply: Reply<BatchOutcome>) -> batch_pb::BatchResponse {
+    let Reply { header: of, outcome: BatchOutcome { changed, results } } = reply;
+    let result = |result: Result<i64, EtcdError>| match result {
+        Ok(revision) => batch_pb::BatchResult { revision, ..batch_pb::BatchResult::default() },
+        Err(error) => {
+            let (code, text) = error.row();
+            let message = text.to_owned();
+            batch_pb::BatchResult { code: code as i32, message, revision: 0 }
+        }
+    };
+    let results = results.into_iter().map(result).collect();
+    batch_pb::BatchResponse { header: header(of), changed, results }
+}

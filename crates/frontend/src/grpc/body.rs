@@ -1,0 +1,264 @@
+//! The body of a response: messages with their prefixes, and the status behind them.
+//!
+//! ```text
+//! DATA │ 0 length message │ 0 length message │ …   HEADERS grpc-status: 0
+//! ```
+//!
+//! A response with one message needs no stream, and many streams are of bytes that are framed already: passing
+//! either through the gRPC library would copy them once more.
+//!
+//! The HTTP/2 library keeps what the client has no room for. So the bytes themselves carry their reservation, and give it
+//! back when the library has written or dropped them.
+
+use std::convert::Infallible;
+use std::panic::AssertUnwindSafe;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use api::memory_budget::{MemoryBudget, MemoryReservation};
+use api::{EtcdError, header_names};
+use bytes::{BufMut, Bytes, BytesMut};
+use http::{HeaderMap, HeaderName, HeaderValue};
+use http_body::Frame;
+use prost::Message;
+use tokio::time::{Instant, Sleep};
+use tokio_stream::Stream;
+use tonic::Status;
+
+use super::limits::PREFIX_BYTES;
+use super::limits::UNCHARGED_BYTES_MAX;
+use super::status::deadline_exceeded;
+
+#[derive(Default)]
+pub struct GrpcBody {
+    content: Content,
+    /// The reservation of the request, until its answer has been sent.
+    reservation: Option<MemoryReservation>,
+    /// For the messages of a stream.
+    memory: Option<MemoryBudget>,
+    /// The stream charges its messages itself.
+    charges_itself: bool,
+    deadline: Option<Deadline>,
+}
+
+/// Ends a stream between two messages, never inside one: the Go client reports half a message as
+/// `Internal: unexpected EOF`, whatever status follows it. A client that stops waiting earlier resets the stream.
+struct Deadline {
+    sleep: Pin<Box<Sleep>>,
+    /// The rest of a message that has begun.
+    unsent_bytes: usize,
+}
+
+impl Deadline {
+    /// Follows the message boundaries through the next bytes of the stream.
+    fn count(&mut self, mut bytes: &[u8]) {
+        while let Some(next) = bytes.get(self.unsent_bytes..).filter(|next| !next.is_empty()) {
+            let ([_, length @ ..], rest) =
+                next.split_first_chunk::<PREFIX_BYTES>().expect("no piece ends inside a prefix");
+            (self.unsent_bytes, bytes) = (u32::from_be_bytes(*length) as usize, rest);
+        }
+        self.unsent_bytes -= bytes.len();
+    }
+}
+
+#[derive(Default)]
+enum Content {
+    /// Nothing is left, or the headers say it all.
+    #[default]
+    Empty,
+    Message(Bytes),
+    Stream(MessageStream),
+    /// The message was sent.
+    Success,
+}
+
+/// The bytes of framed messages: an item has several, one, or a piece of one. Its end means success.
+type MessageStream = Pin<Box<dyn Stream<Item = Result<Bytes, Status>> + Send>>;
+
+impl GrpcBody {
+    pub(super) fn message(message: &impl Message) -> GrpcBody {
+        GrpcBody { content: Content::Message(frame(message)), ..GrpcBody::default() }
+    }
+
+    /// A stream of messages that are framed already.
+    pub(super) fn stream(
+        stream: impl Stream<Item = Result<Bytes, Status>> + Send + 'static,
+    ) -> GrpcBody {
+        GrpcBody { content: Content::Stream(Box::pin(stream)), ..GrpcBody::default() }
+    }
+
+    /// A stream of pieces of messages, which calls [`charge`] itself: a refusal must not come between two pieces.
+    pub(super) fn charged_stream(
+        stream: impl Stream<Item = Result<Bytes, Status>> + Send + 'static,
+    ) -> GrpcBody {
+        GrpcBody { charges_itself: true, ..GrpcBody::stream(stream) }
+    }
+
+    /// Keeps the reservation of the request until the body has been sent, with the bytes of the answer.
+    pub(super) fn hold(&mut self, mut reservation: MemoryReservation) {
+        if let Content::Message(message) = &mut self.content {
+            reservation.charge_answer(message.len() as u64);
+            *message = hold(std::mem::take(message), reservation);
+        } else {
+            self.reservation = Some(reservation);
+        }
+    }
+
+    /// Charges the messages of a stream to the connection until they have been sent.
+    pub(super) fn charge_stream(&mut self, memory: &MemoryBudget) {
+        if matches!(self.content, Content::Stream(_)) && !self.charges_itself {
+            self.memory = Some(memory.clone());
+        }
+    }
+
+    /// Ends a stream when its client does not wait any longer.
+    pub(super) fn end_at(&mut self, deadline: Instant) {
+        if let Content::Stream(_) = self.content {
+            let sleep = Box::pin(tokio::time::sleep_until(deadline));
+            self.deadline = Some(Deadline { sleep, unsent_bytes: 0 });
+        }
+    }
+
+    fn charge(&self, messages: Bytes) -> Result<Bytes, Status> {
+        match &self.memory {
+            Some(memory) => charge(memory, messages),
+            None => Ok(messages),
+        }
+    }
+
+    fn poll_stream(&mut self, context: &mut Context<'_>) -> Poll<Result<Bytes, Status>> {
+        let Content::Stream(stream) = &mut self.content else {
+            return Poll::Ready(Err(Status::ok("")));
+        };
+        // A stream that has panicked is not polled again.
+        let poll = AssertUnwindSafe(|| stream.as_mut().poll_next(context));
+        match std::panic::catch_unwind(poll) {
+            Ok(Poll::Ready(item)) => {
+                if let (Some(deadline), Some(Ok(bytes))) = (&mut self.deadline, &item) {
+                    deadline.count(bytes);
+                }
+                return Poll::Ready(item.unwrap_or_else(|| Err(Status::ok(""))));
+            }
+            Ok(Poll::Pending) => {}
+            Err(_panic) => {
+                tracing::error!("the stream of a response panicked");
+                let status = Status::internal("etcdserver: request handler failed");
+                return Poll::Ready(Err(status));
+            }
+        }
+        if let Some(Deadline { sleep, unsent_bytes: 0 }) = &mut self.deadline {
+            ready!(sleep.as_mut().poll(context));
+            return Poll::Ready(Err(deadline_exceeded()));
+        }
+        Poll::Pending
+    }
+}
+
+/// Charges bytes of a stream to its connection until they have been sent.
+///
+/// # Errors
+/// The client leaves too much unread. The status tells it to try again, which the Go client does by itself for a watch.
+pub(super) fn charge(memory: &MemoryBudget, bytes: Bytes) -> Result<Bytes, Status> {
+    if bytes.len() <= UNCHARGED_BYTES_MAX {
+        return Ok(bytes);
+    }
+    let reservation = memory.hold_stream(bytes.len() as u64).map_err(|_| EtcdError::Timeout)?;
+    Ok(hold(bytes, reservation))
+}
+
+/// Bytes that give back their reservation when they are dropped.
+struct Held<P> {
+    bytes: Bytes,
+    _reservation: P,
+}
+
+impl<P> AsRef<[u8]> for Held<P> {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+/// Keeps the reservation until the bytes are dropped.
+pub fn hold(bytes: Bytes, reservation: impl Send + 'static) -> Bytes {
+    Bytes::from_owner(Held { bytes, _reservation: reservation })
+}
+
+/// A message behind its prefix, not compressed: the network beside a store is faster than a compressor.
+pub(super) fn frame(message: &impl Message) -> Bytes {
+    let message_bytes = message.encoded_len();
+    let mut framed = BytesMut::with_capacity(PREFIX_BYTES + message_bytes);
+    framed.put_u8(0);
+    // Lists that may be longer are not framed here.
+    framed.put_u32(u32::try_from(message_bytes).expect("a message of less than 4 GiB"));
+    message.encode(&mut framed).expect("there is room for all of it");
+    framed.freeze()
+}
+
+impl http_body::Body for GrpcBody {
+    type Data = Bytes;
+    type Error = Infallible;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+        let trailers = match std::mem::take(&mut self.content) {
+            Content::Empty => return Poll::Ready(None),
+            Content::Message(message) => {
+                self.content = Content::Success;
+                return Poll::Ready(Some(Ok(Frame::data(message))));
+            }
+            Content::Success => one_header(header_names::GRPC_STATUS.clone(), "0"),
+            stream @ Content::Stream(_) => {
+                self.content = stream;
+                match ready!(self.poll_stream(context)).and_then(|messages| self.charge(messages)) {
+                    Ok(messages) => return Poll::Ready(Some(Ok(Frame::data(messages)))),
+                    Err(status) => trailers(&status),
+                }
+            }
+        };
+        // Dropping the stream also releases its views and queues.
+        (self.content, self.reservation, self.deadline) = (Content::Empty, None, None);
+        Poll::Ready(Some(Ok(Frame::trailers(trailers))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        matches!(self.content, Content::Empty)
+    }
+}
+
+/// A map with little room for further headers, which would take most of the memory of a small response.
+pub(super) fn one_header(name: HeaderName, value: &'static str) -> HeaderMap {
+    let mut headers = HeaderMap::with_capacity(2);
+    headers.insert(name, HeaderValue::from_static(value));
+    headers
+}
+
+fn trailers(status: &Status) -> HeaderMap {
+    let mut trailers = HeaderMap::new();
+    if status.add_header(&mut trailers).is_err() {
+        // Text that no header can hold: the code still tells what to do.
+        trailers.insert("grpc-status", HeaderValue::from(status.code() as i32));
+    }
+    trailers
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deadline_ends_a_stream_only_between_messages() {
+    use std::time::Duration;
+
+    use http_body_util::BodyExt as _;
+    use tokio_stream::StreamExt as _;
+
+    let message = frame(&vec![7_u8; 98]);
+    let bytes = Bytes::from(message.repeat(4));
+    // Pieces with the beginning of a message, its middle, several messages, and the end of one.
+    let pieces = [0..5, 5..50, 50..250, 250..315, 315..420].map(|range| Ok(bytes.slice(range)));
+    let pieces = tokio_stream::iter(pieces).throttle(Duration::from_secs(2));
+    let mut body = GrpcBody::stream(pieces);
+    body.end_at(Instant::now() + Duration::from_secs(1));
+    let sent = body.collect().await.expect("it cannot fail");
+    let status = Status::from_header_map(sent.trailers().expect("trailers")).expect("a status");
+    assert_eq!(status.code(), tonic::Code::DeadlineExceeded);
+    assert_eq!(sent.to_bytes(), message.repeat(3));
+}

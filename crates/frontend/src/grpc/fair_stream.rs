@@ -1,0 +1,150 @@
+//! Streams that yield to other requests on their thread.
+//!
+//! A stream of prepared bytes always has a next message. The connection would send them one after the other until
+//! the window of the client is full: milliseconds in which no other connection of the thread is served. So the
+//! task yields after each message.
+//!
+//! ```text
+//! no other requests   message ▪ message ▪ message ▪ message ▪ …
+//! other requests      message ▪ message ▪ pause, three times as long ▪ message ▪ message ▪ …
+//! ```
+//!
+//! Yielding is not enough on a machine with few processors: a stream of hundreds of megabytes a second costs
+//! processor time in the kernel and the client too. So a long stream pauses while other requests arrive.
+
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::{Duration, Instant};
+
+use api::memory_budget::MemoryBudget;
+use api::snapshot::STREAM_PAUSE_FACTOR;
+use tokio::time::Sleep;
+use tokio_stream::Stream;
+
+use super::limits::{ITEM_TIME_MAX, WORK_MIN};
+
+/// Forwards the inner stream, at most one item for each poll.
+pub(crate) struct FairStream<S> {
+    stream: S,
+    /// When work on the last item began; it ends when the connection asks for the next one.
+    item_started: Option<Instant>,
+    pauses: Option<Pauses>,
+}
+
+/// Decides when a stream pauses for other requests.
+struct Pauses {
+    /// Counts all requests.
+    memory: MemoryBudget,
+    /// The count at the last decision.
+    requests: u64,
+    /// Time spent on items since then.
+    worked: Duration,
+    pause: Option<Pin<Box<Sleep>>>,
+}
+
+impl Pauses {
+    /// Adds the time of one item, and starts a pause if one is due.
+    fn add(&mut self, item_time: Duration) {
+        // An item that takes longer waits for a client that does not read.
+        self.worked += item_time.min(ITEM_TIME_MAX);
+        if self.worked < WORK_MIN {
+            return;
+        }
+        let worked = std::mem::take(&mut self.worked);
+        let requests = self.memory.requests();
+        if requests != std::mem::replace(&mut self.requests, requests) {
+            self.pause = Some(Box::pin(tokio::time::sleep(STREAM_PAUSE_FACTOR * worked)));
+        }
+    }
+}
+
+impl<S> FairStream<S> {
+    /// Yields after each item, and never pauses: for one large message, which its client waits for.
+    pub(crate) fn new(stream: S) -> FairStream<S> {
+        FairStream { stream, item_started: None, pauses: None }
+    }
+
+    /// Also pauses while other requests arrive; `memory` counts them.
+    pub(crate) fn with_pauses(stream: S, memory: MemoryBudget) -> FairStream<S> {
+        let requests = memory.requests();
+        let pauses = Pauses { memory, requests, worked: Duration::ZERO, pause: None };
+        FairStream { stream, item_started: None, pauses: Some(pauses) }
+    }
+}
+
+impl<S: Stream + Unpin> Stream for FairStream<S> {
+    type Item = S::Item;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<S::Item>> {
+        if let Some(started) = self.item_started.take() {
+            if let Some(pauses) = &mut self.pauses {
+                pauses.add(started.elapsed());
+            }
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        if let Some(pauses) = &mut self.pauses
+            && let Some(pause) = &mut pauses.pause
+        {
+            ready!(pause.as_mut().poll(context));
+            pauses.pause = None;
+        }
+        let started = Instant::now();
+        let item = ready!(Pin::new(&mut self.stream).poll_next(context));
+        self.item_started = item.is_some().then_some(started);
+        Poll::Ready(item)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+
+    use tokio_stream::StreamExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn two_streams_on_one_thread_alternate() {
+        let order = RefCell::new(String::new());
+        let run = async |name: char| {
+            let mut stream = FairStream::new(tokio_stream::iter(0..3));
+            while stream.next().await.is_some() {
+                order.borrow_mut().push(name);
+            }
+        };
+        tokio::join!(run('a'), run('b'));
+        // Either may start a round, but none sends twice in it.
+        let order = order.into_inner();
+        assert_eq!(order.len(), 6);
+        for round in [&order[0..2], &order[2..4], &order[4..6]] {
+            assert!(["ab", "ba"].contains(&round), "{order}");
+        }
+    }
+
+    /// The time that a stream pauses, on a clock that only moves for sleeping tasks. `other_requests` runs after
+    /// each item.
+    async fn time_paused(other_requests: impl Fn(&MemoryBudget)) -> Duration {
+        const ITEMS: u32 = 10;
+        let memory = MemoryBudget::default();
+        let started = tokio::time::Instant::now();
+        let mut stream = FairStream::with_pauses(tokio_stream::iter(0..ITEMS), memory.clone());
+        while stream.next().await.is_some() {
+            let item_started = stream.item_started.as_mut().expect("an item was sent");
+            *item_started = item_started.checked_sub(ITEM_TIME_MAX / 2).expect("long after");
+            other_requests(&memory);
+        }
+        started.elapsed()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stream_pauses_only_while_other_requests_arrive() {
+        assert_eq!(time_paused(|_| ()).await, Duration::ZERO);
+        let worked = 10 * (ITEM_TIME_MAX / 2);
+        let paused = time_paused(|memory| drop(memory.take())).await;
+        assert!(paused >= STREAM_PAUSE_FACTOR * worked, "paused {paused:?} for {worked:?}");
+        // However slow the machine is, no item counts for more than its limit. Timers round up.
+        let paused_max = 10 * (STREAM_PAUSE_FACTOR * ITEM_TIME_MAX + Duration::from_millis(1));
+        assert!(paused <= paused_max, "paused {paused:?} for {worked:?}");
+    }
+}

@@ -1,0 +1,250 @@
+//! A timeout for clients that stop reading a stream.
+//!
+//! A long list is read from one view of the data, and compaction cannot remove old versions while the view exists.
+//! A client may stop reading and keep its connection open: then nothing polls the stream, so that it cannot end
+//! itself.
+//!
+//! ```text
+//! client reads ─▶ stream ─▶ view        watchdog task: was the last message sent 10 minutes ago?
+//!    (stops)      not polled            └─▶ drops the stream, and the view with it
+//! client reads ─▶ no stream ─▶ an error
+//! ```
+//!
+//! A client that reads slowly keeps its view: the time starts again with each message.
+
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use api::EtcdError;
+use tokio::task::AbortHandle;
+use tokio::time::Instant;
+use tokio_stream::Stream;
+use tonic::Status;
+
+/// Forwards the inner stream until its client has not read for too long.
+pub(crate) struct IdleTimeoutStream<S> {
+    held: Shared<S>,
+    unread_max: Duration,
+    watchdog: Option<AbortHandle>,
+    ended: bool,
+}
+
+struct Held<S> {
+    /// `None` once it has ended or was dropped by the watchdog.
+    stream: Option<Pin<Box<S>>>,
+    last_read: Instant,
+    /// The waker of the task that polls the stream. A dropped stream no longer wakes it.
+    waker: Waker,
+}
+
+struct Shared<S>(Arc<Mutex<Held<S>>>);
+
+impl<S> Shared<S> {
+    fn with<T>(&self, look: impl FnOnce(&mut Held<S>) -> T) -> T {
+        look(&mut lock(&self.0))
+    }
+}
+
+/// A panic of the stream fails its request only, so the lock stays usable.
+fn lock<S>(held: &Mutex<Held<S>>) -> MutexGuard<'_, Held<S>> {
+    held.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl<S: Send + 'static> IdleTimeoutStream<S> {
+    pub(crate) fn new(stream: S, unread_max: Duration) -> IdleTimeoutStream<S> {
+        let waker = Waker::noop().clone();
+        let held = Held { stream: Some(Box::pin(stream)), last_read: Instant::now(), waker };
+        let held = Shared(Arc::new(Mutex::new(held)));
+        IdleTimeoutStream { held, unread_max, watchdog: None, ended: false }
+    }
+
+    /// Starts with the first message: before it, the client is waiting for the server.
+    fn set_watchdog(&mut self) {
+        if self.watchdog.is_none() {
+            let watching = watch(Arc::downgrade(&self.held.0), self.unread_max);
+            self.watchdog = Some(tokio::spawn(watching).abort_handle());
+        }
+    }
+}
+
+async fn watch<S>(held: Weak<Mutex<Held<S>>>, unread_max: Duration) {
+    loop {
+        let Some(until) = take_if_unread(&held, unread_max) else { return };
+        tokio::time::sleep_until(until).await;
+    }
+}
+
+/// Returns when to check again; `None` once the stream is gone.
+fn take_if_unread<S>(held: &Weak<Mutex<Held<S>>>, unread_max: Duration) -> Option<Instant> {
+    let held = Shared(held.upgrade()?);
+    let taken = held.with(|held| {
+        let until = held.last_read + unread_max;
+        if held.stream.is_some() && Instant::now() < until {
+            return Err(until);
+        }
+        held.waker.wake_by_ref();
+        Ok(held.stream.take())
+    });
+    match taken {
+        Err(until) => return Some(until),
+        Ok(None) => {}
+        Ok(Some(_)) => tracing::info!("dropped a stream whose client stopped reading it"),
+    }
+    None
+}
+
+impl<S, T> Stream for IdleTimeoutStream<S>
+where
+    S: Stream<Item = Result<T, Status>> + Send + 'static,
+{
+    type Item = Result<T, Status>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        if self.ended {
+            return Poll::Ready(None);
+        }
+        let item = self.held.with(|held| {
+            held.last_read = Instant::now();
+            held.waker.clone_from(context.waker());
+            let Some(stream) = &mut held.stream else {
+                return Poll::Ready(Some(Err(EtcdError::Timeout.into())));
+            };
+            let item = stream.as_mut().poll_next(context);
+            if matches!(item, Poll::Ready(None | Some(Err(_)))) {
+                held.stream = None;
+            }
+            item
+        });
+        match &item {
+            Poll::Pending => {}
+            Poll::Ready(Some(Ok(_))) => self.set_watchdog(),
+            Poll::Ready(_) => self.ended = true,
+        }
+        item
+    }
+}
+
+impl<S> Drop for IdleTimeoutStream<S> {
+    fn drop(&mut self) {
+        if let Some(watchdog) = &self.watchdog {
+            watchdog.abort();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use metastore_proto::etcdserverpb::kv_client::KvClient;
+    use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
+    use metastore_proto::etcdserverpb::{
+        CompactionRequest, PutRequest, RangeRequest, SnapshotRequest,
+    };
+    use tokio_stream::StreamExt;
+    use tonic::Code;
+
+    use super::*;
+    use crate::test_server::TestServer;
+
+    const UNREAD_MAX: Duration = Duration::from_millis(100);
+    const PATIENCE: Duration = Duration::from_secs(10);
+
+    async fn impatient() -> TestServer {
+        TestServer::with(|config| config.limits.unread_view = UNREAD_MAX).await
+    }
+
+    async fn fill(kv: &mut KvClient<tonic::transport::Channel>) {
+        for number in 0..24 {
+            let value = vec![b'x'; 512 << 10];
+            let put =
+                PutRequest { key: vec![number].into(), value: value.into(), ..Default::default() };
+            kv.put(put).await.expect("put");
+        }
+    }
+
+    #[tokio::test]
+    async fn an_unread_list_does_not_block_compaction() {
+        let member = impatient().await;
+        let mut kv = KvClient::new(member.channel().await);
+        fill(&mut kv).await;
+        let all =
+            RangeRequest { key: vec![0].into(), range_end: vec![0].into(), ..Default::default() };
+        let mut list = KvClient::new(member.channel().await).range_stream(all).await;
+        let list = list.as_mut().expect("begun").get_mut();
+        list.message().await.expect("a message").expect("not the end");
+
+        kv.put(PutRequest { key: vec![0].into(), ..Default::default() }).await.expect("put");
+        let compact = CompactionRequest { revision: 26, physical: true };
+        // Answered once the versions that the list shows have been removed.
+        kv.compact(compact).await.expect("the view is gone in time");
+
+        let error = loop {
+            match list.message().await {
+                Ok(Some(_)) => {}
+                Ok(None) => panic!("a list that was cut looks whole"),
+                Err(status) => break status,
+            }
+        };
+        assert_eq!((error.code(), error.message()), EtcdError::Timeout.row());
+    }
+
+    #[tokio::test]
+    async fn an_unread_snapshot_ends_with_an_error() {
+        let member = impatient().await;
+        fill(&mut KvClient::new(member.channel().await)).await;
+        let mut client = MaintenanceClient::new(member.channel().await);
+        let mut snapshot = client.snapshot(SnapshotRequest {}).await.expect("begun").into_inner();
+        snapshot.message().await.expect("a message").expect("not the end");
+        let mut parts = 0_u32;
+        let error = loop {
+            // This is repeated, because a busy member may still be filling the window of the client.
+            if parts.is_multiple_of(32) {
+                tokio::time::sleep(3 * UNREAD_MAX).await;
+            }
+            match snapshot.message().await {
+                Ok(Some(_)) => parts += 1,
+                Ok(None) => panic!("a snapshot that was cut looks whole"),
+                Err(status) => break status,
+            }
+        };
+        assert_eq!(error.code(), Code::Unavailable);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_reader_keeps_its_stream_and_a_stopped_one_loses_it() {
+        let view = Arc::new(());
+        let kept = Arc::downgrade(&view);
+        let items = tokio_stream::iter(0..100).map(move |number| {
+            let _view = &view;
+            Ok::<_, Status>(number)
+        });
+        let mut stream = IdleTimeoutStream::new(items, UNREAD_MAX);
+        let begun = Instant::now();
+        let mut read = 0;
+        while begun.elapsed() < 3 * UNREAD_MAX {
+            assert_eq!(stream.next().await.expect("more").expect("no error"), read);
+            read += 1;
+            tokio::time::sleep(UNREAD_MAX / 10).await;
+        }
+        let taken = async {
+            while kept.upgrade().is_some() {
+                tokio::time::sleep(UNREAD_MAX / 10).await;
+            }
+        };
+        tokio::time::timeout(PATIENCE, taken).await.expect("the view is gone");
+        let error = stream.next().await.expect("an item").expect_err("an error");
+        assert_eq!(error.code(), Code::Unavailable);
+        assert!(stream.next().await.is_none(), "an error is the end");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_that_waits_for_a_dropped_stream_gets_the_error() {
+        let items = tokio_stream::once(Ok::<_, Status>(1)).chain(tokio_stream::pending());
+        let mut stream = IdleTimeoutStream::new(items, UNREAD_MAX);
+        stream.next().await.expect("an item").expect("no error");
+        let next = tokio::spawn(async move { stream.next().await });
+        let next = tokio::time::timeout(PATIENCE, next).await.expect("it is woken");
+        next.expect("no panic").expect("an item").expect_err("an error");
+    }
+}

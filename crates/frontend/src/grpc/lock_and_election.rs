@@ -1,0 +1,89 @@
+//! `v3lockpb.Lock` and `v3electionpb.Election`. Their errors have no codes of their own, as in etcd.
+
+use api::{EtcdError, Reply};
+use futures_util::stream::try_unfold;
+use metastore_proto::server::v3electionpb as server_pb;
+use metastore_proto::v3electionpb as election_pb;
+use metastore_proto::v3lockpb as lock_pb;
+use tonic::{Code, Status};
+
+use super::body::{GrpcBody, frame};
+use super::response::header;
+use super::shutdown_stream::ShutdownStream;
+use super::stream_end::StreamEnd;
+use super::{Call, RequestBody, ResponseFuture, message};
+
+impl<B: RequestBody> Call<B> {
+    pub(super) fn lock(self, method: &str) -> Option<ResponseFuture> {
+        let closed = self.ends().closed;
+        Some(match method {
+            "Lock" => self.unary(async move |api, caller, request| {
+                let Reply { header: of, outcome: key } =
+                    wait(api.lock(caller, request), closed).await?;
+                message(lock_pb::LockResponse { header: header(of), key })
+            }),
+            "Unlock" => self.unary(async |api, caller, request| {
+                let reply = api.unlock(&caller, request).await.map_err(status)?;
+                message(lock_pb::UnlockResponse { header: header(reply.header) })
+            }),
+            _ => return None,
+        })
+    }
+
+    pub(super) fn election(self, method: &str) -> Option<ResponseFuture> {
+        let closed = self.ends().closed;
+        Some(match method {
+            "Campaign" => self.unary(async move |api, caller, request| {
+                let Reply { header: of, outcome } =
+                    wait(api.campaign(caller, request), closed).await?;
+                message(election_pb::CampaignResponse { header: header(of), leader: Some(outcome) })
+            }),
+            "Proclaim" => self.unary(async |api, caller, request| {
+                let reply = api.proclaim(&caller, request).await.map_err(status)?;
+                message(election_pb::ProclaimResponse { header: header(reply.header) })
+            }),
+            "Leader" => self.unary(async |api, caller, request: election_pb::LeaderRequest| {
+                message(leader(api.leader(&caller, &request).await.map_err(status)?))
+            }),
+            "Resign" => self.unary(async |api, caller, request| {
+                let reply = api.resign(&caller, request).await.map_err(status)?;
+                message(election_pb::ResignResponse { header: header(reply.header) })
+            }),
+            "Observe" => {
+                let end = self.ends().draining;
+                self.server_stream(async move |api, caller, request| {
+                    let observer = api.observe(caller, request).await.map_err(status)?;
+                    let leaders = try_unfold(observer, async |mut observer| {
+                        let next = observer.next().await.map_err(status)?;
+                        Ok::<_, Status>(Some((frame(&leader(next)), observer)))
+                    });
+                    Ok(GrpcBody::stream(ShutdownStream::new(Box::pin(leaders), end)))
+                })
+            }
+            _ => return None,
+        })
+    }
+}
+
+/// Waits for a lock. A member that stops tells the client so, before it closes the connection.
+async fn wait<T>(
+    turn: impl Future<Output = Result<T, EtcdError>>,
+    end: StreamEnd,
+) -> Result<T, Status> {
+    match end.token.run_until_cancelled(turn).await.ok_or_else(|| end.reason())? {
+        // After `Unavailable`, a client continues on another member.
+        Err(EtcdError::Stopped) => Err(EtcdError::Stopped.into()),
+        turn => turn.map_err(status),
+    }
+}
+
+fn leader(reply: Reply<bytes::Bytes>) -> server_pb::LeaderResponse {
+    server_pb::LeaderResponse { header: header(reply.header), kv: reply.outcome }
+}
+
+fn status(error: EtcdError) -> Status {
+    match error.row() {
+        (code @ (Code::Cancelled | Code::DeadlineExceeded), text) => Status::new(code, text),
+        (_, text) => Status::unknown(text),
+    }
+}

@@ -1,0 +1,333 @@
+//! Reads the messages of a request, charged to its reservation as they arrive.
+//!
+//! ```text
+//! body   ┊ flag │ length │ message … ┊ flag │ length │ message ┊
+//!           1        4       length     0: as it is, 1: gzip
+//! ```
+//!
+//! Memory is taken for what has arrived and not for what is announced: a client that announces a megabyte and
+//! sends a byte costs a byte.
+
+use std::io::Read;
+use std::pin::Pin;
+
+use api::EtcdError;
+use api::memory_budget::MemoryReservation;
+use bytes::{Buf, Bytes, BytesMut};
+use flate2::read::GzDecoder;
+use prost::Message;
+use telemetry::metrics::METRICS;
+use tonic::Status;
+
+use super::RequestBody;
+use super::limits::PREFIX_BYTES;
+
+/// The kind of a method. It determines the error text for a message that cannot be read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum RpcKind {
+    /// One request, one response.
+    Unary,
+    /// One request, a stream of responses.
+    ServerStream,
+    /// Streams both ways.
+    BidirectionalStream,
+}
+
+/// Why a message cannot be read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum MessageError {
+    /// The body ended before the first message.
+    Missing,
+    /// The body ended inside a message.
+    Truncated,
+    /// There is more than the one message that the method takes.
+    Several,
+    /// The compression flag is neither 0 nor 1.
+    UnknownFlag(u8),
+    /// It is compressed although the headers name no compression.
+    UnexpectedCompression,
+    /// It announces more bytes than a message may have.
+    TooLarge {
+        announced_bytes: usize,
+        bytes_max: usize,
+    },
+    /// It has more when it is unpacked.
+    TooLargeUnpacked {
+        bytes_max: usize,
+    },
+    Gzip(&'static str),
+    /// It is no message of the type that the method takes.
+    Malformed,
+    /// Its transactions are nested too deep.
+    TooDeep,
+    /// Too much is in flight.
+    TooManyRequests,
+}
+
+pub(super) struct MessageReader<B> {
+    body: B,
+    accepts_gzip: bool,
+    bytes_max: usize,
+    reservation: MemoryReservation,
+    /// Bytes that have arrived and are not parsed yet.
+    received: Bytes,
+    /// The beginning of a prefix or a message that arrives in several frames.
+    partial: BytesMut,
+    /// The prefix of the message that is being read.
+    prefix: Option<Prefix>,
+    /// The last message was returned, and its bytes are still charged.
+    has_returned: bool,
+}
+
+#[derive(Clone, Copy)]
+struct Prefix {
+    is_compressed: bool,
+    message_bytes: usize,
+}
+
+impl<B: RequestBody> MessageReader<B> {
+    /// Reads messages of at most `bytes_max` bytes.
+    pub(super) fn new(
+        body: B,
+        accepts_gzip: bool,
+        bytes_max: usize,
+        reservation: MemoryReservation,
+    ) -> MessageReader<B> {
+        MessageReader {
+            body,
+            accepts_gzip,
+            bytes_max,
+            reservation,
+            received: Bytes::new(),
+            partial: BytesMut::new(),
+            prefix: None,
+            has_returned: false,
+        }
+    }
+
+    /// The only message of a call, and the reservation for it. What follows it is ignored for a unary call and refused
+    /// for others, as by etcd.
+    pub(super) async fn only(
+        mut self,
+        kind: RpcKind,
+    ) -> Result<(Bytes, MemoryReservation), MessageError> {
+        let message = self.next_bytes().await?.ok_or(MessageError::Missing)?;
+        // A stream that is answered before its client has ended it is reset, which some clients take for a
+        // failure.
+        while !self.received.is_empty() || self.receive().await? {
+            if kind != RpcKind::Unary {
+                return Err(MessageError::Several);
+            }
+            self.received = Bytes::new();
+        }
+        Ok((message, self.reservation))
+    }
+
+    /// The next message; `None` when the client has ended its side. Cancel safe.
+    pub(super) async fn next<M: Message + Default>(&mut self) -> Result<Option<M>, MessageError> {
+        self.next_bytes().await?.map(decode).transpose()
+    }
+
+    async fn next_bytes(&mut self) -> Result<Option<Bytes>, MessageError> {
+        // A message that has arrived in part stays charged.
+        if std::mem::take(&mut self.has_returned) {
+            self.reservation.message_handled();
+        }
+        let prefix = match self.prefix {
+            Some(prefix) => prefix,
+            None => match self.take(PREFIX_BYTES).await {
+                Ok(Some(bytes)) => *self.prefix.insert(self.parse_prefix(bytes)?),
+                // Like etcd, treat a truncated prefix as the end of the body.
+                Ok(None) | Err(MessageError::Truncated) => return Ok(None),
+                Err(error) => return Err(error),
+            },
+        };
+        if prefix.is_compressed && prefix.message_bytes == 0 {
+            return Ok(None);
+        }
+        let bytes = self.take(prefix.message_bytes).await?.ok_or(MessageError::Truncated)?;
+        (self.prefix, self.has_returned) = (None, true);
+        Ok(Some(if prefix.is_compressed { self.unpack(&bytes)? } else { bytes }))
+    }
+
+    fn parse_prefix(&self, mut bytes: Bytes) -> Result<Prefix, MessageError> {
+        let is_compressed = match bytes.get_u8() {
+            0 => false,
+            1 if self.accepts_gzip => true,
+            1 => return Err(MessageError::UnexpectedCompression),
+            flag => return Err(MessageError::UnknownFlag(flag)),
+        };
+        let announced_bytes = bytes.get_u32() as usize;
+        if announced_bytes > self.bytes_max {
+            METRICS.refused("request_bytes");
+            let bytes_max = self.bytes_max;
+            return Err(MessageError::TooLarge { announced_bytes, bytes_max });
+        }
+        Ok(Prefix { is_compressed, message_bytes: announced_bytes })
+    }
+
+    /// The next `count` bytes; `None` if the body has ended before the first of them.
+    async fn take(&mut self, count: usize) -> Result<Option<Bytes>, MessageError> {
+        loop {
+            // Most messages arrive in one piece. Without a copy, a few bytes would keep a whole buffer in memory.
+            if self.partial.is_empty() && self.received.len() >= count {
+                return Ok(Some(Bytes::copy_from_slice(&self.received.split_to(count))));
+            }
+            let missing = count - self.partial.len();
+            let part = self.received.split_to(missing.min(self.received.len()));
+            self.partial.extend_from_slice(&part);
+            // It is a part of a larger buffer, which must not stay in memory while the rest is waited for.
+            drop(part);
+            if self.partial.len() == count {
+                return Ok(Some(std::mem::take(&mut self.partial).freeze()));
+            }
+            if !self.receive().await? {
+                let is_empty = self.partial.is_empty();
+                return if is_empty { Ok(None) } else { Err(MessageError::Truncated) };
+            }
+        }
+    }
+
+    /// Waits for more bytes; `false` if there will be none.
+    async fn receive(&mut self) -> Result<bool, MessageError> {
+        loop {
+            let body = &mut self.body;
+            let frame = std::future::poll_fn(|context| Pin::new(&mut *body).poll_frame(context));
+            // A client that has reset the stream wants no answer, either.
+            let Some(Ok(frame)) = frame.await else { return Ok(false) };
+            let Ok(bytes) = frame.into_data() else { continue };
+            if bytes.is_empty() {
+                continue;
+            }
+            let charged = self.reservation.charge(bytes.len() as u64);
+            charged.map_err(|_| MessageError::TooManyRequests)?;
+            METRICS.received_bytes.inc_by(bytes.len() as u64);
+            self.received = bytes;
+            return Ok(true);
+        }
+    }
+
+    fn unpack(&mut self, packed: &[u8]) -> Result<Bytes, MessageError> {
+        let mut unpacked = Vec::new();
+        let limit = self.bytes_max as u64 + 1;
+        let read = GzDecoder::new(packed).take(limit).read_to_end(&mut unpacked);
+        read.map_err(|error| match error.to_string().as_str() {
+            "unexpected end of file" => {
+                MessageError::Gzip("decompress the message: unexpected EOF")
+            }
+            "invalid gzip header" => {
+                MessageError::Gzip("decompress the message: gzip: invalid header")
+            }
+            "incomplete deflate stream" => {
+                MessageError::Gzip("read decompressed data: unexpected EOF")
+            }
+            _ => MessageError::Gzip("read decompressed data: gzip: invalid checksum"),
+        })?;
+        if unpacked.len() > self.bytes_max {
+            return Err(MessageError::TooLargeUnpacked { bytes_max: self.bytes_max });
+        }
+        let charged = self.reservation.charge(unpacked.len() as u64);
+        charged.map_err(|_| MessageError::TooManyRequests)?;
+        Ok(unpacked.into())
+    }
+}
+
+pub(super) fn decode<M: Message + Default>(bytes: Bytes) -> Result<M, MessageError> {
+    M::decode(bytes).map_err(|error| {
+        // Nothing but transactions is nested.
+        let is_too_deep = error.to_string().ends_with("recursion limit reached");
+        if is_too_deep { MessageError::TooDeep } else { MessageError::Malformed }
+    })
+}
+
+impl MessageError {
+    /// The status, with the error texts of grpc-go.
+    pub(super) fn status(self, kind: RpcKind) -> Status {
+        let is_unary = kind == RpcKind::Unary;
+        match self {
+            MessageError::Missing if is_unary => Status::unknown("EOF"),
+            MessageError::Missing => Status::internal(
+                "cardinality violation: received no request message from non-client-streaming RPC",
+            ),
+            MessageError::Several => Status::internal(
+                "cardinality violation: received multiple request messages for \
+                 non-client-streaming RPC",
+            ),
+            MessageError::Truncated if is_unary => Status::unknown("unexpected EOF"),
+            MessageError::Truncated => Status::internal("unexpected EOF"),
+            MessageError::UnknownFlag(flag) => {
+                Status::internal(format!("grpc: received unexpected payload format {flag}"))
+            }
+            MessageError::UnexpectedCompression => {
+                Status::internal("grpc: compressed flag set with identity or empty encoding")
+            }
+            MessageError::TooLarge { announced_bytes, bytes_max } => {
+                Status::resource_exhausted(format!(
+                    "grpc: received message larger than max ({announced_bytes} vs. {bytes_max})"
+                ))
+            }
+            MessageError::TooLargeUnpacked { bytes_max } => Status::resource_exhausted(format!(
+                "grpc: received message after decompression larger than max {bytes_max}"
+            )),
+            MessageError::Gzip(what) => Status::internal(format!("grpc: failed to {what}")),
+            MessageError::Malformed => {
+                let failed = if is_unary {
+                    "error unmarshalling request"
+                } else {
+                    "failed to unmarshal the received message"
+                };
+                let why = "proto: cannot parse invalid wire-format data";
+                Status::internal(format!("grpc: {failed}: {why}"))
+            }
+            MessageError::TooDeep => EtcdError::TooManyOps.into(),
+            MessageError::TooManyRequests => EtcdError::TooManyRequests.into(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+
+    use api::memory_budget::MemoryBudget;
+    use futures_util::FutureExt as _;
+    use http_body::Frame;
+    use http_body_util::StreamBody;
+    use metastore_proto::etcdserverpb::PutRequest;
+    use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+    use tokio_stream::StreamExt as _;
+    use tokio_stream::wrappers::UnboundedReceiverStream;
+
+    use super::*;
+    use crate::grpc::body::frame;
+
+    fn reader(memory: &MemoryBudget) -> (UnboundedSender<Bytes>, MessageReader<impl RequestBody>) {
+        let (sender, chunks) = unbounded_channel();
+        let frames = UnboundedReceiverStream::new(chunks).map(|chunk| Ok(Frame::data(chunk)));
+        let body = StreamBody::new(frames.map(|frame: Result<_, Infallible>| frame));
+        (sender, MessageReader::new(body, false, 1 << 20, memory.take().expect("room")))
+    }
+
+    #[tokio::test]
+    async fn a_message_in_parts_stays_charged_until_it_is_complete() {
+        let memory = MemoryBudget::default();
+        let (sender, mut reader) = reader(&memory);
+        let overhead = memory.taken_bytes();
+        let put = PutRequest { value: vec![7; 100_000].into(), ..PutRequest::default() };
+        let message = frame(&put);
+        for chunk in message.chunks(30_000).take(3) {
+            sender.send(Bytes::copy_from_slice(chunk)).expect("the reader waits");
+            // The task of a stream asks again whenever anything happens.
+            let next = reader.next::<PutRequest>();
+            assert!(next.now_or_never().is_none(), "it is not complete");
+        }
+        assert_eq!(memory.taken_bytes() - overhead, 90_000);
+        sender.send(message.slice(90_000..)).expect("the reader waits");
+        let whole = reader.next_bytes().await.expect("valid").expect("complete");
+        assert!(whole.is_unique(), "the reader keeps its buffer");
+        assert_eq!(decode(whole), Ok(put));
+        drop(sender);
+        assert_eq!(reader.next::<PutRequest>().await, Ok(None));
+        assert_eq!(memory.taken_bytes(), overhead);
+    }
+}

@@ -1,0 +1,91 @@
+//! Answers that their clients do not read.
+
+use std::sync::Arc;
+
+use api::Api;
+use api::caller::{Caller, Connection, RemoteAddress};
+use api::memory_budget::MemoryBudget;
+use http::{HeaderMap, Method, Uri};
+use http_body_util::Full;
+use prost::Message;
+
+use super::*;
+use crate::grpc::Services;
+use crate::grpc::body::frame;
+
+/// More than a message that is encoded at once.
+const LARGE_BYTES: usize = 600 << 10;
+/// More than clients may leave unread before no further large answer is begun.
+const UNREAD_BYTES: u64 = 1 << 30;
+
+fn api(member: &TestServer) -> (Arc<Api>, Services) {
+    let api = Arc::new(Api::new(member.handle.clone(), None).expect("threads"));
+    (Arc::clone(&api), Services::new(api, member.shutdown.clone()))
+}
+
+/// Calls a method as a client of its own, and returns the status.
+async fn call(services: &Services, path: &'static str, request: &impl Message) -> (Code, String) {
+    let mut call = http::Request::new(Full::new(frame(request)));
+    (*call.method_mut(), *call.uri_mut()) = (Method::POST, Uri::from_static(path));
+    let (peer, memory) = (RemoteAddress::Local, MemoryBudget::default());
+    let connection = Connection::new(peer, None, memory);
+    let caller = Caller::new(Arc::new(connection), &HeaderMap::new());
+    let answer = services.call(call, caller).await;
+    let status = Status::from_header_map(answer.headers()).unwrap_or_else(|| Status::ok(""));
+    (status.code(), status.message().to_owned())
+}
+
+#[tokio::test]
+async fn a_large_answer_needs_memory_and_a_change_is_not_reported_as_refused() {
+    let member = TestServer::start().await;
+    let mut kv = KvClient::new(member.channel().await);
+    kv.put(put("a", vec![b'x'; LARGE_BYTES])).await.expect("put");
+    let (api, services) = api(&member);
+    let op = |request| pb::RequestOp { request: Some(request) };
+    let read = op(request_op::Request::RequestRange(get("a", "")));
+    let write = op(request_op::Request::RequestPut(put("b", "1")));
+    let txn = |success| pb::TxnRequest { success, ..Default::default() };
+    let path = "/etcdserverpb.KV/Txn";
+
+    let unread = api.hold_answer(UNREAD_BYTES).expect("nobody else has an answer");
+    let refused = call(&services, path, &txn(vec![read.clone()])).await;
+    assert_eq!(refused, is(EtcdError::TooManyRequests));
+    let unknown = call(&services, path, &txn(vec![read.clone(), write])).await;
+    assert_eq!(unknown, is(EtcdError::Timeout));
+    assert_eq!(kv.range(get("b", "")).await.expect("read").into_inner().count, 1);
+    drop(unread);
+    assert_eq!(call(&services, path, &txn(vec![read])).await.0, Code::Ok);
+}
+
+#[cfg(feature = "rocksdb")]
+#[tokio::test]
+async fn a_large_unread_list_keeps_nobody_from_small_ones() {
+    let member = TestServer::with(|config| config.engine = config::Engine::RocksDb).await;
+    let mut kv = KvClient::new(member.channel().await);
+    kv.put(put("small", "1")).await.expect("put");
+    kv.put(put("large", vec![b'x'; LARGE_BYTES])).await.expect("put");
+    let (api, services) = api(&member);
+    let _unread = api.hold_answer(UNREAD_BYTES).expect("nobody else has an answer");
+    let path = "/etcdserverpb.KV/Range";
+    assert_eq!(call(&services, path, &get("small", "")).await.0, Code::Ok);
+    let refused = call(&services, path, &get("large", "")).await;
+    assert_eq!(refused, is(EtcdError::TooManyRequests));
+}
+
+#[tokio::test]
+async fn a_watch_stream_counts_as_memory_after_its_last_request() {
+    let member = TestServer::start().await;
+    let (_, services) = api(&member);
+    let progress = pb::watch_request::RequestUnion::ProgressRequest(Default::default());
+    let request = frame(&pb::WatchRequest { request_union: Some(progress) });
+    let call = http::Request::post("/etcdserverpb.Watch/Watch").body(Full::new(request));
+    let memory = MemoryBudget::default();
+    let connection = Connection::new(RemoteAddress::Local, None, memory.clone());
+    let caller = Caller::new(Arc::new(connection), &HeaderMap::new());
+    let mut body = services.call(call.expect("valid"), caller).await.into_body();
+    // The first poll reads both the request and the end of the requests.
+    let _ = futures_util::poll!(http_body_util::BodyExt::frame(&mut body));
+    assert!(memory.taken_bytes() > 0);
+    drop(body);
+    assert_eq!(memory.taken_bytes(), 0);
+}

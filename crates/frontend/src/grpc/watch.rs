@@ -1,0 +1,177 @@
+//! `etcdserverpb.Watch`: changes as they happen.
+//!
+//! [`AuthorizedWatch`] knows all the rules; this file connects it. The body of the response drives it: the HTTP/2
+//! library polls the body when the client can take more.
+//!
+//! ```text
+//! client ── requests ──▶ WatchResponses ── Watch, Leave, … ──▶ core thread
+//! client ◀── responses ──┘   └◀── WatchQueue ───────────────┘
+//! ```
+//!
+//! While the client does not read, the body is not polled: nothing is produced and no requests are read. Events
+//! wait in the queue; when it is full the stream goes on from history later.
+
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use api::{Api, AuthorizedWatch, Caller};
+use bytes::Bytes;
+use metastore_proto::etcdserverpb as pb;
+use metastore_proto::etcdserverpb::watch_request::RequestUnion;
+use state::watch::{Outbox, WatchCreate, WatchRequest};
+use tokio_stream::Stream;
+use tonic::Status;
+
+use super::RequestBody;
+use super::body::GrpcBody;
+use super::limits::{WATCH_OUTBOX_BYTES, WATCH_OUTBOX_RESPONSES, WATCH_REQUESTS_TOGETHER};
+use super::messages::{MessageError, MessageReader, RpcKind};
+use super::shutdown_stream::ShutdownStream;
+use super::stream_end::StreamEnd;
+
+/// Opens a stream.
+pub(super) fn open<B: RequestBody>(
+    api: Arc<Api>,
+    caller: Caller,
+    requests: MessageReader<B>,
+    end: StreamEnd,
+) -> Result<GrpcBody, Status> {
+    let responses = WatchResponses {
+        watch: AuthorizedWatch::open(api, caller)?,
+        outbox: Outbox::new(WATCH_OUTBOX_BYTES, WATCH_OUTBOX_RESPONSES),
+        requests,
+        has_requests_ended: false,
+        has_skipped_requests: false,
+        must_yield: false,
+        failure: None,
+    };
+    Ok(GrpcBody::stream(ShutdownStream::new(responses, end)))
+}
+
+/// The responses of one stream. Dropped when the client has gone.
+struct WatchResponses<B> {
+    watch: AuthorizedWatch,
+    outbox: Outbox,
+    /// Kept after the last request, because it holds the memory reservation of the stream.
+    requests: MessageReader<B>,
+    /// The client will send no more requests. It still wants responses.
+    has_requests_ended: bool,
+    /// The last step took events from the queue without looking for requests.
+    has_skipped_requests: bool,
+    /// The stream has more to do, but the other tasks of the thread come first.
+    must_yield: bool,
+    /// Ends the stream once the outbox is empty.
+    failure: Option<Status>,
+}
+
+impl<B: RequestBody> Stream for WatchResponses<B> {
+    type Item = Result<Bytes, Status>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let this = &mut *self;
+        loop {
+            if let Some(status) = this.failure.take() {
+                return Poll::Ready(Some(Err(status)));
+            }
+            if std::mem::take(&mut this.must_yield) {
+                context.waker().wake_by_ref();
+                return Poll::Pending;
+            }
+            let is_done = match this.poll_work(context) {
+                // Events that are already queued are sent in the same frame.
+                Poll::Ready(Ok(())) => {
+                    this.must_yield || this.outbox.is_full() || !this.watch.has_events()
+                }
+                Poll::Ready(Err(status)) => {
+                    this.failure = Some(status);
+                    true
+                }
+                Poll::Pending if this.outbox.is_empty() => return Poll::Pending,
+                Poll::Pending => true,
+            };
+            if is_done && !this.outbox.is_empty() {
+                return Poll::Ready(Some(Ok(this.outbox.take().into_framed())));
+            }
+        }
+    }
+}
+
+impl<B: RequestBody> WatchResponses<B> {
+    /// Handles the waiting requests, or runs one step of the stream.
+    fn poll_work(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Status>> {
+        // Requests are answered soon even by a stream that has a lot to catch up with. Events that have arrived go first once:
+        // mostly they have woken the task, and the next step looks for requests anyway.
+        self.has_skipped_requests = !self.has_skipped_requests && self.watch.has_events();
+        if !self.has_skipped_requests
+            && let Poll::Ready(done) = self.poll_requests(context)
+        {
+            return Poll::Ready(done);
+        }
+        ready!(self.watch.poll_step(context, &mut self.outbox))?;
+        self.must_yield = self.watch.has_work();
+        Poll::Ready(Ok(()))
+    }
+
+    /// Handles the requests that have arrived. A client that watches thousands of keys creates all watchers at once,
+    /// and their responses are sent together.
+    fn poll_requests(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Status>> {
+        let mut done = Poll::Pending;
+        for _ in 0..WATCH_REQUESTS_TOGETHER {
+            if self.has_requests_ended {
+                return done;
+            }
+            let Poll::Ready(request) = pin!(self.requests.next()).poll(context) else {
+                return done;
+            };
+            self.request(request)?;
+            done = Poll::Ready(Ok(()));
+        }
+        self.must_yield = true;
+        done
+    }
+
+    fn request(
+        &mut self,
+        request: Result<Option<pb::WatchRequest>, MessageError>,
+    ) -> Result<(), Status> {
+        let request = request.map_err(|error| error.status(RpcKind::BidirectionalStream))?;
+        let Some(request) = request else {
+            self.has_requests_ended = true;
+            return Ok(());
+        };
+        // A request that only newer servers know has no effect.
+        let Some(request) = request.request_union.map(watch_request) else { return Ok(()) };
+        Ok(self.watch.request(request, &mut self.outbox)?)
+    }
+}
+
+fn watch_request(request: RequestUnion) -> WatchRequest {
+    match request {
+        RequestUnion::CreateRequest(create) => WatchRequest::Create(
+            WatchCreate {
+                // A part of the message would keep all of it in memory, for as long as the watcher lives.
+                key: Bytes::copy_from_slice(&create.key),
+                range_end: Bytes::copy_from_slice(&create.range_end),
+                start_revision: create.start_revision,
+                progress_notify: create.progress_notify,
+                prev_kv: create.prev_kv,
+                watch_id: create.watch_id,
+                fragment: create.fragment,
+                ..WatchCreate::default()
+            }
+            .filtered(&create.filters),
+        ),
+        RequestUnion::CancelRequest(cancel) => WatchRequest::Cancel { watch_id: cancel.watch_id },
+        RequestUnion::ProgressRequest(_) => WatchRequest::Progress,
+    }
+}
+
+#[test]
+fn a_watcher_does_not_keep_its_message_in_memory() {
+    let message = Bytes::from(vec![b'k'; 1000]);
+    let (key, range_end) = (message.slice(..1), message.slice(..2));
+    let create = pb::WatchCreateRequest { key, range_end, ..Default::default() };
+    let _watcher = watch_request(RequestUnion::CreateRequest(create));
+    assert!(message.is_unique());
+}

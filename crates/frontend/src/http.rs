@@ -1,0 +1,331 @@
+//! The HTTP endpoints: version, health, metrics and the JSON gateway.
+//!
+//! ```text
+//! GET /version                     {"etcdserver":…,"etcdcluster":…,"storage":…}
+//! GET /health                      {"health":"true","reason":""}, or 503 and why
+//! GET /livez, /readyz              ok, or 503 and which checks failed
+//! GET /livez/CHECK, /readyz/CHECK  the same for one check
+//! GET /metrics                     the metrics for Prometheus
+//! GET /debug/flight-recorder       what the member did in the last minute: see `telemetry/flight`
+//! GET /debug/pprof/…               the stacks of its threads: see `stacks`
+//! GET /revision/300                the newest revision 300 seconds ago, for everybody: `/metrics` shows the revision, too
+//! GET /members                     the list of members, on the peer port only
+//! POST /v3/…                       every call of the API as JSON: see `gateway`
+//! /kv/KEY, /leases, /locks, …      the REST API: see `rest`
+//! /config, /config/…               settings of the running member: see `settings`
+//! ```
+//!
+//! Version, health, metrics and the flight record are served while the member waits for its cluster. The rest waits with it.
+//!
+//! Every other path is `404 page not found`. Texts, content types and headers are etcd's: load
+//! balancers and kubelets compare them.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use api::{Api, Caller};
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{Path, Request, State};
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{MethodFilter, any, on};
+use config::ETCD_VERSION;
+use http::header::{self, HeaderName};
+use http::uri::Authority;
+use http::{HeaderValue, Method, StatusCode};
+use member::handle::MemberHandle;
+use member::status::MEMBER_VERSION;
+
+use crate::grpc::Services;
+use gateway::websocket;
+
+mod answer;
+mod gateway;
+mod health;
+mod members;
+mod metrics;
+pub mod next_protocol;
+mod rest;
+mod settings;
+mod stacks;
+
+/// Election timeouts after startup during which probes of the client port wait for the member to become ready. An election
+/// takes up to two.
+const PROBE_WAIT_ELECTIONS: u32 = 3;
+
+const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
+const JSON: HeaderValue = HeaderValue::from_static("application/json");
+
+/// The endpoints for clients. With `services`, the JSON gateway and the REST API are among them, if they are on.
+pub fn router(api: Arc<Api>, origins: Origins, services: Option<Services>) -> Router {
+    let rest = services.as_ref();
+    let rest = rest.map_or_else(Router::new, |services| rest::routes(services, &api.config()));
+    let gateway = services.filter(|_| api.config().json_gateway);
+    let gateway = gateway.map_or_else(Router::new, |services| {
+        let answer = move |request| gateway::answer(services.clone(), request);
+        Router::new()
+            .route("/v3/{*call}", any(answer.clone()))
+            .route("/v3beta/{*call}", any(answer))
+    });
+    Router::new()
+        .route("/revision/{seconds}", get(revision))
+        .merge(settings::routes())
+        .merge(stacks::routes(api.config().diagnosis.shows_stacks))
+        .merge(gateway)
+        .merge(rest)
+        .route_layer(from_fn_with_state(Arc::clone(&api), after_start))
+        .merge(probes(&api))
+        .fallback(not_found)
+        .layer(from_fn_with_state(origins, cross_origin))
+        .with_state(api)
+}
+
+/// Version, health and metrics on a port for clients.
+///
+/// Scripts ask once after startup, and rely on etcd's client port to delay the response until the member is ready. So these
+/// requests wait as well, but only for as long as startup with a quorum takes.
+fn probes(api: &Arc<Api>) -> Router<Arc<Api>> {
+    let deadline = Instant::now() + PROBE_WAIT_ELECTIONS * api.config().raft.election;
+    let wait = move |State(api): State<Arc<Api>>, request: Request, next: Next| async move {
+        // In any case the handler reports the state of the member.
+        let _ = tokio::time::timeout_at(deadline.into(), api.until_ready()).await;
+        next.run(request).await
+    };
+    Router::new()
+        .route("/version", get(version))
+        .merge(metrics::routes(metrics::Listener::Clients))
+        .merge(health::routes())
+        .route_layer(from_fn_with_state(Arc::clone(api), wait))
+}
+
+/// Delays a request that arrives while the member starts: its data, with its users and roles, may be old. The wait has a
+/// limit, because the end of a connection goes unnoticed while the body is unread.
+async fn after_start(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
+    match api.until_ready_or_timeout().await {
+        Ok(()) => next.run(request).await,
+        Err(error) => settings::refuse(error),
+    }
+}
+
+/// The endpoints of `--listen-metrics-urls`: metrics and health.
+pub fn monitoring(api: Arc<Api>) -> Router {
+    let metrics = metrics::routes(metrics::Listener::Monitoring);
+    metrics.merge(health::routes()).fallback(not_found).with_state(api)
+}
+
+/// The endpoints for other members.
+pub fn peers(member: MemberHandle) -> Router {
+    let version = async |State(member): State<MemberHandle>| {
+        version_json(member.status().cluster_version.as_deref())
+    };
+    Router::new()
+        .route("/version", get(version))
+        .route("/members", get(members::list))
+        .fallback(not_found)
+        .with_state(member)
+}
+
+/// The path of a request for a log line: without what a client has chosen, such as the key of `/kv/greeting`.
+pub fn route(path: &str) -> &str {
+    // After these, the gateway has the names of calls.
+    if path.starts_with("/v3/") || path.starts_with("/v3beta/") {
+        return path;
+    }
+    path.match_indices('/').nth(1).map_or(path, |(end, _)| &path[..end])
+}
+
+/// No endpoints, for listeners that serve only gRPC.
+pub fn nothing() -> Router {
+    Router::new().fallback(not_found)
+}
+
+async fn not_found() -> Response {
+    error(StatusCode::NOT_FOUND, "404 page not found\n")
+}
+
+/// A route for `GET` only. Other methods, also `HEAD`, are refused.
+fn get<H, T, S>(handler: H) -> axum::routing::MethodRouter<S>
+where
+    H: axum::handler::Handler<T, S>,
+    T: 'static,
+    S: Clone + Send + Sync + 'static,
+{
+    // axum's own `get` would answer `HEAD` as well.
+    on(MethodFilter::GET, handler).head(method_not_allowed).fallback(method_not_allowed)
+}
+
+async fn method_not_allowed() -> Response {
+    let allow = [(header::ALLOW, HeaderValue::from_static("GET"))];
+    (allow, error(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n")).into_response()
+}
+
+/// A plain text that browsers must not interpret as another type.
+fn error(status: StatusCode, text: impl Into<Body>) -> Response {
+    let headers = [
+        (header::CONTENT_TYPE, TEXT),
+        (header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")),
+    ];
+    (status, headers, text.into()).into_response()
+}
+
+/// The origins whose web pages may send requests; `*` allows all.
+#[derive(Clone, Debug)]
+pub struct Origins(pub Arc<[String]>);
+
+impl Origins {
+    pub fn all() -> Origins {
+        Origins(Arc::new(["*".to_owned()]))
+    }
+
+    /// The value of `Access-Control-Allow-Origin` for a page of this origin, if it is allowed.
+    fn allowed(&self, origin: Option<&HeaderValue>) -> Option<HeaderValue> {
+        let is_listed = |wanted: &[u8]| self.0.iter().any(|listed| listed.as_bytes() == wanted);
+        if is_listed(b"*") {
+            return Some(HeaderValue::from_static("*"));
+        }
+        origin.filter(|origin| is_listed(origin.as_bytes())).cloned()
+    }
+}
+
+/// The names by which requests may address this member; `*` allows all.
+///
+/// A web page can let its own name point to the address of a member, and so send requests that the browser believes to go
+/// back to the page. They have the name of the page in their `Host` header.
+#[derive(Clone, Debug)]
+pub struct HostNames(pub Arc<[String]>);
+
+impl HostNames {
+    fn allow(&self, host: Option<&str>) -> bool {
+        let host = host.and_then(|host| host.parse::<Authority>().ok());
+        let is_host = |name: &String| host.as_ref().is_some_and(|host| host.host() == name);
+        self.0.is_empty() || self.0.iter().any(|name| name == "*" || is_host(name))
+    }
+
+    /// Refuses requests for other names.
+    pub fn protect(&self, router: Router) -> Router {
+        let check = async |State(names): State<HostNames>, request: Request, next: Next| {
+            let host = request.headers().get(header::HOST).and_then(|host| host.to_str().ok());
+            if names.allow(host.or_else(|| request.uri().authority().map(Authority::as_str))) {
+                next.run(request).await
+            } else {
+                error(StatusCode::MISDIRECTED_REQUEST, "the host name is not in --host-whitelist\n")
+            }
+        };
+        router.layer(from_fn_with_state(self.clone(), check))
+    }
+}
+
+/// Adds the CORS headers, and answers preflight requests.
+async fn cross_origin(
+    State(origins): State<Origins>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    const HEADERS: [(HeaderName, HeaderValue); 2] = [
+        (
+            header::ACCESS_CONTROL_ALLOW_HEADERS,
+            HeaderValue::from_static("accept, content-type, authorization"),
+        ),
+        (
+            header::ACCESS_CONTROL_ALLOW_METHODS,
+            HeaderValue::from_static("POST, GET, OPTIONS, PUT, DELETE"),
+        ),
+    ];
+    /// Pages use the revisions of keys with the REST API. The list of the other paths is etcd's.
+    const HEADERS_OF_KEYS: [(HeaderName, HeaderValue); 2] = [
+        (
+            header::ACCESS_CONTROL_ALLOW_HEADERS,
+            HeaderValue::from_static(
+                "accept, content-type, authorization, if-match, if-none-match, last-event-id",
+            ),
+        ),
+        (
+            header::ACCESS_CONTROL_EXPOSE_HEADERS,
+            HeaderValue::from_static("etag, location, x-revision"),
+        ),
+    ];
+    let has_keys = request.uri().path().starts_with("/kv/");
+    let headers = request.headers();
+    let allowed = origins.allowed(headers.get(header::ORIGIN));
+    let mut response = if request.method() == Method::OPTIONS {
+        StatusCode::OK.into_response()
+    } else if allowed.is_none()
+        && headers.contains_key(header::ORIGIN)
+        && websocket::is_wanted(headers)
+    {
+        // A browser lets every page open a WebSocket, and leaves it to the server to refuse some.
+        error(StatusCode::FORBIDDEN, "the origin of the page is not in --cors\n")
+    } else {
+        // A browser adds the cookie, the certificate and the password of the user to the requests of any page, and `*` has chosen
+        // none.
+        let is_chosen = allowed.as_ref().is_some_and(|allowed| allowed != "*");
+        if !is_chosen && !is_own_page(&request) {
+            request.headers_mut().remove(header::COOKIE);
+            if request.headers().get(header::AUTHORIZATION).is_some_and(is_password) {
+                request.headers_mut().remove(header::AUTHORIZATION);
+            }
+            if let Some(caller) = request.extensions_mut().get_mut::<Caller>() {
+                caller.ignores_certificate = true;
+            }
+        }
+        next.run(request).await
+    };
+    if let Some(origin) = allowed {
+        response.headers_mut().extend(HEADERS);
+        if has_keys {
+            for (name, value) in HEADERS_OF_KEYS {
+                response.headers_mut().insert(name, value);
+            }
+        }
+        response.headers_mut().insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+    }
+    response
+}
+
+/// Whether browsers store it for a site.
+fn is_password(authorization: &HeaderValue) -> bool {
+    authorization.as_bytes().starts_with(b"Basic ")
+}
+
+/// Whether the request comes from a page of this server, or from a program.
+fn is_own_page(request: &Request) -> bool {
+    let headers = request.headers();
+    let text = |name: HeaderName| headers.get(name).and_then(|value| value.to_str().ok());
+    let page = text(header::ORIGIN).and_then(|origin| Some(origin.split_once("://")?.1));
+    // With HTTP/2, the URI has it.
+    let host = text(header::HOST).or_else(|| request.uri().authority().map(Authority::as_str));
+    !headers.contains_key(header::ORIGIN) || (page.is_some() && page == host)
+}
+
+/// The newest revision this many seconds ago, or how far back this member knows it.
+async fn revision(State(api): State<Arc<Api>>, Path(seconds): Path<u32>) -> Response {
+    let times = &api.revision_times;
+    let time = Instant::now().checked_sub(Duration::from_secs(seconds.into()));
+    match time.and_then(|time| times.at(time)) {
+        Some(revision) => ([(header::CONTENT_TYPE, TEXT)], revision.0.to_string()).into_response(),
+        None => {
+            let reach = times.reach().as_secs();
+            error(
+                StatusCode::NOT_FOUND,
+                format!("this member knows only the last {reach} seconds\n"),
+            )
+        }
+    }
+}
+
+async fn version(State(api): State<Arc<Api>>) -> Response {
+    version_json(api.cluster_version().as_deref())
+}
+
+fn version_json(cluster: Option<&str>) -> Response {
+    let storage = cluster.unwrap_or(MEMBER_VERSION);
+    let cluster = cluster.unwrap_or("not_decided");
+    let body = format!(
+        r#"{{"etcdserver":"{ETCD_VERSION}","etcdcluster":"{cluster}","storage":"{storage}"}}"#
+    );
+    ([(header::CONTENT_TYPE, JSON)], body).into_response()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,251 @@
+//! Messages as JSON and as gRPC frames.
+//!
+//! JSON has the names of the protocol files, 64-bit numbers as texts, bytes in base64, and no default values. A body may contain
+//! several requests, one after the other.
+
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, ready};
+
+use api::memory_budget::MemoryReservation;
+use axum::body::Body;
+use bytes::{Buf, Bytes, BytesMut};
+use http_body::Frame;
+use http_body_util::BodyExt as _;
+use serde::de::{DeserializeSeed as _, IgnoredAny};
+use tonic::Status;
+
+use super::from_json::ReadMessage;
+use super::routes::Route;
+use super::to_json;
+use crate::grpc::limits::PREFIX_BYTES;
+use crate::http::answer::AnswerMessages;
+
+/// Messages that are converted on the thread of their connection: a millisecond of work.
+pub(super) const INLINE_BYTES_MAX: usize = 64 << 10;
+
+/// JSON of a request may be longer than its message: base64 takes a third more, and names take some bytes.
+pub(super) const JSON_FACTOR: usize = 2;
+
+/// The requests in the body of an HTTP request, as the body of a gRPC request.
+pub(super) struct Requests {
+    route: &'static Route,
+    body: Body,
+    /// Bytes that have arrived and are no complete request yet.
+    received: BytesMut,
+    received_max: usize,
+    /// Requests that were read ahead.
+    ready: Option<Bytes>,
+    is_ended: bool,
+    /// For the bytes that have arrived.
+    reservation: MemoryReservation,
+    end: ObjectEnd,
+}
+
+/// Finds the end of a JSON object, and looks at each byte once, however small the parts are in which it arrives.
+#[derive(Default)]
+struct ObjectEnd {
+    looked_at: usize,
+    depth: usize,
+    is_in_string: bool,
+    is_escaped: bool,
+}
+
+impl ObjectEnd {
+    /// Whether the first object in `text` is complete.
+    fn find(&mut self, text: &[u8]) -> bool {
+        for (index, byte) in text.iter().enumerate().skip(self.looked_at) {
+            self.looked_at = index + 1;
+            match byte {
+                _ if self.is_escaped => self.is_escaped = false,
+                b'\\' => self.is_escaped = self.is_in_string,
+                b'"' => self.is_in_string = !self.is_in_string,
+                _ if self.is_in_string => {}
+                b'{' | b'[' => self.depth += 1,
+                b'}' | b']' if self.depth > 1 => self.depth -= 1,
+                b'}' | b']' => {
+                    *self = ObjectEnd::default();
+                    return true;
+                }
+                _ => {}
+            }
+        }
+        false
+    }
+}
+
+impl Requests {
+    pub(super) fn new(
+        route: &'static Route,
+        body: Body,
+        request_bytes_max: usize,
+        reservation: MemoryReservation,
+    ) -> Requests {
+        let received_max = JSON_FACTOR * request_bytes_max;
+        let received = BytesMut::new();
+        Requests {
+            route,
+            body,
+            received,
+            received_max,
+            ready: None,
+            is_ended: false,
+            reservation,
+            end: ObjectEnd::default(),
+        }
+    }
+
+    /// Reads the only request of a call that takes one. An empty body is an empty message.
+    ///
+    /// # Errors
+    /// It is too long, or not JSON of this message.
+    pub(super) async fn prepare(mut self) -> Result<Requests, Status> {
+        if self.route.has_several_requests {
+            return Ok(self);
+        }
+        while !self.is_ended {
+            match self.body.frame().await {
+                Some(Ok(frame)) => self.receive(frame)?,
+                Some(Err(error)) => return Err(Status::cancelled(error.to_string())),
+                None => self.is_ended = true,
+            }
+        }
+        if self.received.iter().all(u8::is_ascii_whitespace) {
+            self.received = BytesMut::from("{}");
+        }
+        let request = self.next_request()?.ok_or_else(|| malformed("unexpected EOF"))?;
+        self.received.clear();
+        self.ready = Some(request);
+        Ok(self)
+    }
+
+    fn receive(&mut self, frame: Frame<Bytes>) -> Result<(), Status> {
+        if let Ok(data) = frame.into_data() {
+            if self.received.len() + data.len() > self.received_max {
+                return Err(Status::resource_exhausted("http: request body too large"));
+            }
+            self.reservation.charge(data.len() as u64)?;
+            self.received.extend_from_slice(&data);
+        }
+        Ok(())
+    }
+
+    /// Takes the first request of what was received, framed. `None` if there is none.
+    fn next_request(&mut self) -> Result<Option<Bytes>, Status> {
+        if self.received.iter().all(u8::is_ascii_whitespace) {
+            return Ok(None);
+        }
+        let mut json = serde_json::Deserializer::from_slice(&self.received);
+        let mut framed = Vec::with_capacity(PREFIX_BYTES + self.received.len());
+        framed.extend([0; PREFIX_BYTES]);
+        let request = ReadMessage { message: self.route.request, encoded: &mut framed };
+        request.deserialize(&mut json).map_err(malformed)?;
+        let read = json.into_iter::<IgnoredAny>().byte_offset();
+        self.received.advance(read);
+        let length = u32::try_from(framed.len() - PREFIX_BYTES).map_err(malformed)?;
+        framed[1..PREFIX_BYTES].copy_from_slice(&length.to_be_bytes());
+        // A watch keeps a part of it, and so all of it.
+        framed.shrink_to_fit();
+        Ok(Some(framed.into()))
+    }
+}
+
+fn malformed(error: impl std::fmt::Display) -> Status {
+    Status::invalid_argument(error.to_string())
+}
+
+impl http_body::Body for Requests {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        loop {
+            if let Some(request) = self.ready.take() {
+                return Poll::Ready(Some(Ok(Frame::data(request))));
+            }
+            let this = &mut *self;
+            if this.route.has_several_requests
+                && (this.is_ended || this.end.find(&this.received))
+                && let Some(request) = this.next_request()?
+            {
+                // Whoever reads the request charges it again. A stream may last for years.
+                this.reservation.message_handled();
+                this.reservation.charge(this.received.len() as u64)?;
+                return Poll::Ready(Some(Ok(Frame::data(request))));
+            }
+            if self.is_ended {
+                return Poll::Ready(None);
+            }
+            match ready!(pin!(&mut self.body).poll_frame(context)) {
+                Some(Ok(frame)) => self.receive(frame)?,
+                // The client has gone.
+                Some(Err(_)) | None => self.is_ended = true,
+            }
+        }
+    }
+}
+
+/// The messages of a gRPC response as JSON.
+pub(super) struct Messages {
+    route: &'static Route,
+    /// Or the error of a response that has no messages, until it is taken.
+    answer: Result<AnswerMessages, Option<Status>>,
+}
+
+impl Messages {
+    pub(super) fn new(route: &'static Route, answer: Result<AnswerMessages, Status>) -> Messages {
+        Messages { route, answer: answer.map_err(Some) }
+    }
+
+    /// The next message, or the error that ends the response. `None` after a success.
+    pub(super) async fn next(&mut self) -> Option<Result<String, Status>> {
+        let answer = match &mut self.answer {
+            Ok(answer) => answer,
+            Err(refusal) => return refusal.take().map(Err),
+        };
+        match answer.next().await {
+            Ok(message) => Some(convert(self.route, message?).await),
+            Err(status) => Some(Err(status)),
+        }
+    }
+}
+
+/// Converts a message, and a large one on another thread: other connections wait for this one.
+async fn convert(route: &'static Route, message: Bytes) -> Result<String, Status> {
+    if message.len() <= INLINE_BYTES_MAX {
+        return to_json(route, &message);
+    }
+    let converted = tokio::task::spawn_blocking(move || to_json(route, &message));
+    converted.await.unwrap_or_else(|error| Err(Status::internal(error.to_string())))
+}
+
+fn to_json(route: &Route, message: &[u8]) -> Result<String, Status> {
+    let mut json = String::with_capacity(JSON_FACTOR * message.len());
+    to_json::write(&mut json, route.response, message)
+        .map_err(|error| Status::internal(error.to_string()))?;
+    Ok(json)
+}
+
+#[test]
+fn the_end_of_an_object_is_found_although_it_arrives_in_parts() {
+    let text = br#" {"a":"}\\\"]","b":[{}]} {}"#;
+    let mut end = ObjectEnd::default();
+    let complete = (0..=text.len()).find(|length| end.find(&text[..*length]));
+    assert_eq!(complete, Some(text.len() - 3));
+}
+
+#[tokio::test]
+async fn the_requests_of_a_stream_do_not_add_up() {
+    let memory = api::memory_budget::MemoryBudget::default();
+    let route = super::routes::find("/v3/lease/keepalive").expect("a path");
+    let body = Body::from(r#"{"ID":"7"}"#.repeat(1000));
+    let mut requests = Requests::new(route, body, 1 << 20, memory.take().expect("room"));
+    let (idle_bytes, mut count) = (memory.taken_bytes(), 0);
+    while let Some(request) = requests.frame().await {
+        request.expect("a request");
+        count += 1;
+    }
+    assert_eq!((count, memory.taken_bytes()), (1000, idle_bytes));
+}

@@ -1,0 +1,157 @@
+//! Health checks: `/health` for monitoring, `/livez` and `/readyz` for kubelets and load balancers.
+//!
+//! | check | fails if | part of |
+//! |---|---|---|
+//! | `data_corruption` | a CORRUPT alarm is active | `/readyz` |
+//! | `serializable_read` | the member cannot read its own state | both |
+//! | `linearizable_read` | a read cannot be confirmed by the cluster in time | `/readyz` |
+//! | `non_learner` | the member has no vote | `/readyz` |
+//!
+//! `/health` is older: it fails with any alarm, without a leader, or if a read fails. So a member that
+//! refuses writes because its quota is used up fails `/health`, but not the others.
+
+use std::fmt::Write;
+use std::sync::Arc;
+
+use api::{Api, EtcdError};
+use axum::Router;
+use axum::extract::{RawQuery, State};
+use axum::response::{IntoResponse, Response};
+use http::StatusCode;
+use http::header::CONTENT_TYPE;
+use state::outcome::{AlarmMember, AlarmType};
+
+use super::{TEXT, error, get};
+
+/// One check of `/livez` or `/readyz`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Check {
+    DataCorruption,
+    SerializableRead,
+    LinearizableRead,
+    NonLearner,
+}
+
+const LIVE: [Check; 1] = [Check::SerializableRead];
+const READY: [Check; 4] =
+    [Check::DataCorruption, Check::SerializableRead, Check::LinearizableRead, Check::NonLearner];
+
+pub(super) fn routes() -> Router<Arc<Api>> {
+    let mut router = Router::new().route("/health", get(health));
+    for (path, checks) in [("/livez", &LIVE[..]), ("/readyz", &READY[..])] {
+        router = router.route(
+            path,
+            get(move |State(api): State<Arc<Api>>, RawQuery(query): RawQuery| async move {
+                let query = Query(query.unwrap_or_default());
+                let excluded = query.values("exclude");
+                let wanted = checks
+                    .iter()
+                    .copied()
+                    .filter(|check| !excluded.iter().any(|name| name == check.name()));
+                report(&api, &wanted.collect::<Vec<_>>(), query.has("verbose")).await
+            }),
+        );
+        for check in checks {
+            let path = format!("{path}/{}", check.name());
+            router = router.route(
+                &path,
+                get(move |State(api): State<Arc<Api>>, RawQuery(query): RawQuery| async move {
+                    let verbose = Query(query.unwrap_or_default()).has("verbose");
+                    report(&api, &[*check], verbose).await
+                }),
+            );
+        }
+    }
+    router
+}
+
+/// The query string of a request.
+struct Query(String);
+
+impl Query {
+    fn values(&self, name: &str) -> Vec<String> {
+        let pairs = url::form_urlencoded::parse(self.0.as_bytes());
+        pairs.filter(|(key, _)| key == name).map(|(_, value)| value.into_owned()).collect()
+    }
+
+    fn has(&self, name: &str) -> bool {
+        !self.values(name).is_empty()
+    }
+}
+
+async fn report(api: &Api, checks: &[Check], verbose: bool) -> Response {
+    let mut lines = String::new();
+    let mut healthy = true;
+    for check in checks {
+        let line = match check.run(api).await {
+            Ok(()) => writeln!(lines, "[+]{} ok", check.name()),
+            Err(reason) => {
+                healthy = false;
+                writeln!(lines, "[-]{} failed: {reason}", check.name())
+            }
+        };
+        line.expect("a String takes all");
+    }
+    match (healthy, verbose) {
+        (false, _) => error(StatusCode::SERVICE_UNAVAILABLE, lines),
+        (true, false) => error(StatusCode::OK, "ok\n"),
+        (true, true) => error(StatusCode::OK, lines + "ok\n"),
+    }
+}
+
+impl Check {
+    fn name(self) -> &'static str {
+        match self {
+            Check::DataCorruption => "data_corruption",
+            Check::SerializableRead => "serializable_read",
+            Check::LinearizableRead => "linearizable_read",
+            Check::NonLearner => "non_learner",
+        }
+    }
+
+    async fn run(self, api: &Api) -> Result<(), &'static str> {
+        match self {
+            Check::DataCorruption => {
+                let is_corrupt = |alarm: &AlarmMember| alarm.alarm == AlarmType::CORRUPT;
+                let found = api.active_alarms().iter().any(is_corrupt);
+                if found { Err("alarm activated: CORRUPT") } else { Ok(()) }
+            }
+            Check::SerializableRead => api.check_read(true).await.map_err(EtcdError::text),
+            Check::LinearizableRead => api.check_read(false).await.map_err(EtcdError::text),
+            Check::NonLearner if api.is_learner() => Err("not supported for learner"),
+            Check::NonLearner => Ok(()),
+        }
+    }
+}
+
+async fn health(State(api): State<Arc<Api>>, RawQuery(query): RawQuery) -> Response {
+    let query = Query(query.unwrap_or_default());
+    let serializable = query.values("serializable").first().is_some_and(|value| value == "true");
+    let reason = unhealthy_reason(&api, &query.values("exclude"), serializable).await;
+    match reason {
+        None => ([(CONTENT_TYPE, TEXT)], r#"{"health":"true","reason":""}"#).into_response(),
+        Some(reason) => {
+            let body = serde_json::json!({ "health": "false", "reason": reason });
+            error(StatusCode::SERVICE_UNAVAILABLE, format!("{body}\n"))
+        }
+    }
+}
+
+/// Why the member is unhealthy: the first reason found.
+async fn unhealthy_reason(api: &Api, excluded: &[String], serializable: bool) -> Option<String> {
+    for alarm in api.active_alarms() {
+        let name = match alarm.alarm {
+            AlarmType::NO_SPACE => "NOSPACE",
+            AlarmType::CORRUPT => "CORRUPT",
+            AlarmType::FOLLOWING => "FOLLOWING",
+            _ => "UNKNOWN",
+        };
+        if !excluded.iter().any(|excluded| excluded == name) {
+            return Some(format!("ALARM {name}"));
+        }
+    }
+    if !serializable && !api.has_leader() {
+        return Some("RAFT NO LEADER".to_owned());
+    }
+    api.check_read(serializable).await.err().map(|error| format!("RANGE ERROR:{}", error.text()))
+}

@@ -1,0 +1,96 @@
+//! `/metrics`: the counters of the process, and what the member knows at this moment. `/debug/flight-recorder`: what it did in the
+//! last minute.
+
+use std::fmt::Write as _;
+use std::sync::Arc;
+
+use api::{Api, Caller, Gauge, GaugeValue};
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use axum::{Extension, Router};
+use http::{HeaderValue, header};
+use prometheus::TextEncoder;
+use telemetry::flight;
+use telemetry::metrics::METRICS;
+
+use super::get;
+
+const PROMETHEUS: HeaderValue =
+    HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
+
+/// Whose requests a listener serves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Listener {
+    Clients,
+    /// Its callers need no certificate, even if clients do.
+    Monitoring,
+}
+
+pub(super) fn routes(listener: Listener) -> Router<Arc<Api>> {
+    let metrics = async move |State(api): State<Arc<Api>>, Extension(caller): Extension<Caller>| {
+        metrics(&api, &caller, listener)
+    };
+    let flight_record = async || ([(header::CONTENT_TYPE, super::TEXT)], flight::text());
+    Router::new()
+        .route("/metrics", get(metrics))
+        .route("/debug/flight-recorder", get(flight_record))
+}
+
+fn metrics(api: &Api, caller: &Caller, listener: Listener) -> Response {
+    api.measure_memory(caller);
+    METRICS.data.engine.measure();
+    let counters = TextEncoder::new().encode_to_string(&METRICS.registry.gather());
+    let mut text = counters.unwrap_or_default();
+    for gauge in api.gauges() {
+        write(&gauge, "gauge", &mut text);
+    }
+    write(&client_requests(), "counter", &mut text);
+    let is_stranger =
+        listener == Listener::Monitoring && api.config().client_tls.requires_certificates();
+    if !is_stranger {
+        let prefixes = api.prefixes(caller).into_iter().map(|count| GaugeValue {
+            labels: vec![("prefix", count.prefix.escape_ascii().to_string())],
+            value: count.requests,
+        });
+        let prefixes = Gauge {
+            name: "metastore_prefix_requests_total",
+            help: "Requests by the beginning of their keys, estimated from a sample.",
+            values: prefixes.collect(),
+        };
+        write(&prefixes, "counter", &mut text);
+    }
+    ([(header::CONTENT_TYPE, PROMETHEUS)], text).into_response()
+}
+
+/// Sums up the counters of the methods, so that requests need no further counter. Those do not record the version of the client.
+fn client_requests() -> Gauge {
+    let value = |(kind, has_one_answer): (&str, bool)| GaugeValue {
+        labels: vec![("client_api_version", "unknown".to_owned()), ("type", kind.to_owned())],
+        value: METRICS.calls_started(has_one_answer),
+    };
+    Gauge {
+        name: "etcd_server_client_requests_total",
+        help: "Calls of clients, whatever their version.",
+        values: [("stream", false), ("unary", true)].map(value).into(),
+    }
+}
+
+/// Adds a metric in the format of Prometheus.
+fn write(gauge: &Gauge, kind: &str, text: &mut String) {
+    let Gauge { name, help, values } = gauge;
+    let mut line = |line: std::fmt::Arguments<'_>| {
+        writeln!(text, "{line}").expect("a string takes everything");
+    };
+    line(format_args!("# HELP {name} {help}"));
+    line(format_args!("# TYPE {name} {kind}"));
+    for GaugeValue { labels, value } in values {
+        let labels = labels.iter().map(|(label, content)| {
+            let content = content.replace('\\', "\\\\").replace('"', "\\\"");
+            format!("{label}=\"{content}\"")
+        });
+        match labels.collect::<Vec<_>>().join(",") {
+            labels if labels.is_empty() => line(format_args!("{name} {value}")),
+            labels => line(format_args!("{name}{{{labels}}} {value}")),
+        }
+    }
+}

@@ -1,0 +1,18 @@
+//! Sockets, connections and protocols: turns bytes into requests of [`api`], and results into bytes.
+//!
+//! ```text
+//! listen ─┬─────────▶ grpc ─▶ api
+//!         └▶ http ─────┘
+//! ```
+//!
+//! The JSON gateway and the REST API convert their requests to gRPC messages, so all three share one path. This crate decides
+//! nothing about a request.
+
+pub mod listen;
+
+pub mod http;
+
+pub mod grpc;
+
+#[cfg(test)]
+mod test_server;

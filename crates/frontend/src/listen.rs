@@ -1,0 +1,158 @@
+//! The endpoints of a member: sockets, the threads behind them, and how they stop.
+//!
+//! ```text
+//!  TCP, unix sockets ─▶ accept ─▶ dispatch in turn ─▶ thread 1: its connections, one runtime
+//!                                                └──▶ thread 2: …
+//!  connection ─▶ TLS, if the endpoint has it ─▶ HTTP/1 or HTTP/2 by its first bytes ─▶ gRPC by content type, else HTTP
+//! ```
+//!
+//! An [`Endpoint`] is a socket and what it serves: clients reach gRPC and HTTP through one endpoint or through two,
+//! monitoring and other members have endpoints of their own. All share the threads, but not the connections that
+//! they may have.
+//!
+//! Each thread runs a single-threaded runtime: handlers are short and hand their work over, and one runtime over
+//! several threads costs a quarter more per request. A connection stays on its thread.
+//!
+//! Binding and serving are two steps. A member binds at once, so that nobody else takes its address and clients can
+//! connect; it serves when it has opened its data, and the kernel holds connections until then. Until it has joined its cluster
+//! as well, only probes get a response.
+//!
+//! Stopping is bounded: no new connections and streams, unary requests may finish within the grace period, watches
+//! and keep-alives end with `Unavailable`; then the remaining ones are cut.
+
+use std::num::NonZeroUsize;
+use std::time::Duration;
+
+use admission::memory;
+use admission::open_files::{FileShares, PEER_CONNECTIONS_MAX, connection_threads};
+use api::memory_budget::MemoryLimits;
+use axum::Router;
+use config::{Config, Keepalive, Limits};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tls::ServerTls;
+
+use crate::grpc::Services;
+
+mod accept;
+pub mod authority;
+mod bind;
+mod coalescing;
+mod connection;
+mod handshakes;
+mod opening;
+mod pings;
+mod request_headers;
+pub mod requests;
+mod shares;
+mod slots;
+mod sources;
+mod threads;
+mod throttle;
+mod useless_frames;
+
+pub use bind::{BindError, Bound, ListenAddress, SocketOptions};
+pub use shares::ConnectionLimits;
+pub use threads::Frontend;
+
+/// Requests on one connection of another member. Members send one.
+const PEER_STREAMS_MAX: u32 = 16;
+
+/// A socket and what it serves.
+pub struct Endpoint {
+    pub bound: Bound,
+    /// The services of its connections.
+    pub routes: Routes,
+    /// `None`: its connections are not encrypted.
+    pub tls: Option<ServerTls>,
+}
+
+/// The services that connections can use.
+#[derive(Clone)]
+pub struct Routes {
+    /// The gRPC services, if the endpoint has any.
+    pub grpc: Option<Services>,
+    /// Answers everything else.
+    pub http: Router,
+}
+
+impl std::fmt::Debug for Routes {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Routes").field("grpc", &self.grpc.is_some()).finish_non_exhaustive()
+    }
+}
+
+/// Settings of threads and connections.
+#[derive(Clone, Debug)]
+pub struct ListenSettings {
+    /// Threads that serve connections.
+    pub threads: usize,
+    pub limits: Limits,
+    /// A connection that is idle for so long is sent an HTTP/2 ping; `None`: never.
+    pub keepalive_interval: Option<Duration>,
+    /// It is closed if no answer comes within this time.
+    pub keepalive_timeout: Duration,
+    /// How long running requests may take to finish when the member stops.
+    pub grace: Duration,
+    /// Memory of requests and answers.
+    pub memory: MemoryLimits,
+    /// Connections of all endpoints at the same time; see [`FileShares`].
+    pub connections_max: usize,
+    /// Connections from one address to one endpoint; `None` means half of those that it may have.
+    pub source_connections_max: Option<usize>,
+}
+
+impl ListenSettings {
+    /// The settings of the configuration.
+    pub fn new(config: &Config) -> ListenSettings {
+        let Keepalive { interval, timeout } = config.keepalive;
+        let possible = FileShares::new(config).client_connections;
+        let configured = config.limits.connections.map_or(possible, NonZeroUsize::get);
+        let connections_max = configured.min(possible);
+        ListenSettings {
+            threads: connection_threads(config),
+            limits: config.limits,
+            // Without a timeout the answer to a ping makes no difference, so none is sent.
+            keepalive_interval: timeout.and(interval),
+            keepalive_timeout: timeout.unwrap_or_default(),
+            grace: config.raft.request_timeout(),
+            memory: MemoryLimits::new(&config.limits, memory::limit(config.limits.memory_bytes)),
+            connections_max,
+            source_connections_max: config.limits.source_connections.map(NonZeroUsize::get),
+        }
+    }
+
+    /// For the listener of other members, which has few connections and one thread.
+    pub fn for_peers(config: &Config) -> ListenSettings {
+        ListenSettings {
+            threads: 1,
+            keepalive_interval: Some(config.raft.incoming_silence / 2),
+            keepalive_timeout: config.raft.incoming_silence / 2,
+            // An address gets one of so many shares, as the others that are not for clients.
+            connections_max: shares::SHARES_MIN * FileShares::new(config).peer_connections,
+            source_connections_max: Some(PEER_CONNECTIONS_MAX),
+            // A pause would delay heartbeats.
+            limits: Limits {
+                streams: PEER_STREAMS_MAX,
+                useless_frame_rate: None,
+                ping_interval_min: Duration::ZERO,
+                ..config.limits
+            },
+            ..ListenSettings::new(config)
+        }
+    }
+}
+
+/// Raises the soft limit on open files to the hard one, as every Go program does. The soft limit is often 1,024, for
+/// programs that use `select`.
+pub fn raise_files_limit() {
+    let limit = getrlimit(Resource::Nofile);
+    let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
+    if limit.current != limit.maximum
+        && let Err(error) = setrlimit(Resource::Nofile, raised)
+    {
+        tracing::warn!(%error, "failed to raise the limit on open files");
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,420 @@
+//! Serves one connection.
+//!
+//! ```text
+//! accept ─▶ TLS handshake ─▶ HTTP/1 or HTTP/2 ─▶ for each request: Caller, RequestMeasurement ─┬▶ Services::call    gRPC
+//!                                                                                              └▶ axum::Router      the rest
+//! ```
+//!
+//! A request can switch to another protocol, which then has the connection for itself: see [`NextProtocol`].
+
+use std::convert::Infallible;
+use std::error::Error;
+use std::io::{self, ErrorKind};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use api::caller::{Caller, Connection, RemoteAddress};
+use api::memory_budget::MemoryBudget;
+use bytes::Bytes;
+use config::Limits;
+use futures_util::FutureExt as _;
+use http::{Method, Request, Response, StatusCode, Version, header};
+use http_body::{Body, Frame, SizeHint};
+use hyper::body::Incoming;
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::server::conn::auto::Builder;
+use telemetry::metrics::{Counted, METRICS};
+use telemetry::shutdown::Shutdown;
+use telemetry::supervised;
+use tls::{Accepted, MemberCertificate, ServerTls};
+use tokio::io::AsyncRead;
+use tokio::net::{TcpStream, UnixStream};
+use tokio_rustls::server::TlsStream;
+use tokio_util::either::Either;
+use tower::ServiceExt;
+
+use super::authority::AuthorityRewriter;
+use super::coalescing::CoalescingWriter;
+use super::handshakes::HandshakeThreads;
+use super::opening::OpenedSocket;
+use super::request_headers::{self, HeaderRefusal};
+use super::requests::{MeasuredBody, RequestMeasurement};
+use super::slots::ConnectionSlot;
+use super::sources::Sources;
+use super::throttle::ThrottledSocket;
+use super::{ListenSettings, Routes};
+use crate::grpc::body::GrpcBody;
+use crate::grpc::{Services, headers};
+use crate::http::next_protocol::NextProtocol;
+use crate::http::route;
+
+/// The bytes that a client may send on a stream, and on a connection, before the server has read them. Requests are read as they
+/// arrive; what stays unread belongs to streams whose client does not read their answers. Eight such streams can stop
+/// their connection, and no other.
+///
+/// The library closes a connection with more small frames unread than its window divided by 500: with 2 MiB, a client
+/// that uses 5,000 streams at once would lose it.
+const STREAM_WINDOW_BYTES: u32 = 1 << 20;
+const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
+/// Frames that arrive on streams that the server has ended before their request was complete, because it refused it. The
+/// library counts them during the whole life of a connection, answers each with a small frame, and closes the connection
+/// beyond this number. With its default of 1,024, a client that sends on while the member is busy loses its connection.
+const LATE_FRAMES_MAX: usize = 1_000_000;
+/// How long an HTTP/1 client may take to send its headers; etcd's number.
+const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(5 * 60);
+/// The time that a client has to read the last messages of a stream or connection that a stopping member has ended.
+const FINAL_MESSAGES_MAX: Duration = Duration::from_secs(1);
+
+/// A connection without TLS.
+pub(super) type PlainSocket = Either<TcpStream, UnixStream>;
+
+/// The TLS stream is large. It is boxed, so that connections without TLS stay small.
+type Socket = Either<PlainSocket, Box<TlsStream<PlainSocket>>>;
+
+/// A connection after its TLS handshake, if any, and the first bytes of its client.
+struct Opened {
+    socket: OpenedSocket<Socket>,
+    /// The name in the certificate of the client.
+    certificate: Option<String>,
+    member: Option<MemberCertificate>,
+}
+
+/// TLS of an endpoint.
+#[derive(Clone)]
+pub(super) struct Tls {
+    pub(super) acceptor: ServerTls,
+    pub(super) threads: HandshakeThreads,
+}
+
+/// Serves connections. Cheap to clone: each connection has its own.
+#[derive(Clone)]
+pub(super) struct Server {
+    routes: Routes,
+    tls: Option<Tls>,
+    shutdown: Shutdown,
+    grace: Duration,
+    protocols: Builder<TokioExecutor>,
+    memory: MemoryBudget,
+    sources: Sources,
+    limits: Arc<Limits>,
+}
+
+impl Server {
+    pub(super) fn new(
+        routes: Routes,
+        tls: Option<Tls>,
+        shutdown: Shutdown,
+        settings: &ListenSettings,
+        memory: MemoryBudget,
+        sources: Sources,
+    ) -> Server {
+        let header_bytes_max = usize::try_from(settings.limits.header_bytes).unwrap_or(usize::MAX);
+        let mut protocols = Builder::new(TokioExecutor::new());
+        protocols
+            .http1()
+            .timer(TokioTimer::new())
+            .header_read_timeout(HEADER_READ_TIMEOUT)
+            .max_buf_size(header_bytes_max)
+            .http2()
+            .timer(TokioTimer::new())
+            .initial_stream_window_size(STREAM_WINDOW_BYTES)
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+            .max_concurrent_streams(settings.limits.streams)
+            .max_header_list_size(request_headers::library_limit(settings.limits.header_bytes))
+            .max_pending_accept_reset_streams(settings.limits.reset_streams)
+            .max_local_error_reset_streams(LATE_FRAMES_MAX)
+            .keep_alive_interval(settings.keepalive_interval)
+            .keep_alive_timeout(settings.keepalive_timeout)
+            // gRPC has no use for it.
+            .auto_date_header(false);
+        let (grace, limits) = (settings.grace, Arc::new(settings.limits));
+        Server { routes, tls, shutdown, grace, protocols, memory, sources, limits }
+    }
+
+    /// Waits for the handshake and the first bytes of the client, then serves the connection until it ends.
+    pub(super) async fn accept(
+        self,
+        socket: PlainSocket,
+        address: RemoteAddress,
+        slot: &Arc<ConnectionSlot>,
+    ) {
+        // Refuses before the handshake, which costs far more than this check. The connection is counted below.
+        if self.tls.is_some() && self.sources.take(address.ip()).is_none() {
+            METRICS.refused("connections");
+            return;
+        }
+        // An established connection does not need the memory of the handshake.
+        let opening = Box::pin(async {
+            let mut opened = self.open(socket, address, Arc::clone(slot)).await?;
+            self.hold_while_starting(&mut opened.socket).await.ok()?;
+            Some(opened)
+        });
+        let opened = slot.until_opened(opening, &self.shutdown.draining).await;
+        let Some(opened) = opened else { return };
+        let Some(source) = self.sources.take(address.ip()) else {
+            METRICS.refused("connections");
+            tracing::debug!(%address, "rejected connection: too many from this address");
+            return;
+        };
+        let memory = self.memory.for_connection(source.bytes.clone());
+        let _counted = Counted::new(&METRICS.connections);
+        self.serve(opened, address, memory).await;
+    }
+
+    /// Waits for the handshake of TLS, if the endpoint has it, and until the client has begun its protocol.
+    async fn open(
+        &self,
+        socket: PlainSocket,
+        address: RemoteAddress,
+        slot: Arc<ConnectionSlot>,
+    ) -> Option<Opened> {
+        readable(&socket).await.ok()?;
+        let Some(Tls { acceptor, threads }) = self.tls.clone() else {
+            let socket = OpenedSocket::open(Either::Left(socket)).await.ok()?;
+            return Some(Opened { socket, certificate: None, member: None });
+        };
+        let handshake = threads.run(async move {
+            // The slot must outlive the socket, and a cancelled handshake closes that only when its thread polls it.
+            let _slot = slot;
+            acceptor.accept(socket, address.ip()).await
+        });
+        let handshake = tokio::time::timeout(self.limits.tls_handshake, handshake);
+        match handshake.await.unwrap_or_else(|late| Err(late.into())) {
+            Ok(Accepted { stream, user, member }) => {
+                let socket = OpenedSocket::open(Either::Right(Box::new(stream))).await.ok()?;
+                Some(Opened { socket, certificate: user, member })
+            }
+            // Probes connect and send nothing.
+            Err(error) if error.kind() == ErrorKind::UnexpectedEof => {
+                tracing::debug!(%address, "a connection ended before its TLS handshake");
+                None
+            }
+            Err(error) => {
+                tracing::warn!("remote-addr" = %address, %error, "rejected connection");
+                None
+            }
+        }
+    }
+
+    /// Leaves a gRPC client unconnected while the member starts, so that it sends its calls to other members. Probes pass.
+    async fn hold_while_starting(&self, socket: &mut OpenedSocket<Socket>) -> io::Result<()> {
+        let Some(services) = &self.routes.grpc else { return Ok(()) };
+        tokio::select! {
+            biased;
+            ready = services.api().until_ready() => ready.map_err(|_| ErrorKind::ConnectionAborted.into()),
+            request = socket.until_request() => request,
+        }
+    }
+
+    async fn serve(self, opened: Opened, address: RemoteAddress, memory: MemoryBudget) {
+        let Opened { socket, certificate, member } = opened;
+        let Server { protocols, shutdown, grace, .. } = &self;
+        let connection = Arc::new(Connection::new(address, certificate, memory));
+        let routes = Arc::new(self.routes.clone());
+        let next_protocol = NextProtocol::default();
+        let (next, header_bytes_max) = (next_protocol.clone(), self.limits.header_bytes);
+        let service = hyper::service::service_fn(move |mut request: Request<Incoming>| {
+            if request.headers().contains_key(header::UPGRADE) {
+                request.extensions_mut().insert(next.clone());
+            }
+            if let Some(member) = &member {
+                request.extensions_mut().insert(member.clone());
+            }
+            handle(Arc::clone(&routes), Arc::clone(&connection), request, header_bytes_max)
+        });
+        let pace = self.sources.frame_pace(address.ip());
+        let socket = ThrottledSocket::new(socket, pace, self.limits.useless_frame_rate)
+            .with_ping_interval(self.limits.ping_interval_min);
+        let mut socket = CoalescingWriter::new(AuthorityRewriter::new(socket));
+        let io = TokioIo::new(socket.clone());
+        let connection = protocols.serve_connection_with_upgrades(io, service);
+        tokio::pin!(connection);
+        let ended = tokio::select! {
+            ended = socket.run(connection.as_mut()) => ended,
+            () = shutdown.draining.cancelled() => {
+                connection.as_mut().graceful_shutdown();
+                let ended = tokio::select! {
+                    ended = socket.run(connection.as_mut()) => ended,
+                    () = wait_until_closed(shutdown, *grace) => return,
+                };
+                if ended.is_ok() {
+                    wait_for_client(&mut socket).await;
+                }
+                ended
+            }
+        };
+        if let Err(error) = ended {
+            if let Some(limit) = exceeded_limit(&*error) {
+                METRICS.refused(limit);
+            }
+            // Clients vanish all the time, and probes send nonsense.
+            tracing::debug!(error, "a connection ended with an error");
+        }
+        if let Some(mut upgraded) = next_protocol.take() {
+            tokio::select! {
+                () = socket.run(upgraded.as_mut()) => {}
+                () = wait_until_closed(shutdown, *grace) => {}
+            }
+        }
+    }
+}
+
+/// The limit for which a library has closed a connection, if any: too many useless frames of HTTP/2, or too large headers of HTTP/1.
+fn exceeded_limit(error: &(dyn Error + 'static)) -> Option<&'static str> {
+    if let Some(error) = error.downcast_ref::<h2::Error>() {
+        let is_flood = error.is_library() && error.reason() == Some(h2::Reason::ENHANCE_YOUR_CALM);
+        return is_flood.then_some("frames");
+    }
+    if error.downcast_ref().is_some_and(hyper::Error::is_parse_too_large) {
+        return Some("headers");
+    }
+    error.source().and_then(exceeded_limit)
+}
+
+/// Waits until a stopping member closes its connections.
+async fn wait_until_closed(shutdown: &Shutdown, grace: Duration) {
+    shutdown.draining.cancelled().await;
+    tokio::select! {
+        () = shutdown.closed.cancelled() => {}
+        () = tokio::time::sleep(grace) => shutdown.closed.cancel(),
+    }
+    // Lists and snapshots that were under way end with `Unavailable` now.
+    tokio::time::sleep(FINAL_MESSAGES_MAX).await;
+}
+
+async fn readable(socket: &PlainSocket) -> io::Result<()> {
+    match socket {
+        Either::Left(socket) => socket.readable().await,
+        Either::Right(socket) => socket.readable().await,
+    }
+}
+
+/// Waits until the client has closed its side of a connection that has ended, too.
+///
+/// The last message tells the client which requests are not executed, so that it can send them to another member. It may have
+/// sent some before it reads that. If they arrived at a closed socket, the client would get an error instead of the message.
+async fn wait_for_client(socket: &mut (impl AsyncRead + Unpin)) {
+    let mut nowhere = tokio::io::sink();
+    let rest = tokio::io::copy(socket, &mut nowhere);
+    // Neither a client that hangs nor a broken connection matters now.
+    let _ = tokio::time::timeout(FINAL_MESSAGES_MAX, rest).await;
+}
+
+/// The body of a response of either kind.
+enum ResponseBody {
+    Grpc(GrpcBody),
+    Http(axum::body::Body),
+}
+
+impl Body for ResponseBody {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        match &mut *self {
+            ResponseBody::Grpc(body) => {
+                Pin::new(body).poll_frame(context).map_err(|never| match never {})
+            }
+            ResponseBody::Http(body) => {
+                // Other requests share the connection. After the error, the body is not polled again.
+                let poll = AssertUnwindSafe(|| Pin::new(body).poll_frame(context));
+                let failed = |_| Poll::Ready(Some(Err(axum::Error::new("the body has panicked"))));
+                catch_unwind(poll).unwrap_or_else(failed)
+            }
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        match self {
+            ResponseBody::Grpc(body) => body.is_end_stream(),
+            ResponseBody::Http(body) => body.is_end_stream(),
+        }
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        match self {
+            ResponseBody::Grpc(body) => body.size_hint(),
+            ResponseBody::Http(body) => body.size_hint(),
+        }
+    }
+}
+
+/// Handles one request, and measures it for the metrics and the log of slow requests.
+///
+/// The future is copied several times for each request. It stays small because [`begin`] is not `async`: an `async`
+/// function keeps its arguments twice.
+async fn handle(
+    routes: Arc<Routes>,
+    connection: Arc<Connection>,
+    request: Request<Incoming>,
+    header_bytes_max: u32,
+) -> Result<Response<MeasuredBody<ResponseBody>>, Infallible> {
+    let (measurement, response) = begin(&routes, connection, request, header_bytes_max);
+    Ok(measurement.answer(response.await))
+}
+
+fn begin(
+    routes: &Routes,
+    connection: Arc<Connection>,
+    request: Request<Incoming>,
+    header_bytes_max: u32,
+) -> (Box<RequestMeasurement>, impl Future<Output = Response<ResponseBody>>) {
+    let caller = Caller::new(connection, request.headers());
+    let slow = routes.grpc.as_ref().map_or(Duration::MAX, Services::slow_request);
+    let mut measurement = RequestMeasurement::begin(caller.clone(), request.uri().path(), slow);
+    let admitted = request_headers::admit(&request, header_bytes_max, &caller.connection.memory);
+    let refusal = admitted.map(|reservation| measurement.header_memory = reservation).err();
+    let response = match grpc_services(routes, &request) {
+        Some(services) if headers::is_grpc(request.headers()) && refusal.is_none() => {
+            let response = services.call(request, caller);
+            Either::Left(response.map(|response| response.map(ResponseBody::Grpc)))
+        }
+        _ => Either::Right(Box::pin(respond_to_http(routes, caller, request, refusal))),
+    };
+    (measurement, response)
+}
+
+/// The gRPC services, if the endpoint has them and the protocol of the request can carry a call.
+fn grpc_services<'a>(routes: &'a Routes, request: &Request<Incoming>) -> Option<&'a Services> {
+    routes.grpc.as_ref().filter(|_| request.version() == Version::HTTP_2)
+}
+
+async fn respond_to_http(
+    routes: &Routes,
+    caller: Caller,
+    mut request: Request<Incoming>,
+    refusal: Option<HeaderRefusal>,
+) -> Response<ResponseBody> {
+    if let Some(refusal) = refusal {
+        return match refusal.grpc_status().filter(|_| headers::is_grpc(request.headers())) {
+            Some(status) => status.into_http().map(ResponseBody::Grpc),
+            None => empty(refusal.http_status()).map(ResponseBody::Http),
+        };
+    }
+    if grpc_services(routes, &request).is_some()
+        && request.method() == Method::POST
+        && headers::is_method(request.uri().path())
+    {
+        return headers::not_grpc(request.headers()).map(ResponseBody::Grpc);
+    }
+    request_headers::copy_uri(&mut request);
+    request.extensions_mut().insert(caller);
+    let path = request.uri().path().to_owned();
+    match supervised::contain(route(&path), routes.http.clone().oneshot(request)).await {
+        Some(Ok(response)) => response.map(ResponseBody::Http),
+        Some(Err(never)) => match never {},
+        None => empty(StatusCode::INTERNAL_SERVER_ERROR).map(ResponseBody::Http),
+    }
+}
+
+fn empty(status: StatusCode) -> Response<axum::body::Body> {
+    let mut response = Response::new(axum::body::Body::empty());
+    *response.status_mut() = status;
+    response
+}

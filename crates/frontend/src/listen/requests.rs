@@ -1,0 +1,240 @@
+//! One measurement for each request, from its headers to the last byte of its response.
+//!
+//! ```text
+//! request ─▶ RequestMeasurement::begin ─▶ handler ─▶ MeasuredBody ─▶ client
+//!                                                    └─ ended, or given up ─▶ the measurement is complete
+//! ```
+//!
+//! Unary calls, streams, plain HTTP and refused requests all have a measurement. It is used for the metrics, and for the log of slow requests.
+
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::{Duration, Instant};
+
+use api::memory_budget::MemoryReservation;
+use api::{Caller, header_names};
+use bytes::{Buf, Bytes};
+use http::{HeaderMap, Response, StatusCode};
+use http_body::{Body, Frame, SizeHint};
+use telemetry::metrics::{CallMetrics, METRICS};
+use telemetry::slow::{self, SlowCall};
+use telemetry::stages::{RequestTimes, Stage, StageTime};
+use telemetry::traces::{self, CallSpan};
+use tonic::Code;
+
+/// The measurements of one request so far.
+#[derive(Debug)]
+pub struct RequestMeasurement {
+    pub caller: Caller,
+    pub path: Box<str>,
+    /// When its headers had arrived.
+    pub begun: Instant,
+    /// How long it took until its answer began.
+    pub answered: Duration,
+    /// The status of the HTTP response.
+    pub http_status: StatusCode,
+    /// The status of a gRPC call; `None` for plain HTTP, and for a stream that was given up.
+    pub grpc_status: Option<u16>,
+    /// Bytes of the body that have been sent.
+    pub response_bytes: u64,
+    /// For large headers, of which the request may keep copies.
+    pub header_memory: Option<MemoryReservation>,
+    /// The duration above which a unary call is logged as slow.
+    slow: Duration,
+    /// `None` for plain HTTP.
+    metrics: Option<&'static CallMetrics>,
+    is_open_ended: bool,
+    /// `None` if the request is not traced.
+    span: Option<Box<CallSpan>>,
+}
+
+impl RequestMeasurement {
+    /// A request arrives. A unary call that takes longer than `slow` is logged.
+    pub fn begin(caller: Caller, path: &str, slow: Duration) -> Box<RequestMeasurement> {
+        let metrics = METRICS.call_started(path);
+        let begun = Instant::now();
+        let is_open_ended = is_open_ended(path);
+        let span = match is_open_ended {
+            true => None,
+            false => traces::begin(caller.trace.as_deref().copied(), path, begun),
+        };
+        if let Some(span) = &span {
+            caller.notes.set_span(span.id());
+        }
+        Box::new(RequestMeasurement {
+            caller,
+            path: path.into(),
+            begun,
+            answered: Duration::ZERO,
+            http_status: StatusCode::OK,
+            grpc_status: None,
+            response_bytes: 0,
+            header_memory: None,
+            slow,
+            metrics,
+            is_open_ended,
+            span,
+        })
+    }
+
+    /// Records the start of the response. The returned body completes the measurement when it is dropped.
+    pub fn answer<B>(mut self: Box<Self>, response: Response<B>) -> Response<MeasuredBody<B>> {
+        self.answered = self.begun.elapsed();
+        self.http_status = response.status();
+        self.grpc_status = grpc_status(response.headers());
+        response.map(|body| MeasuredBody { body, measurement: self })
+    }
+
+    fn complete(&mut self) {
+        let sent = Instant::now();
+        if let Some(metrics) = self.metrics {
+            // A call without a status was given up by its client.
+            let code = self.grpc_status.map_or(Code::Cancelled as usize, usize::from);
+            metrics.ended(code, sent.saturating_duration_since(self.begun), self.response_bytes);
+        }
+        if self.is_open_ended {
+            return;
+        }
+        METRICS.prefixes.count(|| self.caller.notes.range().map(|range| &*range.key));
+        if let Some(RequestTimes::Write(times)) = self.caller.notes.times() {
+            METRICS.stages.observe(Stage::Send, sent.saturating_duration_since(times.applied));
+        }
+        if let Some(span) = self.span.take() {
+            span.end(self.grpc_status, sent, &self.stages(sent));
+        }
+        if self.answered > self.slow {
+            let trace = self.caller.trace.as_ref().map(|trace| format!("{:032x}", trace.trace_id));
+            slow::unary(&SlowCall {
+                stages: self.stages(sent),
+                begun: self.begun,
+                answered: self.answered,
+                remote: &self.caller.connection.remote_address,
+                path: &self.path,
+                response_bytes: self.response_bytes,
+                trace,
+                request_content: self
+                    .caller
+                    .notes
+                    .range()
+                    .map(|range| slow::keys(&range.key, &range.range_end)),
+            });
+        }
+    }
+
+    /// The stages of a request that ended at `sent`; none if nobody has noted them.
+    fn stages(&self, sent: Instant) -> Vec<StageTime> {
+        let answered = self.begun + self.answered;
+        let times = self.caller.notes.times();
+        times.map(|times| times.stages(self.begun, answered, sent)).unwrap_or_default()
+    }
+}
+
+/// Whether a request takes as long as its client wants: its answer is a stream, or it waits for a lock.
+fn is_open_ended(path: &str) -> bool {
+    matches!(
+        path,
+        "/etcdserverpb.KV/RangeStream"
+            | "/etcdserverpb.Watch/Watch"
+            | "/etcdserverpb.Lease/LeaseKeepAlive"
+            | "/etcdserverpb.Maintenance/Snapshot"
+            | "/grpc.health.v1.Health/Watch"
+            | "/v3electionpb.Election/Campaign"
+            | "/v3electionpb.Election/Observe"
+            | "/v3lockpb.Lock/Lock"
+            | "/v3/watch"
+            | "/v3/lease/keepalive"
+            | "/v3/maintenance/snapshot"
+            | "/v3/election/campaign"
+            | "/v3/election/observe"
+            | "/v3/lock/lock"
+    ) || path.starts_with("/locks/")
+}
+
+fn grpc_status(headers: &HeaderMap) -> Option<u16> {
+    header_names::find(headers, &header_names::GRPC_STATUS)?.to_str().ok()?.parse().ok()
+}
+
+/// The body of an answer, which completes the measurement of its request.
+#[derive(Debug)]
+pub struct MeasuredBody<B> {
+    body: B,
+    measurement: Box<RequestMeasurement>,
+}
+
+impl<B: Body<Data = Bytes> + Unpin> Body for MeasuredBody<B> {
+    type Data = Bytes;
+    type Error = B::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
+        if let Some(Ok(frame)) = &frame {
+            if let Some(data) = frame.data_ref() {
+                self.measurement.response_bytes += data.remaining() as u64;
+            } else if let Some(trailers) = frame.trailers_ref() {
+                self.measurement.grpc_status = grpc_status(trailers);
+            }
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+/// The body was sent completely, or the client has cancelled the request, perhaps before its answer.
+impl Drop for RequestMeasurement {
+    fn drop(&mut self) {
+        self.complete();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use api::caller::{Connection, RemoteAddress};
+    use api::memory_budget::MemoryBudget;
+    use http_body_util::{BodyExt as _, Full};
+    use prost_reflect::{DescriptorPool, MethodDescriptor};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_record_knows_status_and_bytes() {
+        let memory = MemoryBudget::default();
+        let connection = Connection::new(RemoteAddress::Local, None, memory);
+        let caller = Caller::new(Arc::new(connection), &HeaderMap::new());
+        let measurement = RequestMeasurement::begin(caller, "/x", Duration::MAX);
+        let trailers = async { Some(Ok(HeaderMap::from_iter([("grpc-status", "5")].map(header)))) };
+        let body = Full::new(Bytes::from("12345678")).with_trailers(trailers);
+        let mut answer = measurement.answer(Response::new(Box::pin(body)));
+        while answer.body_mut().frame().await.is_some() {}
+        let measurement = &answer.body().measurement;
+        assert_eq!((measurement.response_bytes, measurement.grpc_status), (8, Some(5)));
+    }
+
+    #[test]
+    fn every_stream_is_open_ended() {
+        let pool = DescriptorPool::decode(metastore_proto::DESCRIPTORS).expect("it was generated");
+        for service in pool.services() {
+            for method in service.methods().filter(MethodDescriptor::is_server_streaming) {
+                let path = format!("/{}/{}", service.full_name(), method.name());
+                assert!(is_open_ended(&path), "{path}");
+            }
+        }
+    }
+
+    fn header(
+        (name, value): (&'static str, &'static str),
+    ) -> (http::HeaderName, http::HeaderValue) {
+        (http::HeaderName::from_static(name), http::HeaderValue::from_static(value))
+    }
+}

@@ -1,0 +1,147 @@
+//! The threads behind the endpoints.
+
+use std::io;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+
+use api::memory_budget::MemoryBudget;
+use telemetry::shutdown::Shutdown;
+use tokio::net::{TcpStream, UnixStream};
+use tokio::runtime::{Builder, Runtime};
+use tokio::sync::mpsc;
+use tokio_util::either::Either;
+
+use super::accept::{AcceptedConnection, Dispatcher, Socket, accept};
+use super::connection::{PlainSocket, Server, Tls};
+use super::handshakes::HandshakeThreads;
+use super::shares::ConnectionLimits;
+use super::slots::ConnectionSlots;
+use super::{Bound, Endpoint, ListenSettings};
+
+/// Tasks that a thread runs before it looks at its sockets and at answers of other threads again. The
+/// library's number, 61, is for short tasks: behind a few long lists a put would wait for milliseconds to be
+/// seen. Looking after every eighth costs a get a sixth more processor time.
+const TASKS_PER_IO_POLL: u32 = 16;
+
+/// Threads that serve. They end when the shutdown says so and the connections have ended.
+#[derive(Debug)]
+pub struct Frontend {
+    threads: Vec<JoinHandle<()>>,
+    limits: ConnectionLimits,
+}
+
+impl Frontend {
+    /// Begins to serve what comes through the endpoints.
+    ///
+    /// # Errors
+    /// A thread or its runtime could not be started.
+    pub fn start(
+        endpoints: Vec<Endpoint>,
+        shutdown: &Shutdown,
+        settings: &ListenSettings,
+    ) -> io::Result<Frontend> {
+        assert!(settings.threads > 0, "no thread would serve");
+        let memory = MemoryBudget::new(settings.memory);
+        let limits = ConnectionLimits::new(&endpoints, settings);
+        let has_tls = endpoints.iter().any(|endpoint| endpoint.tls.is_some());
+        let handshakes = has_tls.then(|| HandshakeThreads::start(settings.threads)).transpose()?;
+        let (listeners, servers): (Vec<(Bound, ConnectionSlots)>, Vec<_>) = endpoints
+            .into_iter()
+            .zip(limits.iter())
+            .map(|(Endpoint { bound, routes, tls }, limits)| {
+                let (shutdown, memory) = (shutdown.clone(), memory.clone());
+                let sources = limits.sources.clone();
+                let tls = tls
+                    .zip(handshakes.clone())
+                    .map(|(acceptor, threads)| Tls { acceptor, threads });
+                let server = Server::new(routes, tls, shutdown, settings, memory, sources);
+                ((bound, limits.slots.clone()), server)
+            })
+            .unzip();
+        let servers: Arc<[Server]> = servers.into();
+        let (senders, receivers): (Vec<_>, Vec<_>) =
+            (0..settings.threads).map(|_| mpsc::unbounded_channel()).unzip();
+        let dispatcher = Dispatcher::new(senders);
+        // The first thread accepts as well: a hand-over to itself costs next to nothing.
+        let mut accepting = Some((listeners, dispatcher));
+        let mut threads = Vec::with_capacity(settings.threads);
+        for (number, connections) in receivers.into_iter().enumerate() {
+            let runtime = Builder::new_current_thread()
+                .enable_all()
+                .event_interval(TASKS_PER_IO_POLL)
+                .global_queue_interval(TASKS_PER_IO_POLL)
+                .build()?;
+            let (servers, accepting) = (Arc::clone(&servers), accepting.take());
+            let draining = shutdown.draining.clone();
+            let run = move || {
+                if let Some((listeners, dispatcher)) = accepting {
+                    for (endpoint, (bound, slots)) in listeners.into_iter().enumerate() {
+                        let accepting =
+                            accept(bound, endpoint, slots, dispatcher.clone(), draining.clone());
+                        runtime.spawn(telemetry::supervised::vital("accept", accepting));
+                    }
+                }
+                serve(runtime, &servers, connections);
+            };
+            let name = format!("client-{number}");
+            threads.push(std::thread::Builder::new().name(name).spawn(run)?);
+        }
+        Ok(Frontend { threads, limits })
+    }
+
+    /// The limits on connections, which can change.
+    pub fn limits(&self) -> ConnectionLimits {
+        self.limits.clone()
+    }
+
+    /// Waits until every thread has ended. Blocks; bounded once the shutdown has begun.
+    ///
+    /// # Panics
+    /// If a thread has panicked: that is a defect here, for requests cannot make one panic.
+    pub fn join(self) {
+        for thread in self.threads {
+            thread.join().expect("threads of the client port do not panic");
+        }
+    }
+}
+
+/// Serves the connections that are assigned to this thread, until there will be no more and all have
+/// ended.
+fn serve(
+    runtime: Runtime,
+    servers: &[Server],
+    mut connections: mpsc::UnboundedReceiver<AcceptedConnection>,
+) {
+    runtime.block_on(async {
+        member::replies::start_reply_task();
+        // Every connection holds a sender: when all are gone, the receiver says so.
+        let (running, mut all_ended) = mpsc::channel::<()>(1);
+        while let Some(AcceptedConnection { socket, peer, endpoint, slot }) =
+            connections.recv().await
+        {
+            let (server, running) = (servers[endpoint].clone(), running.clone());
+            let slot = Arc::new(slot);
+            tokio::spawn(async move {
+                match register(socket) {
+                    Ok(socket) => server.accept(socket, peer, &slot).await,
+                    Err(error) => tracing::warn!(%error, "failed to register a connection"),
+                }
+                drop((slot, running));
+            });
+        }
+        drop(running);
+        let nothing = all_ended.recv().await;
+        assert!(nothing.is_none(), "connections send nothing");
+    });
+    // The clean-up of a lock request may have proposed a deletion.
+    member::submissions::flush();
+    // Work beside the runtime is not waited for: its client has gone.
+    runtime.shutdown_background();
+}
+
+fn register(socket: Socket) -> io::Result<PlainSocket> {
+    Ok(match socket {
+        Socket::Tcp(socket) => Either::Left(TcpStream::from_std(socket)?),
+        Socket::Unix(socket) => Either::Right(UnixStream::from_std(socket)?),
+    })
+}

@@ -1,0 +1,195 @@
+//! Counts the HTTP/2 frames of a client that cost processor time and serve no request.
+//!
+//! | frame | counts as |
+//! |---|---|
+//! | the reset of a new request that cannot have been answered (*rapid reset*) | one |
+//! | more resets than requests, more window updates than answers can need | one each |
+//! | data without bytes, or with padding only, that does not end its stream | one |
+//! | headers above the usual size | one for each further KiB |
+//! | a continuation of headers | one, and one for each KiB |
+//! | pings, settings, priorities and unknown frames | one, after the first few of a read |
+//!
+//! It reads only the heads of frames and the length of padding, and leaves all errors to the HTTP/2 library.
+
+use std::time::{Duration, Instant};
+
+use api::limits::USUAL_HEADER_BYTES;
+
+use super::authority::{FRAME_HEAD_BYTES, PREFACE};
+use super::pings::Pings;
+
+/// A request that is cancelled after this time may have reached its deadline.
+const RAPID_RESET_TIME: Duration = Duration::from_millis(50);
+
+/// Pings, settings and priorities that honest clients send together.
+const CONTROL_FRAMES_PER_READ: u32 = 8;
+
+/// Types of frames.
+const DATA: u8 = 0;
+const HEADERS: u8 = 1;
+const RESET: u8 = 3;
+const PING: u8 = 6;
+const WINDOW_UPDATE: u8 = 8;
+const CONTINUATION: u8 = 9;
+/// Flags of `DATA`.
+const END_STREAM: u8 = 1;
+const PADDED: u8 = 8;
+/// A flag of `PING`.
+const ACK: u8 = 1;
+
+#[derive(Debug, Default)]
+pub(super) struct UselessFrames {
+    /// How much of the preface has arrived.
+    preface_bytes: usize,
+    is_http1: bool,
+    head: [u8; FRAME_HEAD_BYTES],
+    /// How much of `head` has arrived.
+    head_bytes: usize,
+    /// The rest of the last frame.
+    payload_bytes: usize,
+    /// The next byte is the length of the padding in a `DATA` frame that does not end its stream.
+    is_before_padding_length: bool,
+    pub(super) newest_stream: u32,
+    /// Streams up to this one may have been answered, or are old enough for a deadline.
+    cancellable_stream: u32,
+    /// When it was last raised for the age of the streams.
+    raised_at: Option<Instant>,
+    /// One for each request.
+    resets_left: u64,
+    /// Two for each request, and one for every fourth byte of the answers.
+    window_updates_left: u64,
+    /// In this read.
+    control_frames: u32,
+    pub(super) pings: Pings,
+}
+
+impl UselessFrames {
+    /// Counts the useless frames whose head ends in `bytes`, which follow those of the last call.
+    pub(super) fn count(&mut self, bytes: &[u8], now: Instant) -> u32 {
+        if self.raised_at.take_if(|since| now >= *since + RAPID_RESET_TIME).is_some() {
+            self.cancellable_stream = self.newest_stream;
+        }
+        self.raised_at.get_or_insert(now);
+        let missing = &PREFACE[self.preface_bytes..];
+        let (preface, mut bytes) = bytes.split_at(missing.len().min(bytes.len()));
+        self.preface_bytes += preface.len();
+        self.is_http1 |= !missing.starts_with(preface);
+        self.control_frames = 0;
+        let mut count = 0;
+        while !self.is_http1 && !bytes.is_empty() {
+            if std::mem::take(&mut self.is_before_padding_length) {
+                count += u32::from(usize::from(bytes[0]) + 1 >= self.payload_bytes);
+            }
+            let skipped = self.payload_bytes.min(bytes.len());
+            self.payload_bytes -= skipped;
+            let taken = (FRAME_HEAD_BYTES - self.head_bytes).min(bytes.len() - skipped);
+            self.head[self.head_bytes..][..taken].copy_from_slice(&bytes[skipped..][..taken]);
+            self.head_bytes += taken;
+            bytes = &bytes[skipped + taken..];
+            if self.head_bytes == FRAME_HEAD_BYTES {
+                count += self.begin_frame(now);
+            }
+        }
+        count
+    }
+
+    pub(super) fn server_has_written(&mut self, bytes: usize) {
+        self.cancellable_stream = self.newest_stream;
+        self.window_updates_left += bytes as u64 / 4;
+        self.pings.server_has_written(bytes);
+    }
+
+    /// Returns what the frame in `head` counts as.
+    fn begin_frame(&mut self, now: Instant) -> u32 {
+        let [high, middle, low, kind, flags, stream @ ..] = self.head;
+        let length = u32::from_be_bytes([0, high, middle, low]);
+        // The first bit is reserved.
+        let stream = u32::from_be_bytes(stream) & (u32::MAX >> 1);
+        (self.head_bytes, self.payload_bytes) = (0, length as usize);
+        match kind {
+            DATA if flags & END_STREAM != 0 => 0,
+            DATA => {
+                self.is_before_padding_length = length > 0 && flags & PADDED != 0;
+                u32::from(length == 0)
+            }
+            HEADERS => {
+                self.newest_stream = self.newest_stream.max(stream);
+                self.resets_left += 1;
+                self.window_updates_left += 2;
+                length.saturating_sub(USUAL_HEADER_BYTES) / 1024
+            }
+            CONTINUATION => 1 + length / 1024,
+            RESET => {
+                u32::from(!take_one(&mut self.resets_left) || stream > self.cancellable_stream)
+            }
+            WINDOW_UPDATE => u32::from(!take_one(&mut self.window_updates_left)),
+            _ => {
+                if kind == PING && flags & ACK == 0 {
+                    self.pings.received(now);
+                }
+                self.control_frames += 1;
+                u32::from(self.control_frames > CONTROL_FRAMES_PER_READ)
+            }
+        }
+    }
+}
+
+/// Returns whether one was left.
+fn take_one(left: &mut u64) -> bool {
+    std::mem::replace(left, left.saturating_sub(1)) > 0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn frame(kind: u8, stream: u8, length: u16) -> Vec<u8> {
+        let [middle, low] = length.to_be_bytes();
+        [vec![0, middle, low, kind, 0, 0, 0, 0, stream], vec![0; length.into()]].concat()
+    }
+
+    #[test]
+    fn the_count_does_not_depend_on_how_the_bytes_are_cut() {
+        let useless =
+            [frame(CONTINUATION, 1, 2048), frame(DATA, 1, 0), frame(RESET, 1, 4)].concat();
+        let bytes = [PREFACE, &frame(HEADERS, 1, 90), &useless, &frame(DATA, 3, 50)].concat();
+        for piece in 1..100 {
+            let (mut frames, now) = (UselessFrames::default(), Instant::now());
+            assert_eq!(bytes.chunks(piece).map(|read| frames.count(read, now)).sum::<u32>(), 5);
+        }
+    }
+
+    #[test]
+    fn padding_is_no_data() {
+        for (payload, expected) in [(&[0][..], 1), (&[2, 0, 0], 1), (&[1, b'x', 0], 0)] {
+            let length = u8::try_from(payload.len()).expect("it is short");
+            let bytes = [PREFACE, &[0, 0, length, DATA, PADDED, 0, 0, 0, 1], payload].concat();
+            for piece in [1, bytes.len()] {
+                let (mut frames, now) = (UselessFrames::default(), Instant::now());
+                let count: u32 = bytes.chunks(piece).map(|read| frames.count(read, now)).sum();
+                assert_eq!(count, expected, "{payload:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_request_may_be_cancelled_once_after_an_answer_or_a_deadline() {
+        let (mut frames, now) = (UselessFrames::default(), Instant::now());
+        assert_eq!(
+            frames.count(&[PREFACE, &frame(HEADERS, 1, 9000)].concat(), now),
+            0,
+            "a long token"
+        );
+        frames.server_has_written(100);
+        assert_eq!(frames.count(&frame(RESET, 1, 4).repeat(3), now), 2);
+        assert_eq!(frames.count(&frame(HEADERS, 3, 90), now), 0);
+        assert_eq!(frames.count(&frame(RESET, 3, 4), now + RAPID_RESET_TIME), 0);
+        assert_eq!(frames.count(&frame(WINDOW_UPDATE, 0, 4).repeat(30), now), 1);
+    }
+
+    #[test]
+    fn http1_has_no_frames() {
+        let request = [b"PUT /kv/a", &[0; 900][..]].concat();
+        assert_eq!(UselessFrames::default().count(&request, Instant::now()), 0);
+    }
+}

@@ -1,0 +1,129 @@
+//! Joins a cluster that runs: finds this member among those that the others know.
+//!
+//! ```text
+//! --initial-cluster   a=http://a:2380,b=http://b:2380      b is this member
+//! GET /members        8e9e…: http://a:2380  6a3c…: http://b:2380
+//!                                           └ its id
+//! ```
+//!
+//! Both lists must contain the same members. They are compared by URL, because members that have not started have no name.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use config::{Config, InitialCluster, Url};
+use node::identity::{Starting, check_join};
+use state::members::Member;
+use state::{FormatLevel, MemberId};
+
+use super::{FirstStart, Identity, IdentityError, members};
+use crate::peer::ReceivedReport;
+use crate::peer::dial::Dialer;
+
+/// The identity that the cluster has given to this member.
+pub(super) async fn join(
+    initial_cluster: &InitialCluster,
+    config: &Config,
+    dialer: &Dialer,
+) -> Result<Identity, IdentityError> {
+    let mut answers = members::ask(dialer, initial_cluster.urls_of_others(), config.timeouts.join);
+    let mut refused = IdentityError::NoAnswer;
+    while let Some(cluster) = answers.recv().await {
+        // A member that lags behind may not know this one yet, and the next one does.
+        match identity(initial_cluster, &cluster, config.max_learners).await {
+            Ok(identity) => return Ok(identity),
+            Err(error) => refused = error,
+        }
+    }
+    Err(refused)
+}
+
+async fn identity(
+    initial_cluster: &InitialCluster,
+    received: &ReceivedReport,
+    learners_max: usize,
+) -> Result<Identity, IdentityError> {
+    if !received.is_metastore {
+        return Err(IdentityError::Etcd);
+    }
+    let report = &received.report;
+    let member = find_self(initial_cluster, &report.members).await?.member_id();
+    let cluster = report.cluster;
+    check_join(
+        Starting { cluster, member, highest_level: FormatLevel::HIGHEST },
+        learners_max,
+        report,
+    )?;
+    Ok(Identity { cluster, member, start: FirstStart::Join })
+}
+
+/// Finds this member, and checks that all others are listed.
+async fn find_self<'a>(
+    initial_cluster: &InitialCluster,
+    found: &'a [Member],
+) -> Result<&'a Member, IdentityError> {
+    if found.len() != initial_cluster.initial_members.len() {
+        return Err(IdentityError::MemberCount { found: listing(found) });
+    }
+    match match_urls(initial_cluster, found, Names::AsWritten).await {
+        Ok(own) => Ok(own),
+        // One list may contain names and the other addresses.
+        Err(_) => match_urls(initial_cluster, found, Names::Resolved).await,
+    }
+}
+
+async fn match_urls<'a>(
+    initial_cluster: &InitialCluster,
+    found: &'a [Member],
+    names: Names,
+) -> Result<&'a Member, IdentityError> {
+    let mut listed = BTreeMap::new();
+    for (name, urls) in &initial_cluster.initial_members {
+        listed.insert(names.addresses(urls).await, name);
+    }
+    let mut own = None;
+    for member in found {
+        let urls = member.peer_urls.iter().filter_map(|url| Url::parse(url).ok());
+        match listed.remove(&names.addresses(&urls.collect::<Vec<_>>()).await) {
+            Some(name) if *name == initial_cluster.name => own = Some(member),
+            Some(_) => {}
+            None => {
+                return Err(IdentityError::NotListed {
+                    found: listing(found),
+                    member: MemberId(member.id),
+                    urls: member.peer_urls.join(","),
+                });
+            }
+        }
+    }
+    Ok(own.expect("as many members are listed as were found, and this one is listed"))
+}
+
+/// How the hosts of URLs are compared.
+#[derive(Clone, Copy)]
+enum Names {
+    AsWritten,
+    Resolved,
+}
+
+impl Names {
+    /// The URLs of a member in a form that can be compared.
+    async fn addresses(self, urls: &[Url]) -> BTreeSet<String> {
+        let mut addresses = BTreeSet::new();
+        for url in urls {
+            let resolved = match (self, url.host()) {
+                (Names::Resolved, Some(_)) => tokio::net::lookup_host(url.address()).await.ok(),
+                _ => None,
+            };
+            let address = resolved.and_then(|mut found| found.next());
+            addresses.insert(address.map_or_else(|| url.resolved(), |address| address.to_string()));
+        }
+        addresses
+    }
+}
+
+/// Members for an error message: `8e9e05c52164694d=http://a:2380`.
+fn listing(members: &[Member]) -> String {
+    let members =
+        members.iter().map(|member| format!("{:x}={}", member.id, member.peer_urls.join("+")));
+    members.collect::<Vec<_>>().join(",")
+}

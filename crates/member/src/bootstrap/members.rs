@@ -1,0 +1,52 @@
+//! Asks the addresses of other members for their reports, before this member runs.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use bytes::Bytes;
+use config::Url;
+use http::{Request, header};
+use http_body_util::Empty;
+use hyper::client::conn::http1;
+use hyper_util::rt::TokioIo;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+use crate::peer::dial::Dialer;
+use crate::peer::{MEMBERS_PATH, ReceivedReport, read_report};
+
+/// Asks all members at the same time. Their answers arrive as they come; members that do not answer within `patience`
+/// are logged and left out.
+pub(super) fn ask(
+    dialer: &Dialer,
+    urls: Vec<Url>,
+    patience: Duration,
+) -> mpsc::Receiver<ReceivedReport> {
+    let (sender, answers) = mpsc::channel(urls.len().max(1));
+    for url in urls {
+        let (dialer, sender) = (dialer.clone(), sender.clone());
+        tokio::spawn(async move {
+            let answer = timeout(patience, ask_one(&dialer, &url)).await;
+            match answer.unwrap_or_else(|late| Err(late.into())) {
+                // Nobody may wait for it any more.
+                Ok(cluster) => drop(sender.send(cluster).await),
+                Err(error) => {
+                    let error = format!("{error:#}");
+                    tracing::info!(address = %url, error, "failed to get cluster response");
+                }
+            }
+        });
+    }
+    answers
+}
+
+async fn ask_one(dialer: &Dialer, url: &Url) -> Result<ReceivedReport> {
+    let socket = dialer.dial(url).await.context("connect")?;
+    let (mut requests, connection) = http1::handshake(TokioIo::new(socket)).await?;
+    // It ends with `requests`.
+    tokio::spawn(connection);
+    let request = Request::get(MEMBERS_PATH)
+        .header(header::HOST, url.host().unwrap_or("localhost"))
+        .body(Empty::<Bytes>::new())?;
+    read_report(requests.send_request(request).await?).await
+}

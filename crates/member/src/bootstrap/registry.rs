@@ -1,0 +1,283 @@
+//! Finds the initial members through the discovery service: keys in a cluster that runs already.
+//!
+//! ```text
+//! /_etcd/registry/<token>/_config/size     3                    the operator writes it first
+//! /_etcd/registry/<token>/members/<id>     a=http://a:2380      each member writes its own
+//! ```
+//!
+//! The first members that register found the cluster, as many as the size says. Later ones are refused.
+
+use std::io;
+use std::time::Duration;
+
+use bytes::Bytes;
+use config::{DiscoveryService, Login, Url};
+use hyper_util::rt::TokioIo;
+use metastore_proto::etcdserverpb::auth_client::AuthClient;
+use metastore_proto::etcdserverpb::kv_client::KvClient;
+use metastore_proto::etcdserverpb::watch_client::WatchClient;
+use metastore_proto::etcdserverpb::watch_request::RequestUnion;
+use metastore_proto::etcdserverpb::{
+    AuthenticateRequest, PutRequest, RangeRequest, RangeResponse, WatchCreateRequest, WatchRequest,
+};
+use state::MemberId;
+use tls::TlsError;
+use tokio_stream::StreamExt;
+use tonic::transport::{Channel, Endpoint};
+use tonic::{Request, Status};
+
+use crate::peer::dial::{Dialer, PeerSocket};
+
+/// The first pause before the discovery service is asked again. It doubles up to [`DISCOVERY_RETRY_MAX`].
+const DISCOVERY_RETRY: Duration = Duration::from_secs(1);
+/// See [`DISCOVERY_RETRY`].
+const DISCOVERY_RETRY_MAX: Duration = Duration::from_secs(64);
+
+/// Why the discovery service does not say who bootstraps the cluster. The texts begin as those of etcd.
+#[derive(Debug, thiserror::Error)]
+pub enum DiscoveryError {
+    #[error("discovery: size key not found: write the number of members to {0}")]
+    SizeNotFound(String),
+    #[error("discovery: size key is bad: {0} must be the number of members")]
+    BadSize(String),
+    #[error("discovery: cluster is full: a token is for one cluster, generate a new one")]
+    Full,
+    /// It is tried again.
+    #[error("connect to the discovery service")]
+    Connect(#[from] tonic::transport::Error),
+    /// It is tried again.
+    #[error("{}", .0.message())]
+    Call(#[from] Status),
+}
+
+impl DiscoveryError {
+    fn is_final(&self) -> bool {
+        !matches!(self, DiscoveryError::Connect(_) | DiscoveryError::Call(_))
+    }
+}
+
+/// The keys of one new cluster.
+pub(super) struct Registry<'a> {
+    service: &'a DiscoveryService,
+    dialer: Dialer,
+}
+
+/// The members that have registered, the earliest first.
+struct Registered {
+    registrations: Vec<Registration>,
+    /// Later registrations have greater ones.
+    revision: i64,
+}
+
+/// A member in these keys.
+struct Registration {
+    key: Bytes,
+    /// As in `--initial-cluster`.
+    member: String,
+    create_revision: i64,
+}
+
+impl Registry<'_> {
+    pub(super) fn new(service: &DiscoveryService) -> Result<Registry<'_>, TlsError> {
+        let dialer = Dialer::for_grpc(&service.tls, service.dial_timeout)?;
+        Ok(Registry { service, dialer })
+    }
+
+    /// Registers a member, and waits until all initial members have registered. Returns them as in
+    /// `--initial-cluster`.
+    pub(super) async fn join(&self, id: MemberId, member: &str) -> Result<String, DiscoveryError> {
+        let mut pause = DISCOVERY_RETRY;
+        loop {
+            match self.register(id, member).await {
+                Err(error) if !error.is_final() => {
+                    let backoff = format!("{pause:?}");
+                    tracing::warn!(%error, backoff, "retry connecting to discovery service");
+                    tokio::time::sleep(pause).await;
+                    pause = (2 * pause).min(DISCOVERY_RETRY_MAX);
+                }
+                ended => return ended,
+            }
+        }
+    }
+
+    async fn register(&self, id: MemberId, member: &str) -> Result<String, DiscoveryError> {
+        let session = self.connect().await?;
+        let own_key = Bytes::from(format!("{}/{:x}", self.key("members"), id.0));
+        let size = self.size(&session).await?;
+        initial_members(&self.members(&session).await?.registrations, size, &own_key)?;
+        let put = PutRequest {
+            key: own_key.clone(),
+            value: member.to_owned().into(),
+            ..PutRequest::default()
+        };
+        KvClient::new(session.channel.clone())
+            .put(session.request(put, self.service.request_timeout))
+            .await?;
+        loop {
+            let found = self.members(&session).await?;
+            let count = found.registrations.len();
+            if let Some(initial_members) = initial_members(&found.registrations, size, &own_key)? {
+                tracing::info!(
+                    cluster = initial_members,
+                    "found all needed peers from discovery service"
+                );
+                return Ok(initial_members);
+            }
+            tracing::info!(
+                "cluster-size" = size,
+                "found-peers" = count,
+                "waiting for peers from discovery service"
+            );
+            self.wait_for_change(&session, found.revision + 1).await?;
+        }
+    }
+
+    fn key(&self, name: &str) -> String {
+        format!("/_etcd/registry/{}/{name}", self.service.token)
+    }
+
+    async fn connect(&self) -> Result<Session, DiscoveryError> {
+        let mut endpoint = Endpoint::from_static("http://discovery");
+        if let (Some(interval), Some(timeout)) =
+            (self.service.keepalive.interval, self.service.keepalive.timeout)
+        {
+            endpoint = endpoint
+                .http2_keep_alive_interval(interval)
+                .keep_alive_timeout(timeout)
+                .keep_alive_while_idle(true);
+        }
+        let (dialer, urls) = (self.dialer.clone(), self.service.endpoints.clone());
+        let connector = tower::service_fn(move |_| {
+            let (dialer, urls) = (dialer.clone(), urls.clone());
+            async move { dial_any(&dialer, &urls).await.map(TokioIo::new) }
+        });
+        let channel = endpoint.connect_with_connector(connector).await?;
+        let mut session = Session { channel, token: None };
+        if let Some(Login { user, password }) = &self.service.login {
+            let login = AuthenticateRequest { name: user.clone(), password: password.clone() };
+            let login = session.request(login, self.service.request_timeout);
+            let answer = AuthClient::new(session.channel.clone()).authenticate(login).await?;
+            session.token = Some(answer.into_inner().token);
+        }
+        Ok(session)
+    }
+
+    /// The number of members that bootstrap the cluster.
+    async fn size(&self, session: &Session) -> Result<usize, DiscoveryError> {
+        let key = self.key("_config/size");
+        let range = RangeRequest { key: key.clone().into(), ..RangeRequest::default() };
+        let found = session.range(range, self.service.request_timeout).await?;
+        let Some(kv) = found.kvs.first() else { return Err(DiscoveryError::SizeNotFound(key)) };
+        let size = std::str::from_utf8(&kv.value).ok().and_then(|size| size.parse().ok());
+        size.filter(|size| *size > 0).ok_or(DiscoveryError::BadSize(key))
+    }
+
+    async fn members(&self, session: &Session) -> Result<Registered, DiscoveryError> {
+        let (key, range_end) = self.members_range();
+        let range = RangeRequest { key, range_end, ..RangeRequest::default() };
+        let found = session.range(range, self.service.request_timeout).await?;
+        let mut registrations = Vec::new();
+        for kv in found.kvs {
+            match String::from_utf8(kv.value.to_vec()) {
+                Ok(member) if member.contains('=') => {
+                    let create_revision = kv.create_revision;
+                    registrations.push(Registration { key: kv.key, member, create_revision });
+                }
+                _ => {
+                    tracing::warn!(key = ?kv.key, "invalid peer info returned from discovery service")
+                }
+            }
+        }
+        registrations.sort_by_key(|registration| registration.create_revision);
+        Ok(Registered { registrations, revision: found.header.map_or(0, |header| header.revision) })
+    }
+
+    /// All keys of members: `members/` to `members0`.
+    fn members_range(&self) -> (Bytes, Bytes) {
+        (self.key("members/").into(), self.key("members0").into())
+    }
+
+    /// Waits until a member registers after `revision`.
+    async fn wait_for_change(
+        &self,
+        session: &Session,
+        revision: i64,
+    ) -> Result<(), DiscoveryError> {
+        let (key, range_end) = self.members_range();
+        let create = WatchCreateRequest {
+            key,
+            range_end,
+            start_revision: revision,
+            ..WatchCreateRequest::default()
+        };
+        let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+        // The watch ends with the stream of requests.
+        let requests = tokio_stream::once(create).chain(tokio_stream::pending());
+        let mut request = Request::new(requests);
+        session.authorize(&mut request);
+        let answers = WatchClient::new(session.channel.clone()).watch(request).await?;
+        let mut answers = answers.into_inner();
+        while let Some(answer) = answers.message().await? {
+            if !answer.events.is_empty() {
+                return Ok(());
+            }
+            if answer.canceled {
+                return Err(Status::unavailable(answer.cancel_reason).into());
+            }
+        }
+        Err(Status::unavailable("the watch has ended").into())
+    }
+}
+
+/// The members that bootstrap the cluster, if all of them have registered. `own_key` must be among them.
+fn initial_members(
+    registrations: &[Registration],
+    size: usize,
+    own_key: &Bytes,
+) -> Result<Option<String>, DiscoveryError> {
+    let Some(initial_members) = registrations.get(..size) else { return Ok(None) };
+    if initial_members.iter().all(|registration| registration.key != *own_key) {
+        return Err(DiscoveryError::Full);
+    }
+    let initial_members: Vec<&str> =
+        initial_members.iter().map(|registration| registration.member.as_str()).collect();
+    Ok(Some(initial_members.join(",")))
+}
+
+/// Connects to the first endpoint that answers.
+async fn dial_any(dialer: &Dialer, urls: &[Url]) -> io::Result<PeerSocket> {
+    let mut refused = io::Error::other("there is no endpoint");
+    for url in urls {
+        match dialer.dial(url).await {
+            Ok(socket) => return Ok(socket),
+            Err(error) => refused = error,
+        }
+    }
+    Err(refused)
+}
+
+/// A connection to the discovery service.
+struct Session {
+    channel: Channel,
+    token: Option<String>,
+}
+
+impl Session {
+    async fn range(&self, range: RangeRequest, timeout: Duration) -> Result<RangeResponse, Status> {
+        let request = self.request(range, timeout);
+        Ok(KvClient::new(self.channel.clone()).range(request).await?.into_inner())
+    }
+
+    fn request<T>(&self, message: T, timeout: Duration) -> Request<T> {
+        let mut request = Request::new(message);
+        request.set_timeout(timeout);
+        self.authorize(&mut request);
+        request
+    }
+
+    fn authorize<T>(&self, request: &mut Request<T>) {
+        if let Some(token) = self.token.as_ref().and_then(|token| token.parse().ok()) {
+            request.metadata_mut().insert("token", token);
+        }
+    }
+}

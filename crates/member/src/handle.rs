@@ -1,0 +1,476 @@
+//! The interface of the running member: propose commands, query the applier, open views.
+//!
+//! A [`MemberHandle`] holds no lock and no part of the state machine. Commands and queries go to the core thread,
+//! and the reply returns through a channel. Reads open a view and run on the thread of the caller.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use arc_swap::{ArcSwap, Guard};
+use bytes::Bytes;
+use config::Config;
+use node::comparison::MemberDigest;
+use node::messages::{ConsensusInput, Query, QueryReply};
+use node::request_ids::RequestIds;
+use node::roster::ClusterReport;
+use prost::Message;
+use state::alarms::Quota;
+use state::command::{Alarm, Command, Operation, Principal};
+use state::members::{Member, MemberChange};
+use state::outcome::{AlarmMember, AlarmType, CommandResult, Outcome};
+use state::view::Reader;
+use state::{ClusterId, ClusterTime, LogIndex, MemberId, RequestId, Revision};
+use telemetry::metrics::{Counted, METRICS};
+use telemetry::stages::CommandTimes;
+use telemetry::traces::SpanId;
+use tokio::sync::oneshot;
+
+use crate::messages::{ApplierMessage, CommandMemory, CoreInput, CoreSender};
+use crate::peer::Peers;
+use crate::replies::{ProposalReply, ReplySender, RequestError};
+use crate::status::{NodeStatus, SharedStatus};
+use crate::submissions::submit;
+use crate::timeout::Wait;
+
+/// The longest time that a change of the membership waits for a leader and a quorum. etcd has no limit but its client's.
+const MEMBER_CHANGE_MAX: Duration = Duration::from_secs(600);
+
+/// How often a transfer of the leadership checks whether the new leader is known.
+pub const LEADER_POLL: Duration = Duration::from_millis(5);
+
+/// The header of every response.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Header {
+    pub cluster_id: u64,
+    pub member_id: u64,
+    pub revision: i64,
+    /// Term of the last entry this member has applied.
+    pub raft_term: u64,
+}
+
+impl Header {
+    /// The same with another revision.
+    pub fn at(self, revision: Revision) -> Header {
+        Header { revision: revision.0, ..self }
+    }
+}
+
+/// A command that this member has applied.
+#[derive(Debug)]
+pub struct AppliedCommand {
+    /// With the revision of the store right after the command.
+    pub header: Header,
+    /// Its outcome, or why it was refused.
+    pub result: CommandResult,
+    pub times: Option<CommandTimes>,
+}
+
+/// Who proposes a command.
+pub struct Proposer {
+    pub principal: Principal,
+    /// See [`Command::client_info`].
+    pub client_info: Bytes,
+    /// The span of the request, if it is traced.
+    pub span: Option<SpanId>,
+    /// How long it waits for the outcome.
+    pub timeout: Duration,
+}
+
+/// The settings at this moment. Take them again for each request: some change while the member runs.
+pub type CurrentConfig = Guard<Arc<Config>>;
+
+#[derive(Clone)]
+pub struct MemberHandle(Arc<Inner>);
+
+struct Inner {
+    core: Arc<CoreSender>,
+    reader: Reader,
+    status: Arc<SharedStatus>,
+    peers: Peers,
+    config: ArcSwap<Config>,
+    cluster: ClusterId,
+    member: MemberId,
+    request_ids: RequestIds,
+    /// The number of requests since the start.
+    requests: AtomicU64,
+    next_lease: AtomicU64,
+    commands: CommandMemory,
+}
+
+pub struct HandleParts {
+    /// To the core thread.
+    pub core: CoreSender,
+    pub reader: Reader,
+    /// The status that the core thread publishes.
+    pub status: Arc<SharedStatus>,
+    pub peers: Peers,
+    pub config: Config,
+    pub cluster: ClusterId,
+    pub member: MemberId,
+    /// Milliseconds since 1970 at the start: request and lease ids must differ from those of
+    /// earlier runs, whose commands may still be in the log.
+    pub started_ms: u64,
+}
+
+impl MemberHandle {
+    pub fn new(parts: HandleParts) -> MemberHandle {
+        // The layout of etcd's lease ids: 15 bits of member id, 40 bits of time, 8 bits of counter. The counter may
+        // overflow into the time, which only has to be unique.
+        let member_bits = (parts.member.0 & 0x7fff) << 48;
+        let first_lease = member_bits | (parts.started_ms & 0xff_ffff_ffff) << 8;
+        MemberHandle(Arc::new(Inner {
+            core: Arc::new(parts.core),
+            reader: parts.reader,
+            status: parts.status,
+            peers: parts.peers,
+            config: ArcSwap::from_pointee(parts.config),
+            cluster: parts.cluster,
+            member: parts.member,
+            request_ids: RequestIds::new(parts.member, parts.started_ms),
+            requests: AtomicU64::new(0),
+            next_lease: AtomicU64::new(first_lease + 1),
+            commands: CommandMemory::default(),
+        }))
+    }
+
+    /// The header of a response with the current revision.
+    pub fn header(&self) -> Header {
+        self.header_of_read(self.0.reader.revision())
+    }
+
+    /// The header of a response with this revision and the current term.
+    pub fn header_of_read(&self, revision: Revision) -> Header {
+        self.header_at(revision, self.0.reader.inspect(|published| published.term).0)
+    }
+
+    /// The header of a response with this revision.
+    pub fn header_at(&self, revision: Revision, raft_term: u64) -> Header {
+        Header {
+            cluster_id: self.0.cluster.0,
+            member_id: self.0.member.0,
+            revision: revision.0,
+            raft_term,
+        }
+    }
+
+    /// See [`SharedStatus::cluster_time`].
+    pub fn cluster_time(&self) -> ClusterTime {
+        self.0.status.cluster_time()
+    }
+
+    pub fn member_id(&self) -> MemberId {
+        self.0.member
+    }
+
+    pub fn config(&self) -> CurrentConfig {
+        self.0.config.load()
+    }
+
+    /// Uses these settings from now on. They may differ only in what [`Config::adopt`] takes over.
+    ///
+    /// # Errors
+    /// The core thread is gone.
+    pub fn set_config(&self, config: Config) -> Result<(), RequestError> {
+        let (quota, slow_apply) = (Quota(config.limits.quota_bytes), config.slow_apply);
+        self.0.config.store(Arc::new(config));
+        self.send(CoreInput::Applier(ApplierMessage::Settings { quota, slow_apply }))
+    }
+
+    pub fn reader(&self) -> &Reader {
+        &self.0.reader
+    }
+
+    /// The core thread's inbox.
+    pub fn core(&self) -> &CoreSender {
+        &self.0.core
+    }
+
+    /// Puts a command of this member into the log and waits until it has applied it.
+    ///
+    /// Dropping the future does not withdraw the command.
+    ///
+    /// # Errors
+    /// See [`RequestError`].
+    pub async fn propose(&self, operation: Operation) -> Result<AppliedCommand, RequestError> {
+        let (principal, timeout) = (Principal::Member, self.config().raft.request_timeout());
+        let proposer = Proposer { principal, client_info: Bytes::new(), span: None, timeout };
+        self.propose_for(proposer, operation).await
+    }
+
+    /// The same on behalf of a client. The command in the log contains its user and its client.
+    ///
+    /// The command is sent at once, so that the future does not contain it.
+    ///
+    /// # Errors
+    /// See [`RequestError`].
+    pub fn propose_for(
+        &self,
+        proposer: Proposer,
+        operation: Operation,
+    ) -> impl Future<Output = Result<AppliedCommand, RequestError>> {
+        let Proposer { principal, client_info, span, timeout } = proposer;
+        let request = self.next_request_id();
+        let command = match principal {
+            Principal::Member => Command::of_member(request, operation),
+            Principal::Client(user) => {
+                Command { user, client_info, ..Command::new(request, operation) }
+            }
+        };
+        let (reply, receiver) = ReplySender::new(timeout);
+        let begun = reply.submitted();
+        let command = self.0.commands.reserve(command.encode_to_vec());
+        let sent = command.map(|command| {
+            submit(&self.0.core, CoreInput::Propose { request, command, reply, span });
+        });
+        async move {
+            sent?;
+            self.wait_for_outcome(receiver, begun).await
+        }
+    }
+
+    async fn wait_for_outcome(
+        &self,
+        receiver: oneshot::Receiver<Result<ProposalReply, RequestError>>,
+        begun: Instant,
+    ) -> Result<AppliedCommand, RequestError> {
+        let _pending = Counted::new(&METRICS.raft.proposals_pending);
+        let ProposalReply { reply, times } = wait(receiver).await.map_err(|error| {
+            METRICS.raft.proposals_failed.inc();
+            match error {
+                RequestError::Timeout => self.timeout_cause(begun),
+                error => error,
+            }
+        })?;
+        Ok(AppliedCommand {
+            header: self.header_at(reply.revision, reply.term.0),
+            result: reply.result,
+            times,
+        })
+    }
+
+    /// Why a command that was proposed at `begun` has timed out.
+    pub fn timeout_cause(&self, begun: Instant) -> RequestError {
+        let is_connected = |member: MemberId| {
+            let since = self.0.peers.connected_since(member);
+            member == self.0.member || since.is_some_and(|since| since <= begun)
+        };
+        let leader = Some(MemberId(self.0.status.leader.load(Ordering::Acquire)));
+        let leader = leader.filter(|leader| leader.0 != 0);
+        let is_connected = if leader == Some(self.0.member) {
+            let members = self.members();
+            let connected = members.iter().filter(|member| is_connected(member.member_id()));
+            connected.count() > members.len() / 2
+        } else {
+            leader.is_some_and(is_connected)
+        };
+        Wait {
+            begun,
+            election: self.config().raft.election,
+            leader_changes: self.0.status.leader_changes(),
+            has_leader: leader.is_some(),
+            is_connected,
+        }
+        .timeout_cause()
+    }
+
+    /// Changes the membership, and waits until this member has applied that. It takes as long as it needs a leader and a
+    /// quorum: the client decides how long it waits.
+    ///
+    /// # Errors
+    /// See [`RequestError`].
+    pub async fn change_member(&self, change: MemberChange) -> Result<CommandResult, RequestError> {
+        let request = self.next_request_id();
+        let (reply, receiver) = ReplySender::new(MEMBER_CHANGE_MAX);
+        let is_own_removal = change == MemberChange::Remove(self.0.member);
+        self.send(CoreInput::ChangeMember { request, change, reply })?;
+        let replied = wait(receiver).await;
+        if is_own_removal && self.0.status.is_removed.load(Ordering::Acquire) {
+            // A voter stops without applying its own removal.
+            let mut others = self.members();
+            others.retain(|member| member.member_id() != self.0.member);
+            return Ok(Ok(Outcome::Members(others)));
+        }
+        Ok(replied?.reply.result)
+    }
+
+    /// How long another member has been connected; `None` if it is not.
+    pub fn connected_for(&self, member: MemberId) -> Option<Duration> {
+        self.0.peers.connected_since(member).map(|since| since.elapsed())
+    }
+
+    /// Whether this member has no vote.
+    pub fn is_learner(&self) -> bool {
+        self.0.status.is_learner.load(Ordering::Acquire)
+    }
+
+    fn next_request_id(&self) -> RequestId {
+        let number = self.0.requests.fetch_add(1, Ordering::Relaxed);
+        self.0.request_ids.of_client(number)
+    }
+
+    /// Whether a read of the newest view is linearizable without a ReadIndex round.
+    ///
+    /// Proof: writes are acknowledged after they are published to readers, and while this member
+    /// is the only member nobody else can acknowledge any.
+    pub fn is_sole_member(&self) -> bool {
+        self.0.status.sole_member.load(Ordering::Acquire)
+    }
+
+    /// Waits until a view taken from now on shows every write acknowledged before the call.
+    ///
+    /// # Errors
+    /// See [`RequestError`].
+    pub async fn read_barrier(&self) -> Result<(), RequestError> {
+        if self.is_sole_member() {
+            return Ok(());
+        }
+        let (reply, receiver) = ReplySender::new(self.config().raft.request_timeout());
+        submit(&self.0.core, CoreInput::ReadBarrier { reply });
+        wait(receiver).await
+    }
+
+    /// Asks the applier, which owns leases and compaction.
+    ///
+    /// # Errors
+    /// See [`RequestError`]. An open view can make [`Query::AwaitSweep`] time out.
+    pub async fn query(
+        &self,
+        principal: Principal,
+        query: Query,
+    ) -> Result<QueryReply, RequestError> {
+        let request = self.next_request_id();
+        let (reply, receiver) = ReplySender::new(self.config().raft.request_timeout());
+        let query = ApplierMessage::Query { request, principal, query, reply };
+        submit(&self.0.core, CoreInput::Applier(query));
+        wait(receiver).await
+    }
+
+    /// A new lease id: positive, and unique among members and over restarts.
+    pub fn new_lease_id(&self) -> i64 {
+        let id = self.0.next_lease.fetch_add(1, Ordering::Relaxed) & (u64::MAX >> 1);
+        id.cast_signed()
+    }
+
+    /// Whether an operation of this cost still fits under the quota.
+    pub fn quota_available(&self, cost: u64) -> bool {
+        let size = self.0.reader.inspect(|published| published.size);
+        Quota(self.config().limits.quota_bytes).admits(size.total_bytes, cost)
+    }
+
+    /// Raises this member's NOSPACE alarm and waits until it is active.
+    ///
+    /// # Errors
+    /// See [`RequestError`].
+    pub async fn raise_nospace(&self) -> Result<(), RequestError> {
+        let alarm = AlarmType::NO_SPACE.number();
+        let alarm = Alarm { action: 1, member: self.0.member.0, alarm, is_disk: false };
+        self.propose(Operation::Alarm(alarm)).await.map(|_| ())
+    }
+
+    /// The members as applied here, in order of their ids.
+    pub fn members(&self) -> Vec<Member> {
+        self.0.reader.published().tables.members.iter().cloned().collect()
+    }
+
+    pub fn alarms(&self) -> Vec<AlarmMember> {
+        self.0.reader.published().tables.alarms.iter().collect()
+    }
+
+    /// Whether this member is the leader.
+    pub fn leads(&self) -> bool {
+        self.0.status.leader.load(Ordering::Acquire) == self.0.member.0
+    }
+
+    /// Transfers the leadership to another member, if there is one.
+    pub fn transfer_leadership(&self) {
+        // If the core thread has ended, this member does not lead.
+        let _ = self.send(CoreInput::Consensus([ConsensusInput::Transfer(None)].into()));
+    }
+
+    /// Whether a CORRUPT alarm names this member.
+    pub fn has_corrupt_alarm(&self) -> bool {
+        let alarm = AlarmMember { member: self.0.member, alarm: AlarmType::CORRUPT };
+        self.0.reader.published().tables.alarms.iter().any(|active| active == alarm)
+    }
+
+    /// Refuses all requests of clients for the data until the member starts again. Returns `false` if it already did.
+    pub fn fence(&self) -> bool {
+        !self.0.status.is_fenced.swap(true, Ordering::AcqRel)
+    }
+
+    /// Whether clients must not see the data, because it differs from that of the other members.
+    pub fn is_fenced(&self) -> bool {
+        self.0.status.is_fenced.load(Ordering::Acquire)
+    }
+
+    /// Whether all data has been replaced by that of another member since the start.
+    pub fn has_replaced_data(&self) -> bool {
+        self.0.status.has_replaced_data.load(Ordering::Acquire)
+    }
+
+    /// Whether the core thread has ended.
+    pub fn has_stopped(&self) -> bool {
+        self.0.status.stopped.load(Ordering::Acquire)
+    }
+
+    /// What this member tells the others.
+    pub fn own_report(&self) -> ClusterReport {
+        self.0.peers.own_report()
+    }
+
+    /// Asks another member for its report; `None` if it does not respond.
+    pub async fn report_of(&self, member: MemberId) -> Option<ClusterReport> {
+        self.0.peers.report_of(member).await
+    }
+
+    /// The digest of another member; see `Peers::digest_of`. `None` if it cannot be fetched.
+    pub async fn digest_of(
+        &self,
+        member: MemberId,
+        applied: LogIndex,
+        revision: i64,
+    ) -> Option<MemberDigest> {
+        match self.0.peers.digest_of(member, applied, revision).await {
+            Ok(hash) => Some(hash),
+            Err(error) => {
+                tracing::debug!(%member, "no hash of another member: {error:#}");
+                None
+            }
+        }
+    }
+
+    /// The status of this member, as the core thread and the applier have published it.
+    pub fn status(&self) -> NodeStatus {
+        let published = self.0.reader.published();
+        let status = &self.0.status;
+        NodeStatus {
+            leader: status.leader.load(Ordering::Acquire),
+            committed: status.committed.load(Ordering::Acquire).max(published.applied.0),
+            applied: published.applied.0,
+            term: published.term.0,
+            db_size: published.size.total_bytes,
+            db_size_in_use: published.size.in_use_bytes,
+            cluster_version: published.tables.cluster_version.clone(),
+            downgrade_target: published.tables.downgrade_target.clone(),
+        }
+    }
+
+    /// Bytes of commands that the log has not taken yet.
+    pub fn commands_bytes(&self) -> u64 {
+        self.0.commands.bytes()
+    }
+
+    /// Sends a message to the core thread.
+    ///
+    /// # Errors
+    /// The core thread is gone.
+    pub fn send(&self, input: CoreInput) -> Result<(), RequestError> {
+        self.0.core.send(input).map_err(|_| RequestError::Stopped)
+    }
+}
+
+/// Waits for the reply. The core thread or the applier checks the timeout.
+async fn wait<T>(answer: oneshot::Receiver<Result<T, RequestError>>) -> Result<T, RequestError> {
+    answer.await.unwrap_or(Err(RequestError::Stopped))
+}

@@ -1,0 +1,47 @@
+//! The running member: the core thread, the applier, the requests that wait for them, and the
+//! queues of watch streams.
+
+// In reading order.
+pub mod bootstrap;
+pub mod directory;
+pub mod encryption_key;
+pub mod engines;
+pub mod open;
+
+pub mod applier_loop;
+pub mod applier_runner;
+pub mod core;
+mod decisions;
+pub mod entry_times;
+pub mod error;
+mod fan_out;
+pub mod handle;
+mod lease_counts;
+pub mod log_reader;
+pub mod messages;
+pub mod peer_inbox;
+pub mod pending;
+pub mod pending_reads;
+pub mod replies;
+pub mod status;
+pub mod submissions;
+mod table_changes;
+pub mod timeout;
+pub mod traced_commands;
+pub mod watch_queue;
+
+pub mod peer;
+
+pub mod cluster_version;
+pub mod corruption;
+pub mod rebuild;
+pub mod revision_times;
+pub mod upgrade;
+
+pub mod compaction_times;
+pub mod compactor;
+pub mod state_saver;
+pub mod sweep_pace;
+
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;

@@ -1,0 +1,524 @@
+//! Opens the data directory and starts the core thread.
+//!
+//! ```text
+//! data directory ─┬▶ engine with its saved state ─▶ State ─┬▶ replay the log ─┬▶ Applier ───┬▶ core thread
+//!                 └▶ check the log ────────────────────────┘                  └▶ Consensus ─┘
+//! ```
+//!
+//! Damaged or unsuitable files are found here, before any client is served.
+
+use std::sync::Arc;
+use std::sync::mpsc;
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use config::Config;
+use node::applier::Applier;
+use node::consensus::{self, Consensus, EngineState, OpenError, Restart};
+use node::identity::{Outdated, StartRejected};
+use node::messages::{EntryId, Fatal, SegmentId};
+use node::replay::ReplayedState;
+use node::request_ids::RequestIds;
+use node::snapshots::due_at_startup;
+use node::wal::{CheckedLog, ReplayError, SnapshotMark};
+use state::alarms::Quota;
+use state::command::{Operation, Publish};
+use state::members::Member;
+use state::view::Reader;
+use state::{LogIndex, MemberId, State};
+use storage::data_dir::{DataDir, Stamp};
+use storage::log_disk::{LogDir, LogOptions, PairSyncs, segment_path};
+use storage::log_start::{LogStart, LogStartError, Segments};
+use storage::snapshots::SnapshotFiles;
+use telemetry::metrics::METRICS;
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+use crate::applier_loop::{ApplierLoop, ApplierParts};
+use crate::bootstrap::{self, FirstStart, IdentityError, Restarted};
+use crate::core::{Core, CoreParts, StopReason};
+use crate::directory::{MemberDir, first_write};
+use crate::engines::{self, DamagedSnapshot, Installer, OpenEngine};
+use crate::error::CoreError;
+use crate::handle::{HandleParts, MemberHandle};
+use crate::log_reader::LogReader;
+use crate::messages::{CoreInput, CoreSender};
+use crate::peer::dial::Dialer;
+use crate::peer::{PeerEvent, PeerParts, Peers};
+use crate::peer_inbox::PeerInbox;
+use crate::state_saver::{SaveMethod, StateSaver};
+use crate::status::SharedStatus;
+use crate::{cluster_version, upgrade};
+
+/// Pause between two attempts to publish a member that has just started.
+const READY_POLL: Duration = Duration::from_millis(20);
+
+/// How long a sole voter waits after its startup before it leads, in milliseconds. If its data directory is older than its cluster,
+/// the other members tell it meanwhile.
+const SOLE_VOTER_WAIT_MS: u64 = 200;
+const _: () = assert!(
+    crate::peer::outgoing::PEER_RECONNECT_DOWN_MAX.as_millis() < SOLE_VOTER_WAIT_MS as u128
+);
+
+/// A member whose core thread runs.
+pub struct Running {
+    /// The other members.
+    pub peers: Peers,
+    /// For handlers.
+    pub handle: MemberHandle,
+    /// Ends when the member does.
+    pub core: JoinHandle<Result<StopReason, CoreError>>,
+    /// Resolves when the core thread ends, whatever the reason.
+    pub ended: oneshot::Receiver<()>,
+    /// Keeps the directory locked.
+    pub data_dir: Arc<DataDir>,
+}
+
+/// Opens everything, replays the log and starts the core thread. The member serves once
+/// [`Running::become_ready`] has returned.
+///
+/// The core thread itself opens what it owns: the allocator returns memory to the system when it is freed
+/// by the thread that has allocated it, and a start frees much of it.
+///
+/// # Errors
+/// The data directory is damaged, or the configuration does not fit it.
+pub fn start(config: &Config, directory: MemberDir) -> Result<Running> {
+    let config = config.clone();
+    let (opened, opening) = mpsc::channel();
+    let (ending, ended) = oneshot::channel();
+    let run = move || {
+        let _dropped_at_the_end: oneshot::Sender<()> = ending;
+        let Opened { core, handle, peers, data_dir } = match open(&config, directory) {
+            Ok(parts) => parts,
+            Err(error) => {
+                // The caller waits for it.
+                let _ = opened.send(Err(error));
+                return Ok(StopReason::Requested);
+            }
+        };
+        let _ = opened.send(Ok((handle, peers, Arc::clone(&data_dir))));
+        core.run().inspect_err(|error| {
+            if let CoreError::Fatal(Fatal::Outdated(proof)) = error {
+                remember_outdated(proof, &data_dir);
+            }
+        })
+    };
+    let core = std::thread::Builder::new()
+        .name("core".to_owned())
+        .spawn(run)
+        .context("start the core thread")?;
+    let (handle, peers, data_dir) = opening.recv().context("the core thread ended")??;
+    Ok(Running { peers, handle, core, ended, data_dir })
+}
+
+/// Keeps a member from starting again: while the others are down, it could serve its outdated data.
+fn remember_outdated(proof: &Outdated, data_dir: &DataDir) {
+    if let Err(error) = data_dir.mark_outdated(&proof.to_string()) {
+        let error = anyhow::Error::new(error);
+        tracing::error!("failed to mark the data directory as outdated: {error:#}");
+    }
+}
+
+/// A member that has been opened.
+struct Opened {
+    core: Core,
+    handle: MemberHandle,
+    peers: Peers,
+    data_dir: Arc<DataDir>,
+}
+
+fn open(config: &Config, directory: MemberDir) -> Result<Opened> {
+    let MemberDir { data_dir, first_start } = directory;
+    let data_dir = Arc::new(data_dir);
+    let Stamp { cluster, member, .. } = *data_dir.stamp();
+    let installer = Installer::new(config.clone(), Arc::clone(&data_dir));
+    let SavedData { state, log, save_method, older, damaged, missing } =
+        open_data(config, &data_dir, &installer)?;
+    let (core_sender, inbox) = mpsc::channel();
+    // With the size of the saved data: the replay adds to it.
+    let saved_bytes = state.reader().published().size.total_bytes;
+    let mut state_saver = StateSaver::new(core_sender.clone(), save_method, saved_bytes);
+    let log = open_or_create_log(config, &data_dir, log, state.applied(), first_start)?;
+    let missing_snapshot = missing.as_ref().map(SnapshotMark::entry);
+    let (state, consensus) = match missing {
+        None => replay(config, &data_dir, state, older, log, &mut state_saver)?,
+        Some(mark) => start_without_snapshot(config, &data_dir, state, log, mark)?,
+    };
+    // They were not needed. Under their names they would count among the snapshots to keep, and sound ones
+    // would be removed in their place.
+    damaged.into_iter().try_for_each(DamagedSnapshot::set_aside)?;
+
+    let report = core_sender.clone();
+    let log = || LogDir::new(&data_dir.log(), log_options(config, &data_dir));
+    // The core thread may have ended by the time the disk reports.
+    let disk = log().start(move |event| drop(report.send(CoreInput::Log(event))))?;
+    let log_reader = LogReader::start(log(), core_sender.clone()).context("start a thread")?;
+    let peers = start_peers(config, &data_dir, &core_sender, state.reader())?;
+    let status = Arc::new(SharedStatus::default());
+    let (started, started_ms) = (Instant::now(), unix_ms());
+    let handle = MemberHandle::new(HandleParts {
+        core: core_sender.clone(),
+        reader: state.reader().clone(),
+        status: Arc::clone(&status),
+        peers: peers.clone(),
+        config: config.clone(),
+        cluster,
+        member,
+        started_ms,
+    });
+    let request_ids = RequestIds::new(member, started_ms);
+    let applier = ApplierLoop::new(ApplierParts {
+        applier: Applier::new(state, member, request_ids, config.max_learners)
+            .with_progress(publish(config, member)),
+        clock: consensus.clock(),
+        missing_snapshot,
+        state_saver,
+        installer,
+        peers: peers.clone(),
+        status: Arc::clone(&status),
+        member,
+        slow_apply: config.slow_apply,
+        compaction_batches: config.compaction_batches,
+        watch_queues: config.limits.watch_queues,
+        started,
+    });
+    let core = Core::new(CoreParts {
+        consensus,
+        applier,
+        disk,
+        log_reader,
+        peers: peers.clone(),
+        inbox,
+        sender: core_sender,
+        status,
+        tick: config.raft.heartbeat,
+        started,
+    });
+    Ok(Opened { core, handle, peers, data_dir })
+}
+
+/// The contents of a data directory.
+struct SavedData {
+    state: State,
+    log: Option<CheckedLog<Segments>>,
+    save_method: Arc<dyn SaveMethod>,
+    older: Option<EntryId>,
+    damaged: Vec<DamagedSnapshot>,
+    /// The log continues after this snapshot, which is newer than `state` and cannot be loaded.
+    missing: Option<SnapshotMark>,
+}
+
+/// Opens the saved state, checks the log, and finishes the installation of a snapshot that a stop has interrupted.
+fn open_data(config: &Config, data_dir: &Arc<DataDir>, installer: &Installer) -> Result<SavedData> {
+    // Both take long with much data, and neither needs the other.
+    let (opened, log) = std::thread::scope(|scope| {
+        let log = scope.spawn(|| check_log(config, data_dir));
+        let open = || {
+            let OpenEngine { engine, save_method, older, damaged } =
+                engines::open(config, data_dir)?;
+            let state = State::open(engine, Quota(config.limits.quota_bytes));
+            anyhow::Ok((state.context("open the data")?, save_method, older, damaged))
+        };
+        (open(), log.join())
+    });
+    let (mut state, mut save_method, mut older, damaged) = opened?;
+    let log = log.map_err(|_| anyhow!("the thread that checks the log panicked"))??;
+    let mark = log.as_ref().map_or(Ok(None), CheckedLog::snapshot);
+    let mark = mark.map_err(|error| log_error(error.into(), data_dir))?;
+    let mut missing = due_at_startup(mark, state.applied());
+    if let Some(mark) = &missing
+        && let Some(opened) =
+            installer.install(mark.entry()).context("install the snapshot of another member")?
+    {
+        save_method.discard();
+        (save_method, older, missing) = (opened.save_method, opened.older, None);
+        let opened = State::open(opened.engine, Quota(config.limits.quota_bytes));
+        state = opened.context("open the data of another member")?;
+    }
+    SnapshotFiles::of(data_dir)?.discard_received()?;
+    Ok(SavedData { state, log, save_method, older, damaged, missing })
+}
+
+/// Starts to receive messages of other members. Nothing is sent before the applier has published the members.
+fn start_peers(
+    config: &Config,
+    data_dir: &DataDir,
+    core: &CoreSender,
+    reader: &Reader,
+) -> Result<Peers> {
+    let (core, inbox) = (core.clone(), PeerInbox::default());
+    let events = move |event| {
+        let input = match event {
+            PeerEvent::Message { from, message, bytes } => match inbox.reserve(&message, bytes) {
+                Some(memory) => CoreInput::Peer { from, message, memory },
+                None => return METRICS.refused("memory"),
+            },
+            PeerEvent::Input(input) => CoreInput::Consensus([input].into()),
+            PeerEvent::EngineFailed(error) => CoreInput::EngineFailed(error),
+        };
+        // The core thread may have ended.
+        let _ = core.send(input);
+    };
+    let Stamp { cluster, member, .. } = *data_dir.stamp();
+    let peers = Peers::start(PeerParts {
+        cluster,
+        member,
+        dialer: Dialer::new(config)?,
+        silence: config.raft.outgoing_silence,
+        events: Arc::new(events),
+        snapshots: SnapshotFiles::of(data_dir)?,
+        snapshot_rate: config.log.snapshot_rate,
+        reader: reader.clone(),
+    });
+    peers.context("start the thread for other members")
+}
+
+/// Starts the consensus, unless other members know that the data directory is an older copy.
+fn start_consensus(
+    config: &Config,
+    data_dir: &DataDir,
+    state: &State,
+    restart: Restart<Segments>,
+) -> Result<Consensus> {
+    let Stamp { cluster, member, .. } = *data_dir.stamp();
+    let restarted = Restarted { cluster, member, members: &state.tables().members };
+    if config.force_new_cluster {
+        bootstrap::reject_if_others_run(config, &restarted)?;
+        let alone = restart.finish_alone().context("--force-new-cluster")?;
+        data_dir.mark_forced()?;
+        tracing::warn!("all other members are removed from the cluster");
+        return Ok(alone);
+    }
+    let consensus = restart.finish().map_err(|error| replay_error(error, config, data_dir))?;
+    if restarted.members.get(member).is_some_and(Member::has_started) {
+        let checked = bootstrap::reject_outdated(config, &restarted, consensus.last_entry().index);
+        if let Err(IdentityError::Rejected(StartRejected::Outdated(proof))) = &checked {
+            remember_outdated(proof, data_dir);
+        }
+        checked?;
+    }
+    Ok(consensus)
+}
+
+/// Applies what the log holds as committed after the saved state, and starts consensus on the rest.
+/// `older` is the state that the next start uses if this one cannot be read.
+fn replay(
+    config: &Config,
+    data_dir: &DataDir,
+    state: State,
+    older: Option<EntryId>,
+    log: CheckedLog<Segments>,
+    state_saver: &mut StateSaver,
+) -> Result<(State, Consensus)> {
+    let begun = Instant::now();
+    let saved = engine_state(&state)?;
+    let saved_index = saved.index;
+    let mut restart = Restart::new(consensus_config(config, data_dir), log, saved, older);
+    let mut replayed = ReplayedState::new(state);
+    let failed = |error| replay_error(error, config, data_dir);
+    while let Some(entry) = restart.next_committed().map_err(failed)? {
+        state_saver.count(std::slice::from_ref(&entry));
+        replayed.apply(entry).context("replay the log")?;
+    }
+    let state = replayed.finish().context("replay the log")?;
+    let entries = state.applied().0 - saved_index.0;
+    if entries > 0 {
+        tracing::info!(entries, took = format!("{:?}", begun.elapsed()), "replayed the log");
+    }
+    let consensus = start_consensus(config, data_dir, &state, restart)?;
+    // An operator who has lost a majority needs to know which member has the newest data.
+    let EntryId { index, term } = consensus.last_entry();
+    tracing::info!(term = term.0, index = index.0, "last entry of the log");
+    state_saver.count_segments(consensus.log_bytes_after(saved_index));
+    Ok((state, consensus))
+}
+
+/// Starts the consensus of a member that needs the data of the leader.
+fn start_without_snapshot(
+    config: &Config,
+    data_dir: &DataDir,
+    state: State,
+    log: CheckedLog<Segments>,
+    mark: SnapshotMark,
+) -> Result<(State, Consensus)> {
+    ensure!(
+        !config.force_new_cluster,
+        "--force-new-cluster: this member cannot load its newest snapshot: continue with another member, or restore a backup"
+    );
+    let saved = engine_state(&state)?;
+    let consensus =
+        Consensus::without_snapshot(consensus_config(config, data_dir), log, mark, &saved);
+    let consensus = consensus.map_err(|error| replay_error(error, config, data_dir))?;
+    tracing::warn!("asking the leader for another snapshot");
+    Ok((state, consensus))
+}
+
+fn replay_error(error: OpenError, config: &Config, data_dir: &DataDir) -> anyhow::Error {
+    match error {
+        OpenError::Replay(error) => log_error(error.into(), data_dir),
+        // Restoring everything from a backup is the only way back to a member that is whole.
+        error => anyhow::Error::new(error).context(format!(
+            "the saved state of the {} engine and the log in {} do not fit together: restore the whole \
+             data directory",
+            engines::name(config.engine),
+            data_dir.path().display()
+        )),
+    }
+}
+
+/// Calls `work` with the log of this member.
+fn with_log<T>(config: &Config, data_dir: &DataDir, work: impl FnOnce(&LogStart<'_>) -> T) -> T {
+    let Stamp { cluster, member, .. } = *data_dir.stamp();
+    let log = || LogDir::new(&data_dir.log(), log_options(config, data_dir));
+    work(&LogStart { cluster, member, log: &log, marker: data_dir })
+}
+
+/// Checks the log; `None` if the member has none.
+fn check_log(config: &Config, data_dir: &DataDir) -> Result<Option<CheckedLog<Segments>>> {
+    with_log(config, data_dir, |log| log.check()).map_err(|error| log_error(error, data_dir))
+}
+
+/// Opens the log that was checked, or creates that of a new cluster. `applied` is what the engine holds.
+fn open_or_create_log(
+    config: &Config,
+    data_dir: &DataDir,
+    checked: Option<CheckedLog<Segments>>,
+    applied: LogIndex,
+    first_start: Option<FirstStart>,
+) -> Result<CheckedLog<Segments>> {
+    let first = || {
+        let salt = u32::try_from(unix_ms() & 0xffff_ffff).expect("32 bits");
+        first_write(config, &consensus_config(config, data_dir), first_start, salt)
+    };
+    let log = with_log(config, data_dir, |log| log.open_or_create(checked, applied, first));
+    let log = log.map_err(|error: anyhow::Error| match error.downcast() {
+        Ok(error) => log_error(error, data_dir),
+        Err(error) => error,
+    })?;
+    if let Some(place) = log.cut() {
+        let file = segment_path(&data_dir.log(), place.segment).display().to_string();
+        tracing::warn!(file, %place, "cut off what was not acknowledged at the end of the log");
+    }
+    Ok(log)
+}
+
+/// Adds the path of the file that an error of the log is about.
+fn log_error(error: LogStartError, data_dir: &DataDir) -> anyhow::Error {
+    match error {
+        LogStartError::Read(error) => {
+            let segment = segment_of(&error);
+            let place = segment.map_or(data_dir.log(), |id| segment_path(&data_dir.log(), id));
+            anyhow::Error::new(error).context(format!(
+                "read the log in {}; if it is damaged, restore the whole data directory from a copy",
+                place.display()
+            ))
+        }
+        LogStartError::Lost => anyhow!(
+            "{} has lost its log: restore the whole data directory from a copy",
+            data_dir.path().display()
+        ),
+        error => error.into(),
+    }
+}
+
+fn log_options(config: &Config, data_dir: &DataDir) -> LogOptions {
+    LogOptions {
+        segment_bytes: config.log.segment_bytes,
+        durable: config.log.sync,
+        // On disks that complete late while they are idle, a lone put is an order of magnitude faster.
+        pair_syncs: PairSyncs::Adaptive,
+        keys: data_dir.keys(),
+        ..LogOptions::default()
+    }
+}
+
+impl Running {
+    /// Waits until the name and the addresses of the member are in the log: from then on it serves.
+    ///
+    /// # Errors
+    /// The core thread has ended.
+    pub async fn become_ready(&self, config: &Config) -> Result<()> {
+        let publish = Operation::Publish(publish(config, self.handle.member_id()));
+        self.until_applied(config, publish).await?;
+        // The first members of a cluster find no version. Later on, only the leader changes it.
+        if self.handle.status().cluster_version.is_none() {
+            upgrade::start_at_highest_level(&self.handle).await;
+            if let Some(version) = cluster_version::correction(&self.handle) {
+                self.until_applied(config, version).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Proposes until it is applied: applying it twice does no harm, and there may be no connection to the leader
+    /// yet.
+    async fn until_applied(&self, config: &Config, operation: Operation) -> Result<()> {
+        loop {
+            let proposed = self.handle.propose(operation.clone());
+            match timeout(2 * config.raft.election, proposed).await {
+                Ok(Ok(_)) => return Ok(()),
+                Ok(Err(reason)) => tracing::debug!(%reason, "not ready yet"),
+                Err(_) => tracing::debug!("not ready yet, trying again"),
+            }
+            if self.core.is_finished() {
+                bail!("the member stopped while it started");
+            }
+            tokio::time::sleep(READY_POLL).await;
+        }
+    }
+}
+
+/// The name and the addresses of a member.
+fn publish(config: &Config, member: MemberId) -> Publish {
+    let client_urls = config.advertise_client_urls.iter().map(|url| url.as_str().to_owned());
+    let (name, client_urls) = (config.name.clone(), client_urls.collect());
+    Publish { member: member.0, name, client_urls, applied: 0 }
+}
+
+fn segment_of(error: &ReplayError) -> Option<SegmentId> {
+    match error {
+        ReplayError::List(_) => None,
+        ReplayError::Read { segment, .. }
+        | ReplayError::Missing(segment)
+        | ReplayError::Foreign { segment, .. }
+        | ReplayError::Newer { segment, .. }
+        | ReplayError::NoName(segment) => Some(*segment),
+        ReplayError::Rot(place)
+        | ReplayError::Record { place, .. }
+        | ReplayError::Gap { place, .. } => Some(place.segment),
+    }
+}
+
+fn engine_state(state: &State) -> Result<EngineState> {
+    let (index, term) = (state.applied(), state.applied_term());
+    let conf_state = engines::conf_state(&*state.reader().engine_view())?;
+    Ok(EngineState { index, term, time: state.time(), conf_state })
+}
+
+fn consensus_config(config: &Config, data_dir: &DataDir) -> consensus::Config {
+    let stamp = data_dir.stamp();
+    let mut consensus = consensus::Config::new(stamp.cluster, stamp.member, unix_ms());
+    consensus.tick_ms = u64::try_from(config.raft.heartbeat.as_millis()).expect("at most 10 s");
+    consensus.election_ticks = config.raft.election_ticks() as usize;
+    consensus.segment_bytes = config.log.segment_bytes;
+    consensus.has_encrypted_log = data_dir.keys().is_some();
+    consensus.follower_log_bytes_max = config.log.follower_log_bytes_max;
+    consensus.kept_log_bytes = config.log.kept_bytes;
+    if let Some(timeout) = config.raft.request {
+        // A command must not be dropped while its client waits.
+        let elections = timeout.as_millis().div_ceil(config.raft.election.as_millis()) + 1;
+        let elections = u32::try_from(elections).unwrap_or(u32::MAX) as usize;
+        consensus.proposal_elections_max = consensus.proposal_elections_max.max(elections);
+    }
+    consensus.sole_voter_wait_ms = SOLE_VOTER_WAIT_MS;
+    consensus.was_forced = config.force_new_cluster || data_dir.was_forced();
+    consensus.pre_vote = config.pre_vote;
+    consensus.early_election = config.initial_election_tick_advance;
+    consensus
+}
+
+fn unix_ms() -> u64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+}

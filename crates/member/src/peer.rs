@@ -1,0 +1,303 @@
+//! The other members: messages and snapshots to and from them.
+//!
+//! ```text
+//!              ┌─ connection: control ─▶ heartbeats, votes, acknowledgements
+//! core thread ─┼─ connection: log ─────▶ entries, forwarded commands          ─▶ HTTP/2 ─▶ other member
+//!              └─ connection: snapshot ▶ one at a time
+//! ```
+//!
+//! Each member opens the connections on which it sends, so that two members have four of them, and more while a snapshot
+//! travels. A small message never waits behind a large one: they share neither a connection nor a queue.
+//!
+//! A message is sent once or not at all. When a connection breaks, what was queued is dropped, and the consensus is told: it
+//! sends entries again, and must not send commands again.
+//!
+//! The messages are opaque here; [`node::peer`] describes them.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::num::NonZeroU64;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use config::Url;
+use node::messages::{ConsensusInput, EntryId, PeerLane};
+use node::peer::PeerMessage;
+use node::roster::Roster;
+use state::engine::{EngineError, EngineView};
+use state::members::Members;
+use state::view::Reader;
+use state::{ClusterId, FormatLevel, LogIndex, MemberId};
+use storage::snapshots::SnapshotFiles;
+use telemetry::metrics::METRICS;
+use tls::ClientTls;
+use tokio::runtime::{Builder, Handle};
+use tokio_util::sync::CancellationToken;
+
+pub mod dial;
+mod frames;
+mod hashes;
+mod headers;
+mod incoming;
+pub(crate) mod outgoing;
+mod reports;
+mod requests;
+mod snapshots;
+
+use dial::Dialer;
+use frames::PendingBytes;
+pub use hashes::{HashError, digest_up_to};
+pub use incoming::router;
+use outgoing::Link;
+pub use reports::{MEMBERS_PATH, ReceivedReport, encode_report, read_report};
+use snapshots::{OutgoingSnapshot, Receiving};
+
+/// The path of all requests between members, with the version of their protocol.
+const PATH: &str = "/metastore/peer/v1";
+
+/// An event of the connections, for the core thread.
+#[derive(Debug)]
+pub enum PeerEvent {
+    Message {
+        from: MemberId,
+        message: PeerMessage,
+        /// Its encoded size.
+        bytes: usize,
+    },
+    /// For the consensus: a member is unreachable, a snapshot has arrived, this member was removed.
+    Input(ConsensusInput),
+    /// The data of this member cannot be read for another one.
+    EngineFailed(EngineError),
+}
+
+/// Takes the events of the peers; called from their threads, and must not wait.
+pub type PeerEvents = Arc<dyn Fn(PeerEvent) + Send + Sync>;
+
+/// The other members. Clones share everything.
+#[derive(Clone)]
+pub struct Peers(Arc<Shared>);
+
+struct Shared {
+    cluster: ClusterId,
+    member: MemberId,
+    dialer: Dialer,
+    silence: Duration,
+    runtime: Handle,
+    thread: Mutex<Option<JoinHandle<()>>>,
+    events: PeerEvents,
+    /// The members as applied here.
+    members: Mutex<Members>,
+    links: Mutex<BTreeMap<MemberId, Link>>,
+    /// The URLs that other members have named when they connected. This member may not have applied their last move yet.
+    announced: Mutex<BTreeMap<MemberId, Vec<Url>>>,
+    roster: Mutex<Roster>,
+    /// Cancelled and replaced when a member is expelled: open streams look whether it is theirs.
+    expelling: Mutex<CancellationToken>,
+    outgoing_snapshot: Mutex<Option<OutgoingSnapshot>>,
+    receiving: Receiving,
+    /// The memory of messages that have arrived in part.
+    pending_bytes: PendingBytes,
+    snapshot_rate: Option<NonZeroU64>,
+    /// For hashes of the data, and for reports.
+    reader: Reader,
+    /// Ends all streams.
+    closed: CancellationToken,
+}
+
+/// The arguments of [`Peers::start`].
+pub struct PeerParts {
+    pub cluster: ClusterId,
+    pub member: MemberId,
+    pub dialer: Dialer,
+    /// A connection is closed after this time without a sign of life.
+    pub silence: Duration,
+    pub events: PeerEvents,
+    /// The folder for snapshots of other members.
+    pub snapshots: SnapshotFiles,
+    /// The most bytes of a snapshot that are sent in a second.
+    pub snapshot_rate: Option<NonZeroU64>,
+    /// The data of this member.
+    pub reader: Reader,
+}
+
+/// Locks a table. No operation on one can panic half-way.
+fn lock<T>(table: &Mutex<T>) -> MutexGuard<'_, T> {
+    table.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Peers {
+    /// Starts the thread for connections. None is opened before [`Peers::set_members`].
+    ///
+    /// # Errors
+    /// The thread cannot be started.
+    pub fn start(parts: PeerParts) -> io::Result<Peers> {
+        let runtime = Builder::new_current_thread().enable_all().build()?;
+        let (closed, handle) = (CancellationToken::new(), runtime.handle().clone());
+        let end = closed.clone();
+        let run = move || {
+            runtime.block_on(end.cancelled());
+            runtime.shutdown_background();
+        };
+        let thread = std::thread::Builder::new().name("peers".to_owned()).spawn(run)?;
+        let peers = Peers(Arc::new(Shared {
+            cluster: parts.cluster,
+            member: parts.member,
+            dialer: parts.dialer,
+            silence: parts.silence,
+            runtime: handle,
+            thread: Mutex::new(Some(thread)),
+            events: parts.events,
+            members: Mutex::default(),
+            links: Mutex::default(),
+            announced: Mutex::default(),
+            roster: Mutex::new(Roster::new(parts.cluster, parts.member, FormatLevel::HIGHEST)),
+            expelling: Mutex::default(),
+            outgoing_snapshot: Mutex::default(),
+            receiving: Receiving::new(parts.snapshots),
+            pending_bytes: PendingBytes::default(),
+            snapshot_rate: parts.snapshot_rate,
+            reader: parts.reader,
+            closed,
+        }));
+        peers.0.runtime.spawn(snapshots::leftovers::remove(peers.clone()));
+        Ok(peers)
+    }
+
+    /// Keeps connections to these members, and to those that this one has not learned of.
+    pub fn set_members(&self, members: &Members) {
+        let before = std::mem::replace(&mut *lock(&self.0.members), members.clone());
+        // A member that has named its old URLs has left them now.
+        let urls = |members: &Members, id| members.get(id).map(|member| parse(&member.peer_urls));
+        lock(&self.0.announced).retain(|id, named| {
+            let old = urls(&before, *id);
+            old.as_ref() != Some(named) || old == urls(members, *id)
+        });
+        let mut links = lock(&self.0.links);
+        links.retain(|id, link| match members.get(*id) {
+            Some(member) => link.has_urls(&member.peer_urls),
+            None => !members.was_removed(*id),
+        });
+        for member in members.iter().filter(|member| member.member_id() != self.0.member) {
+            let id = member.member_id();
+            links.entry(id).or_insert_with(|| Link::start(self, id, &member.peer_urls));
+        }
+    }
+
+    /// A member has connected. If this one has not learned of it yet, it connects to the URLs that the other has named:
+    /// without an answer, a leader sends nothing from which it could learn.
+    fn learn_urls(&self, from: MemberId, urls: &[String]) {
+        let members = lock(&self.0.members);
+        let is_known = members.get(from).is_some() || members.was_removed(from);
+        let parsed = parse(urls);
+        if parsed.is_empty() {
+            return;
+        }
+        lock(&self.0.announced).insert(from, parsed);
+        if is_known {
+            return;
+        }
+        let mut links = lock(&self.0.links);
+        if !links.get(&from).is_some_and(|link| link.has_urls(urls)) {
+            links.insert(from, Link::start(self, from, urls));
+        }
+    }
+
+    /// The URLs at which other members reach this one.
+    fn own_urls(&self) -> Vec<String> {
+        let members = lock(&self.0.members);
+        members.get(self.0.member).map(|member| member.peer_urls.clone()).unwrap_or_default()
+    }
+
+    /// Sends a message if there is a connection and room in its queue.
+    pub fn send(&self, to: MemberId, lane: PeerLane, message: Bytes) {
+        let is_sent = lock(&self.0.links).get(&to).is_some_and(|link| link.send(lane, message));
+        if !is_sent {
+            tracing::trace!(%to, ?lane, "dropped a message to another member");
+        }
+    }
+
+    /// Sends a message to all members to which there is a connection.
+    pub fn send_to_all(&self, lane: PeerLane, message: &Bytes) {
+        for link in lock(&self.0.links).values() {
+            link.send(lane, message.clone());
+        }
+    }
+
+    /// Since when the member can be reached; `None` if it cannot.
+    pub fn connected_since(&self, member: MemberId) -> Option<Instant> {
+        lock(&self.0.links).get(&member)?.connected_since()
+    }
+
+    /// Tells a removed member that nobody needs it, now or when it connects.
+    pub fn expel(&self, member: MemberId) {
+        if lock(&self.0.roster).expel(member) {
+            std::mem::take(&mut *lock(&self.0.expelling)).cancel();
+        }
+    }
+
+    /// See [`Roster::note_acknowledged`].
+    pub fn note_acknowledged(&self, entries: impl Iterator<Item = (MemberId, LogIndex)>) {
+        lock(&self.0.roster).note_acknowledged(entries);
+    }
+
+    /// Keeps a state for members that are far behind, until [`Peers::drop_snapshot`].
+    pub fn offer_snapshot(&self, entry: EntryId, view: Arc<dyn EngineView>) {
+        *lock(&self.0.outgoing_snapshot) = Some(OutgoingSnapshot::new(entry, view));
+    }
+
+    /// Nobody needs the state any more. Transfers under way keep it to their end.
+    pub fn drop_snapshot(&self) {
+        *lock(&self.0.outgoing_snapshot) = None;
+    }
+
+    /// Sends the state at `entry` to a member, and `message` after it. A member that cannot read its state stops: another
+    /// one can lead and send its own.
+    pub fn send_snapshot(&self, to: MemberId, entry: EntryId, message: Bytes) {
+        let snapshot =
+            lock(&self.0.outgoing_snapshot).clone().filter(|snapshot| snapshot.entry == entry);
+        let link = lock(&self.0.links).get(&to).map(Link::urls);
+        let peers = self.clone();
+        self.0.runtime.spawn(async move {
+            let is_complete = match (snapshot, link) {
+                (Some(snapshot), Some(urls)) => {
+                    match snapshots::send(&peers, to, &urls, snapshot).await {
+                        Ok(is_complete) => is_complete,
+                        Err(error) => return (peers.0.events)(PeerEvent::EngineFailed(error)),
+                    }
+                }
+                _ => false,
+            };
+            METRICS.peers.snapshot_sent(to, is_complete);
+            if is_complete {
+                peers.send(to, PeerLane::Log, message);
+            }
+            peers.report(ConsensusInput::SnapshotSent { to, is_complete });
+        });
+    }
+
+    /// TLS of the connections that this member opens.
+    pub fn tls(&self) -> &ClientTls {
+        self.0.dialer.tls()
+    }
+
+    /// Ends all connections, and waits until their tasks are dropped: they keep the engine open.
+    pub fn close(&self) {
+        self.0.closed.cancel();
+        lock(&self.0.links).clear();
+        if let Some(thread) = lock(&self.0.thread).take() {
+            // A panic was logged when it happened.
+            let _ = thread.join();
+        }
+    }
+
+    fn report(&self, input: ConsensusInput) {
+        (self.0.events)(PeerEvent::Input(input));
+    }
+}
+
+/// The URLs of a member that can be used. Others were refused when the member was added.
+fn parse(urls: &[String]) -> Vec<Url> {
+    urls.iter().filter_map(|url| Url::parse(url).ok()).collect()
+}

@@ -1,0 +1,215 @@
+//! Receives messages, snapshots and hash requests of other members.
+//!
+//! ```text
+//! POST …/stream/control, …/stream/log      messages without end
+//! GET  …/snapshot/INDEX-TERM/VIEW          how much of it has arrived: a number of bytes, or "complete"
+//! POST …/snapshot/INDEX-TERM/VIEW/OFFSET   the rest of it
+//! GET  …/hash/APPLIED/REVISION             a hash of the data
+//! ```
+//!
+//! Each request names cluster, sender and receiver. One of another cluster, or for another member, is refused with 412, and
+//! one of a member whose removal is recorded with 410: it then knows that it may stop.
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{Path, Request, State};
+use axum::middleware::{map_request_with_state, map_response};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post};
+use http::{HeaderMap, HeaderValue, StatusCode};
+use http_body_util::BodyExt as _;
+use node::messages::ConsensusInput;
+use node::peer::PeerMessage;
+use node::roster::{ConnectionRejected, Envelope};
+use node::snapshots::TransferId;
+use state::members::Member;
+use state::{ClusterId, EntryId, LogIndex, MemberId};
+use storage::snapshots::SnapshotName;
+use telemetry::metrics::METRICS;
+use telemetry::metrics::peers::label;
+use tls::MemberCertificate;
+
+use super::frames::FrameReader;
+use super::headers::{CLUSTER, FROM, PEER_URLS, REMOVAL, TO};
+use super::{PATH, PeerEvent, Peers, hashes, lock, parse, reports};
+
+/// The routes for other members.
+pub fn router(peers: Peers) -> Router {
+    Router::new()
+        .route(&format!("{PATH}/stream/{{lane}}"), post(stream))
+        .route(&format!("{PATH}/snapshot/{{name}}/{{view}}"), get(snapshot_progress))
+        .route(&format!("{PATH}/snapshot/{{name}}/{{view}}/{{offset}}"), post(snapshot))
+        .route(&format!("{PATH}/hash/{{applied}}/{{revision}}"), get(hash))
+        .route_layer(map_request_with_state(peers.clone(), check_certificate))
+        .route_layer(map_response(confirm_removal))
+        .with_state(peers)
+}
+
+/// Refuses a member that gives the id of another one.
+///
+/// A certificate for none of the known URLs passes: this member may not have applied yet that the sender has moved or was
+/// added, and can learn it only from the sender.
+async fn check_certificate(
+    State(peers): State<Peers>,
+    request: Request,
+) -> Result<Request, Refusal> {
+    if let Some(certificate) = request.extensions().get::<MemberCertificate>() {
+        let from = sender(&peers, request.headers())?;
+        let is_owner =
+            |member: &Member| parse(&member.peer_urls).iter().any(|url| certificate.is_for(url));
+        let members = lock(&peers.0.members);
+        if members.get(from).is_some_and(|named| !is_owner(named)) && members.iter().any(is_owner) {
+            tracing::warn!(%from, "refused a connection with the certificate of another member");
+            return Err((
+                StatusCode::FORBIDDEN,
+                format!("the certificate is not that of {from}\n"),
+            ));
+        }
+    }
+    Ok(request)
+}
+
+/// A request that this member does not take.
+type Refusal = (StatusCode, String);
+
+/// The sender of a request, if it belongs to this cluster and means this member.
+fn sender(peers: &Peers, headers: &HeaderMap) -> Result<MemberId, Refusal> {
+    let id = |name: &str| {
+        reports::id(headers, name)
+            .ok_or_else(|| (StatusCode::BAD_REQUEST, format!("no valid {name}\n")))
+    };
+    let (cluster, to, from) = (ClusterId(id(CLUSTER)?), MemberId(id(TO)?), MemberId(id(FROM)?));
+    let admitted = lock(&peers.0.roster).admit(Envelope { cluster, from, to });
+    admitted.map_err(|rejection| {
+        if let ConnectionRejected::OtherMember(_) = rejection
+            && let Some(handshake) =
+                peers.own_report().misaddressed(reports::read_handshake(headers))
+        {
+            peers.report(ConsensusInput::Connected { from, handshake });
+        }
+        let status = match rejection {
+            ConnectionRejected::OtherCluster(_) | ConnectionRejected::OtherMember(_) => {
+                StatusCode::PRECONDITION_FAILED
+            }
+            ConnectionRejected::Removed(_) => StatusCode::GONE,
+        };
+        (status, format!("{rejection}\n"))
+    })?;
+    Ok(from)
+}
+
+/// This program expels a member only if its removal is recorded, and says so.
+async fn confirm_removal(mut response: Response) -> Response {
+    if response.status() == StatusCode::GONE {
+        response.headers_mut().insert(REMOVAL, HeaderValue::from_static("recorded"));
+    }
+    response
+}
+
+async fn stream(
+    State(peers): State<Peers>,
+    headers: HeaderMap,
+    mut body: Body,
+) -> Result<StatusCode, Refusal> {
+    let from = sender(&peers, &headers)?;
+    if let Some(urls) = headers.get(PEER_URLS).and_then(|urls| urls.to_str().ok()) {
+        let urls: Vec<String> = urls.split(',').map(str::to_owned).collect();
+        peers.learn_urls(from, &urls);
+    }
+    let mut reader = FrameReader::default();
+    let mut pending = peers.0.pending_bytes.stream();
+    let received = METRICS.peers.received_bytes.with_label_values(&[&label(from)]);
+    peers.report(ConsensusInput::Connected { from, handshake: reports::read_handshake(&headers) });
+    loop {
+        let expelling = lock(&peers.0.expelling).clone();
+        // It may have been expelled before the cancellation token was cloned.
+        sender(&peers, &headers)?;
+        let frame = tokio::select! {
+            frame = body.frame() => frame,
+            () = expelling.cancelled() => continue,
+            () = peers.0.closed.cancelled() => return Ok(StatusCode::OK),
+        };
+        let Some(Ok(frame)) = frame else { return Ok(StatusCode::OK) };
+        let Some(bytes) = frame.data_ref() else { continue };
+        received.inc_by(bytes.len() as u64);
+        reader.push(bytes);
+        loop {
+            match reader.next() {
+                Ok(Some(encoded)) => match PeerMessage::decode(&encoded) {
+                    Ok(message) => {
+                        (peers.0.events)(PeerEvent::Message {
+                            from,
+                            message,
+                            bytes: encoded.len(),
+                        });
+                    }
+                    Err(error) => {
+                        METRICS.peers.invalid_messages.inc();
+                        tracing::debug!(%from, %error, "dropped a message");
+                    }
+                },
+                Ok(None) => break,
+                Err(error) => return Err((StatusCode::PAYLOAD_TOO_LARGE, format!("{error}\n"))),
+            }
+        }
+        if let Err(error) = pending.set(reader.pending_bytes()) {
+            return Err((StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")));
+        }
+    }
+}
+
+fn transfer(name: &str, view_id: u64) -> Result<TransferId, Refusal> {
+    let name = format!("{name}.snap").parse();
+    let SnapshotName { index, term } =
+        name.map_err(|_| (StatusCode::BAD_REQUEST, "not the name of a snapshot\n".to_owned()))?;
+    Ok(TransferId { entry: EntryId { index, term }, view_id })
+}
+
+async fn snapshot_progress(
+    State(peers): State<Peers>,
+    Path((name, view_id)): Path<(String, u64)>,
+    headers: HeaderMap,
+) -> Result<String, Refusal> {
+    sender(&peers, &headers)?;
+    Ok(peers.0.receiving.progress(transfer(&name, view_id)?).await)
+}
+
+async fn hash(
+    State(peers): State<Peers>,
+    Path((applied, revision)): Path<(u64, i64)>,
+    headers: HeaderMap,
+) -> Result<String, Refusal> {
+    sender(&peers, &headers)?;
+    match hashes::answer(&peers.0.reader, LogIndex(applied), revision).await {
+        Ok(json) => Ok(json),
+        Err(error) => {
+            let error = anyhow::Error::new(error);
+            Err((StatusCode::SERVICE_UNAVAILABLE, format!("{error:#}\n")))
+        }
+    }
+}
+
+async fn snapshot(
+    State(peers): State<Peers>,
+    Path((name, view_id, offset)): Path<(String, u64, u64)>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, Refusal> {
+    let from = sender(&peers, &headers)?;
+    let transfer = transfer(&name, view_id)?;
+    // This future is dropped when the connection breaks, but what has arrived must not be lost.
+    let receiving = tokio::spawn(async move {
+        let received = peers.0.receiving.receive(transfer, offset, body).await;
+        METRICS.peers.snapshot_received(from, received.is_ok());
+        received.map_err(|error| {
+            let error = format!("{:#}", anyhow::Error::new(error));
+            tracing::warn!(%from, "failed to receive a snapshot, the sender goes on: {error}");
+            error
+        })
+    });
+    match receiving.await {
+        Ok(Ok(())) => Ok(StatusCode::OK.into_response()),
+        Ok(Err(error)) => Err((StatusCode::CONFLICT, format!("{error}\n"))),
+        Err(error) => Err((StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n"))),
+    }
+}

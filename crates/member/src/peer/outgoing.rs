@@ -1,0 +1,402 @@
+//! The connections on which this member sends to another one.
+//!
+//! ```text
+//! send ─▶ queue, limited in bytes ─▶ task: connect, then one request whose body never ends ─▶ other member
+//!                                      └ broken: report it, drop the queue, wait a little, connect again
+//! ```
+
+use std::convert::Infallible;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use bytes::{Bytes, BytesMut};
+use config::Url;
+use http::{HeaderValue, Request, Response, StatusCode};
+use http_body_util::StreamBody;
+use hyper::body::Frame;
+use hyper::client::conn::http2;
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use node::messages::{ConsensusInput, PeerLane};
+use prometheus::IntCounter;
+use state::MemberId;
+use telemetry::metrics::METRICS;
+use telemetry::metrics::peers::label;
+use telemetry::supervised;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use super::headers::{CLUSTER, FROM, PEER_URLS, REMOVAL, TO};
+use super::reports::{MEMBERS_PATH, encode_handshake, read_report};
+use super::{PATH, Peers, frames, lock, parse};
+
+/// Bytes of messages that wait on one connection to another member. Beyond, messages are dropped: raft sends them again.
+const PEER_QUEUE_BYTES_MAX: usize = 64 << 20;
+
+/// Messages to another member are sent together up to this size.
+const PEER_BODY_BYTES: usize = 256 << 10;
+
+/// The pause before a broken connection to another member is opened again. It doubles up to [`PEER_RECONNECT_MAX`].
+const PEER_RECONNECT_MIN: Duration = Duration::from_millis(20);
+/// See [`PEER_RECONNECT_MIN`]: short, because a member that comes back has to be found soon.
+const PEER_RECONNECT_MAX: Duration = Duration::from_millis(500);
+
+/// The longest pause while the machine of that member refuses connections. Such an attempt costs little.
+pub(crate) const PEER_RECONNECT_DOWN_MAX: Duration = Duration::from_millis(100);
+
+/// How often another member is asked for its report. Each request also measures the round trip, and the alert on it needs dozens of samples in five minutes.
+const PEER_ROUND_TRIP_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Both connections to a member. Dropping it closes them.
+pub(super) struct Link {
+    urls: Vec<String>,
+    control: Lane,
+    log: Lane,
+    sent_bytes: IntCounter,
+    _closed: DropGuard,
+}
+
+struct Lane {
+    queue: mpsc::UnboundedSender<Bytes>,
+    state: Arc<LaneState>,
+}
+
+#[derive(Debug, Default)]
+struct LaneState {
+    queued_bytes: AtomicUsize,
+    connected_since: std::sync::Mutex<Option<Instant>>,
+}
+
+/// Why a stream of messages ended.
+#[derive(Debug, thiserror::Error)]
+enum LaneError {
+    #[error("connect")]
+    Connect(#[from] io::Error),
+    #[error("send")]
+    Http(#[from] hyper::Error),
+    #[error("the other member answers {0}")]
+    Refused(StatusCode),
+    #[error("the URL belongs to another cluster, or to a member with another id")]
+    OtherIdentity,
+    #[error("the other member says that this one was removed")]
+    Expelled { is_recorded: bool },
+    #[error("the member has no valid URL")]
+    NoUrl,
+    #[error("the task has panicked")]
+    Panic,
+}
+
+impl LaneError {
+    /// Whether the other machine runs, but not the member.
+    fn is_connection_refused(&self) -> bool {
+        matches!(self, LaneError::Connect(error) if error.kind() == io::ErrorKind::ConnectionRefused)
+    }
+}
+
+impl Link {
+    pub(super) fn start(peers: &Peers, to: MemberId, urls: &[String]) -> Link {
+        let closed = peers.0.closed.child_token();
+        let lane = |lane| {
+            let (queue, messages) = mpsc::unbounded_channel();
+            let state = Arc::new(LaneState::default());
+            let task = LaneTask {
+                peers: peers.clone(),
+                to,
+                lane,
+                urls: parse(urls),
+                state: Arc::clone(&state),
+                messages,
+            };
+            let closed = closed.clone();
+            peers.0.runtime.spawn(async move {
+                telemetry::supervised::vital("peer", closed.run_until_cancelled(task.run())).await;
+            });
+            Lane { queue, state }
+        };
+        let (control, log) = (lane(PeerLane::Control), lane(PeerLane::Log));
+        let sent_bytes = METRICS.peers.sent_bytes.with_label_values(&[&label(to)]);
+        Link { urls: urls.to_vec(), control, log, sent_bytes, _closed: closed.drop_guard() }
+    }
+
+    pub(super) fn has_urls(&self, urls: &[String]) -> bool {
+        self.urls == urls
+    }
+
+    pub(super) fn urls(&self) -> Vec<Url> {
+        parse(&self.urls)
+    }
+
+    /// Queues a message; `false` if too much is waiting, or nobody is connected.
+    pub(super) fn send(&self, lane: PeerLane, message: Bytes) -> bool {
+        let lane = if lane == PeerLane::Control { &self.control } else { &self.log };
+        let bytes = message.len();
+        let state = &lane.state;
+        if lock(&state.connected_since).is_none() {
+            return false;
+        }
+        // Counted before it is queued: the task subtracts what it takes, maybe at once.
+        let is_queued = state.queued_bytes.fetch_add(bytes, Ordering::Relaxed)
+            <= PEER_QUEUE_BYTES_MAX
+            && lane.queue.send(message).is_ok();
+        if is_queued {
+            self.sent_bytes.inc_by(bytes as u64);
+        }
+        if !is_queued {
+            state.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        }
+        is_queued
+    }
+
+    pub(super) fn connected_since(&self) -> Option<Instant> {
+        *lock(&self.control.state.connected_since)
+    }
+}
+
+/// Keeps one connection.
+struct LaneTask {
+    peers: Peers,
+    to: MemberId,
+    lane: PeerLane,
+    urls: Vec<Url>,
+    state: Arc<LaneState>,
+    messages: mpsc::UnboundedReceiver<Bytes>,
+}
+
+impl LaneTask {
+    async fn run(mut self) {
+        let mut pause = PEER_RECONNECT_MIN;
+        let mut attempt = 0;
+        let mut is_reported = false;
+        let mut was_connected = false;
+        let failures = METRICS.peers.failures.with_label_values(&[&label(self.to)]);
+        loop {
+            let url = self.url(attempt);
+            attempt += 1;
+            let begun = Instant::now();
+            let ended = match url {
+                Some(url) => supervised::contain("connection to a member", self.stream(&url))
+                    .await
+                    .unwrap_or(Err(LaneError::Panic)),
+                None => Err(LaneError::NoUrl),
+            };
+            let to = self.to;
+            let is_down = ended.as_ref().is_err_and(LaneError::is_connection_refused);
+            if was_connected && is_down {
+                self.peers.report(ConsensusInput::Stopped(to));
+            }
+            was_connected = lock(&self.state.connected_since).take().is_some();
+            // What is still queued is lost.
+            while let Ok(message) = self.messages.try_recv() {
+                self.state.queued_bytes.fetch_sub(message.len(), Ordering::Relaxed);
+            }
+            if let Err(LaneError::Expelled { is_recorded }) = ended {
+                self.peers.report(ConsensusInput::Expelled { by: to, is_recorded });
+            }
+            if was_connected || ended.is_err() {
+                failures.inc();
+            }
+            if was_connected {
+                self.peers.report(ConsensusInput::Unreachable(to));
+            }
+            // A proxy accepts connections although nobody is behind it.
+            if was_connected && begun.elapsed() > PEER_RECONNECT_MAX {
+                (pause, is_reported) = (PEER_RECONNECT_MIN, false);
+            }
+            if let Err(error) = ended
+                && !std::mem::replace(&mut is_reported, true)
+                && self.lane == PeerLane::Control
+            {
+                let error = anyhow::Error::new(error);
+                tracing::warn!(%to, "no connection to another member, trying again: {error:#}");
+            }
+            if is_down {
+                pause = pause.min(PEER_RECONNECT_DOWN_MAX);
+            }
+            tokio::time::sleep(pause.saturating_sub(begun.elapsed())).await;
+            pause = (pause * 2).min(PEER_RECONNECT_MAX);
+        }
+    }
+
+    /// The URLs of the member take turns with those that it has named itself.
+    fn url(&self, attempt: usize) -> Option<Url> {
+        let announced = lock(&self.peers.0.announced);
+        let needs_tls = self.urls.iter().all(Url::is_tls);
+        let announced = announced.get(&self.to).into_iter().flatten();
+        let urls: Vec<&Url> =
+            self.urls.iter().chain(announced.filter(|url| url.is_tls() || !needs_tls)).collect();
+        urls.get(attempt % urls.len().max(1)).copied().cloned()
+    }
+
+    /// Connects and sends until the connection breaks.
+    async fn stream(&mut self, url: &Url) -> Result<(), LaneError> {
+        let (body, chunks) = mpsc::channel(1);
+        let lane = if self.lane == PeerLane::Control { "control" } else { "log" };
+        let path = format!("{PATH}/stream/{lane}");
+        let mut request = request(&self.peers, self.to, url, "POST", &path);
+        if let Ok(urls) = HeaderValue::try_from(self.peers.own_urls().join(",")) {
+            request = request.header(PEER_URLS, urls);
+        }
+        let request = request.body(LaneBody::new(ReceiverStream::new(chunks)));
+        let mut request = request.expect("all parts are valid");
+        let (mut sender, connection) = connect(&self.peers, url).await?;
+        let handshake = self.peers.own_report().handshake(self.peers.0.member, self.to);
+        request.headers_mut().extend(encode_handshake(handshake));
+        let _closed_with_this_stream = spawn_connection(connection);
+        let measured = (self.lane == PeerLane::Control).then(|| sender.clone());
+        let answer = sender.send_request(request);
+        tokio::pin!(answer);
+        // An empty part makes the request begin.
+        let _ = body.send(Ok(Frame::data(Bytes::new()))).await;
+        *lock(&self.state.connected_since) = Some(Instant::now());
+        let _ends_with_this_stream =
+            measured.map(|sender| self.spawn_round_trips(url.clone(), sender));
+        loop {
+            let message = tokio::select! {
+                answer = &mut answer => return ended(&answer?),
+                message = self.messages.recv() => message,
+            };
+            let Some(message) = message else { return Ok(()) };
+            let chunk = self.chunk(&message);
+            tokio::select! {
+                answer = &mut answer => return ended(&answer?),
+                _ = body.send(Ok(Frame::data(chunk))) => {}
+            }
+        }
+    }
+
+    /// Asks the other member for its report from time to time, and measures how long that takes, until the returned guard is dropped.
+    fn spawn_round_trips(&self, url: Url, mut sender: http2::SendRequest<LaneBody>) -> DropGuard {
+        let (peers, to, ended) = (self.peers.clone(), self.to, CancellationToken::new());
+        let guard = ended.clone().drop_guard();
+        let seconds = METRICS.peers.round_trip.with_label_values(&[&label(to)]);
+        let measure = async move {
+            loop {
+                let (_, nothing) = mpsc::channel(1);
+                let request = request(&peers, to, &url, "GET", MEMBERS_PATH);
+                let request = request.body(LaneBody::new(ReceiverStream::new(nothing)));
+                let begun = Instant::now();
+                let answer = sender.send_request(request.expect("all parts are valid")).await;
+                // The stream of messages ends with the connection, and reports it.
+                let Ok(answer) = answer else { return };
+                seconds.observe(begun.elapsed().as_secs_f64());
+                let received = read_report(answer).await.ok();
+                if let Some(report) = received.and_then(|it| it.of(peers.0.cluster, to)) {
+                    let handshake = report.handshake(to, peers.0.member);
+                    peers.report(ConsensusInput::Connected { from: to, handshake });
+                }
+                tokio::time::sleep(PEER_ROUND_TRIP_INTERVAL).await;
+            }
+        };
+        tokio::spawn(async move { ended.run_until_cancelled(measure).await });
+        guard
+    }
+
+    /// Encodes `first` and further queued messages as one chunk of the body.
+    fn chunk(&mut self, first: &Bytes) -> Bytes {
+        let mut chunk = BytesMut::new();
+        let mut taken = first.len();
+        frames::put(first, &mut chunk);
+        while chunk.len() < PEER_BODY_BYTES
+            && let Ok(message) = self.messages.try_recv()
+        {
+            taken += message.len();
+            frames::put(&message, &mut chunk);
+        }
+        self.state.queued_bytes.fetch_sub(taken, Ordering::Relaxed);
+        chunk.freeze()
+    }
+}
+
+/// The body of a request between members.
+type LaneBody = StreamBody<ReceiverStream<Result<Frame<Bytes>, Infallible>>>;
+
+/// The other member has answered, and takes no more messages of this stream.
+fn ended<B>(response: &Response<B>) -> Result<(), LaneError> {
+    match response.status() {
+        // The other member is stopping.
+        status if status.is_success() => Ok(()),
+        StatusCode::GONE => {
+            Err(LaneError::Expelled { is_recorded: response.headers().contains_key(REMOVAL) })
+        }
+        StatusCode::PRECONDITION_FAILED => Err(LaneError::OtherIdentity),
+        status => Err(LaneError::Refused(status)),
+    }
+}
+
+/// A request to another member, without its body.
+pub(super) fn request(
+    peers: &Peers,
+    to: MemberId,
+    url: &Url,
+    method: &str,
+    path: &str,
+) -> http::request::Builder {
+    let scheme = if url.is_tls() { "https" } else { "http" };
+    Request::builder()
+        .method(method)
+        // Nobody reads the host, and that of a member may contain characters that HTTP refuses.
+        .uri(format!("{scheme}://localhost{path}"))
+        .header(CLUSTER, format!("{:x}", peers.0.cluster.0))
+        .header(FROM, format!("{:x}", peers.0.member.0))
+        .header(TO, format!("{:x}", to.0))
+}
+
+type Connection<B> = http2::Connection<TokioIo<super::dial::PeerSocket>, B, TokioExecutor>;
+
+/// Opens an HTTP/2 connection.
+pub(super) async fn connect<B>(
+    peers: &Peers,
+    url: &Url,
+) -> Result<(http2::SendRequest<B>, Connection<B>), ConnectError>
+where
+    B: http_body::Body + Unpin + Send + 'static,
+    B::Data: Send,
+    B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
+{
+    let socket = peers.0.dialer.dial(url).await?;
+    let mut protocol = http2::Builder::new(TokioExecutor::new());
+    protocol
+        .timer(TokioTimer::new())
+        .keep_alive_interval(peers.0.silence / 2)
+        .keep_alive_timeout(peers.0.silence / 2)
+        .keep_alive_while_idle(true);
+    Ok(protocol.handshake(TokioIo::new(socket)).await?)
+}
+
+/// No HTTP/2 connection.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ConnectError {
+    #[error("connect")]
+    Dial(#[from] std::io::Error),
+    #[error("begin HTTP/2")]
+    Http(#[from] hyper::Error),
+}
+
+impl From<ConnectError> for LaneError {
+    fn from(error: ConnectError) -> LaneError {
+        match error {
+            ConnectError::Dial(error) => LaneError::Connect(error),
+            ConnectError::Http(error) => LaneError::Http(error),
+        }
+    }
+}
+
+/// Runs a connection until the returned guard is dropped.
+pub(super) fn spawn_connection<B>(connection: Connection<B>) -> DropGuard
+where
+    B: http_body::Body + Unpin + Send + 'static,
+    B::Data: Send,
+    B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
+{
+    let closed = CancellationToken::new();
+    let guard = closed.clone().drop_guard();
+    tokio::spawn(async move {
+        // Its requests learn of an error.
+        let _ = closed.run_until_cancelled(connection).await;
+    });
+    guard
+}
+
+const _: () = assert!(PEER_RECONNECT_MIN.as_nanos() < PEER_RECONNECT_MAX.as_nanos());

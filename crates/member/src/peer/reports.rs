@@ -1,0 +1,167 @@
+//! Reports and handshakes of [`node::roster`] in HTTP.
+//!
+//! ```text
+//! GET /members                       the report: etcd's list of members, with further headers and `appliedIndex`
+//! X-Etcd-Cluster-Id: cdf818194e3a8c32
+//! X-Metastore-Active-Level: 1
+//! X-Metastore-Highest-Level: 2
+//! [{"id":10276657743932975437,"peerURLs":["http://a:2380"],"name":"a","clientURLs":["http://a:2379"],"appliedIndex":120}]
+//!
+//! POST …/stream/control              the handshake
+//! X-Metastore-Highest-Level: 2
+//! X-Metastore-Known-Index: 120
+//! ```
+//!
+//! Members of format level 1 send none of the headers about levels and indexes, and ignore them.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use config::METASTORE_VERSION;
+use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
+use http_body_util::{BodyExt as _, Limited};
+use hyper::body::Incoming;
+use node::roster::{ClusterReport, Handshake};
+use serde::{Deserialize, Serialize};
+use state::members::Member;
+use state::{ClusterId, FormatLevel, LogIndex, MemberId};
+
+use super::Peers;
+use super::headers::{ACTIVE_LEVEL, CLUSTER, FROM, HIGHEST_LEVEL, KNOWN_INDEX, VERSION};
+
+/// Bytes of a list of members: thousands of them.
+const MEMBER_LIST_BYTES_MAX: usize = 1 << 20;
+
+/// How long a member waits for the format levels of another one.
+const REPORT_RESPONSE_MAX: Duration = Duration::from_secs(2);
+
+/// The path of the report.
+pub const MEMBERS_PATH: &str = "/members";
+
+/// A member in etcd's JSON.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct MemberJson {
+    id: u64,
+    #[serde(rename = "peerURLs")]
+    peer_urls: Vec<String>,
+    #[serde(rename = "isLearner", skip_serializing_if = "std::ops::Not::not")]
+    is_learner: bool,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    name: String,
+    #[serde(rename = "clientURLs", skip_serializing_if = "Vec::is_empty")]
+    client_urls: Vec<String>,
+    /// Members of etcd do not send it.
+    #[serde(rename = "appliedIndex", skip_serializing_if = "is_zero")]
+    applied: u64,
+}
+
+#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn is_zero(number: &u64) -> bool {
+    *number == 0
+}
+
+/// The response of some address.
+#[derive(Debug)]
+pub struct ReceivedReport {
+    pub report: ClusterReport,
+    /// Members of format level 1 do not say who they are.
+    from: Option<MemberId>,
+    /// Otherwise it runs etcd.
+    pub is_metastore: bool,
+}
+
+/// The headers and the JSON with which `from` sends its report.
+pub fn encode_report(from: MemberId, report: ClusterReport) -> (HeaderMap, String) {
+    let headers = headers([
+        (CLUSTER, format!("{:x}", report.cluster.0)),
+        (FROM, format!("{:x}", from.0)),
+        (VERSION, METASTORE_VERSION.to_owned()),
+        (ACTIVE_LEVEL, report.active_level.to_string()),
+        (HIGHEST_LEVEL, report.highest_level.to_string()),
+    ]);
+    let members = report.members.into_iter().map(|member| {
+        let Member { id, peer_urls, is_learner, name, client_urls, applied, .. } = member;
+        MemberJson { id, peer_urls, is_learner, name, client_urls, applied }
+    });
+    let json = serde_json::to_string(&members.collect::<Vec<_>>()).expect("texts and numbers");
+    (headers, json + "\n")
+}
+
+/// Reads the response to `GET /members`.
+///
+/// # Errors
+/// It is no list of members.
+pub async fn read_report(response: Response<Incoming>) -> Result<ReceivedReport> {
+    ensure!(response.status() == StatusCode::OK, "the status is {}", response.status());
+    let (head, body) = response.into_parts();
+    let cluster = ClusterId(id(&head.headers, CLUSTER).context("it names no cluster")?);
+    let body = Limited::new(body, MEMBER_LIST_BYTES_MAX).collect().await;
+    let body = body.map_err(anyhow::Error::from_boxed)?.to_bytes();
+    let members: Vec<MemberJson> =
+        serde_json::from_slice(&body).context("read the list of members")?;
+    let members = members.into_iter().map(|member| {
+        let MemberJson { id, peer_urls, is_learner, name, client_urls, applied } = member;
+        Member { id, peer_urls, is_learner, name, client_urls, applied, is_removed: false }
+    });
+    let level = |name| number(&head.headers, name).map_or(FormatLevel::FIRST, FormatLevel);
+    let (active_level, highest_level) = (level(ACTIVE_LEVEL), level(HIGHEST_LEVEL));
+    Ok(ReceivedReport {
+        report: ClusterReport { cluster, members: members.collect(), active_level, highest_level },
+        from: id(&head.headers, FROM).map(MemberId),
+        is_metastore: head.headers.contains_key(VERSION),
+    })
+}
+
+impl ReceivedReport {
+    /// The report, unless somebody else has responded at the address of this member.
+    pub(super) fn of(self, cluster: ClusterId, member: MemberId) -> Option<ClusterReport> {
+        let is_member = self.is_metastore && self.from.is_none_or(|from| from == member);
+        Some(self.report).filter(|report| is_member && report.cluster == cluster)
+    }
+}
+
+impl Peers {
+    /// What this member tells the others.
+    pub fn own_report(&self) -> ClusterReport {
+        self.0.reader.inspect(|published| super::lock(&self.0.roster).report(&published.tables))
+    }
+
+    /// Asks another member for its report; `None` if it does not respond.
+    pub async fn report_of(&self, member: MemberId) -> Option<ClusterReport> {
+        let received = self.get(member, MEMBERS_PATH, REPORT_RESPONSE_MAX, read_report).await;
+        let received = received.inspect_err(|error| {
+            tracing::debug!(%member, "no report of another member: {error:#}");
+        });
+        received.ok()?.of(self.0.cluster, member)
+    }
+}
+
+pub(super) fn encode_handshake(handshake: Handshake) -> HeaderMap {
+    let level = handshake.highest_level.map(|level| (HIGHEST_LEVEL, level.to_string()));
+    let known = handshake.known.map(|index| (KNOWN_INDEX, index.0.to_string()));
+    headers(level.into_iter().chain(known))
+}
+
+pub(super) fn read_handshake(headers: &HeaderMap) -> Handshake {
+    Handshake {
+        highest_level: number(headers, HIGHEST_LEVEL).map(FormatLevel),
+        known: number(headers, KNOWN_INDEX).map(LogIndex),
+    }
+}
+
+/// The id of a cluster or a member in a header.
+pub(super) fn id(headers: &HeaderMap, name: &str) -> Option<u64> {
+    u64::from_str_radix(headers.get(name)?.to_str().ok()?, 16).ok()
+}
+
+fn number(headers: &HeaderMap, name: &str) -> Option<u64> {
+    headers.get(name)?.to_str().ok()?.parse().ok()
+}
+
+fn headers(fields: impl IntoIterator<Item = (&'static str, String)>) -> HeaderMap {
+    let field = |(name, value)| {
+        (HeaderName::from_static(name), HeaderValue::try_from(value).expect("numbers"))
+    };
+    fields.into_iter().map(field).collect()
+}

@@ -1,0 +1,351 @@
+//! Snapshots between members.
+//!
+//! ```text
+//! sender                                              receiver
+//! how much do you have? ─────────────────────────────▶ 4,000,000 bytes
+//! a thread reads the state, skips these, sends the rest ▶ a thread checks and writes them ─▶ durable
+//! ```
+//!
+//! The state is a view, so the sender goes on with its work. [`node::snapshots`] decides where a broken transfer continues.
+
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use config::Url;
+use http_body_util::{BodyExt as _, Empty, StreamBody};
+use hyper::body::{Body, Frame};
+use node::messages::EntryId;
+use node::snapshots::{Reception, SnapshotSource, TransferId, WrongOffset};
+use state::MemberId;
+use state::engine::{EngineError, EngineView};
+use storage::snapshots::{ReceiveError, ReceivingSnapshot, SnapshotFiles, SnapshotName};
+use tokio::sync::{mpsc, oneshot};
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
+
+use super::outgoing::{ConnectError, connect, request, spawn_connection};
+use super::{PATH, Peers, lock};
+
+pub(super) mod leftovers;
+
+/// Attempts to send a snapshot before the consensus is told that it failed. Each goes on where the last one broke.
+const SNAPSHOT_ATTEMPTS: usize = 3;
+
+/// The pause after an attempt to send a snapshot has failed. It doubles with each.
+const SNAPSHOT_PAUSE_MIN: Duration = Duration::from_millis(500);
+
+/// Parts of a snapshot in memory on their way between disk and network: 128 KiB each.
+const SNAPSHOT_PARTS_WAITING: usize = 8;
+
+/// The answer for a snapshot that has arrived as a whole.
+const COMPLETE: &str = "complete";
+
+/// A state that can be sent.
+#[derive(Clone)]
+pub(super) struct OutgoingSnapshot {
+    pub(super) entry: EntryId,
+    view: Arc<dyn EngineView>,
+    view_id: u64,
+}
+
+impl OutgoingSnapshot {
+    pub(super) fn new(entry: EntryId, view: Arc<dyn EngineView>) -> OutgoingSnapshot {
+        OutgoingSnapshot { entry, view, view_id: fastrand::u64(..) }
+    }
+}
+
+/// The snapshots that this member receives.
+pub(super) struct Receiving {
+    files: SnapshotFiles,
+    /// Locked while bytes arrive.
+    received: tokio::sync::Mutex<Reception<ReceivingSnapshot>>,
+    /// Ends the transfer under way. This member may notice later than the sender that their connection is broken.
+    transfer: std::sync::Mutex<CancellationToken>,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum SendError {
+    #[error(transparent)]
+    Connect(#[from] ConnectError),
+    #[error("send the state")]
+    Http(#[from] hyper::Error),
+    #[error("the receiver answers {0}")]
+    Refused(http::StatusCode),
+    #[error("the receiver does not say how much it has")]
+    Answer,
+    #[error("read the state")]
+    State(#[from] EngineError),
+    #[error("start a thread")]
+    Thread(#[source] io::Error),
+}
+
+/// Why a part of a snapshot was not taken.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum PartError {
+    #[error(transparent)]
+    Receive(#[from] ReceiveError),
+    #[error(transparent)]
+    Offset(#[from] WrongOffset),
+    #[error("the connection broke after {0} bytes")]
+    Broken(u64),
+    #[error("the writing thread panicked")]
+    Panicked,
+}
+
+/// Sends a state to another member; returns whether all of it has arrived.
+///
+/// # Errors
+/// The state cannot be read.
+pub(super) async fn send(
+    peers: &Peers,
+    to: MemberId,
+    urls: &[Url],
+    snapshot: OutgoingSnapshot,
+) -> Result<bool, EngineError> {
+    let index = snapshot.entry.index;
+    let mut pause = SNAPSHOT_PAUSE_MIN;
+    for url in urls.iter().cycle().take(SNAPSHOT_ATTEMPTS) {
+        match send_rest(peers, to, url, &snapshot).await {
+            Ok(()) => {
+                tracing::info!(%to, index = index.0, "sent a snapshot");
+                return Ok(true);
+            }
+            Err(SendError::State(error)) => return Err(error),
+            Err(error) => {
+                let error = anyhow::Error::new(error);
+                tracing::warn!(%to, index = index.0, "failed to send a snapshot: {error:#}");
+                // The disk of the receiver may be full.
+                tokio::time::sleep(pause).await;
+                pause *= 2;
+            }
+        }
+    }
+    Ok(false)
+}
+
+async fn send_rest(
+    peers: &Peers,
+    to: MemberId,
+    url: &Url,
+    snapshot: &OutgoingSnapshot,
+) -> Result<(), SendError> {
+    let name = SnapshotName::from(snapshot.entry).to_string();
+    let name = name.strip_suffix(".snap").unwrap_or(&name);
+    let path = format!("{PATH}/snapshot/{name}/{}", snapshot.view_id);
+    let (mut sender, connection) = connect::<Empty<Bytes>>(peers, url).await?;
+    let connected = spawn_connection(connection);
+    let ask = request(peers, to, url, "GET", &path).body(Empty::new());
+    let answer = sender.send_request(ask.expect("all parts are valid")).await?;
+    if !answer.status().is_success() {
+        return Err(SendError::Refused(answer.status()));
+    }
+    let answer = answer.into_body().collect().await?.to_bytes();
+    drop(connected);
+    if answer == COMPLETE {
+        return Ok(());
+    }
+    let offset = std::str::from_utf8(&answer).ok().and_then(|text| text.parse().ok());
+    let offset: u64 = offset.ok_or(SendError::Answer)?;
+
+    let StateParts { parts, mut failed } = read_state(peers, snapshot, offset)?;
+    let (mut sender, connection) = connect(peers, url).await?;
+    let _connected = spawn_connection(connection);
+    let rest = request(peers, to, url, "POST", &format!("{path}/{offset}"));
+    let rest = rest.body(StreamBody::new(ReceiverStream::new(parts)));
+    let answer = sender.send_request(rest.expect("all parts are valid")).await;
+    if let Ok(error) = failed.try_recv() {
+        return Err(SendError::State(error));
+    }
+    let answer = answer?;
+    if answer.status().is_success() { Ok(()) } else { Err(SendError::Refused(answer.status())) }
+}
+
+/// A state on its way to another member.
+struct StateParts {
+    /// An error breaks the connection, so that the receiver does not take the parts for the whole state.
+    parts: mpsc::Receiver<Result<Frame<Bytes>, Unreadable>>,
+    /// Why the state cannot be read.
+    failed: oneshot::Receiver<EngineError>,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("the state cannot be read")]
+struct Unreadable;
+
+/// Reads the state on a thread of its own, from `offset` on.
+fn read_state(
+    peers: &Peers,
+    snapshot: &OutgoingSnapshot,
+    offset: u64,
+) -> Result<StateParts, SendError> {
+    let mut source = SnapshotSource::new(Arc::clone(&snapshot.view), peers.0.cluster, offset)?;
+    let (parts, receiver) = mpsc::channel(SNAPSHOT_PARTS_WAITING);
+    let (failing, failed) = oneshot::channel();
+    let rate = peers.0.snapshot_rate;
+    let read = move || {
+        let (mut sent, begun) = (0, Instant::now());
+        loop {
+            let part = match source.next_part() {
+                Ok(Some(part)) => part,
+                Ok(None) => return,
+                Err(error) => {
+                    // The connection may be gone.
+                    let _ = (failing.send(error), parts.blocking_send(Err(Unreadable)));
+                    return;
+                }
+            };
+            sent += part.len() as u64;
+            if parts.blocking_send(Ok(Frame::data(part))).is_err() {
+                return; // The connection is gone.
+            }
+            if let Some(rate) = rate {
+                let due = Duration::from_millis(sent.saturating_mul(1000) / rate.get());
+                std::thread::sleep(due.saturating_sub(begun.elapsed()));
+            }
+        }
+    };
+    let thread = std::thread::Builder::new().name("snapshot-sender".to_owned());
+    thread.spawn(read).map_err(SendError::Thread)?;
+    Ok(StateParts { parts: receiver, failed })
+}
+
+impl Receiving {
+    pub(super) fn new(files: SnapshotFiles) -> Receiving {
+        Receiving {
+            files,
+            received: tokio::sync::Mutex::default(),
+            transfer: std::sync::Mutex::default(),
+        }
+    }
+
+    /// How much of a snapshot has arrived. The sender asks before it sends the rest on another connection.
+    pub(super) async fn progress(&self, transfer: TransferId) -> String {
+        lock(&self.transfer).cancel();
+        let received = self.received.lock().await;
+        // Whoever has sent it: the data is that of the entry. If the directory cannot be listed, the transfer says why.
+        if self.files.has_received(transfer.entry.into()).unwrap_or(false) {
+            return COMPLETE.to_owned();
+        }
+        received.progress(transfer).to_string()
+    }
+
+    /// Receives the rest of a snapshot, and makes it durable. If the connection breaks, it keeps what has arrived: it must
+    /// not be dropped before it ends.
+    pub(super) async fn receive<B>(
+        &self,
+        transfer: TransferId,
+        offset: u64,
+        mut body: B,
+    ) -> Result<(), PartError>
+    where
+        B: Body<Data = Bytes> + Unpin,
+    {
+        let mut received = self.received.lock().await;
+        let ended = CancellationToken::new();
+        *lock(&self.transfer) = ended.clone();
+        let mut snapshot = match received.resume(transfer, offset)? {
+            Some(snapshot) => snapshot,
+            None => self.files.receive(transfer.entry.into()).map_err(ReceiveError::from)?,
+        };
+        let (parts, mut waiting) = mpsc::channel::<Bytes>(SNAPSHOT_PARTS_WAITING);
+        let write = tokio::task::spawn_blocking(move || {
+            while let Some(bytes) = waiting.blocking_recv() {
+                snapshot.append(&bytes)?;
+            }
+            Ok::<_, ReceiveError>(snapshot)
+        });
+        let is_whole = loop {
+            let frame = tokio::select! {
+                frame = body.frame() => frame,
+                () = ended.cancelled() => break false,
+            };
+            match frame {
+                Some(Ok(frame)) => {
+                    let Ok(bytes) = frame.into_data() else { continue };
+                    if parts.send(bytes).await.is_err() {
+                        break false; // The thread has failed, and says why.
+                    }
+                }
+                Some(Err(_)) => break false,
+                None => break true,
+            }
+        };
+        drop(parts);
+        let snapshot = match write.await.map_err(|_| PartError::Panicked)? {
+            Ok(snapshot) => snapshot,
+            Err(error) => {
+                // It takes space that the log may need.
+                self.files.discard_parts().map_err(ReceiveError::from)?;
+                return Err(error.into());
+            }
+        };
+        if !is_whole {
+            let bytes = snapshot.bytes();
+            received.interrupt(transfer, bytes, snapshot);
+            return Err(PartError::Broken(bytes));
+        }
+        let finished = tokio::task::spawn_blocking(move || snapshot.finish()).await;
+        finished.map_err(|_| PartError::Panicked)??;
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use state::ClusterId;
+    use state::checkpoint::CheckpointWriter;
+    use state::engine::Engine as _;
+    use state::engine::memory::MemoryEngine;
+
+    use super::*;
+
+    /// Sends the bytes, and breaks the connection after them unless they are the last.
+    async fn send(
+        receiving: &Receiving,
+        transfer: TransferId,
+        offset: usize,
+        bytes: &[u8],
+        is_last: bool,
+    ) -> Result<(), PartError> {
+        let mut frames = vec![Ok(Frame::data(Bytes::copy_from_slice(bytes)))];
+        frames.extend((!is_last).then(|| Err(io::Error::from(io::ErrorKind::ConnectionReset))));
+        let body = StreamBody::new(tokio_stream::iter(frames));
+        receiving.receive(transfer, offset as u64, body).await
+    }
+
+    #[tokio::test]
+    async fn a_transfer_goes_on_with_the_same_view_and_begins_anew_with_another() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let files = SnapshotFiles::open(folder.path()).expect("a folder");
+        let receiving = Receiving::new(files.clone());
+        let view = MemoryEngine::new().view();
+        let mut writer = CheckpointWriter::new(view, ClusterId(7)).expect("a state");
+        let mut bytes = Vec::new();
+        while let Some(chunk) = writer.next_chunk().expect("memory") {
+            bytes.extend(chunk);
+        }
+        let entry = EntryId::default();
+        let [first, second] = [1, 2].map(|view_id| TransferId { entry, view_id });
+
+        let broken = send(&receiving, first, 0, &bytes[..100], false).await;
+        assert!(matches!(broken, Err(PartError::Broken(100))), "{broken:?}");
+        assert_eq!(receiving.progress(first).await, "100");
+        assert_eq!(receiving.progress(second).await, "0");
+        let joined = send(&receiving, second, 100, &bytes[100..], true).await;
+        assert!(
+            matches!(joined, Err(PartError::Offset(WrongOffset { expected: 0, .. }))),
+            "{joined:?}"
+        );
+
+        let broken = send(&receiving, second, 0, &bytes[..200], false).await;
+        assert!(matches!(broken, Err(PartError::Broken(200))), "{broken:?}");
+        send(&receiving, second, 200, &bytes[200..], true).await.expect("it is whole");
+        // Whoever has sent it: the data is that of the entry.
+        assert_eq!(receiving.progress(first).await, COMPLETE);
+        // It is sent again after an installation has used it up.
+        files.adopt(entry.into()).expect("it has arrived");
+        assert_eq!(receiving.progress(first).await, "0");
+    }
+}

@@ -1,0 +1,87 @@
+//! Remembers when revisions were written, so that clients can read the data as it was five minutes ago.
+//!
+//! ```text
+//! 12:00:01  revision 17        a second without changes adds nothing
+//! 12:00:04  revision 23        12:00:03 ─▶ 17
+//! ```
+//!
+//! It is in memory only: after a restart, a member knows no earlier time. Nothing depends on it.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use state::Revision;
+use tokio_util::sync::CancellationToken;
+
+use crate::handle::MemberHandle;
+
+/// How often a member notes its revision: the precision of `metastorectl get --at`.
+const REVISION_TIMES_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Noted revisions, of 24 bytes each: more than a day with changes in every second.
+const REVISION_TIMES_MAX: usize = 100_000;
+
+#[derive(Debug, Default)]
+pub struct RevisionTimes(Mutex<VecDeque<Sample>>);
+
+/// The newest revision at a time.
+#[derive(Clone, Copy, Debug)]
+struct Sample {
+    time: Instant,
+    revision: Revision,
+}
+
+impl RevisionTimes {
+    fn note(&self, time: Instant, revision: Revision) {
+        let mut samples = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if samples.back().is_some_and(|last| last.revision == revision) {
+            return;
+        }
+        if samples.len() >= REVISION_TIMES_MAX {
+            samples.pop_front();
+        }
+        samples.push_back(Sample { time, revision });
+    }
+
+    /// The newest revision at this time; `None` if it is not known any more.
+    pub fn at(&self, time: Instant) -> Option<Revision> {
+        let samples = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let later = samples.partition_point(|sample| sample.time <= time);
+        Some(samples.get(later.checked_sub(1)?)?.revision)
+    }
+
+    /// How far back the times are known.
+    pub fn reach(&self) -> Duration {
+        let samples = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        samples.front().map_or(Duration::ZERO, |first| first.time.elapsed())
+    }
+}
+
+/// Looks at the revision every second until the member stops.
+pub async fn run(times: Arc<RevisionTimes>, handle: MemberHandle, draining: CancellationToken) {
+    loop {
+        times.note(Instant::now(), handle.reader().revision());
+        tokio::select! {
+            () = draining.cancelled() => return,
+            () = tokio::time::sleep(REVISION_TIMES_INTERVAL) => {}
+        }
+    }
+}
+
+#[test]
+fn the_last_revision_before_a_time_is_found() {
+    let times = RevisionTimes::default();
+    let begin = Instant::now();
+    let second = |count| begin + Duration::from_secs(count);
+    assert_eq!(times.at(begin), None);
+    for (time, revision) in [(1, 17), (2, 17), (4, 23)] {
+        times.note(second(time), Revision(revision));
+    }
+    let found = [0, 1, 3, 4, 9].map(|time| times.at(second(time)).map(|revision| revision.0));
+    assert_eq!(found, [None, Some(17), Some(17), Some(23), Some(23)]);
+    for revision in 0..REVISION_TIMES_MAX {
+        times.note(second(10), Revision(100 + i64::try_from(revision).expect("few")));
+    }
+    assert_eq!(times.at(second(9)), None, "the oldest are forgotten");
+}

@@ -1,0 +1,118 @@
+//! The status of a member in its cluster, for handlers.
+
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
+use std::time::Instant;
+
+use admission::coarse_clock;
+use node::messages::RaftStatus;
+use state::ClusterTime;
+use telemetry::flight;
+use telemetry::metrics::METRICS;
+
+/// The version of etcd that this member speaks, with the patch number 0.
+pub const MEMBER_VERSION: &str = "3.7.0";
+
+/// The content of a reply to `Status`.
+#[derive(Clone, Debug, Default)]
+pub struct NodeStatus {
+    pub leader: u64,
+    /// Highest log index known to be committed.
+    pub committed: u64,
+    /// Highest log index applied.
+    pub applied: u64,
+    /// Term of the last entry applied.
+    pub term: u64,
+    /// Bytes allocated for the data.
+    pub db_size: u64,
+    /// Bytes that hold data.
+    pub db_size_in_use: u64,
+    /// Decided cluster version, `major.minor.patch`.
+    pub cluster_version: Option<String>,
+    /// Version to which the cluster is downgraded, if it is.
+    pub downgrade_target: Option<String>,
+}
+
+impl NodeStatus {
+    /// The version of etcd for which snapshots are written.
+    pub fn storage_version(&self) -> &str {
+        self.cluster_version.as_deref().unwrap_or(MEMBER_VERSION)
+    }
+}
+
+/// When the leadership has changed, as this member knows it; `None` if it has not since the start.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LeaderChanges {
+    /// Another leader, or none.
+    pub last: Option<Instant>,
+    /// This member was elected.
+    pub elected: Option<Instant>,
+}
+
+/// Facts that the core thread publishes for handlers.
+#[derive(Debug, Default)]
+pub struct SharedStatus {
+    /// See [`RaftStatus::sole_member`].
+    pub sole_member: AtomicBool,
+    /// The leader's id, or 0.
+    pub leader: AtomicU64,
+    pub committed: AtomicU64,
+    /// This member has no vote.
+    pub is_learner: AtomicBool,
+    /// The data differs from that of the other members: clients must not see it.
+    pub is_fenced: AtomicBool,
+    /// All data has been replaced by that of another member since the start.
+    pub has_replaced_data: AtomicBool,
+    /// The member was removed from its cluster, and stops.
+    pub is_removed: AtomicBool,
+    /// The member has stopped for good.
+    pub stopped: AtomicBool,
+    leader_changes: Mutex<LeaderChanges>,
+    /// The cluster time minus that of the [`coarse_clock`], in milliseconds.
+    time_offset_ms: AtomicI64,
+}
+
+fn clock_ms() -> i64 {
+    i64::try_from(coarse_clock::now().as_millis()).expect("runs for less than 2^63 ms")
+}
+
+impl SharedStatus {
+    pub fn set(&self, status: &RaftStatus) {
+        let leader = status.leader.map_or(0, |id| id.0);
+        if self.leader.swap(leader, Ordering::AcqRel) != leader {
+            match status.leader {
+                Some(leader) => {
+                    METRICS.raft.leader_changes.inc();
+                    flight::decided(format!("{leader} leads in term {}", status.term.0));
+                    tracing::info!(%leader, term = status.term.0, "the cluster has a leader")
+                }
+                None => {
+                    flight::decided(format!("no leader in term {}", status.term.0));
+                    tracing::info!(term = status.term.0, "the cluster has no leader");
+                }
+            }
+            let last = Some(Instant::now());
+            let mut changes = self.leader_changes.lock().unwrap_or_else(PoisonError::into_inner);
+            let elected = if status.is_leader { last } else { changes.elected };
+            *changes = LeaderChanges { last, elected };
+        }
+        self.committed.store(status.committed.0, Ordering::Release);
+        self.sole_member.store(status.sole_member, Ordering::Release);
+    }
+
+    /// The last entry applied has this cluster time.
+    pub fn set_cluster_time(&self, time: ClusterTime) {
+        let time_ms = i64::try_from(time.0).unwrap_or(i64::MAX);
+        self.time_offset_ms.store(time_ms.saturating_sub(clock_ms()), Ordering::Release);
+    }
+
+    /// The cluster time now. That of the last entry stands still while nobody writes.
+    pub fn cluster_time(&self) -> ClusterTime {
+        let offset_ms = self.time_offset_ms.load(Ordering::Acquire);
+        ClusterTime(u64::try_from(offset_ms.saturating_add(clock_ms())).unwrap_or(0))
+    }
+
+    pub fn leader_changes(&self) -> LeaderChanges {
+        *self.leader_changes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

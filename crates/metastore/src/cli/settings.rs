@@ -1,0 +1,78 @@
+//! `metastore config check` and `metastore config show`: the settings of a member that is not started.
+//!
+//! Both take the flags and variables of a start.
+
+use anyhow::Context as _;
+use api::jwt::JwtTokens;
+use config::{Arguments, Config, ConfigError, Loaded, Notice, Program, Request};
+use member::encryption_key;
+use tls::TlsFiles;
+
+use super::{Outcome, refuse};
+
+pub(super) const USAGE: &str = "\
+Usage:
+
+  metastore config check [flags]
+    Check the settings and the certificates and keys that they name, without starting a member.
+
+  metastore config show [flags]
+    Print all settings as a configuration file, each with its source.
+
+The flags are those of a start, such as --config-file.
+";
+
+/// Carries out the command after the word `config`.
+pub(super) fn run(program: Program, words: &[String], variables: &[(String, String)]) -> Outcome {
+    let command = match words.first().map(String::as_str) {
+        Some("check") => check,
+        Some("show") => show,
+        _ => return usage(2),
+    };
+    let arguments: Arguments = match Request::parse(&words[1..]) {
+        Ok(Request::Start(arguments)) => arguments,
+        Ok(Request::Help | Request::Version) => return usage(0),
+        Err(error) => return refuse(program, &error.into()),
+    };
+    match Config::load(&arguments, variables) {
+        Ok(loaded) => command(&loaded),
+        Err(error) => refuse(program, &ConfigError::from(error)),
+    }
+}
+
+fn usage(code: u8) -> Outcome {
+    let (stdout, stderr) = match code {
+        0 => (USAGE.to_owned(), String::new()),
+        _ => (String::new(), USAGE.to_owned()),
+    };
+    Outcome::Print { stdout, stderr, code }
+}
+
+fn check(loaded: &Loaded) -> Outcome {
+    let mut stderr = telemetry::warnings(|| {
+        loaded.notices.iter().for_each(Notice::log);
+        TlsFiles::new(&loaded.config).report_ends();
+    });
+    match check_files(&loaded.config) {
+        Ok(()) => {
+            let stdout = "the configuration is valid\n".to_owned();
+            Outcome::Print { stdout, stderr, code: 0 }
+        }
+        Err(error) => {
+            stderr.push_str(&format!("metastore: {error:#}\n"));
+            Outcome::Print { stdout: String::new(), stderr, code: 1 }
+        }
+    }
+}
+
+/// Reads the certificates and keys that the settings name.
+fn check_files(config: &Config) -> anyhow::Result<()> {
+    encryption_key::read(config.encryption_key.as_ref())?;
+    config.auth.jwt.clone().map(JwtTokens::new).transpose().context("--auth-token")?;
+    tls::check_files(&config.client_tls).context("TLS for clients")?;
+    tls::check_files(&config.peer_tls).context("TLS for other members")
+}
+
+fn show(loaded: &Loaded) -> Outcome {
+    Outcome::Print { stdout: loaded.settings.to_yaml(), stderr: String::new(), code: 0 }
+}

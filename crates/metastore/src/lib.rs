@@ -1,0 +1,8 @@
+//! The life of the process: arguments, startup, signals and shutdown.
+
+pub mod cli;
+pub mod run;
+
+mod reload;
+mod self_test;
+mod systemd;

@@ -1,0 +1,467 @@
+//! Runs the process: lock, bind, open, serve, stop.
+//!
+//! ```text
+//! lock the data ─▶ bind addresses ─▶ open the member ─▶ serve probes ─▶ publish ─▶ serve clients
+//!                          stop the core thread ◀─ drain clients ◀─ SIGTERM, SIGINT or a failure ◀┘
+//! ```
+//!
+//! The data directory is locked first: a second start by mistake must not take a unix socket away from the
+//! member that runs. Then addresses are bound, before a long start and before a new directory is created;
+//! clients that connect early wait until the member serves. Probes and metrics do not wait for a quorum.
+
+use std::io::{IsTerminal as _, Write as _};
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use admission::memory;
+use anyhow::{Context as _, Result};
+use api::jwt::JwtTokens;
+use api::{Api, SettingsRequest};
+use backup::archive;
+use config::{AutoCompaction, BindAddress, Config, Loaded, Program, Url};
+use frontend::grpc::Services;
+use frontend::http::{self, HostNames, Origins};
+use frontend::listen::{
+    self, Bound, ConnectionLimits, Endpoint, Frontend, ListenAddress, ListenSettings, Routes,
+    SocketOptions,
+};
+use member::core::StopReason;
+use member::messages::CoreInput;
+use member::open::{self, Running};
+use member::peer::{self, Peers};
+use member::status::NodeStatus;
+use member::{
+    cluster_version, compactor, corruption, directory, encryption_key, rebuild, revision_times,
+};
+use telemetry::flight::{self, FlightRecorder, Progress, Reason};
+use telemetry::shutdown::Shutdown;
+use telemetry::supervised;
+use telemetry::traces::Traces;
+use tls::{ServerTls, TlsFiles};
+use tokio::runtime::{Builder, Runtime};
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::{mpsc, watch};
+
+use crate::reload::Reloader;
+use crate::{self_test, systemd};
+
+/// How often a stop checks whether the core thread has ended.
+const CORE_STOP_POLL: Duration = Duration::from_millis(2);
+
+/// Reloads that wait for the one before. Each reads one file.
+const RELOADS_WAITING: usize = 4;
+
+/// Starts the log, runs a member, and ends the process. Returns only if there can be no log.
+pub fn run_process(program: Program, loaded: &Loaded) -> ExitCode {
+    let log = match telemetry::start(&loaded.config.logging, program, &loaded.notices) {
+        Ok(log) => log,
+        Err(error) => {
+            let error = anyhow::Error::new(error);
+            let _ = writeln!(std::io::stderr(), "{}: {error:#}", program.name());
+            return ExitCode::FAILURE;
+        }
+    };
+    let ended = run(loaded);
+    // The reason for the end is the last line: everything before it is written first.
+    drop(log);
+    if let Err(error) = &ended {
+        tracing::error!(target: telemetry::FATAL, "{error:#}");
+    }
+    // A normal exit destroys the static objects of RocksDB, and a hash or a backup that still reads from it would crash.
+    signal_hook::low_level::exit(i32::from(ended.is_err()))
+}
+
+/// Runs a member until it is told to stop.
+///
+/// # Errors
+/// It could not start, or it had to stop because its disk or its data failed.
+fn run(loaded: &Loaded) -> Result<()> {
+    let config = &loaded.config;
+    let runtime =
+        Builder::new_current_thread().enable_all().build().context("start the runtime")?;
+    let hangups = expect_hangups(loaded, &runtime)?;
+    listen::raise_files_limit();
+    memory::disable_huge_pages();
+    if config.locks_memory {
+        memory::lock().context("--memory-mlock")?;
+    }
+    let _traces = config.traces.as_ref().map(Traces::start).transpose()?;
+    let jwt = config.auth.jwt.clone().map(JwtTokens::new).transpose().context("--auth-token")?;
+    backup::adopt_etcd_data(config)?;
+    let prepared = directory::prepare(config)?;
+    let sockets = Sockets::bind(config)?;
+    let directory = prepared.lock(config)?;
+    self_test::run(config, &directory.data_dir);
+    let tls_files = TlsFiles::new(config);
+    let tls = ListenerTls {
+        clients: ServerTls::new(&config.client_tls).context("TLS for clients")?,
+        members: ServerTls::new(&config.peer_tls).context("TLS for other members")?,
+    };
+    let member = open::start(config, directory)?;
+    let _recorder = record_flight(config, &member).context("start the flight recorder")?;
+    let _reloading = tls_files
+        .watch(tls.clients.clone(), tls.members.clone(), member.peers.tls().clone())
+        .context("watch the files of TLS")?;
+    let ended = runtime.block_on(serve(loaded, member, sockets, tls, jwt.map(Arc::new), hangups));
+    // A reload may still wait for its file.
+    runtime.shutdown_background();
+    ended
+}
+
+/// Expects SIGHUP from now on, which would otherwise end a member that starts. A member on a terminal without a configuration
+/// file is the exception: it has nothing to reload, and the signal means that the terminal was closed.
+fn expect_hangups(loaded: &Loaded, runtime: &Runtime) -> Result<Option<Signal>> {
+    let _runtime = runtime.enter();
+    let ends_with_terminal = loaded.file.is_none() && std::io::stdin().is_terminal();
+    let hangups = (!ends_with_terminal).then(|| signal(SignalKind::hangup()));
+    hangups.transpose().context("watch for SIGHUP")
+}
+
+/// Starts to record what the member does.
+fn record_flight(config: &Config, member: &Running) -> std::io::Result<FlightRecorder> {
+    let handle = member.handle.clone();
+    // Without other inputs, the core thread takes a turn for each heartbeat.
+    let stall = config.stall.map(|stall| stall.max(config.raft.election));
+    FlightRecorder::start(
+        config.data_dir.join("flight"),
+        config.diagnosis.flight_files,
+        stall,
+        move || {
+            let NodeStatus { committed, applied, .. } = handle.status();
+            Progress { committed, applied }
+        },
+    )
+}
+
+async fn serve(
+    loaded: &Loaded,
+    mut member: Running,
+    sockets: Sockets,
+    tls: ListenerTls,
+    jwt: Option<Arc<JwtTokens>>,
+    hangups: Option<Signal>,
+) -> Result<()> {
+    let config = &loaded.config;
+    let mut terminate = signal(SignalKind::terminate()).context("watch for SIGTERM")?;
+    let mut interrupt = signal(SignalKind::interrupt()).context("watch for SIGINT")?;
+    let mut record = signal(SignalKind::user_defined1()).context("watch for SIGUSR1")?;
+    tokio::spawn(supervised::vital("signals", async move {
+        while record.recv().await.is_some() {
+            flight::write(Reason::Signal);
+        }
+    }));
+    let mut sockets = sockets;
+    let members = PeerListener::start(config, &member, std::mem::take(&mut sockets.peers), &tls)?;
+    let shutdown = Shutdown::default();
+    let mut frontend = None;
+    let starting = async {
+        let (settings, requests) = mpsc::channel(RELOADS_WAITING);
+        let api = Api::new(member.handle.clone(), jwt.clone())?.with_settings(settings);
+        let api = Arc::new(api.with_draining(shutdown.draining.clone()).starting());
+        let connections = frontend.insert(listen(config, &api, sockets, &tls, &shutdown)?).limits();
+        let clients = ClientListener { api, connections, settings_requests: requests };
+        start_serving(loaded, &member, clients, jwt, hangups, &shutdown).await
+    };
+    let started = tokio::select! {
+        ready = starting => ready.map(Some),
+        _ = terminate.recv() => Ok(None),
+        _ = interrupt.recv() => Ok(None),
+        error = supervised::failure() => Err(error),
+    };
+    let mut served = Ok(());
+    if let Ok(Some(())) = started {
+        systemd::ready(member.handle.core().clone());
+        tokio::select! {
+            _ = terminate.recv() => tracing::info!("received SIGTERM, stopping"),
+            _ = interrupt.recv() => tracing::info!("received SIGINT, stopping"),
+            // The member has failed: its own error says why.
+            _ = &mut member.ended => {}
+            error = supervised::failure() => served = Err(error),
+        }
+    }
+    systemd::stopping();
+    // If the core thread has failed, its error is the cause of the others.
+    let stopped = stop(config, member, frontend, &shutdown).await;
+    members.stop();
+    stopped.and(started).and(served)
+}
+
+/// The listener for other members. It starts before the listeners for clients, and stops after them: without the other
+/// members there is no leader, and nothing is committed.
+struct PeerListener {
+    frontend: Frontend,
+    peers: Peers,
+    shutdown: Shutdown,
+}
+
+impl PeerListener {
+    fn start(
+        config: &Config,
+        member: &Running,
+        sockets: Vec<Socket>,
+        tls: &ListenerTls,
+    ) -> Result<PeerListener> {
+        let shutdown = Shutdown::default();
+        let http = http::peers(member.handle.clone()).merge(peer::router(member.peers.clone()));
+        let routes = Routes { grpc: None, http };
+        let endpoints = sockets.into_iter().map(|socket| socket.endpoint(&routes, &tls.members));
+        let settings = ListenSettings::for_peers(config);
+        let frontend = Frontend::start(endpoints.collect(), &shutdown, &settings);
+        let frontend = frontend.context("start to serve other members")?;
+        Ok(PeerListener { frontend, peers: member.peers.clone(), shutdown })
+    }
+
+    fn stop(self) {
+        self.peers.close();
+        self.shutdown.draining.cancel();
+        self.shutdown.closed.cancel();
+        self.frontend.join();
+    }
+}
+
+/// Starts the listeners for clients and monitoring.
+fn listen(
+    config: &Config,
+    api: &Arc<Api>,
+    sockets: Sockets,
+    tls: &ListenerTls,
+    shutdown: &Shutdown,
+) -> Result<Frontend> {
+    let services = Services::new(Arc::clone(api), shutdown.clone());
+    let endpoints = sockets.endpoints(api, services, Origins(config.cors.clone().into()), tls);
+    Frontend::start(endpoints, shutdown, &ListenSettings::new(config)).context("start to serve")
+}
+
+/// The listeners for clients, while they serve only probes.
+struct ClientListener {
+    api: Arc<Api>,
+    connections: ConnectionLimits,
+    settings_requests: mpsc::Receiver<SettingsRequest>,
+}
+
+async fn start_serving(
+    loaded: &Loaded,
+    member: &Running,
+    clients: ClientListener,
+    jwt: Option<Arc<JwtTokens>>,
+    hangups: Option<Signal>,
+    shutdown: &Shutdown,
+) -> Result<()> {
+    let config = &loaded.config;
+    member.become_ready(config).await?;
+    let handle = &member.handle;
+    if config.rebuild {
+        rebuild::replace_data(member).await?;
+    }
+    corruption::check_at_start(handle).await?;
+    let ClientListener { api, connections, settings_requests } = clients;
+    api.set_ready();
+    let revision_times = Arc::clone(&api.revision_times);
+    log_addresses(&config.listen.client);
+    let (compaction, changes) = watch::channel(config.auto_compaction);
+    spawn_tasks(member, changes, shutdown);
+    if let Some(limit) = memory::limit(config.limits.memory_bytes) {
+        let reserve = config.limits.memory_reserve_bytes;
+        supervised::spawn("memory", move || memory::watch(limit, reserve));
+    }
+    let reloader = Reloader {
+        file: loaded.file.clone(),
+        settings: loaded.settings.clone(),
+        api,
+        connections,
+        compaction,
+    };
+    let reloading = reloader.run(hangups, settings_requests, shutdown.draining.clone());
+    tokio::spawn(supervised::vital("reload", reloading));
+    if let Some(source) = config.encryption_key.clone() {
+        let (data_dir, stop) = (Arc::clone(&member.data_dir), shutdown.draining.clone());
+        supervised::spawn("encryption-key", move || {
+            encryption_key::watch(source.clone(), Arc::clone(&data_dir), stop.clone())
+        });
+    }
+    if let Some(jwt) = jwt {
+        let stop = shutdown.draining.clone();
+        supervised::spawn("token-keys", move || {
+            let (jwt, stop) = (Arc::clone(&jwt), stop.clone());
+            async move { jwt.watch_files(stop).await }
+        });
+    }
+    if let Some(backup) = &config.backup {
+        let data_dir = Arc::clone(&member.data_dir);
+        archive::start(backup, handle.clone(), data_dir, shutdown.draining.clone())?;
+    }
+    let (times, stop) = (handle.clone(), shutdown.draining.clone());
+    supervised::spawn("revision-times", move || {
+        revision_times::run(Arc::clone(&revision_times), times.clone(), stop.clone())
+    });
+    tracing::info!(
+        name = config.name,
+        member = format!("{:x}", handle.member_id().0),
+        cluster = format!("{:x}", handle.header().cluster_id),
+        "ready to serve client requests"
+    );
+    Ok(())
+}
+
+/// Starts what every member does beside its requests.
+fn spawn_tasks(member: &Running, compaction: watch::Receiver<AutoCompaction>, shutdown: &Shutdown) {
+    let (handle, stop) = (member.handle.clone(), shutdown.draining.clone());
+    supervised::spawn("compaction", move || {
+        compactor::run(compaction.clone(), handle.clone(), stop.clone())
+    });
+    let (handle, stop) = (member.handle.clone(), shutdown.draining.clone());
+    supervised::spawn("comparison", move || corruption::run(handle.clone(), stop.clone()));
+    let (handle, stop) = (member.handle.clone(), shutdown.draining.clone());
+    supervised::spawn("version", move || cluster_version::run(handle.clone(), stop.clone()));
+}
+
+fn log_addresses(urls: &[Url]) {
+    for url in urls {
+        let (traffic, address) = ("grpc+http", url.as_str());
+        if url.is_tls() {
+            tracing::info!(traffic, address, "serving client traffic securely");
+        } else {
+            tracing::info!(
+                traffic,
+                address,
+                "serving client traffic insecurely; this is strongly discouraged!"
+            );
+        }
+    }
+}
+
+/// Stops clients first, so that the log contains everything that was acknowledged, then the core thread.
+async fn stop(
+    config: &Config,
+    member: Running,
+    frontend: Option<Frontend>,
+    shutdown: &Shutdown,
+) -> Result<()> {
+    // This comes first: clients whose streams end continue at other members, which refuse them without a leader.
+    hand_over(&member, config.raft.election).await;
+    shutdown.draining.cancel();
+    if let Some(frontend) = frontend {
+        frontend.join();
+    }
+    shutdown.closed.cancel();
+    // Another member that stops may have chosen this one meanwhile.
+    hand_over(&member, config.raft.election).await;
+    // A core thread that has failed receives no messages.
+    let _ = member.handle.send(CoreInput::Stop);
+    let begun = Instant::now();
+    while !member.core.is_finished() {
+        anyhow::ensure!(
+            begun.elapsed() < config.timeouts.stop,
+            "the core thread does not stop within --stop-timeout; the disk may hang, and the next start recovers as after a crash"
+        );
+        tokio::time::sleep(CORE_STOP_POLL).await;
+    }
+    match member.core.join() {
+        Ok(ended) => match ended? {
+            StopReason::Requested => tracing::info!("stopped"),
+            StopReason::Removed => {
+                tracing::warn!("this member was removed from its cluster and has stopped")
+            }
+        },
+        Err(_) => anyhow::bail!("the core thread panicked"),
+    }
+    drop(member.data_dir);
+    Ok(())
+}
+
+/// Lets another member lead, and waits for its election.
+async fn hand_over(member: &Running, wait_max: Duration) {
+    let handle = &member.handle;
+    let begun = Instant::now();
+    let is_alone = handle.members().len() < 2;
+    if is_alone || !handle.leads() {
+        return;
+    }
+    let is_led_by_another = || ![0, handle.member_id().0].contains(&handle.status().leader);
+    // A core thread that has failed will not tell of another leader.
+    while !is_led_by_another() && !member.core.is_finished() && begun.elapsed() < wait_max {
+        // Once is not enough: right after each check of its quorum, raft knows no active follower.
+        handle.transfer_leadership();
+        tokio::time::sleep(CORE_STOP_POLL).await;
+    }
+}
+
+/// TLS of the listeners with `https://` and `unixs://`.
+struct ListenerTls {
+    clients: Option<ServerTls>,
+    members: Option<ServerTls>,
+}
+
+/// The sockets of a member, by purpose.
+struct Sockets {
+    clients: Vec<Socket>,
+    http: Vec<Socket>,
+    peers: Vec<Socket>,
+    monitoring: Vec<Socket>,
+}
+
+struct Socket {
+    bound: Bound,
+    is_tls: bool,
+}
+
+impl Socket {
+    fn endpoint(self, routes: &Routes, tls: &Option<ServerTls>) -> Endpoint {
+        let tls = tls.clone().filter(|_| self.is_tls);
+        Endpoint { bound: self.bound, routes: routes.clone(), tls }
+    }
+}
+
+impl Sockets {
+    fn bind(config: &Config) -> Result<Sockets> {
+        let options = SocketOptions { reuse_port: config.share_ports };
+        let bind = |flag: &'static str, urls: &[Url]| -> Result<Vec<Socket>> {
+            let bind = |url: &Url| -> Result<Socket> {
+                Ok(Socket { bound: Bound::bind(&address(url)?, options)?, is_tls: url.is_tls() })
+            };
+            urls.iter().map(|url| bind(url).context(flag)).collect()
+        };
+        Ok(Sockets {
+            clients: bind("--listen-client-urls", &config.listen.client)?,
+            http: bind("--listen-client-http-urls", &config.listen.http)?,
+            peers: bind("--listen-peer-urls", &config.listen.peer)?,
+            monitoring: bind("--listen-metrics-urls", &config.listen.metrics)?,
+        })
+    }
+
+    fn endpoints(
+        self,
+        api: &Arc<Api>,
+        services: Services,
+        origins: Origins,
+        tls: &ListenerTls,
+    ) -> Vec<Endpoint> {
+        let full = http::router(Arc::clone(api), origins, Some(services.clone()));
+        let plain = |http| Routes { grpc: None, http };
+        // HTTP with listeners of its own is not served beside gRPC as well.
+        let beside_grpc = if self.http.is_empty() { full.clone() } else { http::nothing() };
+        let clients = Routes { grpc: Some(services), http: beside_grpc };
+        let kinds = [
+            (self.clients, clients, &tls.clients),
+            (self.http, plain(full), &tls.clients),
+            (self.monitoring, plain(http::monitoring(Arc::clone(api))), &tls.clients),
+        ];
+        let names = HostNames(api.config().host_names.clone().into());
+        let endpoints = kinds.into_iter().flat_map(|(sockets, routes, tls)| {
+            let unprotected = Routes { http: names.protect(routes.http.clone()), ..routes.clone() };
+            sockets.into_iter().map(move |socket| {
+                let routes = if socket.is_tls { &routes } else { &unprotected };
+                socket.endpoint(routes, tls)
+            })
+        });
+        endpoints.collect()
+    }
+}
+
+fn address(url: &Url) -> Result<ListenAddress> {
+    Ok(match url.bind_address()? {
+        BindAddress::Tcp(address) => ListenAddress::Tcp(address),
+        BindAddress::Unix(path) => ListenAddress::Unix(path),
+    })
+}

@@ -1,0 +1,100 @@
+//! The targets that `--log-level` accepts, such as `server::peer`.
+//!
+//! Operators have these names in their configuration, so they do not follow the layout of the source. An event has the path
+//! of its module as its target, and [`PUBLIC_TARGETS`] translates it.
+
+use std::borrow::Cow;
+
+use config::{LogLevel, LogLevels};
+use tracing::Metadata;
+use tracing::level_filters::LevelFilter;
+use tracing_subscriber::filter::{FilterFn, Targets};
+
+use crate::{FATAL, PANIC};
+
+/// The targets whose events of every level are logged.
+const OURS: [&str; 5] = ["server", "node", "state", "storage", "metastore"];
+
+/// A module and its public target. The first match counts, so a module stands before its crate.
+const PUBLIC_TARGETS: &[(&str, &str)] = &[
+    ("admission", "server"),
+    ("api::audit_log", "server::audit"),
+    ("api::jwt", "server::jwt"),
+    ("api", "server::api"),
+    ("backup::archive", "server::archive"),
+    ("backup::offline", "server::offline"),
+    ("backup", "server::backup"),
+    ("config", "server::config"),
+    ("frontend", "server"),
+    ("member::bootstrap", "server::member::identity"),
+    ("member::peer", "server::peer"),
+    ("member", "server::member"),
+    ("metastore", "server"),
+    ("telemetry::low_priority", "server::background"),
+    ("telemetry::supervised", "server::supervised"),
+    ("telemetry", "server::telemetry"),
+    ("tls::changed_files", "server::changed_files"),
+    ("tls", "server::tls"),
+];
+
+/// Decides once for each place in the source, until the levels change.
+pub(crate) type TargetFilter = FilterFn<Predicate>;
+type Predicate = Box<dyn Fn(&Metadata<'_>) -> bool + Send + Sync>;
+
+pub(crate) fn filter(levels: &LogLevels) -> TargetFilter {
+    let others = match levels.default {
+        // HTTP/2 libraries log every frame.
+        LogLevel::Debug | LogLevel::Info => LevelFilter::WARN,
+        level => threshold(level),
+    };
+    let is_fatal = levels.default == LogLevel::Fatal;
+    let panics = if is_fatal { LevelFilter::OFF } else { LevelFilter::ERROR };
+    let modules = levels.modules.iter().map(|(module, level)| (module.clone(), threshold(*level)));
+    let targets = Targets::new()
+        .with_default(others)
+        .with_targets(OURS.map(|target| (target, threshold(levels.default))))
+        .with_targets(modules)
+        .with_target(PANIC, panics)
+        .with_target(FATAL, LevelFilter::ERROR);
+    let most_verbose = targets.iter().map(|(_, level)| level).fold(others, Ord::max);
+    let is_enabled: Predicate =
+        Box::new(move |event| targets.would_enable(&public_target(event.target()), event.level()));
+    FilterFn::new(is_enabled).with_max_level_hint(most_verbose)
+}
+
+/// The events of ordinary targets that a level asks for.
+fn threshold(level: LogLevel) -> LevelFilter {
+    match level {
+        LogLevel::Debug => LevelFilter::DEBUG,
+        LogLevel::Info => LevelFilter::INFO,
+        LogLevel::Warn => LevelFilter::WARN,
+        LogLevel::Error => LevelFilter::ERROR,
+        LogLevel::Panic | LogLevel::Fatal => LevelFilter::OFF,
+    }
+}
+
+fn public_target(module: &str) -> Cow<'_, str> {
+    let translated = PUBLIC_TARGETS.iter().find_map(|(parent, target)| {
+        let rest = module.strip_prefix(parent)?;
+        (rest.is_empty() || rest.starts_with("::")).then(|| format!("{target}{rest}"))
+    });
+    translated.map_or(Cow::Borrowed(module), Cow::Owned)
+}
+
+#[test]
+fn modules_have_the_targets_that_releases_have_documented() {
+    for (module, target) in [
+        ("member::peer::outgoing", "server::peer::outgoing"),
+        ("member::peer_inbox", "server::member::peer_inbox"),
+        ("member::bootstrap::join", "server::member::identity::join"),
+        ("member", "server::member"),
+        ("api::audit", "server::api::audit"),
+        ("api::audit_log::writer", "server::audit::writer"),
+        ("frontend::listen::connection", "server::listen::connection"),
+        ("metastore::run", "server::run"),
+        ("metastore_client::retry", "metastore_client::retry"),
+        ("node::consensus", "node::consensus"),
+    ] {
+        assert_eq!(public_target(module), target);
+    }
+}

@@ -1,0 +1,144 @@
+//! TLS for the listeners and for connections to other members.
+//!
+//! ```text
+//! --cert-file, --key-file ─┬▶ ServerTls ─▶ listen: handshake, then HTTP as without TLS
+//! --auto-tls ─▶ fixtures/ ─┘     ▲
+//!                               reload: reads the files again when they change
+//!                                ▼
+//! --peer-… ─────────────────▶ ClientTls ─▶ peer/dial
+//! ```
+//!
+//! A certificate of the other side is verified in two steps: during the handshake its signatures and dates, and after it
+//! the names that are allowed, the list of revoked certificates, and the address of a member.
+//!
+//! Keys may be RSA, or ECDSA with P-256 or P-384, or Ed25519.
+
+mod accepted;
+mod address;
+pub mod changed_files;
+mod client;
+mod expiry;
+mod generated;
+mod reload;
+mod server;
+mod unverified;
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use config::{Certificate, CertificateFiles, CipherSuites, TlsConfig, TlsVersion, TlsVersions};
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::pem::{self, PemObject};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{RootCertStore, SupportedProtocolVersion, version};
+
+pub use client::ClientTls;
+pub use reload::{Reloading, TlsFiles};
+pub use server::{Accepted, MemberCertificate, ServerTls};
+
+/// Why TLS cannot be used as configured.
+#[derive(Debug, thiserror::Error)]
+pub enum TlsError {
+    #[error("read {what} in {}", path.display())]
+    Pem { what: &'static str, path: PathBuf, source: pem::Error },
+    #[error("{} contains no certificate", .0.display())]
+    Empty(PathBuf),
+    #[error("use the certificate in {}", path.display())]
+    Certificate { path: PathBuf, source: rustls::Error },
+    #[error("use the certificate in {} and the key in {}", files.certificate.display(), files.key.display())]
+    Pair { files: CertificateFiles, source: rustls::Error },
+    #[error(
+        "find authorities that could sign certificates: none is configured, and the system trusts none"
+    )]
+    NoAuthority,
+    #[error("verify client certificates")]
+    Verifier(#[from] rustls::server::VerifierBuilderError),
+    #[error("{} contains no list of revoked certificates", .0.display())]
+    NoRevocationList(PathBuf),
+    #[error("generate a certificate in {}", folder.display())]
+    Generate { folder: PathBuf, source: generated::GenerateError },
+    #[error("set up TLS")]
+    Setup(#[from] rustls::Error),
+}
+
+/// Reads the files of a configuration without using them. Certificates that a start would generate are left out.
+///
+/// # Errors
+/// A file cannot be read, or a certificate cannot be used.
+pub fn check_files(config: &TlsConfig) -> Result<(), TlsError> {
+    if let Some(Certificate::Files(_)) = &config.certificate {
+        ServerTls::new(config)?;
+    }
+    let Some(files) = &config.client_certificate else { return Ok(()) };
+    read_identity(files).map(|_| ())
+}
+
+#[expect(deprecated, reason = "the provider with post-quantum algorithms needs a C library")]
+pub fn all_algorithms() -> CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}
+
+/// The algorithms that the configuration allows.
+fn provider(config: &TlsConfig) -> Arc<CryptoProvider> {
+    let mut provider = all_algorithms();
+    if let CipherSuites::Only(names) = &config.cipher_suites {
+        provider.cipher_suites.retain(|suite| {
+            let name = suite.suite().as_str();
+            suite.tls13().is_some() || name.is_some_and(|name| names.contains(&name))
+        });
+    }
+    Arc::new(provider)
+}
+
+fn versions(accepted: TlsVersions) -> Vec<&'static SupportedProtocolVersion> {
+    let all = [(TlsVersion::Tls12, &version::TLS12), (TlsVersion::Tls13, &version::TLS13)];
+    let accepted =
+        all.into_iter().filter(|(version, _)| (accepted.min..=accepted.max).contains(version));
+    accepted.map(|(_, version)| version).collect()
+}
+
+/// The authorities in a file, or those that the system trusts.
+fn authorities(file: Option<&Path>) -> Result<RootCertStore, TlsError> {
+    let mut authorities = RootCertStore::empty();
+    match file {
+        Some(path) => {
+            for certificate in read_certificates(path)? {
+                authorities
+                    .add(certificate)
+                    .map_err(|source| TlsError::Certificate { path: path.to_owned(), source })?;
+            }
+        }
+        None => {
+            let found = rustls_native_certs::load_native_certs();
+            authorities.add_parsable_certificates(found.certs);
+        }
+    }
+    if authorities.is_empty() { Err(TlsError::NoAuthority) } else { Ok(authorities) }
+}
+
+struct Identity {
+    chain: Vec<CertificateDer<'static>>,
+    key: PrivateKeyDer<'static>,
+}
+
+fn read_identity(files: &CertificateFiles) -> Result<Identity, TlsError> {
+    let key = PrivateKeyDer::from_pem_file(&files.key).map_err(|source| TlsError::Pem {
+        what: "the key",
+        path: files.key.clone(),
+        source,
+    })?;
+    Ok(Identity { chain: read_certificates(&files.certificate)?, key })
+}
+
+fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    let read = || CertificateDer::pem_file_iter(path)?.collect::<Result<Vec<_>, _>>();
+    let certificates = read().map_err(|source| TlsError::Pem {
+        what: "the certificates",
+        path: path.to_owned(),
+        source,
+    })?;
+    if certificates.is_empty() { Err(TlsError::Empty(path.to_owned())) } else { Ok(certificates) }
+}
+
+#[cfg(test)]
+mod tests;

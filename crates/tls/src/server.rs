@@ -1,0 +1,131 @@
+//! Accepts TLS connections.
+
+use std::io;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use config::{Certificate, TlsConfig, Url};
+use rustls::ServerConfig;
+use rustls::pki_types::CertificateDer;
+use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
+
+use super::accepted::{AcceptedCertificates, common_name, is_for_host};
+use super::{
+    Identity, TlsError, address, authorities, generated, provider, read_identity, versions,
+};
+
+/// Accepts TLS connections with the certificates in the files of a configuration. Clones share them.
+#[derive(Clone)]
+pub struct ServerTls(Arc<Shared>);
+
+struct Shared {
+    config: TlsConfig,
+    current: ArcSwap<Current>,
+}
+
+/// Made from the files.
+struct Current {
+    acceptor: TlsAcceptor,
+    accepted: AcceptedCertificates,
+}
+
+/// A connection after its handshake.
+pub struct Accepted<S> {
+    pub stream: TlsStream<S>,
+    /// The common name in the certificate of the client, if certificates prove who the clients are.
+    pub user: Option<String>,
+    /// `None` for clients, and if the names in the certificates of members are not verified.
+    pub member: Option<MemberCertificate>,
+}
+
+/// The verified certificate with which another member has connected.
+#[derive(Clone, Debug)]
+pub struct MemberCertificate(CertificateDer<'static>);
+
+impl MemberCertificate {
+    pub fn is_for(&self, url: &Url) -> bool {
+        url.host().is_some_and(|host| is_for_host(&self.0, host.trim_matches(['[', ']'])))
+    }
+}
+
+impl ServerTls {
+    /// `None` if there is no certificate to show.
+    ///
+    /// # Errors
+    /// A file cannot be read, or a certificate cannot be used.
+    pub fn new(config: &TlsConfig) -> Result<Option<ServerTls>, TlsError> {
+        let Some(certificate) = &config.certificate else { return Ok(None) };
+        let current = ArcSwap::from_pointee(Current::read(config, certificate)?);
+        Ok(Some(ServerTls(Arc::new(Shared { config: config.clone(), current }))))
+    }
+
+    /// Reads the files again. The result puts them to use for new connections.
+    pub(super) fn read_again(&self) -> Result<impl FnOnce(), TlsError> {
+        let config = &self.0.config;
+        let certificate = config.certificate.as_ref().expect("checked when it was created");
+        let current = Arc::new(Current::read(config, certificate)?);
+        Ok(|| self.0.current.store(current))
+    }
+
+    /// Waits for the end of the handshake, and verifies the certificate of the client. A unix socket has no address.
+    ///
+    /// # Errors
+    /// The handshake fails, or the certificate is not accepted.
+    pub async fn accept<S>(&self, socket: S, from: Option<IpAddr>) -> io::Result<Accepted<S>>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
+        let current = self.0.current.load_full();
+        let stream = current.acceptor.accept(socket).await?;
+        let shown = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
+        let Some(certificate) = shown.first() else {
+            return Ok(Accepted { stream, user: None, member: None });
+        };
+        current.accepted.check(&shown)?;
+        if let (true, Some(from)) = (self.0.config.verify_client_address, from) {
+            address::check(certificate, from).await?;
+        }
+        let user = common_name(certificate).filter(|_| self.0.config.client_cert_auth);
+        let member =
+            self.0.config.verify_client_address.then(|| MemberCertificate(certificate.clone()));
+        Ok(Accepted { stream, user, member })
+    }
+}
+
+impl Current {
+    fn read(config: &TlsConfig, certificate: &Certificate) -> Result<Current, TlsError> {
+        let files = match certificate {
+            Certificate::Files(files) => files.clone(),
+            Certificate::Generated(certificate) => {
+                generated::files(certificate).map_err(|source| {
+                    let folder = certificate.folder.clone();
+                    TlsError::Generate { folder, source }
+                })?
+            }
+        };
+        let provider = provider(config);
+        let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
+            .with_protocol_versions(&versions(config.versions))?;
+        let builder = if config.requires_certificates() {
+            let authorities = Arc::new(authorities(config.trusted_ca.as_deref())?);
+            let verifier = WebPkiClientVerifier::builder_with_provider(authorities, provider);
+            builder.with_client_cert_verifier(verifier.build()?)
+        } else {
+            builder.with_no_client_auth()
+        };
+        let Identity { chain, key } = read_identity(&files)?;
+        let built = builder.with_single_cert(chain, key);
+        let mut server = built.map_err(|source| TlsError::Pair { files, source })?;
+        server.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+        if config.requires_certificates() {
+            // A resumed session shows the certificate of its first handshake, which may have expired.
+            server.session_storage = Arc::new(NoServerSessionStorage {});
+        }
+        let accepted = AcceptedCertificates::read(config)?;
+        Ok(Current { acceptor: TlsAcceptor::from(Arc::new(server)), accepted })
+    }
+}
