@@ -26,9 +26,6 @@ use crate::steps::{build, cargo, compile_with, say};
 /// The minimum for all crates together.
 const PERCENT_MIN: u64 = 80;
 
-/// Crates that measure and test the product.
-const TOOLS: [&str; 6] = ["bench", "child", "compat", "raw-grpc", "sim", "test-cluster"];
-
 /// A run of tests that counts lines.
 pub(crate) struct Coverage {
     programs: Vec<PathBuf>,
@@ -126,7 +123,7 @@ fn by_crate(report: &str, root: &Path, read: impl Fn(&Path) -> String) -> BTreeM
         let Ok(inside) = path.strip_prefix(root.join("crates")) else { continue };
         let names: Vec<&str> = inside.iter().filter_map(|name| name.to_str()).collect();
         let (Some(name), Some(file)) = (names.first(), names.last()) else { continue };
-        if TOOLS.contains(name) || names.contains(&"tests") || *file == "tests.rs" {
+        if names.contains(&"tests") || *file == "tests.rs" {
             continue;
         }
         let end = first_test(&read(path));
@@ -202,7 +199,7 @@ mod tests {
             ("crates/node/src/a.rs", 0),
             ("crates/node/src/a/tests.rs", 10),
             ("crates/metastore/tests/process/main.rs", 10),
-            ("crates/sim/src/lib.rs", 10),
+            ("dev/sim/src/lib.rs", 10),
             ("xtask/src/main.rs", 0),
         ]);
         let crates = by_crate(&report, Path::new(ROOT), |_| String::new());

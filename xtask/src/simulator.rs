@@ -1,4 +1,4 @@
-//! Builds and starts the simulator: `crates/sim/examples/simulate`.
+//! Builds and starts the simulator: `dev/sim/examples/simulate`.
 
 use std::path::Path;
 

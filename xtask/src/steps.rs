@@ -83,7 +83,7 @@ const LINTS: &[CargoRun] = &[
     ),
 ];
 
-/// Builds the server and runs a program of `crates/compat` with these arguments.
+/// Builds the server and runs a program of `dev/compat` with these arguments.
 pub(crate) fn compat(
     root: &Path,
     program: &str,

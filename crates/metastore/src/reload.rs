@@ -31,7 +31,7 @@ pub(crate) struct Reloader {
 
 impl Reloader {
     /// Reloads at each signal, and answers requests, until the member stops.
-    pub async fn run(
+    pub(crate) async fn run(
         mut self,
         mut hangups: Option<Signal>,
         mut requests: mpsc::Receiver<SettingsRequest>,

@@ -7,7 +7,7 @@ use super::Violation;
 use super::source::is_name;
 use super::tree::Tree;
 
-const PURE: &[&str] = &["crates/state/src/", "crates/node/src/", "crates/sim/src/"];
+const PURE: &[&str] = &["crates/state/src/", "crates/node/src/", "dev/sim/src/"];
 
 const BANNED: &[&str] = &[
     "std::fs",

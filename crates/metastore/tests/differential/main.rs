@@ -1,4 +1,4 @@
-//! Compares MetaStore with etcd request by request: the driver of `crates/compat` with the binary of
+//! Compares MetaStore with etcd request by request: the driver of `dev/compat` with the binary of
 //! this build and each of its engines.
 //!
 //! ```text

@@ -1,4 +1,4 @@
-//! Runs the measurements of `crates/bench` with little data on the binary of this build. The tests check
+//! Runs the measurements of `dev/bench` with little data on the binary of this build. The tests check
 //! that they run and print their tables, not the numbers.
 
 use std::ffi::OsString;

@@ -23,7 +23,7 @@ const NOT_GENERATED: &[TestedElsewhere] = &[
     TestedElsewhere {
         path: "/etcdserverpb.Auth/",
         is_compared: true,
-        files: &["crates/compat/src/scenario/permissions.rs", "compat/session/auth.session"],
+        files: &["dev/compat/src/scenario/permissions.rs", "compat/session/auth.session"],
     },
     TestedElsewhere { path: "/v3lockpb.Lock/", is_compared: false, files: RECIPES },
     TestedElsewhere { path: "/v3electionpb.Election/", is_compared: false, files: RECIPES },
@@ -144,7 +144,7 @@ const QUOTA: NotCompared = NotCompared::Test {
     name: "a_full_member_refuses_writes_until_it_is_compacted_and_the_alarm_is_cleared",
 };
 const SNAPSHOT: NotCompared = NotCompared::Test {
-    file: "crates/compat/src/normalise.rs",
+    file: "dev/compat/src/normalise.rs",
     name: "a_snapshot_with_wrong_sizes_or_hash_is_found",
 };
 
