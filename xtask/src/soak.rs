@@ -1,10 +1,10 @@
-//! Starts the long test of a cluster: `crates/metastore/tests/cluster/soak.rs`.
+//! Starts the long test of a cluster: `dev/e2e/tests/e2e/cluster/soak.rs`.
 
 use std::path::Path;
 
 use anyhow::{Context as _, bail};
 
-use crate::steps::{EVERY_ENGINE, cargo};
+use crate::steps::{END_TO_END, EVERY_ENGINE, cargo};
 
 const TEST: &str = "a_mixed_load_with_all_faults_breaks_no_promise";
 const USAGE: &str = "usage: cargo xtask soak [--minutes N] [--engine memory|rocksdb]";
@@ -16,7 +16,8 @@ pub(crate) fn run(
 ) -> anyhow::Result<bool> {
     let mut command = cargo(root);
     command.args(["test", "--quiet", "--workspace", "--features", EVERY_ENGINE, "--locked"]);
-    command.args(["--test", "cluster", "--", "--exact", "--nocapture", &format!("soak::{TEST}")]);
+    command.args(END_TO_END).arg("--");
+    command.args(["--exact", "--nocapture", &format!("cluster::soak::{TEST}")]);
     command.env("SOAK_MINUTES", "60").env_remove("SOAK_ENGINE");
     while let Some(flag) = arguments.next() {
         let value = arguments.next().context(USAGE)?;
@@ -36,6 +37,6 @@ pub(crate) fn run(
 #[test]
 fn the_test_exists() {
     // A name that selects no test would pass.
-    let file = include_str!("../../crates/metastore/tests/cluster/soak.rs");
+    let file = include_str!("../../dev/e2e/tests/e2e/cluster/soak.rs");
     assert!(file.contains(&format!("\nfn {TEST}()")));
 }

@@ -15,12 +15,12 @@ use std::process::{Command, Stdio};
 use anyhow::Context;
 
 use crate::coverage::Coverage;
-use crate::steps::{EVERY_ENGINE, cargo, say, succeeds, timed};
+use crate::steps::{END_TO_END, EVERY_ENGINE, cargo, say, succeeds, timed};
 
 /// Every step has these arguments, so that all use the same build.
 const BUILD: &[&str] = &["--workspace", "--features", EVERY_ENGINE, "--locked"];
 /// Tests the errors of a binary without RocksDB.
-const WITHOUT_ROCKSDB: &[&str] = &["--workspace", "--locked", "--test", "process", "engines::"];
+const WITHOUT_ROCKSDB: &[&str] = &["--workspace", "--locked", "process::engines::"];
 /// Most doctests wait for a member.
 const DOCTEST_THREADS: &str = "--test-threads=8";
 
@@ -36,22 +36,10 @@ const REFERENCE_BUILDS: &[&[&str]] = &[
     &["scripts/build-release", "ca0a8d4"],
 ];
 
-/// The test programs that `coverage` runs alongside the unit tests. The others take half of the time and execute few further lines:
-/// most of that time goes to comparisons with etcd, other clients, and the commands of the documents.
-const COVERAGE_TESTS: [&str; 12] = [
-    "client",
-    "cluster",
-    "config_*",
-    "crash",
-    "guards",
-    "knobs",
-    "model",
-    "power_loss",
-    "process",
-    "restore",
-    "rocks",
-    "sessions",
-];
+/// The tests that `coverage` runs. The others take half of the time and execute few further lines: most of that time goes to the
+/// simulator, comparisons with etcd, other clients, and the commands of the documents.
+const COVERAGE_TESTS: &str = "not (package(sim) & kind(test)) \
+    & not (package(e2e) & test(/^(clients|compat|conformance|differential|measures)::/))";
 
 /// Runs the tests that need only one build.
 pub(crate) fn test(root: &Path) -> anyhow::Result<bool> {
@@ -73,7 +61,7 @@ pub(crate) fn test_all(root: &Path) -> anyhow::Result<bool> {
     suite.begin_coverage(BUILD)?;
     suite.run_tests("tests", "all", BUILD)?;
     suite.run_doctests()?;
-    suite.run_tests("tests without RocksDB", "all", WITHOUT_ROCKSDB)?;
+    suite.run_tests("tests without RocksDB", "all", &[WITHOUT_ROCKSDB, END_TO_END].concat())?;
     suite.end_coverage()?;
     let mut newcomer = Command::new(root.join(".ci/start-and-talk"));
     newcomer.arg("fast");
@@ -85,13 +73,11 @@ pub(crate) fn test_all(root: &Path) -> anyhow::Result<bool> {
     suite.finish()
 }
 
-/// Prints which lines the unit tests and [`COVERAGE_TESTS`] execute.
+/// Prints which lines [`COVERAGE_TESTS`] execute.
 pub(crate) fn coverage(root: &Path) -> anyhow::Result<bool> {
-    let mut arguments = [BUILD, &["--lib"]].concat();
-    arguments.extend(COVERAGE_TESTS.into_iter().flat_map(|name| ["--test", name]));
     let mut suite = Suite::new(root);
-    suite.begin_coverage(&arguments)?;
-    suite.run_tests("tests", "default", &arguments)?;
+    suite.begin_coverage(BUILD)?;
+    suite.run_tests("tests", "default", &[BUILD, &["-E", COVERAGE_TESTS]].concat())?;
     suite.end_coverage()?;
     suite.finish()
 }

@@ -252,7 +252,7 @@ mod tests {
             let local = connection(RemoteAddress::Local);
             logins.spawn(async move { passwords.check(&local, "ada", Some(&row), "right").await });
         }
-        let logins = tokio::time::timeout(child::PATIENCE, logins.join_all()).await;
+        let logins = tokio::time::timeout(testkit::PATIENCE, logins.join_all()).await;
         assert!(logins.expect("no login is delayed").iter().all(Result::is_ok));
     }
 

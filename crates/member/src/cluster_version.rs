@@ -65,6 +65,6 @@ async fn the_version_follows_a_downgrade_and_its_cancellation() {
                 tokio::task::yield_now().await;
             }
         };
-        tokio::time::timeout(child::PATIENCE, changed).await.expect(expected);
+        tokio::time::timeout(testkit::PATIENCE, changed).await.expect(expected);
     }
 }

@@ -36,7 +36,7 @@ pub struct Permission {
 /// client.auth().grant_permission("alice", permission).await?;
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.client_with_users().await).await);
+/// # testkit::examples::run(async |given| example(given.client_with_users().await).await);
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
@@ -80,7 +80,7 @@ impl Permission {
 /// }
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.client_with_users().await).await);
+/// # testkit::examples::run(async |given| example(given.client_with_users().await).await);
 /// ```
 #[derive(Clone, Debug)]
 pub struct Auth(Client);
@@ -100,7 +100,7 @@ impl Client {
     /// auth.grant_role("alice", "reader").await?;
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     #[must_use]
     pub fn auth(&self) -> Auth {
@@ -119,7 +119,7 @@ impl Auth {
     /// auth.enable().await?;
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -159,7 +159,7 @@ impl Auth {
     /// }
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -181,7 +181,7 @@ impl Auth {
     /// client.auth().add_user("bob", "correct horse battery staple").await?;
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -204,7 +204,7 @@ impl Auth {
     /// client.auth().add_user_without_password("payment.example").await?;
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -231,7 +231,7 @@ impl Auth {
     /// }
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -249,7 +249,7 @@ impl Auth {
     /// client.auth().change_password("backup", "a new secret").await?;
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client_with_users().await).await);
+    /// # testkit::examples::run(async |given| example(given.client_with_users().await).await);
     /// ```
     ///
     /// # Errors
@@ -272,7 +272,7 @@ impl Auth {
     /// println!("{} users, root exists: {}", users.len(), users.iter().any(|user| user == "root"));
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client_with_users().await).await);
+    /// # testkit::examples::run(async |given| example(given.client_with_users().await).await);
     /// ```
     ///
     /// # Errors
@@ -294,7 +294,7 @@ impl Auth {
     /// let is_administrator = client.auth().roles_of("alice").await?.iter().any(|role| role == "root");
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client_with_users().await).await);
+    /// # testkit::examples::run(async |given| example(given.client_with_users().await).await);
     /// ```
     ///
     /// # Errors
@@ -318,7 +318,7 @@ impl Auth {
     /// }
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client_with_users().await).await);
+    /// # testkit::examples::run(async |given| example(given.client_with_users().await).await);
     /// ```
     ///
     /// # Errors
@@ -337,7 +337,7 @@ impl Auth {
     /// client.auth().revoke_role("alice", "support").await?;
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client_with_users().await).await);
+    /// # testkit::examples::run(async |given| example(given.client_with_users().await).await);
     /// ```
     ///
     /// # Errors
@@ -360,7 +360,7 @@ impl Auth {
     /// client.auth().grant_permission("monitoring", everything).await?;
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -378,7 +378,7 @@ impl Auth {
     /// client.auth().delete_role("trainee").await?;
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client_with_users().await).await);
+    /// # testkit::examples::run(async |given| example(given.client_with_users().await).await);
     /// ```
     ///
     /// # Errors
@@ -398,7 +398,7 @@ impl Auth {
     /// }
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client_with_users().await).await);
+    /// # testkit::examples::run(async |given| example(given.client_with_users().await).await);
     /// ```
     ///
     /// # Errors
@@ -423,7 +423,7 @@ impl Auth {
     /// let only_reads = permissions.iter().all(|permission| permission.access == Access::Read);
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client_with_users().await).await);
+    /// # testkit::examples::run(async |given| example(given.client_with_users().await).await);
     /// ```
     ///
     /// # Errors
@@ -448,7 +448,7 @@ impl Auth {
     /// client.auth().grant_permission("shop", carts).await?;
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client_with_users().await).await);
+    /// # testkit::examples::run(async |given| example(given.client_with_users().await).await);
     /// ```
     ///
     /// # Errors
@@ -481,7 +481,7 @@ impl Auth {
     /// client.auth().revoke_permission("shop", KeyRange::prefix("carts/")).await?;
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client_with_users().await).await);
+    /// # testkit::examples::run(async |given| example(given.client_with_users().await).await);
     /// ```
     ///
     /// # Errors

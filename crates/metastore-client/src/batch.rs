@@ -156,7 +156,7 @@ fn bytes_of<K: Into<Vec<u8>>>(keys: impl IntoIterator<Item = K>) -> Vec<Bytes> {
 /// }
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.client()).await);
+/// # testkit::examples::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Debug, Default)]
 #[non_exhaustive]
@@ -195,7 +195,7 @@ impl Client {
     /// }
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// etcd has no batches. There the client sends a transaction for an atomic batch, whose size etcd limits to 128 keys unless it is
@@ -225,7 +225,7 @@ impl Client {
     /// println!("{} of {} carts were still there", answer.changed, expired.len());
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -253,7 +253,7 @@ impl Client {
     /// }
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors

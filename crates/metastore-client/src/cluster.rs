@@ -32,7 +32,7 @@ impl std::fmt::Display for MemberId {
 /// }
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.client()).await);
+/// # testkit::examples::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -67,7 +67,7 @@ impl Member {
 /// }
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.client()).await);
+/// # testkit::examples::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug)]
 pub struct Cluster(Client);
@@ -82,7 +82,7 @@ impl Client {
     /// }
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     #[must_use]
     pub fn cluster(&self) -> Cluster {
@@ -99,7 +99,7 @@ impl Cluster {
     /// println!("{} members have a vote", members.iter().filter(|member| !member.is_learner).count());
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -125,7 +125,7 @@ impl Cluster {
     ///     client.cluster().sync_endpoints().await?;
     /// }
     /// # }
-    /// # test_cluster::run_until_it_waits(async |given| example(given.client()).await);
+    /// # testkit::examples::run_until_it_waits(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -197,7 +197,7 @@ impl Cluster {
     /// }
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -254,7 +254,7 @@ impl Cluster {
     /// }
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client(), given.learner().await).await);
+    /// # testkit::examples::run(async |given| example(given.client(), given.learner().await).await);
     /// ```
     ///
     /// # Errors

@@ -23,7 +23,7 @@
 //! lock.unlock().await?;
 //! # Ok(())
 //! # }
-//! # test_cluster::run(async |given| example(given.client()).await);
+//! # testkit::examples::run(async |given| example(given.client()).await);
 //! ```
 //!
 //! Locks and candidates belong to a [`Session`]. When its program ends or loses the cluster, its keys disappear after

@@ -33,7 +33,7 @@ pub type Source = Box<dyn std::error::Error + Send + Sync>;
 /// }
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.client_with_history().await).await);
+/// # testkit::examples::run(async |given| example(given.client_with_history().await).await);
 /// ```
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -122,7 +122,7 @@ impl Error {
     /// }
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     #[must_use]
     pub fn may_have_been_executed(&self) -> bool {
@@ -150,7 +150,7 @@ impl Error {
     /// };
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     #[must_use]
     pub fn is_temporary(&self) -> bool {
@@ -173,7 +173,7 @@ impl Error {
     /// }
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     #[must_use]
     pub fn reason(&self) -> Option<Reason> {

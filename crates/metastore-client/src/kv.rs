@@ -35,7 +35,7 @@ impl Client {
     /// let newest = client.get(Get::range(KeyRange::prefix("users/")).limit(10).keys_only()).await?;
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -59,7 +59,7 @@ impl Client {
     /// println!("written in revision {}", answer.revision);
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -83,7 +83,7 @@ impl Client {
     /// println!("a rollback needs {:?}", replaced.map(|kv| kv.value));
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -108,7 +108,7 @@ impl Client {
     /// println!("{} users are gone", answer.deleted);
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -131,7 +131,7 @@ impl Client {
     /// client.compact(newest - 1_000).await?;
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client_with_history().await).await);
+    /// # testkit::examples::run(async |given| example(given.client_with_history().await).await);
     /// ```
     ///
     /// # Errors

@@ -46,7 +46,7 @@ impl fmt::Display for LeaseId {
 /// client.put_with(Put::new("online/alice", "").lease(lease.id)).await?;
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.client()).await);
+/// # testkit::examples::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -68,7 +68,7 @@ pub struct Lease {
 /// }
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.client()).await);
+/// # testkit::examples::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -96,7 +96,7 @@ impl Client {
     /// // The key exists as long as `alive`, and disappears 10 seconds later.
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -129,7 +129,7 @@ impl Client {
     /// client.revoke(lease.id).await?;
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client(), given.lease().await).await);
+    /// # testkit::examples::run(async |given| example(given.client(), given.lease().await).await);
     /// ```
     ///
     /// # Errors
@@ -154,7 +154,7 @@ impl Client {
     /// println!("the login ends in {remaining:?}");
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client(), given.lease().await).await);
+    /// # testkit::examples::run(async |given| example(given.client(), given.lease().await).await);
     /// ```
     ///
     /// # Errors
@@ -189,7 +189,7 @@ impl Client {
     /// }
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client(), given.lease().await.id).await);
+    /// # testkit::examples::run(async |given| example(given.client(), given.lease().await.id).await);
     /// ```
     ///
     /// # Errors
@@ -218,7 +218,7 @@ impl Client {
     /// println!("{} leases exist", client.leases().await?.len());
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors

@@ -28,7 +28,7 @@ use crate::kv;
 /// }
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.client()).await);
+/// # testkit::examples::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug)]
 pub struct Maintenance(Client);
@@ -42,7 +42,7 @@ pub struct Maintenance(Client);
 /// println!("version {}, {} bytes, leads: {is_leader}", status.version, status.db_size_bytes);
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.client()).await);
+/// # testkit::examples::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -80,7 +80,7 @@ pub struct Status {
 /// }
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.client()).await);
+/// # testkit::examples::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -104,7 +104,7 @@ pub struct Alarm {
 /// }
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.client()).await);
+/// # testkit::examples::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -124,7 +124,7 @@ pub enum AlarmKind {
 /// println!("{:08x} at revision {}", checksum.hash, checksum.hash_revision);
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.client()).await);
+/// # testkit::examples::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -146,7 +146,7 @@ impl Client {
     /// println!("version {}, revision {}", status.version, status.revision);
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     #[must_use]
     pub fn maintenance(&self) -> Maintenance {
@@ -164,7 +164,7 @@ impl Maintenance {
     /// println!("a defragmentation frees {unused_bytes} bytes");
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -199,7 +199,7 @@ impl Maintenance {
     /// let is_healthy = client.maintenance().alarms().await?.is_empty();
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -219,7 +219,7 @@ impl Maintenance {
     /// }
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -281,7 +281,7 @@ impl Maintenance {
     /// println!("both members have the same data: {}", actual == expected);
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client(), given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client(), given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -310,7 +310,7 @@ impl Maintenance {
     /// println!("members of 3.6 can now replace those of {version}, one by one");
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -340,7 +340,7 @@ impl Maintenance {
     /// }
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -372,7 +372,7 @@ impl Maintenance {
 /// client.maintenance().downgrade(Downgrade::Validate, "3.6.0").await?;
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.client()).await);
+/// # testkit::examples::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Downgrade {

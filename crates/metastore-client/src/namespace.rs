@@ -33,7 +33,7 @@ impl Client {
     /// assert_eq!(shop.get(KeyRange::all()).await?.kvs[0].key_str(), "tea");
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     #[must_use]
     pub fn namespace(&self, prefix: impl Into<Vec<u8>>) -> Client {

@@ -30,7 +30,7 @@ use crate::namespace::Namespace;
 /// }
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.client()).await);
+/// # testkit::examples::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug, Default, PartialEq)]
 #[must_use = "a request does nothing until it is sent"]
@@ -282,7 +282,7 @@ impl<V> Property<V> {
 /// }
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.client()).await);
+/// # testkit::examples::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -309,7 +309,7 @@ pub struct TxnResponse {
 /// println!("{} keys deleted", deleted.sum::<i64>());
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.client()).await);
+/// # testkit::examples::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -336,7 +336,7 @@ impl TxnResponse {
     /// println!("milk: {:?}", answer.get(1).and_then(GetResponse::first));
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     #[must_use]
     pub fn get(&self, index: usize) -> Option<&GetResponse> {
@@ -387,7 +387,7 @@ impl Client {
     /// }
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors

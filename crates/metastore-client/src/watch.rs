@@ -91,7 +91,7 @@ impl Watch {
     /// let changes = client.watch(Watch::key("website/banner").after(banner.revision)).await?;
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     pub fn after(self, revision: i64) -> Watch {
         self.start_revision(revision.saturating_add(1))
@@ -172,7 +172,7 @@ impl Client {
     ///     }
     /// }
     /// # }
-    /// # test_cluster::run_until_it_waits(async |given| example(given.client()).await);
+    /// # testkit::examples::run_until_it_waits(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -205,7 +205,7 @@ impl Watcher {
     /// println!("the maintenance is over");
     /// # Ok(())
     /// # }
-    /// # test_cluster::run_until_it_waits(async |given| example(given.client()).await);
+    /// # testkit::examples::run_until_it_waits(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -255,7 +255,7 @@ impl Watcher {
     /// client.put("indexer/position", watcher.revision().to_string()).await?;
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client(), given.watcher().await).await);
+    /// # testkit::examples::run(async |given| example(given.client(), given.watcher().await).await);
     /// ```
     #[must_use]
     pub fn revision(&self) -> i64 {

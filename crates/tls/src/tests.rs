@@ -4,11 +4,9 @@ use std::net::IpAddr;
 
 use config::Config;
 use rustls::pki_types::ServerName;
+use testkit::Authority;
 
 use super::*;
-
-pub(crate) mod authority;
-use authority::Authority;
 
 /// Members of a cluster whose files are in one folder.
 struct Folder(tempfile::TempDir);

@@ -12,7 +12,7 @@ use std::net::SocketAddr;
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
 use prost::Message;
-use raw_grpc::{Reply, Stream, frame};
+use testkit::grpc::{Reply, Stream, frame};
 
 /// What the server may send ahead on one call.
 const WINDOW_BYTES: u32 = 1 << 20;
@@ -20,12 +20,12 @@ const WINDOW_BYTES: u32 = 1 << 20;
 /// One connection; clones share it.
 #[derive(Clone)]
 pub(crate) struct Connection {
-    connection: raw_grpc::Connection,
+    connection: testkit::grpc::Connection,
 }
 
 impl Connection {
     pub(crate) async fn open(address: SocketAddr) -> Result<Connection> {
-        let connection = raw_grpc::Connection::open(address, WINDOW_BYTES).await?;
+        let connection = testkit::grpc::Connection::open(address, WINDOW_BYTES).await?;
         Ok(Connection { connection })
     }
 

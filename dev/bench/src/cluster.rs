@@ -5,10 +5,10 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use child::PATIENCE;
-use child::ports::free_ports;
 use metastore_proto::etcdserverpb::{StatusRequest, StatusResponse};
 use tempfile::TempDir;
+use testkit::PATIENCE;
+use testkit::ports::free_ports;
 use tokio::time::{sleep, timeout};
 
 use crate::client::{Connection, method};

@@ -12,9 +12,9 @@ use std::str::FromStr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use child::ports::free_ports;
-use child::{PATIENCE, Running};
 use tempfile::TempDir;
+use testkit::ports::free_ports;
+use testkit::{PATIENCE, Running};
 
 /// A start may read gigabytes.
 const READY_TIMEOUT: Duration = Duration::from_mins(2);

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use prost_reflect::{DynamicMessage, ReflectMessage as _, Value};
-use raw_grpc::Reply;
+use testkit::grpc::Reply;
 
 use crate::schema;
 

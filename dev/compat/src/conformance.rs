@@ -24,7 +24,7 @@ use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use child::{Follow, Running};
+use testkit::{Follow, Running};
 
 use crate::ports::PortBlock;
 pub use list::{Expected, Test};

@@ -23,7 +23,7 @@ use std::time::Instant;
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use metastore_proto::etcdserverpb as pb;
-use raw_grpc::{Call, Connection};
+use testkit::grpc::{Call, Connection};
 
 use crate::answer::{Answer, Difference, compare};
 use crate::coverage::Coverage;

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use metastore_proto::etcdserverpb as pb;
 use prost::Message;
-use raw_grpc::Call;
+use testkit::grpc::Call;
 
 use crate::answer::{Answer, Difference};
 use crate::known_state::KnownState;

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use metastore_proto::etcdserverpb as pb;
 use prost::Message;
 use prost_reflect::{DynamicMessage, ReflectMessage as _, Value};
-use raw_grpc::Call;
+use testkit::grpc::Call;
 
 /// The values of etcd and those of the subject. Without any, nothing is translated.
 #[derive(Clone, Debug, Default)]

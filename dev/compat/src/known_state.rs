@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use metastore_proto::etcdserverpb as pb;
 use prost::Message;
-use raw_grpc::Call;
+use testkit::grpc::Call;
 
 use crate::answer::Answer;
 

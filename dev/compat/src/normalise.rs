@@ -186,7 +186,7 @@ mod tests {
     use bytes::Bytes;
     use metastore_proto::etcdserverpb as pb;
     use prost::Message as _;
-    use raw_grpc::Reply;
+    use testkit::grpc::Reply;
 
     use super::*;
 

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result};
 
 /// Five ports for each of at most four members: etcd's own tests use that many.
 const PORTS_COUNT: u16 = 20;
-/// Below the ports of `child::ports`, and below those that the system gives to connections.
+/// Below the ports of `testkit::ports`, and below those that the system gives to connections.
 const FIRST_PORTS: std::ops::Range<u16> = 10_000..22_000;
 const ATTEMPTS_MAX: u32 = 100;
 

@@ -8,7 +8,7 @@ use std::slice;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, ensure};
-use child::{PATIENCE, Running};
+use testkit::{PATIENCE, Running};
 
 use crate::ports::PortBlock;
 

@@ -144,13 +144,5 @@ pub fn etcd_folder(checkout: &Path) -> Result<Option<PathBuf>> {
 
 /// Runs a build script and returns the folder that it prints. `None` if Go is not installed.
 pub(crate) fn built(script: &Path) -> Result<Option<PathBuf>> {
-    /// The exit code of the scripts if Go is not installed.
-    const GO_IS_ABSENT: i32 = 3;
-    let output = std::process::Command::new(script).output()?;
-    if output.status.code() == Some(GO_IS_ABSENT) {
-        return Ok(None);
-    }
-    let complaint = String::from_utf8_lossy(&output.stderr);
-    anyhow::ensure!(output.status.success(), "{} failed:\n{complaint}", script.display());
-    Ok(Some(PathBuf::from(String::from_utf8_lossy(&output.stdout).trim())))
+    Ok(testkit::programs::try_build(script, &[])?.ok())
 }

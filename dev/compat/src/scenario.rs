@@ -38,7 +38,7 @@ use std::fmt;
 use anyhow::Result;
 use metastore_proto::etcdserverpb as pb;
 use prost::Message;
-use raw_grpc::Connection;
+use testkit::grpc::Connection;
 
 use crate::answer::{Answer, Difference, compare, compare_messages};
 use crate::driver::{Driver, Finding};

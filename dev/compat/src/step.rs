@@ -5,7 +5,7 @@ use std::fmt;
 use bytes::Bytes;
 use metastore_proto::etcdserverpb as pb;
 use prost::Message;
-use raw_grpc::Call;
+use testkit::grpc::Call;
 
 use crate::process::End;
 use crate::schema;

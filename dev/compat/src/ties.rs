@@ -8,7 +8,7 @@ use metastore_proto::etcdserverpb::request_op::Request;
 use metastore_proto::etcdserverpb::response_op::Response;
 use metastore_proto::mvccpb::KeyValue;
 use prost::Message as _;
-use raw_grpc::Call;
+use testkit::grpc::Call;
 
 use crate::answer::Answer;
 

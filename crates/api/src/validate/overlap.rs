@@ -261,7 +261,7 @@ mod tests {
         let (sender, checked) = std::sync::mpsc::channel();
         let check_nested = move || sender.send(check(&(0..LEVELS).fold(ops, level)));
         std::thread::Builder::new().stack_size(256 << 20).spawn(check_nested).expect("a thread");
-        assert_eq!(checked.recv_timeout(child::PATIENCE), Ok(Ok(())));
+        assert_eq!(checked.recv_timeout(testkit::PATIENCE), Ok(Ok(())));
     }
 
     #[test]

@@ -65,7 +65,7 @@ async fn a_busy_handshake_leaves_the_thread_of_its_connection_free_and_ends_with
     let handshake = threads.run(async move {
         let _socket = socket;
         begun.send(()).expect("the test waits");
-        wait.recv_timeout(child::PATIENCE).expect("the test has run meanwhile");
+        wait.recv_timeout(testkit::PATIENCE).expect("the test has run meanwhile");
         std::future::pending::<io::Result<()>>().await
     });
     tokio::select! {

@@ -155,7 +155,7 @@ mod tests {
         let source = IpAddr::from([127, 0, 0, 7]);
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let url = format!("http://{}", listener.local_addr().expect("it is bound"));
-        let dialer = Dialer { source: Some(source), timeout: child::PATIENCE, ..dialer };
+        let dialer = Dialer { source: Some(source), timeout: testkit::PATIENCE, ..dialer };
         let _socket = dialer.dial(&Url::parse(&url).expect("a URL")).await.expect("connected");
         assert_eq!(listener.accept().await.expect("a connection").1.ip(), source);
     }

@@ -18,7 +18,7 @@ use crate::txn::{Compare, Txn};
 /// barrier.release().await?;
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.client()).await);
+/// # testkit::examples::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug)]
 pub struct Barrier {
@@ -34,7 +34,7 @@ impl Barrier {
     /// # use metastore_client::concurrency::Barrier;
     /// let barrier = Barrier::new(client, "schema-migration");
     /// # }
-    /// # test_cluster::run(async |given| example(&given.client()));
+    /// # testkit::examples::run(async |given| example(&given.client()));
     /// ```
     pub fn new(client: &Client, name: impl Into<String>) -> Barrier {
         Barrier { client: client.clone(), key: name.into() }
@@ -49,7 +49,7 @@ impl Barrier {
     /// }
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(metastore_client::concurrency::Barrier::new(&given.client(), "a")).await);
+    /// # testkit::examples::run(async |given| example(metastore_client::concurrency::Barrier::new(&given.client(), "a")).await);
     /// ```
     ///
     /// # Errors
@@ -70,7 +70,7 @@ impl Barrier {
     /// Barrier::new(&client, "schema-migration").release().await?;
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -89,7 +89,7 @@ impl Barrier {
     /// println!("the tables have their new columns");
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors

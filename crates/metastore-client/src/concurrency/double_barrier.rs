@@ -20,7 +20,7 @@ use crate::kv::{Get, GetResponse, KeyRange, SortOrder, SortTarget};
 /// println!("all three have finished");
 /// # Ok(())
 /// # }
-/// # test_cluster::run_until_it_waits(async |given| example(given.client()).await);
+/// # testkit::examples::run_until_it_waits(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug)]
 pub struct DoubleBarrier {
@@ -38,7 +38,7 @@ pub struct DoubleBarrier {
 /// println!("all have finished");
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.participant().await).await);
+/// # testkit::examples::run(async |given| example(given.participant().await).await);
 /// ```
 #[derive(Debug)]
 #[must_use = "a dropped participant has left"]
@@ -55,7 +55,7 @@ impl DoubleBarrier {
     /// # use metastore_client::concurrency::DoubleBarrier;
     /// let players = DoubleBarrier::new(session, "games/7", 4);
     /// # }
-    /// # test_cluster::run(async |given| example(&given.session().await));
+    /// # testkit::examples::run(async |given| example(&given.session().await));
     /// ```
     pub fn new(session: &Session, name: impl Into<String>, count: usize) -> DoubleBarrier {
         DoubleBarrier { session: session.clone(), name: name.into(), count }
@@ -74,7 +74,7 @@ impl DoubleBarrier {
     /// }
     /// # Ok(())
     /// # }
-    /// # test_cluster::run_until_it_waits(async |given| example(given.session().await).await);
+    /// # testkit::examples::run_until_it_waits(async |given| example(given.session().await).await);
     /// ```
     ///
     /// # Errors
@@ -123,7 +123,7 @@ impl Participant {
     /// println!("the whole table is sorted");
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.participant().await).await);
+    /// # testkit::examples::run(async |given| example(given.participant().await).await);
     /// ```
     ///
     /// # Errors

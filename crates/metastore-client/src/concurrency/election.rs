@@ -24,7 +24,7 @@ use crate::txn::{Compare, Txn};
 /// }
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.client()).await);
+/// # testkit::examples::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug)]
 pub struct Election {
@@ -44,7 +44,7 @@ pub struct Election {
 /// leadership.resign().await?;
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.client(), given.leadership().await).await);
+/// # testkit::examples::run(async |given| example(given.client(), given.leadership().await).await);
 /// ```
 #[derive(Debug)]
 #[must_use = "a dropped leadership is given up"]
@@ -58,7 +58,7 @@ impl Election {
     /// # use metastore_client::concurrency::Election;
     /// let election = Election::new(session, "billing");
     /// # }
-    /// # test_cluster::run(async |given| example(&given.session().await));
+    /// # testkit::examples::run(async |given| example(&given.session().await));
     /// ```
     pub fn new(session: &Session, name: impl Into<String>) -> Election {
         Election { session: session.clone(), name: name.into() }
@@ -75,7 +75,7 @@ impl Election {
     /// println!("worker-3 sends the bills since revision {}", leadership.revision());
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.session().await).await);
+    /// # testkit::examples::run(async |given| example(given.session().await).await);
     /// ```
     ///
     /// # Errors
@@ -106,7 +106,7 @@ impl Election {
     /// }
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -126,7 +126,7 @@ impl Election {
     ///     println!("the leader is {}", observer.next().await?.value_str());
     /// }
     /// # }
-    /// # test_cluster::run_until_it_waits(async |given| example(given.client()).await);
+    /// # testkit::examples::run_until_it_waits(async |given| example(given.client()).await);
     /// ```
     #[must_use]
     pub fn observe(client: &Client, name: &str) -> Observer {
@@ -153,7 +153,7 @@ impl Leadership {
     /// client.put("plan", format!("{}: 3 workers", leadership.revision())).await?;
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client(), given.leadership().await).await);
+    /// # testkit::examples::run(async |given| example(given.client(), given.leadership().await).await);
     /// ```
     #[must_use]
     pub fn revision(&self) -> i64 {
@@ -166,7 +166,7 @@ impl Leadership {
     /// # fn example(leadership: &metastore_client::concurrency::Leadership) {
     /// println!("to depose this leader: metastorectl del {}", leadership.key());
     /// # }
-    /// # test_cluster::run(async |given| example(&given.leadership().await));
+    /// # testkit::examples::run(async |given| example(&given.leadership().await));
     /// ```
     #[must_use]
     pub fn key(&self) -> &str {
@@ -188,7 +188,7 @@ impl Leadership {
     /// }
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client(), given.leadership().await).await);
+    /// # testkit::examples::run(async |given| example(given.client(), given.leadership().await).await);
     /// ```
     #[must_use]
     pub fn is_held(&self) -> Compare {
@@ -203,7 +203,7 @@ impl Leadership {
     /// leadership.proclaim("10.0.0.7:8081").await?;
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.leadership().await).await);
+    /// # testkit::examples::run(async |given| example(given.leadership().await).await);
     /// ```
     ///
     /// # Errors
@@ -222,7 +222,7 @@ impl Leadership {
     /// leadership.lost().await;
     /// println!("stop: another program may lead");
     /// # }
-    /// # test_cluster::run_until_it_waits(async |given| example(&given.leadership().await).await);
+    /// # testkit::examples::run_until_it_waits(async |given| example(&given.leadership().await).await);
     /// ```
     pub async fn lost(&self) {
         self.0.session().ended().await;
@@ -236,7 +236,7 @@ impl Leadership {
     /// leadership.resign().await?;
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.leadership().await).await);
+    /// # testkit::examples::run(async |given| example(given.leadership().await).await);
     /// ```
     ///
     /// # Errors

@@ -24,7 +24,7 @@ use crate::txn::{Compare, TxnResponse};
 /// lock.unlock().await?;
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.client()).await);
+/// # testkit::examples::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug)]
 pub struct Mutex {
@@ -43,7 +43,7 @@ pub struct Mutex {
 /// lock.unlock().await?;
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.lock().await).await);
+/// # testkit::examples::run(async |given| example(given.lock().await).await);
 /// ```
 #[derive(Debug)]
 #[must_use = "a dropped lock is released"]
@@ -57,7 +57,7 @@ impl Mutex {
     /// # use metastore_client::concurrency::Mutex;
     /// let printer = Mutex::new(session, "locks/printer");
     /// # }
-    /// # test_cluster::run(async |given| example(&given.session().await));
+    /// # testkit::examples::run(async |given| example(&given.session().await));
     /// ```
     pub fn new(session: &Session, name: impl Into<String>) -> Mutex {
         Mutex { session: session.clone(), name: name.into() }
@@ -75,7 +75,7 @@ impl Mutex {
     /// lock.unlock().await?;
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.session().await).await);
+    /// # testkit::examples::run(async |given| example(given.session().await).await);
     /// ```
     ///
     /// # Errors
@@ -101,7 +101,7 @@ impl Mutex {
     /// }
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.session().await).await);
+    /// # testkit::examples::run(async |given| example(given.session().await).await);
     /// ```
     ///
     /// # Errors
@@ -130,7 +130,7 @@ impl Mutex {
     /// }
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.session().await).await);
+    /// # testkit::examples::run(async |given| example(given.session().await).await);
     /// ```
     ///
     /// # Errors
@@ -162,7 +162,7 @@ impl Lock {
     /// // The file server refuses a number that is lower than the last one.
     /// let request = format!("PUT /report?fence={}", lock.revision());
     /// # }
-    /// # test_cluster::run(async |given| example(&given.lock().await));
+    /// # testkit::examples::run(async |given| example(&given.lock().await));
     /// ```
     #[must_use]
     pub fn revision(&self) -> i64 {
@@ -175,7 +175,7 @@ impl Lock {
     /// # fn example(lock: &metastore_client::concurrency::Lock) {
     /// println!("this program has the lock with the key {}", lock.key());
     /// # }
-    /// # test_cluster::run(async |given| example(&given.lock().await));
+    /// # testkit::examples::run(async |given| example(&given.lock().await));
     /// ```
     #[must_use]
     pub fn key(&self) -> &str {
@@ -195,7 +195,7 @@ impl Lock {
     /// assert!(client.txn(save).await?.succeeded, "another program may change the balance now");
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client(), given.lock().await).await);
+    /// # testkit::examples::run(async |given| example(given.client(), given.lock().await).await);
     /// ```
     #[must_use]
     pub fn is_held(&self) -> Compare {
@@ -209,7 +209,7 @@ impl Lock {
     /// lock.lost().await;
     /// println!("close the file: another program may write to it");
     /// # }
-    /// # test_cluster::run_until_it_waits(async |given| example(&given.lock().await).await);
+    /// # testkit::examples::run_until_it_waits(async |given| example(&given.lock().await).await);
     /// ```
     pub async fn lost(&self) {
         self.0.session().ended().await;
@@ -223,7 +223,7 @@ impl Lock {
     /// lock.unlock().await?;
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.lock().await).await);
+    /// # testkit::examples::run(async |given| example(given.lock().await).await);
     /// ```
     ///
     /// # Errors

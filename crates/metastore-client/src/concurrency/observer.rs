@@ -18,7 +18,7 @@ use crate::watch::{EventKind, Watch, Watcher};
 ///     println!("the leader is {}", observer.next().await?.value_str());
 /// }
 /// # }
-/// # test_cluster::run_until_it_waits(async |given| example(given.client()).await);
+/// # testkit::examples::run_until_it_waits(async |given| example(given.client()).await);
 /// ```
 #[derive(Debug)]
 pub struct Observer {
@@ -49,7 +49,7 @@ impl Observer {
     /// println!("{} has replaced {}", second.value_str(), first.value_str());
     /// # Ok(())
     /// # }
-    /// # test_cluster::run_until_it_waits(async |given| example(given.client()).await);
+    /// # testkit::examples::run_until_it_waits(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors

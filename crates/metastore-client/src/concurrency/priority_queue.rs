@@ -20,7 +20,7 @@ use crate::txn::{Compare, Txn};
 /// assert_eq!(queue.dequeue().await?, "password");
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.client()).await);
+/// # testkit::examples::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug)]
 pub struct PriorityQueue {
@@ -36,7 +36,7 @@ impl PriorityQueue {
     /// # use metastore_client::concurrency::PriorityQueue;
     /// let tickets = PriorityQueue::new(client, "support-tickets");
     /// # }
-    /// # test_cluster::run(async |given| example(&given.client()));
+    /// # testkit::examples::run(async |given| example(&given.client()));
     /// ```
     pub fn new(client: &Client, name: impl Into<String>) -> PriorityQueue {
         PriorityQueue { client: client.clone(), name: name.into() }
@@ -50,7 +50,7 @@ impl PriorityQueue {
     /// tickets.enqueue("nobody can log in", 0).await?;
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(metastore_client::concurrency::PriorityQueue::new(&given.client(), "a")).await);
+    /// # testkit::examples::run(async |given| example(metastore_client::concurrency::PriorityQueue::new(&given.client(), "a")).await);
     /// ```
     ///
     /// # Errors
@@ -89,7 +89,7 @@ impl PriorityQueue {
     ///     println!("{}", String::from_utf8_lossy(&most_urgent));
     /// }
     /// # }
-    /// # test_cluster::run_until_it_waits(async |given| example(metastore_client::concurrency::PriorityQueue::new(&given.client(), "a")).await);
+    /// # testkit::examples::run_until_it_waits(async |given| example(metastore_client::concurrency::PriorityQueue::new(&given.client(), "a")).await);
     /// ```
     ///
     /// # Errors

@@ -20,7 +20,7 @@ use crate::watch::{EventKind, Watch};
 /// let email = queue.dequeue().await?;
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.client()).await);
+/// # testkit::examples::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug)]
 pub struct Queue {
@@ -36,7 +36,7 @@ impl Queue {
     /// # use metastore_client::concurrency::Queue;
     /// let uploads = Queue::new(client, "uploads");
     /// # }
-    /// # test_cluster::run(async |given| example(&given.client()));
+    /// # testkit::examples::run(async |given| example(&given.client()));
     /// ```
     pub fn new(client: &Client, name: impl Into<String>) -> Queue {
         Queue { client: client.clone(), name: name.into() }
@@ -51,7 +51,7 @@ impl Queue {
     /// }
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(metastore_client::concurrency::Queue::new(&given.client(), "a")).await);
+    /// # testkit::examples::run(async |given| example(metastore_client::concurrency::Queue::new(&given.client(), "a")).await);
     /// ```
     ///
     /// # Errors
@@ -79,7 +79,7 @@ impl Queue {
     ///     println!("create a thumbnail of {}", String::from_utf8_lossy(&name));
     /// }
     /// # }
-    /// # test_cluster::run_until_it_waits(async |given| example(metastore_client::concurrency::Queue::new(&given.client(), "a")).await);
+    /// # testkit::examples::run_until_it_waits(async |given| example(metastore_client::concurrency::Queue::new(&given.client(), "a")).await);
     /// ```
     ///
     /// # Errors

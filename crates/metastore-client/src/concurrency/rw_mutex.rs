@@ -20,7 +20,7 @@ use crate::error::Error;
 /// writing.unlock().await?;
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.client()).await);
+/// # testkit::examples::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug)]
 pub struct RwMutex {
@@ -36,7 +36,7 @@ impl RwMutex {
     /// # use metastore_client::concurrency::RwMutex;
     /// let index = RwMutex::new(session, "locks/search-index");
     /// # }
-    /// # test_cluster::run(async |given| example(&given.session().await));
+    /// # testkit::examples::run(async |given| example(&given.session().await));
     /// ```
     pub fn new(session: &Session, name: impl Into<String>) -> RwMutex {
         RwMutex { session: session.clone(), name: name.into() }
@@ -51,7 +51,7 @@ impl RwMutex {
     /// reading.unlock().await?;
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(metastore_client::concurrency::RwMutex::new(given.kept_session().await, "a")).await);
+    /// # testkit::examples::run(async |given| example(metastore_client::concurrency::RwMutex::new(given.kept_session().await, "a")).await);
     /// ```
     ///
     /// # Errors
@@ -69,7 +69,7 @@ impl RwMutex {
     /// writing.unlock().await?;
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(metastore_client::concurrency::RwMutex::new(given.kept_session().await, "a")).await);
+    /// # testkit::examples::run(async |given| example(metastore_client::concurrency::RwMutex::new(given.kept_session().await, "a")).await);
     /// ```
     ///
     /// # Errors

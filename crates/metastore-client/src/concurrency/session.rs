@@ -25,7 +25,7 @@ use crate::limits::SESSION_TTL;
 /// session.close().await?;
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.client()).await);
+/// # testkit::examples::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug)]
 pub struct Session(Arc<Shared>);
@@ -51,7 +51,7 @@ impl Session {
     /// let transfer = (first.lock().await?, second.lock().await?);
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -72,7 +72,7 @@ impl Session {
     /// let session = Session::with_ttl(&client, Duration::from_secs(5)).await?;
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -96,7 +96,7 @@ impl Session {
     /// let leadership = Election::new(&session, "billing").campaign("version 2").await?;
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client(), given.lease().await.id).await);
+    /// # testkit::examples::run(async |given| example(given.client(), given.lease().await.id).await);
     /// ```
     ///
     /// # Errors
@@ -120,7 +120,7 @@ impl Session {
     /// client.put_with(address).await?;
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client(), given.session().await).await);
+    /// # testkit::examples::run(async |given| example(given.client(), given.session().await).await);
     /// ```
     #[must_use]
     pub fn lease(&self) -> LeaseId {
@@ -135,7 +135,7 @@ impl Session {
     /// session.client().put("last-start", "today").await?;
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.session().await).await);
+    /// # testkit::examples::run(async |given| example(given.session().await).await);
     /// ```
     #[must_use]
     pub fn client(&self) -> &Client {
@@ -148,7 +148,7 @@ impl Session {
     /// # fn example(session: &metastore_client::concurrency::Session) {
     /// let health = if session.is_alive() { "200 OK" } else { "503 Service Unavailable" };
     /// # }
-    /// # test_cluster::run(async |given| example(&given.session().await));
+    /// # testkit::examples::run(async |given| example(&given.session().await));
     /// ```
     #[must_use]
     pub fn is_alive(&self) -> bool {
@@ -162,7 +162,7 @@ impl Session {
     /// session.ended().await;
     /// println!("all locks are lost, and the program stops");
     /// # }
-    /// # test_cluster::run_until_it_waits(async |given| example(&given.session().await).await);
+    /// # testkit::examples::run_until_it_waits(async |given| example(&given.session().await).await);
     /// ```
     pub async fn ended(&self) {
         self.0.alive.ended().await;
@@ -176,7 +176,7 @@ impl Session {
     /// session.close().await?;
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.session().await).await);
+    /// # testkit::examples::run(async |given| example(given.session().await).await);
     /// ```
     ///
     /// # Errors
@@ -200,7 +200,7 @@ impl Session {
     /// println!("start the new version with --lease={}", lease.0);
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.session().await).await);
+    /// # testkit::examples::run(async |given| example(given.session().await).await);
     /// ```
     ///
     /// # Errors

@@ -22,7 +22,7 @@ use crate::txn::{Compare, Txn, TxnAnswer, TxnResponse};
 /// println!("committed: {}", stm.commit().await?);
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.client()).await);
+/// # testkit::examples::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Isolation {
@@ -61,7 +61,7 @@ impl Isolation {
 /// println!("committed: {}", stm.commit().await?);
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.client()).await);
+/// # testkit::examples::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Debug)]
 pub struct Stm {
@@ -100,7 +100,7 @@ impl Client {
     /// };
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     #[must_use]
     pub fn stm(&self, isolation: Isolation) -> Stm {
@@ -118,7 +118,7 @@ impl Stm {
     /// let has_account = balance.is_some();
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client().stm(Default::default())).await);
+    /// # testkit::examples::run(async |given| example(given.client().stm(Default::default())).await);
     /// ```
     ///
     /// # Errors
@@ -163,7 +163,7 @@ impl Stm {
     /// assert!(stm.get("greeting").await?.is_some(), "the transaction sees what it writes");
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client().stm(Default::default())).await);
+    /// # testkit::examples::run(async |given| example(given.client().stm(Default::default())).await);
     /// ```
     pub fn put(&mut self, key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>) {
         self.put_with(Put::new(key, value));
@@ -181,7 +181,7 @@ impl Stm {
     /// stm.put_with(Put::new("seats/17", "reserved").lease(lease.id));
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client().stm(Default::default()), given.lease().await).await);
+    /// # testkit::examples::run(async |given| example(given.client().stm(Default::default()), given.lease().await).await);
     /// ```
     pub fn put_with(&mut self, put: Put) {
         self.writes.insert(put.0.key.to_vec(), Some(put));
@@ -198,7 +198,7 @@ impl Stm {
     /// }
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client().stm(Default::default())).await);
+    /// # testkit::examples::run(async |given| example(given.client().stm(Default::default())).await);
     /// ```
     pub fn delete(&mut self, key: impl Into<Vec<u8>>) {
         self.writes.insert(key.into(), None);
@@ -218,7 +218,7 @@ impl Stm {
     /// }
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client().stm(Default::default())).await);
+    /// # testkit::examples::run(async |given| example(given.client().stm(Default::default())).await);
     /// ```
     ///
     /// # Errors

@@ -18,7 +18,7 @@ macro_rules! reasons {
         /// }
         /// # Ok(())
         /// # }
-        /// # test_cluster::run(async |given| example(given.client()).await);
+        /// # testkit::examples::run(async |given| example(given.client()).await);
         /// ```
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         #[non_exhaustive]

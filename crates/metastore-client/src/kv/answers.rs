@@ -17,7 +17,7 @@ use crate::namespace::Namespace;
 /// }
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.client()).await);
+/// # testkit::examples::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -48,7 +48,7 @@ impl KeyValue {
     /// }
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client_with_history().await).await);
+    /// # testkit::examples::run(async |given| example(given.client_with_history().await).await);
     /// ```
     #[must_use]
     pub fn key_str(&self) -> Cow<'_, str> {
@@ -63,7 +63,7 @@ impl KeyValue {
     /// let port: u16 = answer.first().and_then(|kv| kv.value_str().parse().ok()).unwrap_or(8080);
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     #[must_use]
     pub fn value_str(&self) -> Cow<'_, str> {
@@ -91,7 +91,7 @@ impl KeyValue {
 /// }
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.client()).await);
+/// # testkit::examples::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -114,7 +114,7 @@ impl GetResponse {
     /// let is_in_maintenance = client.get("maintenance").await?.first().is_some();
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     #[must_use]
     pub fn first(&self) -> Option<&KeyValue> {
@@ -140,7 +140,7 @@ impl GetResponse {
 /// println!("revision {} has replaced {:?}", answer.revision, answer.previous);
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.client()).await);
+/// # testkit::examples::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -167,7 +167,7 @@ impl PutResponse {
 /// println!("{} users deleted", client.delete(KeyRange::prefix("users/")).await?.deleted);
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.client()).await);
+/// # testkit::examples::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]

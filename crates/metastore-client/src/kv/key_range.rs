@@ -90,7 +90,7 @@ impl KeyRange {
     /// let key_count = client.get(Get::range(KeyRange::all()).count_only()).await?.count;
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     #[must_use]
     pub fn all() -> KeyRange {

@@ -19,7 +19,7 @@ use crate::limits::PAGE_ENTRIES;
 /// println!("the values have {total_bytes} bytes");
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.client_with_history().await.pages(metastore_client::KeyRange::all())).await);
+/// # testkit::examples::run(async |given| example(given.client_with_history().await.pages(metastore_client::KeyRange::all())).await);
 /// ```
 #[derive(Debug)]
 pub struct Pages {
@@ -44,7 +44,7 @@ impl Client {
     /// }
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client_with_history().await).await);
+    /// # testkit::examples::run(async |given| example(given.client_with_history().await).await);
     /// ```
     pub fn pages(&self, get: impl Into<Get>) -> Pages {
         let Get(request) = get.into();
@@ -74,7 +74,7 @@ impl Pages {
     /// }
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -109,7 +109,7 @@ impl Pages {
     /// let watcher = client.watch(watch).await?;
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client()).await);
+    /// # testkit::examples::run(async |given| example(given.client()).await);
     /// ```
     #[must_use]
     pub fn revision(&self) -> i64 {

@@ -222,7 +222,7 @@ impl<R: Into<KeyRange>> From<R> for Get {
 /// println!("before: {:?}", answer.previous);
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.client()).await);
+/// # testkit::examples::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug, PartialEq)]
 #[must_use = "a request does nothing until it is sent"]

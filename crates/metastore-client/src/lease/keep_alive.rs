@@ -24,7 +24,7 @@ use crate::limits::{DURATION_MAX, RENEWALS_PER_TTL};
 /// // Now they disappear after the time to live.
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.client(), given.lease().await).await);
+/// # testkit::examples::run(async |given| example(given.client(), given.lease().await).await);
 /// ```
 #[derive(Debug)]
 pub struct KeepAlive {
@@ -49,7 +49,7 @@ impl Client {
     /// println!("the service must be registered again");
     /// # Ok(())
     /// # }
-    /// # test_cluster::run_until_it_waits(async |given| example(given.client()).await);
+    /// # testkit::examples::run_until_it_waits(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors
@@ -73,7 +73,7 @@ impl KeepAlive {
     ///     println!("the other programs still see this one");
     /// }
     /// # }
-    /// # test_cluster::run(async |given| example(&given.keep_alive().await));
+    /// # testkit::examples::run(async |given| example(&given.keep_alive().await));
     /// ```
     #[must_use]
     pub fn is_alive(&self) -> bool {
@@ -90,7 +90,7 @@ impl KeepAlive {
     ///     () = alive.ended() => println!("another program may do it now"),
     /// }
     /// # }
-    /// # test_cluster::run(async |given| example(given.keep_alive().await).await);
+    /// # testkit::examples::run(async |given| example(given.keep_alive().await).await);
     /// ```
     pub async fn ended(&self) {
         let mut valid_until = self.valid_until.clone();

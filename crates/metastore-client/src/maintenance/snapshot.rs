@@ -23,7 +23,7 @@ const CHECKSUM_BYTES: usize = 32;
 /// println!("the backup has {} bytes", file.len());
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.client()).await);
+/// # testkit::examples::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Debug)]
 pub struct Snapshot {
@@ -44,7 +44,7 @@ pub struct Snapshot {
 /// client.maintenance().snapshot().await?.write_to(&mut file, report).await?;
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.client()).await);
+/// # testkit::examples::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -101,7 +101,7 @@ impl Snapshot {
     /// }
     /// # Ok(())
     /// # }
-    /// # test_cluster::run(async |given| example(given.client(), tokio::sync::mpsc::channel(1000).0).await);
+    /// # testkit::examples::run(async |given| example(given.client(), tokio::sync::mpsc::channel(1000).0).await);
     /// ```
     ///
     /// # Errors

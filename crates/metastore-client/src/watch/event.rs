@@ -15,7 +15,7 @@ use crate::namespace::Namespace;
 /// }
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.watcher().await).await);
+/// # testkit::examples::run(async |given| example(given.watcher().await).await);
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -39,7 +39,7 @@ pub struct Event {
 /// println!("{deleted} keys were deleted");
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.watcher().await).await);
+/// # testkit::examples::run(async |given| example(given.watcher().await).await);
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EventKind {

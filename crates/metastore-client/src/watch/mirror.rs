@@ -19,7 +19,7 @@ use crate::kv::{KeyRange, KeyValue};
 ///     }
 /// }
 /// # }
-/// # test_cluster::run_until_it_waits(async |given| example(given.client().mirror("a")).await);
+/// # testkit::examples::run_until_it_waits(async |given| example(given.client().mirror("a")).await);
 /// ```
 #[derive(Debug)]
 pub struct Mirror {
@@ -41,7 +41,7 @@ pub struct Mirror {
 /// }
 /// # Ok(())
 /// # }
-/// # test_cluster::run(async |given| example(given.client()).await);
+/// # testkit::examples::run(async |given| example(given.client()).await);
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Update {
@@ -84,7 +84,7 @@ impl Client {
     ///     }
     /// }
     /// # }
-    /// # test_cluster::run_until_it_waits(async |given| example(given.client()).await);
+    /// # testkit::examples::run_until_it_waits(async |given| example(given.client()).await);
     /// ```
     pub fn mirror(&self, range: impl Into<KeyRange>) -> Mirror {
         Mirror { client: self.clone(), range: range.into(), watcher: None }
@@ -103,7 +103,7 @@ impl Mirror {
     ///     println!("reload the settings");
     /// }
     /// # }
-    /// # test_cluster::run_until_it_waits(async |given| example(given.client()).await);
+    /// # testkit::examples::run_until_it_waits(async |given| example(given.client()).await);
     /// ```
     ///
     /// # Errors

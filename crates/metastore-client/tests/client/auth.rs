@@ -1,11 +1,11 @@
 //! Users: login, permissions, and the renewal of expired logins.
 
 use crate::watch::values;
-use child::PATIENCE;
 use metastore_client::{Access, Client, Config, KeyRange, Permission, Reason, Rpc};
 use metastore_proto::etcdserverpb::AuthenticateRequest;
 use metastore_proto::etcdserverpb::auth_client::AuthClient;
-use test_cluster::Cluster;
+use testkit::Cluster;
+use testkit::PATIENCE;
 
 /// Creates `root`, and `alice`, who may only use the keys under `a/`.
 async fn enable(client: &Client) {

@@ -1,7 +1,7 @@
 //! Batches. With etcd, the client sends other requests, and the results are the same.
 
 use metastore_client::{BatchDelete, BatchGet, BatchPut, Put, Reason};
-use test_cluster::Cluster;
+use testkit::Cluster;
 
 fn puts(count: usize) -> impl Iterator<Item = Put> {
     (0..count).map(|index| Put::new(format!("k/{index:03}"), format!("{index}")))

@@ -1,7 +1,7 @@
 //! Members: list, add, change, remove, and the transfer of the leadership.
 
 use metastore_client::Reason;
-use test_cluster::Cluster;
+use testkit::Cluster;
 
 #[tokio::test]
 async fn learners_are_added_changed_and_removed() {

@@ -1,9 +1,9 @@
 //! Nothing continues in the background after its owner was dropped.
 
-use child::PATIENCE;
 use metastore_client::KeyRange;
 use metastore_client::concurrency::{Election, Mutex, Session};
-use test_cluster::Cluster;
+use testkit::Cluster;
+use testkit::PATIENCE;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 

@@ -1,12 +1,12 @@
 //! Elections and their observers.
 
-use child::PATIENCE;
 use metastore_client::concurrency::{Election, Observer, Session};
 use metastore_client::{Error, Txn};
+use testkit::PATIENCE;
 use tokio::time::timeout;
 
 use crate::locks::wait_for_keys;
-use test_cluster::Cluster;
+use testkit::Cluster;
 
 async fn next(observer: &mut Observer) -> String {
     let leader = timeout(PATIENCE, observer.next()).await.expect("a leader in time");

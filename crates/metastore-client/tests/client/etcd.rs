@@ -3,8 +3,7 @@
 use std::io::Write as _;
 use std::process::Command;
 
-use crate::go::go_program;
-use test_cluster::SUBJECT;
+use testkit::programs::{SUBJECT, go_program};
 
 #[test]
 fn the_client_works_with_etcd() {
@@ -15,7 +14,9 @@ fn the_client_works_with_etcd() {
     let tests = std::env::current_exe().expect("the path of this test");
     let mut command = Command::new(tests);
     // The others have run with MetaStore, and use no other requests.
-    command.args(["--skip=examples::", "--skip=go::", "--test-threads=2"]).env(SUBJECT, etcd);
+    command
+        .args(["--skip=examples::", "--skip=go::", "--skip=public_api::", "--test-threads=2"])
+        .env(SUBJECT, etcd);
     // etcd has no such limit.
     command.arg("--skip=rate_limit");
     let output = command.output().expect("the tests run");

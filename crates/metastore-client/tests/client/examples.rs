@@ -3,8 +3,9 @@
 use std::path::Path;
 use std::process::Command;
 
-use child::finished::run;
-use test_cluster::{Cluster, build_folder};
+use testkit::Cluster;
+use testkit::finished::run;
+use testkit::programs::of_this_build;
 
 const PAGE: &str = include_str!("../../../../docs/examples.md");
 
@@ -26,8 +27,7 @@ fn examples() -> Vec<(&'static str, Vec<&'static str>)> {
 fn every_example_prints_what_its_page_shows() {
     let cluster = Cluster::single(&[]);
     for (name, expected) in examples() {
-        let program = build_folder().join("examples").join(name);
-        assert!(program.exists(), "run `cargo build -p metastore-client --examples`");
+        let program = of_this_build(&format!("examples/{name}"));
         let finished = run(Command::new(program).arg(cluster.endpoint(0)), b"").expect("it runs");
         let [output, errors] =
             [&finished.stdout, &finished.stderr].map(|bytes| String::from_utf8_lossy(bytes));

@@ -1,38 +1,20 @@
 //! Locks, elections, barriers and queues that are shared with the Go client: `etcdctl` uses its package `concurrency`, and
 //! `compat/recipes` the others.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
 
-use child::{Follow, PATIENCE, Running};
 use metastore_client::Client;
 use metastore_client::concurrency::{
     Barrier, DoubleBarrier, Election, Mutex, PriorityQueue, Queue, RwMutex, Session,
 };
+use testkit::{Follow, PATIENCE, Running};
 use tokio::time::timeout;
 
 use crate::locks::wait_for_keys;
-use test_cluster::Cluster;
-
-/// The exit status of `compat/build` without Go.
-const TOOL_IS_MISSING: i32 = 3;
-
-/// The path of a Go program; `None` if there is no Go to build it.
-pub(crate) fn go_program(name: &str) -> Option<PathBuf> {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../compat/build");
-    let output = Command::new(script).output().expect("the script is part of the checkout");
-    let errors = String::from_utf8_lossy(&output.stderr);
-    if output.status.code() == Some(TOOL_IS_MISSING) {
-        let required = std::env::var_os("METASTORE_REQUIRE_TOOLS").is_some();
-        assert!(!required, "METASTORE_REQUIRE_TOOLS is set, but: {errors}");
-        // Visible although the test harness captures the output.
-        let _ = std::io::Write::write_all(&mut std::io::stderr(), b"SKIPPED: Go is missing\n");
-        return None;
-    }
-    assert!(output.status.success(), "{errors}");
-    Some(Path::new(String::from_utf8_lossy(&output.stdout).trim()).join(name))
-}
+use testkit::Cluster;
+use testkit::programs::go_program;
 
 fn start(etcdctl: &Path, cluster: &Cluster, arguments: &[&str]) -> Running {
     let mut command = Command::new(etcdctl);

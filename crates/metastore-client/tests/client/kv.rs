@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use child::ports::free_ports;
 use metastore_client::{
     Client, Compare, Config, Delete, Error, Get, KeyRange, Put, Reason, SortOrder, SortTarget, Txn,
     TxnAnswer,
 };
-use test_cluster::Cluster;
+use testkit::Cluster;
+use testkit::ports::free_ports;
 
 #[tokio::test]
 async fn keys_are_written_read_and_deleted() {

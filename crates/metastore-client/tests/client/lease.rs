@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use child::PATIENCE;
 use metastore_client::{Client, EventKind, Put, Reason};
-use test_cluster::Cluster;
+use testkit::Cluster;
+use testkit::PATIENCE;
 use tokio::io::{copy, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, timeout};

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use child::PATIENCE;
 use metastore_client::concurrency::{Lock, Mutex, RwMutex, Session};
 use metastore_client::{Client, Error, KeyRange, Put, Txn};
-use test_cluster::Cluster;
+use testkit::Cluster;
+use testkit::PATIENCE;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;

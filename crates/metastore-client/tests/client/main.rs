@@ -20,6 +20,7 @@ mod maintenance;
 mod members;
 mod mirror;
 mod namespace;
+mod public_api;
 mod recipes;
 mod stm;
 mod tls;

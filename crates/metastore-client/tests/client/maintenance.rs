@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use metastore_client::{AlarmKind, Downgrade, Reason};
-use test_cluster::Cluster;
+use testkit::Cluster;
 
 #[tokio::test]
 async fn a_snapshot_arrives_completely_and_reports_its_progress() {

@@ -3,9 +3,9 @@
 use std::collections::HashSet;
 
 use crate::watch::values;
-use child::PATIENCE;
 use metastore_client::Client;
-use test_cluster::Cluster;
+use testkit::Cluster;
+use testkit::PATIENCE;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_write_happens_twice_while_members_fail() {

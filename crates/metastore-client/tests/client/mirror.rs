@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use child::PATIENCE;
 use metastore_client::{Client, Error, EventKind, KeyRange, Mirror, Update};
-use test_cluster::Cluster;
+use testkit::Cluster;
+use testkit::PATIENCE;
 use tokio::time::{sleep, timeout};
 
 const CHANGES: u32 = 200;

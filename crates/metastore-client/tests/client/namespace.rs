@@ -6,7 +6,7 @@ use metastore_client::concurrency::{Mutex, Session};
 use metastore_client::{
     BatchGet, BatchPut, Compare, Delete, Get, KeyRange, Put, Reason, Txn, Update, Watch,
 };
-use test_cluster::Cluster;
+use testkit::Cluster;
 
 #[tokio::test]
 async fn a_namespace_looks_like_a_cluster_of_its_own() {

@@ -1,12 +1,12 @@
 //! Barriers and queues.
 
-use child::PATIENCE;
 use metastore_client::concurrency::{Barrier, DoubleBarrier, PriorityQueue, Queue, Session};
 use metastore_client::{Error, KeyRange};
+use testkit::PATIENCE;
 use tokio::time::timeout;
 
 use crate::locks::wait_for_keys;
-use test_cluster::Cluster;
+use testkit::Cluster;
 
 async fn in_time<T>(work: impl Future<Output = Result<T, Error>>) -> T {
     timeout(PATIENCE, work).await.expect("in time").expect("no error")

@@ -2,7 +2,7 @@
 
 use metastore_client::concurrency::Isolation;
 use metastore_client::{Client, KeyRange};
-use test_cluster::Cluster;
+use testkit::Cluster;
 
 const LEVELS: [Isolation; 4] = [
     Isolation::SerializableSnapshot,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use metastore_client::{Client, Error, Tls};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
-use test_cluster::Cluster;
+use testkit::Cluster;
 
 /// Writes `ca.pem`, and the certificates and keys of `server` and `client`.
 fn write_certificates(folder: &Path) {

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use child::PATIENCE;
 use metastore_client::{
     Client, Compare, Error, Event, EventKind, KeyRange, Put, Txn, Update, Watch, Watcher,
 };
-use test_cluster::Cluster;
+use testkit::Cluster;
+use testkit::PATIENCE;
 use tokio::time::timeout;
 
 async fn next(watcher: &mut Watcher) -> Vec<Event> {

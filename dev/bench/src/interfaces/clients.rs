@@ -24,7 +24,7 @@ pub(super) enum Interface {
 /// A connection that one task uses.
 pub(super) enum Client {
     Grpc(Connection),
-    JsonOverHttp2(raw_grpc::Connection),
+    JsonOverHttp2(testkit::grpc::Connection),
     JsonOverHttp1(Http1Connection),
 }
 
@@ -36,7 +36,7 @@ impl Client {
         Ok(match interface {
             Interface::Grpc => Client::Grpc(Connection::open(address).await?),
             Interface::JsonOverHttp2 => {
-                Client::JsonOverHttp2(raw_grpc::Connection::open(address, WINDOW_BYTES).await?)
+                Client::JsonOverHttp2(testkit::grpc::Connection::open(address, WINDOW_BYTES).await?)
             }
             Interface::JsonOverHttp1 => {
                 Client::JsonOverHttp1(Http1Connection::open(address).await?)

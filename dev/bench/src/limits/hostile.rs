@@ -10,9 +10,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Result;
-use child::ports::free_ports;
 use clap::ValueEnum as _;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use testkit::ports::free_ports;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
@@ -213,7 +213,7 @@ impl Hostile {
         stop: &AtomicBool,
         is_ready: oneshot::Sender<()>,
     ) -> Result<()> {
-        let open = || raw_grpc::Connection::open(address, 1 << 16);
+        let open = || testkit::grpc::Connection::open(address, 1 << 16);
         match self {
             Hostile::Nobody => wait(stop, is_ready).await,
             Hostile::IdleConnections => {
@@ -238,7 +238,7 @@ impl Hostile {
                     let connection = open().await?;
                     for _ in 0..STREAMS_PER_CONNECTION {
                         let mut stream = connection.begin(method::PUT, &[]).await?;
-                        let whole = raw_grpc::frame(1000, |frame| frame.resize(1005, b'x'));
+                        let whole = testkit::grpc::frame(1000, |frame| frame.resize(1005, b'x'));
                         stream.send_frame(whole.slice(..500), false);
                         streams.push(stream);
                     }

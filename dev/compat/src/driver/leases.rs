@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use metastore_proto::etcdserverpb as pb;
 use prost::Message;
-use raw_grpc::Call;
+use testkit::grpc::Call;
 
 use super::Driver;
 use crate::answer::Answer;

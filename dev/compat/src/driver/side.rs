@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail};
 use metastore_proto::etcdserverpb as pb;
 use prost::Message as _;
-use raw_grpc::{Call, Connection};
+use testkit::grpc::{Call, Connection};
 
 use super::WINDOW_BYTES;
 use crate::answer::Answer;

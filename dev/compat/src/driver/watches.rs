@@ -1,7 +1,7 @@
 //! Steps with watch streams.
 
 use anyhow::Result;
-use raw_grpc::Call;
+use testkit::grpc::Call;
 
 use super::Driver;
 use crate::explained::{self, Comparison};

@@ -3,7 +3,7 @@
 
 use metastore_proto::etcdserverpb as pb;
 use prost::Message;
-use raw_grpc::Call;
+use testkit::grpc::Call;
 
 use super::{Generator, choose};
 use crate::known_state::KnownState;

@@ -7,7 +7,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use metastore_proto::etcdserverpb as pb;
 use prost::Message as _;
-use raw_grpc::Call;
+use testkit::grpc::Call;
 
 use super::{Generator, choose};
 use crate::explained::{DEPTH_MAX, WRONG_TYPE};

@@ -2,7 +2,7 @@
 
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::grpc::health::v1 as health;
-use raw_grpc::Call;
+use testkit::grpc::Call;
 
 use super::{Generator, choose};
 use crate::known_state::KnownState;

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
 use prost::Message as _;
-use raw_grpc::{Connection, Stream};
+use testkit::grpc::{Connection, Stream};
 
 use crate::fault::Fault;
 

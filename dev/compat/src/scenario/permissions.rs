@@ -11,7 +11,7 @@ use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
 use prost::Message as _;
 use prost_reflect::Value;
-use raw_grpc::Call;
+use testkit::grpc::Call;
 
 use super::listener::watcher;
 use super::{Servers, path, put};

@@ -12,7 +12,7 @@ use anyhow::{Result, ensure};
 use bytes::Bytes;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
-use raw_grpc::Connection;
+use testkit::grpc::Connection;
 
 use super::listener::{Listener, watcher};
 use super::{Servers, put};

@@ -13,7 +13,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use metastore_proto::etcdserverpb as pb;
 use prost::Message as _;
-use raw_grpc::{Connection, Stream};
+use testkit::grpc::{Connection, Stream};
 use tokio::net::TcpStream;
 
 use super::listener::watcher;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::Result;
 use metastore_proto::etcdserverpb as pb;
 use prost::Message as _;
-use raw_grpc::Stream;
+use testkit::grpc::Stream;
 
 use super::NO_WATCHER;
 use crate::driver::Link;

@@ -165,7 +165,7 @@ async fn watchers_end_with_the_permission() {
         range_end: "c".into(),
     };
     auth.role_revoke_permission(with(&root, revoke)).await.expect("revoked");
-    let canceled = tokio::time::timeout(child::PATIENCE, next()).await.expect("without an event");
+    let canceled = tokio::time::timeout(testkit::PATIENCE, next()).await.expect("without an event");
     assert_eq!((canceled.watch_id, canceled.canceled, canceled.events.len()), (2, true, 0));
     let mut kv = KvClient::new(member.channel().await);
     for key in ["b", "a"] {

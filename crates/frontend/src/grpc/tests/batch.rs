@@ -61,10 +61,11 @@ async fn the_results_of_many_keys_are_in_the_order_of_the_request() {
 async fn a_request_with_too_many_parts_is_refused_before_it_is_decoded() {
     let member = TestServer::start().await;
     let address = ([127, 0, 0, 1], member.port).into();
-    let connection = raw_grpc::Connection::open(address, 1 << 20).await.expect("it listens");
+    let connection = testkit::grpc::Connection::open(address, 1 << 20).await.expect("it listens");
     // The decoder would report the malformed end.
     let request = [&b"\x12\0".repeat(100_000)[..], b"\xff"].concat();
     let (path, requests) = ("/etcdserverpb.KV/Txn".to_owned(), vec![request.into()]);
-    let reply = connection.call(&raw_grpc::Call { path, requests, ..Default::default() }).await;
+    let reply =
+        connection.call(&testkit::grpc::Call { path, requests, ..Default::default() }).await;
     assert_eq!(reply.text, EtcdError::TooManyOps.text());
 }

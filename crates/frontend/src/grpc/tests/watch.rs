@@ -10,7 +10,7 @@ use metastore_proto::etcdserverpb::lease_client::LeaseClient;
 use metastore_proto::etcdserverpb::watch_client::WatchClient;
 use metastore_proto::mvccpb::{Event, KeyValue};
 use prost::Message as _;
-use raw_grpc::{Call, Connection};
+use testkit::grpc::{Call, Connection};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Code, Status};

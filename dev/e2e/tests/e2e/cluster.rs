@@ -1,0 +1,49 @@
+//! Clusters of real members under load, with faults, judged by the checkers of the simulator.
+//!
+//! ```text
+//! clients  ──▶ any member ──▶ operations ─┐
+//! watchers ──▶ any member ──▶ responses  ─┼─▶ judge: strictly serializable? every change watched once?
+//! faults: kill, pause, cut, fill, slow    │   the same data on all members?
+//! all changes, read at the end ───────────┘
+//! ```
+//!
+//! | file | faults |
+//! |---|---|
+//! | [`crashes`] | killed and paused members, transfers of the leadership, rolling restarts |
+//! | [`partitions`] | connections between members that are cut, in one direction or both |
+//! | [`membership`] | members that are replaced |
+//! | [`catch_up`] | members that need a snapshot, and do not get it at once |
+//! | [`mistakes`] | data directories that are emptied, restored or cloned |
+//! | [`upgrade`] | members of an older release |
+//! | [`disks`] | full, slow and damaged disks |
+//! | [`soak`] | all that leave the data alone, for minutes or hours: `cargo xtask soak` |
+//! | [`backups`] | killed leaders, while the backups must miss nothing |
+//! | [`alerts`] | one for each alert rule, while Prometheus watches |
+//! | [`local`] | none: `make cluster` |
+//!
+//! The tests wait for writes of the clients, not for time. If a test fails, it keeps the files and the logs of the members,
+//! and says where they are.
+
+mod alerts;
+mod backups;
+mod catch_up;
+mod clients;
+mod crashes;
+mod disks;
+mod judge;
+mod leases;
+mod local;
+mod locks;
+mod member;
+mod member_faults;
+mod members;
+mod membership;
+mod memory;
+mod mistakes;
+mod mixin;
+mod network;
+mod partitions;
+mod prometheus;
+mod soak;
+mod upgrade;
+mod watchers;

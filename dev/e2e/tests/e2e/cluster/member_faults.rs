@@ -1,0 +1,232 @@
+//! Faults of a single member, and the alerts that they must cause.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+use metastore_proto::etcdserverpb as pb;
+use metastore_proto::etcdserverpb::kv_client::KvClient;
+use metastore_proto::etcdserverpb::lease_client::LeaseClient;
+use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use metastore_proto::etcdserverpb::watch_client::WatchClient;
+use rustix::process::{Pid, Resource, Rlimit, prlimit};
+use tokio_stream::StreamExt as _;
+use tonic::transport::{Channel, Endpoint};
+use tonic::{Code, Status};
+
+use crate::cluster::member::Member;
+use crate::cluster::members::until;
+use crate::cluster::prometheus::{Alerts, Targets};
+
+const NO_SYNCS: &str = "--unsafe-no-fsync";
+
+pub(crate) struct Fault {
+    pub(crate) job: &'static str,
+    /// `FOLDER` stands for the folder of the member.
+    flags: &'static [&'static str],
+    inject: fn(&FaultyMember, &Alerts<'_>),
+}
+
+pub(crate) const FAULTS: &[Fault] = &[
+    Fault { job: "quota", flags: &[NO_SYNCS, "--quota-backend-bytes=1000000"], inject: fill_quota },
+    Fault { job: "corrupt", flags: &[NO_SYNCS], inject: raise_corrupt_alarm },
+    Fault { job: "limit", flags: &[NO_SYNCS, "--max-leases=1"], inject: exceed_limit },
+    Fault { job: "files", flags: &[NO_SYNCS], inject: lower_file_limit },
+    Fault { job: "watcher", flags: &[NO_SYNCS], inject: read_no_events },
+    Fault { job: "disk", flags: &[], inject: slow_down_disk },
+    Fault {
+        job: "snapshots",
+        flags: &[NO_SYNCS, "--snapshot-log-bytes=1048576"],
+        inject: break_folder_of_snapshots,
+    },
+    Fault {
+        job: "backups",
+        flags: &[NO_SYNCS, "--backup-store=FOLDER/backups", "--backup-increment-interval=200ms"],
+        inject: break_store_of_backups,
+    },
+    Fault {
+        job: "panic",
+        flags: &[NO_SYNCS, "--backup-store=FOLDER/backups"],
+        inject: break_clock,
+    },
+    #[cfg(feature = "rocksdb")]
+    Fault {
+        job: "engine",
+        flags: &[NO_SYNCS, "--engine=rocksdb", "--rocksdb-write-buffer-bytes=1048576"],
+        inject: block_flushes,
+    },
+];
+
+fn fill_quota(member: &FaultyMember, alerts: &Alerts<'_>) {
+    (0..17).for_each(|_| member.put(50_000).expect("85 % of the quota"));
+    alerts.expect(&["MetaStoreSpaceLow"]);
+    alerts.expect_while(&["MetaStoreNoSpace", "MetaStoreFailedRequests"], || {
+        drop(member.put(100_000));
+    });
+}
+
+/// The tests of `process/repair.rs` show that the leader raises this alarm for a member with other data.
+fn raise_corrupt_alarm(member: &FaultyMember, alerts: &Alerts<'_>) {
+    let raise = pb::AlarmRequest {
+        action: pb::alarm_request::AlarmAction::Activate.into(),
+        alarm: pb::AlarmType::Corrupt.into(),
+        ..pb::AlarmRequest::default()
+    };
+    let raised = member.call(async |channel| MaintenanceClient::new(channel).alarm(raise).await);
+    raised.expect("any client may raise it");
+    alerts.expect(&["MetaStoreCorrupt"]);
+}
+
+fn exceed_limit(member: &FaultyMember, alerts: &Alerts<'_>) {
+    let lease = pb::LeaseGrantRequest { ttl: 600, id: 0 };
+    let grant = || member.call(async |channel| LeaseClient::new(channel).lease_grant(lease).await);
+    grant().expect("the first lease is allowed");
+    alerts.expect_while(&["MetaStoreRefusals", "MetaStoreFailedRequests"], || {
+        assert_eq!(grant().expect_err("there is one already").code(), Code::ResourceExhausted);
+    });
+}
+
+fn lower_file_limit(member: &FaultyMember, alerts: &Alerts<'_>) {
+    let process = Pid::from_raw(member.process_id.cast_signed());
+    let maximum = rustix::process::getrlimit(Resource::Nofile).maximum;
+    alerts.expect_while(&["MetaStoreFilesLow"], || {
+        let open = fs::read_dir(format!("/proc/{}/fd", member.process_id)).expect("it runs");
+        // To count its files, the member opens one more.
+        let current = Some(open.count() as u64 + 3);
+        prlimit(process, Resource::Nofile, Rlimit { current, maximum }).expect("a lower limit");
+    });
+}
+
+fn read_no_events(member: &FaultyMember, alerts: &Alerts<'_>) {
+    let create = pb::WatchCreateRequest { key: "key".into(), ..pb::WatchCreateRequest::default() };
+    let request_union = Some(pb::watch_request::RequestUnion::CreateRequest(create));
+    let _unread = member.call(async |channel| {
+        let request = pb::WatchRequest { request_union: request_union.clone() };
+        let requests = tokio_stream::once(request).chain(tokio_stream::pending());
+        let mut events = WatchClient::new(channel).watch(requests).await.expect("a stream");
+        assert!(events.get_mut().message().await.expect("an answer").expect("an answer").created);
+        events
+    });
+    // The connection and the queue of the stream take some megabytes.
+    alerts.expect_while(&["MetaStoreWatchersBehind"], || {
+        (0..2).for_each(|_| member.put(1 << 20).expect("writers do not wait for watchers"));
+    });
+}
+
+fn slow_down_disk(member: &FaultyMember, alerts: &Alerts<'_>) {
+    member.delay_syncs(600);
+    alerts.expect_while(&["MetaStoreSlowDisk", "MetaStoreSlowRequests"], || drop(member.put(1)));
+}
+
+fn break_folder_of_snapshots(member: &FaultyMember, alerts: &Alerts<'_>) {
+    member.replace_by_file("data/snap");
+    alerts.expect_while(&["MetaStoreSnapshotsFail"], || {
+        member.put(500_000).expect("the log has room");
+    });
+}
+
+fn break_store_of_backups(member: &FaultyMember, alerts: &Alerts<'_>) {
+    member.replace_by_file("backups");
+    alerts.expect_while(&["MetaStoreBackupsFail"], || member.put(1).expect("it goes on"));
+}
+
+/// The task of the backups reads the clock each second.
+fn break_clock(member: &FaultyMember, alerts: &Alerts<'_>) {
+    fs::write(member.folder.join("clock-failure"), "").expect("write a file");
+    alerts.expect(&["MetaStorePanic"]);
+    member.put(1).expect("the member goes on");
+}
+
+/// Only RocksDB syncs. When all its write buffers wait for a flush, it takes no writes.
+#[cfg(feature = "rocksdb")]
+fn block_flushes(member: &FaultyMember, alerts: &Alerts<'_>) {
+    /// How long the client waits. The member still tries to write the value afterwards.
+    const ANSWER_MAX: std::time::Duration = std::time::Duration::from_millis(1500);
+    /// Far more than the write buffers take, and less than the member keeps waiting before it refuses requests.
+    const PUTS_MAX: usize = 16;
+
+    member.delay_syncs(crate::cluster::disks::HANGING_SYNC_MS);
+    for _ in 0..PUTS_MAX {
+        member.call(async |channel| {
+            drop(tokio::time::timeout(ANSWER_MAX, KvClient::new(channel).put(put(1 << 20))).await);
+        });
+    }
+    alerts.expect(&["MetaStoreEngineStopped"]);
+}
+
+/// A cluster of one member.
+pub(crate) struct FaultyMember {
+    fault: &'static Fault,
+    member: Member,
+    process_id: u32,
+    folder: PathBuf,
+}
+
+impl FaultyMember {
+    /// `library` delays syncs, and lets the clock fail.
+    pub(crate) fn start(
+        fault: &'static Fault,
+        folder: &Path,
+        [client, peer]: [SocketAddr; 2],
+        library: &Path,
+    ) -> FaultyMember {
+        fs::create_dir(folder).expect("make a folder");
+        let path = folder.to_str().expect("a text");
+        let flags = fault.flags.iter().map(|flag| flag.replace("FOLDER", path)).collect();
+        let mut member = Member::single(folder.join("data"), client, peer, flags);
+        member.environment = vec![
+            ("LD_PRELOAD", library.into()),
+            ("SYNC_DELAY", folder.join("sync-delay").into()),
+            ("CLOCK_FAILURE", folder.join("clock-failure").into()),
+        ];
+        let process_id = member.spawn();
+        member.wait_until_ready();
+        FaultyMember { fault, member, process_id, folder: folder.to_owned() }
+    }
+
+    pub(crate) fn targets(&self) -> Targets {
+        Targets { job: self.fault.job, members: vec![self.member.client] }
+    }
+
+    /// Ends the member afterwards, so that the others have the processors.
+    pub(crate) fn inject_fault(&mut self, alerts: &Alerts<'_>) {
+        (self.fault.inject)(self, alerts);
+        self.member.discard();
+    }
+
+    fn call<T>(&self, call: impl AsyncFn(Channel) -> T) -> T {
+        until("a call", async || {
+            let connect = || {
+                let endpoint = Endpoint::from_shared(format!("http://{}", self.member.client));
+                endpoint.expect("a valid URL").connect_lazy()
+            };
+            Some(call(self.member.channel.get_or_init(connect).clone()).await)
+        })
+    }
+
+    fn put(&self, value_bytes: usize) -> Result<(), Status> {
+        self.call(async |channel| KvClient::new(channel).put(put(value_bytes)).await.map(drop))
+    }
+
+    fn delay_syncs(&self, delay_ms: u64) {
+        fs::write(self.folder.join("sync-delay"), delay_ms.to_string()).expect("write a file");
+    }
+
+    /// Nothing can be written to the folder afterwards, not even by root.
+    fn replace_by_file(&self, folder: &str) {
+        let path = self.folder.join(folder);
+        let mut moved_count = 0;
+        // The member may create the folder again in between.
+        until("a file in the place of a folder", async || {
+            moved_count += 1;
+            let moved = self.folder.join(format!("moved-{moved_count}"));
+            fs::rename(&path, moved).expect("the member has created it");
+            fs::write(&path, "").ok()
+        });
+    }
+}
+
+fn put(value_bytes: usize) -> pb::PutRequest {
+    let value = vec![b'x'; value_bytes].into();
+    pb::PutRequest { key: "key".into(), value, ..pb::PutRequest::default() }
+}

@@ -1,0 +1,221 @@
+//! The network between members: a proxy at each advertised peer URL, which can hold bytes back or close connections.
+//!
+//! ```text
+//! m1 ── dials the advertised URL of m2 ──▶ proxy of m2 ──▶ peer port of m2
+//!          Direction { from: 1, to: 2 } ──▶           ◀── Direction { from: 2, to: 1 }: answers and acknowledgements
+//! ```
+//!
+//! All members dial the same URL of m2. `/proc` tells whose process has opened a connection.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::{SocketAddr, TcpListener as StdListener};
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use crate::cluster::members::block_on;
+
+/// A member in the network.
+#[derive(Clone, Copy)]
+pub(crate) struct Place {
+    pub(crate) number: u16,
+    /// Where others dial it.
+    pub(crate) advertised: SocketAddr,
+    pub(crate) listening: SocketAddr,
+}
+
+/// The way of bytes between two members, whoever has opened the connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Direction {
+    pub(crate) from: u16,
+    pub(crate) to: u16,
+}
+
+impl Direction {
+    fn back(self) -> Direction {
+        Direction { from: self.to, to: self.from }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fault {
+    /// Bytes wait, as if every packet was lost.
+    Silence,
+    /// Connections are closed, new ones as well.
+    Reset,
+}
+
+type Faults = BTreeMap<Direction, Fault>;
+
+/// Dropping it closes all connections.
+pub(crate) struct Network {
+    shared: Arc<Shared>,
+    _closed: DropGuard,
+}
+
+struct Shared {
+    faults: watch::Sender<Faults>,
+    /// The processes of the members.
+    processes: Mutex<BTreeMap<u16, u32>>,
+    /// How many connections to a member are still to be closed in the middle of their bytes.
+    breaks: Mutex<BTreeMap<u16, usize>>,
+}
+
+impl Network {
+    pub(crate) fn start(places: Vec<Place>) -> Network {
+        let closed = CancellationToken::new();
+        let shared = Arc::new(Shared {
+            faults: watch::Sender::new(Faults::new()),
+            processes: Mutex::default(),
+            breaks: Mutex::default(),
+        });
+        let listen = |place: Place| {
+            let listener = StdListener::bind(place.advertised).expect("the port is reserved");
+            listener.set_nonblocking(true).expect("a socket can be");
+            (place, listener)
+        };
+        let listeners: Vec<_> = places.into_iter().map(listen).collect();
+        let (of_thread, end) = (Arc::clone(&shared), closed.clone());
+        std::thread::spawn(move || {
+            block_on(async {
+                for (place, listener) in listeners {
+                    let listener = TcpListener::from_std(listener).expect("the runtime takes it");
+                    tokio::spawn(serve(Arc::clone(&of_thread), place, listener));
+                }
+                end.cancelled().await;
+            });
+        });
+        Network { shared, _closed: closed.drop_guard() }
+    }
+
+    /// Tells which process is a member.
+    pub(crate) fn set_process(&self, member: u16, process: u32) {
+        self.shared.processes.lock().expect("nobody panics with it").insert(member, process);
+    }
+
+    /// Replaces all faults.
+    pub(crate) fn set_faults(&self, fault: Fault, directions: impl IntoIterator<Item = Direction>) {
+        let faults = directions.into_iter().map(|direction| (direction, fault)).collect();
+        self.shared.faults.send_replace(faults);
+    }
+
+    pub(crate) fn heal(&self) {
+        self.shared.faults.send_replace(Faults::new());
+    }
+
+    /// Closes so many connections to a member after a random number of bytes.
+    pub(crate) fn break_connections(&self, to: u16, count: usize) {
+        self.shared.breaks.lock().expect("nobody panics with it").insert(to, count);
+    }
+
+    /// How many of them are still to be closed.
+    pub(crate) fn breaks_left(&self, to: u16) -> usize {
+        let breaks = self.shared.breaks.lock().expect("nobody panics with it");
+        breaks.get(&to).copied().unwrap_or(0)
+    }
+}
+
+async fn serve(shared: Arc<Shared>, place: Place, listener: TcpListener) {
+    while let Ok((dialed, dialer)) = listener.accept().await {
+        let shared = Arc::clone(&shared);
+        tokio::spawn(async move {
+            // The search is slow while other tests have many sockets, and must not delay the other connections.
+            let of_search = Arc::clone(&shared);
+            let search = spawn_blocking(move || of_search.member_of(dialer, place.advertised));
+            let Ok(Some(from)) = search.await else { return };
+            let there = Direction { from, to: place.number };
+            tokio::select! {
+                // Whoever has lost the connection tries again.
+                _ = shared.relay(there, dialed, place.listening) => {}
+                () = shared.wait_for_reset(there) => {}
+            }
+        });
+    }
+}
+
+impl Shared {
+    async fn relay(&self, there: Direction, dialed: TcpStream, to: SocketAddr) -> io::Result<()> {
+        self.wait_for_silence_to_end(there).await;
+        let reached = TcpStream::connect(to).await?;
+        dialed.set_nodelay(true)?;
+        reached.set_nodelay(true)?;
+        let ((dialed_reader, dialed_writer), (reached_reader, reached_writer)) =
+            (dialed.into_split(), reached.into_split());
+        // Small messages and whole snapshots are cut about equally often.
+        let break_after = fastrand::usize(1..1 << fastrand::u32(8..22));
+        tokio::select! {
+            ended = self.copy(there, dialed_reader, reached_writer, break_after) => ended,
+            ended = self.copy(there.back(), reached_reader, dialed_writer, usize::MAX) => ended,
+        }
+    }
+
+    async fn copy(
+        &self,
+        direction: Direction,
+        mut reader: OwnedReadHalf,
+        mut writer: OwnedWriteHalf,
+        break_after: usize,
+    ) -> io::Result<()> {
+        let mut buffer = vec![0; 64 << 10];
+        let mut copied = 0;
+        loop {
+            let count = reader.read(&mut buffer).await?;
+            self.wait_for_silence_to_end(direction).await;
+            if count == 0 {
+                return Ok(());
+            }
+            if copied + count > break_after && self.take_break(direction.to) {
+                return writer.write_all(&buffer[..break_after.saturating_sub(copied)]).await;
+            }
+            writer.write_all(&buffer[..count]).await?;
+            copied += count;
+        }
+    }
+
+    fn take_break(&self, to: u16) -> bool {
+        let mut breaks = self.breaks.lock().expect("nobody panics with it");
+        let Some(left) = breaks.get_mut(&to).filter(|left| **left > 0) else { return false };
+        *left -= 1;
+        true
+    }
+
+    async fn wait_for_silence_to_end(&self, direction: Direction) {
+        let is_over = |faults: &Faults| faults.get(&direction) != Some(&Fault::Silence);
+        // The sender lives as long as `self`.
+        let _ = self.faults.subscribe().wait_for(is_over).await.map(drop);
+    }
+
+    async fn wait_for_reset(&self, direction: Direction) {
+        let is_reset = |faults: &Faults| {
+            [direction, direction.back()].iter().any(|way| faults.get(way) == Some(&Fault::Reset))
+        };
+        let _ = self.faults.subscribe().wait_for(is_reset).await.map(drop);
+    }
+
+    /// The member whose process has opened the connection from `dialer` to `proxy`.
+    fn member_of(&self, dialer: SocketAddr, proxy: SocketAddr) -> Option<u16> {
+        let sockets = std::fs::read_to_string("/proc/net/tcp").ok()?;
+        let ends = [dialer, proxy].map(|address| format!(":{:04X}", address.port()));
+        let is_near = |line: &&str| line.contains(&ends[0]) && line.contains(&ends[1]);
+        let socket = sockets.lines().filter(is_near).find_map(|line| {
+            let columns: Vec<&str> = line.split_whitespace().collect();
+            let [_, local, remote, .., inode] = columns.get(..10)? else { return None };
+            let is_it = local.ends_with(&ends[0]) && remote.ends_with(&ends[1]);
+            is_it.then(|| format!("socket:[{inode}]"))
+        })?;
+        let processes = self.processes.lock().expect("nobody panics with it").clone();
+        let has_opened_it = |process: &u32| {
+            let files = std::fs::read_dir(format!("/proc/{process}/fd")).into_iter().flatten();
+            let mut links = files.flatten().filter_map(|file| std::fs::read_link(file.path()).ok());
+            links.any(|link| link == Path::new(&socket))
+        };
+        processes.iter().find(|(_, process)| has_opened_it(process)).map(|(member, _)| *member)
+    }
+}

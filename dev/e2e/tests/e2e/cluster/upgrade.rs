@@ -1,0 +1,159 @@
+//! Members of this build and of the last release of format level 1, side by side.
+
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use futures_util::future::join_all;
+use metastore_proto::metastore::v1::UpgradeStatusRequest;
+use metastore_proto::metastore::v1::upgrade_client::UpgradeClient;
+use testkit::finished::run;
+use testkit::programs::metastore;
+use testkit::programs::{built, checkout};
+
+use crate::cluster::judge::Load;
+use crate::cluster::members::{Cluster, FOUNDERS, Settings, block_on, until};
+use crate::cluster::mistakes::{get, put, replace_directory};
+
+/// The commit of that release.
+const LEVEL_1: &str = "ca0a8d42a2691e57129e8f4f2703b2eadec6ad0b";
+
+/// Its program; `None` if this checkout lacks the history.
+fn older_release() -> Option<PathBuf> {
+    let mut git = Command::new("git");
+    let found = git.current_dir(checkout()).args(["cat-file", "-e", LEVEL_1]).output();
+    if !found.is_ok_and(|output| output.status.success()) {
+        let _ =
+            writeln!(std::io::stderr(), "SKIPPED upgrade: this checkout lacks commit {LEVEL_1}");
+        return None;
+    }
+    built("scripts/build-release", &[LEVEL_1])
+}
+
+fn restart_with(cluster: &mut Cluster, number: u16, program: &Path) {
+    cluster.member(number).terminate();
+    cluster.member(number).program = program.to_owned();
+    cluster.start_again(&[number]);
+    cluster.wait_for_leader();
+}
+
+/// `metastorectl upgrade COMMAND` with the endpoints of all members: its output, or its error.
+fn upgrade(cluster: &Cluster, command: &str) -> Result<String, String> {
+    let endpoints = cluster.endpoints.lock().expect("nobody panics with it").clone();
+    let endpoints: Vec<String> = endpoints.iter().map(ToString::to_string).collect();
+    let mut ctl = Command::new(metastore());
+    ctl.args(["upgrade", command, "--endpoints", &endpoints.join(",")]).env_clear();
+    std::os::unix::process::CommandExt::arg0(&mut ctl, "metastorectl");
+    let finished = run(&mut ctl, b"").expect("it runs");
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    if finished.code == Some(0) { Ok(text(&finished.stdout)) } else { Err(text(&finished.stderr)) }
+}
+
+/// Repeats the command until it succeeds or fails with this text. A busy member may respond too late to be counted.
+fn until_upgrade(cluster: &Cluster, command: &str, expected: Result<&str, &str>) {
+    until(&format!("upgrade {command}: {expected:?}"), async || {
+        match (upgrade(cluster, command), expected) {
+            (Ok(text), Ok(part)) | (Err(text), Err(part)) => text.contains(part).then_some(()),
+            _ => None,
+        }
+    });
+}
+
+#[test]
+fn a_cluster_under_load_is_upgraded_rolled_back_upgraded_and_finalized() {
+    let Some(older) = older_release() else { return };
+    let newer = metastore();
+    let mut cluster =
+        Cluster::start(Settings { program: Some(older.clone()), ..Settings::with_stable_leader() });
+    until_upgrade(&cluster, "status", Err("a MetaStore of format level 1"));
+    let load = Load::start(&cluster, 22);
+    for program in [newer, &older, newer] {
+        for number in FOUNDERS {
+            load.clients.wait_for_writes(50);
+            restart_with(&mut cluster, number, program);
+            // Each release leads members of the other one.
+            cluster.move_leader(number);
+            if number == 2 {
+                until_upgrade(&cluster, "finalize", Err("reads format levels only up to 1"));
+            }
+        }
+    }
+    until_upgrade(
+        &cluster,
+        "status",
+        Ok("level 1 is active. `upgrade finalize` activates level 2"),
+    );
+    cluster.member(3).terminate();
+    until_upgrade(&cluster, "finalize", Err("does not respond"));
+    cluster.start_again(&[3]);
+    until_upgrade(&cluster, "finalize", Ok("level 2 is active. The upgrade is finalized."));
+
+    let member = cluster.member(1);
+    member.wait_for_line("raised the format level");
+    member.terminate();
+    member.program = older;
+    member.spawn();
+    assert_eq!(member.wait_for_end(), Some(1));
+    let log = member.log_of_run();
+    assert!(log.contains("has format 3, and this version reads formats up to 2"), "{log}");
+    member.program = newer.to_owned();
+    cluster.start_again(&[1]);
+    load.clients.wait_for_writes(50);
+    load.judge(&cluster);
+}
+
+#[test]
+fn a_new_cluster_has_the_highest_level_and_leaves_out_an_older_member() {
+    let Some(older) = older_release() else { return };
+    let mut cluster = Cluster::start_small(Settings::with_stable_leader(), &[1, 2]);
+    until_upgrade(&cluster, "status", Ok("level 2 is active"));
+    cluster.announce(3, true);
+    cluster.member(3).program = older;
+    cluster.spawn(3);
+    cluster.member(1).wait_for_line("another member gets no raft messages until it is upgraded");
+    put(&cluster, 1, "value");
+    cluster.member(3).kill();
+    cluster.member(3).program = metastore().into();
+    cluster.start_again(&[3]);
+}
+
+#[test]
+fn many_requests_for_the_status_do_not_use_up_the_open_files() {
+    let mut cluster = Cluster::start_small(Settings::with_stable_leader(), &[1, 2]);
+    cluster.member(1).terminate();
+    let process = cluster.member(1).spawn();
+    cluster.member(1).wait_until_ready();
+    let open_files = || std::fs::read_dir(format!("/proc/{process}/fd")).expect("Linux").count();
+    put(&cluster, 1, "value");
+    let before = open_files();
+    let most = block_on(async {
+        let client = UpgradeClient::new(cluster.channel(1));
+        let ask = async |_| {
+            // A request that times out on a busy machine has had its chance to open files as well.
+            let _ = client.clone().upgrade_status(UpgradeStatusRequest {}).await;
+            open_files()
+        };
+        join_all((0..300).map(ask)).await.into_iter().max()
+    });
+    assert!(most < Some(before + 50), "{most:?} files after {before}");
+}
+
+#[test]
+fn an_older_first_member_that_has_lost_its_disk_expels_nobody() {
+    let Some(older) = older_release() else { return };
+    let mut cluster =
+        Cluster::start_small(Settings { program: Some(older), ..Settings::quick() }, &[1]);
+    put(&cluster, 1, "precious");
+    for number in [2, 3] {
+        cluster.add(number, false);
+    }
+    for number in [2, 3] {
+        restart_with(&mut cluster, number, metastore());
+    }
+    replace_directory(cluster.member(1), None);
+    cluster.spawn(1);
+    for number in [2, 3] {
+        cluster.member(number).wait_for_line("shows no record of it");
+    }
+    assert_eq!(get(&cluster, 3).as_deref(), Some("precious"));
+}

@@ -1,0 +1,35 @@
+//! Compares MetaStore with etcd: the same command lines of etcdctl must have the same output.
+//!
+//! ```text
+//!   compat/session/kv.session ──┬──▶ etcdctl ──▶ etcd         ──▶ transcript ─┐
+//!                               └──▶ etcdctl ──▶ the subject  ──▶ transcript ─┴─▶ must be equal
+//!   README.md, docs/**/*.md ───────▶ bash    ──▶ the subject  ──▶ the output on the page
+//!   deploy ────────────────────────▶ flags, metrics, alerts   ──▶ the subject has them
+//! ```
+//!
+//! `compat/build` builds etcd and etcdctl from their published Go modules. Without Go the tests are skipped with a
+//! message; with `METASTORE_REQUIRE_TOOLS=1` they fail. If etcdctl 3.4 is installed, which Debian ships, the
+//! sessions run with it as well.
+//!
+//! The subject is the `metastore` binary of this build. `METASTORE_SESSION_SUBJECT=/path/to/binary` tests another
+//! server: with etcd, every session passes.
+
+mod chart;
+mod deployment;
+mod docs;
+mod interrupted_import;
+mod interrupted_migration;
+mod killed;
+mod live_migration;
+mod markdown;
+mod measured_migration;
+mod migration;
+mod normalise;
+mod packages;
+mod refused_migration;
+pub(crate) mod runner;
+pub(crate) mod script;
+mod sessions;
+mod shadow;
+pub(crate) mod transcript;
+mod watched_migration;

@@ -1,0 +1,168 @@
+//! Kills an import, and a member that adopts the data of etcd, at every step, and runs the same command again.
+//!
+//! ```text
+//! empty folder ─▶ command, killed before step 1, 2, … n ─▶ the same command ─▶ the data of etcd
+//! ```
+//!
+//! `kill_at.c` says what a step is.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use compat::ports::PortBlock;
+use compat::process::{End, Server};
+use testkit::finished::run;
+use testkit::{PATIENCE, Running, ServeError};
+
+use crate::binaries;
+use crate::compat::killed::LATE_COMMITS;
+use crate::compat::migration::{Tools, data_dir};
+
+/// More steps than a start needs.
+const STEPS_MAX: usize = 500;
+/// Fewer than an import has: otherwise the library has no effect.
+const STEPS_MIN: usize = 15;
+/// After the adoption comes an ordinary first start with more than a hundred steps. To try all of them takes too long.
+const START_STRIDE: usize = 16;
+
+#[test]
+fn an_import_that_is_killed_at_any_step_can_be_repeated() {
+    at_every_step(|trial, step| {
+        let import = || {
+            let mut command = Command::new(&trial.tools.binaries.subject);
+            command.args(["import", "--from-data-dir"]).arg(&trial.source);
+            command.arg("--data-dir").arg(&trial.data_dir);
+            command
+        };
+        let first = run(trial.kill_at(step, &mut import()), b"").expect("it can be run");
+        if first.code.is_some() {
+            assert_eq!(first.code, Some(0), "{}", String::from_utf8_lossy(&first.stderr));
+            return None;
+        }
+        let was_whole = trial.data_dir.join("MANIFEST").exists();
+        let second = run(&mut import(), b"").expect("it can be run");
+        let errors = String::from_utf8_lossy(&second.stderr);
+        assert_eq!(second.code == Some(0), !was_whole, "step {step}: {errors}");
+        // Nobody is told to remove a directory with which a member may have run.
+        assert!(!errors.contains("interrupted"), "step {step}: {errors}");
+        trial.check(step, &mut trial.member());
+        Some(step + 1)
+    });
+}
+
+#[test]
+fn an_adoption_that_is_killed_at_any_step_continues() {
+    at_every_step(|trial, step| {
+        let adopt = || {
+            let mut command = trial.member();
+            command.arg("--adopt-etcd-data").arg(&trial.source);
+            command.args(trial.tools.binaries.engines().last().expect("an engine"));
+            command
+        };
+        let is_killed = match Running::serve(trial.kill_at(step, &mut adopt()), PATIENCE) {
+            Ok(_) => false,
+            Err(ServeError::NotReady { .. }) => true,
+            Err(error) => panic!("{error}"),
+        };
+        let is_adopted =
+            trial.data_dir.join("MANIFEST").exists() && !trial.data_dir.join("restoring").exists();
+        trial.check(step, &mut adopt());
+        is_killed.then_some(step + if is_adopted { START_STRIDE } else { 1 })
+    });
+}
+
+/// The directory of an etcd that was killed, and the place of its copy.
+struct Trial<'a> {
+    tools: Tools<'a>,
+    source: PathBuf,
+    data_dir: PathBuf,
+    library: PathBuf,
+    ports: PortBlock,
+    /// Of etcd's keys.
+    hash: String,
+}
+
+/// `kill` returns the next step, or `None` if the command has ended before this one.
+fn at_every_step(kill: impl Fn(&Trial<'_>, usize) -> Option<usize>) {
+    let Some(binaries) = binaries::find() else { return };
+    let folder = tempfile::tempdir().expect("a folder");
+    let tools = Tools { binaries, folder: folder.path() };
+    let flags = LATE_COMMITS.map(str::to_owned);
+    let mut etcd = Server::start(&binaries.etcd, &flags).expect("it starts");
+    for line in ["put a 1", "put a 2", "compaction 3 --physical", "put b 1", "del a"] {
+        let output = tools.etcdctl(&etcd, line);
+        assert!(!output.starts_with("failed"), "{line}: {output}");
+    }
+    let hash = tools.hash_at(etcd.address);
+    etcd.stop(End::Killed).expect("it is killed");
+    let trial = Trial {
+        tools,
+        source: data_dir(&etcd),
+        data_dir: folder.path().join("data"),
+        library: build_library(folder.path()),
+        ports: PortBlock::reserve().expect("free ports"),
+        hash,
+    };
+    let before = checksums(&trial.source);
+    let mut step = 1;
+    while let Some(next) = kill(&trial, step) {
+        fs::remove_dir_all(&trial.data_dir).expect("the copy exists");
+        assert!(next < STEPS_MAX, "it never gets to its end");
+        step = next;
+    }
+    assert!(step > STEPS_MIN, "it has ended before step {step}");
+    assert_eq!(checksums(&trial.source), before, "the directory of etcd was changed");
+}
+
+impl Trial<'_> {
+    fn kill_at<'a>(&self, step: usize, command: &'a mut Command) -> &'a mut Command {
+        command.env("LD_PRELOAD", &self.library).env("KILL_AT", step.to_string())
+    }
+
+    fn member(&self) -> Command {
+        let (client, peer) = (self.ports.address(0), self.ports.address(1));
+        let mut command = Command::new(&self.tools.binaries.subject);
+        command.env_clear().arg("--data-dir").arg(&self.data_dir).args([
+            format!("--listen-client-urls=http://{client}"),
+            format!("--advertise-client-urls=http://{client}"),
+            format!("--listen-peer-urls=http://{peer}"),
+            // Each of the many startups fills four segments with zeros.
+            "--log-segment-bytes=1048576".to_owned(),
+        ]);
+        command
+    }
+
+    /// Starts a member, which must have the data of etcd.
+    fn check(&self, step: usize, member: &mut Command) {
+        let started = Running::serve(member, PATIENCE);
+        let _running = started.unwrap_or_else(|error| panic!("step {step}: {error}"));
+        assert_eq!(self.tools.hash_at(self.ports.address(0)), self.hash, "step {step}");
+    }
+}
+
+fn build_library(folder: &Path) -> PathBuf {
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/compat/kill_at.c");
+    let library = folder.join("kill_at.so");
+    let mut compiler = Command::new("cc");
+    compiler.args(["-shared", "-fPIC", "-O", "-o"]).arg(&library).arg(source).arg("-ldl");
+    assert!(compiler.status().expect("start the C compiler").success(), "compile {source}");
+    library
+}
+
+/// Of all files in and below a folder.
+fn checksums(folder: &Path) -> BTreeMap<PathBuf, u32> {
+    let mut all = BTreeMap::new();
+    for entry in fs::read_dir(folder).expect("a folder") {
+        let path = entry.expect("an entry").path();
+        if path.is_dir() {
+            all.extend(checksums(&path));
+        } else {
+            let mut checksum = flate2::Crc::new();
+            checksum.update(&fs::read(&path).expect("a file"));
+            all.insert(path, checksum.sum());
+        }
+    }
+    all
+}

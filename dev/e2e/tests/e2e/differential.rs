@@ -1,0 +1,108 @@
+//! Compares MetaStore with etcd request by request: the driver of `dev/compat` with the binary of
+//! this build and each of its engines.
+//!
+//! ```text
+//! driver ─┬─▶ etcd      ─┐
+//!         └─▶ metastore ─┴─▶ every field of every answer, every watch stream: the same
+//! ```
+//!
+//! A failure prints the difference, the shortest sequence of steps that shows it, and how to repeat the
+//! run. `cargo xtask compat --requests 1000000 --seed 7` sends more requests. Without Go etcd cannot be
+//! built, and the tests are skipped with a message.
+
+mod faults;
+mod scenarios;
+mod surface;
+
+use std::io::Write as _;
+
+use compat::explained;
+use compat::run::{Pair, Report};
+use testkit::programs::{go_program, metastore};
+
+/// The seed is fixed, so that a failure is caused by a change of the code.
+const REQUESTS: usize = 20_000;
+const SEED: u64 = 1;
+/// Fewer, because members of a cluster have to catch up before each step.
+const CLUSTER_REQUESTS: usize = 2_000;
+
+#[test]
+fn answers_equal_those_of_etcd_with_the_memory_engine() {
+    compare("memory");
+}
+
+#[test]
+fn answers_equal_those_of_etcd_with_rocksdb() {
+    compare("rocksdb");
+}
+
+fn compare(engine: &str) {
+    let Some(pair) = pair(engine) else { return };
+    let report = run(&pair, REQUESTS);
+    assert!(report.failure.is_none(), "on {engine}\n{}", report.failure.unwrap_or_default());
+    assert!(report.requests_count >= REQUESTS, "only {} requests", report.requests_count);
+    surface::must_be_covered(&report.coverage);
+    // An explanation that is no longer needed would hide a new difference.
+    let stale = explained::TABLE.iter().map(|entry| entry.name);
+    let mut stale = stale.filter(|name| !report.explained.contains_key(name) && *name != BY_TIMING);
+    assert_eq!(stale.next(), None, "this explanation is not needed");
+}
+
+/// This difference depends on the time between a grant and a restart.
+const BY_TIMING: &str = "Lease expiry";
+
+/// Differences between two runs of etcd are removed before the comparison. What the table explains is
+/// therefore caused by MetaStore.
+#[test]
+fn two_runs_of_etcd_need_no_explanation() {
+    let Some(pair) = pair("memory") else { return };
+    let pair = Pair { subject: pair.etcd.clone(), subject_flags: Vec::new(), ..pair };
+    let report = run(&pair, 6_000);
+    assert!(report.failure.is_none(), "{}", report.failure.unwrap_or_default());
+    // It is a hash of the pages of the database file.
+    let explained: Vec<&str> = report.explained.keys().copied().collect();
+    assert!(explained.iter().all(|name| *name == "`Maintenance.Hash`"), "{explained:?}");
+}
+
+#[test]
+fn answers_of_three_members_equal_those_of_etcd() {
+    let Some(pair) = pair("memory") else { return };
+    let report = run(&Pair { is_cluster: true, ..pair }, CLUSTER_REQUESTS);
+    assert!(report.failure.is_none(), "{}", report.failure.unwrap_or_default());
+}
+
+#[test]
+fn two_clusters_of_etcd_need_no_explanation() {
+    let Some(pair) = pair("memory") else { return };
+    let subject = pair.etcd.clone();
+    let pair = Pair { subject, subject_flags: Vec::new(), is_cluster: true, ..pair };
+    let report = run(&pair, CLUSTER_REQUESTS);
+    assert!(report.failure.is_none(), "{}", report.failure.unwrap_or_default());
+}
+
+fn run(pair: &Pair, requests_count: usize) -> Report {
+    print(&format!("{requests_count} requests from seed {SEED}"));
+    block_on(pair.run(requests_count, SEED)).expect("both servers start and stop")
+}
+
+/// etcd and the binary of this build with this engine; `None` if one of them is not available.
+fn pair(engine: &str) -> Option<Pair> {
+    let etcd = go_program("etcd")?;
+    let subject = metastore().to_owned();
+    if engine == "rocksdb" && cfg!(not(feature = "rocksdb")) {
+        print(&format!("SKIPPED: this build has no engine {engine}"));
+        return None;
+    }
+    let subject_flags = vec![format!("--engine={engine}")];
+    Some(Pair { etcd, subject, subject_flags, is_cluster: false })
+}
+
+/// Prints although the test harness captures the output: a skipped comparison must be visible.
+fn print(line: &str) {
+    let _ = writeln!(std::io::stderr(), "comparison with etcd: {line}");
+}
+
+fn block_on<F: Future>(future: F) -> F::Output {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.expect("build a runtime").block_on(future)
+}

@@ -1,0 +1,187 @@
+//! The listeners of a member, what they serve, and keep-alive of connections.
+
+use std::time::{Duration, Instant};
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+use testkit::PATIENCE;
+use testkit::ports::free_ports;
+
+use crate::knobs::member::{Member, get, put};
+
+/// Status and body of a GET request.
+async fn http(port: u16, path: &str) -> (String, String) {
+    http_from(port, path, "http://nobody").await.1
+}
+
+async fn http_from(port: u16, path: &str, origin: &str) -> (String, (String, String)) {
+    let mut socket = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
+    let request =
+        format!("GET {path} HTTP/1.1\r\nHost: a\r\nOrigin: {origin}\r\nConnection: close\r\n\r\n");
+    socket.write_all(request.as_bytes()).await.unwrap();
+    let mut answer = String::new();
+    socket.read_to_string(&mut answer).await.unwrap();
+    let (head, body) = answer.split_once("\r\n\r\n").unwrap();
+    let status = head.split(' ').nth(1).unwrap();
+    (head.to_ascii_lowercase(), (status.to_owned(), body.to_owned()))
+}
+
+const NOT_FOUND: &str = "404 page not found\n";
+const VERSION: &str = r#"{"etcdserver":"3.7.3","etcdcluster":"3.7.0","storage":"3.7.0"}"#;
+const HEALTHY: &str = r#"{"health":"true","reason":""}"#;
+
+fn is(status: &str, body: &str) -> (String, String) {
+    (status.to_owned(), body.to_owned())
+}
+
+#[tokio::test]
+async fn each_listener_serves_only_its_own_paths() {
+    let [http_port, metrics_port] = free_ports();
+    let member = Member::start(&[
+        &format!("--listen-client-http-urls=http://127.0.0.1:{http_port}"),
+        &format!("--listen-metrics-urls=http://127.0.0.1:{metrics_port}"),
+    ]);
+    // With an HTTP listener, the client listener serves gRPC only.
+    member.kv().await.put(put("a", "1")).await.unwrap();
+    assert_eq!(http(member.client_port, "/health").await, is("404", NOT_FOUND));
+
+    assert_eq!(http(http_port, "/health").await, is("200", HEALTHY));
+    assert_eq!(http(http_port, "/version").await, is("200", VERSION));
+
+    assert_eq!(http(metrics_port, "/health").await, is("200", HEALTHY));
+    assert_eq!(http(metrics_port, "/livez").await, is("200", "ok\n"));
+    assert_eq!(http(metrics_port, "/readyz/linearizable_read").await, is("200", "ok\n"));
+    assert_eq!(http(metrics_port, "/version").await, is("404", NOT_FOUND));
+    let (status, metrics) = http(metrics_port, "/metrics").await;
+    assert_eq!(status, "200");
+    assert!(metrics.contains("\netcd_server_has_leader 1\n"), "{metrics}");
+
+    assert_eq!(http(member.peer_port, "/version").await, is("200", VERSION));
+    assert_eq!(http(member.peer_port, "/health").await, is("404", NOT_FOUND));
+    let channel = format!("http://127.0.0.1:{}", member.peer_port);
+    let channel = tonic::transport::Endpoint::from_shared(channel).unwrap().connect().await;
+    let mut kv = metastore_proto::etcdserverpb::kv_client::KvClient::new(channel.unwrap());
+    kv.range(get("a", 0)).await.expect_err("the peer listener does not serve clients");
+}
+
+#[tokio::test]
+async fn the_client_listener_serves_http_by_default_to_allowed_origins() {
+    let member = Member::start(&["--cors=http://a.example,http://b.example"]);
+    member.kv().await.put(put("a", "1")).await.unwrap();
+    assert_eq!(http(member.client_port, "/health").await, is("200", HEALTHY));
+    // Browsers refuse a response without this header.
+    let allowed = "access-control-allow-origin: http://b.example\r\n";
+    let (head, _) = http_from(member.client_port, "/version", "http://b.example").await;
+    assert!(head.contains(allowed), "{head}");
+    let (head, _) = http_from(member.client_port, "/version", "http://c.example").await;
+    assert!(!head.contains("access-control"), "{head}");
+}
+
+#[tokio::test]
+async fn requests_for_another_host_name_are_refused() {
+    // The requests of these tests name the host `a`.
+    let member = Member::start(&["--host-whitelist=b,a"]);
+    assert_eq!(http(member.client_port, "/health").await, is("200", HEALTHY));
+    let member = Member::start(&["--host-whitelist=b"]);
+    let (status, reason) = http(member.client_port, "/health").await;
+    assert_eq!(status, "421", "{reason}");
+    member.kv().await.put(put("a", "1")).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_unix_socket_serves_clients() {
+    let member = Member::start(&[]);
+    let path = member.folder().join("client.sock");
+    // The last of several flags counts; the port of the first one stays free.
+    let url = format!("unix://{}", path.display());
+    let other = Member::start(&["--listen-client-urls", &url]);
+    let mut socket = tokio::net::UnixStream::connect(&path).await.unwrap();
+    socket.write_all(b"GET /health HTTP/1.0\r\n\r\n").await.unwrap();
+    let mut answer = String::new();
+    socket.read_to_string(&mut answer).await.unwrap();
+    assert!(answer.ends_with(HEALTHY), "{answer}");
+    drop(other);
+}
+
+/// Reads HTTP/2 frames from a connection on which the client sends nothing.
+struct Frames(TcpStream);
+
+struct Frame {
+    kind: u8,
+    flags: u8,
+    payload: Vec<u8>,
+}
+
+const SETTINGS: u8 = 4;
+const PING: u8 = 6;
+
+impl Frames {
+    async fn connect(port: u16) -> Frames {
+        let mut socket = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
+        socket.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
+        // An empty SETTINGS frame: all settings have their defaults.
+        socket.write_all(&[0, 0, 0, SETTINGS, 0, 0, 0, 0, 0]).await.unwrap();
+        Frames(socket)
+    }
+
+    /// The next frame; `None` when the member closes the connection.
+    async fn next(&mut self) -> Option<Frame> {
+        tokio::time::timeout(PATIENCE, self.read()).await.expect("in time")
+    }
+
+    async fn read(&mut self) -> Option<Frame> {
+        let mut head = [0; 9];
+        self.0.read_exact(&mut head).await.ok()?;
+        let len = u32::from_be_bytes([0, head[0], head[1], head[2]]);
+        let mut payload = vec![0; usize::try_from(len).unwrap()];
+        self.0.read_exact(&mut payload).await.ok()?;
+        Some(Frame { kind: head[3], flags: head[4], payload })
+    }
+}
+
+#[tokio::test]
+async fn an_idle_connection_is_pinged_and_closed_if_the_ping_is_not_answered() {
+    let member = Member::start(&[
+        "--grpc-keepalive-interval=100ms",
+        "--grpc-keepalive-timeout=150ms",
+        "--max-concurrent-streams=7",
+    ]);
+    let begun = Instant::now();
+    let mut frames = Frames::connect(member.client_port).await;
+    let settings = frames.next().await.unwrap();
+    assert_eq!((settings.kind, settings.flags), (SETTINGS, 0));
+    // SETTINGS_MAX_CONCURRENT_STREAMS has identifier 3.
+    let streams = settings.payload.chunks(6).find(|entry| entry[..2] == [0, 3]);
+    assert_eq!(streams.unwrap()[2..], [0, 0, 0, 7]);
+    let mut is_pinged = false;
+    while let Some(frame) = frames.next().await {
+        is_pinged |= frame.kind == PING && frame.flags == 0;
+    }
+    assert!(is_pinged, "a ping before the end");
+    let waited = begun.elapsed();
+    assert!(waited >= Duration::from_millis(100 + 150), "closed after {waited:?}");
+}
+
+#[tokio::test]
+async fn a_connection_is_not_pinged_if_the_timeout_is_zero() {
+    let member = Member::start(&["--grpc-keepalive-interval=50ms", "--grpc-keepalive-timeout=0s"]);
+    let mut silent = Frames::connect(member.client_port).await;
+    let mut kv = member.kv().await;
+    // Long enough for several pings.
+    let until = Instant::now() + Duration::from_millis(300);
+    while Instant::now() < until {
+        kv.put(put("a", "1")).await.unwrap();
+    }
+    while let Ok(frame) = tokio::time::timeout(Duration::ZERO, silent.read()).await {
+        assert_ne!(frame.expect("still open").kind, PING);
+    }
+}
+
+#[test]
+fn a_port_is_shared_by_processes_that_ask_for_it() {
+    let first = Member::start(&["--socket-reuse-port"]);
+    let url = format!("http://127.0.0.1:{}", first.client_port);
+    let second = Member::start(&["--socket-reuse-port", "--listen-client-urls", &url]);
+    drop(second);
+}

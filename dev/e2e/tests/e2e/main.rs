@@ -1,0 +1,33 @@
+//! Tests of the programs of this build, as processes. They link no crate of the server.
+//!
+//! | module | what it tests |
+//! |---|---|
+//! | [`process`] | startup, shutdown, signals, listeners and files of a member |
+//! | [`knobs`] | the effect of single flags |
+//! | [`crash`] | no loss of data after kills, damage and full disks |
+//! | [`cluster`] | clusters under load, with faults |
+//! | [`compat`] | sessions of etcdctl, migrations, the commands of the documentation, the files in `deploy` |
+//! | [`differential`] | random requests, compared with etcd |
+//! | [`conformance`] | etcd's own end-to-end tests |
+//! | [`clients`] | client libraries in other languages |
+//! | [`ctl`] | the command line |
+//! | [`measures`] | the benchmarks, with little data |
+//!
+//! With `--workspace`, cargo builds the programs first:
+//!
+//! ```sh
+//! cargo nextest run --workspace --features metastore/rocksdb -E 'package(e2e) & test(/^crash::/)'
+//! ```
+
+mod binaries;
+mod clients;
+mod cluster;
+mod compat;
+mod conformance;
+mod crash;
+mod ctl;
+mod differential;
+mod knobs;
+mod measures;
+mod process;
+mod small_disk;

@@ -1,0 +1,53 @@
+//! The life of the process: start, errors at the start, stop and restart.
+//!
+//! ```text
+//! test ──▶ metastore (the binary of this build) ──▶ log line by line, exit status
+//!   └────▶ gRPC and HTTP
+//! ```
+//!
+//! For example, a member gets SIGTERM while a client watches: the client reads `Unavailable`, and the
+//! exit code is 0 within a few seconds.
+//!
+//! Answers to requests are tested in `tests/compat` and `tests/clients`, kills in `tests/crash`.
+
+mod audit;
+mod backups;
+mod cluster;
+mod connections;
+mod deadlines;
+mod engines;
+mod flags;
+mod flight;
+mod floods;
+mod group;
+mod guesses;
+mod handover;
+mod http;
+mod leftovers;
+mod locks;
+mod member;
+mod memory;
+mod metrics;
+mod names;
+mod new_authority;
+mod no_quorum;
+mod offline;
+#[cfg(feature = "rocksdb")]
+mod open_files;
+mod permissions;
+mod places;
+#[cfg(target_os = "linux")]
+mod priorities;
+mod refusals;
+mod releases;
+mod reload;
+mod repair;
+mod restart;
+mod s3;
+mod secrets;
+mod start;
+mod stop;
+mod systemd;
+mod tls;
+mod traces;
+mod trio;

@@ -1,0 +1,55 @@
+//! The files that a member keeps after its data was replaced by a snapshot.
+
+use std::fs;
+use std::path::Path;
+
+use testkit::READY;
+
+use crate::process::group::{Group, eventually};
+
+const TIMING: [&str; 2] = ["--heartbeat-interval=20", "--election-timeout=200"];
+
+/// The databases and the snapshot files in a data directory.
+fn copies(data_dir: &Path) -> Vec<String> {
+    let entries = [data_dir.to_owned(), data_dir.join("snap")].into_iter();
+    let entries = entries.flat_map(|path| fs::read_dir(path).expect("a directory"));
+    let names =
+        entries.map(|entry| entry.expect("a file").file_name().to_string_lossy().into_owned());
+    names.filter(|name| name.starts_with("rocksdb") || name.contains(".snap")).collect()
+}
+
+async fn installs_leave_one_copy(engine: &str) -> Group {
+    let mut group = Group::start(3, &[TIMING[0], TIMING[1], engine]);
+    for round in 0..2 {
+        group.put(0, "a", &round.to_string()).await;
+        group.stop(2).await;
+        group.spawn(2, &["--rebuild"]);
+        group.wait_for_line(2, READY);
+        eventually("one copy of the data", async || copies(&group.data_dir(2)).len() == 1).await;
+    }
+    group
+}
+
+#[tokio::test]
+async fn an_installed_snapshot_replaces_the_older_ones() {
+    installs_leave_one_copy("--engine=memory").await;
+}
+
+#[cfg(feature = "rocksdb")]
+#[tokio::test]
+async fn an_installed_snapshot_replaces_the_database_and_a_start_removes_what_a_crash_has_left() {
+    let mut group = installs_leave_one_copy("--engine=rocksdb").await;
+    group.stop(2).await;
+    let data_dir = group.data_dir(2);
+    let before = copies(&data_dir);
+    for folder in ["rocksdb", "rocksdb-00000000000000ff.tmp"] {
+        fs::create_dir(data_dir.join(folder)).expect("it is new");
+    }
+    for suffix in ["", ".part", ".received", ".tmp", ".damaged"] {
+        let name = format!("snap/0000000000000002-0000000000000001.snap{suffix}");
+        fs::write(data_dir.join(name), "left").expect("it is new");
+    }
+    group.spawn(2, &[]);
+    group.wait_for_line(2, READY);
+    assert_eq!(copies(&data_dir), before);
+}

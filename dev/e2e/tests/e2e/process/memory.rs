@@ -1,0 +1,71 @@
+//! A member under overload stays below its memory limit, because it refuses requests.
+
+use std::time::Instant;
+
+use metastore_proto::etcdserverpb as pb;
+use testkit::PATIENCE;
+use tokio::task::JoinSet;
+
+use crate::process::http;
+use crate::process::member::{Member, put};
+
+const LIMIT_BYTES: u64 = 400 << 20;
+const VALUE_BYTES: usize = 1_000_000;
+const WRITERS: usize = 16;
+/// Without a limit, all values would take twice as much.
+const PUTS: usize = 50;
+
+#[tokio::test]
+async fn overload_is_refused_before_the_memory_is_used_up() {
+    let limit = format!("--max-memory-bytes={LIMIT_BYTES}");
+    let member = Member::start(&[&limit, "--quota-backend-bytes=-1", "--unsafe-no-fsync"]);
+    let mut writers = JoinSet::new();
+    for writer in 0..WRITERS {
+        let mut kv = member.kv().await;
+        writers.spawn(async move {
+            let mut refusals = 0;
+            for number in 0..PUTS {
+                let value = "x".repeat(VALUE_BYTES);
+                match kv.put(put(&format!("{writer} {number}"), &value)).await {
+                    Ok(_) => {}
+                    Err(refused) => {
+                        assert_eq!(refused.message(), "etcdserver: too many requests");
+                        refusals += 1;
+                    }
+                }
+            }
+            refusals
+        });
+    }
+    let refusals: usize = writers.join_all().await.into_iter().sum();
+    assert!(refusals > 0 && refusals < WRITERS * PUTS, "{refusals}");
+    let peak = peak_bytes(member.running.id());
+    assert!(peak < LIMIT_BYTES, "{peak} bytes");
+
+    // What frees memory is served, and then there is room again.
+    assert_eq!(http::get(member.client_port, "/livez").0, 200);
+    let mut kv = member.kv().await;
+    let all = pb::DeleteRangeRequest {
+        key: "\0".into(),
+        range_end: "\0".into(),
+        ..pb::DeleteRangeRequest::default()
+    };
+    let revision = kv.delete_range(all).await.expect("delete").into_inner().header;
+    let revision = revision.expect("a header").revision;
+    kv.compact(pb::CompactionRequest { revision, physical: true }).await.expect("compact");
+    let freed = Instant::now();
+    while kv.put(put("after", &"x".repeat(VALUE_BYTES))).await.is_err() {
+        assert!(freed.elapsed() < PATIENCE, "there is no room");
+    }
+}
+
+/// The most memory that the process has had, without the pages of its program, which the kernel can take back.
+fn peak_bytes(process: u32) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{process}/status")).expect("it runs");
+    let bytes = |name: &str| -> u64 {
+        let line = status.lines().find_map(|line| line.strip_prefix(name)).expect("it is there");
+        let kib = line.trim().trim_end_matches(" kB").parse::<u64>().expect("a number");
+        kib * 1024
+    };
+    bytes("VmHWM:") - bytes("RssFile:")
+}

@@ -1,0 +1,85 @@
+//! The commands for a data directory, on the files of a member that runs or has stopped. `tests/crash/offline.rs` tests them on
+//! damaged files.
+
+use std::process::Command;
+
+use testkit::finished::run;
+use testkit::programs::metastore;
+
+use crate::process::member::{Member, bare};
+
+/// The exit code and the output of a command in the folder of the member, whose data is in `data`.
+fn offline(member: &Member, line: &str) -> (Option<i32>, String) {
+    let mut command: Command = bare(metastore(), member.folder.path());
+    let finished = run(command.args(line.split(' ')), b"").expect("it starts");
+    let output = [finished.stdout, finished.stderr].concat();
+    (finished.code, String::from_utf8_lossy(&output).into_owned())
+}
+
+#[test]
+fn a_running_member_has_its_files_for_itself() {
+    let member = Member::start(&[]);
+    for command in ["check", "dump-log", "defrag", "repair saved.db"] {
+        let (code, text) = offline(&member, &format!("{command} --data-dir data"));
+        let expected = "data directory data is in use by another process";
+        assert!(code == Some(1) && text.contains(expected), "{command}: {text}");
+    }
+}
+
+#[test]
+fn files_without_unused_space_hold_the_same_data() {
+    let engines = if cfg!(feature = "rocksdb") { &["memory", "rocksdb"][..] } else { &["memory"] };
+    for engine in engines {
+        let mut member = Member::start(&[&format!("--engine={engine}")]);
+        let endpoints = format!("--endpoints=127.0.0.1:{}", member.client_port);
+        for line in ["put a 1", "put a 2", "del a", "put b 1", "compaction 4"] {
+            let (code, text) = offline(&member, &format!("ctl {line} {endpoints}"));
+            assert_eq!(code, Some(0), "{line}: {text}");
+        }
+        member.stop();
+        let check = || offline(&member, "check --data-dir data");
+        let before = check();
+        assert_eq!(before.0, Some(0), "{}", before.1);
+        assert!(before.1.contains(&format!(", engine {engine}\n")), "{}", before.1);
+        let (code, text) = offline(&member, "defrag --data-dir data");
+        assert!(code == Some(0) && text.ends_with(" after\n"), "{text}");
+        assert_eq!(check(), before);
+        let (code, text) = offline(&member, "repair --data-dir data saved.db");
+        assert!(code == Some(0) && text.starts_with("saved revision 5 in saved.db\n"), "{text}");
+        let (_, text) = offline(&member, "snapshot status saved.db");
+        assert!(text.contains(", 5, 1, "), "{text}");
+        // A directory that no member has started with.
+        let line = "snapshot restore saved.db --data-dir new --wal-dir log --engine";
+        assert_eq!(offline(&member, &format!("{line} {engine}")).0, Some(0));
+        assert!(member.folder.path().join("log").read_dir().is_ok_and(|files| files.count() > 0));
+        let (code, text) = offline(&member, "check --data-dir new");
+        assert_eq!(code, Some(0), "{text}");
+        let (_, text) = offline(&member, "repair --data-dir new again.db");
+        assert!(text.starts_with("saved revision 5 in again.db\n"), "{text}");
+    }
+}
+
+#[test]
+fn wrong_arguments_are_explained() {
+    let member = Member::start(&[]);
+    for (line, code, expected) in [
+        ("check", 128, "Error: --data-dir is missing\n"),
+        ("check --data-dir data file", 128, "Error: \"file\" is not a flag\n"),
+        (
+            "dump-log --data-dir data --from x",
+            128,
+            "Error: --from is the number of an entry, not \"x\"\n",
+        ),
+        ("repair --data-dir data", 128, "Error: repair requires exactly one argument\n"),
+        ("defrag --data-dir none", 1, "Error: there is no member in none\n"),
+        ("hashkv", 1, "Error: accepts 1 arg(s), received 0\n"),
+        ("hashkv none -w xml", 4, "Error: xml not supported as output format\n"),
+        ("snapshot status none --bogus", 128, "Error: unknown flag: --bogus\n"),
+    ] {
+        assert_eq!(offline(&member, line), (Some(code), expected.to_owned()), "{line}");
+    }
+    let (code, usage) = offline(&member, "snapshot --help");
+    assert!(code == Some(0) && usage.contains("metastore hashkv FILE"), "{usage}");
+    let (code, usage) = offline(&member, "check --help");
+    assert!(code == Some(0) && usage.contains("metastore defrag --data-dir DIR"), "{usage}");
+}

@@ -1,0 +1,52 @@
+//! Threads that clients wait for have the priority of the process: with a lower one, other programs would starve them.
+
+use std::collections::BTreeMap;
+use std::fs;
+
+use testkit::finished::run;
+use testkit::ports::on_free_ports;
+use testkit::programs::metastore;
+
+use crate::process::member::{await_ready, bare, command};
+use crate::process::tls::write_certificate;
+
+/// The nice value of each thread, by its name.
+fn nice_values(process: u32) -> BTreeMap<String, String> {
+    let threads = fs::read_dir(format!("/proc/{process}/task")).expect("it runs");
+    let stats =
+        threads.filter_map(|thread| fs::read_to_string(thread.ok()?.path().join("stat")).ok());
+    let parse = |stat: String| {
+        let (head, fields) = stat.rsplit_once(") ").expect("a name in parentheses");
+        let name = head.split_once('(').expect("a name in parentheses").1;
+        (name.to_owned(), fields.split(' ').nth(16).expect("the nice value").to_owned())
+    };
+    stats.map(parse).collect()
+}
+
+#[test]
+fn handshakes_passwords_and_hashes_have_the_normal_priority() {
+    let folder = tempfile::tempdir().expect("make a directory");
+    write_certificate(folder.path(), "server");
+    let (running, port) = on_free_ports(|[client, peer]| {
+        let url = format!("https://127.0.0.1:{client}");
+        let mut command = command(folder.path(), client, peer);
+        command.args(["--listen-client-urls", &url, "--advertise-client-urls", &url]);
+        command.args(["--cert-file=server.pem", "--key-file=server.key", "--bcrypt-cost=4"]);
+        await_ready(&mut command).map(|(running, _)| (running, client))
+    })
+    .unwrap_or_else(|error| panic!("{error}"));
+    for (line, threads) in [
+        ("user add root:pw", ["handshakes", "passwords"]),
+        ("endpoint hashkv", ["scan", "log-reader"]),
+    ] {
+        let mut ctl = bare(metastore(), folder.path());
+        ctl.arg("ctl").args(line.split(' ')).arg(format!("--endpoints=https://127.0.0.1:{port}"));
+        ctl.args(["--cacert=server.pem", "--dial-timeout=60s", "--command-timeout=60s"]);
+        let finished = run(&mut ctl, b"").expect("it starts");
+        assert_eq!(finished.code, Some(0), "{}", String::from_utf8_lossy(&finished.stderr));
+        let nice = nice_values(running.id());
+        for thread in threads {
+            assert_eq!(nice.get(thread), Some(&nice["core"]), "{thread} in {nice:?}");
+        }
+    }
+}

@@ -1,0 +1,355 @@
+//! A cluster of three members, each of which can be stopped, damaged and started again.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use metastore_proto::etcdserverpb as pb;
+use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
+use metastore_proto::etcdserverpb::cluster_client::ClusterClient;
+use metastore_proto::etcdserverpb::kv_client::KvClient;
+use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use node::wal::segment::HEADER_BYTES;
+use node::wal::{Segment, record};
+use testkit::finished::run;
+use testkit::ports::on_free_ports;
+use testkit::programs::metastore;
+use testkit::{Follow, PATIENCE, Running, ServeError};
+use tonic::transport::{Channel, Endpoint};
+
+use crate::process::http;
+use crate::process::member::{bare, put};
+
+/// Short, so that a test takes seconds.
+const TIMING: [&str; 3] =
+    ["--heartbeat-interval=20", "--election-timeout=200", "--corrupt-check-time=300ms"];
+
+/// The pause before a request is repeated.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The addresses of a member.
+#[derive(Clone, Copy)]
+struct Ports {
+    client: u16,
+    peer: u16,
+}
+
+/// Three members. Dropping it kills them and removes their folder.
+pub(crate) struct Trio {
+    folder: tempfile::TempDir,
+    ports: [Ports; 3],
+    running: [Option<Running>; 3],
+    /// What each member has logged before it was ready.
+    logged: [Vec<String>; 3],
+}
+
+impl Trio {
+    /// Starts the members and waits until all are ready.
+    pub(crate) fn start() -> Trio {
+        let started = on_free_ports(|[a, b, c, d, e, f]| {
+            let ports = [[a, b], [c, d], [e, f]].map(|[client, peer]| Ports { client, peer });
+            let folder = tempfile::tempdir().expect("make a folder");
+            let mut trio =
+                Trio { folder, ports, running: [None, None, None], logged: Default::default() };
+            trio.running = trio.serve_all()?;
+            Ok(trio)
+        });
+        started.unwrap_or_else(|error: ServeError| panic!("{error}"))
+    }
+
+    /// At the same time: none is ready without another one.
+    fn serve_all(&self) -> Result<[Option<Running>; 3], ServeError> {
+        let started = [0, 1, 2].map(|at| {
+            let mut command = self.command(at, &[]);
+            std::thread::spawn(move || Running::serve(&mut command, PATIENCE))
+        });
+        let [first, second, third] =
+            started.map(|thread| thread.join().expect("it does not panic"));
+        Ok([Some(first?.0), Some(second?.0), Some(third?.0)])
+    }
+
+    fn command(&self, at: usize, flags: &[&str]) -> Command {
+        let url = |port| format!("http://127.0.0.1:{port}");
+        let Ports { client, peer } = self.ports[at];
+        let (client, peer) = (url(client), url(peer));
+        let mut command = bare(metastore(), self.folder.path());
+        command
+            .args(["--name", &format!("m{at}"), "--data-dir", &format!("m{at}")])
+            .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
+            .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
+            .args([&self.initial_cluster(&[0, 1, 2]), "--log-segment-bytes=1048576"])
+            .args(TIMING)
+            .args(flags);
+        command
+    }
+
+    /// The flag with these members.
+    pub(crate) fn initial_cluster(&self, members: &[usize]) -> String {
+        let member = |at: &usize| format!("m{at}=http://127.0.0.1:{}", self.ports[*at].peer);
+        let members: Vec<String> = members.iter().map(member).collect();
+        format!("--initial-cluster={}", members.join(","))
+    }
+
+    /// Starts a member again, with these flags in addition, and waits until it is ready.
+    pub(crate) fn serve(&mut self, at: usize, flags: &[&str]) {
+        let served = Running::serve(&mut self.command(at, flags), PATIENCE);
+        let (running, logged) = served.unwrap_or_else(|error| panic!("{error}"));
+        (self.running[at], self.logged[at]) = (Some(running), logged);
+    }
+
+    /// Starts a member that does not get ready, and returns its log.
+    pub(crate) fn refused(&self, at: usize, flags: &[&str]) -> String {
+        let finished = run(&mut self.command(at, flags), b"").expect("it runs");
+        assert_eq!(finished.code, Some(1));
+        String::from_utf8_lossy(&finished.stderr).into_owned()
+    }
+
+    /// Stops a member with SIGTERM.
+    pub(crate) fn stop(&mut self, at: usize) {
+        let mut running = self.running[at].take().expect("it runs");
+        let status = running.terminate().expect("it ends in time");
+        assert_eq!(status.code(), Some(0), "exit code");
+    }
+
+    pub(crate) fn kill(&mut self, at: usize) {
+        self.running[at].take().expect("it runs").kill();
+    }
+
+    /// Stops a member from running while `work` looks at its files.
+    pub(crate) fn paused(&self, at: usize, work: impl FnOnce()) {
+        let running = self.running[at].as_ref().expect("it runs");
+        running.pause().expect("it runs");
+        work();
+        running.resume().expect("it runs");
+    }
+
+    /// Starts a member that gets ready or not, and waits until it has stopped by itself: its log.
+    pub(crate) fn stops_by_itself(&self, at: usize) -> String {
+        let mut command = self.command(at, &[]);
+        let mut running = Running::start(&mut command, Follow::Stderr).expect("it starts");
+        let deadline = Instant::now() + PATIENCE;
+        let log: Vec<String> = std::iter::from_fn(|| running.next_line(deadline)).collect();
+        let status = running.wait().expect("it ends in time");
+        assert_eq!(status.code(), Some(1), "{log:?}");
+        log.join("\n")
+    }
+
+    /// Waits until a member has logged this since it was started with [`Trio::serve`].
+    pub(crate) fn wait_for_line(&self, at: usize, text: &str) {
+        let running = self.running[at].as_ref().expect("it runs");
+        let deadline = Instant::now() + PATIENCE;
+        let mut log = Vec::new();
+        let before = self.logged[at].iter().cloned();
+        for line in before.chain(std::iter::from_fn(|| running.next_line(deadline))) {
+            if line.contains(text) {
+                return;
+            }
+            log.push(line);
+        }
+        for other in (0..3).filter(|other| *other != at) {
+            log.push(format!("the log of member {other}:"));
+            let running = self.running[other].as_ref();
+            log.extend(std::iter::from_fn(|| running?.next_line(Instant::now())));
+        }
+        panic!("no line with {text:?} in:\n{}", log.join("\n"));
+    }
+
+    pub(crate) fn data_dir(&self, at: usize) -> PathBuf {
+        self.folder.path().join(format!("m{at}"))
+    }
+
+    async fn channel(&self, at: usize) -> Channel {
+        let endpoint = Endpoint::from_shared(format!("http://127.0.0.1:{}", self.ports[at].client));
+        endpoint.expect("an address").connect().await.expect("the member is ready")
+    }
+
+    /// Puts a key through this member.
+    pub(crate) async fn put(&self, at: usize, key: &str, value: &str) {
+        despite_elections(async || self.try_put(at, key, value).await).await;
+    }
+
+    pub(crate) async fn try_put(
+        &self,
+        at: usize,
+        key: &str,
+        value: &str,
+    ) -> Result<(), tonic::Status> {
+        let mut kv = KvClient::new(self.channel(at).await);
+        kv.put(put(key, value)).await.map(drop)
+    }
+
+    /// Reads a key as all members hold it.
+    pub(crate) async fn read(&self, at: usize, key: &str) {
+        let mut kv = KvClient::new(self.channel(at).await);
+        let get = pb::RangeRequest { key: key.to_owned().into(), ..pb::RangeRequest::default() };
+        despite_elections(async || kv.range(get.clone()).await).await;
+    }
+
+    pub(crate) fn client_port(&self, at: usize) -> u16 {
+        self.ports[at].client
+    }
+
+    /// What this member itself holds under a key.
+    pub(crate) async fn get(&self, at: usize, key: &str) -> Result<String, tonic::Status> {
+        let mut kv = KvClient::new(self.channel(at).await);
+        let key = key.to_owned().into();
+        let get = pb::RangeRequest { key, serializable: true, ..pb::RangeRequest::default() };
+        let found = kv.range(get).await?.into_inner().kvs;
+        let kv = found.first().expect("the key is there");
+        Ok(String::from_utf8_lossy(&kv.value).into_owned())
+    }
+
+    pub(crate) async fn members(&self, at: usize) -> Vec<pb::Member> {
+        let mut cluster = ClusterClient::new(self.channel(at).await);
+        let list = cluster.member_list(pb::MemberListRequest::default()).await;
+        list.expect("the member serves").into_inner().members
+    }
+
+    /// `etcdctl member remove` and `member add`: `removed` gets a new identity at its old address.
+    pub(crate) async fn replace_identity(&self, asked: usize, removed: usize) {
+        let name = format!("m{removed}");
+        let members = self.members(asked).await;
+        let old = members.into_iter().find(|member| member.name == name).expect("it is a member");
+        let mut cluster = ClusterClient::new(self.channel(asked).await);
+        let remove = pb::MemberRemoveRequest { id: old.id };
+        cluster.member_remove(remove).await.expect("it is removed");
+        self.add_identity(asked, removed).await;
+    }
+
+    /// `etcdctl member add`. Members refuse it until they have been connected for some seconds.
+    pub(crate) async fn add_identity(&self, asked: usize, added: usize) {
+        let mut cluster = ClusterClient::new(self.channel(asked).await);
+        let peer_ur_ls = vec![format!("http://127.0.0.1:{}", self.ports[added].peer)];
+        let add = pb::MemberAddRequest { peer_ur_ls, is_learner: false };
+        let deadline = Instant::now() + PATIENCE;
+        while let Err(status) = cluster.member_add(add.clone()).await {
+            assert!(status.message().contains("unhealthy cluster"), "{status:?}");
+            assert!(Instant::now() < deadline, "{status:?}");
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// The last entry that a member has applied.
+    pub(crate) async fn applied(&self, at: usize) -> u64 {
+        self.status(at).await.raft_applied_index
+    }
+
+    /// Waits until `asked` knows that a member has applied this entry.
+    pub(crate) async fn wait_for_progress(&self, asked: usize, at: usize, applied: u64) {
+        let member = self.id(at).await;
+        let known = || {
+            let (_, members) = http::get(self.ports[asked].peer, "/members");
+            let members: serde_json::Value = serde_json::from_str(&members).expect("JSON");
+            let mut members = members.as_array().expect("a list").iter();
+            let known = members.find(|known| known["id"] == member).expect("it is a member");
+            known["appliedIndex"].as_u64().unwrap_or(0)
+        };
+        let deadline = Instant::now() + PATIENCE;
+        while known() < applied {
+            assert!(Instant::now() < deadline, "m{asked} knows {}, not {applied}", known());
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Clears the alarms, and returns the members that had caused them.
+    pub(crate) async fn clear_alarms(&self, asked: usize) -> Vec<u64> {
+        let mut maintenance = MaintenanceClient::new(self.channel(asked).await);
+        let alarms = maintenance.alarm(pb::AlarmRequest::default()).await;
+        let alarms = alarms.expect("the alarms").into_inner().alarms;
+        for pb::AlarmMember { member_id, alarm } in &alarms {
+            let action = AlarmAction::Deactivate.into();
+            let clear = pb::AlarmRequest { action, member_id: *member_id, alarm: *alarm };
+            maintenance.alarm(clear).await.expect("it is cleared");
+        }
+        alarms.into_iter().map(|alarm| alarm.member_id).collect()
+    }
+
+    /// Transfers the leadership to this member, if it does not have it.
+    pub(crate) async fn lead(&self, at: usize) {
+        let deadline = Instant::now() + PATIENCE;
+        while !self.leads(at, at).await {
+            assert!(Instant::now() < deadline, "no transfer of the leadership to m{at}");
+            self.transfer(at).await;
+        }
+    }
+
+    /// Asks all other members to transfer the leadership to this one. Only the leader can.
+    async fn transfer(&self, to: usize) -> bool {
+        let target_id = self.id(to).await;
+        let mut is_done = false;
+        for other in (0..3).filter(|other| *other != to && self.running[*other].is_some()) {
+            let mut other = MaintenanceClient::new(self.channel(other).await);
+            is_done |= other.move_leader(pb::MoveLeaderRequest { target_id }).await.is_ok();
+        }
+        is_done
+    }
+
+    /// Transfers the leadership to this member, which may give it away at once.
+    pub(crate) async fn lead_for_a_moment(&self, at: usize) {
+        let deadline = Instant::now() + PATIENCE;
+        while !self.transfer(at).await {
+            assert!(Instant::now() < deadline, "no transfer of the leadership to m{at}");
+        }
+    }
+
+    /// Waits until `asked` knows another leader than `former`.
+    pub(crate) async fn wait_for_successor(&self, asked: usize, former: usize) {
+        let deadline = Instant::now() + PATIENCE;
+        while self.status(asked).await.leader == 0 || self.leads(former, asked).await {
+            assert!(Instant::now() < deadline, "m{former} still leads");
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Whether `asked` takes this member for the leader.
+    async fn leads(&self, at: usize, asked: usize) -> bool {
+        self.status(asked).await.leader == self.id(at).await
+    }
+
+    pub(crate) async fn id(&self, at: usize) -> u64 {
+        self.status(at).await.header.expect("a header").member_id
+    }
+
+    async fn status(&self, at: usize) -> pb::StatusResponse {
+        let mut maintenance = MaintenanceClient::new(self.channel(at).await);
+        maintenance.status(pb::StatusRequest {}).await.expect("a status").into_inner()
+    }
+}
+
+/// Lets a stopped member apply something else than the others: replaces bytes in its log, and makes the checksums fit.
+pub(crate) fn replace_in_log(data_dir: &Path, from: &[u8], to: &[u8]) {
+    assert_eq!(from.len(), to.len());
+    let mut replaced = 0;
+    for file in std::fs::read_dir(data_dir.join("log")).expect("it has a log") {
+        let path = file.expect("a file").path();
+        if path.extension().is_none_or(|extension| extension != "wal") {
+            continue;
+        }
+        let mut bytes = std::fs::read(&path).expect("it can be read");
+        let seed = Segment::decode(&bytes).expect("a segment").seed();
+        let mut offset = HEADER_BYTES;
+        while let Some(frame) = record::decode(&bytes[offset..], seed) {
+            let logged = &mut bytes[offset..offset + frame.bytes];
+            if let Some(at) = logged.windows(from.len()).position(|window| window == from) {
+                logged[at..at + to.len()].copy_from_slice(to);
+                let crc = crc32c::crc32c_append(seed, &logged[..4]);
+                let crc = crc32c::crc32c_append(crc, &logged[8..]);
+                logged[4..8].copy_from_slice(&crc.to_le_bytes());
+                replaced += 1;
+            }
+            offset += frame.bytes;
+        }
+        std::fs::write(&path, bytes).expect("it can be written");
+    }
+    assert!(replaced > 0, "the log does not contain it");
+}
+
+/// Repeats a call while the cluster is unavailable: with the short [`TIMING`], a busy machine causes elections.
+async fn despite_elections<T>(mut call: impl AsyncFnMut() -> Result<T, tonic::Status>) {
+    let deadline = Instant::now() + PATIENCE;
+    while let Err(status) = call().await {
+        let is_unavailable = status.code() == tonic::Code::Unavailable;
+        assert!(is_unavailable && Instant::now() < deadline, "{status:?}");
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}

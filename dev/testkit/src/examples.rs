@@ -1,0 +1,136 @@
+//! Runs an example of the documentation against a new member.
+//!
+//! The example is a hidden function. A hidden line calls it with the arguments that it needs:
+//!
+//! ```text
+//! testkit::examples::run(async |given| example(given.client(), given.lock().await).await);
+//! ```
+
+use std::process::{ExitCode, Termination};
+use std::time::Duration;
+
+use crate::PATIENCE;
+use metastore_client::concurrency::{
+    DoubleBarrier, Election, Leadership, Lock, Mutex, Participant, Session,
+};
+use metastore_client::{
+    Access, BatchPut, Client, KeepAlive, KeyRange, Lease, Member, Permission, Put, Watcher,
+};
+use tokio::sync::OnceCell;
+use tokio::time::timeout;
+
+use crate::Cluster;
+
+/// The time in which an example that waits for other programs reaches this wait.
+const WAIT: Duration = Duration::from_millis(500);
+
+/// Runs an example to its end.
+///
+/// # Panics
+/// If it fails or does not end.
+pub fn run<T: Termination>(example: impl AsyncFnOnce(&Given) -> T) {
+    assert_eq!(run_for(PATIENCE, example), Some(ExitCode::SUCCESS));
+}
+
+/// Runs an example that waits for other programs, or never ends.
+///
+/// # Panics
+/// If it fails or ends.
+pub fn run_until_it_waits<T: Termination>(example: impl AsyncFnOnce(&Given) -> T) {
+    assert_eq!(run_for(WAIT, example), None);
+}
+
+fn run_for<T: Termination>(
+    time: Duration,
+    example: impl AsyncFnOnce(&Given) -> T,
+) -> Option<ExitCode> {
+    let cluster = Cluster::single(&["--bcrypt-cost=4"]);
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let given = Given { client: runtime.block_on(cluster.client()), session: OnceCell::new() };
+    runtime
+        .block_on(async move { timeout(time, example(&given)).await.ok().map(Termination::report) })
+}
+
+/// Creates the arguments of examples.
+#[derive(Debug)]
+pub struct Given {
+    client: Client,
+    /// For locks and elections, which end with it.
+    session: OnceCell<Session>,
+}
+
+impl Given {
+    pub fn client(&self) -> Client {
+        self.client.clone()
+    }
+
+    /// The member has the users and roles that examples name.
+    pub async fn client_with_users(&self) -> Client {
+        let auth = self.client.auth();
+        for user in ["alice", "bob", "backup"] {
+            auth.add_user(user, "secret").await.expect("a new user");
+        }
+        for role in ["alice", "support", "trainee", "monitoring", "shop"] {
+            auth.add_role(role).await.expect("a new role");
+        }
+        auth.grant_role("alice", "support").await.expect("both exist");
+        let carts = Permission::new(Access::Read, KeyRange::prefix("carts/"));
+        auth.grant_permission("shop", carts).await.expect("the role exists");
+        self.client()
+    }
+
+    /// The member has more than a thousand revisions.
+    pub async fn client_with_history(&self) -> Client {
+        let puts = (0..1100).map(|number| Put::new(format!("users/{number}"), ""));
+        self.client.batch_put(BatchPut::new(puts)).await.expect("written");
+        self.client()
+    }
+
+    /// A learner that does not run.
+    pub async fn learner(&self) -> Member {
+        self.client.cluster().add_learner(["http://127.0.0.1:1"]).await.expect("added")
+    }
+
+    pub async fn lease(&self) -> Lease {
+        self.client.grant(PATIENCE).await.expect("granted")
+    }
+
+    pub async fn keep_alive(&self) -> KeepAlive {
+        self.client.keep_alive(self.lease().await.id).await.expect("renewed")
+    }
+
+    /// It has one event.
+    pub async fn watcher(&self) -> Watcher {
+        let watcher = self.client.watch("a").await.expect("created");
+        self.client.put("a", "1").await.expect("written");
+        watcher
+    }
+
+    pub async fn session(&self) -> Session {
+        Session::start(&self.client).await.expect("started")
+    }
+
+    pub async fn lock(&self) -> Lock {
+        Mutex::new(self.kept_session().await, "lock").lock().await.expect("free")
+    }
+
+    pub async fn leadership(&self) -> Leadership {
+        Election::new(self.kept_session().await, "election").campaign("me").await.expect("elected")
+    }
+
+    pub async fn participant(&self) -> Participant {
+        DoubleBarrier::new(self.kept_session().await, "barrier", 1).enter().await.expect("entered")
+    }
+
+    /// A session that lasts as long as the example.
+    pub async fn kept_session(&self) -> &Session {
+        self.session.get_or_init(|| self.session()).await
+    }
+}
+
+#[test]
+fn an_example_that_fails_is_found() {
+    let revoke = async |given: &Given| given.client.revoke(metastore_client::LeaseId(1)).await;
+    assert_eq!(run_for(PATIENCE, revoke), Some(ExitCode::FAILURE));
+}

@@ -1,0 +1,102 @@
+//! The programs that tests run: those of this build, and those that scripts of the checkout build.
+//!
+//! Cargo builds the programs of a package when it builds an integration test of that package. `cargo test --workspace` therefore
+//! builds all of them. A narrower selection runs the programs of the last build.
+//!
+//! If a tool such as Go is not installed, the tests that need it are skipped with a message. With `METASTORE_REQUIRE_TOOLS=1` they
+//! fail, so that continuous integration always runs all tests.
+
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::LazyLock;
+
+use anyhow::{Context as _, Result, ensure};
+
+/// The environment variable with the path of another server.
+pub const SUBJECT: &str = "METASTORE_SESSION_SUBJECT";
+
+/// The exit code of a build script if a tool is not installed.
+const TOOL_IS_MISSING: i32 = 3;
+
+/// The server of this build.
+pub fn metastore() -> &'static Path {
+    static PATH: LazyLock<PathBuf> = LazyLock::new(|| of_this_build("metastore"));
+    &PATH
+}
+
+/// The command line of this build.
+pub fn metastorectl() -> &'static Path {
+    static PATH: LazyLock<PathBuf> = LazyLock::new(|| of_this_build("metastorectl"));
+    &PATH
+}
+
+/// The server of tests that etcd passes as well: that of this build, or the one in [`SUBJECT`].
+pub fn subject() -> PathBuf {
+    std::env::var_os(SUBJECT).map_or_else(|| metastore().into(), PathBuf::from)
+}
+
+/// A program in the directory of the profile, for example `target/debug`.
+///
+/// # Panics
+/// If it has not been built.
+pub fn of_this_build(name: &str) -> PathBuf {
+    let profile = Path::new(env!("OUT_DIR")).ancestors().nth(3).expect("it is `build/NAME/out`");
+    let path = profile.join(name);
+    assert!(path.exists(), "{} is missing: run `cargo test --workspace --no-run`", path.display());
+    path
+}
+
+/// The root of the checkout.
+pub fn checkout() -> &'static Path {
+    Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))
+}
+
+/// The program in this directory, with no environment variables but `PATH`.
+pub fn bare(program: &Path, folder: &Path) -> Command {
+    let mut command = Command::new(program);
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    command.current_dir(folder).env_clear().env("PATH", path);
+    command
+}
+
+/// `etcd`, `etcdctl` or another program of `compat/build`. `None` means that the test is skipped.
+pub fn go_program(name: &str) -> Option<PathBuf> {
+    Some(built("compat/build", &[])?.join(name))
+}
+
+/// Runs a build script of the checkout and returns the path that it prints. `None` means that the test is skipped.
+///
+/// # Panics
+/// If the build fails.
+pub fn built(script: &str, arguments: &[&str]) -> Option<PathBuf> {
+    let built = try_build(&checkout().join(script), arguments);
+    built.unwrap_or_else(|error| panic!("{error:#}")).map_or_else(|why| skipped(&why), Some)
+}
+
+/// Runs a build script. Returns the path that it prints, or its message about a missing tool.
+///
+/// # Errors
+/// If the build fails.
+pub fn try_build(script: &Path, arguments: &[&str]) -> Result<Result<PathBuf, String>> {
+    let output = Command::new(script).args(arguments).output();
+    let output = output.with_context(|| format!("start {}", script.display()))?;
+    let errors = String::from_utf8_lossy(&output.stderr);
+    if output.status.code() == Some(TOOL_IS_MISSING) {
+        return Ok(Err(errors.trim().to_owned()));
+    }
+    ensure!(output.status.success(), "{} {arguments:?} failed:\n{errors}", script.display());
+    Ok(Ok(String::from_utf8_lossy(&output.stdout).trim().into()))
+}
+
+/// Prints that a test is skipped.
+///
+/// # Panics
+/// If all tests are required.
+pub fn skipped<T>(why: &str) -> Option<T> {
+    let required = std::env::var_os("METASTORE_REQUIRE_TOOLS").is_some();
+    assert!(!required, "METASTORE_REQUIRE_TOOLS is set, but: {why}");
+    // Visible although the test harness captures the output.
+    let _ = writeln!(std::io::stderr(), "SKIPPED: {why}");
+    None
+}
