@@ -6,7 +6,7 @@ use anyhow::Context;
 
 use crate::steps::cargo;
 
-/// The page with the table of mutants.
+/// The page with the list of mutants.
 const PAGE: &str = "docs/simulator.md";
 
 /// Simulates clusters under faults. Returns whether all promises were kept.
