@@ -15,10 +15,10 @@
 //!  asked  5400 ✓ at once   6000 ✓ at once   6001 ─▶ waits for the log
 //! ```
 //!
-//! A member with peers logs every renewal (`docs/adr/2026-12-25-time-across-leaders.md`).
+//! A member with peers logs every renewal (`docs/design/leases.md`).
 //!
 //! An inherited lease may end late by up to four seconds, plus the time without a leader beyond three seconds. It never
-//! ends early. `docs/adr/2026-11-21-lease-renewals.md` has
+//! ends early. `docs/design/leases.md` has
 //! the proof, and why nothing cheaper is safe.
 //!
 //! However many leases end together, one command at a time ends a limited number of them: other

@@ -215,7 +215,7 @@ impl ContentSize {
 /// quotas for etcd have the same effect.
 const BASE_BYTES: u64 = 5 * 4096;
 
-/// Bytes of a history key; see `docs/adr/2026-11-21-table-and-key-schema.md`.
+/// Bytes of a history key; see `docs/design/storage.md`.
 const HISTORY_KEY_BYTES: u64 = 17;
 
 /// Bytes of the table's prefix in front of a row's key.

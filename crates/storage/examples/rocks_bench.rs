@@ -1,7 +1,7 @@
 //! Measures the RocksDB engine: commits, look-ups, opening, and scans after a compaction.
 //!
 //! `cargo run --release -p storage --features rocksdb --example rocks_bench [-- RECORDS]`;
-//! `docs/adr/2026-11-21-rocksdb-engine.md` has the results that led to its settings.
+//! `docs/design/storage.md` has the reasons for its settings.
 
 #![allow(clippy::print_stdout, reason = "it prints its results")]
 

@@ -11,7 +11,7 @@
 //! A nonce must never repeat under one key. So every run of the process has its own key, which follows from the data
 //! key and 16 random bytes, and counts its units. A copy of the directory that is started twice has two keys.
 //!
-//! This module does not know files; `docs/adr/2026-12-18-encryption-at-rest.md` explains how each of them uses it.
+//! This module does not know files; `docs/design/encryption.md` explains how each of them uses it.
 
 mod master_keys;
 mod sealed_file;

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! It begins when the batch arrives, which is after its leader has read the clock. So cluster time does not run faster than
-//! real time. `docs/adr/2026-12-25-time-across-leaders.md` has the proof.
+//! real time. `docs/design/leases.md` has the proof.
 
 use crate::limits::LEADERLESS_MS_MAX;
 

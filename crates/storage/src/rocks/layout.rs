@@ -1,4 +1,4 @@
-//! The column families and their keys; see `docs/adr/2026-11-21-table-and-key-schema.md`.
+//! The column families and their keys; see `docs/design/storage.md`.
 //!
 //! | column family | key | value |
 //! |---|---|---|

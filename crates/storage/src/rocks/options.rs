@@ -7,8 +7,8 @@
 //! ```
 //!
 //! These options limit the memory of the engine, whatever the size of the data. Only the key index
-//! of the state machine grows with the number of keys. `docs/adr/2026-11-21-rocksdb-engine.md` has
-//! the measurements.
+//! of the state machine grows with the number of keys. `docs/design/storage.md` has
+//! the reasons.
 
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBCompressionType,
