@@ -3,7 +3,7 @@
 //! ```text
 //! crates/metastore-proto/proto  messages, fields, comments ─┐
 //! api/calls.txt                 permissions, examples ──────┼─▶ docs/api.md, between its two markers
-//! crates/api/src/error.rs  codes of the errors ──────┘
+//! crates/api/src/error.rs       codes of the errors ────────┘
 //! ```
 //!
 //! A test fails if the page is not up to date, or if a call is missing in `calls.txt`. The tests of the pages run the
@@ -19,11 +19,13 @@ use std::path::Path;
 use anyhow::{Context as _, ensure};
 
 use calls::Call;
-use proto::{Message, Method, Part, Schema};
+use proto::{Field, Message, Method, Part, Schema};
 
 const PAGE: &str = "docs/api.md";
 const BEGIN: &str = "<!-- calls: cargo xtask api -->\n";
 const END: &str = "<!-- end of calls -->\n";
+/// The width of the manual's pages.
+const COLUMNS_MAX: usize = 140;
 /// In the order of the page's imports, so that the messages of keys come first.
 const PROTO_FILES: [&str; 8] =
     ["kv", "auth", "rpc", "v3lock", "v3election", "batch", "upgrade", "health"];
@@ -71,73 +73,112 @@ fn render(
 
     let mut page = String::new();
     let mut service = "";
+    let mut shown = BTreeSet::new();
     for call in calls {
         let (own_service, _) = call.name.split_once('.').context("service.call")?;
         if service != own_service {
             service = own_service;
             let about = schema.services.get(service).context("a service")?;
-            write!(page, "\n## {service}\n\n{about}\n")?;
+            write!(page, "\n## {service}\n\n{}", wrapped(about, ""))?;
         }
-        write_call(&mut page, schema, call, codes).with_context(|| call.name.clone())?;
+        write_call(&mut page, schema, call, codes, &mut shown)
+            .with_context(|| call.name.clone())?;
     }
     page.push_str("\n## Messages\n");
     for message in schema.inner_messages() {
         write!(page, "\n### {}\n\n", message.name)?;
         if !message.comment.is_empty() {
-            write!(page, "{}\n\n", message.comment)?;
+            writeln!(page, "{}", wrapped(&message.comment, ""))?;
         }
-        write_fields(&mut page, schema, message, "field");
+        page += &fields(schema, message, "Fields");
     }
     page.push('\n');
     Ok(page)
 }
 
+/// `shown` has the messages whose fields are on the page already.
 fn write_call(
     page: &mut String,
     schema: &Schema,
     call: &Call,
     codes: &BTreeMap<String, String>,
+    shown: &mut BTreeSet<String>,
 ) -> anyhow::Result<()> {
     let Method { comment, request, response } = &schema.methods[&call.name];
-    write!(page, "\n### {}\n\n", call.name)?;
-    if !comment.is_empty() {
-        write!(page, "{comment}\n\n")?;
-    }
     let path = if call.path.is_empty() { "gRPC only" } else { &format!("`POST {}`", call.path) };
-    write!(page, "{path}. Permission: {}.\n\n", call.permission)?;
-    for (role, Part { message: name, is_stream }) in [("request", request), ("answer", response)] {
+    let about = format!("{comment} {path}. Permission: {}.", call.permission);
+    write!(page, "\n### {}\n\n{}\n", call.name, wrapped(about.trim_start(), ""))?;
+    for Part { message: name, is_stream } in [request, response] {
         let message = schema.message(name).with_context(|| name.clone())?;
-        let several = if *is_stream { ", a stream of" } else { "" };
-        write_fields(page, schema, message, &format!("{role}{several} `{name}`"));
-        page.push('\n');
-    }
-    if !call.errors.is_empty() {
-        page.push_str("| error | code |\n|---|---|\n");
-        for error in &call.errors {
-            let code = codes.get(error).with_context(|| format!("no such error: {error}"))?;
-            writeln!(page, "| `{error}` | `{code}` |")?;
+        let title = format!("{}**{name}**", if *is_stream { "stream " } else { "" });
+        if shown.insert(name.clone()) {
+            *page += &fields(schema, message, &title);
+        } else {
+            writeln!(page, "- {title}: as above")?;
         }
-        page.push('\n');
+    }
+    let mut errors: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for error in &call.errors {
+        let code = codes.get(error).with_context(|| format!("no such error: {error}"))?;
+        errors.entry(code).or_default().push(error);
+    }
+    for (code, texts) in errors {
+        *page += &wrapped(&format!("- *{code}*: `{}`", texts.join("`, `")), "  ");
     }
     if !call.example.is_empty() {
-        write!(page, "```console\n{}```\n", call.example)?;
-    }
-    while page.ends_with("\n\n") {
-        page.pop();
+        write!(page, "\n```console\n{}```\n", call.example)?;
     }
     Ok(())
 }
 
-fn write_fields(page: &mut String, schema: &Schema, message: &Message, title: &str) {
+/// A list item for a message. Fields that follow each other and have the same comment share a line.
+fn fields(schema: &Schema, message: &Message, title: &str) -> String {
     if message.fields.is_empty() {
-        *page += &format!("| {title} |\n|---|\n| no fields |\n");
-        return;
+        return format!("- {title}: none\n");
     }
-    *page += &format!("| {title} | type | |\n|---|---|---|\n");
-    for field in &message.fields {
-        let row = format!("| `{}` | {} | {}", field.name, schema.kind(field), field.comment);
-        *page += &format!("{} |\n", row.trim_end());
+    let list = |fields: &[Field]| {
+        let each = fields.iter().map(|field| match field.name.as_str() {
+            // The introduction names its type.
+            "header" => "`header`".to_owned(),
+            name => format!("`{name}` {}", schema.kind(field)),
+        });
+        each.collect::<Vec<_>>().join("; ")
+    };
+    let plain_count = message.fields.iter().take_while(|field| field.comment.is_empty()).count();
+    let (plain, others) = message.fields.split_at(plain_count);
+    let mut text = wrapped(format!("- {title}: {}", list(plain)).trim_end(), "  ");
+    for group in others.chunk_by(|one, next| one.comment == next.comment) {
+        let item = format!("  - {}: {}", list(group), group[0].comment);
+        text += &wrapped(item.trim_end_matches(": "), "    ");
     }
+    text
+}
+
+/// Breaks a text into lines, but not within backticks: readers search for the texts of errors.
+fn wrapped(text: &str, indent: &str) -> String {
+    let mut is_code = false;
+    let mut words = text.split(|character| {
+        is_code ^= character == '`';
+        character == ' ' && !is_code
+    });
+    let mut lines = String::new();
+    let mut line = words.next().unwrap_or_default().to_owned();
+    for word in words {
+        if line.len() + 1 + word.len() > COLUMNS_MAX {
+            lines = lines + &line + "\n";
+            indent.clone_into(&mut line);
+        } else {
+            line.push(' ');
+        }
+        line += word;
+    }
+    lines + &line + "\n"
+}
+
+#[test]
+fn long_lines_break_outside_backticks() {
+    let start = "x".repeat(COLUMNS_MAX - 4);
+    assert_eq!(wrapped(&format!("{start} `a b` c"), "  "), format!("{start}\n  `a b` c\n"));
 }
 
 #[test]

@@ -119,7 +119,7 @@ impl Schema {
             None if self.message(kind).is_some() => format!("[{kind}](#{})", kind.to_lowercase()),
             None => kind.clone(),
         };
-        if field.is_list { format!("list of {shown}") } else { shown }
+        if field.is_list { format!("repeated {shown}") } else { shown }
     }
 
     pub(super) fn message(&self, name: &str) -> Option<&Message> {
@@ -188,7 +188,7 @@ fn services_messages_and_their_comments_are_read() {
     });
     let expected = [
         "order `UP`, `DOWN`",
-        "pairs list of [Pair](#pair) Both.",
+        "pairs repeated [Pair](#pair) Both.",
         "one int64 One of these is set.",
     ];
     assert_eq!(shown.collect::<Vec<_>>(), expected);
