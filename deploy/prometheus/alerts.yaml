@@ -11,7 +11,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} does not answer"
-          runbook_url: docs/operations/replace.md
+          runbook_url: docs/repair.md#replace-a-member
 
       - alert: MetaStoreMemberDisconnected
         expr: metastore_members_connected{job="metastore"} < metastore_members{job="metastore"} - 1
@@ -19,7 +19,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has no connection to another member"
-          runbook_url: docs/operations/lost-quorum.md
+          runbook_url: docs/repair.md#lost-quorum
 
       - alert: MetaStoreNoLeader
         expr: etcd_server_has_leader{job="metastore"} == 0
@@ -27,7 +27,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} has no leader, and accepts no writes"
-          runbook_url: docs/operations/lost-quorum.md
+          runbook_url: docs/repair.md#lost-quorum
 
       - alert: MetaStoreLeaderChanges
         expr: increase(etcd_server_leader_changes_seen_total{job="metastore"}[15m]) >= 4

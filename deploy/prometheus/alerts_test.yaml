@@ -16,7 +16,7 @@ tests:
           - exp_labels: { severity: warning, job: metastore, instance: m1 }
             exp_annotations:
               summary: "m1 does not answer"
-              runbook_url: docs/operations/replace.md
+              runbook_url: docs/repair.md#replace-a-member
 
   - name: m1 reaches one of two others, m2 reaches both
     interval: 1m
@@ -33,7 +33,7 @@ tests:
           - exp_labels: { severity: warning, job: metastore, instance: m1 }
             exp_annotations:
               summary: "m1 has no connection to another member"
-              runbook_url: docs/operations/lost-quorum.md
+              runbook_url: docs/repair.md#lost-quorum
 
   - name: an election is quiet, a lost quorum is not
     interval: 1m
@@ -47,7 +47,7 @@ tests:
           - exp_labels: { severity: critical, job: metastore, instance: m1 }
             exp_annotations:
               summary: "m1 has no leader, and accepts no writes"
-              runbook_url: docs/operations/lost-quorum.md
+              runbook_url: docs/repair.md#lost-quorum
 
   - name: one change a minute, and a single one on m2
     interval: 1m

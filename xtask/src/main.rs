@@ -13,7 +13,7 @@
 //! | `coverage` | which lines a part of the tests executes; see `coverage.rs`. `test-all` shows it for all tests |
 //! | `ci` | `lint`, then `test` |
 //! | `compat` | compares with etcd: `--requests N --seed S --engine E --scenarios` |
-//! | `compat-table` | updates the tables of `docs/compat.md` |
+//! | `compat-table` | updates `compat/coverage.txt` |
 //! | `api` | updates the calls in `docs/api.md` |
 //! | `conformance` | runs etcd's own end-to-end tests: `--engine E --etcd --own-etcdctl --etcdctl PATH NAME…` |
 //! | `components` | prints the list of the libraries in the programs; see `components.rs` |

@@ -109,7 +109,7 @@ pub(crate) fn compat(
     Ok(compared.status().context("start cargo")?.success())
 }
 
-/// Updates the tables of `docs/compat.md`.
+/// Updates `compat/coverage.txt`.
 pub(crate) fn compat_table(root: &Path) -> anyhow::Result<bool> {
     let mut command = cargo(root);
     command.args(["test", "--quiet", "--package=compat", "--lib", "--locked", "surface"]);

@@ -42,10 +42,7 @@ const CODES: [(&str, &str); 7] = [
         "ResourceExhausted",
         "There is no space, or a limit is reached: docs/operations/monitoring.md",
     ),
-    (
-        "Unavailable",
-        "There was no leader, or the member was stopped: docs/operations/lost-quorum.md",
-    ),
+    ("Unavailable", "There was no leader, or the member was stopped: docs/repair.md#lost-quorum"),
     (
         "DeadlineExceeded",
         "There was no leader, or the member is slow: docs/operations/slow-disk.md",
@@ -138,7 +135,7 @@ impl Findings<'_> {
             return self.add(format_args!("refuses to answer: {error}"), advice);
         }
         let advice = failure.cause().and_then(advice::of_connection);
-        let advice = advice.unwrap_or("Start it, or replace it: docs/operations/replace.md");
+        let advice = advice.unwrap_or("Start it, or replace it: docs/repair.md#replace-a-member");
         let why = failure.cause().unwrap_or(error);
         self.add(format_args!("does not answer: {why}"), advice);
     }

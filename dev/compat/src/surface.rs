@@ -202,7 +202,7 @@ pub fn fields_not_compared() -> impl Iterator<Item = &'static str> {
     NOT_COMPARED.iter().map(|(field, _)| *field)
 }
 
-/// The tables of `docs/compat.md` in Markdown.
+/// The tables of `compat/coverage.txt`.
 pub fn tables() -> String {
     let mut text = String::from("| call | sessions |\n|---|---|\n");
     for method in schema::methods() {
@@ -254,9 +254,6 @@ mod tests {
     use super::*;
     use crate::explained;
 
-    const BEGIN: &str = "<!-- tables: cargo xtask compat-table -->\n";
-    const END: &str = "<!-- end of tables -->\n";
-
     fn checkout() -> PathBuf {
         Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
     }
@@ -266,16 +263,13 @@ mod tests {
     }
 
     #[test]
-    fn the_tables_on_the_page_are_current() {
-        let page = page();
-        let (before, rest) =
-            page.split_once(BEGIN).expect("the page marks the begin of the tables");
-        let (_, after) = rest.split_once(END).expect("the page marks the end of the tables");
-        let current = format!("{before}{BEGIN}\n{}\n{END}{after}", tables());
+    fn the_tables_in_the_file_are_current() {
+        let path = checkout().join("compat/coverage.txt");
         if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
-            std::fs::write(checkout().join("docs/compat.md"), current).expect("write the page");
+            std::fs::write(path, tables()).expect("write the tables");
         } else {
-            assert!(page == current, "docs/compat.md is stale: cargo xtask compat-table");
+            let written = std::fs::read_to_string(path).expect("the tables");
+            assert!(written == tables(), "compat/coverage.txt is stale: cargo xtask compat-table");
         }
     }
 

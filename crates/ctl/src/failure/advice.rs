@@ -56,7 +56,7 @@ const ADVICE: &[(&str, &str)] = &[
     ),
     (
         "no leader",
-        "Most members are down, or cannot reach each other. `endpoint health --cluster` shows which: docs/operations/lost-quorum.md",
+        "Most members are down, or cannot reach each other. `endpoint health --cluster` shows which: docs/repair.md#lost-quorum",
     ),
     (
         "request timed out",

@@ -59,13 +59,10 @@ pages! {
     migration "docs/migration.md"
     operations_backup "docs/operations/backup.md"
     operations_configure "docs/operations/configure.md"
-    operations_corrupted_member "docs/operations/corrupted-member.md"
     operations_install "docs/operations/install.md"
     operations_kubernetes "docs/operations/kubernetes.md"
-    operations_lost_quorum "docs/operations/lost-quorum.md"
     operations_monitoring "docs/operations/monitoring.md"
     operations_out_of_space "docs/operations/out-of-space.md"
-    operations_replace "docs/operations/replace.md"
     operations_resize "docs/operations/resize.md"
     operations_slow_disk "docs/operations/slow-disk.md"
     operations_upgrade "docs/operations/upgrade.md"
@@ -143,7 +140,7 @@ fn run_page(binaries: &Binaries, page: &Path) -> usize {
 
 /// Runs the commands of a page and returns their number, or the first error.
 fn try_page(binaries: &Binaries, page: &str) -> Result<usize, String> {
-    let commands = commands(page)?;
+    let commands = commands_with_practice_functions(page)?;
     if commands.is_empty() {
         return Ok(0);
     }
@@ -175,6 +172,15 @@ fn try_page(binaries: &Binaries, page: &str) -> Result<usize, String> {
             .map_err(|why| format!("line {}: {}: {why}", command.line, command.text.trim()))?;
     }
     Ok(commands.len())
+}
+
+/// The commands of a page, after the shell functions of the practice cluster if the page links to them.
+fn commands_with_practice_functions(page: &str) -> Result<Vec<Command>, String> {
+    if !page.contains("README.md#practice-cluster)") {
+        return commands(page);
+    }
+    let functions = std::fs::read_to_string(checkout().join("docs/operations/README.md"));
+    Ok([commands(&functions.expect("a page"))?, commands(page)?].concat())
 }
 
 /// A script with all commands, which prints markers before and after each of them.

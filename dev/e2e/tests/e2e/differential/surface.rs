@@ -1,4 +1,4 @@
-//! Checks the statements of `docs/compat.md` about what is compared.
+//! Checks the statements of `compat/coverage.txt` about what is compared.
 
 use bytes::Bytes;
 use compat::coverage::Coverage;
