@@ -87,9 +87,6 @@
 # 32 open files.
 #client-threads: 0
 
-# Threads for reads that take long or wait for the disk.
-#reader-threads: 16
-
 # Serve JSON under /v3/.
 #enable-grpc-gateway: true
 
@@ -189,75 +186,18 @@
 # has.
 #backup-writer: "leader"
 
-# --- Limits of MetaStore ------------------------------------------------------------
+# --- MetaStore limits ------------------------------------------------------------
 
-# Memory that the process may use. Near it, new data and large requests are refused. 0 means the
-# limit of the container, or the memory of the machine.
+# Memory that the process may use. It sizes all budgets for traffic, and near it new data is
+# rejected. 0 means the limit of the container, or the memory of the machine.
 #max-memory-bytes: 0
 
-# Free part of that memory below which they are refused, until twice as much is free. 0 means an
-# eighth; more than a third counts as a third.
-#memory-reserve-bytes: 0
-
-# Maximum number of client connections. 0 derives it from the limit on open files.
+# Maximum number of client connections. 0 means one for each 171 KiB of --max-memory-bytes, within
+# the limit on open files.
 #max-connections: 0
 
 # Maximum number of client connections from one IP address. 0 means half of all.
 #max-connections-per-source: 0
-
-# Maximum memory of requests and answers in progress. 0 means a quarter of the memory that the
-# process may use, at most 528 MiB.
-#max-in-flight-bytes: 0
-
-# Maximum memory of requests and answers in progress on one connection. 0 means a quarter of that of
-# all.
-#max-in-flight-bytes-per-connection: 0
-
-# Memory of large answers that clients have not read, above which no further one begins. Streams have
-# as much again.
-#max-unread-bytes: 536870912
-
-# Maximum size of the headers of a request.
-#max-header-bytes: 65536
-
-# Maximum number of requests on a connection that are cancelled before the member has looked at them.
-#max-reset-streams: 1000
-
-# Rate of early resets, empty frames, continuations and KiB of overlong headers from one IP address,
-# after a burst of 100 times as many. 0 means no limit.
-#max-useless-frames-per-second: 100
-
-# Maximum number of operations on all levels of a transaction. 0 means eight times --max-txn-ops.
-#max-txn-total-ops: 0
-
-# Time in which a client must send the whole of a request. 0s means no limit.
-#request-receive-timeout: "1m0s"
-
-# Time after which a large list or a snapshot ends if its client reads nothing. Until then,
-# compactions cannot free its data.
-#unread-stream-timeout: "10m0s"
-
-# Time in which a client must complete the handshake of TLS.
-#tls-handshake-timeout: "10s"
-
-# Maximum number of keys in a batch. Others wait while an atomic one is applied.
-#max-batch-keys: 10000
-
-# Maximum number of watches of this member, each a few hundred bytes of memory.
-#max-watches: 10000000
-
-# Maximum number of watches on one stream.
-#max-watches-per-stream: 1000000
-
-# Maximum memory of events that wait for all watch streams. Above half of it, slow streams continue
-# from the history.
-#max-watch-queue-bytes: 67108864
-
-# Maximum memory of events that wait for one watch stream. Above, it continues from the history.
-#max-watch-queue-bytes-per-stream: 8388608
-
-# Number of leases in the cluster above which no further one is granted.
-#max-leases: 10000000
 
 # Maximum rate of requests to this member. 0 means no limit. Lease renewals are always served.
 #max-requests-per-second: 2000000
@@ -267,6 +207,78 @@
 
 # Speed of the lists of each user while other users send requests to this member. 0 means no limit.
 #max-user-list-bytes-per-second: 33554432
+
+# Maximum number of watches of this member, each a few hundred bytes of memory.
+#max-watches: 10000000
+
+# Number of leases in the cluster above which no further one is granted.
+#max-leases: 10000000
+
+# Maximum number of keys in a batch. Others wait while an atomic one is applied.
+#max-batch-keys: 10000
+
+# Maximum size of the headers of a request.
+#max-header-bytes: 65536
+
+# Time in which a client must send the whole of a request. 0s means no limit.
+#request-receive-timeout: "1m0s"
+
+# Time after which a large list or a snapshot ends if its client reads nothing. Until then,
+# compactions cannot free its data.
+#unread-stream-timeout: "10m0s"
+
+# --- Limit overrides, rarely needed ------------------------------------------------------------
+
+# Free memory below which new data is rejected, until twice as much is free. 0 means 1/8 of
+# --max-memory-bytes; more than a third counts as a third.
+#memory-reserve-bytes: 0
+
+# Size of the budget for requests and responses in progress. 0 means 1/4 of --max-memory-bytes, at
+# most 528 MiB.
+#max-in-flight-bytes: 0
+
+# The most that one connection gets of that budget. 0 means a third.
+#max-in-flight-bytes-per-connection: 0
+
+# Size of each of the two budgets for what clients have not read. 0 means 1/8 of --max-memory-bytes
+# for streams and 1/16 for large responses, each at most 512 MiB.
+#max-unread-bytes: 0
+
+# Size of the budget for events that wait for watch streams. Above half of it, slow streams continue
+# from the history. 0 means 1/32 of --max-memory-bytes, from 8 to 64 MiB.
+#max-watch-queue-bytes: 0
+
+# The most that one watch stream gets of that budget. Above, it continues from the history.
+#max-watch-queue-bytes-per-stream: 8388608
+
+# The most that one stream gets of --max-watches.
+#max-watches-per-stream: 1000000
+
+# Maximum number of operations on all levels of a transaction. 0 means eight times --max-txn-ops.
+#max-txn-total-ops: 0
+
+# Rate at which an IP address may send abusive frames (early resets, empty frames, continuations,
+# each KiB of overlong headers), after a burst of 100 times as many. 0 means no limit.
+#max-useless-frames-per-second: 100
+
+# Maximum number of requests on a connection that are cancelled before the member has looked at them.
+#max-reset-streams: 1000
+
+# Time in which a client must complete the handshake of TLS.
+#tls-handshake-timeout: "10s"
+
+# Wrong passwords of a user from one address before further attempts are delayed.
+#login-free-attempts: 5
+
+# Longest such delay. Keep it below the timeouts of clients: somebody who guesses may have the
+# address of the user.
+#login-delay-max: "2s"
+
+# Time for which a login waits for a thread that checks its password. Then it is refused.
+#login-queue-timeout: "2s"
+
+# Threads for reads that take long or wait for the disk.
+#reader-threads: 16
 
 # --- REST API of MetaStore ------------------------------------------------------------
 
@@ -433,16 +445,6 @@
 
 # Cost of hashing a password, 4 to 31.
 #bcrypt-cost: 10
-
-# Wrong passwords of a user from one address before further attempts are delayed.
-#login-free-attempts: 5
-
-# Longest such delay. Keep it below the timeouts of clients: somebody who guesses may have the
-# address of the user.
-#login-delay-max: "2s"
-
-# Time for which a login waits for a thread that checks its password. Then it is refused.
-#login-queue-timeout: "2s"
 
 # Seconds for which a simple token is valid after its last use.
 #auth-token-ttl: 300

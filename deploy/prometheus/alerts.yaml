@@ -115,7 +115,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} refuses clients above the limit {{ $labels.limit }}"
-          runbook_url: docs/configuration.md#limits-of-metastore
+          runbook_url: docs/configuration.md#metastore-limits
 
       - alert: MetaStoreBackupsFail
         expr: sum by (job, instance) (increase(metastore_backups_total{job="metastore", result="failed"}[10m])) > 0

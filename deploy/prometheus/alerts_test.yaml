@@ -211,7 +211,7 @@ tests:
           - exp_labels: { severity: warning, job: metastore, instance: m1, limit: leases }
             exp_annotations:
               summary: "m1 refuses clients above the limit leases"
-              runbook_url: docs/configuration.md#limits-of-metastore
+              runbook_url: docs/configuration.md#metastore-limits
 
   - name: the store of the backups fails for m1, and has failed once for m2
     interval: 1m

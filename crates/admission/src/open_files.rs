@@ -9,7 +9,7 @@
 //!
 //! It only computes the shares: the listeners and RocksDB enforce them.
 
-use config::{Config, Engine, Url};
+use config::{Config, Engine};
 use rustix::process::{Resource, getrlimit};
 
 /// Connections that other members may have open to one address of this member. Each has two, and more for snapshots and
@@ -79,10 +79,7 @@ fn reserved(config: &Config) -> usize {
     let listen = &config.listen;
     let kinds = [&listen.client, &listen.http, &listen.peer, &listen.metrics];
     let listeners: usize = kinds.map(Vec::len).iter().sum();
-    // With TLS, each connection thread has a thread for handshakes as well.
-    let has_tls = kinds.into_iter().flatten().any(Url::is_tls);
-    let threads = connection_threads(config) * if has_tls { 2 } else { 1 };
-    FILES_RESERVED + FILES_PER_THREAD * threads + FILES_PER_LISTENER * listeners
+    FILES_RESERVED + FILES_PER_THREAD * connection_threads(config) + FILES_PER_LISTENER * listeners
 }
 
 /// The number of threads that serve clients.
@@ -91,9 +88,9 @@ pub fn connection_threads(config: &Config) -> usize {
     config.threads.clients.map_or_else(|| default_threads(cores(), files_max()), usize::from)
 }
 
-/// One for each core, as long as they take at most a quarter of the files, also with TLS.
+/// One for each core, as long as they take at most an eighth of the files.
 fn default_threads(cores: usize, files_max: usize) -> usize {
-    cores.min(files_max / 4 / (2 * FILES_PER_THREAD)).max(1)
+    cores.min(files_max / 8 / FILES_PER_THREAD).max(1)
 }
 
 #[test]

@@ -63,7 +63,7 @@ impl Api {
         caller: &Caller,
         request: pb::AuthenticateRequest,
     ) -> Result<Reply<String>, EtcdError> {
-        self.rates.load().check(&Principal::Client(None))?;
+        self.check_rate(&Principal::Client(None))?;
         let pb::AuthenticateRequest { name, password } = request;
         loop {
             self.store.read_barrier().await?;

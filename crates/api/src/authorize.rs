@@ -15,6 +15,7 @@ use state::auth::needs;
 use state::command::{Operation, Principal};
 use state::lease::Leases;
 use state::outcome::Refusal;
+use telemetry::metrics::METRICS;
 
 use super::audit::Audited;
 use super::permissions::RequiresPermission;
@@ -43,11 +44,11 @@ impl Api {
                 principal
             }
             Ok(principal) => {
-                self.rates.load().check(&principal)?;
+                self.check_rate(&principal)?;
                 principal
             }
             Err(error) => {
-                self.rates.load().check(&Principal::Client(None))?;
+                self.check_rate(&Principal::Client(None))?;
                 // Unauthenticated clients must not fill the audit log with keys.
                 self.audit_request(caller, None, || request.action().without_keys(), Err(error));
                 return Err(error);
@@ -59,8 +60,20 @@ impl Api {
             self.audit_request(caller, Some(&principal), || request.action(), result);
         }
         let checked_with = checked?;
-        self.list_paces.note_request(&principal);
         Ok(Authorized { request, principal, checked_with })
+    }
+
+    /// Charges a request to its user, and to all clients together.
+    pub(super) fn check_rate(&self, principal: &Principal) -> Result<(), EtcdError> {
+        let user = match principal {
+            Principal::Client(Some(user)) => Some(user.name.as_str()),
+            _ => None,
+        };
+        if self.admission.clients.admit_request(user, &self.config().limits) {
+            return Ok(());
+        }
+        METRICS.refused("requests");
+        Err(EtcdError::RateExceeded)
     }
 
     /// Checks a command as the state machine will, except for the keys of leases.

@@ -5,7 +5,6 @@
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -56,7 +55,6 @@ struct Notes {
     times: OnceLock<RequestTimes>,
     /// Empty if the request is not traced.
     span: OnceLock<SpanId>,
-    has_paused: AtomicBool,
 }
 
 /// As in the request.
@@ -96,15 +94,6 @@ impl RequestNotes {
 
     pub fn span(&self) -> Option<SpanId> {
         self.0.span.get().copied()
-    }
-
-    /// A list of the request pauses, because its user has exceeded `--max-user-list-bytes-per-second`.
-    pub(super) fn set_paused(&self) {
-        self.0.has_paused.store(true, Ordering::Relaxed);
-    }
-
-    pub fn has_paused(&self) -> bool {
-        self.0.has_paused.load(Ordering::Relaxed)
     }
 }
 

@@ -141,6 +141,12 @@ impl EtcdError {
     }
 }
 
+impl From<admission::Stopped> for EtcdError {
+    fn from(_: admission::Stopped) -> EtcdError {
+        EtcdError::Stopped
+    }
+}
+
 impl From<EtcdError> for Status {
     fn from(error: EtcdError) -> Status {
         let (code, text) = error.row();

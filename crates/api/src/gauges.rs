@@ -3,6 +3,7 @@
 
 use std::sync::atomic::Ordering;
 
+use admission::Admission;
 use member::status::NodeStatus;
 use rustix::process::{Resource, getrlimit};
 use state::KeyRange;
@@ -185,11 +186,11 @@ impl Api {
     }
 
     /// Updates the metrics for the memory of requests: of those that are running, and of answers that clients have not read.
-    pub fn measure_memory(&self, caller: &Caller) {
-        let memory = &caller.connection.memory;
-        METRICS.data.set_memory("requests", memory.taken_bytes());
-        METRICS.data.set_memory("unread_answers", memory.unread_bytes() + self.lists.bytes());
-        METRICS.data.set_memory("commands", self.store.commands_bytes());
+    pub fn measure_memory(&self) {
+        let Admission { requests, liveness, streams, lists, commands, .. } = &*self.admission;
+        METRICS.data.set_memory("requests", requests.taken() + liveness.taken());
+        METRICS.data.set_memory("unread_answers", streams.taken() + lists.taken());
+        METRICS.data.set_memory("commands", commands.taken());
         if self.store.keeps_values_resident() {
             METRICS.data.set_memory("data", self.store.published().size.total_bytes);
         }

@@ -209,19 +209,9 @@ impl Api {
         // Even if the revision is already compacted, the call waits until the data is removed, and
         // then fails.
         if physical && matches!(compacted, Ok(_) | Err(EtcdError::Compacted)) {
-            self.await_sweep(caller).await?;
+            self.store.query(self.authorize(caller, Query::AwaitSweep).await?).await?;
         }
         Ok(Reply { header: compacted?.header, outcome: () })
-    }
-
-    /// Waits until compacted data is removed. With pauses between batches, that can take longer than the request timeout.
-    async fn await_sweep(&self, caller: &Caller) -> Result<(), EtcdError> {
-        loop {
-            match self.store.query(self.authorize(caller, Query::AwaitSweep).await?).await {
-                Err(EtcdError::Timeout) if self.config().compaction_batches.is_some() => {}
-                swept => return swept.map(drop),
-            }
-        }
     }
 }
 

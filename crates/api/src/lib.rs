@@ -43,13 +43,11 @@ pub mod memory_budget;
 mod passwords;
 mod permissions;
 mod range_changes;
-mod rates;
 mod read;
 mod settings;
 mod size;
-pub mod snapshot;
+mod snapshot;
 mod store;
-mod threads;
 mod token;
 mod upgrade;
 pub mod validate;
@@ -58,10 +56,9 @@ mod watch;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 
-use arc_swap::ArcSwap;
 use state::command::Operation;
 use state::outcome::Outcome;
-use tokio::sync::{Semaphore, SetOnce, mpsc};
+use tokio::sync::{SetOnce, mpsc};
 use tokio_util::sync::CancellationToken;
 
 pub use auth::AuthState;
@@ -81,7 +78,7 @@ pub use snapshot::{SnapshotPart, SnapshotReader};
 pub use token::Token;
 pub use upgrade::UpgradeStatus;
 
-use admission::memory;
+use admission::{Admission, Budget, Pool, memory};
 use member::handle::{CurrentConfig, Header, MemberHandle};
 use member::revision_times::RevisionTimes;
 use telemetry::metrics::METRICS;
@@ -91,35 +88,29 @@ use crate::jwt::JwtTokens;
 use audit::Audited as _;
 use authorize::Authorized;
 use identity::TokenRenewals;
-use list_pace::ListPaces;
-use memory_budget::ResponseMemory;
 use passwords::Passwords;
 use permissions::OverQuota;
-use rates::RequestRates;
 use store::AuthorizedStore;
-use threads::ReadThreads;
 
 /// All calls of a member. Adapters share one.
 pub struct Api {
     store: AuthorizedStore,
+    admission: Arc<Admission>,
     /// Reads that take long, and those that wait for a disk.
-    readers: ReadThreads,
+    readers: Pool,
     /// Snapshots and hashes, which read all data: they must not occupy the `readers`.
-    scans: ReadThreads,
-    lists: ResponseMemory,
-    /// The memory of lock requests that wait beyond their timeout, in bytes.
-    late_lock_memory: Arc<Semaphore>,
+    scans: Pool,
+    /// The memory of lock requests that wait beyond their timeout.
+    late_lock_memory: Budget,
     /// Ends the wait for locks: the member stops.
     draining: CancellationToken,
     /// Set when the member has joined its cluster and checked its data. Until then it serves only probes.
     ready: SetOnce<()>,
-    list_paces: Arc<ListPaces>,
     passwords: Passwords,
     audit: Option<AuditLog>,
     /// `None` if tokens are simple ones.
     jwt: Option<Arc<JwtTokens>>,
     renewals: TokenRenewals,
-    rates: ArcSwap<RequestRates>,
     /// `None` if the settings cannot change.
     settings: Option<mpsc::Sender<SettingsRequest>>,
     /// The id of the watch stream that was opened last.
@@ -154,25 +145,23 @@ impl Api {
     /// See [`ApiError`].
     pub fn new(handle: MemberHandle, jwt: Option<Arc<JwtTokens>>) -> Result<Api, ApiError> {
         let audit = handle.config().audit.as_ref().map(AuditLog::open).transpose()?;
+        let admission = Arc::clone(handle.admission());
+        let auth = &handle.config().auth;
         let passwords =
-            Passwords::new(handle.config().auth.bcrypt_cost, handle.config().auth.logins)?;
-        let readers = ReadThreads::new("reader", handle.config().threads.readers)?;
-        let rates = ArcSwap::from_pointee(RequestRates::new(&handle.config().limits));
-        let lists = ResponseMemory::new(handle.config().limits.unread_bytes);
+            Passwords::new(auth.bcrypt_cost, auth.logins, admission.clients.password_threads())?;
+        let readers = Pool::new("reader", handle.config().threads.readers)?;
         Ok(Api {
             store: AuthorizedStore::new(handle),
             readers,
-            scans: ReadThreads::new("scan", limits::SCAN_THREADS)?,
-            lists,
-            late_lock_memory: Arc::new(Semaphore::new(limits::LATE_LOCK_BYTES_MAX)),
+            scans: Pool::new("scan", limits::SCAN_THREADS)?,
+            late_lock_memory: admission.commands.child(),
             draining: CancellationToken::new(),
             ready: SetOnce::new_with(Some(())),
-            list_paces: Arc::default(),
             passwords,
             audit,
             jwt,
             renewals: TokenRenewals::default(),
-            rates,
+            admission,
             settings: None,
             last_stream: AtomicU64::default(),
             watches: Arc::default(),
@@ -183,6 +172,10 @@ impl Api {
     /// A header with the current revision.
     pub fn header(&self) -> Header {
         self.store.header()
+    }
+
+    pub fn admission(&self) -> &Arc<Admission> {
+        &self.admission
     }
 
     pub fn config(&self) -> CurrentConfig {
@@ -214,8 +207,7 @@ impl Api {
             return Ok(());
         }
         if memory::is_scarce() {
-            METRICS.refused("memory");
-            return Err(EtcdError::TooManyRequests);
+            return Err(memory_budget::no_memory());
         }
         if self.store.quota_available(cost_bytes) {
             return Ok(());

@@ -5,13 +5,6 @@ use std::time::Duration;
 /// Bytes of headers that honest clients need: the longest token, and some more.
 pub const USUAL_HEADER_BYTES: u32 = 10 << 10;
 
-/// Bytes of requests and answers in memory at the same time, over all connections, unless a flag sets them. More is answered
-/// with "too many requests". Far above what a healthy member ever has in flight: it bounds memory, not load.
-///
-/// One address gets half of it, and one connection half of that, which the largest request that can be configured must fit.
-pub(super) const IN_FLIGHT_BYTES_MAX: u64 = 528 << 20;
-const _: () = assert!(IN_FLIGHT_BYTES_MAX / 4 > config::REQUEST_BYTES_MAX + (1 << 20));
-
 /// Lists with up to this many bytes of key-values are encoded at once.
 pub const WHOLE_LIST_BYTES: usize = 512 << 10;
 
@@ -48,22 +41,12 @@ pub(super) const JOINED_REQUESTS: usize = 30;
 /// Random bytes of a token: nobody guesses 256 bits.
 pub(super) const TOKEN_BYTES: usize = 32;
 
-/// Logins of one connection that wait for a thread: each needs some kilobytes.
-pub(super) const LOGINS_WAITING_MAX: usize = 64;
-
 /// Users whose password needs no bcrypt any more, and pairs of user and address whose failed attempts are counted: a few
 /// hundred bytes each.
 pub(super) const LOGINS_REMEMBERED: usize = 10_000;
 
 /// The first delay after `--login-free-attempts`. It doubles with each wrong password, up to `--login-delay-max`.
 pub(super) const ATTEMPT_WAIT_FIRST: Duration = Duration::from_millis(100);
-
-/// The wrong passwords of an address may use 1/20 of a processor.
-pub(super) const FAILURE_TIME_FACTOR: u32 = 20;
-/// An address may use its part of this time at once: about ten checks.
-pub(super) const FAILURE_BURST: Duration = Duration::from_secs(15);
-/// The longest pause for them, half of the default time that a login waits.
-pub(super) const FAILURE_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Wrong passwords no longer count after this time without another one.
 pub(super) const FAILURES_FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
@@ -97,23 +80,13 @@ pub(super) const LOCK_CLEANUP_ATTEMPTS_MAX: u32 = 3600;
 pub(super) const LATE_OUTCOME_MAX: Duration = Duration::from_secs(600);
 /// Charged for the task that waits for it.
 pub(super) const LOCK_TASK_BYTES: usize = 4 << 10;
-/// Bytes of all such tasks. Further ones end with their timeout.
-pub(super) const LATE_LOCK_BYTES_MAX: usize = 32 << 20;
 
-/// A user counts as active for so many milliseconds after a request.
-pub(super) const USER_ACTIVE_MS: u32 = 500;
-/// A user may list at full speed what the allowed rate gives in this time.
-pub(super) const LIST_BURST: Duration = Duration::from_millis(50);
-/// The longest pause of a list, shorter than the timeouts of clients.
-pub(super) const LIST_PAUSE_MAX: Duration = Duration::from_secs(4);
 /// Charged for each key of a list on top of its bytes: finding it takes as long as sending these.
 pub(super) const LIST_KEY_BYTES: u64 = 128;
 /// Lists of up to so many bytes cost little more than a get, and never pause.
 pub(super) const UNPACED_LIST_BYTES: u64 = 16 << 10;
 /// Keys that a sorted or filtered read may drop without a charge: each waiter of a lock reads the whole queue.
 pub(super) const UNPACED_SCAN_KEYS: u64 = 10_000;
-/// Users whose pace is remembered: a hundred bytes each.
-pub(super) const LISTING_USERS_MAX: usize = 10_000;
 
 /// Keys of a watcher above this size are charged to its connection.
 pub(super) const UNCHARGED_KEY_BYTES_MAX: usize = 512;

@@ -2,26 +2,26 @@
 
 use std::vec::IntoIter;
 
-use admission::memory;
+use admission::{Pool, Reservation, memory};
 use bytes::Bytes;
 use member::handle::Header;
 use state::command::Range;
 use state::mvcc::range::{RangeChunk, RangeCursor, in_key_order};
 use state::outcome::RangeOutcome;
-use telemetry::metrics::METRICS;
 
 use super::authorize::Authorized;
 use super::limits::WHOLE_LIST_BYTES;
 use super::list_pace::{ListCost, ListPace};
-use super::memory_budget::ResponseReservation;
-use super::threads::ReadThreads;
+use super::memory_budget::no_memory;
 use super::{Api, Caller, EtcdError};
-use crate::memory_budget::SCARCE_REQUEST_BYTES_MAX;
+
+/// Bytes of a list that is served although memory is scarce.
+const SCARCE_LIST_BYTES_MAX: u64 = 64 << 10;
 
 pub struct List {
     header: Header,
     source: Source,
-    threads: ReadThreads,
+    threads: Pool,
     pace: Option<ListPace>,
 }
 
@@ -30,7 +30,7 @@ enum Source {
     /// From the index, in its order. `None` while a step runs, and after a step that was abandoned.
     Cursor(Option<Box<RangeCursor>>),
     /// From an answer that had to be sorted as a whole.
-    Sorted { kvs: IntoIter<Bytes>, totals: RangeOutcome, _memory: Option<ResponseReservation> },
+    Sorted { kvs: IntoIter<Bytes>, totals: RangeOutcome, _memory: Reservation },
 }
 
 impl Api {
@@ -39,32 +39,36 @@ impl Api {
     ///
     /// # Errors
     /// Memory is scarce, or other clients read their lists too slowly.
-    pub fn hold_list(&self, list: &RangeOutcome) -> Result<Option<ResponseReservation>, EtcdError> {
-        self.hold_list_bytes(self.list_bytes(&list.kvs))
-    }
-
-    pub(super) fn hold_list_bytes(
-        &self,
-        bytes: u64,
-    ) -> Result<Option<ResponseReservation>, EtcdError> {
-        check_memory(bytes)?;
-        (bytes > WHOLE_LIST_BYTES as u64).then(|| self.lists.hold(bytes)).transpose()
-    }
-
-    /// The memory that a list takes. With an engine that keeps all values in memory, it takes none of its own.
-    pub(super) fn list_bytes(&self, kvs: &[Bytes]) -> u64 {
-        if self.store.keeps_values_resident() {
-            return 0;
+    pub fn hold_list(&self, list: &RangeOutcome) -> Result<Option<Reservation>, EtcdError> {
+        let is_large = list.kvs.iter().map(Bytes::len).sum::<usize>() > WHOLE_LIST_BYTES;
+        let bytes = self.list_bytes(&list.kvs);
+        if is_large {
+            self.hold_list_bytes(bytes).map(Some)
+        } else {
+            check_memory(bytes).map(|()| None)
         }
-        kvs.iter().map(|kv| kv.len() as u64).sum()
+    }
+
+    pub(super) fn hold_list_bytes(&self, bytes: u64) -> Result<Reservation, EtcdError> {
+        check_memory(bytes)?;
+        self.hold_answer(bytes)
+    }
+
+    /// The memory that a list takes. With an engine that keeps all values in memory, that is only a pointer to each.
+    pub(super) fn list_bytes(&self, kvs: &[Bytes]) -> u64 {
+        let copies = match self.store.keeps_values_resident() {
+            true => 0,
+            false => kvs.iter().map(Bytes::len).sum(),
+        };
+        (size_of_val(kvs) + copies) as u64
     }
 
     /// Holds the memory of a large answer, which has copies of all values, until it has been sent.
     ///
     /// # Errors
     /// Other clients read their answers too slowly.
-    pub fn hold_answer(&self, bytes: u64) -> Result<ResponseReservation, EtcdError> {
-        self.lists.hold(bytes)
+    pub fn hold_answer(&self, bytes: u64) -> Result<Reservation, EtcdError> {
+        self.admission.lists.overdraw(bytes).ok_or_else(no_memory)
     }
 
     /// Begins a list.
@@ -75,9 +79,7 @@ impl Api {
     ) -> Result<List, EtcdError> {
         if !in_key_order(request.request()) {
             let mut totals = self.read(caller, request).await?;
-            let bytes = self.list_bytes(&totals.kvs);
-            check_memory(bytes)?;
-            let memory = (bytes > 0).then(|| self.lists.hold(bytes)).transpose()?;
+            let memory = self.hold_list_bytes(self.list_bytes(&totals.kvs))?;
             let kvs = std::mem::take(&mut totals.kvs).into_iter();
             let source = Source::Sorted { kvs, totals, _memory: memory };
             return Ok(List {
@@ -140,9 +142,8 @@ impl List {
 
 /// Refuses a large list while the memory of the process is scarce.
 fn check_memory(list_bytes: u64) -> Result<(), EtcdError> {
-    if list_bytes > SCARCE_REQUEST_BYTES_MAX && memory::is_scarce() {
-        METRICS.refused("memory");
-        return Err(EtcdError::TooManyRequests);
+    if list_bytes > SCARCE_LIST_BYTES_MAX && memory::is_scarce() {
+        return Err(no_memory());
     }
     Ok(())
 }

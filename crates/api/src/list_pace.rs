@@ -1,59 +1,26 @@
-//! Slows down the lists of a user while other users send requests.
+//! Charges lists to their user, and pauses them while other users send requests.
 //!
-//! A list costs as much processor time as thousands of gets, so the limits on request rates do not protect against it. A user who is alone
-//! lists at full speed, and so does everybody without authentication.
-//!
-//! A pause is noted in the [`RequestNotes`]. The gRPC adapter then sends the answer of a `Range` in small chunks, one in each millisecond.
+//! A list costs as much CPU time as thousands of gets, so the limits on request rates do not protect against it. Without
+//! authentication, lists never pause.
 
-use std::convert::Infallible;
-use std::hash::{BuildHasher as _, RandomState};
 use std::num::NonZeroU64;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
-use admission::coarse_clock;
-use admission::pace::Pace;
 use bytes::Bytes;
-use quick_cache::sync::Cache;
 use state::command::{Principal, Txn, TxnOperation};
 use state::mvcc::range::needs_whole_range;
 use state::outcome::{RangeOutcome, TxnOutcome, TxnResponse};
 
-use super::caller::RequestNotes;
-use super::limits::{
-    LIST_BURST, LIST_KEY_BYTES, LIST_PAUSE_MAX, LISTING_USERS_MAX, UNPACED_LIST_BYTES,
-    UNPACED_SCAN_KEYS, USER_ACTIVE_MS,
-};
+use super::limits::{LIST_KEY_BYTES, UNPACED_LIST_BYTES, UNPACED_SCAN_KEYS};
 use super::memory_budget::MemoryBudget;
 use super::{Api, Caller, EtcdError};
 
-/// The paces of all users.
-pub(super) struct ListPaces {
-    by_user: Cache<String, Pace>,
-    /// The last two different users, the later one first, as [`Activity`]. Races between threads change a pause at most.
-    last_users: [AtomicU64; 2],
-    hasher: foldhash::fast::FixedState,
-    clock: fn() -> Duration,
-}
-
-/// The last request of a user.
-#[derive(Clone, Copy)]
-struct Activity {
-    /// A hash of the name; 0 before the first request.
-    user: u32,
-    /// It wraps around after 49 days.
-    time_ms: u32,
-}
-
 /// The pace of one user.
 pub(super) struct ListPace {
-    paces: Arc<ListPaces>,
     user: String,
     bytes_per_second: NonZeroU64,
-    /// Counts what a list holds during a pause; `None` if the engine keeps all values in memory anyway.
-    memory: Option<MemoryBudget>,
-    notes: RequestNotes,
+    memory: MemoryBudget,
+    /// Whether a list takes memory during a pause: the engine does not keep all values in memory anyway.
+    holds_values: bool,
 }
 
 /// What was read for an answer.
@@ -71,10 +38,9 @@ impl Api {
         let Principal::Client(Some(user)) = principal else { return None };
         Some(ListPace {
             bytes_per_second: self.config().limits.user_list_rate?,
-            paces: Arc::clone(&self.list_paces),
             user: user.name.clone(),
-            memory: (!self.store.keeps_values_resident()).then(|| caller.connection.memory.clone()),
-            notes: caller.notes.clone(),
+            memory: caller.connection.memory.clone(),
+            holds_values: !self.store.keeps_values_resident(),
         })
     }
 
@@ -92,78 +58,20 @@ impl Api {
     }
 }
 
-impl Default for ListPaces {
-    fn default() -> ListPaces {
-        ListPaces {
-            by_user: Cache::new(LISTING_USERS_MAX),
-            last_users: Default::default(),
-            hasher: foldhash::fast::FixedState::with_seed(RandomState::new().hash_one(())),
-            clock: coarse_clock::now,
-        }
-    }
-}
-
-impl ListPaces {
-    /// Takes note of a request of any kind.
-    pub(super) fn note_request(&self, principal: &Principal) {
-        let Principal::Client(Some(user)) = principal else { return };
-        let (now, [latest, previous]) = (self.activity_now(&user.name), &self.last_users);
-        let last = latest.load(Ordering::Relaxed);
-        if Activity::decode(last).user != now.user {
-            previous.store(last, Ordering::Relaxed);
-        }
-        // The threads share this memory, so most requests only read it.
-        if last != now.encode() {
-            latest.store(now.encode(), Ordering::Relaxed);
-        }
-    }
-
-    fn is_another_user_active(&self, name: &str) -> bool {
-        let now = self.activity_now(name);
-        self.last_users.iter().any(|last| {
-            let Activity { user, time_ms } = Activity::decode(last.load(Ordering::Relaxed));
-            user != 0 && user != now.user && now.time_ms.abs_diff(time_ms) < USER_ACTIVE_MS
-        })
-    }
-
-    #[expect(clippy::cast_possible_truncation, reason = "a hash, and a time that wraps around")]
-    fn activity_now(&self, name: &str) -> Activity {
-        let user = self.hasher.hash_one(name) as u32 | 1;
-        Activity { user, time_ms: (self.clock)().as_millis() as u32 }
-    }
-}
-
-impl Activity {
-    fn encode(self) -> u64 {
-        u64::from(self.user) << 32 | u64::from(self.time_ms)
-    }
-
-    #[expect(clippy::cast_possible_truncation, reason = "it takes the lower half")]
-    fn decode(bits: u64) -> Activity {
-        Activity { user: (bits >> 32) as u32, time_ms: bits as u32 }
-    }
-}
-
 impl ListPace {
     /// Pauses if the user has read too much while another one was active.
     ///
     /// # Errors
     /// There is no memory to keep the answer during the pause.
     pub(super) async fn pause_after(&self, cost: ListCost) -> Result<(), EtcdError> {
-        if cost.charged_bytes() <= UNPACED_LIST_BYTES
-            || !self.paces.is_another_user_active(&self.user)
-        {
+        if cost.charged_bytes() <= UNPACED_LIST_BYTES {
             return Ok(());
         }
-        let new = || Ok::<_, Infallible>(Pace::new(LIST_BURST, LIST_PAUSE_MAX));
-        let Ok(pace) = self.paces.by_user.get_or_insert_with(&self.user, new);
-        let pause = pace.add(Duration::from_micros(
-            cost.charged_bytes().saturating_mul(1_000_000) / self.bytes_per_second,
-        ));
+        let clients = &self.memory.admission().clients;
+        let pause = clients.list_pause(&self.user, cost.charged_bytes(), self.bytes_per_second);
         if !pause.is_zero() {
             let _held =
-                self.memory.as_ref().map(|memory| memory.hold_stream(cost.bytes)).transpose()?;
-            self.notes.set_paused();
+                self.holds_values.then(|| self.memory.hold_stream(cost.bytes)).transpose()?;
             tokio::time::sleep(pause).await;
         }
         Ok(())
@@ -215,62 +123,22 @@ pub(super) fn has_scan(txn: &Txn) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use tokio::time::Instant;
-
     use super::*;
-    use crate::memory_budget::MemoryLimits;
-
-    /// Paces with the paused clock of the runtime.
-    fn paces() -> Arc<ListPaces> {
-        thread_local!(static STARTED: Instant = Instant::now());
-        Arc::new(ListPaces { clock: || STARTED.with(Instant::elapsed), ..ListPaces::default() })
-    }
-
-    /// Sends a request as this user, and returns the pace of its list: 100,000 bytes per second.
-    fn begin(paces: &Arc<ListPaces>, name: &str) -> ListPace {
-        let user = state::command::User { name: name.to_owned(), auth_revision: 1 };
-        paces.note_request(&Principal::Client(Some(user)));
-        let bytes_per_second = NonZeroU64::new(100_000).expect("not zero");
-        let (paces, user, notes) = (Arc::clone(paces), name.to_owned(), RequestNotes::default());
-        ListPace { paces, user, bytes_per_second, memory: None, notes }
-    }
-
-    const LIST: ListCost = ListCost { bytes: 350_000, keys: 1 };
-
-    async fn pause_s(pace: &ListPace) -> u64 {
-        let begun = Instant::now();
-        pace.pause_after(LIST).await.expect("it needs no memory");
-        begun.elapsed().as_secs()
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_list_pauses_only_while_another_user_is_active() {
-        let paces = paces();
-        let list = begin(&paces, "ada");
-        assert_eq!(pause_s(&list).await, 0);
-        begin(&paces, "bob");
-        assert_eq!(pause_s(&list).await, 3);
-        assert_eq!(pause_s(&list).await, 0, "bob is gone");
-        assert_eq!(pause_s(&begin(&paces, "ada")).await, 0, "his request was long ago");
-        begin(&paces, "bob");
-        assert_eq!(pause_s(&begin(&paces, "ada")).await, 3);
-    }
 
     #[tokio::test(start_paused = true)]
     async fn a_paused_list_counts_as_memory() {
-        let (paces, memory) = (
-            paces(),
-            MemoryBudget::new(MemoryLimits {
-                in_flight_bytes: 0,
-                connection_bytes: 0,
-                unread_bytes: 400_000,
-            }),
-        );
-        let list = ListPace { memory: Some(memory.clone()), ..begin(&paces, "ada") };
-        begin(&paces, "bob");
+        const LIST: ListCost = ListCost { bytes: 350_000, keys: 1 };
+        let memory = MemoryBudget::default();
+        let admission = memory.admission().clone();
+        admission.streams.set_max(400_000);
+        let bytes_per_second = NonZeroU64::new(100_000).expect("not zero");
+        admission.clients.list_pause("bob", 0, bytes_per_second);
+        let list =
+            ListPace { user: "ada".to_owned(), bytes_per_second, memory, holds_values: true };
+        let begun = tokio::time::Instant::now();
         let paused = tokio::join!(biased; list.pause_after(LIST), list.pause_after(LIST));
         assert_eq!(paused, (Ok(()), Err(EtcdError::TooManyRequests)));
-        assert_eq!(memory.unread_bytes(), 0);
+        assert_eq!((begun.elapsed().as_secs(), admission.streams.taken()), (3, 0));
     }
 
     #[test]

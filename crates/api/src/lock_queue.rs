@@ -89,9 +89,9 @@ impl QueuedKey {
     }
 
     async fn write(mut self, txn: pb::TxnRequest) -> Result<QueuedKey, EtcdError> {
-        let bytes = u32::try_from(LOCK_TASK_BYTES + txn.encoded_len()).unwrap_or(u32::MAX);
-        let memory = Arc::clone(&self.api.late_lock_memory).try_acquire_many_owned(bytes);
-        let caller = Caller { awaits_late_outcome: memory.is_ok(), ..self.caller.clone() };
+        // Without memory, the task ends with its timeout.
+        let memory = self.api.late_lock_memory.take((LOCK_TASK_BYTES + txn.encoded_len()) as u64);
+        let caller = Caller { awaits_late_outcome: memory.is_some(), ..self.caller.clone() };
         let Reply { header, outcome } =
             self.api.txn_with_limit(&caller, txn, usize::MAX.into()).await?;
         self.header = header;

@@ -111,8 +111,8 @@ impl Api {
         let permission = self.authorize(caller, Maintenance::Snapshot).await?;
         let view = self.store.engine_view(&permission);
         let format = self.config().snapshot_format;
-        let (threads, memory) = (self.scans.clone(), caller.connection.memory.clone());
-        SnapshotReader::open(view, self.store.cluster_id(), format, threads, memory).await
+        let (threads, duty_cycle) = (self.scans.clone(), self.admission.busy.duty_cycle());
+        SnapshotReader::open(view, self.store.cluster_id(), format, threads, duty_cycle).await
     }
 
     /// Transfers the leadership of this member, and waits until the other one leads. Only the client limits how long this

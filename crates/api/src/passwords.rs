@@ -9,9 +9,9 @@
 //! passwords from one address, the next attempts for that user have to wait. Then the remembered password
 //! waits as well: otherwise a guesser would cancel every attempt that is not answered at once.
 
-use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
+use admission::{Clients, Pool};
 use base64::Engine as _;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
 use config::LoginLimits;
@@ -23,13 +23,12 @@ use super::EtcdError;
 use super::caller::Connection;
 use super::limits::{ATTEMPT_WAIT_FIRST, FAILURES_FORGOTTEN_AFTER, LOGINS_REMEMBERED, TOKEN_BYTES};
 use super::login_queue::{LoginPermit, LoginQueue};
-use super::threads::ReadThreads;
 
 /// bcrypt ignores all bytes after these, so longer passwords are refused, as by etcd.
 const BCRYPT_BYTES_MAX: usize = 72;
 
 pub(super) struct Passwords {
-    threads: ReadThreads,
+    threads: Pool,
     queue: LoginQueue,
     /// The logarithm of the rounds of bcrypt.
     cost: u32,
@@ -52,12 +51,15 @@ struct Failures {
 }
 
 impl Passwords {
-    pub(super) fn new(cost: u32, limits: LoginLimits) -> std::io::Result<Passwords> {
+    pub(super) fn new(
+        cost: u32,
+        limits: LoginLimits,
+        threads: usize,
+    ) -> std::io::Result<Passwords> {
         let mut key = [0; 32];
         getrandom::fill(&mut key).map_err(std::io::Error::other)?;
-        let threads = std::thread::available_parallelism()?.get().div_ceil(2);
         Ok(Passwords {
-            threads: ReadThreads::new("passwords", threads)?,
+            threads: Pool::new("passwords", threads)?,
             queue: LoginQueue::new(threads, limits.queue_timeout),
             cost,
             limits,
@@ -73,7 +75,7 @@ impl Passwords {
             return Err(EtcdError::PasswordTooLong);
         }
         let cost = self.cost;
-        let turn = self.queue.wait_for_new_password().await?;
+        let turn = self.queue.wait_for_new_password().await;
         let hash = self.run(turn, move || bcrypt::hash(password, cost)).await?;
         // It fails only if the system has no random numbers.
         hash.map_err(|_| EtcdError::NoRandomness)
@@ -93,9 +95,9 @@ impl Passwords {
         let digest: [u8; 32] =
             Sha256::new_with_prefix(self.key).chain_update(password).finalize().into();
         let hash = user.map_or_else(|| dummy_hash(self.cost), |user| user.password_hash.clone());
-        let address = connection.remote_address.ip().map(network_of).unwrap_or_default();
-        let attempt = Sha256::new_with_prefix(self.key).chain_update(address);
-        let attempt: [u8; 32] = attempt.chain_update("/").chain_update(name).finalize().into();
+        let address = connection.remote_address.ip().map(Clients::network);
+        let attempt = Sha256::new_with_prefix(self.key).chain_update(format!("{address:?}/"));
+        let attempt: [u8; 32] = attempt.chain_update(name).finalize().into();
         let failures = self.recent_failures(&attempt);
         if let Some(verified) = self.verified.get(&hash) {
             if verified == digest && failures.mismatches < self.limits.free_attempts {
@@ -106,7 +108,7 @@ impl Passwords {
                 .insert(attempt, Failures { mismatches, last: Instant::now(), ..failures });
         }
         tokio::time::sleep(wait_after(failures.count, self.limits)).await;
-        let turn = self.queue.wait(&connection.logins, address).await?;
+        let turn = self.queue.wait(&connection.logins, connection.memory.client()).await?;
         // Another login of the same user may have verified this password meanwhile.
         if self.verified.get(&hash) == Some(digest) {
             self.failures
@@ -117,7 +119,7 @@ impl Passwords {
         let begun = Instant::now();
         let is_right = self.run(turn, move || bcrypt::verify(password, &checked)).await?;
         let is_right = user.is_some() && is_right.unwrap_or(false);
-        self.queue.checked(&connection.logins, address, is_right, begun.elapsed());
+        connection.logins.checked(is_right, begun.elapsed());
         if !is_right {
             let failures = self.recent_failures(&attempt);
             let count = failures.count.saturating_add(1);
@@ -146,16 +148,7 @@ impl Passwords {
             drop(turn);
             done
         };
-        self.threads.run(work).await
-    }
-}
-
-/// What counts as one source. An IPv6 client has 2^64 addresses.
-fn network_of(address: IpAddr) -> [u8; 16] {
-    // A dual-stack socket maps all IPv4 clients into one /64 network.
-    match address.to_canonical() {
-        IpAddr::V4(address) => address.to_ipv6_mapped().octets(),
-        IpAddr::V6(address) => (u128::from(address) >> 64 << 64).to_be_bytes(),
+        Ok(self.threads.run(work).await?)
     }
 }
 
@@ -212,7 +205,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_right_password_is_remembered_until_it_changes() {
-        let passwords = Passwords::new(4, LIMITS).expect("threads");
+        let passwords = Passwords::new(4, LIMITS, 1).expect("threads");
         let row = async |password: &str| UserRow {
             password_hash: passwords.hash(password.to_owned()).await.expect("short"),
             ..UserRow::default()
@@ -234,7 +227,7 @@ mod tests {
     async fn a_user_that_does_not_exist_is_hashed_for_as_well() {
         let valid = bcrypt::verify("x", &dummy_hash(4));
         assert!(!valid.expect("the form of a hash"), "a malformed hash would be refused at once");
-        let passwords = Passwords::new(4, LIMITS).expect("threads");
+        let passwords = Passwords::new(4, LIMITS, 1).expect("threads");
         let checked = passwords.check(&connection(RemoteAddress::Local), "nobody", None, "x").await;
         assert_eq!(checked, Err(EtcdError::AuthFailed));
     }
@@ -243,7 +236,7 @@ mod tests {
     async fn right_passwords_that_come_together_do_not_slow_down_each_other() {
         // If they counted as wrong passwords, the last ones would wait for hours.
         let limits = LoginLimits { delay_max: Duration::from_hours(24), ..LIMITS };
-        let passwords = Arc::new(Passwords::new(4, limits).expect("threads"));
+        let passwords = Arc::new(Passwords::new(4, limits, 1).expect("threads"));
         let password_hash = passwords.hash("right".to_owned()).await.expect("short");
         let row = UserRow { password_hash, ..UserRow::default() };
         let mut logins = tokio::task::JoinSet::new();
@@ -259,7 +252,7 @@ mod tests {
     /// The clock stands still while a password is hashed.
     #[tokio::test(start_paused = true)]
     async fn only_the_same_user_and_address_wait_after_wrong_passwords() {
-        let passwords = Passwords::new(4, LIMITS).expect("threads");
+        let passwords = Passwords::new(4, LIMITS, 1).expect("threads");
         let attempt = async |last: u8, name| {
             let source = connection(RemoteAddress::Tcp(([10, 0, 0, last], 1).into()));
             let begun = tokio::time::Instant::now();
@@ -277,14 +270,14 @@ mod tests {
 
     #[tokio::test]
     async fn guesses_that_are_cancelled_at_once_do_not_find_a_remembered_password() {
-        let passwords = Passwords::new(4, LIMITS).expect("threads");
+        let passwords = Passwords::new(4, LIMITS, 1).expect("threads");
         let password_hash = passwords.hash("right".to_owned()).await.expect("short");
         let (row, local) =
             (UserRow { password_hash, ..UserRow::default() }, connection(RemoteAddress::Local));
         let check = |password| passwords.check(&local, "ada", Some(&row), password);
         assert_eq!(check("right").await, Ok(()));
         let mut busy = Vec::new();
-        while let Some(Ok(turn)) = passwords.queue.wait_for_new_password().now_or_never() {
+        while let Some(turn) = passwords.queue.wait_for_new_password().now_or_never() {
             busy.push(turn);
         }
         assert_eq!(check("right").now_or_never(), Some(Ok(())));
@@ -294,14 +287,6 @@ mod tests {
         assert_eq!(check("right").now_or_never(), None);
         drop(busy);
         assert_eq!(check("right").await, Ok(()));
-    }
-
-    #[test]
-    fn machines_with_ipv4_are_different_sources_on_every_socket() {
-        let network = |text: &str| network_of(text.parse().expect("an address"));
-        assert_eq!(network("::ffff:10.0.0.7"), network("10.0.0.7"));
-        assert_ne!(network("::ffff:10.0.0.7"), network("::ffff:10.0.0.8"));
-        assert_eq!(network("2001:db8::1"), network("2001:db8::2"));
     }
 
     #[test]

@@ -96,7 +96,7 @@ impl Api {
             }
             // Many lists may grow at the same time. The old reservation must not count against the new one.
             _memory = None;
-            _memory = self.hold_list_bytes(bytes)?;
+            _memory = Some(self.hold_list_bytes(bytes)?);
             tokio::task::yield_now().await;
         }
     }

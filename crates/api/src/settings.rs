@@ -5,7 +5,6 @@ use member::replies::RequestError;
 use tokio::sync::{mpsc, oneshot};
 
 use super::permissions::Maintenance;
-use super::rates::RequestRates;
 use super::{Api, Caller, EtcdError};
 
 /// A request to the task that has the settings, with the sender for its answer.
@@ -88,9 +87,6 @@ impl Api {
     pub fn set_config(&self, config: Config) -> Result<(), RequestError> {
         if let (Some(audit), Some(settings)) = (&self.audit, &config.audit) {
             audit.set_policy(settings);
-        }
-        if config.limits != self.config().limits {
-            self.rates.store(RequestRates::new(&config.limits).into());
         }
         self.store.set_config(config)
     }

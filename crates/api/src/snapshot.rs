@@ -15,6 +15,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Instant;
 
+use admission::{DutyCycle, Pool, Running};
 use bytes::{Bytes, BytesMut};
 use config::SnapshotFormat;
 use sha2::{Digest, Sha256};
@@ -28,11 +29,6 @@ use super::EtcdError;
 use super::limits::{
     SNAPSHOT_BLOCK_BYTES, SNAPSHOT_MESSAGE_BYTES, SNAPSHOT_STEP_BYTES, SNAPSHOT_STEP_TIME_MAX,
 };
-use super::memory_budget::MemoryBudget;
-use super::threads::{ReadThreads, Running};
-
-/// A long stream pauses this many times as long as it has worked while other requests arrive.
-pub const STREAM_PAUSE_FACTOR: u32 = 3;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotPart {
@@ -44,7 +40,7 @@ pub struct SnapshotPart {
 
 /// A snapshot that is being read.
 pub struct SnapshotReader {
-    threads: ReadThreads,
+    threads: Pool,
     /// The chunks that are being read; `None` once the last ones are.
     step: Option<Running<Result<Step, EngineError>>>,
     /// Read and in no part yet.
@@ -61,19 +57,18 @@ struct Step {
 }
 
 impl SnapshotReader {
-    /// `memory` counts the requests of all clients.
     pub(super) async fn open(
         view: Arc<dyn EngineView>,
         cluster: ClusterId,
         format: SnapshotFormat,
-        threads: ReadThreads,
-        memory: MemoryBudget,
+        threads: Pool,
+        duty_cycle: DutyCycle,
     ) -> Result<SnapshotReader, EtcdError> {
         let open = move |budget| {
             Ok::<_, EngineError>(match format {
                 SnapshotFormat::Etcd => Content::Etcd(Box::new(EtcdImage::in_steps(
                     view,
-                    pause_between_steps(memory, budget),
+                    pause_between_steps(duty_cycle, budget),
                 )?)),
                 SnapshotFormat::MetaStore => {
                     Content::Checkpoint(Box::new(CheckpointWriter::new(view, cluster)?))
@@ -110,15 +105,12 @@ impl SnapshotReader {
 
 /// What runs between the steps of measuring etcd's format. It pauses if other requests have arrived, and fails if the client has left.
 fn pause_between_steps(
-    memory: MemoryBudget,
+    mut duty_cycle: DutyCycle,
     budget: Arc<ReadBudget>,
 ) -> impl FnMut() -> Result<(), EngineError> {
-    let (mut requests, mut resumed) = (memory.requests(), Instant::now());
+    let mut resumed = Instant::now();
     move || {
-        let now = memory.requests();
-        if std::mem::replace(&mut requests, now) != now {
-            std::thread::sleep(STREAM_PAUSE_FACTOR * resumed.elapsed().min(SNAPSHOT_STEP_TIME_MAX));
-        }
+        std::thread::sleep(duty_cycle.pause_after(resumed.elapsed().min(SNAPSHOT_STEP_TIME_MAX)));
         resumed = Instant::now();
         budget.check()
     }
@@ -253,15 +245,15 @@ mod tests {
 
     #[test]
     fn measuring_pauses_for_other_requests_and_ends_when_its_client_leaves() {
-        let (memory, budget) = (MemoryBudget::default(), Arc::new(ReadBudget::until_cancelled()));
-        let mut between_steps = pause_between_steps(memory.clone(), Arc::clone(&budget));
+        let (busy, budget) = (admission::Busy::default(), Arc::new(ReadBudget::until_cancelled()));
+        let mut between_steps = pause_between_steps(busy.duty_cycle(), Arc::clone(&budget));
         let begun = Instant::now();
         while begun.elapsed() < SNAPSHOT_STEP_TIME_MAX {
-            drop(memory.take());
+            busy.note();
         }
-        drop(memory.take());
+        busy.note();
         between_steps().expect("the client waits");
-        assert!(begun.elapsed() >= (1 + STREAM_PAUSE_FACTOR) * SNAPSHOT_STEP_TIME_MAX);
+        assert!(begun.elapsed() >= 4 * SNAPSHOT_STEP_TIME_MAX);
         budget.cancel();
         between_steps().expect_err("the client has left");
     }

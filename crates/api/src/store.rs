@@ -78,11 +78,6 @@ impl AuthorizedStore {
         self.member.alarms()
     }
 
-    /// Bytes of commands that the log has not taken yet.
-    pub(super) fn commands_bytes(&self) -> u64 {
-        self.member.commands_bytes()
-    }
-
     /// Whether this cluster copies the changes of another one, and refuses those of its own clients.
     pub(super) fn is_following(&self) -> bool {
         self.inspect(|published| published.tables.alarms.is_following())

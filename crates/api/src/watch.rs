@@ -86,10 +86,7 @@ impl WatchRights<'_> {
     fn authorize(&self, range: &KeyRange) -> Result<(), EtcdError> {
         if self.creator.is_some() {
             self.api.check_audit(range)?;
-            self.api
-                .rates
-                .load()
-                .check(self.principal.as_ref().unwrap_or(&Principal::Client(None)))?;
+            self.api.check_rate(self.principal.as_ref().unwrap_or(&Principal::Client(None)))?;
         }
         let authorized = self.principal.clone().and_then(|principal| {
             self.api

@@ -14,12 +14,12 @@ use super::numbers::{Bounds, bounded, bounded_size, nonzero, positive};
 use super::settings::Settings;
 use super::{
     AutoCompaction, Comparisons, Config, Diagnosis, Engine, Keepalive, Limits, Listeners, Loaded,
-    LogFiles, RECOMMENDED_REQUEST_BYTES, REQUEST_BYTES_MAX, RaftTiming, RestAccess, SnapshotFormat,
-    Threads, Timeouts, WatchQueueLimits,
+    LogFiles, MemoryLimits, RECOMMENDED_REQUEST_BYTES, REQUEST_BYTES_MAX, RaftTiming, RestAccess,
+    SnapshotFormat, Threads, Timeouts,
 };
 use super::{audit, auth, backup, compaction, logging};
 use super::{tls, traces};
-use crate::{PREFIXES_MAX, WATCH_EVENTS_BYTES_PRUNED, WATCH_QUEUE_BYTES_SHORT};
+use crate::{PREFIXES_MAX, WATCH_QUEUE_BYTES_SHORT, WATCH_QUEUES_BYTES_MIN};
 
 /// A connection between members is closed after this time without a sign of life, unless a flag allows more. A ping is sent
 /// after half of it.
@@ -54,9 +54,7 @@ const HEADER_BYTES: Bounds = Bounds { min: 8 << 10, max: 16 << 20 };
 const RESET_STREAMS: Bounds = Bounds { min: 1, max: u32::MAX as u64 };
 /// Each key of a batch that is not atomic is a request in memory.
 const BATCH_KEYS: Bounds = Bounds { min: 1, max: 100_000 };
-/// Events that all streams have sent count until they are pruned, and must not make memory scarce.
-const WATCH_QUEUES_BYTES: Bounds =
-    Bounds { min: 4 * WATCH_EVENTS_BYTES_PRUNED as u64, ..MEMORY_BYTES };
+const WATCH_QUEUES_BYTES: Bounds = Bounds { min: WATCH_QUEUES_BYTES_MIN, ..MEMORY_BYTES };
 const WATCH_QUEUE_BYTES: Bounds = Bounds { min: WATCH_QUEUE_BYTES_SHORT as u64, ..MEMORY_BYTES };
 const CLIENT_THREADS: Bounds = Bounds { min: 0, max: 1024 };
 const READER_THREADS: Bounds = Bounds { min: 1, ..CLIENT_THREADS };
@@ -314,8 +312,6 @@ fn limits(settings: &mut Settings) -> Result<Limits, InvalidConfig> {
     let streams = settings.uint("max-concurrent-streams");
     let header_bytes = bounded(settings, "max-header-bytes", HEADER_BYTES)?;
     let reset_streams = bounded(settings, "max-reset-streams", RESET_STREAMS)?;
-    let memory = |flag| bounded(settings, flag, MEMORY_BYTES);
-    let connection_in_flight_bytes = memory("max-in-flight-bytes-per-connection")?;
     Ok(Limits {
         quota_bytes,
         txn_ops: usize::try_from(txn_ops).expect("the bound fits"),
@@ -327,10 +323,7 @@ fn limits(settings: &mut Settings) -> Result<Limits, InvalidConfig> {
         ping_interval_min: settings.duration("grpc-keepalive-min-time").as_std(),
         txn_total_ops: NonZeroUsize::new(count(settings, "max-txn-total-ops")),
         request_receive: positive(settings, "request-receive-timeout").unwrap_or(Duration::MAX),
-        memory_bytes: NonZeroU64::new(settings.uint("max-memory-bytes")),
-        in_flight_bytes: NonZeroU64::new(memory("max-in-flight-bytes")?),
-        connection_in_flight_bytes: NonZeroU64::new(connection_in_flight_bytes),
-        unread_bytes: bounded(settings, "max-unread-bytes", UNREAD_BYTES)?,
+        memory: memory(settings)?,
         connections: NonZeroUsize::new(count(settings, "max-connections")),
         source_connections: NonZeroUsize::new(count(settings, "max-connections-per-source")),
         watches: count(settings, "max-watches"),
@@ -342,15 +335,26 @@ fn limits(settings: &mut Settings) -> Result<Limits, InvalidConfig> {
         unread_view: nonzero(settings, "unread-stream-timeout")?,
         tls_handshake: nonzero(settings, "tls-handshake-timeout")?,
         batch_keys: bounded_size(settings, "max-batch-keys", BATCH_KEYS)?,
-        memory_reserve_bytes: NonZeroU64::new(settings.uint("memory-reserve-bytes")),
-        watch_queues: WatchQueueLimits {
-            total_bytes: bounded_size(settings, "max-watch-queue-bytes", WATCH_QUEUES_BYTES)?,
-            stream_bytes: bounded_size(
-                settings,
-                "max-watch-queue-bytes-per-stream",
-                WATCH_QUEUE_BYTES,
-            )?,
-        },
+    })
+}
+
+fn memory(settings: &Settings) -> Result<MemoryLimits, InvalidConfig> {
+    let bytes = |flag, bounds| match settings.uint(flag) {
+        0 => Ok(None),
+        _ => bounded(settings, flag, bounds).map(NonZeroU64::new),
+    };
+    Ok(MemoryLimits {
+        limit: NonZeroU64::new(settings.uint("max-memory-bytes")),
+        reserve: NonZeroU64::new(settings.uint("memory-reserve-bytes")),
+        requests: bytes("max-in-flight-bytes", MEMORY_BYTES)?,
+        connection_requests: bytes("max-in-flight-bytes-per-connection", MEMORY_BYTES)?,
+        unread: bytes("max-unread-bytes", UNREAD_BYTES)?,
+        watch_events: bytes("max-watch-queue-bytes", WATCH_QUEUES_BYTES)?,
+        stream_events: bounded_size(
+            settings,
+            "max-watch-queue-bytes-per-stream",
+            WATCH_QUEUE_BYTES,
+        )?,
     })
 }
 

@@ -89,12 +89,11 @@ pub use value::{Kind, Value};
 
 use settings::Given;
 
-/// Bytes of events in a short queue. A stream that keeps up collects some during the pause of a fan-out.
+/// Bytes of events in a short queue. A stream that keeps up collects some while its thread is busy.
 pub const WATCH_QUEUE_BYTES_SHORT: usize = 64 << 10;
 
-/// After this many bytes of new events, the core thread checks which older ones are still in memory. That takes a
-/// fraction of a millisecond.
-pub const WATCH_EVENTS_BYTES_PRUNED: usize = 2 << 20;
+/// The smallest budget for the events that wait for all watch streams.
+pub const WATCH_QUEUES_BYTES_MIN: u64 = 8 << 20;
 
 /// Prefixes that are counted.
 pub const PREFIXES_MAX: usize = 100;
@@ -350,24 +349,14 @@ pub struct Limits {
     pub request_receive: Duration,
     /// The time to complete the handshake of TLS.
     pub tls_handshake: Duration,
-    /// Memory of the process; `None` means what its container or machine has.
-    pub memory_bytes: Option<NonZeroU64>,
-    /// Memory is scarce when less of it is free; `None` means a fixed part.
-    pub memory_reserve_bytes: Option<NonZeroU64>,
-    /// Memory of requests and answers in progress: of all, and of one connection. `None` means a quarter of the memory of the
-    /// process, and a quarter of that.
-    pub in_flight_bytes: Option<NonZeroU64>,
-    pub connection_in_flight_bytes: Option<NonZeroU64>,
-    /// Memory of answers that clients have not read.
-    pub unread_bytes: u64,
-    /// Connections of clients; `None` means as many as the limit on open files allows.
+    pub memory: MemoryLimits,
+    /// Connections of clients; `None` means as many as the memory and the limit on open files allow.
     pub connections: Option<NonZeroUsize>,
     /// Connections from one address; `None` means half of all.
     pub source_connections: Option<NonZeroUsize>,
     /// Watches on all streams, and on one.
     pub watches: usize,
     pub stream_watches: usize,
-    pub watch_queues: WatchQueueLimits,
     pub leases: usize,
     /// Requests per second, of all clients and of each user; `None` means no limit.
     pub request_rate: Option<NonZeroU32>,
@@ -378,11 +367,18 @@ pub struct Limits {
     pub unread_view: Duration,
 }
 
-/// Bytes of events that wait for watch streams. Above, streams read the history.
+/// `--max-memory-bytes`, and the flags that override a share of it. All are bytes, and `None` means the share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct WatchQueueLimits {
-    pub total_bytes: usize,
-    pub stream_bytes: usize,
+pub struct MemoryLimits {
+    /// `None` means what the container or the machine has.
+    pub limit: Option<NonZeroU64>,
+    pub reserve: Option<NonZeroU64>,
+    pub requests: Option<NonZeroU64>,
+    pub connection_requests: Option<NonZeroU64>,
+    pub unread: Option<NonZeroU64>,
+    pub watch_events: Option<NonZeroU64>,
+    /// Events that wait for one watch stream.
+    pub stream_events: usize,
 }
 
 impl Limits {

@@ -66,12 +66,7 @@ impl Config {
             useless_frame_rate: self.limits.useless_frame_rate,
             ping_interval_min: self.limits.ping_interval_min,
             tls_handshake: self.limits.tls_handshake,
-            memory_bytes: self.limits.memory_bytes,
-            memory_reserve_bytes: self.limits.memory_reserve_bytes,
-            watch_queues: self.limits.watch_queues,
-            in_flight_bytes: self.limits.in_flight_bytes,
-            connection_in_flight_bytes: self.limits.connection_in_flight_bytes,
-            unread_bytes: self.limits.unread_bytes,
+            memory: self.limits.memory,
             ..new.limits
         };
         self.auto_compaction = new.auto_compaction;

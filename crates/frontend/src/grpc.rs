@@ -33,7 +33,6 @@ use tonic::Status;
 
 use body::{GrpcBody, frame};
 use call_options::CallOptions;
-use chunked_list::SendPace;
 use fair_stream::FairStream;
 use idle_timeout::IdleTimeoutStream;
 use limits::{GRPC_OVERHEAD_BYTES, UNCOUNTED_REQUEST_BYTES};
@@ -280,9 +279,8 @@ impl<B: RequestBody> Call<B> {
                 }
                 let reply = api.range(&caller, request).await?;
                 let memory = api.hold_list(&reply.outcome)?;
-                let pace = SendPace::of(&api, &caller);
                 let unread_max = api.config().limits.unread_view;
-                chunked_list::body(response::range(reply), memory, pace, unread_max)
+                chunked_list::body(response::range(reply), memory, unread_max)
             }),
             "RangeStream" => self.range_stream(),
             "Put" => self.unary(async |api, caller, request| {
@@ -506,7 +504,8 @@ fn pausing_stream<T: Send + 'static>(
     api: &Api,
     caller: &Caller,
 ) -> impl Stream<Item = Result<T, Status>> + Send + 'static {
-    let messages = FairStream::with_pauses(Box::pin(messages), caller.connection.memory.clone());
+    let duty_cycle = caller.connection.memory.admission().busy.duty_cycle();
+    let messages = FairStream::new(Box::pin(messages), Some(duty_cycle));
     IdleTimeoutStream::new(messages, api.config().limits.unread_view)
 }
 

@@ -21,11 +21,12 @@
 //! and keep-alives end with `Unavailable`; then the remaining ones are cut.
 
 use std::num::NonZeroUsize;
+use std::sync::Arc;
 use std::time::Duration;
 
-use admission::memory;
+use admission::Admission;
+use admission::connections::PARTS_MIN;
 use admission::open_files::{FileShares, PEER_CONNECTIONS_MAX, connection_threads};
-use api::memory_budget::MemoryLimits;
 use axum::Router;
 use config::{Config, Keepalive, Limits};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -38,20 +39,15 @@ pub mod authority;
 mod bind;
 mod coalescing;
 mod connection;
-mod handshakes;
 mod opening;
 mod pings;
 mod request_headers;
 pub mod requests;
-mod shares;
-mod slots;
-mod sources;
 mod threads;
 mod throttle;
 mod useless_frames;
 
 pub use bind::{BindError, Bound, ListenAddress, SocketOptions};
-pub use shares::ConnectionLimits;
 pub use threads::Frontend;
 
 /// Requests on one connection of another member. Members send one.
@@ -93,9 +89,8 @@ pub struct ListenSettings {
     pub keepalive_timeout: Duration,
     /// How long running requests may take to finish when the member stops.
     pub grace: Duration,
-    /// Memory of requests and answers.
-    pub memory: MemoryLimits,
-    /// Connections of all endpoints at the same time; see [`FileShares`].
+    pub admission: Arc<Admission>,
+    /// Connections of all endpoints at the same time.
     pub connections_max: usize,
     /// Connections from one address to one endpoint; `None` means half of those that it may have.
     pub source_connections_max: Option<usize>,
@@ -103,11 +98,8 @@ pub struct ListenSettings {
 
 impl ListenSettings {
     /// The settings of the configuration.
-    pub fn new(config: &Config) -> ListenSettings {
+    pub fn new(config: &Config, admission: &Arc<Admission>) -> ListenSettings {
         let Keepalive { interval, timeout } = config.keepalive;
-        let possible = FileShares::new(config).client_connections;
-        let configured = config.limits.connections.map_or(possible, NonZeroUsize::get);
-        let connections_max = configured.min(possible);
         ListenSettings {
             threads: connection_threads(config),
             limits: config.limits,
@@ -115,20 +107,20 @@ impl ListenSettings {
             keepalive_interval: timeout.and(interval),
             keepalive_timeout: timeout.unwrap_or_default(),
             grace: config.raft.request_timeout(),
-            memory: MemoryLimits::new(&config.limits, memory::limit(config.limits.memory_bytes)),
-            connections_max,
+            admission: Arc::clone(admission),
+            connections_max: admission.shares.connections_max(config),
             source_connections_max: config.limits.source_connections.map(NonZeroUsize::get),
         }
     }
 
     /// For the listener of other members, which has few connections and one thread.
-    pub fn for_peers(config: &Config) -> ListenSettings {
+    pub fn for_peers(config: &Config, admission: &Arc<Admission>) -> ListenSettings {
         ListenSettings {
             threads: 1,
             keepalive_interval: Some(config.raft.incoming_silence / 2),
             keepalive_timeout: config.raft.incoming_silence / 2,
             // An address gets one of so many shares, as the others that are not for clients.
-            connections_max: shares::SHARES_MIN * FileShares::new(config).peer_connections,
+            connections_max: PARTS_MIN * FileShares::new(config).peer_connections,
             source_connections_max: Some(PEER_CONNECTIONS_MAX),
             // A pause would delay heartbeats.
             limits: Limits {
@@ -137,7 +129,7 @@ impl ListenSettings {
                 ping_interval_min: Duration::ZERO,
                 ..config.limits
             },
-            ..ListenSettings::new(config)
+            ..ListenSettings::new(config, admission)
         }
     }
 }

@@ -37,7 +37,10 @@ impl TestServer {
         let api = Arc::new(Api::new(member.handle.clone(), jwt.map(Arc::new)).expect("threads"));
         let grpc = Some(Services::new(Arc::clone(&api), member.shutdown.clone()));
         let routes = Routes { http: router(api, Origins::all(), grpc.clone()), grpc };
-        let settings = ListenSettings { threads: 2, ..ListenSettings::new(&config) };
+        let settings = ListenSettings {
+            threads: 2,
+            ..ListenSettings::new(&config, member.handle.admission())
+        };
         let endpoints = vec![Endpoint { bound, routes, tls: None }];
         let frontend = Frontend::start(endpoints, &member.shutdown, &settings);
         TestServer { port, frontend: Some(frontend.expect("threads can be started")), member }

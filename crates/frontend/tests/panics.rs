@@ -3,6 +3,7 @@
 
 use std::path::Path;
 
+use api::memory_budget::MemoryBudget;
 use axum::Router;
 use config::{Config, Program};
 use frontend::listen::{
@@ -37,7 +38,10 @@ async fn a_request_that_panics_leaves_no_secret_in_the_log_and_the_flight_record
     let port = bound.port().expect("it has a port");
     let http = Router::new().route("/kv/{*key}", axum::routing::any(defect));
     let routes = Routes { grpc: None, http };
-    let settings = ListenSettings { threads: 1, ..ListenSettings::new(&config) };
+    let settings = ListenSettings {
+        threads: 1,
+        ..ListenSettings::new(&config, MemoryBudget::default().admission())
+    };
     let shutdown = Shutdown::default();
     let endpoints = vec![Endpoint { bound, routes, tls: None }];
     let frontend = Frontend::start(endpoints, &shutdown, &settings).expect("started");

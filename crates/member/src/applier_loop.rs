@@ -14,7 +14,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use config::{CompactionBatches, WatchQueueLimits};
+use admission::{Admission, Busy};
+use config::Config;
 use node::applier::{Applier, ApplierOutputs};
 use node::applier_timer::ApplierTimer;
 use node::consensus::Clock;
@@ -38,7 +39,7 @@ use crate::state_saver::StateSaver;
 use crate::status::SharedStatus;
 use crate::sweep_pace::SweepPace;
 use crate::table_changes;
-use crate::watch_queue::WatchQueues;
+use crate::watch_queue::{WatchQueueLimits, WatchQueues};
 
 /// The applier with everything that its outputs need.
 pub struct ApplierLoop {
@@ -56,6 +57,7 @@ pub struct ApplierLoop {
     started: Instant,
     /// When to look for requests that have waited too long, and for free space on the disk.
     next_check: Instant,
+    busy: Busy,
     sweep_pace: SweepPace,
     compaction_times: CompactionTimes,
     /// The log disk cannot extend the log.
@@ -66,7 +68,7 @@ pub struct ApplierLoop {
     is_installing: bool,
 }
 
-pub struct ApplierParts {
+pub struct ApplierParts<'a> {
     pub applier: Applier,
     /// The clock of the consensus.
     pub clock: Clock,
@@ -79,10 +81,8 @@ pub struct ApplierParts {
     /// The status that handlers read.
     pub status: Arc<SharedStatus>,
     pub member: MemberId,
-    /// Applying commands for longer than this is logged as a warning.
-    pub slow_apply: Duration,
-    pub compaction_batches: Option<CompactionBatches>,
-    pub watch_queues: WatchQueueLimits,
+    pub config: &'a Config,
+    pub admission: &'a Admission,
     /// When the clock of the machines started.
     pub started: Instant,
 }
@@ -119,7 +119,7 @@ impl TurnTimes {
 }
 
 impl ApplierLoop {
-    pub fn new(parts: ApplierParts) -> ApplierLoop {
+    pub fn new(parts: ApplierParts<'_>) -> ApplierLoop {
         let state = parts.applier.state();
         let (applied, tables) = (state.applied(), Arc::clone(state.tables()));
         let (time, leases) = (state.time(), state.leases().len());
@@ -131,9 +131,12 @@ impl ApplierLoop {
             inbox: parts.missing_snapshot.map(ApplierInput::InstallFailed).into_iter().collect(),
             outputs: Outputs {
                 state_saver: parts.state_saver,
-                slow: SlowApply::new(parts.slow_apply),
+                slow: SlowApply::new(parts.config.slow_apply),
                 pending: PendingRequests::default(),
-                streams: WatchQueues::new(parts.watch_queues),
+                streams: WatchQueues::new(WatchQueueLimits::new(
+                    parts.config,
+                    &parts.admission.shares,
+                )),
                 peers: parts.peers,
                 applied,
                 times: TurnTimes::default(),
@@ -147,7 +150,11 @@ impl ApplierLoop {
             time,
             started: parts.started,
             next_check: Instant::now() + DEADLINE_CHECK_INTERVAL,
-            sweep_pace: SweepPace::new(parts.compaction_batches),
+            busy: parts.admission.busy.clone(),
+            sweep_pace: SweepPace::new(
+                parts.admission.busy.duty_cycle(),
+                parts.config.compaction_batches,
+            ),
             compaction_times,
             is_log_full: false,
             is_disk_full: false,
@@ -236,6 +243,7 @@ impl ApplierLoop {
         match message {
             ApplierMessage::Input(input) => self.inbox.push_back(input),
             ApplierMessage::Apply { entries, times } => {
+                self.busy.note();
                 outputs.state_saver.count(&entries);
                 outputs.slow.note(&entries);
                 outputs.times.log = outputs.times.log.or(times);
@@ -388,11 +396,6 @@ impl ApplierLoop {
 
     fn next_turn(&self) -> Instant {
         self.started + Duration::from_millis(self.timer.due_ms())
-    }
-
-    /// Records that requests arrive: sweeping then pauses more.
-    pub fn had_input(&mut self) {
-        self.sweep_pace.had_input();
     }
 
     /// Removes some garbage if it is time.

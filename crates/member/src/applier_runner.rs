@@ -123,13 +123,6 @@ impl ApplierRunner {
             _ => None,
         }
     }
-
-    /// Takes note that requests arrive.
-    pub fn had_input(&mut self) {
-        if let ApplierRunner::CoreThread(applier) = self {
-            applier.had_input();
-        }
-    }
 }
 
 impl ApplierThread {
@@ -168,7 +161,6 @@ fn run(
             Ok(batch) => {
                 applier.timer().set_clock(batch.clock);
                 messages.extend(batch.messages);
-                applier.had_input();
             }
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return Ok(()),

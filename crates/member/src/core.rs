@@ -19,6 +19,7 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::RecvTimeoutError;
 use std::time::{Duration, Instant};
 
+use admission::Reservation;
 use node::consensus::Consensus;
 use node::messages::{ApplierInput, ConsensusInput, ConsensusOutput, Fatal, PeerLane, Query};
 use node::peer::{PeerMessage, TracedRequest};
@@ -38,7 +39,6 @@ use crate::error::CoreError;
 use crate::log_reader::LogReader;
 use crate::messages::{ApplierMessage, CoreInput, CoreReceiver, CoreSender};
 use crate::peer::Peers;
-use crate::peer_inbox::InboxReservation;
 use crate::pending::DEADLINE_CHECK_INTERVAL;
 use crate::pending_reads::PendingReads;
 use crate::replies::{ReplyBatcher, RequestError};
@@ -72,7 +72,7 @@ pub struct Core {
     entry_times: EntryTimes,
     applier: ApplierRunner,
     consensus_inbox: VecDeque<ConsensusInput>,
-    consensus_inbox_memory: Vec<InboxReservation>,
+    consensus_inbox_memory: Vec<Reservation>,
     to_applier: Vec<ApplierMessage>,
     tick: Duration,
     started: Instant,
@@ -211,7 +211,6 @@ impl Core {
     }
 
     fn take(&mut self, input: CoreInput) {
-        self.applier.had_input();
         let Some(input) = self.refuse_while_installing(input) else { return };
         match input {
             CoreInput::Propose { request, command, reply, span } => {
@@ -253,7 +252,7 @@ impl Core {
         }
     }
 
-    fn take_from_peer(&mut self, from: MemberId, message: PeerMessage, memory: InboxReservation) {
+    fn take_from_peer(&mut self, from: MemberId, message: PeerMessage, memory: Reservation) {
         let message = match message {
             // New entries would have to be written, and the stop would never end. Another member leads, and no
             // client waits.

@@ -350,6 +350,18 @@ mod rocks {
             self.flusher.compact()
         }
 
+        /// Without a flush, the next startup replays the log since the last one.
+        fn close(&self) {
+            if self.has_room_to_save()
+                && let Err(error) = self.flusher.flush()
+            {
+                tracing::warn!(
+                    error = &error as &dyn std::error::Error,
+                    "failed to flush RocksDB at shutdown"
+                );
+            }
+        }
+
         fn discard(&self) {
             self.flusher.discard();
         }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use admission::Admission;
 use arc_swap::{ArcSwap, Guard};
 use bytes::Bytes;
 use config::Config;
@@ -26,7 +27,7 @@ use telemetry::stages::CommandTimes;
 use telemetry::traces::SpanId;
 use tokio::sync::oneshot;
 
-use crate::messages::{ApplierMessage, CommandMemory, CoreInput, CoreSender};
+use crate::messages::{ApplierMessage, CoreInput, CoreSender};
 use crate::peer::Peers;
 use crate::replies::{ProposalReply, ReplySender, RequestError};
 use crate::status::{NodeStatus, SharedStatus};
@@ -35,6 +36,9 @@ use crate::timeout::Wait;
 
 /// The longest time that a change of the membership waits for a leader and a quorum. etcd has no limit but its client's.
 const MEMBER_CHANGE_MAX: Duration = Duration::from_secs(600);
+
+/// The timeout of a request that ends only when its client leaves.
+const NO_DEADLINE: Duration = Duration::from_hours(24 * 365);
 
 /// How often a transfer of the leadership checks whether the new leader is known.
 pub const LEADER_POLL: Duration = Duration::from_millis(5);
@@ -95,7 +99,7 @@ struct Inner {
     /// The number of requests since the start.
     requests: AtomicU64,
     next_lease: AtomicU64,
-    commands: CommandMemory,
+    admission: Arc<Admission>,
 }
 
 pub struct HandleParts {
@@ -106,6 +110,7 @@ pub struct HandleParts {
     pub status: Arc<SharedStatus>,
     pub peers: Peers,
     pub config: Config,
+    pub admission: Arc<Admission>,
     pub cluster: ClusterId,
     pub member: MemberId,
     /// Milliseconds since 1970 at the start: request and lease ids must differ from those of
@@ -130,7 +135,7 @@ impl MemberHandle {
             request_ids: RequestIds::new(parts.member, parts.started_ms),
             requests: AtomicU64::new(0),
             next_lease: AtomicU64::new(first_lease + 1),
-            commands: CommandMemory::default(),
+            admission: parts.admission,
         }))
     }
 
@@ -177,6 +182,10 @@ impl MemberHandle {
         self.send(CoreInput::Applier(ApplierMessage::Settings { quota, slow_apply }))
     }
 
+    pub fn admission(&self) -> &Arc<Admission> {
+        &self.0.admission
+    }
+
     pub fn reader(&self) -> &Reader {
         &self.0.reader
     }
@@ -219,8 +228,10 @@ impl MemberHandle {
         };
         let (reply, receiver) = ReplySender::new(timeout);
         let begun = reply.submitted();
-        let command = self.0.commands.reserve(command.encode_to_vec());
-        let sent = command.map(|command| {
+        let command = command.encode_to_vec();
+        let memory = self.0.admission.commands.overdraw(command.len() as u64);
+        let sent = memory.ok_or(RequestError::TooManyRequests).map(|memory| {
+            let command = admission::hold(command.into(), memory);
             submit(&self.0.core, CoreInput::Propose { request, command, reply, span });
         });
         async move {
@@ -340,7 +351,11 @@ impl MemberHandle {
         query: Query,
     ) -> Result<QueryReply, RequestError> {
         let request = self.next_request_id();
-        let (reply, receiver) = ReplySender::new(self.config().raft.request_timeout());
+        // With pauses between its batches, a compaction takes as long as the operator wants.
+        let is_paced =
+            matches!(query, Query::AwaitSweep) && self.config().compaction_batches.is_some();
+        let timeout = if is_paced { NO_DEADLINE } else { self.config().raft.request_timeout() };
+        let (reply, receiver) = ReplySender::new(timeout);
         let query = ApplierMessage::Query { request, principal, query, reply };
         submit(&self.0.core, CoreInput::Applier(query));
         wait(receiver).await
@@ -454,11 +469,6 @@ impl MemberHandle {
             cluster_version: published.tables.cluster_version.clone(),
             downgrade_target: published.tables.downgrade_target.clone(),
         }
-    }
-
-    /// Bytes of commands that the log has not taken yet.
-    pub fn commands_bytes(&self) -> u64 {
-        self.0.commands.bytes()
     }
 
     /// Sends a message to the core thread.

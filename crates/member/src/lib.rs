@@ -10,16 +10,16 @@ pub mod open;
 
 pub mod applier_loop;
 pub mod applier_runner;
+mod coarse_clock;
 pub mod core;
 mod decisions;
 pub mod entry_times;
 pub mod error;
-mod fan_out;
 pub mod handle;
 mod lease_counts;
 pub mod log_reader;
 pub mod messages;
-pub mod peer_inbox;
+mod peer_inbox;
 pub mod pending;
 pub mod pending_reads;
 pub mod replies;

@@ -5,10 +5,10 @@
 //! ```
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use admission::Reservation;
 use bytes::Bytes;
 use node::messages::{ApplierInput, ConsensusInput, EntryId, ProposalError, Query, QueryReply};
 use node::peer::{PeerMessage, TracedRequest};
@@ -24,14 +24,8 @@ use telemetry::stages::LogTimes;
 use telemetry::traces::SpanId;
 use tokio::sync::oneshot;
 
-use crate::peer_inbox::InboxReservation;
-use crate::replies::{ProposalReply, ReplySender, RequestError};
+use crate::replies::{ProposalReply, ReplySender};
 use crate::watch_queue::WatchQueue;
-
-/// Bytes of commands that wait for the core thread and for the log. Far above what a healthy member has: it bounds
-/// memory, not load.
-const COMMANDS_BYTES_MAX: usize = 256 << 20;
-const _: () = assert!(config::REQUEST_BYTES_MAX < COMMANDS_BYTES_MAX as u64);
 
 /// A message to the core thread.
 pub enum CoreInput {
@@ -55,7 +49,7 @@ pub enum CoreInput {
     /// The log disk reports.
     Log(LogEvent),
     /// Another member has sent something.
-    Peer { from: MemberId, message: PeerMessage, memory: InboxReservation },
+    Peer { from: MemberId, message: PeerMessage, memory: Reservation },
     /// From the applier, the log reader and the peers.
     Consensus(VecDeque<ConsensusInput>),
     /// The data cannot be read.
@@ -84,7 +78,7 @@ pub enum ApplierMessage {
     /// The request of this command is traced. Another member got it.
     Traced(TracedRequest),
     /// The memory of the previous message, which another member has sent.
-    Release(InboxReservation),
+    Release(Reservation),
     /// The command has not entered the log.
     Refused {
         request: RequestId,
@@ -152,65 +146,7 @@ pub struct SavedState {
     pub log_kept_after: LogIndex,
 }
 
-/// Counts the bytes of commands that the log has not taken yet, also after their clients have gone.
-#[derive(Debug, Default)]
-pub struct CommandMemory(Arc<AtomicUsize>);
-
-/// An encoded command. Its bytes are counted until the log has taken it.
-struct CountedCommand {
-    bytes: Vec<u8>,
-    all_bytes: Arc<AtomicUsize>,
-}
-
-impl CommandMemory {
-    /// Counts a command.
-    ///
-    /// # Errors
-    /// [`RequestError::TooManyRequests`] if too much is on its way.
-    pub fn reserve(&self, bytes: Vec<u8>) -> Result<Bytes, RequestError> {
-        let all_bytes = self.0.fetch_add(bytes.len(), Ordering::Relaxed) + bytes.len();
-        // Subtracts its bytes when it is dropped, here or later.
-        let command = CountedCommand { bytes, all_bytes: Arc::clone(&self.0) };
-        if all_bytes > COMMANDS_BYTES_MAX {
-            return Err(RequestError::TooManyRequests);
-        }
-        Ok(Bytes::from_owner(command))
-    }
-
-    /// The bytes of all commands.
-    pub fn bytes(&self) -> u64 {
-        self.0.load(Ordering::Relaxed) as u64
-    }
-}
-
-impl AsRef<[u8]> for CountedCommand {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
-}
-
-impl Drop for CountedCommand {
-    fn drop(&mut self) {
-        self.all_bytes.fetch_sub(self.bytes.len(), Ordering::Relaxed);
-    }
-}
-
 /// Sends to the core thread.
 pub type CoreSender = mpsc::Sender<CoreInput>;
 /// The core thread's inbox.
 pub type CoreReceiver = mpsc::Receiver<CoreInput>;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn commands_are_counted_until_the_log_has_taken_them() {
-        let memory = CommandMemory::default();
-        let large = memory.reserve(vec![0; COMMANDS_BYTES_MAX]).expect("it fits");
-        let refused = memory.reserve(vec![0]).expect_err("it is full");
-        assert_eq!(refused, RequestError::TooManyRequests);
-        drop(large);
-        memory.reserve(vec![0]).expect("there is room again");
-    }
-}

@@ -12,6 +12,7 @@ use std::sync::mpsc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use admission::{Admission, Shares};
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use config::Config;
 use node::applier::Applier;
@@ -154,7 +155,8 @@ fn open(config: &Config, directory: MemberDir) -> Result<Opened> {
     // The core thread may have ended by the time the disk reports.
     let disk = log().start(move |event| drop(report.send(CoreInput::Log(event))))?;
     let log_reader = LogReader::start(log(), core_sender.clone()).context("start a thread")?;
-    let peers = start_peers(config, &data_dir, &core_sender, state.reader())?;
+    let admission = Arc::new(Admission::new(Shares::new(&config.limits)));
+    let peers = start_peers(config, &data_dir, &core_sender, state.reader(), &admission)?;
     let status = Arc::new(SharedStatus::default());
     let (started, started_ms) = (Instant::now(), unix_ms());
     let handle = MemberHandle::new(HandleParts {
@@ -163,6 +165,7 @@ fn open(config: &Config, directory: MemberDir) -> Result<Opened> {
         status: Arc::clone(&status),
         peers: peers.clone(),
         config: config.clone(),
+        admission: Arc::clone(&admission),
         cluster,
         member,
         started_ms,
@@ -178,9 +181,8 @@ fn open(config: &Config, directory: MemberDir) -> Result<Opened> {
         peers: peers.clone(),
         status: Arc::clone(&status),
         member,
-        slow_apply: config.slow_apply,
-        compaction_batches: config.compaction_batches,
-        watch_queues: config.limits.watch_queues,
+        config,
+        admission: &admission,
         started,
     });
     let core = Core::new(CoreParts {
@@ -246,8 +248,9 @@ fn start_peers(
     data_dir: &DataDir,
     core: &CoreSender,
     reader: &Reader,
+    admission: &Admission,
 ) -> Result<Peers> {
-    let (core, inbox) = (core.clone(), PeerInbox::default());
+    let (core, inbox) = (core.clone(), PeerInbox::new(&admission.peers));
     let events = move |event| {
         let input = match event {
             PeerEvent::Message { from, message, bytes } => match inbox.reserve(&message, bytes) {

@@ -47,7 +47,6 @@ mod requests;
 mod snapshots;
 
 use dial::Dialer;
-use frames::PendingBytes;
 pub use hashes::{HashError, digest_up_to};
 pub use incoming::router;
 use outgoing::Link;
@@ -98,7 +97,7 @@ struct Shared {
     outgoing_snapshot: Mutex<Option<OutgoingSnapshot>>,
     receiving: Receiving,
     /// The memory of messages that have arrived in part.
-    pending_bytes: PendingBytes,
+    pending_bytes: admission::Budget,
     snapshot_rate: Option<NonZeroU64>,
     /// For hashes of the data, and for reports.
     reader: Reader,
@@ -156,7 +155,7 @@ impl Peers {
             expelling: Mutex::default(),
             outgoing_snapshot: Mutex::default(),
             receiving: Receiving::new(parts.snapshots),
-            pending_bytes: PendingBytes::default(),
+            pending_bytes: admission::Budget::new(frames::PENDING_BYTES_MAX),
             snapshot_rate: parts.snapshot_rate,
             reader: parts.reader,
             closed,

@@ -1,43 +1,31 @@
-//! Limits the bytes of messages of other members that wait for the consensus or the applier.
+//! Charges the messages of other members that wait for the consensus or the applier.
 //!
-//! Above the limit, a message is dropped as if the network had lost it. Each machine has its own limit, so that a stalled applier
-//! costs no heartbeats.
+//! Above the budget, a message is dropped as if the network had lost it. Each machine has its own account, so that a stalled
+//! applier costs no heartbeats.
 
-use std::sync::Arc;
-
+use admission::{Budget, Reservation};
 use node::peer::PeerMessage;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Bytes of complete messages of other members that wait for one machine: more than the largest message.
-const PEER_INBOX_BYTES_MAX: usize = 260 << 20;
+/// Charged for each message on top of its own bytes: its place in the channels.
+const MESSAGE_OVERHEAD_BYTES: usize = 256;
 
-/// Charged for each such message on top of its own bytes: its place in the channels.
-const PEER_MESSAGE_OVERHEAD_BYTES: usize = 256;
-
-pub struct PeerInbox {
-    consensus: Arc<Semaphore>,
-    applier: Arc<Semaphore>,
-}
-
-/// The memory of one message, which is released when this is dropped.
-pub type InboxReservation = OwnedSemaphorePermit;
-
-impl Default for PeerInbox {
-    fn default() -> PeerInbox {
-        let budget = || Arc::new(Semaphore::new(PEER_INBOX_BYTES_MAX));
-        PeerInbox { consensus: budget(), applier: budget() }
-    }
+pub(crate) struct PeerInbox {
+    consensus: Budget,
+    applier: Budget,
 }
 
 impl PeerInbox {
-    /// Returns `None` if the message must be dropped.
-    pub fn reserve(&self, message: &PeerMessage, message_bytes: usize) -> Option<InboxReservation> {
+    pub(crate) fn new(peers: &Budget) -> PeerInbox {
+        PeerInbox { consensus: peers.child(), applier: peers.child() }
+    }
+
+    /// Returns `None` if the message must be dropped. An empty inbox takes one of any size.
+    pub(crate) fn reserve(&self, message: &PeerMessage, bytes: usize) -> Option<Reservation> {
         let budget = match message {
             PeerMessage::Consensus(_) => &self.consensus,
             PeerMessage::Applier(_) | PeerMessage::Traced(_) => &self.applier,
         };
-        let bytes = u32::try_from(message_bytes + PEER_MESSAGE_OVERHEAD_BYTES).ok()?;
-        Arc::clone(budget).try_acquire_many_owned(bytes).ok()
+        budget.overdraw((bytes + MESSAGE_OVERHEAD_BYTES) as u64)
     }
 }
 
@@ -46,12 +34,13 @@ fn a_stalled_applier_loses_messages_and_the_consensus_does_not() {
     use node::messages::Query;
     use node::peer::{ToApplier, ToConsensus};
 
-    let inbox = PeerInbox::default();
+    let inbox = PeerInbox::new(&Budget::new(1 << 20));
     let query = ToApplier::Query { request: state::RequestId(1), query: Query::Leases };
     let query = PeerMessage::Applier(query);
-    let waiting = inbox.reserve(&query, PEER_INBOX_BYTES_MAX - PEER_MESSAGE_OVERHEAD_BYTES);
+    let waiting: Vec<_> = (0..1 << 20).map_while(|_| inbox.reserve(&query, 0)).collect();
     assert!(inbox.reserve(&query, 0).is_none());
-    assert!(inbox.reserve(&PeerMessage::Consensus(ToConsensus::Raft("".into())), 0).is_some());
+    let raft = PeerMessage::Consensus(ToConsensus::Raft("".into()));
+    assert!(inbox.reserve(&raft, 100 << 20).is_some());
     drop(waiting);
     assert!(inbox.reserve(&query, 0).is_some());
 }

@@ -21,8 +21,6 @@ use state::apply::CommandReply;
 use telemetry::stages::CommandTimes;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::fan_out::FanOut;
-
 /// A message with this many replies is sent before the turn ends, so that the connection thread starts early.
 const REPLIES_PER_MESSAGE: usize = 64;
 
@@ -116,11 +114,10 @@ pub fn start_reply_task() {
     ROUTE
         .with(|route| route.set(ReplyRoute { thread, task }))
         .expect("a thread has one reply task");
-    let fan_out = FanOut::start();
     tokio::spawn(telemetry::supervised::vital("replies", async move {
         while let Some(ReplyBatch { replies, watch_streams }) = batches.recv().await {
             replies.into_iter().for_each(AnyReply::send);
-            fan_out.wake(watch_streams);
+            watch_streams.into_iter().for_each(Waker::wake);
         }
     }));
 }

@@ -74,6 +74,9 @@ pub trait SaveMethod: Send + Sync {
         Ok(())
     }
 
+    /// The member stops. Readers may keep the engine open until the process ends, so what shortens the next startup is done here.
+    fn close(&self) {}
+
     /// Frees the disk space of the engine's state, which an installed snapshot has replaced durably. Readers may still use it.
     fn discard(&self);
 
@@ -257,10 +260,11 @@ impl StateSaver {
     }
 }
 
-/// No thread writes into the directory after its lock is released for another process.
 impl Drop for StateSaver {
     fn drop(&mut self) {
+        // No thread writes into the directory after its lock is released for another process.
         self.end();
+        self.method.close();
     }
 }
 

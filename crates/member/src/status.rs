@@ -4,11 +4,12 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
-use admission::coarse_clock;
 use node::messages::RaftStatus;
 use state::ClusterTime;
 use telemetry::flight;
 use telemetry::metrics::METRICS;
+
+use crate::coarse_clock;
 
 /// The version of etcd that this member speaks, with the patch number 0.
 pub const MEMBER_VERSION: &str = "3.7.0";

@@ -9,9 +9,7 @@
 //! long turns    run ▪▪▪▪▪▪▪▪▪▪▪▪▪▪▪▪▪▪▪▪ run run run ▪▪▪▪▪▪▪▪▪          its share, by longer runs
 //! ```
 //!
-//! With pauses three times as long as the runs: a run of 60 µs is followed by a pause of 180 µs. If a turn ends
-//! only 1 ms after that, the pause was 1 ms too long: the next run takes a third of it, 333 µs, without a
-//! pause for that time.
+//! The [`DutyCycle`] sets the share. A turn may end long after a run was due: then the run makes up for it.
 //!
 //! An operator can ask for [`CompactionBatches`]: then a pause follows each batch as well.
 //!
@@ -19,15 +17,10 @@
 
 use std::time::{Duration, Instant};
 
+use admission::DutyCycle;
 use config::CompactionBatches;
 use node::applier::Garbage;
 use state::limits::SWEEP_VERSIONS_PER_SLICE;
-
-/// While requests arrive, the pause after a sweep is this many times as long as the sweep.
-const SWEEP_PAUSE_FACTOR: u32 = 3;
-
-/// The longest delay that one sweep compensates for, and the longest pause between two sweeps.
-const SWEEP_LATE_MAX: Duration = Duration::from_millis(300);
 
 /// The first pause while an open view holds all garbage. It doubles up to [`SWEEP_RETRY_MAX`].
 const SWEEP_RETRY: Duration = Duration::from_millis(1);
@@ -41,8 +34,7 @@ pub struct SweepPace {
     due: Option<Instant>,
     /// The next pause while a view holds everything that could be removed.
     retry: Duration,
-    /// Since the last run.
-    has_had_inputs: bool,
+    duty_cycle: DutyCycle,
     batches: Option<CompactionBatches>,
     /// Versions that the steps of this batch may have removed.
     batch_versions: usize,
@@ -54,32 +46,12 @@ pub struct SweepRun {
     begin: Instant,
     /// How much longer than necessary the pause before it was.
     late: Duration,
-    /// Whether the member was idle since the run before.
-    is_idle: bool,
-}
-
-impl SweepRun {
-    /// When it should end. It makes at least one step, even if that takes longer.
-    fn until(&self) -> Instant {
-        self.begin + self.late / SWEEP_PAUSE_FACTOR
-    }
 }
 
 impl SweepPace {
     /// Nothing has to be removed yet.
-    pub fn new(batches: Option<CompactionBatches>) -> SweepPace {
-        SweepPace {
-            due: None,
-            retry: SWEEP_RETRY,
-            has_had_inputs: false,
-            batches,
-            batch_versions: 0,
-        }
-    }
-
-    /// A request or another input has come.
-    pub fn had_input(&mut self) {
-        self.has_had_inputs = true;
+    pub fn new(duty_cycle: DutyCycle, batches: Option<CompactionBatches>) -> SweepPace {
+        SweepPace { due: None, retry: SWEEP_RETRY, duty_cycle, batches, batch_versions: 0 }
     }
 
     /// When to call [`SweepPace::begin`] again, at the latest.
@@ -95,8 +67,7 @@ impl SweepPace {
         }
         // Time without anything to remove does not count as a pause.
         let late = now.checked_duration_since(*self.due.get_or_insert(now))?;
-        let is_idle = !std::mem::take(&mut self.has_had_inputs);
-        Some(SweepRun { begin: now, late: late.min(SWEEP_LATE_MAX), is_idle })
+        Some(SweepRun { begin: now, late })
     }
 
     /// Counts a step, and returns whether the run makes another one.
@@ -105,7 +76,7 @@ impl SweepPace {
             return false;
         }
         self.batch_versions += SWEEP_VERSIONS_PER_SLICE;
-        now < run.until() && self.batch_pause().is_none()
+        now < run.begin + DutyCycle::work_after(run.late) && self.batch_pause().is_none()
     }
 
     /// The pause after the batch, if that is complete.
@@ -118,10 +89,7 @@ impl SweepPace {
     pub fn end(&mut self, run: &SweepRun, now: Instant, garbage: Garbage) {
         let pause = match garbage {
             Garbage::None => {
-                *self = SweepPace {
-                    has_had_inputs: self.has_had_inputs,
-                    ..SweepPace::new(self.batches)
-                };
+                (self.due, self.retry, self.batch_versions) = (None, SWEEP_RETRY, 0);
                 return;
             }
             // Most views are held for microseconds, some for minutes.
@@ -133,10 +101,8 @@ impl SweepPace {
             Garbage::Removable => {
                 self.retry = SWEEP_RETRY;
                 let took = now.saturating_duration_since(run.begin);
-                // If the process was stopped during the run, it has not worked all that time.
-                let rest = took.saturating_mul(SWEEP_PAUSE_FACTOR).min(SWEEP_LATE_MAX);
                 // The time by which the run was late was a pause, too.
-                if run.is_idle { Duration::ZERO } else { rest.saturating_sub(run.late) }
+                self.duty_cycle.pause_after(took).saturating_sub(run.late)
             }
         };
         let batch_pause = self.batch_pause();
@@ -149,13 +115,20 @@ impl SweepPace {
 
 #[cfg(test)]
 mod tests {
+    use admission::Busy;
+
     use super::*;
+
+    /// As in the duty cycle.
+    const SWEEP_PAUSE_FACTOR: u32 = 3;
+    const SWEEP_LATE_MAX: Duration = Duration::from_millis(300);
 
     /// The smallest step of the state machine.
     const STEP: Duration = Duration::from_micros(60);
 
     /// A applier whose clock moves by what is done, and by nothing else.
     struct Thread {
+        busy: Busy,
         pace: SweepPace,
         now: Instant,
         /// The time that removing all garbage takes.
@@ -168,8 +141,10 @@ mod tests {
 
     impl Thread {
         fn with_garbage(garbage: Duration) -> Thread {
+            let busy = Busy::default();
             Thread {
-                pace: SweepPace::new(None),
+                pace: SweepPace::new(busy.duty_cycle(), None),
+                busy,
                 now: Instant::now(),
                 garbage,
                 is_held: false,
@@ -189,7 +164,7 @@ mod tests {
 
         /// A turn of this length that leaves this much garbage.
         fn turn(&mut self, length: Duration, garbage: Duration) {
-            self.pace.had_input();
+            self.busy.note();
             self.now += length;
             self.garbage += garbage;
             self.sweep();
@@ -248,7 +223,7 @@ mod tests {
         let pause = Duration::from_millis(10);
         let batches = CompactionBatches { versions: 2 * SWEEP_VERSIONS_PER_SLICE + 1, pause };
         let mut thread = Thread::with_garbage(PLENTY);
-        thread.pace = SweepPace::new(Some(batches));
+        thread.pace = SweepPace::new(thread.busy.duty_cycle(), Some(batches));
         thread.sweep();
         let pauses: Vec<Duration> = (0..6).map(|_| thread.idle()).collect();
         assert_eq!(pauses, [Duration::ZERO, Duration::ZERO, pause].repeat(2));
@@ -337,9 +312,10 @@ mod tests {
 
     #[test]
     fn a_pause_of_the_process_during_a_run_does_not_count_as_work() {
-        let mut pace = SweepPace::new(None);
+        let busy = Busy::default();
+        let mut pace = SweepPace::new(busy.duty_cycle(), None);
         let begin = Instant::now();
-        pace.had_input();
+        busy.note();
         let run = pace.begin(begin, Garbage::Removable).expect("it is time");
         let end = begin + Duration::from_secs(3600);
         pace.end(&run, end, Garbage::Removable);

@@ -78,6 +78,7 @@ impl TestMember {
             status: Arc::clone(&status),
             peers: running.peers.clone(),
             config: config.clone(),
+            admission: Arc::clone(running.handle.admission()),
             cluster: ClusterId(running.handle.header().cluster_id),
             member: running.handle.member_id(),
             started_ms: 1,

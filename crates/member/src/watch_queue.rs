@@ -17,7 +17,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
-use config::{WATCH_EVENTS_BYTES_PRUNED, WATCH_QUEUE_BYTES_SHORT, WatchQueueLimits};
+use admission::Shares;
+use config::{Config, WATCH_QUEUE_BYTES_SHORT, WATCH_QUEUES_BYTES_MIN};
 use state::Revision;
 use state::watch::{EventBatch, HubInput, StreamId, StreamInput};
 use telemetry::metrics::METRICS;
@@ -30,6 +31,24 @@ const WATCH_QUEUE_INPUTS_MAX: usize = 128;
 
 /// The pause between two turns whose watch events are timed. There may be thousands of streams, and each reads the clock.
 const WATCH_DELAY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// After this many bytes of new events, the applier checks which older ones are still in memory. Until then they count.
+const WATCH_EVENTS_BYTES_PRUNED: usize = 2 << 20;
+const _: () = assert!(4 * WATCH_EVENTS_BYTES_PRUNED as u64 <= WATCH_QUEUES_BYTES_MIN);
+
+/// Bytes of events that wait for watch streams. Above, streams read the history.
+#[derive(Clone, Copy, Debug)]
+pub struct WatchQueueLimits {
+    total_bytes: usize,
+    stream_bytes: usize,
+}
+
+impl WatchQueueLimits {
+    pub fn new(config: &Config, shares: &Shares) -> WatchQueueLimits {
+        let total_bytes = usize::try_from(shares.watch_events).unwrap_or(usize::MAX);
+        WatchQueueLimits { total_bytes, stream_bytes: config.limits.memory.stream_events }
+    }
+}
 
 #[derive(Debug)]
 pub struct WatchQueue {

@@ -7,7 +7,7 @@ use backup::offline;
 use metastore::cli::{self, Outcome};
 use metastore::run;
 
-// Measured: a tenth less CPU per request than the system's allocator.
+// A request allocates on one thread and frees on another, which takes the system's allocator more CPU time.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -13,9 +13,10 @@ use std::future::pending;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use admission::connections::ConnectionLimits;
 use api::{Api, SettingsRequest};
 use config::{AutoCompaction, Changes, Config, Loaded, Settings, chain};
-use frontend::listen::{ConnectionLimits, ListenSettings};
+use frontend::listen::ListenSettings;
 use tokio::signal::unix::Signal;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
@@ -82,7 +83,8 @@ impl Reloader {
         config.adopt(&new.config);
         // Also if the file is the same: a request may have changed them since.
         telemetry::set_levels(&config.logging.levels);
-        self.connections.set(&ListenSettings::new(&config));
+        let listen = ListenSettings::new(&config, self.api.admission());
+        self.connections.resize(listen.connections_max, listen.source_connections_max);
         self.compaction.send_if_modified(|current| {
             std::mem::replace(current, config.auto_compaction) != config.auto_compaction
         });

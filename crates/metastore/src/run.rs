@@ -14,6 +14,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use admission::connections::ConnectionLimits;
 use admission::memory;
 use anyhow::{Context as _, Result};
 use api::jwt::JwtTokens;
@@ -23,8 +24,7 @@ use config::{AutoCompaction, BindAddress, Config, Loaded, Program, Url};
 use frontend::grpc::Services;
 use frontend::http::{self, HostNames, Origins};
 use frontend::listen::{
-    self, Bound, ConnectionLimits, Endpoint, Frontend, ListenAddress, ListenSettings, Routes,
-    SocketOptions,
+    self, Bound, Endpoint, Frontend, ListenAddress, ListenSettings, Routes, SocketOptions,
 };
 use member::core::StopReason;
 use member::messages::CoreInput;
@@ -206,7 +206,7 @@ impl PeerListener {
         let http = http::peers(member.handle.clone()).merge(peer::router(member.peers.clone()));
         let routes = Routes { grpc: None, http };
         let endpoints = sockets.into_iter().map(|socket| socket.endpoint(&routes, &tls.members));
-        let settings = ListenSettings::for_peers(config);
+        let settings = ListenSettings::for_peers(config, member.handle.admission());
         let frontend = Frontend::start(endpoints.collect(), &shutdown, &settings);
         let frontend = frontend.context("start to serve other members")?;
         Ok(PeerListener { frontend, peers: member.peers.clone(), shutdown })
@@ -230,7 +230,8 @@ fn listen(
 ) -> Result<Frontend> {
     let services = Services::new(Arc::clone(api), shutdown.clone());
     let endpoints = sockets.endpoints(api, services, Origins(config.cors.clone().into()), tls);
-    Frontend::start(endpoints, shutdown, &ListenSettings::new(config)).context("start to serve")
+    let settings = ListenSettings::new(config, api.admission());
+    Frontend::start(endpoints, shutdown, &settings).context("start to serve")
 }
 
 /// The listeners for clients, while they serve only probes.
@@ -261,10 +262,6 @@ async fn start_serving(
     log_addresses(&config.listen.client);
     let (compaction, changes) = watch::channel(config.auto_compaction);
     spawn_tasks(member, changes, shutdown);
-    if let Some(limit) = memory::limit(config.limits.memory_bytes) {
-        let reserve = config.limits.memory_reserve_bytes;
-        supervised::spawn("memory", move || memory::watch(limit, reserve));
-    }
     let reloader = Reloader {
         file: loaded.file.clone(),
         settings: loaded.settings.clone(),
@@ -310,6 +307,8 @@ fn spawn_tasks(member: &Running, compaction: watch::Receiver<AutoCompaction>, sh
     supervised::spawn("compaction", move || {
         compactor::run(compaction.clone(), handle.clone(), stop.clone())
     });
+    let admission = Arc::clone(member.handle.admission());
+    supervised::spawn("memory", move || Arc::clone(&admission).watch_memory());
     let (handle, stop) = (member.handle.clone(), shutdown.draining.clone());
     supervised::spawn("comparison", move || corruption::run(handle.clone(), stop.clone()));
     let (handle, stop) = (member.handle.clone(), shutdown.draining.clone());

@@ -21,9 +21,8 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 
-use admission::memory;
+use admission::Shares;
 use admission::open_files::FileShares;
-use api::memory_budget;
 use config::{Config, Engine};
 use interop::size;
 use storage::data_dir::DataDir;
@@ -62,13 +61,16 @@ pub(crate) fn run(config: &Config, data_dir: &DataDir) {
     });
     let free = rustix::fs::statvfs(data_dir.path()).ok();
     let free = free.map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize));
+    let shares = Shares::new(&config.limits);
     let findings = [
         Some(check_clock(SystemTime::now(), last_write(&log))),
         sync_time.map(|time| check_disk(time, config.diagnosis.slow_sync)),
         free.map(|bytes| check_space(bytes, disk_needed(config))),
-        Some(check_files(FileShares::new(config).client_connections)),
-        memory::limit(config.limits.memory_bytes)
-            .map(|bytes| check_memory(bytes, memory_needed(config))),
+        Some(check_connections(
+            FileShares::new(config).client_connections,
+            shares.connections_max(config),
+        )),
+        shares.limit.map(|bytes| check_memory(bytes, memory_needed(config, &shares))),
     ];
     for Finding { found, advice } in findings.into_iter().flatten() {
         match advice {
@@ -143,10 +145,11 @@ fn disk_needed(config: &Config) -> u64 {
     config.limits.quota_bytes.unwrap_or(0).saturating_add(config.log.follower_log_bytes_max)
 }
 
-fn check_files(connections: usize) -> Finding {
+/// `files` is what the limit on open files allows.
+fn check_connections(files: usize, connections: usize) -> Finding {
     Finding {
         found: format!("at most {connections} connections can be open"),
-        advice: (connections < CONNECTIONS_FEW)
+        advice: (files < CONNECTIONS_FEW)
             .then_some("raise LimitNOFILE= of the service, or `ulimit -n`"),
     }
 }
@@ -160,14 +163,14 @@ fn check_memory(limit: u64, needed: u64) -> Finding {
     }
 }
 
-/// The data, or the caches of RocksDB, and the requests in progress.
-fn memory_needed(config: &Config) -> u64 {
+/// The data, or the caches of RocksDB, the requests in progress, and the reserve.
+fn memory_needed(config: &Config, shares: &Shares) -> u64 {
     let data = match config.engine {
         Engine::Memory => config.limits.quota_bytes.unwrap_or(0),
         #[cfg(feature = "rocksdb")]
         Engine::RocksDb => config.rocksdb.cache_bytes,
     };
-    data.saturating_add(memory_budget::memory_needed(&config.limits))
+    data.saturating_add(shares.requests + shares.reserve)
 }
 
 #[cfg(test)]
@@ -196,7 +199,7 @@ mod tests {
                 check_disk(Duration::from_millis(45), slow),
             ),
             (check_space(10 << 30, 3 << 30), check_space(2 << 30, 3 << 30)),
-            (check_files(65_386), check_files(874)),
+            (check_connections(65_386, 100), check_connections(874, 874)),
             (check_memory(8 << 30, 3 << 30), check_memory(1 << 30, 3 << 30)),
         ] {
             assert_eq!(sound.advice, None, "{}", sound.found);

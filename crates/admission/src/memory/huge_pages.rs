@@ -1,7 +1,7 @@
 //! Keeps the kernel from giving transparent huge pages to the process.
 //!
 //! The first write to a huge page clears 2 MiB, which stops the thread for about 4 ms in some virtual machines. While the data grows, that happens
-//! to the core thread again and again, and raises the p99 of puts. See docs/performance.md.
+//! to the core thread again and again, and raises the p99 of puts.
 
 /// Affects the memory that is first used after this call.
 #[cfg(target_os = "linux")]

@@ -9,7 +9,7 @@
 use std::path::Path;
 
 /// Bytes, or `None` on systems that do not say.
-pub(super) fn read() -> Option<u64> {
+pub(crate) fn available() -> Option<u64> {
     let machine = std::fs::read_to_string("/proc/meminfo").ok();
     let machine = machine.and_then(|meminfo| bytes_after("MemTotal:", &meminfo));
     let cgroups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();

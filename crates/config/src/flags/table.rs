@@ -14,7 +14,8 @@ pub const GROUPS: &[Group] = &[
     Group { title: "Member", flags: MEMBER },
     Group { title: "Storage of MetaStore", flags: STORAGE },
     Group { title: "Backups of MetaStore", flags: BACKUPS },
-    Group { title: "Limits of MetaStore", flags: LIMITS },
+    Group { title: "MetaStore limits", flags: LIMITS },
+    Group { title: "Limit overrides, rarely needed", flags: LIMIT_OVERRIDES },
     Group { title: "REST API of MetaStore", flags: REST },
     Group { title: "Clustering", flags: CLUSTERING },
     Group { title: "Security", flags: SECURITY },
@@ -61,7 +62,6 @@ const MEMBER: &[Flag] = &[
     works("join-timeout", Duration, "10s", "Time for which a member that joins a cluster waits for the answer of another member."),
     works("stop-timeout", Duration, "30s", "Time for which a stop waits for the disk after the last request. After that, the next start recovers as after a crash. systemd and Kubernetes have limits of their own, which must be longer."),
     works("client-threads", Uint, "0", "Threads that serve the connections of clients. 0 means one for each processor, and at most one for 32 open files."),
-    works("reader-threads", Uint, "16", "Threads for reads that take long or wait for the disk."),
     works("enable-grpc-gateway", Bool, "true", "Serve JSON under /v3/."),
     works("feature-gates", Gates, "", "Features to enable or disable, as Name=true,Other=false, with etcd's names."),
 ];
@@ -103,29 +103,37 @@ const BACKUPS: &[Flag] = &[
 
 #[rustfmt::skip]
 const LIMITS: &[Flag] = &[
-    works("max-memory-bytes", Uint, "0", "Memory that the process may use. Near it, new data and large requests are refused. 0 means the limit of the container, or the memory of the machine."),
-    works("memory-reserve-bytes", Uint, "0", "Free part of that memory below which they are refused, until twice as much is free. 0 means an eighth; more than a third counts as a third."),
-    reloaded("max-connections", Uint, "0", "Maximum number of client connections. 0 derives it from the limit on open files."),
+    works("max-memory-bytes", Uint, "0", "Memory that the process may use. It sizes all budgets for traffic, and near it new data is rejected. 0 means the limit of the container, or the memory of the machine."),
+    reloaded("max-connections", Uint, "0", "Maximum number of client connections. 0 means one for each 171 KiB of --max-memory-bytes, within the limit on open files."),
     reloaded("max-connections-per-source", Uint, "0", "Maximum number of client connections from one IP address. 0 means half of all."),
-    works("max-in-flight-bytes", Uint, "0", "Maximum memory of requests and answers in progress. 0 means a quarter of the memory that the process may use, at most 528 MiB."),
-    works("max-in-flight-bytes-per-connection", Uint, "0", "Maximum memory of requests and answers in progress on one connection. 0 means a quarter of that of all."),
-    works("max-unread-bytes", Uint, "536870912", "Memory of large answers that clients have not read, above which no further one begins. Streams have as much again."),
-    works("max-header-bytes", Uint32, "65536", "Maximum size of the headers of a request."),
-    works("max-reset-streams", Uint32, "1000", "Maximum number of requests on a connection that are cancelled before the member has looked at them."),
-    works("max-useless-frames-per-second", Uint32, "100", "Rate of early resets, empty frames, continuations and KiB of overlong headers from one IP address, after a burst of 100 times as many. 0 means no limit."),
-    reloaded("max-txn-total-ops", Uint, "0", "Maximum number of operations on all levels of a transaction. 0 means eight times --max-txn-ops."),
-    reloaded("request-receive-timeout", Duration, "1m0s", "Time in which a client must send the whole of a request. 0s means no limit."),
-    reloaded("unread-stream-timeout", Duration, "10m", "Time after which a large list or a snapshot ends if its client reads nothing. Until then, compactions cannot free its data."),
-    works("tls-handshake-timeout", Duration, "10s", "Time in which a client must complete the handshake of TLS."),
-    reloaded("max-batch-keys", Uint, "10000", "Maximum number of keys in a batch. Others wait while an atomic one is applied."),
-    reloaded("max-watches", Uint, "10000000", "Maximum number of watches of this member, each a few hundred bytes of memory."),
-    reloaded("max-watches-per-stream", Uint, "1000000", "Maximum number of watches on one stream."),
-    works("max-watch-queue-bytes", Uint, "67108864", "Maximum memory of events that wait for all watch streams. Above half of it, slow streams continue from the history."),
-    works("max-watch-queue-bytes-per-stream", Uint, "8388608", "Maximum memory of events that wait for one watch stream. Above, it continues from the history."),
-    reloaded("max-leases", Uint, "10000000", "Number of leases in the cluster above which no further one is granted."),
     reloaded("max-requests-per-second", Uint32, "2000000", "Maximum rate of requests to this member. 0 means no limit. Lease renewals are always served."),
     reloaded("max-user-requests-per-second", Uint32, "1000000", "Maximum rate of requests of each user to this member. 0 means no limit."),
     reloaded("max-user-list-bytes-per-second", Uint, "33554432", "Speed of the lists of each user while other users send requests to this member. 0 means no limit."),
+    reloaded("max-watches", Uint, "10000000", "Maximum number of watches of this member, each a few hundred bytes of memory."),
+    reloaded("max-leases", Uint, "10000000", "Number of leases in the cluster above which no further one is granted."),
+    reloaded("max-batch-keys", Uint, "10000", "Maximum number of keys in a batch. Others wait while an atomic one is applied."),
+    works("max-header-bytes", Uint32, "65536", "Maximum size of the headers of a request."),
+    reloaded("request-receive-timeout", Duration, "1m0s", "Time in which a client must send the whole of a request. 0s means no limit."),
+    reloaded("unread-stream-timeout", Duration, "10m", "Time after which a large list or a snapshot ends if its client reads nothing. Until then, compactions cannot free its data."),
+];
+
+#[rustfmt::skip]
+const LIMIT_OVERRIDES: &[Flag] = &[
+    works("memory-reserve-bytes", Uint, "0", "Free memory below which new data is rejected, until twice as much is free. 0 means 1/8 of --max-memory-bytes; more than a third counts as a third."),
+    works("max-in-flight-bytes", Uint, "0", "Size of the budget for requests and responses in progress. 0 means 1/4 of --max-memory-bytes, at most 528 MiB."),
+    works("max-in-flight-bytes-per-connection", Uint, "0", "The most that one connection gets of that budget. 0 means a third."),
+    works("max-unread-bytes", Uint, "0", "Size of each of the two budgets for what clients have not read. 0 means 1/8 of --max-memory-bytes for streams and 1/16 for large responses, each at most 512 MiB."),
+    works("max-watch-queue-bytes", Uint, "0", "Size of the budget for events that wait for watch streams. Above half of it, slow streams continue from the history. 0 means 1/32 of --max-memory-bytes, from 8 to 64 MiB."),
+    works("max-watch-queue-bytes-per-stream", Uint, "8388608", "The most that one watch stream gets of that budget. Above, it continues from the history."),
+    reloaded("max-watches-per-stream", Uint, "1000000", "The most that one stream gets of --max-watches."),
+    reloaded("max-txn-total-ops", Uint, "0", "Maximum number of operations on all levels of a transaction. 0 means eight times --max-txn-ops."),
+    works("max-useless-frames-per-second", Uint32, "100", "Rate at which an IP address may send abusive frames (early resets, empty frames, continuations, each KiB of overlong headers), after a burst of 100 times as many. 0 means no limit."),
+    works("max-reset-streams", Uint32, "1000", "Maximum number of requests on a connection that are cancelled before the member has looked at them."),
+    works("tls-handshake-timeout", Duration, "10s", "Time in which a client must complete the handshake of TLS."),
+    works("login-free-attempts", Uint32, "5", "Wrong passwords of a user from one address before further attempts are delayed."),
+    works("login-delay-max", Duration, "2s", "Longest such delay. Keep it below the timeouts of clients: somebody who guesses may have the address of the user."),
+    works("login-queue-timeout", Duration, "2s", "Time for which a login waits for a thread that checks its password. Then it is refused."),
+    works("reader-threads", Uint, "16", "Threads for reads that take long or wait for the disk."),
 ];
 
 #[rustfmt::skip]
@@ -198,9 +206,6 @@ const SECURITY: &[Flag] = &[
 const AUTH: &[Flag] = &[
     works("auth-token", Text, "simple", "Type of tokens: simple, or jwt,sign-method=…,pub-key=…,priv-key=…,ttl=…."),
     works("bcrypt-cost", Uint, "10", "Cost of hashing a password, 4 to 31."),
-    works("login-free-attempts", Uint32, "5", "Wrong passwords of a user from one address before further attempts are delayed."),
-    works("login-delay-max", Duration, "2s", "Longest such delay. Keep it below the timeouts of clients: somebody who guesses may have the address of the user."),
-    works("login-queue-timeout", Duration, "2s", "Time for which a login waits for a thread that checks its password. Then it is refused."),
     works("auth-token-ttl", Uint, "300", "Seconds for which a simple token is valid after its last use."),
 ];
 

@@ -15,6 +15,7 @@ use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
+use admission::hold;
 use api::memory_budget::{MemoryBudget, MemoryReservation};
 use api::{EtcdError, header_names};
 use bytes::{BufMut, Bytes, BytesMut};
@@ -164,23 +165,6 @@ pub(super) fn charge(memory: &MemoryBudget, bytes: Bytes) -> Result<Bytes, Statu
     }
     let reservation = memory.hold_stream(bytes.len() as u64).map_err(|_| EtcdError::Timeout)?;
     Ok(hold(bytes, reservation))
-}
-
-/// Bytes that give back their reservation when they are dropped.
-struct Held<P> {
-    bytes: Bytes,
-    _reservation: P,
-}
-
-impl<P> AsRef<[u8]> for Held<P> {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
-}
-
-/// Keeps the reservation until the bytes are dropped.
-pub fn hold(bytes: Bytes, reservation: impl Send + 'static) -> Bytes {
-    Bytes::from_owner(Held { bytes, _reservation: reservation })
 }
 
 /// A message behind its prefix, not compressed: the network beside a store is faster than a compressor.

@@ -4,20 +4,14 @@
 //! the window of the client is full: milliseconds in which no other connection of the thread is served. So the
 //! task yields after each message.
 //!
-//! ```text
-//! no other requests   message ▪ message ▪ message ▪ message ▪ …
-//! other requests      message ▪ message ▪ pause, three times as long ▪ message ▪ message ▪ …
-//! ```
-//!
-//! Yielding is not enough on a machine with few processors: a stream of hundreds of megabytes a second costs
-//! processor time in the kernel and the client too. So a long stream pauses while other requests arrive.
+//! Yielding is not enough on a machine with few cores: a stream of hundreds of megabytes a second costs CPU time in the kernel
+//! and the client too. So a long stream also has a [`DutyCycle`].
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
-use api::memory_budget::MemoryBudget;
-use api::snapshot::STREAM_PAUSE_FACTOR;
+use admission::DutyCycle;
 use tokio::time::Sleep;
 use tokio_stream::Stream;
 
@@ -28,47 +22,26 @@ pub(crate) struct FairStream<S> {
     stream: S,
     /// When work on the last item began; it ends when the connection asks for the next one.
     item_started: Option<Instant>,
-    pauses: Option<Pauses>,
-}
-
-/// Decides when a stream pauses for other requests.
-struct Pauses {
-    /// Counts all requests.
-    memory: MemoryBudget,
-    /// The count at the last decision.
-    requests: u64,
-    /// Time spent on items since then.
+    duty_cycle: Option<DutyCycle>,
+    /// Time spent on items since the last decision about a pause.
     worked: Duration,
     pause: Option<Pin<Box<Sleep>>>,
 }
 
-impl Pauses {
+impl<S> FairStream<S> {
+    /// Without a duty cycle it never pauses: for one large message, which its client waits for.
+    pub(crate) fn new(stream: S, duty_cycle: Option<DutyCycle>) -> FairStream<S> {
+        FairStream { stream, item_started: None, duty_cycle, worked: Duration::ZERO, pause: None }
+    }
+
     /// Adds the time of one item, and starts a pause if one is due.
-    fn add(&mut self, item_time: Duration) {
+    fn add_work(&mut self, item_time: Duration) {
         // An item that takes longer waits for a client that does not read.
         self.worked += item_time.min(ITEM_TIME_MAX);
-        if self.worked < WORK_MIN {
-            return;
+        if let Some(duty_cycle) = self.duty_cycle.as_mut().filter(|_| self.worked >= WORK_MIN) {
+            let pause = duty_cycle.pause_after(std::mem::take(&mut self.worked));
+            self.pause = (!pause.is_zero()).then(|| Box::pin(tokio::time::sleep(pause)));
         }
-        let worked = std::mem::take(&mut self.worked);
-        let requests = self.memory.requests();
-        if requests != std::mem::replace(&mut self.requests, requests) {
-            self.pause = Some(Box::pin(tokio::time::sleep(STREAM_PAUSE_FACTOR * worked)));
-        }
-    }
-}
-
-impl<S> FairStream<S> {
-    /// Yields after each item, and never pauses: for one large message, which its client waits for.
-    pub(crate) fn new(stream: S) -> FairStream<S> {
-        FairStream { stream, item_started: None, pauses: None }
-    }
-
-    /// Also pauses while other requests arrive; `memory` counts them.
-    pub(crate) fn with_pauses(stream: S, memory: MemoryBudget) -> FairStream<S> {
-        let requests = memory.requests();
-        let pauses = Pauses { memory, requests, worked: Duration::ZERO, pause: None };
-        FairStream { stream, item_started: None, pauses: Some(pauses) }
     }
 }
 
@@ -77,17 +50,13 @@ impl<S: Stream + Unpin> Stream for FairStream<S> {
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<S::Item>> {
         if let Some(started) = self.item_started.take() {
-            if let Some(pauses) = &mut self.pauses {
-                pauses.add(started.elapsed());
-            }
+            self.add_work(started.elapsed());
             context.waker().wake_by_ref();
             return Poll::Pending;
         }
-        if let Some(pauses) = &mut self.pauses
-            && let Some(pause) = &mut pauses.pause
-        {
+        if let Some(pause) = &mut self.pause {
             ready!(pause.as_mut().poll(context));
-            pauses.pause = None;
+            self.pause = None;
         }
         let started = Instant::now();
         let item = ready!(Pin::new(&mut self.stream).poll_next(context));
@@ -100,6 +69,7 @@ impl<S: Stream + Unpin> Stream for FairStream<S> {
 mod tests {
     use std::cell::RefCell;
 
+    use admission::Busy;
     use tokio_stream::StreamExt;
 
     use super::*;
@@ -108,7 +78,7 @@ mod tests {
     async fn two_streams_on_one_thread_alternate() {
         let order = RefCell::new(String::new());
         let run = async |name: char| {
-            let mut stream = FairStream::new(tokio_stream::iter(0..3));
+            let mut stream = FairStream::new(tokio_stream::iter(0..3), None);
             while stream.next().await.is_some() {
                 order.borrow_mut().push(name);
             }
@@ -124,15 +94,15 @@ mod tests {
 
     /// The time that a stream pauses, on a clock that only moves for sleeping tasks. `other_requests` runs after
     /// each item.
-    async fn time_paused(other_requests: impl Fn(&MemoryBudget)) -> Duration {
+    async fn time_paused(other_requests: impl Fn(&Busy)) -> Duration {
         const ITEMS: u32 = 10;
-        let memory = MemoryBudget::default();
+        let busy = Busy::default();
         let started = tokio::time::Instant::now();
-        let mut stream = FairStream::with_pauses(tokio_stream::iter(0..ITEMS), memory.clone());
+        let mut stream = FairStream::new(tokio_stream::iter(0..ITEMS), Some(busy.duty_cycle()));
         while stream.next().await.is_some() {
             let item_started = stream.item_started.as_mut().expect("an item was sent");
             *item_started = item_started.checked_sub(ITEM_TIME_MAX / 2).expect("long after");
-            other_requests(&memory);
+            other_requests(&busy);
         }
         started.elapsed()
     }
@@ -141,10 +111,10 @@ mod tests {
     async fn a_stream_pauses_only_while_other_requests_arrive() {
         assert_eq!(time_paused(|_| ()).await, Duration::ZERO);
         let worked = 10 * (ITEM_TIME_MAX / 2);
-        let paused = time_paused(|memory| drop(memory.take())).await;
-        assert!(paused >= STREAM_PAUSE_FACTOR * worked, "paused {paused:?} for {worked:?}");
+        let paused = time_paused(Busy::note).await;
+        assert!(paused >= 3 * worked, "paused {paused:?} for {worked:?}");
         // However slow the machine is, no item counts for more than its limit. Timers round up.
-        let paused_max = 10 * (STREAM_PAUSE_FACTOR * ITEM_TIME_MAX + Duration::from_millis(1));
+        let paused_max = 10 * (3 * ITEM_TIME_MAX + Duration::from_millis(1));
         assert!(paused <= paused_max, "paused {paused:?} for {worked:?}");
     }
 }

@@ -23,12 +23,6 @@ pub const WHOLE_RESPONSE_BYTES: usize = WHOLE_LIST_BYTES;
 /// Bytes of key-values in each chunk of a larger response.
 pub const CHUNK_BYTES: usize = STREAM_CHUNK_BYTES;
 
-/// The least time between two chunks of a paced list. The timer rounds it up to a millisecond.
-pub const PACED_CHUNK_INTERVAL: Duration = Duration::from_micros(500);
-
-/// The smallest chunk of a paced list: one frame of HTTP/2.
-pub const PACED_CHUNK_BYTES_MIN: usize = 16 << 10;
-
 /// The time a long stream works between two decisions whether to pause: a put may wait this long. A pause takes at
 /// least a millisecond, the resolution of the runtime's clock.
 pub const WORK_MIN: Duration = Duration::from_micros(250);

@@ -312,7 +312,7 @@ mod tests {
     async fn a_message_in_parts_stays_charged_until_it_is_complete() {
         let memory = MemoryBudget::default();
         let (sender, mut reader) = reader(&memory);
-        let overhead = memory.taken_bytes();
+        let overhead = memory.admission().requests.taken();
         let put = PutRequest { value: vec![7; 100_000].into(), ..PutRequest::default() };
         let message = frame(&put);
         for chunk in message.chunks(30_000).take(3) {
@@ -321,13 +321,13 @@ mod tests {
             let next = reader.next::<PutRequest>();
             assert!(next.now_or_never().is_none(), "it is not complete");
         }
-        assert_eq!(memory.taken_bytes() - overhead, 90_000);
+        assert_eq!(memory.admission().requests.taken() - overhead, 90_000);
         sender.send(message.slice(90_000..)).expect("the reader waits");
         let whole = reader.next_bytes().await.expect("valid").expect("complete");
         assert!(whole.is_unique(), "the reader keeps its buffer");
         assert_eq!(decode(whole), Ok(put));
         drop(sender);
         assert_eq!(reader.next::<PutRequest>().await, Ok(None));
-        assert_eq!(memory.taken_bytes(), overhead);
+        assert_eq!(memory.admission().requests.taken(), overhead);
     }
 }

@@ -61,11 +61,10 @@ fn the_pieces_are_the_framed_message() {
 
 #[tokio::test]
 async fn a_client_that_leaves_too_much_unread_gets_whole_messages_and_an_error() {
-    use api::memory_budget::MemoryLimits;
     use http_body_util::BodyExt as _;
 
-    let limits = MemoryLimits { in_flight_bytes: 0, connection_bytes: 0, unread_bytes: 1 << 20 };
-    let memory = MemoryBudget::new(limits);
+    let memory = MemoryBudget::default();
+    memory.admission().streams.set_max(1 << 20);
     let part = SnapshotPart { bytes: vec![7; 32 << 10].into(), remaining_bytes: 1 };
     let message_bytes = pieces(part.clone(), "3.7.0").concat().len();
     let mut body = body(stream::repeat(Ok(part)).take(100), "3.7.0".to_owned(), memory.clone());

@@ -1,6 +1,7 @@
 //! The messages in the answer of a gRPC service in this process.
 
-use api::memory_budget::{MemoryBudget, StreamReservation};
+use admission::Reservation;
+use api::memory_budget::MemoryBudget;
 use api::{Caller, EtcdError};
 use bytes::{Buf as _, Bytes, BytesMut};
 use http_body_util::BodyExt as _;
@@ -17,7 +18,7 @@ pub(super) struct AnswerMessages {
     call: InnerCall,
     memory: MemoryBudget,
     /// For the copies of the last message: joined from its pieces, and as JSON.
-    copies: Vec<StreamReservation>,
+    copies: Vec<Reservation>,
     /// Arrived and not returned yet. Most messages arrive in one piece, and are not copied.
     received: Bytes,
     /// The same if a message has arrived in several pieces. Then `received` is empty.

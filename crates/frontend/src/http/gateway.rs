@@ -19,6 +19,7 @@ pub(super) mod websocket;
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use admission::hold;
 use api::Caller;
 use api::caller::{Connection, RequestNotes};
 use axum::body::Body;
@@ -31,7 +32,6 @@ use tonic::{Code, Status};
 use super::JSON;
 use super::answer::AnswerMessages;
 use crate::grpc::Services;
-use crate::grpc::body::hold;
 use messages::{INLINE_BYTES_MAX, Messages, Requests};
 use routes::Route;
 

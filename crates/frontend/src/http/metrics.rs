@@ -37,7 +37,7 @@ pub(super) fn routes(listener: Listener) -> Router<Arc<Api>> {
 }
 
 fn metrics(api: &Api, caller: &Caller, listener: Listener) -> Response {
-    api.measure_memory(caller);
+    api.measure_memory();
     METRICS.data.engine.measure();
     let counters = TextEncoder::new().encode_to_string(&METRICS.registry.gather());
     let mut text = counters.unwrap_or_default();

@@ -207,6 +207,6 @@ async fn a_request_that_does_not_end_is_given_up() {
             tokio::time::timeout(2 * member.handle.config().limits.request_receive, answer).await;
         let answer = answer.expect("nobody waits for longer").expect("never fails");
         assert_eq!(answer.status(), StatusCode::GATEWAY_TIMEOUT, "{path}");
-        assert_eq!(memory.taken_bytes(), 0, "{path}");
+        assert_eq!(memory.admission().requests.taken(), 0, "{path}");
     }
 }

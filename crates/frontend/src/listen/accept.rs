@@ -1,6 +1,6 @@
 //! Accepts connections and hands them to the threads in turn.
 //!
-//! Each endpoint has its own [`ConnectionSlots`]: clients can use up theirs, and members and monitoring still connect.
+//! Each endpoint has its own [`EndpointSlots`]: clients can use up theirs, and members and monitoring still connect.
 
 use std::io;
 use std::os::unix::net::UnixStream;
@@ -9,13 +9,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use admission::connections::{ConnectionSlot, EndpointSlots};
 use api::caller::RemoteAddress;
 use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::Bound;
-use super::slots::{ConnectionSlot, ConnectionSlots};
 
 /// How long to wait after an error that the next attempt would meet again, such as too many open files.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
@@ -63,7 +63,7 @@ enum Listener {
 pub(super) async fn accept(
     bound: Bound,
     endpoint: usize,
-    slots: ConnectionSlots,
+    slots: Arc<EndpointSlots>,
     dispatcher: Dispatcher,
     draining: CancellationToken,
 ) {

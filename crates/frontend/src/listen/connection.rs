@@ -16,6 +16,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use admission::connections::ConnectionSlot;
+use admission::{Admission, Pool};
 use api::caller::{Caller, Connection, RemoteAddress};
 use api::memory_budget::MemoryBudget;
 use bytes::Bytes;
@@ -38,12 +40,9 @@ use tower::ServiceExt;
 
 use super::authority::AuthorityRewriter;
 use super::coalescing::CoalescingWriter;
-use super::handshakes::HandshakeThreads;
 use super::opening::OpenedSocket;
 use super::request_headers::{self, HeaderRefusal};
 use super::requests::{MeasuredBody, RequestMeasurement};
-use super::slots::ConnectionSlot;
-use super::sources::Sources;
 use super::throttle::ThrottledSocket;
 use super::{ListenSettings, Routes};
 use crate::grpc::body::GrpcBody;
@@ -82,34 +81,26 @@ struct Opened {
     member: Option<MemberCertificate>,
 }
 
-/// TLS of an endpoint.
-#[derive(Clone)]
-pub(super) struct Tls {
-    pub(super) acceptor: ServerTls,
-    pub(super) threads: HandshakeThreads,
-}
-
 /// Serves connections. Cheap to clone: each connection has its own.
 #[derive(Clone)]
 pub(super) struct Server {
     routes: Routes,
-    tls: Option<Tls>,
+    tls: Option<ServerTls>,
+    handshakes: Pool,
     shutdown: Shutdown,
     grace: Duration,
     protocols: Builder<TokioExecutor>,
-    memory: MemoryBudget,
-    sources: Sources,
+    admission: Arc<Admission>,
     limits: Arc<Limits>,
 }
 
 impl Server {
     pub(super) fn new(
         routes: Routes,
-        tls: Option<Tls>,
+        tls: Option<ServerTls>,
+        handshakes: Pool,
         shutdown: Shutdown,
         settings: &ListenSettings,
-        memory: MemoryBudget,
-        sources: Sources,
     ) -> Server {
         let header_bytes_max = usize::try_from(settings.limits.header_bytes).unwrap_or(usize::MAX);
         let mut protocols = Builder::new(TokioExecutor::new());
@@ -131,7 +122,8 @@ impl Server {
             // gRPC has no use for it.
             .auto_date_header(false);
         let (grace, limits) = (settings.grace, Arc::new(settings.limits));
-        Server { routes, tls, shutdown, grace, protocols, memory, sources, limits }
+        let admission = Arc::clone(&settings.admission);
+        Server { routes, tls, handshakes, shutdown, grace, protocols, admission, limits }
     }
 
     /// Waits for the handshake and the first bytes of the client, then serves the connection until it ends.
@@ -141,9 +133,17 @@ impl Server {
         address: RemoteAddress,
         slot: &Arc<ConnectionSlot>,
     ) {
-        // Refuses before the handshake, which costs far more than this check. The connection is counted below.
-        if self.tls.is_some() && self.sources.take(address.ip()).is_none() {
-            METRICS.refused("connections");
+        let client = slot.client(&self.admission.clients, address.ip());
+        let count = || {
+            // Clients of a unix socket have no address, and no such limit.
+            let counted = address.ip().map(|_| slot.count_for(&client).ok_or(())).transpose();
+            counted.inspect_err(|()| {
+                METRICS.refused("connections");
+                tracing::debug!(%address, "rejected connection: too many from this address");
+            })
+        };
+        // Rejects before the handshake, which costs far more than this check. The connection is counted below.
+        if self.tls.is_some() && count().is_err() {
             return;
         }
         // An established connection does not need the memory of the handshake.
@@ -154,12 +154,8 @@ impl Server {
         });
         let opened = slot.until_opened(opening, &self.shutdown.draining).await;
         let Some(opened) = opened else { return };
-        let Some(source) = self.sources.take(address.ip()) else {
-            METRICS.refused("connections");
-            tracing::debug!(%address, "rejected connection: too many from this address");
-            return;
-        };
-        let memory = self.memory.for_connection(source.bytes.clone());
+        let Ok(_of_address) = count() else { return };
+        let memory = MemoryBudget::new(&self.admission, client);
         let _counted = Counted::new(&METRICS.connections);
         self.serve(opened, address, memory).await;
     }
@@ -172,17 +168,17 @@ impl Server {
         slot: Arc<ConnectionSlot>,
     ) -> Option<Opened> {
         readable(&socket).await.ok()?;
-        let Some(Tls { acceptor, threads }) = self.tls.clone() else {
+        let Some(acceptor) = self.tls.clone() else {
             let socket = OpenedSocket::open(Either::Left(socket)).await.ok()?;
             return Some(Opened { socket, certificate: None, member: None });
         };
-        let handshake = threads.run(async move {
-            // The slot must outlive the socket, and a cancelled handshake closes that only when its thread polls it.
+        let handshake = self.handshakes.drive(async move {
+            // The slot must outlive the socket, and a cancelled handshake closes that only when its turn in the pool has come.
             let _slot = slot;
             acceptor.accept(socket, address.ip()).await
         });
         let handshake = tokio::time::timeout(self.limits.tls_handshake, handshake);
-        match handshake.await.unwrap_or_else(|late| Err(late.into())) {
+        match handshake.await.unwrap_or_else(|late| Ok(Err(late.into()))).ok()? {
             Ok(Accepted { stream, user, member }) => {
                 let socket = OpenedSocket::open(Either::Right(Box::new(stream))).await.ok()?;
                 Some(Opened { socket, certificate: user, member })
@@ -212,6 +208,7 @@ impl Server {
     async fn serve(self, opened: Opened, address: RemoteAddress, memory: MemoryBudget) {
         let Opened { socket, certificate, member } = opened;
         let Server { protocols, shutdown, grace, .. } = &self;
+        let socket = ThrottledSocket::new(socket, Arc::clone(memory.client()), &self.limits);
         let connection = Arc::new(Connection::new(address, certificate, memory));
         let routes = Arc::new(self.routes.clone());
         let next_protocol = NextProtocol::default();
@@ -225,9 +222,6 @@ impl Server {
             }
             handle(Arc::clone(&routes), Arc::clone(&connection), request, header_bytes_max)
         });
-        let pace = self.sources.frame_pace(address.ip());
-        let socket = ThrottledSocket::new(socket, pace, self.limits.useless_frame_rate)
-            .with_ping_interval(self.limits.ping_interval_min);
         let mut socket = CoalescingWriter::new(AuthorityRewriter::new(socket));
         let io = TokioIo::new(socket.clone());
         let connection = protocols.serve_connection_with_upgrades(io, service);

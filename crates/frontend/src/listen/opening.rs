@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Until then the connection is not established, and its place may be given to another one: see
-//! [`slots`](super::slots). What is no HTTP at all is left to the HTTP library, which refuses it at once.
+//! [`admission::connections`]. What is no HTTP at all is left to the HTTP library, which refuses it at once.
 
 use std::io;
 use std::pin::Pin;

@@ -14,7 +14,7 @@ const ANSWER_BYTES: usize = FRAME_HEAD_BYTES + 8;
 #[derive(Debug, Default)]
 pub(super) struct Pings {
     /// Zero means no limit.
-    pub(super) interval_min: Duration,
+    interval_min: Duration,
     /// The last ping, unless the server has sent data since.
     last: Option<Instant>,
     early: u32,
@@ -23,6 +23,10 @@ pub(super) struct Pings {
 }
 
 impl Pings {
+    pub(super) fn new(interval_min: Duration) -> Pings {
+        Pings { interval_min, ..Pings::default() }
+    }
+
     pub(super) fn received(&mut self, now: Instant) {
         self.unanswered_bytes += ANSWER_BYTES;
         let since = self.last.replace(now).map(|last| now.saturating_duration_since(last));
@@ -52,7 +56,7 @@ pub(super) fn refusal(last_stream: u32) -> Vec<u8> {
 fn only_early_pings_without_data_between_them_count() {
     let interval_min = Duration::from_secs(5);
     let is_refused = |interval: Duration, written_bytes| {
-        let (mut pings, begun) = (Pings { interval_min, ..Pings::default() }, Instant::now());
+        let (mut pings, begun) = (Pings::new(interval_min), Instant::now());
         (0..4).any(|number| {
             pings.received(begun + number * interval);
             let is_refused = pings.are_too_many();

@@ -109,19 +109,16 @@ fn authority_path_and_fields_count_together() {
     };
     assert!(admit(100, 8192).expect("they fit").is_none());
     let reservation = admit(2000, 8192).expect("they fit");
-    assert!(memory.taken_bytes() > 6000);
+    assert!(memory.admission().requests.taken() > 6000);
     drop(reservation);
     assert_eq!(admit(3000, 8192).err(), Some(HeaderRefusal::TooLarge));
 }
 
 #[test]
 fn a_keep_alive_with_a_long_token_is_admitted_although_others_have_used_up_the_memory() {
-    use api::memory_budget::{AddressBytes, MemoryLimits};
-
-    let limits =
-        MemoryLimits { in_flight_bytes: 1 << 20, connection_bytes: 1 << 20, unread_bytes: 0 };
-    let (member, address) = (MemoryBudget::new(limits), AddressBytes::default());
-    let connection = || member.for_connection(address.clone());
+    let first = MemoryBudget::default();
+    first.admission().requests.set_max(1 << 20);
+    let connection = || MemoryBudget::new(first.admission(), first.client().clone());
     let _flood: Vec<_> = std::iter::from_fn(|| connection().take().ok()).collect();
     let memory = connection();
     let admit = |method| {

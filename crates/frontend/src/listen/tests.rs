@@ -145,7 +145,7 @@ async fn a_stale_unix_socket_is_replaced_and_a_file_is_not() {
     let settings = ListenSettings {
         threads: 1,
         grace: Duration::ZERO,
-        ..ListenSettings::new(&member.handle.config())
+        ..ListenSettings::new(&member.handle.config(), member.handle.admission())
     };
     let frontend =
         Frontend::start(vec![Endpoint { bound, routes, tls: None }], &shutdown, &settings);
@@ -182,7 +182,10 @@ async fn a_panic_fails_its_own_http_request_only() {
         .route("/defect", axum::routing::get(defect))
         .route("/", axum::routing::get(async || "fine"));
     let config = config::Config::from_flags(&[]).expect("the defaults").config;
-    let settings = ListenSettings { threads: 1, ..ListenSettings::new(&config) };
+    let settings = ListenSettings {
+        threads: 1,
+        ..ListenSettings::new(&config, api::memory_budget::MemoryBudget::default().admission())
+    };
     let bound = bind(([127, 0, 0, 1], 0)).expect("a free port");
     let port = bound.port().expect("a port");
     let (shutdown, routes) = (Shutdown::default(), Routes { grpc: None, http });

@@ -4,7 +4,8 @@ use std::io;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
-use api::memory_budget::MemoryBudget;
+use admission::Pool;
+use admission::connections::ConnectionLimits;
 use telemetry::shutdown::Shutdown;
 use tokio::net::{TcpStream, UnixStream};
 use tokio::runtime::{Builder, Runtime};
@@ -12,11 +13,8 @@ use tokio::sync::mpsc;
 use tokio_util::either::Either;
 
 use super::accept::{AcceptedConnection, Dispatcher, Socket, accept};
-use super::connection::{PlainSocket, Server, Tls};
-use super::handshakes::HandshakeThreads;
-use super::shares::ConnectionLimits;
-use super::slots::ConnectionSlots;
-use super::{Bound, Endpoint, ListenSettings};
+use super::connection::{PlainSocket, Server};
+use super::{Endpoint, ListenSettings};
 
 /// Tasks that a thread runs before it looks at its sockets and at answers of other threads again. The
 /// library's number, 61, is for short tasks: behind a few long lists a put would wait for milliseconds to be
@@ -41,21 +39,18 @@ impl Frontend {
         settings: &ListenSettings,
     ) -> io::Result<Frontend> {
         assert!(settings.threads > 0, "no thread would serve");
-        let memory = MemoryBudget::new(settings.memory);
-        let limits = ConnectionLimits::new(&endpoints, settings);
-        let has_tls = endpoints.iter().any(|endpoint| endpoint.tls.is_some());
-        let handshakes = has_tls.then(|| HandshakeThreads::start(settings.threads)).transpose()?;
-        let (listeners, servers): (Vec<(Bound, ConnectionSlots)>, Vec<_>) = endpoints
+        let limits = ConnectionLimits::new(endpoints.iter().map(|at| at.routes.grpc.is_some()));
+        limits.resize(settings.connections_max, settings.source_connections_max);
+        // A handshake takes up to two milliseconds of CPU time, and anybody can ask for one. On the connection threads, a
+        // thousand per second would stop the requests of all established connections.
+        let handshakes = Pool::new("handshakes", settings.threads)?;
+        let (listeners, servers): (Vec<_>, Vec<_>) = endpoints
             .into_iter()
-            .zip(limits.iter())
-            .map(|(Endpoint { bound, routes, tls }, limits)| {
-                let (shutdown, memory) = (shutdown.clone(), memory.clone());
-                let sources = limits.sources.clone();
-                let tls = tls
-                    .zip(handshakes.clone())
-                    .map(|(acceptor, threads)| Tls { acceptor, threads });
-                let server = Server::new(routes, tls, shutdown, settings, memory, sources);
-                ((bound, limits.slots.clone()), server)
+            .zip(limits.0.iter())
+            .map(|(Endpoint { bound, routes, tls }, slots)| {
+                let server =
+                    Server::new(routes, tls, handshakes.clone(), shutdown.clone(), settings);
+                ((bound, Arc::clone(slots)), server)
             })
             .unzip();
         let servers: Arc<[Server]> = servers.into();

@@ -1,7 +1,7 @@
 //! Slows down a client that sends HTTP/2 frames which cost processor time and serve no request.
 //!
 //! ```text
-//! socket ─▶ UselessFrames counts ─▶ Pace of the address ── too many ─▶ the connection pauses before its next read
+//! socket ─▶ UselessFrames counts ─▶ bucket of the address ── too many ─▶ the connection pauses before its next read
 //! ```
 //!
 //! The connection stays open, because its client would open another one at once. Other connections of the address do not pause
@@ -10,15 +10,17 @@
 use std::io;
 use std::num::NonZeroU32;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
-use admission::pace::Pace;
+use admission::Client;
+use config::Limits;
 use telemetry::metrics::METRICS;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 
-use super::pings;
+use super::pings::{self, Pings};
 use super::useless_frames::UselessFrames;
 
 /// Bytes that a connection reads between two such pauses: about twenty requests.
@@ -33,32 +35,28 @@ pub(super) struct ThrottledSocket<S> {
     frames: UselessFrames,
     /// Useless frames that do not count. Each write of the server adds one.
     free_frames: u32,
-    pace: Pace,
-    /// A second divided by the allowed rate.
-    frame_cost: Duration,
+    pings: Pings,
+    address: Arc<Client>,
+    /// Useless frames per second; `None` means no limit.
+    rate: Option<NonZeroU32>,
     /// Whether the next read is short, so that the work between two pauses is short.
     is_throttled: bool,
     pause: Option<Pin<Box<Sleep>>>,
 }
 
 impl<S> ThrottledSocket<S> {
-    /// `rate` is in useless frames per second; `None` means no limit.
-    pub(super) fn new(socket: S, pace: Pace, rate: Option<NonZeroU32>) -> ThrottledSocket<S> {
+    pub(super) fn new(socket: S, address: Arc<Client>, limits: &Limits) -> ThrottledSocket<S> {
+        let rate = limits.useless_frame_rate;
         ThrottledSocket {
             socket,
             frames: UselessFrames::default(),
             free_frames: FREE_USELESS_FRAMES,
-            is_throttled: !pace.add(Duration::ZERO).is_zero(),
-            pace,
-            frame_cost: rate.map_or(Duration::ZERO, |rate| Duration::from_secs(1) / rate.get()),
+            pings: Pings::new(limits.ping_interval_min),
+            is_throttled: rate.is_some_and(|rate| !address.frames_pause(0, rate).is_zero()),
+            address,
+            rate,
             pause: None,
         }
-    }
-
-    /// Closes the connection of a client that pings more often; see [`pings`].
-    pub(super) fn with_ping_interval(mut self, interval_min: Duration) -> ThrottledSocket<S> {
-        self.frames.pings.interval_min = interval_min;
-        self
     }
 }
 
@@ -82,8 +80,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for ThrottledSocket<S> {
         } else {
             ready!(Pin::new(&mut self.socket).poll_read(context, buffer))?;
         }
-        let count = self.frames.count(&buffer.filled()[before..], Instant::now());
-        if self.frames.pings.are_too_many() {
+        let now = Instant::now();
+        let count = self.frames.count(&buffer.filled()[before..], now);
+        (0..self.frames.pings).for_each(|_| self.pings.received(now));
+        if self.pings.are_too_many() {
             METRICS.refused("pings");
             // The HTTP/2 library cannot send this reason. A client that does not read loses the connection without it.
             let refusal = pings::refusal(self.frames.newest_stream);
@@ -95,7 +95,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for ThrottledSocket<S> {
         let free = count.min(self.free_frames);
         self.free_frames -= free;
         let count = count - free;
-        let pause = if count > 0 { self.pace.add(self.frame_cost * count) } else { Duration::ZERO };
+        let rate = self.rate.filter(|_| count > 0);
+        let pause = rate.map_or(Duration::ZERO, |rate| self.address.frames_pause(count, rate));
         self.is_throttled = !pause.is_zero();
         if self.is_throttled {
             METRICS.refused("useless_frames");
@@ -113,6 +114,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for ThrottledSocket<S> {
     ) -> Poll<io::Result<usize>> {
         let bytes = ready!(Pin::new(&mut self.socket).poll_write(context, buffer))?;
         self.frames.server_has_written(bytes);
+        self.pings.server_has_written(bytes);
         self.free_frames = FREE_USELESS_FRAMES.min(self.free_frames + 1);
         Poll::Ready(Ok(bytes))
     }
@@ -128,14 +130,16 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for ThrottledSocket<S> {
 
 #[tokio::test(start_paused = true)]
 async fn a_flood_is_read_at_the_allowed_rate_and_other_connections_at_once() {
-    let pace = super::sources::Sources::new(1).frame_pace(None);
+    let address = Arc::clone(api::memory_budget::MemoryBudget::default().client());
+    let config = config::Config::from_flags(&["--max-useless-frames-per-second=1000"]);
+    let limits = config.expect("valid").config.limits;
     let seconds_to_read = async |frame: &[u8], count: usize| {
         let (begun, bytes) = (
             tokio::time::Instant::now(),
             [super::authority::PREFACE, &frame.repeat(count)].concat(),
         );
         let socket = tokio::io::join(&bytes[..], tokio::io::sink());
-        let mut socket = ThrottledSocket::new(socket, pace.clone(), NonZeroU32::new(1000));
+        let mut socket = ThrottledSocket::new(socket, Arc::clone(&address), &limits);
         let mut read = Vec::new();
         tokio::io::copy(&mut socket, &mut read).await.expect("memory");
         assert!(read == bytes);

@@ -16,7 +16,6 @@ use std::time::{Duration, Instant};
 use api::limits::USUAL_HEADER_BYTES;
 
 use super::authority::{FRAME_HEAD_BYTES, PREFACE};
-use super::pings::Pings;
 
 /// A request that is cancelled after this time may have reached its deadline.
 const RAPID_RESET_TIME: Duration = Duration::from_millis(50);
@@ -60,7 +59,8 @@ pub(super) struct UselessFrames {
     window_updates_left: u64,
     /// In this read.
     control_frames: u32,
-    pub(super) pings: Pings,
+    /// Pings in this read.
+    pub(super) pings: u32,
 }
 
 impl UselessFrames {
@@ -74,7 +74,7 @@ impl UselessFrames {
         let (preface, mut bytes) = bytes.split_at(missing.len().min(bytes.len()));
         self.preface_bytes += preface.len();
         self.is_http1 |= !missing.starts_with(preface);
-        self.control_frames = 0;
+        (self.control_frames, self.pings) = (0, 0);
         let mut count = 0;
         while !self.is_http1 && !bytes.is_empty() {
             if std::mem::take(&mut self.is_before_padding_length) {
@@ -87,7 +87,7 @@ impl UselessFrames {
             self.head_bytes += taken;
             bytes = &bytes[skipped + taken..];
             if self.head_bytes == FRAME_HEAD_BYTES {
-                count += self.begin_frame(now);
+                count += self.begin_frame();
             }
         }
         count
@@ -96,11 +96,10 @@ impl UselessFrames {
     pub(super) fn server_has_written(&mut self, bytes: usize) {
         self.cancellable_stream = self.newest_stream;
         self.window_updates_left += bytes as u64 / 4;
-        self.pings.server_has_written(bytes);
     }
 
     /// Returns what the frame in `head` counts as.
-    fn begin_frame(&mut self, now: Instant) -> u32 {
+    fn begin_frame(&mut self) -> u32 {
         let [high, middle, low, kind, flags, stream @ ..] = self.head;
         let length = u32::from_be_bytes([0, high, middle, low]);
         // The first bit is reserved.
@@ -124,9 +123,7 @@ impl UselessFrames {
             }
             WINDOW_UPDATE => u32::from(!take_one(&mut self.window_updates_left)),
             _ => {
-                if kind == PING && flags & ACK == 0 {
-                    self.pings.received(now);
-                }
+                self.pings += u32::from(kind == PING && flags & ACK == 0);
                 self.control_frames += 1;
                 u32::from(self.control_frames > CONTROL_FRAMES_PER_READ)
             }

@@ -4,13 +4,12 @@
 //! length, 4 bytes big-endian │ message │ length │ message │ …
 //! ```
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-/// Bytes of messages that have arrived in part, from all members: two of the largest size.
-const PEER_PENDING_BYTES_MAX: usize = 520 << 20;
+/// Bytes of messages that have arrived in part, from all members. One stream gets half, which the longest message fits. It does
+/// not depend on the memory limit: a member must be able to receive every entry that another one has accepted.
+pub(super) const PENDING_BYTES_MAX: u64 = 520 << 20;
+const _: () = assert!(PENDING_BYTES_MAX / 2 >= LENGTH_BYTES as u64 + MESSAGE_BYTES_MAX as u64);
 
 /// The longest message: above the largest request, with which an entry may be filled.
 const MESSAGE_BYTES_MAX: u32 = 1 << 28;
@@ -66,69 +65,9 @@ impl FrameReader {
     }
 }
 
-/// The bytes of incomplete messages on all streams. Clones share them.
-///
-/// A stream may hold as much as is free for all others: one message of the largest size fits while the others are
-/// small, and one stream cannot use up everything.
-#[derive(Clone, Debug, Default)]
-pub(super) struct PendingBytes(Arc<AtomicUsize>);
-
-/// The part of one stream, released when dropped.
-#[derive(Debug)]
-pub(super) struct StreamBytes {
-    all: PendingBytes,
-    bytes: usize,
-}
-
-/// The streams of all members together hold too much.
-#[derive(Debug, thiserror::Error)]
-#[error("too many bytes of messages have arrived in part")]
-pub(super) struct TooMuch;
-
-impl PendingBytes {
-    pub(super) fn stream(&self) -> StreamBytes {
-        StreamBytes { all: self.clone(), bytes: 0 }
-    }
-}
-
-impl StreamBytes {
-    /// Notes how much the stream holds now.
-    ///
-    /// # Errors
-    /// It must end.
-    pub(super) fn set(&mut self, bytes: usize) -> Result<(), TooMuch> {
-        let all = &self.all.0;
-        all.fetch_add(bytes, Ordering::Relaxed);
-        let before = std::mem::replace(&mut self.bytes, bytes);
-        let all_bytes = all.fetch_sub(before, Ordering::Relaxed) - before;
-        let free_bytes = PEER_PENDING_BYTES_MAX.saturating_sub(all_bytes);
-        if bytes <= free_bytes { Ok(()) } else { Err(TooMuch) }
-    }
-}
-
-impl Drop for StreamBytes {
-    fn drop(&mut self) {
-        self.all.0.fetch_sub(self.bytes, Ordering::Relaxed);
-    }
-}
-
-const _: () = assert!(PEER_PENDING_BYTES_MAX / 2 >= LENGTH_BYTES + MESSAGE_BYTES_MAX as usize);
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn one_stream_leaves_room_for_others() {
-        let all = PendingBytes::default();
-        let (mut greedy, mut second, mut other) = (all.stream(), all.stream(), all.stream());
-        greedy.set(PEER_PENDING_BYTES_MAX / 2).expect("as much as is free for others");
-        second.set(PEER_PENDING_BYTES_MAX / 2).expect_err("it would take everything");
-        drop(second);
-        other.set(PEER_PENDING_BYTES_MAX / 4).expect("there is room for others");
-        drop((greedy, other));
-        assert_eq!(all.0.load(Ordering::Relaxed), 0);
-    }
 
     #[test]
     fn messages_are_found_in_any_pieces() {

@@ -117,7 +117,7 @@ async fn stream(
         peers.learn_urls(from, &urls);
     }
     let mut reader = FrameReader::default();
-    let mut pending = peers.0.pending_bytes.stream();
+    let mut pending = peers.0.pending_bytes.child().empty();
     let received = METRICS.peers.received_bytes.with_label_values(&[&label(from)]);
     peers.report(ConsensusInput::Connected { from, handshake: reports::read_handshake(&headers) });
     loop {
@@ -152,8 +152,10 @@ async fn stream(
                 Err(error) => return Err((StatusCode::PAYLOAD_TOO_LARGE, format!("{error}\n"))),
             }
         }
-        if let Err(error) = pending.set(reader.pending_bytes()) {
-            return Err((StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")));
+        pending.release(pending.amount());
+        if !pending.grow(reader.pending_bytes() as u64) {
+            let text = "too many bytes of messages have arrived in part\n";
+            return Err((StatusCode::SERVICE_UNAVAILABLE, text.to_owned()));
         }
     }
 }

@@ -539,9 +539,9 @@ fn flags_set_the_timeouts_and_sizes_of_metastore() {
     ];
     assert_eq!(times.map(|time| time.as_secs()), [1, 2, 3, 4, 5, 6, 7]);
     assert_eq!((diagnosis.flight_files, diagnosis.prefixes), (8, 9));
-    assert_eq!(limits.memory_reserve_bytes.map(u64::from), Some(10));
-    let queues = limits.watch_queues;
-    assert_eq!((queues.total_bytes, queues.stream_bytes), (11_000_000, 120_000));
+    assert_eq!(limits.memory.reserve.map(u64::from), Some(10));
+    assert_eq!(limits.memory.watch_events.map(u64::from), Some(11_000_000));
+    assert_eq!(limits.memory.stream_events, 120_000);
     for flag in
         ["--tls-handshake-timeout=0s", "--tls-handshake-timeout=10ns", "--request-timeout=10ns"]
     {

@@ -1,14 +1,9 @@
 //! Users and tokens, as clients see them.
 
 use std::num::NonZeroU32;
-use std::sync::Arc;
 use std::time::Duration;
 
-use api::Api;
-use api::caller::{Caller, Connection, RemoteAddress};
-use api::memory_budget::MemoryBudget;
 use config::Config;
-use http::header;
 use metastore_proto::authpb::{Permission, permission::Type};
 use metastore_proto::etcdserverpb::auth_client::AuthClient;
 use metastore_proto::etcdserverpb::watch_client::WatchClient;
@@ -20,8 +15,6 @@ use metastore_proto::metastore::v1::batch_client::BatchClient;
 use tonic::metadata::MetadataValue;
 
 use super::*;
-use crate::grpc::Services;
-use crate::grpc::body::frame;
 
 mod advisories;
 
@@ -244,9 +237,10 @@ async fn a_batch_with_an_old_token_fails_as_a_whole() {
 }
 
 #[tokio::test]
-async fn a_list_above_the_rate_of_its_user_arrives_in_small_chunks_and_is_complete() {
+async fn a_list_above_the_rate_of_its_user_pauses_after_a_request_of_another_user_and_is_complete()
+{
     let (member, mut auth) = member_with_users_and(|config| {
-        let flags = Config::from_flags(&["--max-user-list-bytes-per-second=2000000"]);
+        let flags = Config::from_flags(&["--max-user-list-bytes-per-second=1000000"]);
         config.limits = flags.expect("valid").config.limits;
     })
     .await;
@@ -260,32 +254,11 @@ async fn a_list_above_the_rate_of_its_user_arrives_in_small_chunks_and_is_comple
             .expect("put");
     }
     let list = pb::RangeRequest { range_end: "b".into(), ..get("a") };
-    let api = Api::new(member.handle.clone(), None).expect("threads");
-    let services = Services::new(Arc::new(api), member.shutdown.clone());
-    let chunks_of = async |token: &str| {
-        let request = http::Request::post("/etcdserverpb.KV/Range")
-            .header(header::CONTENT_TYPE, "application/grpc")
-            .header("token", token)
-            .body(http_body_util::Full::new(frame(&list)))
-            .expect("valid");
-        let connection = Connection::new(RemoteAddress::Local, None, MemoryBudget::default());
-        let caller = Caller::new(Arc::new(connection), request.headers());
-        let body = services.call(request, caller).await.into_body();
-        let chunks = http_body_util::BodyDataStream::new(body).map(|Ok(chunk)| chunk);
-        chunks.collect::<Vec<Bytes>>().await
-    };
-    let alone = chunks_of(&root).await;
-    assert_eq!(alone.len(), 1);
-    // The other user counts as active only for a moment.
-    for _ in 0..10 {
-        chunks_of(&root).await;
-        let chunks = chunks_of(&ada).await;
-        assert_eq!(chunks.concat(), alone[0]);
-        if chunks.iter().all(|chunk| chunk.len() < 20_000) {
-            return;
-        }
-    }
-    panic!("the list was sent at once");
+    let of_root = kv.range(with(&root, list.clone())).await.expect("read").into_inner();
+    let begun = std::time::Instant::now();
+    let of_ada = kv.range(with(&ada, list)).await.expect("read").into_inner();
+    assert!(begun.elapsed().as_millis() >= 150, "200 KB at 1 MB/s, after a burst of 50 ms");
+    assert_eq!((of_ada.kvs.len(), of_ada.kvs), (100, of_root.kvs));
 }
 
 #[tokio::test]

@@ -57,10 +57,17 @@ async fn a_large_answer_needs_memory_and_a_change_is_not_reported_as_refused() {
     assert_eq!(call(&services, path, &txn(vec![read])).await.0, Code::Ok);
 }
 
-#[cfg(feature = "rocksdb")]
 #[tokio::test]
 async fn a_large_unread_list_keeps_nobody_from_small_ones() {
-    let member = TestServer::with(|config| config.engine = config::Engine::RocksDb).await;
+    only_large_lists_are_rejected(TestServer::start().await).await;
+    #[cfg(feature = "rocksdb")]
+    only_large_lists_are_rejected(
+        TestServer::with(|config| config.engine = config::Engine::RocksDb).await,
+    )
+    .await;
+}
+
+async fn only_large_lists_are_rejected(member: TestServer) {
     let mut kv = KvClient::new(member.channel().await);
     kv.put(put("small", "1")).await.expect("put");
     kv.put(put("large", vec![b'x'; LARGE_BYTES])).await.expect("put");
@@ -85,7 +92,7 @@ async fn a_watch_stream_counts_as_memory_after_its_last_request() {
     let mut body = services.call(call.expect("valid"), caller).await.into_body();
     // The first poll reads both the request and the end of the requests.
     let _ = futures_util::poll!(http_body_util::BodyExt::frame(&mut body));
-    assert!(memory.taken_bytes() > 0);
+    assert!(memory.admission().requests.taken() > 0);
     drop(body);
-    assert_eq!(memory.taken_bytes(), 0);
+    assert_eq!(memory.admission().requests.taken(), 0);
 }

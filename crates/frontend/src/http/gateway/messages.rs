@@ -242,10 +242,10 @@ async fn the_requests_of_a_stream_do_not_add_up() {
     let route = super::routes::find("/v3/lease/keepalive").expect("a path");
     let body = Body::from(r#"{"ID":"7"}"#.repeat(1000));
     let mut requests = Requests::new(route, body, 1 << 20, memory.take().expect("room"));
-    let (idle_bytes, mut count) = (memory.taken_bytes(), 0);
+    let (idle_bytes, mut count) = (memory.admission().requests.taken(), 0);
     while let Some(request) = requests.frame().await {
         request.expect("a request");
         count += 1;
     }
-    assert_eq!((count, memory.taken_bytes()), (1000, idle_bytes));
+    assert_eq!((count, memory.admission().requests.taken()), (1000, idle_bytes));
 }

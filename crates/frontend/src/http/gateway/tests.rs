@@ -105,9 +105,13 @@ async fn an_answer_counts_as_memory_until_it_was_read() {
     assert_eq!(call("/v3/kv/put", put).await.status(), 200);
     let found = call("/v3/kv/range", r#"{"key":"YQ=="}"#.to_owned()).await;
     assert_eq!(found.status(), 200);
-    assert!(memory.unread_bytes() >= 1 << 20, "{} bytes", memory.unread_bytes());
+    assert!(
+        memory.admission().streams.taken() >= 1 << 20,
+        "{} bytes",
+        memory.admission().streams.taken()
+    );
     drop(found);
-    assert_eq!(memory.unread_bytes(), 0);
+    assert_eq!(memory.admission().streams.taken(), 0);
 
     let _unread = memory.hold_stream(1 << 30).expect("nobody else leaves anything unread");
     let put = call("/v3/kv/put", r#"{"key":"Yg==","value":"MQ=="}"#.to_owned()).await;

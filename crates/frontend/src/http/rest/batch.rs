@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use admission::hold;
 use api::memory_budget::MemoryReservation;
 use axum::extract::Request;
 use axum::response::IntoResponse as _;
@@ -22,7 +23,6 @@ use super::items::{charge_items, items_body, with_key};
 use super::keys::value;
 use super::parameters::Parameters;
 use super::{Answer, JSON, Problem};
-use crate::grpc::body::hold;
 
 pub(super) async fn answer(calls: Calls, request: Request) -> Answer {
     let (head, body) = request.into_parts();

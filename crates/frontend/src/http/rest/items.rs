@@ -1,5 +1,6 @@
 //! Answers in JSON, and key-values as their items.
 
+use admission::hold;
 use api::memory_budget::MemoryReservation;
 use axum::response::{IntoResponse as _, Response};
 use base64::Engine as _;
@@ -11,7 +12,6 @@ use serde_json::{Map, Value};
 use tonic::Status;
 
 use super::{Answer, JSON, Problem};
-use crate::grpc::body::hold;
 
 /// Memory of an item beside its key and its value.
 const ITEM_BYTES: usize = 1 << 10;

@@ -29,9 +29,9 @@ async fn an_answer_counts_as_memory_until_it_was_sent() {
         let answer = keys::answer(calls, request).await.expect("the key exists");
         // The HTTP library takes all frames, and keeps them while the client does not read.
         let unsent = answer.into_body().collect().await.expect("the whole body");
-        assert!(memory.taken_bytes() >= value.len() as u64, "{path}");
+        assert!(memory.admission().requests.taken() >= value.len() as u64, "{path}");
         drop(unsent);
-        assert_eq!(memory.taken_bytes(), 0, "{path}");
+        assert_eq!(memory.admission().requests.taken(), 0, "{path}");
     }
 }
 

@@ -1,7 +1,7 @@
 //! A monotonic clock with a resolution of a few milliseconds.
 //!
 //! Reading it is cheaper than [`Instant::now`](std::time::Instant::now). Each request of a user needs the time
-//! several times, for its token and for limits on rates, and none of them needs more precision.
+//! for its token, which needs no more precision.
 
 use std::time::Duration;
 
@@ -13,6 +13,6 @@ const CLOCK: ClockId = ClockId::MonotonicCoarse;
 const CLOCK: ClockId = ClockId::Monotonic;
 
 /// The time since an arbitrary start.
-pub fn now() -> Duration {
+pub(crate) fn now() -> Duration {
     clock_gettime(CLOCK).try_into().expect("a monotonic time is not negative")
 }

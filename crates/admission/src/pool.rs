@@ -1,35 +1,39 @@
-//! Threads for work that takes long or waits for a disk.
+//! Threads for work that takes long or waits for a disk: reads, snapshots, passwords and TLS handshakes.
 //!
 //! Their number is fixed, and further work waits. The work of a cancelled request does not start, or stops at
 //! its next step. Clients wait for all of this work, so the threads have the normal priority.
 
 use std::io;
 use std::sync::Arc;
+use std::task::{Context, Poll, Wake, Waker};
 
 use state::view::ReadBudget;
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::sync::Notify;
 use tokio::task::{AbortHandle, JoinHandle};
-
-use super::EtcdError;
 
 /// Clones share the threads.
 #[derive(Clone)]
-pub(super) struct ReadThreads(Arc<Pool>);
+pub struct Pool(Arc<Threads>);
 
 /// The library's own pool for blocking work, apart from the runtimes that serve connections.
-struct Pool(Option<Runtime>);
+struct Threads(Option<Runtime>);
 
-impl ReadThreads {
+/// The threads have ended, because the member stops.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Stopped;
+
+impl Pool {
     /// A pool of at most `threads` threads with this name.
-    pub(super) fn new(name: &str, threads: usize) -> io::Result<ReadThreads> {
+    pub fn new(name: &str, threads: usize) -> io::Result<Pool> {
         let mut builder = Builder::new_current_thread();
         builder.thread_name(name).max_blocking_threads(threads);
-        Ok(ReadThreads(Arc::new(Pool(Some(builder.build()?)))))
+        Ok(Pool(Arc::new(Threads(Some(builder.build()?)))))
     }
 
     /// Begins `work`, which should read within the budget that it is given: that is cancelled together
     /// with the request.
-    pub(super) fn start<T: Send + 'static>(
+    pub fn start<T: Send + 'static>(
         &self,
         work: impl FnOnce(Arc<ReadBudget>) -> T + Send + 'static,
     ) -> Running<T> {
@@ -41,17 +45,47 @@ impl ReadThreads {
         Running { task, _cancel: cancel }
     }
 
-    /// Does `work` and waits for it; see [`ReadThreads::start`].
-    pub(super) async fn run<T: Send + 'static>(
+    /// Does `work` and waits for it; see [`Pool::start`].
+    pub async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce(Arc<ReadBudget>) -> T + Send + 'static,
-    ) -> Result<T, EtcdError> {
+    ) -> Result<T, Stopped> {
         self.start(work).finish().await
+    }
+
+    /// Polls a future that computes much on these threads. While it waits, it holds none.
+    pub async fn drive<T: Send + 'static>(
+        &self,
+        future: impl Future<Output = T> + Send + 'static,
+    ) -> Result<T, Stopped> {
+        let (mut future, woken) = (Box::pin(future), Arc::new(Woken::default()));
+        loop {
+            let (waker, runtime) = (Waker::from(Arc::clone(&woken)), Handle::current());
+            let poll = move |_| {
+                // Its timers and sockets belong to the runtime of the caller.
+                let _runtime = runtime.enter();
+                (future.as_mut().poll(&mut Context::from_waker(&waker)), future)
+            };
+            future = match self.run(poll).await? {
+                (Poll::Ready(done), _) => return Ok(done),
+                (Poll::Pending, future) => future,
+            };
+            woken.0.notified().await;
+        }
+    }
+}
+
+#[derive(Default)]
+struct Woken(Notify);
+
+impl Wake for Woken {
+    fn wake(self: Arc<Self>) {
+        self.0.notify_one();
     }
 }
 
 /// Work under way, given up when dropped.
-pub(super) struct Running<T> {
+pub struct Running<T> {
     task: JoinHandle<T>,
     _cancel: CancelOnDrop,
 }
@@ -61,12 +95,12 @@ impl<T> Running<T> {
     ///
     /// # Errors
     /// The member stops.
-    pub(super) async fn finish(&mut self) -> Result<T, EtcdError> {
+    pub async fn finish(&mut self) -> Result<T, Stopped> {
         match (&mut self.task).await {
             Ok(done) => Ok(done),
             // The panic belongs to the request, and is handled there.
             Err(failed) if failed.is_panic() => std::panic::resume_unwind(failed.into_panic()),
-            Err(_cancelled) => Err(EtcdError::Stopped),
+            Err(_cancelled) => Err(Stopped),
         }
     }
 }
@@ -83,7 +117,7 @@ impl Drop for CancelOnDrop {
     }
 }
 
-impl Drop for Pool {
+impl Drop for Threads {
     fn drop(&mut self) {
         // A task may drop it, and a task must not wait for threads.
         if let Some(runtime) = self.0.take() {
@@ -99,9 +133,28 @@ mod tests {
     use super::*;
 
     #[tokio::test]
+    async fn a_future_runs_on_the_pool_holds_no_thread_while_it_waits_and_ends_with_its_caller() {
+        let pool = Pool::new("handshakes", 1).expect("threads");
+        let (begun, has_begun) = tokio::sync::oneshot::channel();
+        let (socket, closed) = tokio::sync::oneshot::channel::<()>();
+        let waiting = pool.drive(async move {
+            let _socket = socket;
+            tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+            begun.send(std::thread::current().name().map(str::to_owned)).expect("the test waits");
+            std::future::pending::<()>().await;
+        });
+        let other = async { (has_begun.await.expect("it runs"), pool.drive(async { 7 }).await) };
+        tokio::select! {
+            ended = waiting => panic!("{ended:?}"),
+            other = other => assert_eq!(other, (Some("handshakes".to_owned()), Ok(7))),
+        }
+        closed.await.expect_err("the socket is dropped");
+    }
+
+    #[tokio::test]
     async fn work_whose_request_is_given_up_stops_or_does_not_begin() {
         const READER_THREADS: usize = 3;
-        let threads = ReadThreads::new("reader", READER_THREADS).expect("threads");
+        let threads = Pool::new("reader", READER_THREADS).expect("threads");
         let (running, has_begun) = mpsc::channel();
         let (ended, has_ended) = mpsc::channel();
         // All threads are busy until they are cancelled.

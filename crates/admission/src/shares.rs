@@ -1,0 +1,127 @@
+//! The size of each budget: a part of the memory that the process may use.
+//!
+//! The parts are fixed, so that a flood of one kind takes nothing from the others. Together they leave the reserve free. The data
+//! has no part: it may use all that the traffic does not use, until [`memory`](crate::memory) becomes scarce.
+
+use std::num::{NonZeroU64, NonZeroUsize};
+
+use config::{Config, Limits, RECOMMENDED_REQUEST_BYTES, WATCH_QUEUES_BYTES_MIN};
+
+use crate::memory;
+use crate::open_files::FileShares;
+
+/// The limit consists of so many parts.
+const PARTS: u64 = 32;
+
+/// The memory of an idle connection: its task, the buffers of HTTP/2, and the session of TLS.
+const CONNECTION_BYTES: u64 = 32 << 10;
+
+/// Sizes in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Shares {
+    /// The memory of the process; `None` on systems that do not say.
+    pub limit: Option<u64>,
+    /// Memory is scarce when less of the limit is free.
+    pub reserve: u64,
+    /// Requests and responses in progress.
+    pub requests: u64,
+    /// The most that one connection gets of them.
+    pub connection_requests: u64,
+    /// Health checks and keep-alives for which `requests` has no room.
+    pub liveness: u64,
+    /// Messages of streams that clients have not read. Thousands of such streams are normal, and must not keep requests out.
+    pub streams: u64,
+    /// Large responses that clients have not read.
+    pub lists: u64,
+    /// Commands that the log has not taken, also after their clients have gone.
+    pub commands: u64,
+    /// Messages of other members that wait for the consensus or the applier.
+    pub peers: u64,
+    /// Events that wait for watch streams.
+    pub watch_events: u64,
+    /// The number of connections that fit into their part.
+    pub connections: usize,
+}
+
+impl Shares {
+    /// The shares of `--max-memory-bytes`, or of the memory of the container or the machine.
+    pub fn new(limits: &Limits) -> Shares {
+        Shares::of(limits, limits.memory.limit.map(NonZeroU64::get).or_else(memory::available))
+    }
+
+    /// The connections of clients and monitoring: `--max-connections` or their share, within the limit on open files.
+    pub fn connections_max(&self, config: &Config) -> usize {
+        let wanted = config.limits.connections.map_or(self.connections, NonZeroUsize::get);
+        wanted.min(FileShares::new(config).client_connections)
+    }
+
+    fn of(limits: &Limits, limit: Option<u64>) -> Shares {
+        let (flags, bytes) = (limits.memory, limit.unwrap_or(u64::MAX));
+        // Above `most_mib`, which no healthy member reaches, a longer queue would only add latency.
+        let part = |parts: u64, most_mib: u64| (bytes / PARTS * parts).min(most_mib << 20);
+        let or = |flag: Option<NonZeroU64>, share: u64| flag.map_or(share, NonZeroU64::get);
+        // A reload may allow larger requests than now.
+        let largest = (limits.request_bytes as u64).max(RECOMMENDED_REQUEST_BYTES) + (1 << 20);
+        Shares {
+            limit,
+            // Twice the reserve must become free again.
+            reserve: or(flags.reserve, bytes / PARTS * 4).min(bytes / 3),
+            // One connection gets a third, which must fit the largest request while others hold some.
+            requests: or(flags.requests, part(8, 528)).max(4 * largest),
+            connection_requests: or(flags.connection_requests, u64::MAX).max(largest),
+            liveness: part(1, 64),
+            streams: or(flags.unread, part(4, 512)),
+            lists: or(flags.unread, part(2, 512)),
+            commands: part(3, 256),
+            peers: part(3, 512),
+            watch_events: or(flags.watch_events, part(1, 64)).max(WATCH_QUEUES_BYTES_MIN),
+            connections: usize::try_from(bytes / PARTS * 6 / CONNECTION_BYTES)
+                .unwrap_or(usize::MAX),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    fn of(limit: u64, flags: &[&str]) -> Shares {
+        Shares::of(&config::Config::from_flags(flags).expect("valid").config.limits, Some(limit))
+    }
+
+    #[test]
+    fn all_budgets_and_the_reserve_fit_into_the_limit() {
+        for limit in [256 * MIB, 1000 * MIB, 8 << 30, 1 << 40] {
+            let shares = of(limit, &[]);
+            let Shares { reserve, requests, liveness, streams, lists, commands, peers, .. } =
+                shares;
+            let sum = reserve + requests + liveness + streams + lists + commands + peers;
+            let sum = sum + shares.watch_events + shares.connections as u64 * CONNECTION_BYTES;
+            assert!(sum <= limit, "{shares:?}");
+        }
+    }
+
+    #[test]
+    fn requests_get_a_quarter_of_the_memory_but_enough_for_the_largest() {
+        let all = |limit, flags: &[&str]| of(limit, flags).requests / MIB;
+        assert_eq!([64 << 30, 1 << 30, MIB].map(|limit| all(limit, &[])), [528, 256, 44]);
+        assert_eq!(all(MIB, &["--max-request-bytes=104857600"]), 404);
+        assert_eq!(all(1 << 30, &["--max-in-flight-bytes=1073741824"]), 1024);
+        assert_eq!(all(1 << 30, &["--max-in-flight-bytes=1"]), 44);
+        let one = |flag| of(1 << 30, &[flag]).connection_requests / MIB;
+        assert_eq!(one("--max-in-flight-bytes-per-connection=33554432"), 32);
+        assert_eq!(one("--max-in-flight-bytes-per-connection=1"), 11);
+    }
+
+    #[test]
+    fn flags_override_shares() {
+        let flags = ["--max-unread-bytes=1048576", "--max-watch-queue-bytes=16777216"];
+        let Shares { streams, lists, watch_events, .. } = of(1 << 30, &flags);
+        assert_eq!((streams, lists, watch_events), (MIB, MIB, 16 * MIB));
+        assert_eq!(of(960, &[]).reserve, 120);
+        assert_eq!(of(960, &["--memory-reserve-bytes=10"]).reserve, 10);
+        assert_eq!(of(960, &["--memory-reserve-bytes=1000"]).reserve, 320);
+    }
+}
