@@ -260,8 +260,12 @@ impl Disk {
 
     /// Changes the bit back.
     pub fn unflip(&mut self, flipped: FlippedBit) {
-        if let Some(file) = self.files.get_mut(&flipped.segment) {
-            file.cache[flipped.at] ^= flipped.mask;
+        let Some(file) = self.files.get_mut(&flipped.segment) else { return };
+        file.cache[flipped.at] ^= flipped.mask;
+        // On the medium too. Otherwise a power cut would repair a record that a startup has cut off, and its
+        // claim about what was durable would contradict the records that have replaced it.
+        if let Some(byte) = file.medium.get_mut(flipped.at) {
+            *byte ^= flipped.mask;
         }
     }
 
@@ -302,4 +306,24 @@ impl SegmentSource for Disk {
         let file = self.files.get(&segment).ok_or(std::io::ErrorKind::NotFound)?;
         Ok(Bytes::from(file.cache.clone()))
     }
+}
+
+#[test]
+fn a_power_cut_does_not_repair_a_flipped_bit() {
+    let (mut disk, mut rng) = (Disk::default(), Rng::with_seed(1));
+    let segment = SegmentId(1);
+    disk.submit(LogWrite { number: 1, segment, offset: 0, bytes: Bytes::from_static(b"record") });
+    while disk.is_busy() {
+        disk.step(&mut rng);
+    }
+    let read = |disk: &Disk| disk.read(segment).expect("it was written");
+    let whole = read(&disk);
+    let flipped = disk.flip(&mut rng).expect("there is a file");
+    let damaged = read(&disk);
+    assert_ne!(damaged, whole);
+    disk.power_cut(&mut rng);
+    assert_eq!(read(&disk), damaged);
+    disk.unflip(flipped);
+    disk.power_cut(&mut rng);
+    assert_eq!(read(&disk), whole);
 }

@@ -7,7 +7,7 @@ use sim::shrink::Replay;
 const SEEDS: u64 = 300;
 
 /// Seeds that have found something once.
-const KNOWN: &[u64] = &[];
+const KNOWN: &[u64] = &[302_063];
 
 fn passes(seed: u64) -> Report {
     match run(seed) {
