@@ -5,9 +5,7 @@
 pub const WRITES_IN_FLIGHT_MAX: usize = 2;
 
 /// Bytes of commands that must wait before a second write is begun while one is in flight. Each write
-/// costs a sync and the rest of a block. With this limit a million puts by 512 clients took 541 bytes of
-/// disk each, without it 597; with 4, 16 and 64 clients, throughput and latency were the same (measured
-/// with twice the limit).
+/// costs a sync and the rest of a block, so a small second write wears the disk without making any client faster.
 pub const SECOND_WRITE_BYTES_MIN: usize = 16 << 10;
 
 /// Bytes of commands in one log entry. Large enough to amortise a sync, small enough that the first put of
