@@ -164,8 +164,17 @@ pub struct DataDir {
     keys: Option<DirectoryKeys>,
     /// Held while the manifest is read and written again.
     manifest_change: Mutex<()>,
-    /// Closing the file releases the lock.
-    _lock: File,
+    _lock: DirectoryLock,
+}
+
+#[derive(Debug)]
+struct DirectoryLock(File);
+
+impl Drop for DirectoryLock {
+    /// Closing the file is not enough: a child process that is starting has a copy of it for a moment.
+    fn drop(&mut self) {
+        let _ = self.0.unlock();
+    }
 }
 
 impl DataDir {
@@ -398,7 +407,7 @@ fn names_in(path: &Path) -> Result<Vec<String>, FileError> {
     list().map_err(FileError::new("list", path))
 }
 
-fn lock(path: &Path) -> Result<File, DataDirError> {
+fn lock(path: &Path) -> Result<DirectoryLock, DataDirError> {
     let name = path.join(LOCK);
     let file = OpenOptions::new()
         .write(true)
@@ -408,7 +417,7 @@ fn lock(path: &Path) -> Result<File, DataDirError> {
         .open(&name)
         .map_err(FileError::new("create", &name))?;
     match file.try_lock() {
-        Ok(()) => Ok(file),
+        Ok(()) => Ok(DirectoryLock(file)),
         Err(TryLockError::WouldBlock) => Err(DataDirError::InUse { path: path.to_path_buf() }),
         Err(TryLockError::Error(error)) => Err(FileError::new("lock", &name)(error).into()),
     }
