@@ -15,7 +15,7 @@
 //! | `authority` | `frontend::listen::authority` | frames of HTTP/2 |
 //! | `planted` | the fuzzer itself | a panic that it has to find |
 //!
-//! `node/tests/recovery.rs` tests damage that a checksum finds. Here the checksums are corrected first, so
+//! `node/tests/integration/recovery.rs` tests damage that a checksum finds. Here the checksums are corrected first, so
 //! that the code after the check is reached.
 //!
 //! `cargo xtask fuzz <target>` runs a target. `make test` replays each corpus, and `make test-all` searches for a few seconds.

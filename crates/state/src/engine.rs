@@ -24,11 +24,7 @@ use crate::schema::Table;
 use crate::types::{LogIndex, Version};
 
 pub mod cow_tree;
-pub mod forgetful;
 pub mod memory;
-pub mod mirror;
-#[cfg(any(test, feature = "testing"))]
-pub mod samples;
 
 /// One change of an [`EngineBatch`].
 #[derive(Clone, Debug)]

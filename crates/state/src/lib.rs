@@ -30,6 +30,8 @@ pub mod engine;
 pub mod limits;
 pub mod mutants;
 pub mod schema;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 
 pub use format_level::FormatLevel;
 pub use state::State;

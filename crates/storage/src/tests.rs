@@ -9,7 +9,7 @@
 //! ```
 //!
 //! These tests use the memory engine, and simulate the disk below the log and the snapshot files.
-//! RocksDB cannot run on a simulated disk, so `tests/power_loss` records the system calls of the
+//! RocksDB cannot run on a simulated disk, so `tests/integration/power_loss.rs` records the system calls of the
 //! whole process.
 
 mod crashes;

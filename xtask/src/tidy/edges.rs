@@ -8,10 +8,10 @@ use super::tree::Tree;
 /// Each crate, the crates that it may use, and those that only its tests may use. A crate may also use what those of its
 /// first list may use. A crate stands after all of them, so there is no circle.
 const EDGES: &[(&str, &[&str], &[&str])] = &[
-    ("state", &[], &[]),
+    ("state", &[], &["state-model"]),
     ("node", &["state"], &[]),
     ("bbolt", &[], &[]),
-    ("storage", &["bbolt", "node"], &[]),
+    ("storage", &["bbolt", "node"], &["state-model"]),
     ("metastore-proto", &[], &[]),
     ("interop", &[], &[]),
     ("metastore-client", &["metastore-proto"], &["testkit"]),
@@ -26,6 +26,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("backup", &["api"], &[]),
     ("metastore", &["backup", "ctl", "frontend"], &["e2e", "testkit"]),
     // For development.
+    ("state-model", &["state"], &[]),
     ("sim", &["node"], &[]),
     ("testkit", &["metastore-client"], &[]),
     ("bench", &["testkit"], &[]),

@@ -7,12 +7,12 @@ use proptest::prelude::*;
 
 use super::writer::padding;
 use super::*;
-use crate::engine::forgetful::{ForgetfulEngine, Values};
 use crate::engine::memory::MemoryEngine;
-use crate::engine::samples::{applied, batches, dump, forget, put, revision, tombstone};
 use crate::engine::{Engine, EngineBatch, EngineView, Write};
 use crate::mvcc::record::Record;
 use crate::schema::Table;
+use crate::testing::forgetful::{ForgetfulEngine, Values};
+use crate::testing::samples::{applied, batches, dump, forget, put, revision, tombstone};
 use crate::types::Version;
 
 const CLUSTER: ClusterId = ClusterId(0xcdf8_1818_e37d_dead);

@@ -6,8 +6,8 @@ use proptest::prelude::*;
 use state::checkpoint::{CheckpointWriter, restore};
 use state::engine::StoredChange;
 use state::engine::memory::MemoryEngine;
-use state::engine::mirror::Mirror;
-use state::engine::samples::{applied, batches, dump, forget, put, tombstone};
+use state::testing::mirror::Mirror;
+use state::testing::samples::{applied, batches, dump, forget, put, tombstone};
 use state::{ClusterId, MemberId, Revision};
 use tempfile::TempDir;
 

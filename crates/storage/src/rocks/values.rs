@@ -65,7 +65,7 @@ impl Values {
 mod tests {
     use super::*;
     use state::Revision;
-    use state::engine::samples::put;
+    use state::testing::samples::put;
 
     const VALUE_BYTES: u64 = 1000;
 

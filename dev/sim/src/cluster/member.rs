@@ -20,9 +20,9 @@ use node::wal::{CheckedLog, SnapshotMark};
 use state::alarms::Quota;
 use state::apply::CommittedEntry;
 use state::command::Publish;
-use state::engine::forgetful::{ForgetfulEngine, Values};
 use state::engine::{Engine, EngineBatch, EngineError, EngineSize, EngineView};
 use state::schema::{Table, meta};
+use state::testing::forgetful::{ForgetfulEngine, Values};
 use state::{ClusterId, FormatLevel, LogIndex, MemberId, RequestId, State};
 
 use super::clocks::MachineClock;

@@ -8,7 +8,7 @@ use fastrand::Rng;
 use node::consensus::Config;
 use node::consensus::queues::QueueLimits;
 use node::limits::ELECTION_TICKS;
-use state::engine::forgetful::Values;
+use state::testing::forgetful::Values;
 use state::{ClusterId, MemberId};
 
 use super::report::Fault;

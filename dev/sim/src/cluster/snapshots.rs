@@ -10,7 +10,7 @@ use node::messages::{ConsensusInput, EntryId};
 use node::snapshots::{LoadError, SnapshotSource, TransferId, load};
 use state::MemberId;
 use state::engine::EngineView;
-use state::engine::forgetful::{ForgetfulEngine, Values};
+use state::testing::forgetful::{ForgetfulEngine, Values};
 
 use super::report::{Fault, Rare};
 use super::settings::CLUSTER;

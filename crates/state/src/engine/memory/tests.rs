@@ -1,5 +1,5 @@
 use super::*;
-use crate::engine::samples::{applied, batches, dump, forget, put, tombstone};
+use crate::testing::samples::{applied, batches, dump, forget, put, tombstone};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 

@@ -175,7 +175,7 @@ mod tests {
 
     use super::*;
     use crate::engine::StoredChange;
-    use crate::engine::samples::{put, tombstone};
+    use crate::testing::samples::{put, tombstone};
 
     /// Some keys, written and deleted at random, two changes a revision.
     fn history(seed: u64, revisions: i64) -> HistorySums {

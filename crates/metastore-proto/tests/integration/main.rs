@@ -1,0 +1,4 @@
+//! The generated messages have the encoding of etcd.
+
+mod server_variant;
+mod wire_facts;

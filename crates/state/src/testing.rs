@@ -1,0 +1,6 @@
+//! Engines and data for tests and the simulator. The server is built without them.
+
+pub mod forgetful;
+pub mod mirror;
+#[cfg(any(test, feature = "samples"))]
+pub mod samples;

@@ -1,0 +1,12 @@
+//! The state machine through its public interface: golden scripts and comparisons with naive models.
+
+mod checkpoints_of_members;
+mod golden;
+mod hash_vectors;
+mod index_concurrent;
+mod index_model;
+mod model;
+mod permissions;
+mod watch_golden;
+mod watch_model;
+mod watch_world;
