@@ -153,6 +153,23 @@ impl User {
 }
 
 impl Auth {
+    /// Builds the tables from the rows of an engine.
+    pub(crate) fn from_rows(
+        users: Vec<(String, UserRow)>,
+        roles: Vec<(String, RoleRow)>,
+        tokens: Vec<(Bytes, Token)>,
+    ) -> Auth {
+        let roles = roles.into_iter().map(|(name, row)| (name, Arc::new(Role::new(row))));
+        let mut auth = Auth { roles: Arc::new(roles.collect()), ..Auth::default() };
+        for (name, row) in users {
+            auth.set_user(name, row);
+        }
+        for (digest, token) in tokens {
+            auth.tokens.insert(digest, token);
+        }
+        auth
+    }
+
     pub fn user(&self, name: &str) -> Option<&User> {
         self.users.get(name).map(|user| &**user)
     }
@@ -202,32 +219,5 @@ impl Auth {
                     .for_each(|held| *held = role.clone());
             }
         }
-    }
-}
-
-/// The rows of the tables, as an engine has them.
-#[derive(Debug, Default)]
-pub(crate) struct AuthRows {
-    pub(crate) is_enabled: bool,
-    pub(crate) revision: Option<u64>,
-    pub(crate) users: Vec<(String, UserRow)>,
-    pub(crate) roles: Vec<(String, RoleRow)>,
-    pub(crate) tokens: Vec<(Bytes, Token)>,
-}
-
-impl From<AuthRows> for Auth {
-    fn from(rows: AuthRows) -> Auth {
-        let mut auth = Auth::default();
-        auth.is_enabled = rows.is_enabled;
-        auth.revision = rows.revision.unwrap_or(auth.revision);
-        let roles = rows.roles.into_iter().map(|(name, row)| (name, Arc::new(Role::new(row))));
-        auth.roles = Arc::new(roles.collect());
-        for (name, row) in rows.users {
-            auth.set_user(name, row);
-        }
-        for (digest, token) in rows.tokens {
-            auth.tokens.insert(digest, token);
-        }
-        auth
     }
 }

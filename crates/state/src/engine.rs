@@ -188,6 +188,38 @@ pub trait EngineView: Send + Sync {
     fn newest(&self) -> Version;
 }
 
+impl dyn EngineView + '_ {
+    /// Decodes a row of [`Table::Meta`], if it exists.
+    ///
+    /// # Errors
+    /// The storage failed, or `decode` returns `None`.
+    pub fn meta<T>(
+        &self,
+        key: &[u8],
+        decode: impl FnOnce(&[u8]) -> Option<T>,
+    ) -> Result<Option<T>, EngineError> {
+        let row = self.get(Table::Meta, key)?;
+        row.map(|row| decode(&row).ok_or(EngineError::Row { table: Table::Meta })).transpose()
+    }
+
+    /// Decodes all rows of a table.
+    ///
+    /// # Errors
+    /// The storage failed, or `decode` returns `None` for a row.
+    pub fn rows<T>(
+        &self,
+        table: Table,
+        decode: impl Fn(&[u8], &[u8]) -> Option<T>,
+    ) -> Result<Vec<T>, EngineError> {
+        let mut rows = Vec::new();
+        self.scan(table, b"", &mut |key, value| {
+            rows.push(decode(key, value));
+            ControlFlow::Continue(())
+        })?;
+        rows.into_iter().collect::<Option<_>>().ok_or(EngineError::Row { table })
+    }
+}
+
 /// The size of the contents of an [`EngineView`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ContentSize {

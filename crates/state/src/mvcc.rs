@@ -12,6 +12,7 @@
 //! it. A read at a revision sees the newest version of each key up to that revision.
 
 pub mod hash;
+pub mod history_key;
 pub mod index;
 pub mod keys;
 pub(crate) mod pages;

@@ -107,6 +107,11 @@ pub mod meta {
         Some((*is_enabled != 0, u64::from_be_bytes(revision.try_into().ok()?)))
     }
 
+    /// Reads a row that is a number: [`CLUSTER_TIME`], [`FORMAT_LEVEL`].
+    pub fn decode_number(row: &[u8]) -> Option<u64> {
+        row.try_into().ok().map(u64::from_be_bytes)
+    }
+
     /// A row that is a revision: [`REVISION`], [`COMPACTED`], [`BUMPED`].
     pub fn encode_revision(revision: Revision) -> [u8; 8] {
         revision.0.to_be_bytes()

@@ -18,8 +18,8 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use prost::Message;
 
-use crate::alarms::{self, Alarms, Quota};
-use crate::auth::{Auth, AuthRows, RoleRow, Token, TokenDeadlines, UserRow};
+use crate::alarms::{self, Quota};
+use crate::auth::{Auth, RoleRow, Token, TokenDeadlines, UserRow};
 use crate::command::CommandError;
 use crate::digest::{DigestInputs, LastChanges};
 use crate::engine::{Engine, EngineBatch, EngineError, EngineView, Write};
@@ -95,10 +95,12 @@ impl State {
     /// The engine failed or holds rows that are not what they should be.
     pub fn open(engine: Box<dyn Engine>, quota: Quota) -> Result<State, EngineError> {
         let view = engine.view();
-        let compacted = read_revision(&*view, meta::COMPACTED)?;
-        let stored_revision = read_revision(&*view, meta::REVISION)?.unwrap_or(Revision::FIRST);
-        let time = ClusterTime(read_number(&*view, meta::CLUSTER_TIME)?.unwrap_or(0));
-        let EntryId { index: applied, term: applied_term } = read_applied(&*view)?;
+        let compacted = view.meta(meta::COMPACTED, meta::decode_revision)?;
+        let stored_revision =
+            view.meta(meta::REVISION, meta::decode_revision)?.unwrap_or(Revision::FIRST);
+        let time = ClusterTime(view.meta(meta::CLUSTER_TIME, meta::decode_number)?.unwrap_or(0));
+        let EntryId { index: applied, term: applied_term } =
+            view.meta(meta::APPLIED, meta::decode_applied)?.unwrap_or_default();
         let tables = Arc::new(read_tables(&*view)?);
         let mut leases = read_leases(&*view)?;
         let is_resident = engine.keeps_values_resident();
@@ -388,62 +390,19 @@ impl Keys for WriterKeys<'_> {
     }
 }
 
-fn read_number(view: &dyn EngineView, key: &'static [u8]) -> Result<Option<u64>, EngineError> {
-    let Some(row) = view.get(Table::Meta, key)? else { return Ok(None) };
-    let bytes = row[..].try_into().map_err(|_| EngineError::Row { table: Table::Meta })?;
-    Ok(Some(u64::from_be_bytes(bytes)))
-}
-
-fn read_revision(
-    view: &dyn EngineView,
-    key: &'static [u8],
-) -> Result<Option<Revision>, EngineError> {
-    let Some(row) = view.get(Table::Meta, key)? else { return Ok(None) };
-    let revision = meta::decode_revision(&row).ok_or(EngineError::Row { table: Table::Meta })?;
-    Ok(Some(revision))
-}
-
-fn read_applied(view: &dyn EngineView) -> Result<EntryId, EngineError> {
-    let Some(row) = view.get(Table::Meta, meta::APPLIED)? else { return Ok(Default::default()) };
-    meta::decode_applied(&row).ok_or(EngineError::Row { table: Table::Meta })
-}
-
-/// Decodes all rows of a table; `decode` returns `None` for a malformed row.
-fn read_rows<T>(
-    view: &dyn EngineView,
-    table: Table,
-    decode: impl Fn(&[u8], &[u8]) -> Option<T>,
-) -> Result<Vec<T>, EngineError> {
-    let mut rows = Vec::new();
-    let mut bad = false;
-    view.scan(table, b"", &mut |key, value| match decode(key, value) {
-        Some(row) => {
-            rows.push(row);
-            ControlFlow::Continue(())
-        }
-        None => {
-            bad = true;
-            ControlFlow::Break(())
-        }
-    })?;
-    if bad { Err(EngineError::Row { table }) } else { Ok(rows) }
-}
-
 fn read_tables(view: &dyn EngineView) -> Result<Tables, EngineError> {
     // First, because a newer program may have written the other rows differently.
     let mut tables = Tables { format_level: read_format_level(view)?, ..Tables::default() };
-    for member in read_rows(view, Table::Member, |_, value| Member::decode(value).ok())? {
+    for member in view.rows(Table::Member, |_, value| Member::decode(value).ok())? {
         tables.members.insert(member);
     }
-    let mut alarms = Alarms::default();
     let read =
         |key: &[u8], row: &[u8]| Some((alarms::from_row_key(key)?, Bytes::copy_from_slice(row)));
-    for (alarm, row) in read_rows(view, Table::Alarm, read)? {
-        alarms.insert_row(alarm, &row);
+    for (alarm, row) in view.rows(Table::Alarm, read)? {
+        tables.alarms.insert_row(alarm, &row);
     }
-    tables.alarms = alarms;
-    tables.cluster_version = read_text(view, meta::CLUSTER_VERSION)?;
-    tables.downgrade_target = read_text(view, meta::DOWNGRADE_TARGET)?;
+    tables.cluster_version = view.meta(meta::CLUSTER_VERSION, text)?;
+    tables.downgrade_target = view.meta(meta::DOWNGRADE_TARGET, text)?;
     tables.auth = read_auth(view)?;
     Ok(tables)
 }
@@ -453,41 +412,31 @@ fn read_tables(view: &dyn EngineView) -> Result<Tables, EngineError> {
 /// # Errors
 /// The engine failed, or this program cannot read that level.
 pub fn read_format_level(view: &dyn EngineView) -> Result<FormatLevel, EngineError> {
-    let level = read_number(view, meta::FORMAT_LEVEL)?.map_or(FormatLevel::FIRST, FormatLevel);
+    let level =
+        view.meta(meta::FORMAT_LEVEL, meta::decode_number)?.map_or(FormatLevel::FIRST, FormatLevel);
     Ok(level.readable_by(FormatLevel::HIGHEST)?)
 }
 
 fn read_auth(view: &dyn EngineView) -> Result<Auth, EngineError> {
-    let name = |key: &[u8]| String::from_utf8(key.to_vec()).ok();
-    let mut rows = AuthRows {
-        users: read_rows(view, Table::User, |key, row| {
-            Some((name(key)?, UserRow::decode(row).ok()?))
-        })?,
-        roles: read_rows(view, Table::Role, |key, row| {
-            Some((name(key)?, RoleRow::decode(row).ok()?))
-        })?,
-        tokens: read_rows(view, Table::Token, |key, row| {
-            Some((Bytes::copy_from_slice(key), Token::decode(row).ok()?))
-        })?,
-        ..AuthRows::default()
-    };
-    if let Some(row) = view.get(Table::Meta, meta::AUTH)? {
-        let state = meta::decode_auth(&row).ok_or(EngineError::Row { table: Table::Meta })?;
-        rows.is_enabled = state.0;
-        rows.revision = Some(state.1);
+    let users = view.rows(Table::User, |key, row| text(key).zip(UserRow::decode(row).ok()))?;
+    let roles = view.rows(Table::Role, |key, row| text(key).zip(RoleRow::decode(row).ok()))?;
+    let tokens = view.rows(Table::Token, |key, row| {
+        Some((Bytes::copy_from_slice(key), Token::decode(row).ok()?))
+    })?;
+    let mut auth = Auth::from_rows(users, roles, tokens);
+    if let Some(switch) = view.meta(meta::AUTH, meta::decode_auth)? {
+        (auth.is_enabled, auth.revision) = switch;
     }
-    Ok(Auth::from(rows))
+    Ok(auth)
 }
 
-fn read_text(view: &dyn EngineView, key: &'static [u8]) -> Result<Option<String>, EngineError> {
-    let Some(row) = view.get(Table::Meta, key)? else { return Ok(None) };
-    let text = String::from_utf8(row.to_vec());
-    Ok(Some(text.map_err(|_| EngineError::Row { table: Table::Meta })?))
+fn text(bytes: &[u8]) -> Option<String> {
+    String::from_utf8(bytes.to_vec()).ok()
 }
 
 fn read_leases(view: &dyn EngineView) -> Result<Leases, EngineError> {
     let mut leases = Leases::default();
-    let rows = read_rows(view, Table::Lease, |key, value| {
+    let rows = view.rows(Table::Lease, |key, value| {
         Some((i64::from_be_bytes(key.try_into().ok()?), LeaseRow::decode(value).ok()?))
     })?;
     for (id, row) in rows {
@@ -512,7 +461,7 @@ fn load_history(
     let index = KeyIndex::new(Revision::FIRST, compacted);
     let mut loaded = Loaded { index, hashes: HashWriter::default(), newest: Revision::FIRST };
     let Loaded { index, hashes, newest } = &mut loaded;
-    let mut bumped = read_revision(view, meta::BUMPED)?;
+    let mut bumped = view.meta(meta::BUMPED, meta::decode_revision)?;
     view.scan_changes(Version::default(), Version::first_of(Revision::MAX), &mut |change| {
         let record = change.record;
         if let Some(bumped) = bumped.take_if(|bumped| *bumped < record.revision()) {

@@ -47,9 +47,20 @@ pub struct Version {
 }
 
 impl Version {
+    /// Higher than every version.
+    pub const MAX: Version = Version { main: Revision::MAX, sub: u32::MAX };
+
     /// The first change of `main`.
     pub fn first_of(main: Revision) -> Version {
         Version { main, sub: 0 }
+    }
+
+    /// The lowest version above this one.
+    pub fn next(self) -> Version {
+        match self.sub.checked_add(1) {
+            Some(sub) => Version { sub, ..self },
+            None => Version::first_of(self.main.next()),
+        }
     }
 }
 

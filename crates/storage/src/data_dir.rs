@@ -39,7 +39,7 @@ mod manifest;
 mod outdated;
 
 use std::fs::{self, File, OpenOptions, TryLockError};
-use std::io;
+
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -49,7 +49,7 @@ use state::{ClusterId, FormatLevel, LogIndex, MemberId};
 
 use crate::encryption::{DataKeys, MasterKeys, NoRandomness};
 use crate::etcd::FoundDatabase;
-use crate::files::{FileError, create_dir, sync_dir, temporary_name, write_atomically};
+use crate::files::{FileError, create_dir, names_in, sync_dir, temporary_name, write_atomically};
 use crate::log_start::LogMarker;
 use keys::DirectoryKeys;
 use manifest::{LEVEL_FORMAT, MANIFEST, Manifest};
@@ -393,18 +393,6 @@ fn refuse_foreign(path: &Path) -> Result<(), DataDirError> {
         }
     }
     Ok(())
-}
-
-fn names_in(path: &Path) -> Result<Vec<String>, FileError> {
-    let list = || -> io::Result<Vec<String>> {
-        let mut names = Vec::new();
-        for entry in fs::read_dir(path)? {
-            names.push(entry?.file_name().to_string_lossy().into_owned());
-        }
-        names.sort_unstable();
-        Ok(names)
-    };
-    list().map_err(FileError::new("list", path))
 }
 
 fn lock(path: &Path) -> Result<DirectoryLock, DataDirError> {

@@ -81,6 +81,15 @@ fn rename_durably(from: &Path, to: &Path) -> Result<(), FileError> {
     sync_dir(folder_of(to))
 }
 
+/// The names in a folder, sorted.
+pub(crate) fn names_in(path: &Path) -> Result<Vec<String>, FileError> {
+    let name = |entry: io::Result<fs::DirEntry>| Ok(entry?.file_name().to_string_lossy().into());
+    let names = fs::read_dir(path).and_then(|entries| entries.map(name).collect());
+    let mut names: Vec<String> = names.map_err(FileError::new("list", path))?;
+    names.sort_unstable();
+    Ok(names)
+}
+
 /// Makes all earlier creations, renames and removals in a folder durable.
 pub(crate) fn sync_dir(path: &Path) -> Result<(), FileError> {
     File::open(path)

@@ -24,6 +24,7 @@ pub mod encryption;
 pub mod etcd;
 pub mod files;
 mod folder;
+mod joined_view;
 mod limits;
 pub mod log_disk;
 pub mod log_start;

@@ -46,6 +46,7 @@ use rocksdb::{DB, WriteBatch, WriteOptions};
 use state::engine::{
     ContentSize, Engine, EngineBatch, EngineError, EngineSize, EngineView, Forgotten, Write,
 };
+use state::mvcc::history_key::HistoryKey;
 use state::mvcc::record::{Record, RecordKind};
 use state::schema::{Table, meta};
 use state::{LogIndex, Version};
@@ -70,7 +71,7 @@ pub use options::{Compression, RocksOptions};
 use crate::encryption::DataKeys;
 use crate::limits::ROCKS_SIZE_QUERY_MS;
 use folder::EngineFolder;
-use layout::{CHANGES, COUNTS, HISTORY, TABLES, history_key};
+use layout::{CHANGES, COUNTS, HISTORY, TABLES};
 use open::RowSizes;
 use rows::{Rows, TableRow};
 use values::Values;
@@ -174,23 +175,23 @@ impl RocksEngine {
         assert!(record.kind() != RecordKind::Stored, "the record of {version:?} has no value");
         assert!(version > self.newest, "{version:?} follows {:?}", self.newest);
         self.newest = version;
-        let key = history_key(version, !record.is_put());
+        let key = HistoryKey::of(record);
         let Shared { rows, .. } = &*self.shared;
-        let history = rows.seal(HISTORY, key.as_ref(), record.bytes());
-        batch.put_cf(self.shared.family(HISTORY), &key, history);
+        let history = rows.seal(HISTORY, &key, record.bytes());
+        batch.put_cf(self.shared.family(HISTORY), &*key, history);
         let change = layout::change_row(record);
-        let change = rows.seal(CHANGES, key.as_ref(), &change);
-        batch.put_cf(self.shared.family(CHANGES), &key, change);
+        let change = rows.seal(CHANGES, &key, &change);
+        batch.put_cf(self.shared.family(CHANGES), &*key, change);
         self.content.history.add(record.wire_bytes());
     }
 
     fn forget(&mut self, batch: &mut WriteBatch, forgotten: Forgotten) {
-        let key = history_key(forgotten.version, !forgotten.is_put);
+        let key = HistoryKey::new(forgotten.version, !forgotten.is_put);
         // A single deletion requires that each key is put once and deleted once, which is true for
         // versions. It disappears together with its put. A normal deletion would stay until it
         // reaches the last level.
-        batch.single_delete_cf(self.shared.family(HISTORY), &key);
-        batch.single_delete_cf(self.shared.family(CHANGES), &key);
+        batch.single_delete_cf(self.shared.family(HISTORY), &*key);
+        batch.single_delete_cf(self.shared.family(CHANGES), &*key);
         self.content.history.take(forgotten.wire_bytes);
         self.shared.forgotten.fetch_add(1, Ordering::Release);
         self.shared.forgotten_bytes.fetch_add(forgotten.wire_bytes, Ordering::Release);

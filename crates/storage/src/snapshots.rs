@@ -140,12 +140,7 @@ impl SnapshotFiles {
     ) -> Result<SnapshotFiles, FileError> {
         let path = path.to_path_buf();
         let files = SnapshotFiles { folder, path, sync_bytes: PACED_SYNC_BYTES, keys: None };
-        for name in files.names()? {
-            let stem = name.strip_suffix(TEMPORARY);
-            if stem.is_some_and(|name| SnapshotName::from_str(name).is_ok()) {
-                files.remove(&name)?;
-            }
-        }
+        files.remove_with_suffix(TEMPORARY, |_| true)?;
         files.discard_parts()?;
         // A process that was killed between the rename and the sync of the folder has left a name
         // that only the page cache has. It must be durable before the log is cut because of this

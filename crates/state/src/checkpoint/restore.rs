@@ -7,14 +7,10 @@
 //! After an error, or a crash before the last commit, the engine has an incomplete state without a row
 //! `APPLIED`: discard it and start again with a new one.
 
-use std::ops::ControlFlow;
-
 use bytes::Bytes;
 
 use super::{CheckpointError, CheckpointHeader, CheckpointReader, PAYLOAD_BYTES_MAX};
-use crate::engine::{Engine, EngineBatch, EngineError, EngineView};
-use crate::schema::Table;
-use crate::types::{Revision, Version};
+use crate::engine::{ContentSize, Engine, EngineBatch, EngineError};
 
 /// Why a state could not be restored. `E` is the error of the source of the bytes.
 #[derive(Debug, thiserror::Error)]
@@ -43,7 +39,7 @@ pub fn restore<E: std::error::Error + 'static>(
     next: &mut dyn FnMut() -> Result<Option<Bytes>, E>,
     engine: &mut dyn Engine,
 ) -> Result<CheckpointHeader, RestoreError<E>> {
-    if !is_empty(&*engine.view()).map_err(RestoreError::Engine)? {
+    if engine.view().content_size() != ContentSize::default() {
         return Err(RestoreError::NotEmpty);
     }
     let mut reader = CheckpointReader::new();
@@ -60,20 +56,4 @@ pub fn restore<E: std::error::Error + 'static>(
     let summary = reader.finish(&mut batch)?;
     engine.commit(batch).map_err(RestoreError::Engine)?;
     Ok(summary.header)
-}
-
-fn is_empty(view: &dyn EngineView) -> Result<bool, EngineError> {
-    let mut is_empty = true;
-    for table in Table::ALL {
-        view.scan(table, b"", &mut |_, _| {
-            is_empty = false;
-            ControlFlow::Break(())
-        })?;
-    }
-    let end = Version { main: Revision::MAX, sub: u32::MAX };
-    view.scan_history(Version::default(), end, &mut |_| {
-        is_empty = false;
-        ControlFlow::Break(())
-    })?;
-    Ok(is_empty)
 }

@@ -20,10 +20,7 @@ use super::{
 use crate::engine::{ContentSize, EngineError, EngineView, SectionSize};
 use crate::mvcc::record::Record;
 use crate::schema::{Table, meta};
-use crate::types::{ClusterId, Revision, Version};
-
-/// Above every version.
-const HISTORY_END: Version = Version { main: Revision::MAX, sub: u32::MAX };
+use crate::types::{ClusterId, Version};
 
 /// Converts a view into the bytes of a checkpoint; see the [module](super) for the format.
 ///
@@ -171,7 +168,7 @@ impl CheckpointWriter {
         if !is_full(&chunk) {
             chunk.reserve_exact(CHUNK_HEAD_BYTES + PAYLOAD_BYTES_MAX + 4096);
             let records = &mut self.records;
-            self.view.scan_history(from, HISTORY_END, &mut |record| {
+            self.view.scan_history(from, Version::MAX, &mut |record| {
                 *records += 1;
                 put_record(&mut chunk, record);
                 if !is_full(&chunk) {
@@ -182,7 +179,7 @@ impl CheckpointWriter {
             })?;
         }
         self.next = if self.carry(&mut chunk) {
-            Next::History { from: last.map_or(from, after) }
+            Next::History { from: last.map_or(from, Version::next) }
         } else {
             Next::End
         };
@@ -235,14 +232,6 @@ impl CheckpointWriter {
 
 fn is_full(chunk: &[u8]) -> bool {
     chunk.len() >= CHUNK_HEAD_BYTES + PAYLOAD_BYTES_MAX
-}
-
-/// The lowest version above this one.
-fn after(Version { main, sub }: Version) -> Version {
-    match sub.checked_add(1) {
-        Some(sub) => Version { main, sub },
-        None => Version::first_of(main.next()),
-    }
 }
 
 fn put_length(chunk: &mut Vec<u8>, length: usize) {

@@ -15,6 +15,7 @@
 use std::ops::ControlFlow;
 
 use crate::engine::EngineView;
+use crate::mvcc::history_key::HistoryKey;
 use crate::mvcc::range::ReadError;
 use crate::mvcc::record::Record;
 use crate::schema::{Table, meta};
@@ -61,18 +62,7 @@ pub fn change_crc(record: &Record) -> u32 {
 }
 
 fn append(crc: u32, record: &Record) -> u32 {
-    let (key, len) = storage_key(record.version(), !record.is_put());
-    crc32c::crc32c_append(crc32c::crc32c_append(crc, &key[..len]), record.bytes())
-}
-
-/// The key under which etcd stores a change: 17 bytes, or 18 for a deletion.
-pub fn storage_key(version: Version, tombstone: bool) -> ([u8; 18], usize) {
-    let mut key = [0; 18];
-    key[..8].copy_from_slice(&version.main.0.to_be_bytes());
-    key[8] = b'_';
-    key[9..17].copy_from_slice(&u64::from(version.sub).to_be_bytes());
-    key[17] = b't';
-    (key, if tombstone { 18 } else { 17 })
+    crc32c::crc32c_append(crc32c::crc32c_append(crc, &HistoryKey::of(record)), record.bytes())
 }
 
 /// Hashes everything an engine holds except how far it has applied the log: equal for members that

@@ -3,24 +3,24 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use prost::Message as _;
 use state::checkpoint::CheckpointHeader;
-use state::engine::{ContentSize, EngineError, EngineView, SectionSize};
+use state::engine::{EngineError, EngineView, SectionSize};
 use state::lease::LeaseRow;
-use state::mvcc::record::Record;
 use state::schema::{Table, meta};
 use state::{ClusterId, Revision, Version};
 
-use prost::Message as _;
-
 use super::name::{BackupKind, BackupName};
+use crate::joined_view::{History, HistoryTotals, JoinedView, Visit};
 
 /// A state without the changes up to a revision. Its rows are all there.
-pub struct Increment {
+pub type Increment = JoinedView<LaterChanges>;
+
+/// The history of an [`Increment`].
+pub struct LaterChanges {
     view: Arc<dyn EngineView>,
     after: Revision,
     revision: Revision,
-    history: SectionSize,
 }
 
 impl Increment {
@@ -32,55 +32,24 @@ impl Increment {
     pub fn new(view: Arc<dyn EngineView>, after: Revision) -> Result<Increment, EngineError> {
         let revision = CheckpointHeader::of(&*view, ClusterId::default())?.revision;
         let after = after.min(Revision(revision.0 - 1));
-        let mut history = SectionSize::default();
-        let end = Version::first_of(Revision::MAX);
-        view.scan_changes(Version::first_of(after.next()), end, &mut |change| {
-            history.add(change.record.wire_bytes());
+        let mut size = SectionSize::default();
+        view.scan_changes(Version::first_of(after.next()), Version::MAX, &mut |change| {
+            size.add(change.record.wire_bytes());
             ControlFlow::Continue(())
         })?;
-        Ok(Increment { view, after, revision, history })
+        let (totals, rows) = (HistoryTotals { size, newest: view.newest() }, Arc::clone(&view));
+        Ok(JoinedView { history: LaterChanges { view, after, revision }, totals, rows })
     }
 
     pub fn name(&self, time_ms: u64) -> BackupName {
-        let Increment { after, revision, .. } = *self;
+        let LaterChanges { after, revision, .. } = self.history;
         BackupName { revision, after, time_ms, kind: BackupKind::Increment }
     }
 }
 
-impl EngineView for Increment {
-    fn record(&self, version: Version) -> Result<Option<Record>, EngineError> {
-        if version.main > self.after { self.view.record(version) } else { Ok(None) }
-    }
-
-    fn scan_history(
-        &self,
-        from: Version,
-        until: Version,
-        visit: &mut dyn FnMut(&Record) -> ControlFlow<()>,
-    ) -> Result<(), EngineError> {
-        let from = from.max(Version::first_of(self.after.next()));
-        self.view.scan_history(from, until, visit)
-    }
-
-    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        self.view.get(table, key)
-    }
-
-    fn scan(
-        &self,
-        table: Table,
-        from: &[u8],
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>,
-    ) -> Result<(), EngineError> {
-        self.view.scan(table, from, visit)
-    }
-
-    fn content_size(&self) -> ContentSize {
-        ContentSize { history: self.history, ..self.view.content_size() }
-    }
-
-    fn newest(&self) -> Version {
-        self.view.newest()
+impl History for LaterChanges {
+    fn visit(&self, from: Version, until: Version, visit: Visit<'_>) -> Result<(), EngineError> {
+        self.view.scan_history(from.max(Version::first_of(self.after.next())), until, visit)
     }
 }
 

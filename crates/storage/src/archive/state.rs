@@ -13,21 +13,17 @@ use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use bytes::Bytes;
 use prost::Message as _;
 use state::checkpoint::CheckpointHeader;
-use state::engine::memory::MemoryEngine;
-use state::engine::{
-    ContentSize, Engine, EngineBatch, EngineError, EngineView, SectionSize, Write,
-};
+use state::engine::{Engine, EngineError, EngineView, Write};
 use state::lease::{self, LeaseRow};
-use state::mvcc::record::Record;
 use state::schema::{Table, meta};
 use state::{ClusterId, ClusterTime, LeaseId, Revision, Version};
 
 use super::name::BackupName;
 use super::plan::Plan;
 use crate::encryption::MasterKeys;
+use crate::joined_view::{History, HistoryTotals, JoinedView, Visit, copy_rows, in_memory, put};
 use crate::limits::UNKNOWN_LEASE_TTL_S;
 use crate::restore::{Backup, BackupError, Digest};
 
@@ -44,11 +40,11 @@ pub enum ArchiveError {
     Content(#[from] EngineError),
 }
 
-pub struct ArchivedState {
+pub type ArchivedState = JoinedView<Pieces>;
+
+/// The history of an [`ArchivedState`].
+pub struct Pieces {
     pieces: Vec<Piece>,
-    size: SectionSize,
-    newest: Version,
-    rows: Arc<dyn EngineView>,
     master: Option<MasterKeys>,
     /// The piece that was read last, by its position.
     open: Mutex<Option<(usize, Arc<dyn EngineView>)>>,
@@ -103,7 +99,7 @@ impl ArchivedState {
             pieces.push(Piece { name: *name, path: path(name), after, until });
             after = until;
         }
-        let (mut size, mut newest) = (SectionSize::default(), Version::default());
+        let mut totals = HistoryTotals::default();
         let mut leases = BTreeSet::new();
         // Tables from after the moment may lack any lease of before.
         let is_known = plan.tables.revision <= plan.revision;
@@ -112,10 +108,9 @@ impl ArchivedState {
         for piece in &pieces {
             let view = piece.open(master)?;
             view.scan_history(Version::first_of(piece.after.next()), piece.end(), &mut |record| {
-                size.add(record.wire_bytes());
+                totals.add(record);
                 report(record.wire_bytes());
-                newest = record.version();
-                if record.is_put() && newest.main > known {
+                if record.is_put() && record.revision() > known {
                     leases.insert(record.fields().lease);
                 }
                 ControlFlow::Continue(())
@@ -131,12 +126,12 @@ impl ArchivedState {
             writes.extend(missing_lease(&*tables, last.as_deref(), lease)?);
         }
         writes.extend(revisions(plan, &*tables)?);
-        let mut rows = MemoryEngine::new();
-        rows.commit(EngineBatch { writes })?;
-        let (rows, master) = (rows.view(), master.cloned());
-        Ok(ArchivedState { pieces, size, newest, rows, master, open: Mutex::default() })
+        let history = Pieces { pieces, master: master.cloned(), open: Mutex::default() };
+        Ok(JoinedView { history, totals, rows: in_memory(writes)?.view() })
     }
+}
 
+impl Pieces {
     fn piece(&self, position: usize) -> Result<Arc<dyn EngineView>, EngineError> {
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((opened, view)) = &*open
@@ -150,18 +145,6 @@ impl ArchivedState {
         *open = Some((position, Arc::clone(&view)));
         Ok(view)
     }
-}
-
-fn copy_rows(backup: &dyn EngineView) -> Result<Vec<Write>, EngineError> {
-    let mut writes = Vec::new();
-    for table in Table::ALL {
-        backup.scan(table, b"", &mut |key, value| {
-            let copy = Bytes::copy_from_slice;
-            writes.push(Write::Put(table, copy(key), copy(value)));
-            ControlFlow::Continue(())
-        })?;
-    }
-    Ok(writes)
 }
 
 /// A lease that keys of the history are attached to, unless the tables have it.
@@ -193,29 +176,13 @@ fn revisions(plan: &Plan, tables: &dyn EngineView) -> Result<Vec<Write>, EngineE
     let compacted = compacted.max((full.0 > 0).then(|| full.next()));
     let rows = [(meta::REVISION, Some(plan.revision)), (meta::COMPACTED, compacted)];
     let rows = rows.into_iter().filter_map(|(name, revision)| {
-        let row = Bytes::copy_from_slice(&meta::encode_revision(revision?));
-        Some(Write::Put(Table::Meta, Bytes::from_static(name), row))
+        Some(put(Table::Meta, name, &meta::encode_revision(revision?)))
     });
     Ok(rows.collect())
 }
 
-impl EngineView for ArchivedState {
-    fn record(&self, version: Version) -> Result<Option<Record>, EngineError> {
-        let mut found = None;
-        let end = Version { main: version.main, sub: version.sub.saturating_add(1) };
-        self.scan_history(version, end, &mut |record| {
-            found = Some(record.clone());
-            ControlFlow::Break(())
-        })?;
-        Ok(found)
-    }
-
-    fn scan_history(
-        &self,
-        from: Version,
-        until: Version,
-        visit: &mut dyn FnMut(&Record) -> ControlFlow<()>,
-    ) -> Result<(), EngineError> {
+impl History for Pieces {
+    fn visit(&self, from: Version, until: Version, visit: Visit<'_>) -> Result<(), EngineError> {
         let first = self.pieces.partition_point(|piece| piece.end() <= from);
         let mut is_stopped = false;
         for (position, piece) in self.pieces.iter().enumerate().skip(first) {
@@ -232,27 +199,6 @@ impl EngineView for ArchivedState {
         }
         Ok(())
     }
-
-    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        self.rows.get(table, key)
-    }
-
-    fn scan(
-        &self,
-        table: Table,
-        from: &[u8],
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>,
-    ) -> Result<(), EngineError> {
-        self.rows.scan(table, from, visit)
-    }
-
-    fn content_size(&self) -> ContentSize {
-        ContentSize { history: self.size, ..self.rows.content_size() }
-    }
-
-    fn newest(&self) -> Version {
-        self.newest
-    }
 }
 
 #[cfg(test)]
@@ -260,7 +206,9 @@ mod tests {
     use std::path::Path;
 
     use state::checkpoint::CheckpointWriter;
-    use state::mvcc::record::PutFields;
+    use state::engine::EngineBatch;
+    use state::engine::memory::MemoryEngine;
+    use state::mvcc::record::{PutFields, Record};
 
     use super::super::check::{BackupCheck, BadBackup};
     use super::super::content::BackupContent;

@@ -108,7 +108,7 @@ fn place(owner: &[u8], at: usize) -> Vec<u8> {
     [owner, &(at as u64).to_be_bytes()].concat()
 }
 
-fn to_hex(bytes: &[u8]) -> String {
+pub(crate) fn to_hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 

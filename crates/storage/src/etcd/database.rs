@@ -3,16 +3,11 @@
 //! Opening reads the whole file once: every revision must be sound before anything is made of it, and a checkpoint needs to
 //! know how much there is.
 
-use std::ops::ControlFlow;
-use std::sync::Arc;
-
 use bbolt::{Bucket, Database, ReadAt, ReadError};
 use bytes::Bytes;
 use state::engine::memory::MemoryEngine;
-use state::engine::{
-    ContentSize, Engine, EngineBatch, EngineError, EngineView, SectionSize, Write,
-};
-use state::mvcc::hash::storage_key;
+use state::engine::{Engine, EngineBatch, EngineError, Write};
+use state::mvcc::history_key::{ChangeId, HistoryKey};
 use state::mvcc::record::{BadRecord, Record};
 use state::schema::{Table, meta};
 use state::{Revision, Version};
@@ -22,6 +17,7 @@ use super::{
     ALARM, AUTH, AUTH_ENABLED, AUTH_REVISION, BUCKETS, CONSISTENT_INDEX, FINISHED_COMPACTION, KEY,
     LEASE, META, ROLES, SCHEDULED_COMPACTION, STORAGE_VERSION, USERS, VERSION,
 };
+use crate::joined_view::{History, HistoryTotals, JoinedView, Visit, put};
 use crate::limits::BACKUP_READ_BYTES;
 
 /// A file that is not a database of etcd that this release reads.
@@ -47,13 +43,12 @@ pub enum EtcdError {
     Rows(#[from] EngineError),
 }
 
-pub struct EtcdDatabase {
+pub type EtcdDatabase = JoinedView<EtcdFile>;
+
+/// The history of an [`EtcdDatabase`].
+pub struct EtcdFile {
     database: Database,
     history: Bucket,
-    /// All tables, in our rows.
-    rows: Arc<dyn EngineView>,
-    size: SectionSize,
-    newest: Version,
     applied: u64,
     /// The revision of the newest marker. It supersedes the older ones.
     bumped: Option<Revision>,
@@ -86,31 +81,29 @@ impl EtcdDatabase {
             return Err(EtcdError::Newer { found });
         }
         let applied = number(&database, META, CONSISTENT_INDEX)?.unwrap_or(0);
-        let mut opened = EtcdDatabase {
-            database,
-            history,
-            rows: MemoryEngine::new().view(),
-            size: SectionSize::default(),
-            newest: Version::default(),
-            applied,
-            bumped: None,
-        };
-        let revision = opened.check_history(report)?;
-        opened.rows = opened.read_rows(revision)?;
-        Ok(opened)
+        let mut file = EtcdFile { database, history, applied, bumped: None };
+        let mut totals = HistoryTotals::default();
+        let revision = file.check_history(&mut totals, report)?;
+        Ok(JoinedView { rows: file.read_rows(revision)?.view(), history: file, totals })
     }
 
     pub(super) fn database(&self) -> &Database {
-        &self.database
+        &self.history.database
     }
 
     /// The last entry of etcd's log that the database contains.
     pub fn applied_index(&self) -> u64 {
-        self.applied
+        self.history.applied
     }
+}
 
+impl EtcdFile {
     /// Reads all revisions, and returns the newest one.
-    fn check_history(&mut self, report: &mut dyn FnMut(u64)) -> Result<Revision, EtcdError> {
+    fn check_history(
+        &mut self,
+        totals: &mut HistoryTotals,
+        report: &mut dyn FnMut(u64),
+    ) -> Result<Revision, EtcdError> {
         let mut last = Version::first_of(Revision::FIRST);
         let (mut read_bytes, mut reported_bytes) = (0, 0);
         // The revision of the last entry may have more of them on the damaged page.
@@ -120,10 +113,10 @@ impl EtcdDatabase {
         };
         let mut cursor = self.history.first().map_err(|source| damaged(last, source))?;
         while let Some(entry) = cursor.next().map_err(|source| damaged(last, source))? {
-            let (version, is_tombstone) = read_key(entry.key)?;
+            let ChangeId { version, is_deletion } = read_key(entry.key)?;
             // A put and a deletion have different keys, but never the same version.
             let is_first_of_revision = version.main > last.main && version.sub == 0;
-            let is_bad_marker = is_marker(entry.value) && (is_tombstone || !is_first_of_revision);
+            let is_bad_marker = is_marker(entry.value) && (is_deletion || !is_first_of_revision);
             if version <= last || is_bad_marker || self.bumped == Some(version.main) {
                 let key = Bytes::copy_from_slice(entry.key);
                 return Err(EtcdError::Row { bucket: KEY, key });
@@ -137,15 +130,13 @@ impl EtcdDatabase {
             if is_marker(entry.value) {
                 self.bumped = Some(version.main);
             } else {
-                Record::from_wire(version, is_tombstone, entry.value)?;
-                self.size.add(entry.value.len() as u64);
-                self.newest = version;
+                totals.add(&Record::from_wire(version, is_deletion, entry.value)?);
             }
         }
         Ok(last.main)
     }
 
-    fn read_rows(&self, newest: Revision) -> Result<Arc<dyn EngineView>, EtcdError> {
+    fn read_rows(&self, newest: Revision) -> Result<MemoryEngine, EtcdError> {
         let mut engine = MemoryEngine::new();
         let tables: [(&'static str, Table, Convert); 4] = [
             (ALARM, Table::Alarm, alarm_from_etcd),
@@ -164,93 +155,55 @@ impl EtcdDatabase {
                 engine.commit(EngineBatch { writes: vec![Write::Put(table, key, value)] })?;
             }
         }
-        let put = |name: &'static [u8], value: &[u8]| {
-            let (name, value) = (Bytes::from_static(name), Bytes::copy_from_slice(value));
-            Write::Put(Table::Meta, name, value)
-        };
         let mut writes = Vec::new();
         let is_enabled = get(&self.database, AUTH, AUTH_ENABLED)?.is_some_and(|row| row[..] == [1]);
         let revision = number(&self.database, AUTH, AUTH_REVISION)?;
         if is_enabled || revision.is_some() {
-            writes.push(put(meta::AUTH, &meta::encode_auth(is_enabled, revision.unwrap_or(1))));
+            writes.push(put(
+                Table::Meta,
+                meta::AUTH,
+                &meta::encode_auth(is_enabled, revision.unwrap_or(1)),
+            ));
         }
         // A compaction that was interrupted counts: etcd finishes it on its next start.
         let compacted =
-            [SCHEDULED_COMPACTION, FINISHED_COMPACTION].map(|name| self.compaction(name));
-        let [scheduled, finished] = compacted;
-        let compacted = scheduled?.max(finished?);
+            self.compaction(SCHEDULED_COMPACTION)?.max(self.compaction(FINISHED_COMPACTION)?);
         if let Some(compacted) = compacted {
-            writes.push(put(meta::COMPACTED, &meta::encode_revision(compacted)));
+            writes.push(put(Table::Meta, meta::COMPACTED, &meta::encode_revision(compacted)));
         }
         if let Some(bumped) = self.bumped {
-            writes.push(put(meta::BUMPED, &meta::encode_revision(bumped)));
+            writes.push(put(Table::Meta, meta::BUMPED, &meta::encode_revision(bumped)));
         }
         let revision = newest.max(compacted.unwrap_or_default());
-        writes.push(put(meta::REVISION, &meta::encode_revision(revision)));
+        writes.push(put(Table::Meta, meta::REVISION, &meta::encode_revision(revision)));
         engine.commit(EngineBatch { writes })?;
-        Ok(engine.view())
+        Ok(engine)
     }
 
     fn compaction(&self, name: &'static [u8]) -> Result<Option<Revision>, EtcdError> {
         let Some(row) = get(&self.database, META, name)? else { return Ok(None) };
-        let key = || Bytes::from_static(name);
-        let read = read_key(&row).map_err(|_| EtcdError::Row { bucket: META, key: key() });
-        Ok(Some(read?.0.main))
+        let id = HistoryKey::parse(&row);
+        let id = id.ok_or(EtcdError::Row { bucket: META, key: Bytes::from_static(name) })?;
+        Ok(Some(id.version.main))
     }
 }
 
-impl EngineView for EtcdDatabase {
-    fn record(&self, version: Version) -> Result<Option<Record>, EngineError> {
-        let mut found = None;
-        self.scan_history(version, Version::first_of(Revision::MAX), &mut |record| {
-            found = Some(record.clone()).filter(|record| record.version() == version);
-            ControlFlow::Break(())
-        })?;
-        Ok(found)
-    }
-
-    fn scan_history(
-        &self,
-        from: Version,
-        until: Version,
-        visit: &mut dyn FnMut(&Record) -> ControlFlow<()>,
-    ) -> Result<(), EngineError> {
-        let (key, key_bytes) = storage_key(from, false);
-        let mut cursor = self.history.seek(&key[..key_bytes]).map_err(failed)?;
+impl History for EtcdFile {
+    fn visit(&self, from: Version, until: Version, visit: Visit<'_>) -> Result<(), EngineError> {
+        let mut cursor = self.history.seek(&HistoryKey::new(from, false)).map_err(failed)?;
         while let Some(entry) = cursor.next().map_err(failed)? {
-            let (version, is_tombstone) = read_key(entry.key).map_err(failed)?;
+            let ChangeId { version, is_deletion } = read_key(entry.key).map_err(failed)?;
             if version >= until {
                 break;
             }
             if is_marker(entry.value) {
                 continue;
             }
-            if visit(&Record::from_wire(version, is_tombstone, entry.value)?).is_break() {
+            if visit(&Record::from_wire(version, is_deletion, entry.value)?).is_break() {
                 break;
             }
         }
         Ok(())
-    }
-
-    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        self.rows.get(table, key)
-    }
-
-    fn scan(
-        &self,
-        table: Table,
-        from: &[u8],
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>,
-    ) -> Result<(), EngineError> {
-        self.rows.scan(table, from, visit)
-    }
-
-    fn content_size(&self) -> ContentSize {
-        ContentSize { history: self.size, ..self.rows.content_size() }
-    }
-
-    fn newest(&self) -> Version {
-        self.newest
     }
 }
 
@@ -264,21 +217,9 @@ pub(super) fn is_marker(value: &[u8]) -> bool {
     value.is_empty()
 }
 
-/// The version, and whether it is a tombstone.
-pub(super) fn read_key(key: &[u8]) -> Result<(Version, bool), EtcdError> {
-    let read = || {
-        let (main, rest) = key.split_first_chunk::<8>()?;
-        let (sub, rest) = rest.strip_prefix(b"_")?.split_first_chunk::<8>()?;
-        let sub = u32::try_from(u64::from_be_bytes(*sub)).ok()?;
-        let main = Some(i64::from_be_bytes(*main)).filter(|main| *main >= 0)?;
-        let is_tombstone = match rest {
-            b"" => false,
-            b"t" => true,
-            _ => return None,
-        };
-        Some((Version { main: Revision(main), sub }, is_tombstone))
-    };
-    read().ok_or_else(|| EtcdError::Row { bucket: KEY, key: Bytes::copy_from_slice(key) })
+pub(super) fn read_key(key: &[u8]) -> Result<ChangeId, EtcdError> {
+    HistoryKey::parse(key)
+        .ok_or_else(|| EtcdError::Row { bucket: KEY, key: Bytes::copy_from_slice(key) })
 }
 
 pub(super) fn get(

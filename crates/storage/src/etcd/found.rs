@@ -9,8 +9,8 @@ use std::fs::File;
 use std::path::Path;
 
 use bbolt::{Database, ReadError};
-use state::mvcc::hash::storage_key;
-use state::{Revision, Version};
+use state::Revision;
+use state::mvcc::history_key::HistoryKey;
 
 use super::database::{EtcdError, get};
 use super::{CLUSTER, CLUSTER_VERSION, KEY, MEMBERS};
@@ -59,8 +59,7 @@ fn newest_revision(database: &Database) -> Result<i64, EtcdError> {
     let (mut newest, mut beyond) = (0, i64::MAX);
     while beyond - newest > 1 {
         let middle = newest + (beyond - newest) / 2;
-        let (key, key_bytes) = storage_key(Version::first_of(Revision(middle)), false);
-        match history.seek(&key[..key_bytes])?.next()? {
+        match history.seek(&HistoryKey::first_of(Revision(middle)))?.next()? {
             Some(_) => newest = middle,
             None => beyond = middle,
         }

@@ -18,12 +18,12 @@ use serde::Serialize;
 use state::checkpoint::CheckpointHeader;
 use state::engine::{EngineError, EngineView};
 use state::members::Member;
-use state::mvcc::hash::storage_key;
+use state::mvcc::history_key::HistoryKey;
 use state::mvcc::record::Record;
 use state::schema::{Table, meta};
 use state::{ClusterId, Revision, Version};
 
-use super::rows::{Convert, Row, alarm_to_etcd, lease_to_etcd, role_to_etcd, user_to_etcd};
+use super::rows::{Convert, alarm_to_etcd, lease_to_etcd, role_to_etcd, user_to_etcd};
 use super::{
     ALARM, AUTH, AUTH_ENABLED, AUTH_REVISION, BUCKETS, CLUSTER, CLUSTER_VERSION, CONF_STATE,
     CONSISTENT_INDEX, FINISHED_COMPACTION, KEY, LEASE, MEMBERS, META, REMOVED_MEMBERS, ROLES,
@@ -105,9 +105,7 @@ impl EtcdImage {
     ) -> Result<EtcdImage, EngineError> {
         let header = CheckpointHeader::of(&*view, ClusterId::default())?;
         let small = small_buckets(&*view, &header)?;
-        let decode =
-            |row: Bytes| meta::decode_revision(&row).ok_or(EngineError::Row { table: Table::Meta });
-        let bumped = view.get(Table::Meta, meta::BUMPED)?.map(decode).transpose()?;
+        let bumped = view.meta(meta::BUMPED, meta::decode_revision)?;
         let source = Source { view, small, bumped };
         let mut measured = ImageWriter::measuring();
         let mut position = Position { bucket: 0, from: From::Start };
@@ -236,36 +234,30 @@ impl Source {
         from: &From,
         pass: Pass,
     ) -> Result<Option<From>, EngineError> {
-        let end = Version { main: Revision::MAX, sub: u32::MAX };
         let from = if let From::Version(from) = from { *from } else { Version::default() };
         let mut rest = None;
         let mut step = Step::new(pass);
         let mut bumped = self.bumped.filter(|bumped| Version::first_of(*bumped) >= from);
         let mut add = |record: &Record, value: Value<'_>| {
-            let Version { main, sub } = record.version();
-            if let Some(bumped) = bumped.take_if(|bumped| *bumped < main) {
+            if let Some(bumped) = bumped.take_if(|bumped| *bumped < record.revision()) {
                 add_marker(writer, bumped);
             }
-            let (key, key_bytes) = storage_key(record.version(), !record.is_put());
-            writer.add(&key[..key_bytes], value);
+            writer.add(&HistoryKey::of(record), value);
             if step.continues_after(record.bytes().len(), writer) {
                 return ControlFlow::Continue(());
             }
-            rest = Some(From::Version(match sub.checked_add(1) {
-                Some(sub) => Version { main, sub },
-                None => Version::first_of(main.next()),
-            }));
+            rest = Some(From::Version(record.version().next()));
             ControlFlow::Break(())
         };
         match pass {
-            Pass::Measure => self.view.scan_changes(from, end, &mut |change| {
+            Pass::Measure => self.view.scan_changes(from, Version::MAX, &mut |change| {
                 let bytes =
                     usize::try_from(change.record.wire_bytes()).expect("it fits into memory");
                 add(change.record, Value::Length(bytes))
             })?,
-            Pass::Write => self
-                .view
-                .scan_history(from, end, &mut |record| add(record, Value::Bytes(record.bytes())))?,
+            Pass::Write => self.view.scan_history(from, Version::MAX, &mut |record| {
+                add(record, Value::Bytes(record.bytes()))
+            })?,
         }
         if let (Some(bumped), None) = (bumped, &rest) {
             add_marker(writer, bumped);
@@ -275,8 +267,7 @@ impl Source {
 }
 
 fn add_marker(writer: &mut ImageWriter, bumped: Revision) {
-    let (key, key_bytes) = storage_key(Version::first_of(bumped), false);
-    writer.add(&key[..key_bytes], Value::Bytes(b""));
+    writer.add(&HistoryKey::first_of(bumped), Value::Bytes(b""));
 }
 
 /// The buckets whose order differs from that of our rows, or that have no rows.
@@ -284,16 +275,12 @@ fn small_buckets(
     view: &dyn EngineView,
     header: &CheckpointHeader,
 ) -> Result<BTreeMap<&'static str, BTreeMap<Bytes, Bytes>>, EngineError> {
-    let malformed = |table| EngineError::Row { table };
-    let alarms = convert_all(view, Table::Alarm, alarm_to_etcd)?.into_iter();
+    let alarms = view.rows(Table::Alarm, alarm_to_etcd)?.into_iter();
     let alarms =
         alarms.filter(|row| row.value.is_empty()).map(|row| (row.key, row.value)).collect();
     let (mut members, mut removed) = (BTreeMap::new(), BTreeMap::new());
     let mut conf_state = ConfStateJson::default();
-    for Row { value, .. } in
-        convert_all(view, Table::Member, |key, row| Some(Row::new(key, row.to_vec())))?
-    {
-        let member = Member::decode(value).map_err(|_| malformed(Table::Member))?;
+    for member in view.rows(Table::Member, |_, row| Member::decode(row).ok())? {
         let id = Bytes::from(format!("{:x}", member.id));
         if member.is_removed {
             removed.insert(id, Bytes::from_static(b"removed"));
@@ -312,11 +299,8 @@ fn small_buckets(
             }),
         );
     }
-    let auth = view.get(Table::Meta, meta::AUTH)?;
-    let (is_enabled, auth_revision) = match auth {
-        Some(row) => meta::decode_auth(&row).ok_or_else(|| malformed(Table::Meta))?,
-        None => (false, 1),
-    };
+    let (is_enabled, auth_revision) =
+        view.meta(meta::AUTH, meta::decode_auth)?.unwrap_or((false, 1));
     let number = |number: u64| Bytes::copy_from_slice(&number.to_be_bytes());
     let text = Bytes::from_static;
     // A downgrade lowers it, so that an older etcd accepts the file.
@@ -328,10 +312,8 @@ fn small_buckets(
         (text(STORAGE_VERSION), version.clone()),
         (text(TERM), number(header.applied_term.0.max(1))),
     ]);
-    if let Some(compacted) = view.get(Table::Meta, meta::COMPACTED)? {
-        let compacted = meta::decode_revision(&compacted).ok_or_else(|| malformed(Table::Meta))?;
-        let (key, key_bytes) = storage_key(Version::first_of(compacted), false);
-        let row = Bytes::copy_from_slice(&key[..key_bytes]);
+    if let Some(compacted) = view.meta(meta::COMPACTED, meta::decode_revision)? {
+        let row = Bytes::copy_from_slice(&HistoryKey::first_of(compacted));
         meta_rows.insert(text(SCHEDULED_COMPACTION), row.clone());
         meta_rows.insert(text(FINISHED_COMPACTION), row);
     }
@@ -348,26 +330,6 @@ fn small_buckets(
         (REMOVED_MEMBERS, removed),
         (META, meta_rows),
     ]))
-}
-
-fn convert_all(
-    view: &dyn EngineView,
-    table: Table,
-    convert: Convert,
-) -> Result<Vec<Row>, EngineError> {
-    let mut rows = Vec::new();
-    let mut is_sound = true;
-    view.scan(table, b"", &mut |key, value| match convert(key, value) {
-        Some(row) => {
-            rows.push(row);
-            ControlFlow::Continue(())
-        }
-        None => {
-            is_sound = false;
-            ControlFlow::Break(())
-        }
-    })?;
-    if is_sound { Ok(rows) } else { Err(EngineError::Row { table }) }
 }
 
 fn json(value: &impl Serialize) -> Bytes {

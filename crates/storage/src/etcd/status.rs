@@ -3,10 +3,11 @@
 use std::collections::HashSet;
 
 use bbolt::Database;
+use state::mvcc::history_key::ChangeId;
+use state::mvcc::record::Record;
 
 use super::database::{EtcdDatabase, EtcdError, get, read_key};
 use super::{KEY, META, STORAGE_VERSION};
-use state::mvcc::record::Record;
 
 /// Describes a database file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,12 +37,12 @@ impl EtcdStatus {
                 if name != KEY {
                     continue;
                 }
-                let (version, is_tombstone) = read_key(entry.key)?;
+                let ChangeId { version, is_deletion } = read_key(entry.key)?;
                 revision = version.main.0;
                 // A reserved revision counts as a put of the empty key, as in etcd.
-                let record = Record::from_wire(version, is_tombstone, entry.value);
+                let record = Record::from_wire(version, is_deletion, entry.value);
                 let key = record.map_or(Vec::new(), |record| record.key().to_vec());
-                if is_tombstone {
+                if is_deletion {
                     live_keys.remove(&key)
                 } else {
                     live_keys.insert(key)

@@ -16,7 +16,7 @@ use super::Progress;
 use super::backup_file::BackupFile;
 use super::checkpoint::{CheckpointFile, CheckpointFileError};
 use crate::archive::{BackupName, KeyError};
-use crate::encryption::MasterKeys;
+use crate::encryption::{MasterKeys, to_hex};
 use crate::etcd::{EtcdDatabase, EtcdError};
 use crate::limits::BACKUP_READ_BYTES;
 
@@ -172,7 +172,6 @@ fn check_digest(
     if found[..] == expected[..] {
         return Ok(());
     }
-    let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-    let (expected, found) = (hex(&expected), hex(&found));
+    let (expected, found) = (to_hex(&expected), to_hex(&found));
     Err(BackupError::Digest { path: path.to_path_buf(), expected, found, source: None })
 }

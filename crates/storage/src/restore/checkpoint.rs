@@ -9,28 +9,19 @@
 
 use std::collections::VecDeque;
 use std::io::{self, Read};
-use std::ops::ControlFlow;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 
-use bytes::Bytes;
 use state::Version;
 use state::checkpoint::{CheckpointError, CheckpointReader};
-use state::engine::memory::MemoryEngine;
-use state::engine::{
-    ContentSize, Engine, EngineBatch, EngineError, EngineView, SectionSize, Write,
-};
+use state::engine::{Engine, EngineBatch, EngineError, Write};
 use state::mvcc::record::Record;
-use state::schema::Table;
 
 use super::backup_file::BackupFile;
+use crate::joined_view::{History, HistoryTotals, JoinedView, Visit, in_memory};
 use crate::limits::BACKUP_READ_BYTES;
 
 pub(super) struct CheckpointFile {
     content: Content,
-    /// Everything but the history.
-    rows: Arc<dyn EngineView>,
-    history: SectionSize,
-    newest: Version,
     pass: Mutex<Pass>,
 }
 
@@ -89,53 +80,28 @@ impl CheckpointFile {
         file: BackupFile,
         size_bytes: u64,
         report: &mut dyn FnMut(u64),
-    ) -> Result<CheckpointFile, CheckpointFileError> {
+    ) -> Result<JoinedView<CheckpointFile>, CheckpointFileError> {
         let content = Content { file, size_bytes };
-        let (mut rows, mut history) = (MemoryEngine::new(), SectionSize::default());
-        let mut newest = Version::default();
-        let mut keep = |writes: Vec<Write>| {
-            let mut others = Vec::new();
-            for write in writes {
-                match write {
-                    Write::Append(record) => {
-                        history.add(record.wire_bytes());
-                        newest = record.version();
-                    }
-                    other => others.push(other),
-                }
-            }
-            rows.commit(EngineBatch { writes: others })
+        let (mut rows, mut totals) = (Vec::new(), HistoryTotals::default());
+        let mut keep = |write| match write {
+            Write::Append(record) => totals.add(&record),
+            row => rows.push(row),
         };
         let mut pass = content.begin()?;
         while let Some(writes) = content.next(&mut pass)? {
-            keep(writes)?;
+            writes.into_iter().for_each(&mut keep);
             report(pass.offset);
         }
         let mut batch = EngineBatch::default();
         pass.reader.finish(&mut batch)?;
-        keep(batch.writes)?;
-        let pass = Mutex::new(content.begin()?);
-        Ok(CheckpointFile { content, rows: rows.view(), history, newest, pass })
+        batch.writes.into_iter().for_each(keep);
+        let history = CheckpointFile { pass: Mutex::new(content.begin()?), content };
+        Ok(JoinedView { history, totals, rows: in_memory(rows)?.view() })
     }
 }
 
-impl EngineView for CheckpointFile {
-    fn record(&self, version: Version) -> Result<Option<Record>, EngineError> {
-        let mut found = None;
-        let end = Version { main: version.main.next(), sub: 0 };
-        self.scan_history(version, end, &mut |record| {
-            found = Some(record.clone()).filter(|record| record.version() == version);
-            ControlFlow::Break(())
-        })?;
-        Ok(found)
-    }
-
-    fn scan_history(
-        &self,
-        from: Version,
-        until: Version,
-        visit: &mut dyn FnMut(&Record) -> ControlFlow<()>,
-    ) -> Result<(), EngineError> {
+impl History for CheckpointFile {
+    fn visit(&self, from: Version, until: Version, visit: Visit<'_>) -> Result<(), EngineError> {
         let mut pass = self.pass.lock().unwrap_or_else(PoisonError::into_inner);
         if pass.last.is_some_and(|last| from <= last) {
             *pass = self.content.begin().map_err(|source| EngineError::Storage {
@@ -165,26 +131,5 @@ impl EngineView for CheckpointFile {
                 _ => None,
             }));
         }
-    }
-
-    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        self.rows.get(table, key)
-    }
-
-    fn scan(
-        &self,
-        table: Table,
-        from: &[u8],
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>,
-    ) -> Result<(), EngineError> {
-        self.rows.scan(table, from, visit)
-    }
-
-    fn content_size(&self) -> ContentSize {
-        ContentSize { history: self.history, ..self.rows.content_size() }
-    }
-
-    fn newest(&self) -> Version {
-        self.newest
     }
 }

@@ -7,24 +7,20 @@
 //!
 //! It needs memory for the rows and the added changes only. It removes nothing from the history of the backup.
 
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use state::engine::memory::MemoryEngine;
-use state::engine::{
-    ContentSize, Engine, EngineBatch, EngineError, EngineSize, EngineView, SectionSize, Write,
-};
-use state::mvcc::record::Record;
-use state::schema::Table;
+use state::engine::{Engine, EngineBatch, EngineError, EngineSize, EngineView, Write};
 use state::{LogIndex, Version};
+
+use crate::joined_view::{History, HistoryTotals, JoinedView, Visit, copy_rows, in_memory};
 
 pub struct LayeredEngine {
     backup: Arc<dyn EngineView>,
     added: MemoryEngine,
 }
 
-struct LayeredView {
+struct Layers {
     backup: Arc<dyn EngineView>,
     added: Arc<dyn EngineView>,
 }
@@ -33,16 +29,7 @@ impl LayeredEngine {
     /// # Errors
     /// The rows of the backup cannot be read.
     pub fn new(backup: Arc<dyn EngineView>) -> Result<LayeredEngine, EngineError> {
-        let mut writes = Vec::new();
-        for table in Table::ALL {
-            backup.scan(table, b"", &mut |key, value| {
-                let (key, value) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
-                writes.push(Write::Put(table, key, value));
-                ControlFlow::Continue(())
-            })?;
-        }
-        let mut added = MemoryEngine::new();
-        added.commit(EngineBatch { writes })?;
+        let added = in_memory(copy_rows(&*backup)?)?;
         Ok(LayeredEngine { backup, added })
     }
 }
@@ -58,7 +45,11 @@ impl Engine for LayeredEngine {
 
     fn view(&self) -> Arc<dyn EngineView> {
         let (backup, added) = (Arc::clone(&self.backup), self.added.view());
-        Arc::new(LayeredView { backup, added })
+        let (mut totals, later) = (HistoryTotals::of(&*backup), HistoryTotals::of(&*added));
+        totals.size.entries += later.size.entries;
+        totals.size.bytes += later.size.bytes;
+        totals.newest = totals.newest.max(later.newest);
+        Arc::new(JoinedView { rows: Arc::clone(&added), history: Layers { backup, added }, totals })
     }
 
     fn durable_index(&self) -> LogIndex {
@@ -75,20 +66,8 @@ impl Engine for LayeredEngine {
     }
 }
 
-impl EngineView for LayeredView {
-    fn record(&self, version: Version) -> Result<Option<Record>, EngineError> {
-        match self.added.record(version)? {
-            Some(record) => Ok(Some(record)),
-            None => self.backup.record(version),
-        }
-    }
-
-    fn scan_history(
-        &self,
-        from: Version,
-        until: Version,
-        visit: &mut dyn FnMut(&Record) -> ControlFlow<()>,
-    ) -> Result<(), EngineError> {
+impl History for Layers {
+    fn visit(&self, from: Version, until: Version, visit: Visit<'_>) -> Result<(), EngineError> {
         let mut is_ended = false;
         self.backup.scan_history(from, until, &mut |record| {
             let flow = visit(record);
@@ -96,32 +75,5 @@ impl EngineView for LayeredView {
             flow
         })?;
         if is_ended { Ok(()) } else { self.added.scan_history(from, until, visit) }
-    }
-
-    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        self.added.get(table, key)
-    }
-
-    fn scan(
-        &self,
-        table: Table,
-        from: &[u8],
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>,
-    ) -> Result<(), EngineError> {
-        self.added.scan(table, from, visit)
-    }
-
-    fn content_size(&self) -> ContentSize {
-        let added = self.added.content_size();
-        let SectionSize { entries, bytes } = self.backup.content_size().history;
-        let history = SectionSize {
-            entries: entries + added.history.entries,
-            bytes: bytes + added.history.bytes,
-        };
-        ContentSize { history, ..added }
-    }
-
-    fn newest(&self) -> Version {
-        self.backup.newest().max(self.added.newest())
     }
 }

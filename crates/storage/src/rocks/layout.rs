@@ -10,10 +10,9 @@
 //! `state` defines what a record and a row contain.
 
 use state::engine::SectionSize;
-use state::mvcc::hash::{change_crc, storage_key};
+use state::mvcc::hash::change_crc;
 use state::mvcc::record::Record;
 use state::schema::Table;
-use state::{Revision, Version};
 
 /// Every change with its value.
 pub(super) const HISTORY: &str = "history";
@@ -32,45 +31,6 @@ pub(super) const FORMAT: &[u8] = b"format";
 pub(super) const OWNER: &[u8] = b"owner";
 /// The number of changes in the history, and their bytes; 16 bytes.
 pub(super) const COUNTS: &[u8] = b"counts";
-
-/// A key of `history` and `changes`.
-pub(super) struct HistoryKey {
-    bytes: [u8; 18],
-    len: usize,
-}
-
-impl AsRef<[u8]> for HistoryKey {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes[..self.len]
-    }
-}
-
-pub(super) fn history_key(version: Version, is_deletion: bool) -> HistoryKey {
-    let (bytes, len) = storage_key(version, is_deletion);
-    HistoryKey { bytes, len }
-}
-
-/// A parsed key of `history` and `changes`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct ChangeId {
-    pub(super) version: Version,
-    pub(super) is_deletion: bool,
-}
-
-/// Returns `None` if the engine does not write such a key.
-pub(super) fn parse_history_key(key: &[u8]) -> Option<ChangeId> {
-    let (main, rest) = key.split_first_chunk::<8>()?;
-    let (b'_', rest) = rest.split_first()? else { return None };
-    let (sub, mark) = rest.split_first_chunk::<8>()?;
-    let main = i64::try_from(u64::from_be_bytes(*main)).ok()?;
-    let sub = u32::try_from(u64::from_be_bytes(*sub)).ok()?;
-    let is_deletion = match mark {
-        b"" => false,
-        b"t" => true,
-        _ => return None,
-    };
-    Some(ChangeId { version: Version { main: Revision(main), sub }, is_deletion })
-}
 
 /// The first byte of a row of [`CHANGES`]. Rows of format 1 have no CRC and begin with the tag of the
 /// record's key, which is another byte.
@@ -128,37 +88,8 @@ pub(super) fn decode_counts(row: &[u8]) -> Option<SectionSize> {
     Some(SectionSize { entries: u64::from_be_bytes(*entries), bytes })
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn history_keys_parse_back_and_sort_like_versions() {
-        let version = |main, sub| Version { main: Revision(main), sub };
-        let mut keys = Vec::new();
-        for (main, sub) in [(0, 0), (1, 0), (1, 1), (1, 256), (2, 0), (i64::MAX, u32::MAX)] {
-            for is_deletion in [false, true] {
-                let id = ChangeId { version: version(main, sub), is_deletion };
-                let key = history_key(id.version, is_deletion);
-                assert_eq!(parse_history_key(key.as_ref()), Some(id));
-                keys.push(key.as_ref().to_vec());
-            }
-        }
-        assert!(keys.is_sorted());
-    }
-
-    #[test]
-    fn keys_that_the_engine_does_not_write_are_refused() {
-        let key = history_key(Version { main: Revision(7), sub: 3 }, true);
-        for cut in 0..17 {
-            assert_eq!(parse_history_key(&key.as_ref()[..cut]), None, "cut at {cut}");
-        }
-        for (at, byte) in [(0, 0x80), (8, b'-'), (9, 1), (17, b'u')] {
-            let mut bad = key.as_ref().to_vec();
-            bad[at] = byte;
-            assert_eq!(parse_history_key(&bad), None, "{byte} at {at}");
-        }
-        assert_eq!(parse_row_key(b""), None);
-        assert_eq!(parse_row_key(b"kx"), None, "a prefix that no table uses");
-    }
+#[test]
+fn keys_that_the_engine_does_not_write_are_refused() {
+    assert_eq!(parse_row_key(b""), None);
+    assert_eq!(parse_row_key(b"kx"), None, "a prefix that no table uses");
 }

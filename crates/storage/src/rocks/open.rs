@@ -2,18 +2,18 @@
 //! metadata.
 
 use std::collections::HashMap;
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use rocksdb::{Cache, DB, ErrorKind, IteratorMode, WriteBatch, WriteOptions};
 use state::engine::{ContentSize, EngineError, SectionSize};
+use state::mvcc::history_key::HistoryKey;
 use state::schema::{Table, meta};
 use state::{ClusterId, LogIndex, MemberId, Version};
 
 use super::layout::{self, CHANGES, COUNTS, FORMAT, OWNER, TABLES, row_key};
 use super::options::RocksOptions;
 use super::rows::{Rows, TableRow};
-use crate::files::{FileError, create_dir};
+use crate::files::{FileError, create_dir, names_in};
 
 /// The format that this version writes, and the newest one that it can read.
 ///
@@ -108,15 +108,12 @@ fn refuse_incomplete(path: &Path) -> Result<(), OpenError> {
     if path.join("CURRENT").exists() {
         return Ok(());
     }
-    for entry in fs::read_dir(path).map_err(FileError::new("list", path))? {
-        let entry = entry.map_err(FileError::new("list", path))?.file_name();
-        let entry = entry.to_string_lossy().into_owned();
-        // Files with data. An interrupted creation leaves only other files.
-        if entry.ends_with(".sst") || entry.ends_with(".blob") {
-            return Err(OpenError::Incomplete { path: path.to_path_buf(), entry });
-        }
+    // An interrupted creation leaves no files with data.
+    let has_data = |name: &String| name.ends_with(".sst") || name.ends_with(".blob");
+    match names_in(path)?.into_iter().find(has_data) {
+        Some(entry) => Err(OpenError::Incomplete { path: path.to_path_buf(), entry }),
+        None => Ok(()),
     }
-    Ok(())
 }
 
 fn foreign(path: &Path, reason: &'static str) -> OpenError {
@@ -203,7 +200,7 @@ impl Metadata<'_> {
         let last = self.db.iterator_cf(self.family(CHANGES), IteratorMode::End).next();
         let Some(last) = last else { return Ok(Version::default()) };
         let (key, _) = last.map_err(|error| self.rocks(error))?;
-        let id = layout::parse_history_key(&key).ok_or(self.damaged("key of the history"))?;
+        let id = HistoryKey::parse(&key).ok_or(self.damaged("key of the history"))?;
         Ok(id.version)
     }
 

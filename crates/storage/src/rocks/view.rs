@@ -10,12 +10,11 @@ use rocksdb::{DB, ErrorKind, ReadOptions, ReadTier, Snapshot};
 use state::Version;
 use state::engine::{ContentSize, EngineError, EngineView, StoredChange};
 use state::mvcc::hash::change_crc;
+use state::mvcc::history_key::{ChangeId, HistoryKey};
 use state::mvcc::record::Record;
 use state::schema::Table;
 
-use super::layout::{
-    CHANGES, ChangeId, HISTORY, TABLES, history_key, parse_change_row, parse_history_key, row_key,
-};
+use super::layout::{CHANGES, HISTORY, TABLES, parse_change_row, row_key};
 use super::rows::TableRow;
 use super::{Shared, engine_error};
 
@@ -112,11 +111,11 @@ impl RocksView {
         if versions.is_empty() {
             return Ok(());
         }
-        let from = history_key(versions.start, false);
-        let until = history_key(versions.end, false);
+        let from = HistoryKey::new(versions.start, false);
+        let until = HistoryKey::new(versions.end, false);
         let rows = &self.shared().rows;
-        self.scan_family(family, from.as_ref(), until.as_ref(), &mut |key, stored| {
-            let id = parse_history_key(key).ok_or_else(|| invalid_key(key))?;
+        self.scan_family(family, &from, &until, &mut |key, stored| {
+            let id = HistoryKey::parse(key).ok_or_else(|| invalid_key(key))?;
             visit(id, &rows.open(family, key, stored)?)
         })
     }
@@ -285,21 +284,21 @@ impl RocksView {
         let mut iterator = shared.db.raw_iterator_cf_opt(family, self.read_options());
         let mut before: Option<Version> = None;
         for &Missing { version, position } in versions {
-            let wanted = history_key(version, false);
+            let wanted = HistoryKey::new(version, false);
             let is_near = |before: Version| version.main.0 - before.main.0 <= STEPS_MAX;
             // Between distant versions there may be many deletions. A single step visits all of
             // them, a seek none.
             let mut steps =
                 if before.replace(version).is_some_and(is_near) { STEPS_MAX } else { 0 };
-            while steps > 0 && iterator.key().is_some_and(|key| key < wanted.as_ref()) {
+            while steps > 0 && iterator.key().is_some_and(|key| key < &*wanted) {
                 iterator.next();
                 steps -= 1;
             }
-            if iterator.key().is_none_or(|key| key < wanted.as_ref()) {
-                iterator.seek(wanted.as_ref());
+            if iterator.key().is_none_or(|key| key < &*wanted) {
+                iterator.seek(&*wanted);
             }
             found[position] = match iterator.item() {
-                Some((key, stored)) if key == wanted.as_ref() => {
+                Some((key, stored)) if key == &*wanted => {
                     let bytes = shared.rows.open(HISTORY, key, stored)?;
                     Some(Record::from_wire(version, false, &bytes)?)
                 }
@@ -320,14 +319,14 @@ impl RocksView {
         let shared = self.shared();
         // Puts first: readers almost never ask for a deletion.
         for is_deletion in [false, true] {
-            let key = history_key(version, is_deletion);
-            let found = shared.db.get_pinned_cf_opt(shared.family(HISTORY), &key, options);
+            let key = HistoryKey::new(version, is_deletion);
+            let found = shared.db.get_pinned_cf_opt(shared.family(HISTORY), &*key, options);
             let found = found.map_err(|error| match error.kind() {
                 ErrorKind::Incomplete => EngineError::Interrupted,
                 _ => engine_error("read a record", error),
             })?;
             if let Some(stored) = found {
-                let bytes = shared.rows.open(HISTORY, key.as_ref(), &stored)?;
+                let bytes = shared.rows.open(HISTORY, &key, &stored)?;
                 return Ok(Some(Record::from_wire(version, is_deletion, &bytes)?));
             }
         }

@@ -3,10 +3,10 @@
 //! [`SnapshotFolder`] is a trait so that tests can cut the power at every call; see [`Names`].
 
 use std::fmt;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Read};
 
-use crate::files::{DurableFile, create_truncated};
+use crate::files::{DurableFile, create_truncated, names_in};
 use crate::folder::{Folder, Names};
 
 pub(crate) trait SnapshotFolder: Names + fmt::Debug {
@@ -29,11 +29,7 @@ impl<T: Read + Send + fmt::Debug> SnapshotFile for T {}
 
 impl SnapshotFolder for Folder {
     fn names(&self) -> io::Result<Vec<String>> {
-        let mut names = Vec::new();
-        for entry in fs::read_dir(&self.path)? {
-            names.push(entry?.file_name().to_string_lossy().into_owned());
-        }
-        Ok(names)
+        names_in(&self.path).map_err(|error| error.source)
     }
 
     fn create(&self, name: &str) -> io::Result<Box<dyn DurableFile>> {

@@ -9,7 +9,7 @@
 
 use std::sync::LazyLock;
 
-use crate::mvcc::hash::storage_key;
+use crate::mvcc::history_key::HistoryKey;
 use crate::types::Version;
 
 /// The Castagnoli polynomial, reflected: bit 31 is `x^0`.
@@ -27,7 +27,7 @@ pub(super) struct Checksum {
 impl Checksum {
     /// The checksum of a change whose storage key and wire bytes have this CRC.
     pub(super) fn of_change(version: Version, is_put: bool, wire_bytes: u64, crc: u32) -> Checksum {
-        let (_, key_bytes) = storage_key(version, !is_put);
+        let key_bytes = HistoryKey::new(version, !is_put).len();
         Checksum { crc, shift: shift(key_bytes as u64 + wire_bytes) }
     }
 

@@ -21,9 +21,9 @@ use std::ops::ControlFlow;
 use arrayvec::ArrayVec;
 
 use super::checksum::Checksum;
-use super::storage_key;
 use crate::engine::StoredChange;
 use crate::engine::cow_tree::{CowTree, Keyed, guess_by_revision};
+use crate::mvcc::history_key::HistoryKey;
 use crate::types::{Revision, Version};
 
 /// During a compaction: two that it reads, and one for new changes.
@@ -87,9 +87,8 @@ impl HistorySums {
 
     /// Adds a put without bytes, which nothing supersedes.
     pub(super) fn add_bump(&mut self, main: Revision) {
-        let version = Version::first_of(main);
-        let (key, key_bytes) = storage_key(version, false);
-        let checksum = Checksum::of_change(version, true, 0, crc32c::crc32c(&key[..key_bytes]));
+        let crc = crc32c::crc32c(&HistoryKey::first_of(main));
+        let checksum = Checksum::of_change(Version::first_of(main), true, 0, crc);
         let newest = self.parts.last_mut().expect("there is a part for new changes");
         newest.changes.insert(ChangeSum { main, sub: 0, is_put: true, checksum });
     }
