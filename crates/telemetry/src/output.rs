@@ -11,9 +11,7 @@
 //!
 //! [`repeats`](super::repeats) explains what happens to lines that repeat.
 
-use std::fs::{File, OpenOptions};
 use std::io::{self, IsTerminal, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
@@ -27,7 +25,7 @@ use tracing_subscriber::{Layer, Registry};
 
 use super::format::EventFormat;
 use super::repeats::Repeats;
-use super::rotation::RotatingFile;
+use super::rotation::{RotatingFile, append_to};
 use super::{FATAL, PANIC, TelemetryError, line};
 use crate::repeats::LOG_REPEAT_INTERVAL_MIN;
 
@@ -50,20 +48,9 @@ impl Output {
         format: LogFormat,
         rotation: Option<Rotation>,
     ) -> Result<Output, TelemetryError> {
-        let no_colour = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
         Ok(match output {
-            LogOutput::Stderr => Output {
-                queued: Box::new(io::stderr()),
-                direct: BoxMakeWriter::new(io::stderr),
-                format,
-                colours: io::stderr().is_terminal() && !no_colour,
-            },
-            LogOutput::Stdout => Output {
-                queued: Box::new(io::stdout()),
-                direct: BoxMakeWriter::new(io::stdout),
-                format,
-                colours: io::stdout().is_terminal() && !no_colour,
-            },
+            LogOutput::Stderr => Output::standard(io::stderr, format),
+            LogOutput::Stdout => Output::standard(io::stdout, format),
             LogOutput::File(path) => {
                 let opened = match rotation {
                     Some(rotation) => open_rotating(path, rotation),
@@ -77,6 +64,15 @@ impl Output {
                 Output { queued, direct, format, colours: false }
             }
         })
+    }
+
+    fn standard<S: Write + IsTerminal + Send + 'static>(
+        stream: fn() -> S,
+        format: LogFormat,
+    ) -> Output {
+        let no_colour = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
+        let colours = stream().is_terminal() && !no_colour;
+        Output { queued: Box::new(stream()), direct: BoxMakeWriter::new(stream), format, colours }
     }
 
     /// Starts the thread.
@@ -153,11 +149,6 @@ pub(super) fn watch_repeats(mut outputs: Vec<RepeatedLines>) -> io::Result<()> {
 
 fn skips_queue(event: &Metadata<'_>) -> bool {
     [FATAL, PANIC].contains(&event.target())
-}
-
-/// Rotation by `copytruncate` works, as every line goes to the end of the file.
-fn append_to(path: &Path) -> io::Result<File> {
-    OpenOptions::new().append(true).create(true).mode(0o600).open(path)
 }
 
 fn open_rotating(

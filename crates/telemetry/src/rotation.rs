@@ -5,9 +5,13 @@
 //! audit.log.2026-12-18T10-45-39.094012       was renamed at this time
 //! audit.log.2026-12-17T02-11-07.512966.gz    the same, compressed
 //! ```
+//!
+//! The crate `file-rotate` does not fit. It hides its file, which the audit log must sync and truncate; it rotates by size or by
+//! time, but not by both; and it compresses while the writer waits.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -47,7 +51,7 @@ impl RotatingFile {
         if let Some(folder) = path.parent().filter(|folder| !folder.as_os_str().is_empty()) {
             fs::create_dir_all(folder)?;
         }
-        let file = create(path)?;
+        let file = append_to(path)?;
         let metadata = file.metadata()?;
         // Not every file system knows when a file was created.
         let (bytes, created) =
@@ -100,7 +104,7 @@ impl RotatingFile {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             renamed => renamed?,
         }
-        self.file.store(Arc::new(create(&self.path)?));
+        self.file.store(Arc::new(append_to(&self.path)?));
         (self.bytes, self.created) = (0, SystemTime::now());
         self.delete_old()?;
         let is_compressing = self.compression.as_ref().is_some_and(|thread| !thread.is_finished());
@@ -170,7 +174,7 @@ fn compress_all(path: &Path) -> io::Result<()> {
         let [compressed, part] = COMPRESSED.map(|ending| renamed(&path, ending));
         let mut source = File::open(&path)?;
         let _ = fs::remove_file(&part);
-        let mut encoder = GzEncoder::new(create(&part)?, Compression::default());
+        let mut encoder = GzEncoder::new(append_to(&part)?, Compression::default());
         io::copy(&mut source, &mut encoder)?;
         encoder.finish()?.sync_all()?;
         fs::rename(&part, &compressed)?;
@@ -207,8 +211,8 @@ fn renamed(path: &Path, suffix: &str) -> PathBuf {
     PathBuf::from(name)
 }
 
-fn create(path: &Path) -> io::Result<File> {
-    use std::os::unix::fs::OpenOptionsExt as _;
+/// Rotation by `copytruncate` works too, as every line goes to the end of the file.
+pub(super) fn append_to(path: &Path) -> io::Result<File> {
     File::options().append(true).create(true).mode(0o600).open(path)
 }
 

@@ -5,37 +5,56 @@
 
 use std::sync::{Mutex, PoisonError, Weak};
 
-use prometheus::{Histogram, IntCounter, IntGauge, IntGaugeVec, Opts};
+use prometheus::{Histogram, IntCounter, IntGauge, IntGaugeVec};
 
-use super::{Builder, options};
+use super::table::{Buckets, Builder, DISK_SECONDS, metrics};
 
-pub struct DataMetrics {
-    pub leases_granted: IntCounter,
-    pub leases_renewed: IntCounter,
-    /// All that have ended, for any reason.
-    pub leases_ended: IntCounter,
-    pub leases_expired: IntCounter,
-    /// From the turn that applied a change until its events leave the queue of a watch stream.
-    pub watch_delay: Histogram,
-    pub watch_streams: IntGauge,
-    pub watch_streams_behind: IntGauge,
-    /// The times of states that were saved.
-    pub saves: Histogram,
-    pub saves_failed: IntCounter,
-    /// From a compaction until its versions are removed.
-    pub compactions_ms: Histogram,
-    pub engine: EngineMetrics,
-    memory: IntGaugeVec,
+metrics! {
+    pub struct DataMetrics {
+        pub leases_granted: IntCounter = counter("etcd_debugging_lease_granted_total",
+            "Leases that were granted."),
+        pub leases_renewed: IntCounter = counter("etcd_debugging_lease_renewed_total",
+            "Renewals of leases that this member has answered."),
+        /// All that have ended, for any reason.
+        pub leases_ended: IntCounter = counter("etcd_debugging_lease_revoked_total",
+            "Leases that were revoked or have expired."),
+        pub leases_expired: IntCounter = counter("etcd_debugging_server_lease_expired_total",
+            "Leases that have expired."),
+        /// From the turn that applied a change until its events leave the queue of a watch stream.
+        pub watch_delay: Histogram = histogram("metastore_watch_delay_seconds", Buckets { first: 0.0001, count: 18 },
+            "Time from the application of a change until its event is sent; a sample of all events."),
+        pub watch_streams: IntGauge = gauge("etcd_debugging_mvcc_watch_stream_total",
+            "Open watch streams."),
+        pub watch_streams_behind: IntGauge = gauge("etcd_debugging_mvcc_slow_watcher_total",
+            "Watch streams whose clients read too slowly, and which go on from the history."),
+        /// The times of states that were saved.
+        pub saves: Histogram = histogram("etcd_debugging_snap_save_total_duration_seconds", DISK_SECONDS,
+            "Time to save the state outside the log."),
+        pub saves_failed: IntCounter = counter("metastore_snapshot_failures_total",
+            "States that could not be saved. The log grows until one is."),
+        /// From a compaction until its versions are removed.
+        pub compactions_ms: Histogram = histogram("etcd_debugging_mvcc_db_compaction_total_duration_milliseconds", Buckets { first: 100.0, count: 14 },
+            "Time from a compaction until its data is removed. Those that overlap count as one."),
+        pub engine: EngineMetrics = with(EngineMetrics::new),
+        memory: IntGaugeVec = gauges("metastore_memory_bytes", &["owner"],
+            "Memory by what it is used for."),
+    }
 }
 
-/// The background work of RocksDB. All are 0 for the memory engine, which has none.
-pub struct EngineMetrics {
-    pub compaction_backlog_bytes: IntGauge,
-    pub compactions: IntGauge,
-    pub flushes: IntGauge,
-    pub stops_writes: IntGauge,
-    /// The engine that was opened last. It is weak, so that the metrics do not keep the engine open.
-    engine: Mutex<Option<Weak<dyn MeasuredEngine>>>,
+metrics! {
+    /// The background work of RocksDB. All are 0 for the memory engine, which has none.
+    pub struct EngineMetrics {
+        pub compaction_backlog_bytes: IntGauge = gauge("metastore_engine_compaction_backlog_bytes",
+            "Bytes that compactions of RocksDB still have to rewrite."),
+        pub compactions: IntGauge = gauge("metastore_engine_compactions",
+            "Compactions of RocksDB that run now."),
+        pub flushes: IntGauge = gauge("metastore_engine_flushes",
+            "Flushes of RocksDB that run now."),
+        pub stops_writes: IntGauge = gauge("metastore_engine_writes_stopped",
+            "Whether RocksDB takes no writes, because its compactions are behind."),
+        /// The engine that was opened last. It is weak, so that the metrics do not keep the engine open.
+        engine: Mutex<Option<Weak<dyn MeasuredEngine>>> = with(|_| Mutex::default()),
+    }
 }
 
 /// An engine with metrics of its own.
@@ -45,53 +64,6 @@ pub trait MeasuredEngine: Send + Sync {
 }
 
 impl DataMetrics {
-    pub(super) fn new(new: &Builder) -> DataMetrics {
-        DataMetrics {
-            leases_granted: new
-                .counter("etcd_debugging_lease_granted_total", "Leases that were granted."),
-            leases_renewed: new.counter(
-                "etcd_debugging_lease_renewed_total",
-                "Renewals of leases that this member has answered.",
-            ),
-            leases_ended: new.counter(
-                "etcd_debugging_lease_revoked_total",
-                "Leases that were revoked or have expired.",
-            ),
-            leases_expired: new
-                .counter("etcd_debugging_server_lease_expired_total", "Leases that have expired."),
-            watch_delay: new.add(Histogram::with_opts(options(
-                "metastore_watch_delay_seconds",
-                "Time from the application of a change until its event is sent; a sample of all events.",
-                0.0001,
-                18,
-            ))),
-            watch_streams: new.gauge("etcd_debugging_mvcc_watch_stream_total", "Open watch streams."),
-            watch_streams_behind: new.gauge(
-                "etcd_debugging_mvcc_slow_watcher_total",
-                "Watch streams whose clients read too slowly, and which go on from the history.",
-            ),
-            saves: new.histogram(
-                "etcd_debugging_snap_save_total_duration_seconds",
-                "Time to save the state outside the log.",
-            ),
-            saves_failed: new.counter(
-                "metastore_snapshot_failures_total",
-                "States that could not be saved. The log grows until one is.",
-            ),
-            compactions_ms: new.add(Histogram::with_opts(options(
-                "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds",
-                "Time from a compaction until its data is removed. Those that overlap count as one.",
-                100.0,
-                14,
-            ))),
-            engine: EngineMetrics::new(new),
-            memory: new.add(IntGaugeVec::new(
-                Opts::new("metastore_memory_bytes", "Memory by what it is used for."),
-                &["owner"],
-            )),
-        }
-    }
-
     /// The memory that `owner` takes at the moment.
     pub fn set_memory(&self, owner: &str, bytes: u64) {
         self.memory.with_label_values(&[owner]).set(signed(bytes));
@@ -99,23 +71,6 @@ impl DataMetrics {
 }
 
 impl EngineMetrics {
-    fn new(new: &Builder) -> EngineMetrics {
-        EngineMetrics {
-            compaction_backlog_bytes: new.gauge(
-                "metastore_engine_compaction_backlog_bytes",
-                "Bytes that compactions of RocksDB still have to rewrite.",
-            ),
-            compactions: new
-                .gauge("metastore_engine_compactions", "Compactions of RocksDB that run now."),
-            flushes: new.gauge("metastore_engine_flushes", "Flushes of RocksDB that run now."),
-            stops_writes: new.gauge(
-                "metastore_engine_writes_stopped",
-                "Whether RocksDB takes no writes, because its compactions are behind.",
-            ),
-            engine: Mutex::default(),
-        }
-    }
-
     /// From now on, the metrics are those of this engine.
     pub fn set_engine(&self, engine: Weak<dyn MeasuredEngine>) {
         *self.engine.lock().unwrap_or_else(PoisonError::into_inner) = Some(engine);
