@@ -1,16 +1,38 @@
-//! The messages in the answer of a gRPC service in this process.
+//! A call of a gRPC service in this process, and the messages of its answer.
 
 use admission::Reservation;
 use api::memory_budget::MemoryBudget;
 use api::{Caller, EtcdError};
 use bytes::{Buf as _, Bytes, BytesMut};
+use http::{HeaderMap, HeaderValue, Method, Uri, header};
 use http_body_util::BodyExt as _;
+use prost::Message;
 use telemetry::metrics::inner_calls::InnerCall;
 use tonic::{Code, Status};
 
 use crate::grpc::body::GrpcBody;
 use crate::grpc::limits::{PREFIX_BYTES, UNCHARGED_BYTES_MAX};
 use crate::grpc::{RequestBody, Services};
+
+/// The headers that every gRPC request has.
+pub(super) fn grpc_headers() -> HeaderMap {
+    HeaderMap::from_iter([
+        (header::CONTENT_TYPE, HeaderValue::from_static("application/grpc")),
+        (header::TE, HeaderValue::from_static("trailers")),
+    ])
+}
+
+/// A request with its prefix. It has no spare capacity: a watch keeps a part of it, and so all of it.
+pub(super) fn framed(request: &impl Message) -> Result<Bytes, Status> {
+    let length = request.encoded_len();
+    let prefix =
+        u32::try_from(length).map_err(|_| Status::invalid_argument("the request is too large"))?;
+    let mut framed = Vec::with_capacity(PREFIX_BYTES + length);
+    framed.push(0);
+    framed.extend(prefix.to_be_bytes());
+    request.encode(&mut framed).expect("a vector takes everything");
+    Ok(framed.into())
+}
 
 pub(super) struct AnswerMessages {
     body: GrpcBody,
@@ -33,9 +55,15 @@ impl AnswerMessages {
     /// The status of an answer without messages.
     pub(super) async fn request<B: RequestBody>(
         services: &Services,
-        request: http::Request<B>,
+        method: Uri,
+        metadata: HeaderMap,
+        body: B,
         caller: Caller,
     ) -> Result<AnswerMessages, Status> {
+        let mut request = http::Request::new(body);
+        (*request.method_mut(), *request.uri_mut()) = (Method::POST, method);
+        *request.headers_mut() = metadata;
+
         let memory = caller.connection.memory.clone();
         let mut call = InnerCall::begin(request.uri().path());
         let response = services.call(request, caller).await;
@@ -86,6 +114,12 @@ impl AnswerMessages {
                 },
             }
         }
+    }
+
+    /// The same, decoded.
+    pub(super) async fn next_as<R: Message + Default>(&mut self) -> Result<Option<R>, Status> {
+        let message = self.next().await?.map(R::decode).transpose();
+        message.map_err(|error| Status::internal(error.to_string()))
     }
 
     fn add(&mut self, data: Bytes) -> Result<(), Status> {

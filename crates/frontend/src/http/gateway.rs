@@ -12,7 +12,7 @@
 mod from_json;
 mod messages;
 mod routes;
-mod schema;
+
 mod to_json;
 pub(super) mod websocket;
 
@@ -30,7 +30,7 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use tonic::{Code, Status};
 
 use super::JSON;
-use super::answer::AnswerMessages;
+use super::answer::{AnswerMessages, grpc_headers};
 use crate::grpc::Services;
 use messages::{INLINE_BYTES_MAX, Messages, Requests};
 use routes::Route;
@@ -93,13 +93,11 @@ impl Call {
     /// Sends the requests, and returns the messages of the answer.
     async fn send(self, requests: Requests) -> Messages {
         let Call { services, route, connection, notes, metadata } = self;
-        let mut call = http::Request::new(requests);
-        *call.method_mut() = Method::POST;
-        *call.uri_mut() = route.method.clone();
-        *call.headers_mut() = metadata;
         // The token may be in the metadata.
-        let caller = Caller { notes, ..Caller::new(connection, call.headers()) };
-        Messages::new(route, AnswerMessages::request(&services, call, caller).await)
+        let caller = Caller { notes, ..Caller::new(connection, &metadata) };
+        let answer =
+            AnswerMessages::request(&services, route.method.clone(), metadata, requests, caller);
+        Messages::new(route, answer.await)
     }
 }
 
@@ -148,9 +146,7 @@ fn streamed(message: &Result<String, Status>) -> String {
 
 /// The headers of the gRPC request: tokens, and metadata with the prefix that the gateway of etcd removes.
 fn metadata(headers: &HeaderMap) -> HeaderMap {
-    let mut metadata = HeaderMap::new();
-    metadata.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
-    metadata.insert(header::TE, HeaderValue::from_static("trailers"));
+    let mut metadata = grpc_headers();
     for (name, value) in headers {
         let name = match name.as_str().strip_prefix("grpc-metadata-") {
             Some(name) => name.parse().ok(),

@@ -11,14 +11,11 @@ use axum::body::Body;
 use bytes::{Buf, Bytes, BytesMut};
 use http_body::Frame;
 use http_body_util::BodyExt as _;
-use serde::de::{DeserializeSeed as _, IgnoredAny};
 use tonic::Status;
 
-use super::from_json::ReadMessage;
 use super::routes::Route;
-use super::to_json;
-use crate::grpc::limits::PREFIX_BYTES;
-use crate::http::answer::AnswerMessages;
+use super::{from_json, to_json};
+use crate::http::answer::{AnswerMessages, framed};
 
 /// Messages that are converted on the thread of their connection: a millisecond of work.
 pub(super) const INLINE_BYTES_MAX: usize = 64 << 10;
@@ -51,8 +48,8 @@ struct ObjectEnd {
 }
 
 impl ObjectEnd {
-    /// Whether the first object in `text` is complete.
-    fn find(&mut self, text: &[u8]) -> bool {
+    /// The length of the first object in `text`, if it is complete.
+    fn find(&mut self, text: &[u8]) -> Option<usize> {
         for (index, byte) in text.iter().enumerate().skip(self.looked_at) {
             self.looked_at = index + 1;
             match byte {
@@ -64,12 +61,12 @@ impl ObjectEnd {
                 b'}' | b']' if self.depth > 1 => self.depth -= 1,
                 b'}' | b']' => {
                     *self = ObjectEnd::default();
-                    return true;
+                    return Some(index + 1);
                 }
                 _ => {}
             }
         }
-        false
+        None
     }
 }
 
@@ -112,7 +109,8 @@ impl Requests {
         if self.received.iter().all(u8::is_ascii_whitespace) {
             self.received = BytesMut::from("{}");
         }
-        let request = self.next_request()?.ok_or_else(|| malformed("unexpected EOF"))?;
+        let request =
+            self.next_request(self.received.len())?.ok_or_else(|| malformed("unexpected EOF"))?;
         self.received.clear();
         self.ready = Some(request);
         Ok(self)
@@ -129,23 +127,19 @@ impl Requests {
         Ok(())
     }
 
-    /// Takes the first request of what was received, framed. `None` if there is none.
-    fn next_request(&mut self) -> Result<Option<Bytes>, Status> {
+    /// Takes the first request of what was received, framed. It ends within `text_bytes`. `None` if there is none.
+    fn next_request(&mut self, text_bytes: usize) -> Result<Option<Bytes>, Status> {
         if self.received.iter().all(u8::is_ascii_whitespace) {
             return Ok(None);
         }
-        let mut json = serde_json::Deserializer::from_slice(&self.received);
-        let mut framed = Vec::with_capacity(PREFIX_BYTES + self.received.len());
-        framed.extend([0; PREFIX_BYTES]);
-        let request = ReadMessage { message: self.route.request, encoded: &mut framed };
-        request.deserialize(&mut json).map_err(malformed)?;
-        let read = json.into_iter::<IgnoredAny>().byte_offset();
+        let text = &self.received[..text_bytes];
+        let memory_bytes = from_json::memory_bytes(text);
+        self.reservation.charge(memory_bytes)?;
+        let (request, read) = from_json::read(&self.route.request, text).map_err(malformed)?;
         self.received.advance(read);
-        let length = u32::try_from(framed.len() - PREFIX_BYTES).map_err(malformed)?;
-        framed[1..PREFIX_BYTES].copy_from_slice(&length.to_be_bytes());
-        // A watch keeps a part of it, and so all of it.
-        framed.shrink_to_fit();
-        Ok(Some(framed.into()))
+        let framed = framed(&request)?;
+        self.reservation.release(memory_bytes);
+        Ok(Some(framed))
     }
 }
 
@@ -167,8 +161,9 @@ impl http_body::Body for Requests {
             }
             let this = &mut *self;
             if this.route.has_several_requests
-                && (this.is_ended || this.end.find(&this.received))
-                && let Some(request) = this.next_request()?
+                && let Some(text_bytes) =
+                    this.end.find(&this.received).or(this.is_ended.then_some(this.received.len()))
+                && let Some(request) = this.next_request(text_bytes)?
             {
                 // Whoever reads the request charges it again. A stream may last for years.
                 this.reservation.message_handled();
@@ -223,7 +218,7 @@ async fn convert(route: &'static Route, message: Bytes) -> Result<String, Status
 
 fn to_json(route: &Route, message: &[u8]) -> Result<String, Status> {
     let mut json = String::with_capacity(JSON_FACTOR * message.len());
-    to_json::write(&mut json, route.response, message)
+    to_json::write(&mut json, &route.response, message)
         .map_err(|error| Status::internal(error.to_string()))?;
     Ok(json)
 }
@@ -232,7 +227,7 @@ fn to_json(route: &Route, message: &[u8]) -> Result<String, Status> {
 fn the_end_of_an_object_is_found_although_it_arrives_in_parts() {
     let text = br#" {"a":"}\\\"]","b":[{}]} {}"#;
     let mut end = ObjectEnd::default();
-    let complete = (0..=text.len()).find(|length| end.find(&text[..*length]));
+    let complete = (0..=text.len()).find_map(|length| end.find(&text[..length]));
     assert_eq!(complete, Some(text.len() - 3));
 }
 

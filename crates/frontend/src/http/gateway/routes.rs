@@ -4,17 +4,15 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use http::Uri;
-use prost_reflect::MessageDescriptor;
-
-use super::schema::{MessageType, POOL};
+use prost_reflect::{DescriptorPool, MessageDescriptor};
 
 /// One call.
 #[derive(Clone, Debug)]
 pub(super) struct Route {
     /// The path of the gRPC method.
     pub(super) method: Uri,
-    pub(super) request: &'static MessageType,
-    pub(super) response: &'static MessageType,
+    pub(super) request: MessageDescriptor,
+    pub(super) response: MessageDescriptor,
     /// The client may send several requests.
     pub(super) has_several_requests: bool,
     /// The answer consists of several messages.
@@ -76,10 +74,11 @@ const PATHS: &[(&str, &str)] = &[
     ("election/resign", "v3electionpb.Election/Resign"),
 ];
 
+pub(super) static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
+    DescriptorPool::decode(metastore_proto::DESCRIPTORS).expect("it was generated")
+});
+
 static ROUTES: LazyLock<HashMap<&str, Route>> = LazyLock::new(|| {
-    let table_of = |message: MessageDescriptor| {
-        MessageType::named(message.full_name()).expect("a message of the pool")
-    };
     let route = |method: &str| {
         let (service, name) = method.split_once('/').expect("the table has methods");
         let service = POOL.get_service_by_name(service).expect("a service of the API");
@@ -87,8 +86,8 @@ static ROUTES: LazyLock<HashMap<&str, Route>> = LazyLock::new(|| {
         let found = found.expect("a method of the service");
         Route {
             method: format!("/{method}").parse().expect("a path"),
-            request: table_of(found.input()),
-            response: table_of(found.output()),
+            request: found.input(),
+            response: found.output(),
             has_several_requests: found.is_client_streaming(),
             is_stream: found.is_server_streaming(),
         }

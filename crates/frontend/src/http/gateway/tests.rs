@@ -1,5 +1,7 @@
 //! The gateway over a real connection, as a program without a client library uses it.
 
+mod conversions;
+
 use api::Api;
 use api::caller::RemoteAddress;
 use api::memory_budget::MemoryBudget;

@@ -1,4 +1,7 @@
 //! Writes encoded messages as JSON. What an encoding leaves out, JSON leaves out as well: default values.
+//!
+//! It does not use the messages of `prost-reflect`, as requests do. They take several hundred bytes for each key of a list, and
+//! nothing limits the number of keys in a response.
 
 use std::fmt::Write as _;
 
@@ -7,8 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Buf as _;
 use prost::DecodeError;
 use prost::encoding::{DecodeContext, decode_key, decode_varint, skip_field};
-
-use super::schema::{Field, Kind, MessageType};
+use prost_reflect::{Kind, MessageDescriptor};
 
 /// The bytes are no message of the expected type.
 #[derive(Debug, thiserror::Error)]
@@ -25,7 +27,7 @@ pub(super) enum EncodingError {
 /// The bytes are no such message.
 pub(super) fn write(
     json: &mut String,
-    message: &MessageType,
+    message: &MessageDescriptor,
     mut encoded: &[u8],
 ) -> Result<(), EncodingError> {
     json.push('{');
@@ -33,7 +35,7 @@ pub(super) fn write(
     let mut open_list = None;
     while !encoded.is_empty() {
         let (number, wire_type) = decode_key(&mut encoded)?;
-        let Some(field) = message.field(number) else {
+        let Some(field) = message.get_field(number) else {
             skip_field(wire_type, number, &mut encoded, DecodeContext::default())?;
             continue;
         };
@@ -47,14 +49,14 @@ pub(super) fn write(
                 json.push(',');
             }
             json.push('"');
-            json.push_str(&field.name);
+            json.push_str(field.name());
             json.push_str("\":");
-            if field.is_repeated {
+            if field.is_list() {
                 json.push('[');
                 open_list = Some(number);
             }
         }
-        write_value(json, field, &mut encoded)?;
+        write_value(json, &field.kind(), &mut encoded)?;
     }
     if open_list.is_some() {
         json.push(']');
@@ -63,10 +65,10 @@ pub(super) fn write(
     Ok(())
 }
 
-fn write_value(json: &mut String, field: &Field, encoded: &mut &[u8]) -> Result<(), EncodingError> {
+fn write_value(json: &mut String, kind: &Kind, encoded: &mut &[u8]) -> Result<(), EncodingError> {
     let number = decode_varint(encoded)?;
     let signed = number.cast_signed();
-    let written = match &field.kind {
+    let written = match kind {
         Kind::Bool => write!(json, "{}", number != 0),
         Kind::Int32 => write!(json, "{signed}"),
         Kind::Uint32 => write!(json, "{number}"),
@@ -79,12 +81,13 @@ fn write_value(json: &mut String, field: &Field, encoded: &mut &[u8]) -> Result<
                 None => write!(json, "{signed}"),
             }
         }
-        Kind::Text | Kind::Bytes | Kind::Message(_) => {
+        // The API has no other kinds than texts, bytes and messages.
+        _ => {
             // Of the others, the number is the value. Of these, it is the length.
             let length = usize::try_from(number).unwrap_or(usize::MAX);
             let value = encoded.get(..length).ok_or(EncodingError::Length)?;
             encoded.advance(length);
-            return write_bytes(json, &field.kind, value);
+            return write_bytes(json, kind, value);
         }
     };
     written.expect("a string takes everything");
@@ -93,8 +96,8 @@ fn write_value(json: &mut String, field: &Field, encoded: &mut &[u8]) -> Result<
 
 fn write_bytes(json: &mut String, kind: &Kind, value: &[u8]) -> Result<(), EncodingError> {
     match kind {
-        Kind::Message(position) => return write(json, Kind::message(*position), value),
-        Kind::Text => {
+        Kind::Message(message) => return write(json, message, value),
+        Kind::String => {
             json.push_str(&serde_json::Value::from(String::from_utf8_lossy(value)).to_string());
         }
         _ => {

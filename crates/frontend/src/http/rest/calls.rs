@@ -2,14 +2,15 @@
 
 use api::memory_budget::MemoryReservation;
 use api::{Caller, Token};
-use bytes::BytesMut;
-use http::{HeaderValue, Method, header};
+use bytes::Bytes;
+use http::{HeaderValue, Uri};
 use http_body_util::Full;
+use metastore_proto::etcdserverpb as pb;
 use prost::Message;
 use tonic::Status;
 
 use crate::grpc::Services;
-use crate::http::answer::AnswerMessages;
+use crate::http::answer::{AnswerMessages, framed, grpc_headers};
 
 pub(super) const RANGE: &str = "/etcdserverpb.KV/Range";
 
@@ -21,9 +22,6 @@ pub(super) struct Calls {
     /// Whether streams end when the member has no leader.
     pub(super) needs_leader: bool,
 }
-
-/// The messages of one answer.
-pub(super) struct Messages(AnswerMessages);
 
 impl Calls {
     pub(super) fn new(services: Services, caller: Caller) -> Calls {
@@ -56,43 +54,27 @@ impl Calls {
         path: &'static str,
         request: &impl Message,
     ) -> Result<R, Status> {
-        let mut messages = self.begin(path, &[request.encode_to_vec()]).await?;
-        let message = messages.next().await?;
+        let message = self.begin(path, request).await?.next_as().await?;
         message.ok_or_else(|| Status::internal("the answer has no message"))
     }
 
-    /// A call with these requests, whose responses are read one by one.
+    /// A call whose responses are read one by one.
     pub(super) async fn begin(
         &self,
         path: &'static str,
-        requests: &[Vec<u8>],
-    ) -> Result<Messages, Status> {
-        let mut body = BytesMut::new();
-        for request in requests {
-            let length = u32::try_from(request.len())
-                .map_err(|_| Status::invalid_argument("the request is too large"))?;
-            body.extend_from_slice(&[0]);
-            body.extend_from_slice(&length.to_be_bytes());
-            body.extend_from_slice(request);
-        }
-        let mut call = http::Request::new(Full::new(body.freeze()));
-        *call.method_mut() = Method::POST;
-        *call.uri_mut() = http::Uri::from_static(path);
-        let headers = call.headers_mut();
-        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
-        headers.insert(header::TE, HeaderValue::from_static("trailers"));
+        request: &impl Message,
+    ) -> Result<AnswerMessages, Status> {
+        let (mut metadata, body) = (grpc_headers(), Full::new(framed(request)?));
         if self.needs_leader {
-            headers.insert("hasleader", HeaderValue::from_static("true"));
+            metadata.insert("hasleader", HeaderValue::from_static("true"));
         }
-        let answer = AnswerMessages::request(&self.services, call, self.caller.clone()).await;
-        answer.map(Messages)
+        let (method, caller) = (Uri::from_static(path), self.caller.clone());
+        AnswerMessages::request(&self.services, method, metadata, body, caller).await
     }
-}
 
-impl Messages {
-    /// The next message; `None` after a successful end.
-    pub(super) async fn next<R: Message + Default>(&mut self) -> Result<Option<R>, Status> {
-        let message = self.0.next().await?.map(R::decode).transpose();
-        message.map_err(|error| Status::internal(error.to_string()))
+    /// Reads a key without its value.
+    pub(super) async fn look_up(&self, key: &Bytes) -> Result<pb::RangeResponse, Status> {
+        let get = pb::RangeRequest { key: key.clone(), keys_only: true, ..Default::default() };
+        self.call(RANGE, &get).await
     }
 }

@@ -290,10 +290,8 @@ async fn create(calls: &Calls, key: &Bytes, uri: &Uri, body: Body) -> Answer {
 
 async fn create_with(calls: &Calls, key: &Bytes, value: Bytes, lease: i64) -> Answer {
     let prefix = Bytes::from([key.strip_suffix(b"/").unwrap_or(key), b"/"].concat());
-    let range = pb::RangeRequest { key: prefix.clone(), keys_only: true, ..Default::default() };
     for _ in 0..CREATE_ATTEMPTS {
-        let now: pb::RangeResponse = calls.call(RANGE, &range).await?;
-        let next = now.header.unwrap_or_default().revision + 1;
+        let next = calls.look_up(&prefix).await?.header.unwrap_or_default().revision + 1;
         let name = Bytes::from([&prefix[..], format!("{next:020}").as_bytes()].concat());
         // A reader that continues after the last name that it has seen would miss a key that appears before that name.
         let is_last = pb::Compare {

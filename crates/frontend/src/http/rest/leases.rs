@@ -4,7 +4,6 @@ use axum::extract::Request;
 use axum::response::IntoResponse as _;
 use http::StatusCode;
 use metastore_proto::etcdserverpb as pb;
-use prost::Message as _;
 use serde_json::json;
 use tonic::Status;
 
@@ -60,9 +59,9 @@ pub(super) async fn renew(calls: Calls, request: Request) -> Answer {
 
 /// Returns the seconds for which the lease lives from now on; 0 if there is no such lease.
 pub(super) async fn renew_lease(calls: &Calls, id: i64) -> Result<i64, Status> {
-    let renew = pb::LeaseKeepAliveRequest { id }.encode_to_vec();
-    let mut answers = calls.begin("/etcdserverpb.Lease/LeaseKeepAlive", &[renew]).await?;
-    let renewed: Option<pb::LeaseKeepAliveResponse> = answers.next().await?;
+    let renew = pb::LeaseKeepAliveRequest { id };
+    let mut answers = calls.begin("/etcdserverpb.Lease/LeaseKeepAlive", &renew).await?;
+    let renewed: Option<pb::LeaseKeepAliveResponse> = answers.next_as().await?;
     Ok(renewed.map_or(0, |lease| lease.ttl))
 }
 

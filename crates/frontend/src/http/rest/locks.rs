@@ -14,7 +14,7 @@ use metastore_proto::{etcdserverpb as pb, v3electionpb, v3lockpb};
 use serde_json::json;
 use tokio::runtime::Handle;
 
-use super::calls::{Calls, RANGE};
+use super::calls::Calls;
 use super::items::{json_body, with_key};
 use super::leases::{grant_for, renew_lease, revoke_lease};
 use super::parameters::{Parameters, path_of, rest_of_path};
@@ -80,8 +80,7 @@ async fn acquire(calls: &Calls, name: Bytes, lease: i64) -> Answer {
 
 /// The revision at which a client has queued for a lock.
 async fn create_revision(calls: &Calls, key: &Bytes) -> Result<i64, Problem> {
-    let get = pb::RangeRequest { key: key.clone(), keys_only: true, ..pb::RangeRequest::default() };
-    let found: pb::RangeResponse = calls.call(RANGE, &get).await?;
+    let found = calls.look_up(key).await?;
     let key = found.kvs.first();
     key.map(|key| key.create_revision).ok_or_else(|| Problem::not_found(LOCK_ENDED))
 }
@@ -120,8 +119,7 @@ async fn wait_for_others(calls: &Calls, name: Bytes, lease: i64, wait: u64) -> P
 /// Gives a lock back. The path has its key.
 pub(super) async fn unlock(calls: Calls, request: Request) -> Answer {
     let key = rest_of_path(request.uri(), "/locks/");
-    let get = pb::RangeRequest { key: key.clone(), keys_only: true, ..pb::RangeRequest::default() };
-    let found: pb::RangeResponse = calls.call(RANGE, &get).await?;
+    let found = calls.look_up(&key).await?;
     // It ends with the lease that it belongs to. The call below deletes any key.
     let is_lock = |found: &KeyValue| {
         found.lease != 0 && key.ends_with(format!("/{:x}", found.lease).as_bytes())

@@ -16,12 +16,12 @@ use http::{HeaderMap, HeaderName, HeaderValue, header};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
 use metastore_proto::mvccpb::event::EventType;
-use prost::Message as _;
 use tonic::Status;
 
-use super::calls::{Calls, Messages, RANGE};
+use super::calls::Calls;
 use super::items::item;
 use super::{Answer, Problem};
+use crate::http::answer::AnswerMessages;
 
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 
@@ -44,10 +44,7 @@ pub(super) async fn answer(
     let mut begin = ": watching\n".to_owned();
     if start_revision == 0 {
         // With an id from the start, a client that reconnects before the first event misses nothing.
-        let get =
-            pb::RangeRequest { key: key.clone(), keys_only: true, ..pb::RangeRequest::default() };
-        let now: pb::RangeResponse = calls.call(RANGE, &get).await?;
-        let now = now.header.unwrap_or_default().revision;
+        let now = calls.look_up(&key).await?.header.unwrap_or_default().revision;
         begin += &format!("id: {now}\n");
         start_revision = now + 1;
     }
@@ -63,8 +60,8 @@ pub(super) async fn answer(
     // A member that is cut off would stay silent, and its client would not try another one.
     calls.needs_leader = true;
     let path = "/etcdserverpb.Watch/Watch";
-    let mut messages = calls.begin(path, &[request.encode_to_vec()]).await?;
-    let created: Option<pb::WatchResponse> = messages.next().await?;
+    let mut messages = calls.begin(path, &request).await?;
+    let created: Option<pb::WatchResponse> = messages.next_as().await?;
     let created = created.ok_or_else(|| Problem::internal("the watch has no answer"))?;
     if created.canceled && created.compact_revision == 0 {
         return Err(Status::invalid_argument(created.cancel_reason).into());
@@ -87,8 +84,8 @@ pub(super) async fn answer(
 }
 
 /// The text of the next response, and the messages after it unless it is the last one. `None` at the end.
-async fn next(mut messages: Messages) -> Option<(String, Option<Messages>)> {
-    match messages.next::<pb::WatchResponse>().await {
+async fn next(mut messages: AnswerMessages) -> Option<(String, Option<AnswerMessages>)> {
+    match messages.next_as::<pb::WatchResponse>().await {
         Ok(response) => {
             let response = response?;
             Some((text(&response), (!response.canceled).then_some(messages)))
