@@ -9,7 +9,6 @@ mod diff;
 pub(crate) mod endpoint;
 mod explain;
 mod history;
-pub(crate) mod key_range;
 pub(crate) mod kv;
 mod lease;
 mod load;

@@ -11,9 +11,9 @@ use metastore_client::{Client, Get, KeyRange};
 use tokio::time::timeout;
 
 use crate::cluster::{Cluster, Context};
-use crate::command::key_range::prefix_end;
 use crate::command::{member, role, user};
 use crate::failure::Failure;
+use crate::key_range::prefix_end;
 use crate::{cli, contexts, discovery, environment};
 
 /// Its value is the shell that asks.

@@ -29,6 +29,7 @@ mod failure;
 mod findings;
 mod http;
 mod input;
+mod key_range;
 mod metrics;
 mod output;
 

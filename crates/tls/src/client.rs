@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
 use config::{Certificate, TlsConfig};
+use interop::AnyCertificate;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -12,7 +13,6 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::accepted::AcceptedCertificates;
-use super::unverified::AnyCertificate;
 use super::{Identity, TlsError, authorities, provider, read_identity, versions};
 
 /// Opens TLS connections with the certificates in the files of a configuration. Clones share them.

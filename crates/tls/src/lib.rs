@@ -21,7 +21,6 @@ mod expiry;
 mod generated;
 mod reload;
 mod server;
-mod unverified;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

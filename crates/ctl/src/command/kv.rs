@@ -12,13 +12,13 @@ use metastore_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use prost::Message as _;
 
 use super::endpoint::endpoints;
-use super::key_range::KeyRange;
 use crate::cli::integer;
 use crate::cluster::{Cluster, Context, send};
 use crate::duration;
 use crate::failure::{Exit, Failure};
 use crate::http;
 use crate::input::{bytes, read_all};
+use crate::key_range::KeyRange;
 use crate::output::{Format, Text, quoted};
 
 /// The time to interrupt the deletion of a range without `--range`.

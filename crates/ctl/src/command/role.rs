@@ -9,11 +9,11 @@ use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::auth_client::AuthClient;
 
 use super::auth::{change, one};
-use super::key_range::{KeyRange, OPEN_END, prefix_end};
 use crate::cluster::{Cluster, Context, send};
 use crate::complete;
 use crate::failure::Failure;
 use crate::input::{bytes, text};
+use crate::key_range::{KeyRange, OPEN_END, prefix_end};
 use crate::output::{Format, Output, Text, quoted};
 
 #[derive(Debug, Subcommand)]

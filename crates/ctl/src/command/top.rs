@@ -17,13 +17,13 @@ use metastore_proto::etcdserverpb as pb;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::endpoint::{endpoints, member_status};
-use super::key_range::KeyRange;
 use super::watch::Watches;
 use crate::cluster::{Cluster, Context};
 use crate::duration;
 use crate::failure::Failure;
 use crate::findings::{CALLS, SINGLE_CALLS, SYNCS};
 use crate::input::bytes;
+use crate::key_range::KeyRange;
 use crate::metrics::{Metrics, label};
 use crate::output::{Table, Text, size};
 

@@ -15,11 +15,11 @@ use metastore_proto::etcdserverpb::watch_request::RequestUnion;
 use tokio::sync::mpsc;
 use tonic::{Response, Streaming};
 
-use super::key_range::{KeyRange, OPEN_END, prefix_end};
 use crate::cli::integer;
 use crate::cluster::{Cluster, Context};
 use crate::failure::{Exit, Failure};
 use crate::input::{bytes, words};
+use crate::key_range::{KeyRange, OPEN_END, prefix_end};
 use crate::output::key_values::event_type;
 use crate::output::{Format, Output, Text, quoted};
 

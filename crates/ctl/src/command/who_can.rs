@@ -8,11 +8,11 @@ use metastore_proto::authpb::{Permission, permission::Type};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::auth_client::AuthClient;
 
-use super::key_range::{KeyRange, OPEN_END};
 use super::{role, user};
 use crate::cluster::{Context, send};
 use crate::failure::Failure;
 use crate::input::bytes;
+use crate::key_range::{KeyRange, OPEN_END};
 use crate::output::Text;
 
 /// Prints the users who may read or write a key, and the roles that allow it.

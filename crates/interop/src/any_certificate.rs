@@ -8,10 +8,10 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{DigitallySignedStruct, Error, SignatureScheme};
 
 #[derive(Debug)]
-pub(super) struct AnyCertificate(Arc<CryptoProvider>);
+pub struct AnyCertificate(Arc<CryptoProvider>);
 
 impl AnyCertificate {
-    pub(super) fn new(provider: Arc<CryptoProvider>) -> AnyCertificate {
+    pub fn new(provider: Arc<CryptoProvider>) -> AnyCertificate {
         AnyCertificate(provider)
     }
 }
