@@ -7,6 +7,9 @@ use tonic::{Code, ConnectError, Status};
 use super::Repeat;
 use crate::error::{Error, Reason, Source};
 
+/// etcd's response to the renewal of a lease while the leader changes, or while its raft loop is late.
+const STALE_LEADER: &str = "not a primary lessor";
+
 /// Why an attempt failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Failure {
@@ -32,6 +35,9 @@ impl Failure {
         match (Reason::of(status.message()), status.code()) {
             (Reason::NoLeader, _) => Failure::WrongMember,
             (Reason::NotSupportedForLearner, _) if endpoints_count > 1 => Failure::WrongMember,
+            (Reason::Other, Code::Unknown) if status.message() == STALE_LEADER => {
+                Failure::WrongMember
+            }
             (Reason::Other, Code::Unavailable) => Failure::Lost,
             (Reason::Other, Code::Internal | Code::DeadlineExceeded | Code::Cancelled) => {
                 Failure::Unclear
@@ -70,16 +76,10 @@ impl Failure {
 
 /// Whether the request did not leave this process.
 fn is_unsent(source: &(dyn std::error::Error + 'static)) -> bool {
-    let mut cause = Some(source);
-    while let Some(error) = cause {
-        // The text is that of hyper, for a request that was still waiting when the connection closed. Its error type is not
-        // part of tonic's API. With another text, the request is just not repeated.
-        if error.is::<ConnectError>() || error.to_string() == "operation was canceled" {
-            return true;
-        }
-        cause = error.source();
-    }
-    false
+    // The text is that of hyper, for a request that was still waiting when the connection closed. Its error type is not
+    // part of tonic's API. With another text, the request is just not repeated.
+    std::iter::successors(Some(source), |error| (*error).source())
+        .any(|error| error.is::<ConnectError>() || error.to_string() == "operation was canceled")
 }
 
 #[cfg(test)]
@@ -102,6 +102,16 @@ mod tests {
         let learner = Status::failed_precondition("etcdserver: rpc not supported for learner");
         assert!(Failure::of(&learner, 2).allows(Repeat::Never), "the other one may be no learner");
         assert!(!Failure::of(&learner, 1).allows(Repeat::Never));
+    }
+
+    #[test]
+    fn a_renewal_that_a_stale_leader_has_rejected_is_sent_again() {
+        let status = Status::unknown("not a primary lessor");
+        for endpoints_count in [1, 3] {
+            let failure = Failure::of(&status, endpoints_count);
+            assert!(failure.allows(Repeat::Harmless));
+            assert!(failure.into_error(status.clone()).is_temporary());
+        }
     }
 
     #[test]
