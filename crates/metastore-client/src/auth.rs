@@ -127,7 +127,7 @@ impl Auth {
     pub async fn enable(&self) -> Result<(), Error> {
         let request = pb::AuthEnableRequest {};
         let rpc = Rpc::once("AuthEnable");
-        self.0.connection.call(rpc, request, send!(AuthClient.auth_enable)).await.map(drop)
+        self.0.call(rpc, request, send!(AuthClient.auth_enable)).await.map(drop)
     }
 
     /// Allows everything without a login.
@@ -147,7 +147,7 @@ impl Auth {
     pub async fn disable(&self) -> Result<(), Error> {
         let request = pb::AuthDisableRequest {};
         let rpc = Rpc::once("AuthDisable");
-        self.0.connection.call(rpc, request, send!(AuthClient.auth_disable)).await.map(drop)
+        self.0.call(rpc, request, send!(AuthClient.auth_disable)).await.map(drop)
     }
 
     /// Whether a login is required.
@@ -167,11 +167,8 @@ impl Auth {
     pub async fn is_enabled(&self) -> Result<bool, Error> {
         let request = pb::AuthStatusRequest {};
         let rpc = Rpc::repeatable("AuthStatus");
-        self.0
-            .connection
-            .call(rpc, request, send!(AuthClient.auth_status))
-            .await
-            .map(|answer| answer.enabled)
+        let answer = self.0.call(rpc, request, send!(AuthClient.auth_status)).await?;
+        Ok(answer.enabled)
     }
 
     /// Adds a user.
@@ -193,7 +190,7 @@ impl Auth {
             ..pb::AuthUserAddRequest::default()
         };
         let rpc = Rpc::once("UserAdd");
-        self.0.connection.call(rpc, request, send!(AuthClient.user_add)).await.map(drop)
+        self.0.call(rpc, request, send!(AuthClient.user_add)).await.map(drop)
     }
 
     /// Adds a user who logs in with a certificate.
@@ -216,7 +213,7 @@ impl Auth {
             ..pb::AuthUserAddRequest::default()
         };
         let rpc = Rpc::once("UserAdd");
-        self.0.connection.call(rpc, request, send!(AuthClient.user_add)).await.map(drop)
+        self.0.call(rpc, request, send!(AuthClient.user_add)).await.map(drop)
     }
 
     /// Deletes a user.
@@ -239,7 +236,7 @@ impl Auth {
     pub async fn delete_user(&self, name: &str) -> Result<(), Error> {
         let request = pb::AuthUserDeleteRequest { name: name.to_owned() };
         let rpc = Rpc::once("UserDelete");
-        self.0.connection.call(rpc, request, send!(AuthClient.user_delete)).await.map(drop)
+        self.0.call(rpc, request, send!(AuthClient.user_delete)).await.map(drop)
     }
 
     /// Changes a password. The logins of the user end.
@@ -261,7 +258,7 @@ impl Auth {
             ..pb::AuthUserChangePasswordRequest::default()
         };
         let rpc = Rpc::once("UserChangePassword");
-        self.0.connection.call(rpc, request, send!(AuthClient.user_change_password)).await.map(drop)
+        self.0.call(rpc, request, send!(AuthClient.user_change_password)).await.map(drop)
     }
 
     /// All users.
@@ -280,11 +277,8 @@ impl Auth {
     pub async fn users(&self) -> Result<Vec<String>, Error> {
         let request = pb::AuthUserListRequest {};
         let rpc = Rpc::repeatable("UserList");
-        self.0
-            .connection
-            .call(rpc, request, send!(AuthClient.user_list))
-            .await
-            .map(|answer| answer.users)
+        let answer = self.0.call(rpc, request, send!(AuthClient.user_list)).await?;
+        Ok(answer.users)
     }
 
     /// The roles of a user.
@@ -302,11 +296,8 @@ impl Auth {
     pub async fn roles_of(&self, user: &str) -> Result<Vec<String>, Error> {
         let request = pb::AuthUserGetRequest { name: user.to_owned() };
         let rpc = Rpc::repeatable("UserGet");
-        self.0
-            .connection
-            .call(rpc, request, send!(AuthClient.user_get))
-            .await
-            .map(|answer| answer.roles)
+        let answer = self.0.call(rpc, request, send!(AuthClient.user_get)).await?;
+        Ok(answer.roles)
     }
 
     /// Gives a user a role.
@@ -326,7 +317,7 @@ impl Auth {
     pub async fn grant_role(&self, user: &str, role: &str) -> Result<(), Error> {
         let request = pb::AuthUserGrantRoleRequest { user: user.to_owned(), role: role.to_owned() };
         let rpc = Rpc::once("UserGrantRole");
-        self.0.connection.call(rpc, request, send!(AuthClient.user_grant_role)).await.map(drop)
+        self.0.call(rpc, request, send!(AuthClient.user_grant_role)).await.map(drop)
     }
 
     /// Takes a role from a user.
@@ -346,7 +337,7 @@ impl Auth {
         let request =
             pb::AuthUserRevokeRoleRequest { name: user.to_owned(), role: role.to_owned() };
         let rpc = Rpc::once("UserRevokeRole");
-        self.0.connection.call(rpc, request, send!(AuthClient.user_revoke_role)).await.map(drop)
+        self.0.call(rpc, request, send!(AuthClient.user_revoke_role)).await.map(drop)
     }
 
     /// Adds a role without permissions.
@@ -368,7 +359,7 @@ impl Auth {
     pub async fn add_role(&self, name: &str) -> Result<(), Error> {
         let request = pb::AuthRoleAddRequest { name: name.to_owned() };
         let rpc = Rpc::once("RoleAdd");
-        self.0.connection.call(rpc, request, send!(AuthClient.role_add)).await.map(drop)
+        self.0.call(rpc, request, send!(AuthClient.role_add)).await.map(drop)
     }
 
     /// Deletes a role, and takes it from all users.
@@ -386,7 +377,7 @@ impl Auth {
     pub async fn delete_role(&self, name: &str) -> Result<(), Error> {
         let request = pb::AuthRoleDeleteRequest { role: name.to_owned() };
         let rpc = Rpc::once("RoleDelete");
-        self.0.connection.call(rpc, request, send!(AuthClient.role_delete)).await.map(drop)
+        self.0.call(rpc, request, send!(AuthClient.role_delete)).await.map(drop)
     }
 
     /// All roles.
@@ -406,11 +397,8 @@ impl Auth {
     pub async fn roles(&self) -> Result<Vec<String>, Error> {
         let request = pb::AuthRoleListRequest {};
         let rpc = Rpc::repeatable("RoleList");
-        self.0
-            .connection
-            .call(rpc, request, send!(AuthClient.role_list))
-            .await
-            .map(|answer| answer.roles)
+        let answer = self.0.call(rpc, request, send!(AuthClient.role_list)).await?;
+        Ok(answer.roles)
     }
 
     /// The permissions of a role.
@@ -431,11 +419,8 @@ impl Auth {
     pub async fn permissions(&self, role: &str) -> Result<Vec<Permission>, Error> {
         let request = pb::AuthRoleGetRequest { role: role.to_owned() };
         let rpc = Rpc::repeatable("RoleGet");
-        self.0
-            .connection
-            .call(rpc, request, send!(AuthClient.role_get))
-            .await
-            .map(|answer| answer.perm.into_iter().map(Permission::from_message).collect())
+        let answer = self.0.call(rpc, request, send!(AuthClient.role_get)).await?;
+        Ok(answer.perm.into_iter().map(Permission::from_message).collect())
     }
 
     /// Gives a role a permission.
@@ -465,11 +450,7 @@ impl Auth {
         let request =
             pb::AuthRoleGrantPermissionRequest { name: role.to_owned(), perm: Some(perm) };
         let rpc = Rpc::once("RoleGrantPermission");
-        self.0
-            .connection
-            .call(rpc, request, send!(AuthClient.role_grant_permission))
-            .await
-            .map(drop)
+        self.0.call(rpc, request, send!(AuthClient.role_grant_permission)).await.map(drop)
     }
 
     /// Takes the permission for exactly this key or range from a role.
@@ -494,10 +475,6 @@ impl Auth {
         let KeyRange { key, end: range_end } = range.into();
         let request = pb::AuthRoleRevokePermissionRequest { role: role.to_owned(), key, range_end };
         let rpc = Rpc::once("RoleRevokePermission");
-        self.0
-            .connection
-            .call(rpc, request, send!(AuthClient.role_revoke_permission))
-            .await
-            .map(drop)
+        self.0.call(rpc, request, send!(AuthClient.role_revoke_permission)).await.map(drop)
     }
 }

@@ -206,8 +206,7 @@ impl Client {
     pub async fn batch_put(&self, batch: BatchPut) -> Result<BatchResponse, Error> {
         let mut request = batch.0.clone();
         request.puts.iter_mut().for_each(|put| self.namespace.enter_key(&mut put.key));
-        let sent =
-            self.connection.call(Rpc::once("BatchPut"), request, send!(BatchClient.batch_put));
+        let sent = self.call(Rpc::once("BatchPut"), request, send!(BatchClient.batch_put));
         match sent.await {
             Err(error) if is_without_batches(&error) => self.put_each(batch).await,
             answer => answer.map(BatchResponse::from_message),
@@ -234,7 +233,7 @@ impl Client {
         let mut request = batch.0.clone();
         request.keys.iter_mut().for_each(|key| self.namespace.enter_key(key));
         let rpc = Rpc::once("BatchDelete");
-        match self.connection.call(rpc, request, send!(BatchClient.batch_delete)).await {
+        match self.call(rpc, request, send!(BatchClient.batch_delete)).await {
             Err(error) if is_without_batches(&error) => self.delete_each(batch).await,
             answer => answer.map(BatchResponse::from_message),
         }
@@ -265,7 +264,7 @@ impl Client {
             true => Rpc::local("BatchGet"),
             false => Rpc::repeatable("BatchGet"),
         };
-        match self.connection.call(rpc, request, send!(BatchClient.batch_get)).await {
+        match self.call(rpc, request, send!(BatchClient.batch_get)).await {
             Err(error) if is_without_batches(&error) => self.get_in_parts(batch).await,
             answer => answer.map(|answer| GetResponse::from_message(answer, &self.namespace)),
         }

@@ -64,6 +64,6 @@ impl Client {
         M: Clone,
         A: Future<Output = Result<Response<R>, Status>>,
     {
-        self.connection.call(rpc, message, send).await
+        self.connection.ask(rpc, message, send).await.map(|answer| answer.value)
     }
 }

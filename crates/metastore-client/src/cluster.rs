@@ -106,11 +106,8 @@ impl Cluster {
     /// If no member answered.
     pub async fn members(&self) -> Result<Vec<Member>, Error> {
         let request = pb::MemberListRequest { linearizable: true };
-        let answer = self
-            .0
-            .connection
-            .call(Rpc::repeatable("MemberList"), request, send!(ClusterClient.member_list))
-            .await?;
+        let rpc = Rpc::repeatable("MemberList");
+        let answer = self.0.call(rpc, request, send!(ClusterClient.member_list)).await?;
         Ok(answer.members.into_iter().map(Member::from_message).collect())
     }
 
@@ -178,11 +175,8 @@ impl Cluster {
 
     async fn add_with(&self, peer_ur_ls: Vec<String>, is_learner: bool) -> Result<Member, Error> {
         let request = pb::MemberAddRequest { peer_ur_ls, is_learner };
-        let answer = self
-            .0
-            .connection
-            .call(Rpc::once("MemberAdd"), request, send!(ClusterClient.member_add))
-            .await?;
+        let rpc = Rpc::once("MemberAdd");
+        let answer = self.0.call(rpc, request, send!(ClusterClient.member_add)).await?;
         answer.member.map(Member::from_message).ok_or(Error::Protocol { what: "no member" })
     }
 
@@ -204,11 +198,8 @@ impl Cluster {
     /// If it was refused, for example because too few members would be left.
     pub async fn remove(&self, id: MemberId) -> Result<(), Error> {
         let request = pb::MemberRemoveRequest { id: id.0 };
-        self.0
-            .connection
-            .call(Rpc::once("MemberRemove"), request, send!(ClusterClient.member_remove))
-            .await
-            .map(drop)
+        let rpc = Rpc::once("MemberRemove");
+        self.0.call(rpc, request, send!(ClusterClient.member_remove)).await.map(drop)
     }
 
     /// Changes the peer URLs of a member.
@@ -232,11 +223,8 @@ impl Cluster {
     ) -> Result<(), Error> {
         let peer_ur_ls = peer_urls.into_iter().map(Into::into).collect();
         let request = pb::MemberUpdateRequest { id: id.0, peer_ur_ls };
-        self.0
-            .connection
-            .call(Rpc::once("MemberUpdate"), request, send!(ClusterClient.member_update))
-            .await
-            .map(drop)
+        let rpc = Rpc::once("MemberUpdate");
+        self.0.call(rpc, request, send!(ClusterClient.member_update)).await.map(drop)
     }
 
     /// Gives a learner a vote.
@@ -261,10 +249,7 @@ impl Cluster {
     /// [`Reason::LearnerNotReady`](crate::Reason::LearnerNotReady) until it has nearly all data.
     pub async fn promote(&self, id: MemberId) -> Result<(), Error> {
         let request = pb::MemberPromoteRequest { id: id.0 };
-        self.0
-            .connection
-            .call(Rpc::once("MemberPromote"), request, send!(ClusterClient.member_promote))
-            .await
-            .map(drop)
+        let rpc = Rpc::once("MemberPromote");
+        self.0.call(rpc, request, send!(ClusterClient.member_promote)).await.map(drop)
     }
 }

@@ -1,7 +1,7 @@
 //! The path of every request: choose a member, add the token, send, and try again where that is harmless.
 //!
 //! ```text
-//! call ──▶ Endpoints::choose ▶ send ──┬─ answer ─────────────────────────▶ caller
+//! ask  ──▶ Endpoints::choose ▶ send ──┬─ answer ─────────────────────────▶ caller
 //!             ▲                       ├─ expired token ──▶ Login::renew ─▶ send again
 //!             └── another member ◀────┴─ failure ──▶ could it happen twice? ──▶ error
 //! ```
@@ -118,21 +118,7 @@ impl Connection {
         }
     }
 
-    /// Sends a request, and repeats it as far as the `rpc` allows.
-    pub(crate) async fn call<M, R, A>(
-        &self,
-        rpc: Rpc,
-        message: M,
-        send: impl Fn(Channel, Request<M>) -> A,
-    ) -> Result<R, Error>
-    where
-        M: Clone,
-        A: Future<Output = Result<Response<R>, Status>>,
-    {
-        self.ask(rpc, message, send).await.map(|answer| answer.value)
-    }
-
-    /// As [`Connection::call`], and says who has answered.
+    /// Sends a request, and repeats it as far as the `rpc` allows. The result says who has answered.
     pub(crate) async fn ask<M, R, A>(
         &self,
         rpc: Rpc,

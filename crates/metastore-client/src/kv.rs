@@ -45,10 +45,8 @@ impl Client {
         self.namespace.enter(&mut request.key, &mut request.range_end);
         // A member answers it alone, whether it has a leader or not.
         let rpc = if request.serializable { Rpc::local("Range") } else { Rpc::repeatable("Range") };
-        self.connection
-            .call(rpc, request, send!(KvClient.range))
-            .await
-            .map(|answer| GetResponse::from_message(answer, &self.namespace))
+        let answer = self.call(rpc, request, send!(KvClient.range)).await?;
+        Ok(GetResponse::from_message(answer, &self.namespace))
     }
 
     /// Writes a value and returns the new revision. [`Client::put_with`] has options.
@@ -91,10 +89,8 @@ impl Client {
     pub async fn put_with(&self, put: Put) -> Result<PutResponse, Error> {
         let mut request = put.0;
         self.namespace.enter_key(&mut request.key);
-        self.connection
-            .call(Rpc::once("Put"), request, send!(KvClient.put))
-            .await
-            .map(|answer| PutResponse::from_message(answer, &self.namespace))
+        let answer = self.call(Rpc::once("Put"), request, send!(KvClient.put)).await?;
+        Ok(PutResponse::from_message(answer, &self.namespace))
     }
 
     /// Deletes a key, or all keys of a range.
@@ -116,10 +112,9 @@ impl Client {
     pub async fn delete(&self, delete: impl Into<Delete>) -> Result<DeleteResponse, Error> {
         let mut request = delete.into().0;
         self.namespace.enter(&mut request.key, &mut request.range_end);
-        self.connection
-            .call(Rpc::once("DeleteRange"), request, send!(KvClient.delete_range))
-            .await
-            .map(|answer| DeleteResponse::from_message(answer, &self.namespace))
+        let rpc = Rpc::once("DeleteRange");
+        let answer = self.call(rpc, request, send!(KvClient.delete_range)).await?;
+        Ok(DeleteResponse::from_message(answer, &self.namespace))
     }
 
     /// Deletes the history before this revision. The current values remain.
@@ -138,6 +133,6 @@ impl Client {
     /// [`Error::Refused`] if it is compacted already or in the future.
     pub async fn compact(&self, revision: i64) -> Result<(), Error> {
         let request = pb::CompactionRequest { revision, physical: false };
-        self.connection.call(Rpc::once("Compact"), request, send!(KvClient.compact)).await.map(drop)
+        self.call(Rpc::once("Compact"), request, send!(KvClient.compact)).await.map(drop)
     }
 }

@@ -109,7 +109,7 @@ impl Client {
         let id = LeaseId((RandomState::new().hash_one(0) >> 1 | 1 << 62).cast_signed());
         let (rpc, request) =
             (Rpc::repeatable("LeaseGrant"), pb::LeaseGrantRequest { ttl, id: id.0 });
-        match self.connection.call(rpc, request, send!(LeaseClient.lease_grant)).await {
+        match self.call(rpc, request, send!(LeaseClient.lease_grant)).await {
             // An earlier attempt has created it.
             Err(error) if error.reason() == Some(Reason::LeaseExists) => {
                 Ok(Lease { id, ttl: self.keep_alive_once(id).await? })
@@ -136,10 +136,8 @@ impl Client {
     /// [`Reason::LeaseNotFound`] if it has ended already.
     pub async fn revoke(&self, lease: LeaseId) -> Result<(), Error> {
         let request = pb::LeaseRevokeRequest { id: lease.0 };
-        self.connection
-            .call(Rpc::repeatable("LeaseRevoke"), request, send!(LeaseClient.lease_revoke))
-            .await
-            .map(drop)
+        let rpc = Rpc::repeatable("LeaseRevoke");
+        self.call(rpc, request, send!(LeaseClient.lease_revoke)).await.map(drop)
     }
 
     /// Renews a lease once, and returns the time until it ends. [`Client::keep_alive`] renews it regularly.
@@ -169,7 +167,7 @@ impl Client {
                 None => Err(Status::unavailable("the stream has ended")),
             }
         };
-        let answer = self.connection.call(Rpc::repeatable("LeaseKeepAlive"), request, send).await?;
+        let answer = self.call(Rpc::repeatable("LeaseKeepAlive"), request, send).await?;
         if answer.ttl <= 0 {
             return Err(Error::refused("etcdserver: requested lease not found"));
         }
@@ -196,14 +194,8 @@ impl Client {
     /// If it was refused, or no member answered.
     pub async fn lease_status(&self, lease: LeaseId) -> Result<Option<LeaseStatus>, Error> {
         let request = pb::LeaseTimeToLiveRequest { id: lease.0, keys: true };
-        let answer = self
-            .connection
-            .call(
-                Rpc::repeatable("LeaseTimeToLive"),
-                request,
-                send!(LeaseClient.lease_time_to_live),
-            )
-            .await?;
+        let rpc = Rpc::repeatable("LeaseTimeToLive");
+        let answer = self.call(rpc, request, send!(LeaseClient.lease_time_to_live)).await?;
         let pb::LeaseTimeToLiveResponse { ttl, granted_ttl, keys, .. } = answer;
         let keys = keys.iter().filter_map(|key| self.namespace.leave(key)).collect();
         let status =
@@ -225,10 +217,8 @@ impl Client {
     /// If it was refused, or no member answered.
     pub async fn leases(&self) -> Result<Vec<LeaseId>, Error> {
         let request = pb::LeaseLeasesRequest {};
-        let answer = self
-            .connection
-            .call(Rpc::repeatable("LeaseLeases"), request, send!(LeaseClient.lease_leases))
-            .await?;
+        let rpc = Rpc::repeatable("LeaseLeases");
+        let answer = self.call(rpc, request, send!(LeaseClient.lease_leases)).await?;
         Ok(answer.leases.into_iter().map(|lease| LeaseId(lease.id)).collect())
     }
 }

@@ -171,11 +171,8 @@ impl Maintenance {
     /// If no member answered.
     pub async fn status(&self) -> Result<Status, Error> {
         let request = pb::StatusRequest {};
-        let answer = self
-            .0
-            .connection
-            .call(Rpc::local("Status"), request, send!(MaintenanceClient.status))
-            .await?;
+        let rpc = Rpc::local("Status");
+        let answer = self.0.call(rpc, request, send!(MaintenanceClient.status)).await?;
         let header = answer.header.unwrap_or_default();
         Ok(Status {
             member: MemberId(header.member_id),
@@ -240,7 +237,7 @@ impl Maintenance {
         rpc: Rpc,
         request: pb::AlarmRequest,
     ) -> Result<Vec<pb::AlarmMember>, Error> {
-        let answer = self.0.connection.call(rpc, request, send!(MaintenanceClient.alarm)).await?;
+        let answer = self.0.call(rpc, request, send!(MaintenanceClient.alarm)).await?;
         Ok(answer.alarms)
     }
 
@@ -262,11 +259,8 @@ impl Maintenance {
     /// If no member answered, or without the permission.
     pub async fn defragment(&self) -> Result<(), Error> {
         let request = pb::DefragmentRequest {};
-        self.0
-            .connection
-            .call(Rpc::once("Defragment"), request, send!(MaintenanceClient.defragment))
-            .await
-            .map(drop)
+        let rpc = Rpc::once("Defragment");
+        self.0.call(rpc, request, send!(MaintenanceClient.defragment)).await.map(drop)
     }
 
     /// A checksum of the data of a member up to a revision; 0 means the newest one.
@@ -288,11 +282,8 @@ impl Maintenance {
     /// [`Reason::Compacted`] or [`Reason::FutureRevision`] if the member does not have this revision.
     pub async fn hash_kv(&self, revision: i64) -> Result<HashKv, Error> {
         let request = pb::HashKvRequest { revision };
-        let answer = self
-            .0
-            .connection
-            .call(Rpc::local("HashKV"), request, send!(MaintenanceClient.hash_kv))
-            .await?;
+        let rpc = Rpc::local("HashKV");
+        let answer = self.0.call(rpc, request, send!(MaintenanceClient.hash_kv)).await?;
         let pb::HashKvResponse { header, hash, compact_revision, hash_revision } = answer;
         // Servers before 3.6 do not send it.
         let newest = if revision == 0 { kv::revision(header) } else { revision };
@@ -322,12 +313,8 @@ impl Maintenance {
             Downgrade::Cancel => DowngradeAction::Cancel,
         };
         let request = pb::DowngradeRequest { action: action.into(), version: version.to_owned() };
-        Ok(self
-            .0
-            .connection
-            .call(Rpc::once("Downgrade"), request, send!(MaintenanceClient.downgrade))
-            .await?
-            .version)
+        let rpc = Rpc::once("Downgrade");
+        Ok(self.0.call(rpc, request, send!(MaintenanceClient.downgrade)).await?.version)
     }
 
     /// Transfers the leadership to another member. Only the leader can do it, so that all endpoints are tried.
@@ -350,12 +337,8 @@ impl Maintenance {
         loop {
             let request = pb::MoveLeaderRequest { target_id: to.0 };
             attempts_left -= 1;
-            match self
-                .0
-                .connection
-                .call(Rpc::once("MoveLeader"), request, send!(MaintenanceClient.move_leader))
-                .await
-            {
+            let rpc = Rpc::once("MoveLeader");
+            match self.0.call(rpc, request, send!(MaintenanceClient.move_leader)).await {
                 Err(Error::Refused { reason: Reason::NotLeader, .. }) if attempts_left > 0 => {}
                 result => return result.map(drop),
             }

@@ -345,9 +345,7 @@ impl TxnResponse {
             _ => None,
         }
     }
-}
 
-impl TxnResponse {
     fn from_message(answer: pb::TxnResponse, namespace: &Namespace) -> TxnResponse {
         let pb::TxnResponse { header, succeeded, responses } = answer;
         let answers = responses.into_iter().filter_map(|response| {
@@ -407,10 +405,8 @@ impl Client {
     async fn send_txn(&self, rpc: Rpc, txn: Txn) -> Result<TxnResponse, Error> {
         let mut request = txn.0;
         self.namespace.enter_txn(&mut request);
-        self.connection
-            .call(rpc, request, send!(KvClient.txn))
-            .await
-            .map(|answer| TxnResponse::from_message(answer, &self.namespace))
+        let answer = self.call(rpc, request, send!(KvClient.txn)).await?;
+        Ok(TxnResponse::from_message(answer, &self.namespace))
     }
 }
 

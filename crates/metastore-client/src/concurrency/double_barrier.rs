@@ -5,7 +5,7 @@ use super::session_key::SessionKey;
 use super::waiting::{wait_for_creation, wait_for_deletion};
 use crate::client::Client;
 use crate::error::Error;
-use crate::kv::{Get, GetResponse, KeyRange, SortOrder, SortTarget};
+use crate::kv::{Get, GetResponse, KeyRange, KeyValue, SortOrder, SortTarget};
 
 /// A fixed number of sessions enter together and leave together.
 ///
@@ -131,42 +131,25 @@ impl Participant {
     pub async fn leave(self) -> Result<(), Error> {
         let Participant { key, name } = self;
         let client = key.session().client().clone();
-        let is_own = |other: &[u8]| other == key.name().as_bytes();
+        let own = key.name().to_owned();
+        let is_own = |other: &KeyValue| other.key == own;
         // The first one stays until all others have left, who wait for it.
-        loop {
-            let others = participants(&client, &name).await?;
-            match others.kvs.as_slice() {
-                [] => return key.delete().await,
-                [only] if is_own(&only.key) => {
-                    client.delete(format!("{name}/ready")).await?;
-                    return key.delete().await;
-                }
-                [first, .., last] if is_own(&first.key) => {
-                    wait_for_deletion(&client, last, others.revision).await?;
-                }
-                [first, ..] => {
-                    key.delete().await?;
-                    return wait_until_empty(&client, &name, first.clone(), others.revision).await;
-                }
-            }
+        let mut others = participants(&client, &name).await?;
+        while let [first, .., last] = others.kvs.as_slice()
+            && is_own(first)
+        {
+            wait_for_deletion(&client, last, others.revision).await?;
+            others = participants(&client, &name).await?;
         }
-    }
-}
-
-async fn wait_until_empty(
-    client: &Client,
-    name: &str,
-    first: crate::kv::KeyValue,
-    revision: i64,
-) -> Result<(), Error> {
-    let (mut first, mut revision) = (first, revision);
-    loop {
-        wait_for_deletion(client, &first, revision).await?;
-        let others = participants(client, name).await?;
-        revision = others.revision;
-        match others.kvs.into_iter().next() {
-            Some(next) => first = next,
-            None => return Ok(()),
+        if others.first().is_some_and(is_own) {
+            client.delete(format!("{name}/ready")).await?;
+            return key.delete().await;
         }
+        key.delete().await?;
+        while let Some(first) = others.first() {
+            wait_for_deletion(&client, first, others.revision).await?;
+            others = participants(&client, &name).await?;
+        }
+        Ok(())
     }
 }

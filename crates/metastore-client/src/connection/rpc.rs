@@ -5,7 +5,7 @@ use tonic::metadata::MetadataValue;
 
 use super::login::Token;
 
-/// Sends a request with a method of a generated client, for [`Connection::call`](super::Connection::call). The default limit of the gRPC library, 4 MiB,
+/// Sends a request with a method of a generated client, for [`Client::call`](crate::Client::call). The default limit of the gRPC library, 4 MiB,
 /// is too small for lists of keys, events or leases.
 macro_rules! send {
     ($client:ident.$method:ident) => {

@@ -69,9 +69,7 @@ impl KeyValue {
     pub fn value_str(&self) -> Cow<'_, str> {
         String::from_utf8_lossy(&self.value)
     }
-}
 
-impl KeyValue {
     pub(crate) fn from_message(kv: mvccpb::KeyValue, namespace: &Namespace) -> KeyValue {
         let mvccpb::KeyValue { key, value, create_revision, mod_revision, version, lease } = kv;
         let key = namespace.leave(&key).unwrap_or(key);
@@ -120,9 +118,7 @@ impl GetResponse {
     pub fn first(&self) -> Option<&KeyValue> {
         self.kvs.first()
     }
-}
 
-impl GetResponse {
     pub(crate) fn from_message(answer: pb::RangeResponse, namespace: &Namespace) -> GetResponse {
         let pb::RangeResponse { header, kvs, more, count } = answer;
         let kvs = kvs.into_iter().map(|kv| KeyValue::from_message(kv, namespace)).collect();

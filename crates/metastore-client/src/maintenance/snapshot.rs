@@ -75,11 +75,8 @@ impl Maintenance {
     /// If no member answered, or without the permission.
     pub async fn snapshot(&self) -> Result<Snapshot, Error> {
         let request = pb::SnapshotRequest {};
-        let parts = self
-            .0
-            .connection
-            .call(Rpc::local("Snapshot"), request, send!(MaintenanceClient.snapshot))
-            .await?;
+        let rpc = Rpc::local("Snapshot");
+        let parts = self.0.call(rpc, request, send!(MaintenanceClient.snapshot)).await?;
         Ok(Snapshot { parts, received_bytes: 0, remaining_bytes: 0, has_checksum: false })
     }
 }
