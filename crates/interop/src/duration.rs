@@ -11,6 +11,7 @@
 //! ```
 
 use std::fmt;
+use std::time::Duration;
 
 /// A duration in nanoseconds. It may be negative: the flag decides what that means.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,34 +29,42 @@ const UNITS: [(&str, u64); 8] = [
     ("h", 3600 * 1_000_000_000),
 ];
 
+/// Parses a duration without a sign. The error has Go's text.
+pub fn parse(text: &str) -> Result<Duration, String> {
+    let nanos = parse_nanos(text).filter(|nanos| *nanos <= Duration::MAX.as_nanos());
+    nanos.map(Duration::from_nanos_u128).ok_or_else(|| format!("time: invalid duration {text:?}"))
+}
+
+/// Prints a duration as Go does.
+pub fn text(duration: Duration) -> String {
+    GoDuration(i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX)).to_string()
+}
+
 impl GoDuration {
     /// `None` if the text is not a duration or does not fit.
     pub fn parse(text: &str) -> Option<GoDuration> {
-        let (negative, mut rest) = match text.as_bytes().first()? {
-            b'-' => (true, &text[1..]),
-            b'+' => (false, &text[1..]),
-            _ => (false, text),
-        };
-        if rest == "0" {
-            return Some(GoDuration(0));
-        }
-        if rest.is_empty() {
-            return None;
-        }
-        let mut total: u128 = 0;
-        while !rest.is_empty() {
-            let (nanos, after) = parse_part(rest)?;
-            total = total.checked_add(nanos)?;
-            rest = after;
-        }
-        let magnitude = i128::try_from(total).ok()?;
-        i64::try_from(if negative { -magnitude } else { magnitude }).ok().map(GoDuration)
+        let magnitude = parse_nanos(text.strip_prefix(['-', '+']).unwrap_or(text))?;
+        let magnitude = i128::try_from(magnitude).ok()?;
+        let nanos = if text.starts_with('-') { -magnitude } else { magnitude };
+        i64::try_from(nanos).ok().map(GoDuration)
     }
 
     /// A negative duration becomes zero.
-    pub fn as_std(self) -> std::time::Duration {
-        std::time::Duration::from_nanos(u64::try_from(self.0).unwrap_or(0))
+    pub fn as_std(self) -> Duration {
+        Duration::from_nanos(u64::try_from(self.0).unwrap_or(0))
     }
+}
+
+fn parse_nanos(text: &str) -> Option<u128> {
+    if text == "0" {
+        return Some(0);
+    }
+    let (mut total, mut rest) = parse_part(text)?;
+    while !rest.is_empty() {
+        let (nanos, after) = parse_part(rest)?;
+        (total, rest) = (total.checked_add(nanos)?, after);
+    }
+    Some(total)
 }
 
 /// Parses the first number and its unit: the nanoseconds, and the rest of the text.
@@ -127,7 +136,25 @@ fn write_scaled(f: &mut fmt::Formatter<'_>, nanos: u64, scale: u64, unit: &str) 
 
 #[cfg(test)]
 mod tests {
-    use super::GoDuration;
+    use super::*;
+
+    #[test]
+    fn durations_have_units() {
+        for (text, milliseconds) in [("5s", 5000), ("1m30s", 90_000), ("1.5s", 1500), ("0", 0)] {
+            assert_eq!(parse(text), Ok(Duration::from_millis(milliseconds)), "{text}");
+        }
+        assert_eq!(parse("9999999h"), Ok(Duration::from_secs(9_999_999 * 3600)));
+        for text in ["", "5", "s", "5x", "-5s", "1..5s", "99999999999999999999h"] {
+            assert_eq!(parse(text), Err(format!("time: invalid duration {text:?}")));
+        }
+    }
+
+    #[test]
+    fn a_long_duration_is_printed_with_minutes() {
+        assert_eq!(text(Duration::from_micros(1500)), "1.5ms");
+        assert_eq!(text(Duration::from_millis(61_500)), "1m1.5s");
+        assert_eq!(text(Duration::from_secs(3661)), "1h1m1s");
+    }
 
     #[test]
     fn durations_are_parsed_and_printed_as_in_go() {

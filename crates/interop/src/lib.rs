@@ -2,7 +2,20 @@
 
 mod any_certificate;
 pub mod duration;
+pub mod pem;
 mod size;
+pub mod srv;
+mod table;
 
 pub use any_certificate::AnyCertificate;
 pub use size::size;
+pub use table::Table;
+
+/// Parses a boolean as Go's `strconv.ParseBool` does.
+pub fn parse_bool(text: &str) -> Option<bool> {
+    match text {
+        "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
+        "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
+        _ => None,
+    }
+}

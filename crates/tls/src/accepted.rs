@@ -8,6 +8,7 @@ use std::io;
 use std::path::Path;
 
 use config::{AllowedNames, TlsConfig};
+use interop::pem::PemError;
 use rustls::client::verify_server_name;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, ServerName};
@@ -41,13 +42,12 @@ impl AcceptedCertificates {
 
     /// Checks the certificates that the other side has shown, its own first.
     pub(super) fn check(&self, shown: &[CertificateDer<'_>]) -> io::Result<()> {
-        let checked = shown.iter().try_for_each(|certificate| self.check_serial(certificate));
-        checked
-            .and_then(|()| match shown.first() {
-                Some(own) if !self.has_allowed_name(own) => Err(Refused::Name),
-                _ => Ok(()),
-            })
-            .map_err(|refused| io::Error::new(io::ErrorKind::PermissionDenied, refused))
+        let denied = |refused| io::Error::new(io::ErrorKind::PermissionDenied, refused);
+        shown.iter().try_for_each(|certificate| self.check_serial(certificate)).map_err(denied)?;
+        match shown.first() {
+            Some(own) if !self.has_allowed_name(own) => Err(denied(Refused::Name)),
+            _ => Ok(()),
+        }
     }
 
     fn check_serial(&self, certificate: &CertificateDer<'_>) -> Result<(), Refused> {
@@ -93,7 +93,7 @@ pub(super) fn is_for_host(certificate: &CertificateDer<'_>, host: &str) -> bool 
 /// The serial numbers in the lists of a file, which is in DER or PEM format.
 fn read_revoked(path: &Path) -> Result<BTreeSet<Vec<u8>>, TlsError> {
     let fails =
-        |source| TlsError::Pem { what: "the revoked certificates", path: path.to_owned(), source };
+        |source| PemError::Read { what: "the revoked certificates", path: path.into(), source };
     let bytes = std::fs::read(path).map_err(|error| fails(pem::Error::Io(error)))?;
     let mut lists: Vec<CertificateRevocationListDer<'_>> =
         CertificateRevocationListDer::pem_slice_iter(&bytes)

@@ -6,8 +6,6 @@ use std::time::Duration;
 use time::OffsetDateTime;
 use x509_parser::parse_x509_certificate;
 
-use super::read_certificates;
-
 /// Logs a line for each file with a certificate that has ended or ends within `notice`. An unreadable file is reported by its reader.
 pub(super) fn report(files: &[PathBuf], now: OffsetDateTime, notice: Duration) {
     for path in files {
@@ -23,7 +21,7 @@ pub(super) fn report(files: &[PathBuf], now: OffsetDateTime, notice: Duration) {
 
 /// When the first certificate of a file ends.
 pub(super) fn first_end(path: &Path) -> Option<OffsetDateTime> {
-    let certificates = read_certificates(path).ok()?;
+    let certificates = interop::pem::certificates(path).ok()?;
     let ends = certificates.iter().filter_map(|certificate| {
         let (_, certificate) = parse_x509_certificate(certificate).ok()?;
         Some(certificate.validity().not_after.to_datetime())

@@ -26,8 +26,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use config::{Certificate, CertificateFiles, CipherSuites, TlsConfig, TlsVersion, TlsVersions};
+use interop::pem::{self, PemError};
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{RootCertStore, SupportedProtocolVersion, version};
 
@@ -38,12 +38,8 @@ pub use server::{Accepted, MemberCertificate, ServerTls};
 /// Why TLS cannot be used as configured.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
-    #[error("read {what} in {}", path.display())]
-    Pem { what: &'static str, path: PathBuf, source: pem::Error },
-    #[error("{} contains no certificate", .0.display())]
-    Empty(PathBuf),
-    #[error("use the certificate in {}", path.display())]
-    Certificate { path: PathBuf, source: rustls::Error },
+    #[error(transparent)]
+    Pem(#[from] PemError),
     #[error("use the certificate in {} and the key in {}", files.certificate.display(), files.key.display())]
     Pair { files: CertificateFiles, source: rustls::Error },
     #[error(
@@ -98,20 +94,11 @@ fn versions(accepted: TlsVersions) -> Vec<&'static SupportedProtocolVersion> {
 
 /// The authorities in a file, or those that the system trusts.
 fn authorities(file: Option<&Path>) -> Result<RootCertStore, TlsError> {
-    let mut authorities = RootCertStore::empty();
-    match file {
-        Some(path) => {
-            for certificate in read_certificates(path)? {
-                authorities
-                    .add(certificate)
-                    .map_err(|source| TlsError::Certificate { path: path.to_owned(), source })?;
-            }
-        }
-        None => {
-            let found = rustls_native_certs::load_native_certs();
-            authorities.add_parsable_certificates(found.certs);
-        }
+    if let Some(path) = file {
+        return Ok(pem::authorities(path)?);
     }
+    let mut authorities = RootCertStore::empty();
+    authorities.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     if authorities.is_empty() { Err(TlsError::NoAuthority) } else { Ok(authorities) }
 }
 
@@ -121,22 +108,7 @@ struct Identity {
 }
 
 fn read_identity(files: &CertificateFiles) -> Result<Identity, TlsError> {
-    let key = PrivateKeyDer::from_pem_file(&files.key).map_err(|source| TlsError::Pem {
-        what: "the key",
-        path: files.key.clone(),
-        source,
-    })?;
-    Ok(Identity { chain: read_certificates(&files.certificate)?, key })
-}
-
-fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let read = || CertificateDer::pem_file_iter(path)?.collect::<Result<Vec<_>, _>>();
-    let certificates = read().map_err(|source| TlsError::Pem {
-        what: "the certificates",
-        path: path.to_owned(),
-        source,
-    })?;
-    if certificates.is_empty() { Err(TlsError::Empty(path.to_owned())) } else { Ok(certificates) }
+    Ok(Identity { key: pem::key(&files.key)?, chain: pem::certificates(&files.certificate)? })
 }
 
 #[cfg(test)]
