@@ -107,23 +107,15 @@ fn read_value<'a>(
     inline: Option<&str>,
     words: &mut impl Iterator<Item = &'a String>,
 ) -> Result<Value, UsageError> {
-    let name = flag.name;
-    if flag.kind == Kind::Bool {
-        let text = inline.unwrap_or("true");
-        return flag.kind.parse(text).map_err(|source| UsageError::Bool {
-            flag: name,
-            value: text.to_owned(),
-            source,
-        });
-    }
+    let is_switch = flag.kind == Kind::Bool;
     let text = match inline {
         Some(text) => text,
-        None => words.next().ok_or(UsageError::NoValue(name))?,
+        None if is_switch => "true",
+        None => words.next().ok_or(UsageError::NoValue(flag.name))?,
     };
-    flag.kind.parse(text).map_err(|source| UsageError::Value {
-        flag: name,
-        value: text.to_owned(),
-        source,
+    flag.kind.parse(text).map_err(|source| match is_switch {
+        true => UsageError::Bool { flag: flag.name, value: text.to_owned(), source },
+        false => UsageError::Value { flag: flag.name, value: text.to_owned(), source },
     })
 }
 

@@ -39,10 +39,7 @@ pub enum AuditLevel {
 }
 
 pub(super) fn read(settings: &Settings) -> Result<Option<AuditSettings>, InvalidConfig> {
-    let path = settings.text("audit-log");
-    if path.is_empty() {
-        return Ok(None);
-    }
+    let Some(path) = settings.nonempty("audit-log") else { return Ok(None) };
     Ok(Some(AuditSettings {
         path: path.into(),
         level: match settings.text("audit-log-level") {

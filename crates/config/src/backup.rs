@@ -37,10 +37,7 @@ pub struct StoreTimeouts {
 }
 
 pub(super) fn read(settings: &Settings) -> Result<Option<BackupSettings>, InvalidConfig> {
-    let store = settings.text("backup-store");
-    if store.is_empty() {
-        return Ok(None);
-    }
+    let Some(store) = settings.nonempty("backup-store") else { return Ok(None) };
     let interval = nonzero(settings, "backup-interval")?;
     let fulls_max = usize::try_from(settings.uint("backup-keep")).unwrap_or(usize::MAX);
     Ok(Some(BackupSettings {

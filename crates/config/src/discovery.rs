@@ -89,7 +89,7 @@ fn service(
     token: &str,
     endpoints: &[String],
 ) -> Result<DiscoveryService, InvalidConfig> {
-    let text = |name| Some(settings.text(name)).filter(|text| !text.is_empty());
+    let text = |name| settings.nonempty(name);
     let client_certificate = pair(text("discovery-cert"), text("discovery-key"))
         .map_err(|(certificate, key)| InvalidConfig::HalfCertificate { certificate, key })?;
     let trusted_ca = text("discovery-cacert").map(Into::into);

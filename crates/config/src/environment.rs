@@ -8,7 +8,7 @@ use super::arguments::Arguments;
 use super::error::InvalidConfig;
 use super::flags::{self, Flag, FlagSupport};
 use super::notice::Notice;
-use super::settings::{Given, Source};
+use super::settings::{Settings, Source};
 
 /// The prefixes of our variables, in the order in which they are read.
 const PREFIXES: [&str; 2] = ["METASTORE_", "ETCD_"];
@@ -32,7 +32,7 @@ pub(super) fn config_file(variables: &Variables) -> Option<&str> {
 pub(super) fn read(
     variables: &Variables,
     arguments: &Arguments,
-    given: &mut Given,
+    given: &mut Settings,
 ) -> Result<(), InvalidConfig> {
     for prefix in PREFIXES {
         let mut ours: Vec<_> =
@@ -42,12 +42,12 @@ pub(super) fn read(
         for (variable, text) in ours {
             let Some(flag) = flag_of(variable, prefix) else {
                 // Without its value, which may be a password.
-                given.notices.push(Notice::UnknownVariable(variable.clone()));
+                given.note(Notice::UnknownVariable(variable.clone()));
                 continue;
             };
             if COMMAND_LINE_ONLY.contains(&flag.name) {
                 if flag.name != "config-file" && !text.is_empty() {
-                    given.notices.push(Notice::SpecialVariable(variable.clone()));
+                    given.note(Notice::SpecialVariable(variable.clone()));
                 }
                 continue;
             }
@@ -75,15 +75,15 @@ fn set(
     flag: &'static Flag,
     variable: &str,
     text: &str,
-    given: &mut Given,
+    given: &mut Settings,
 ) -> Result<(), InvalidConfig> {
     let value = flag.kind.parse(text).map_err(|source| InvalidConfig::Variable {
         variable: variable.to_owned(),
         value: text.to_owned(),
         source,
     })?;
-    if let Some(earlier) = given.values.get(flag.name) {
-        if *earlier == value {
+    if given.is_set(flag.name) {
+        if *given.value(flag.name) == value {
             return Ok(());
         }
         let other = variable.replacen(PREFIXES[1], PREFIXES[0], 1);
@@ -92,6 +92,6 @@ fn set(
     given.set(flag.name, value, Source::Variable(variable.to_owned()));
     let shown = if flag.is_secret() { "(a secret)" } else { text };
     let (name, value) = (variable.to_owned(), shown.to_owned());
-    given.notices.push(Notice::Variable { name, value });
+    given.note(Notice::Variable { name, value });
     Ok(())
 }

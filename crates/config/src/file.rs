@@ -22,7 +22,7 @@ use super::error::InvalidConfig;
 use super::flags::{self, Flag, FlagSupport};
 use super::notice::Notice;
 use super::repeated_key::RepeatedKey;
-use super::settings::{Given, Source};
+use super::settings::{Settings, Source};
 use super::value::{Kind, Value};
 
 /// Flags that are not keys: etcd reads them from the command line only.
@@ -78,15 +78,15 @@ const NO_EFFECT: &str = "it has no effect yet, and ignoring it would be unsafe";
 /// Reads the settings of a file, and makes a configuration of them with `build`.
 pub(super) fn read(
     path: &Path,
-    build: impl FnOnce(Given) -> Result<Loaded, InvalidConfig>,
+    build: impl FnOnce(Settings) -> Result<Loaded, InvalidConfig>,
 ) -> Result<Loaded, InvalidConfig> {
     let text = std::fs::read_to_string(path)
         .map_err(|source| InvalidConfig::OpenFile { path: path.to_owned(), source })?;
     let keys = keys(&text, path)?;
     let repeated = RepeatedKey::first_in(&text);
-    let mut given = Given::default();
-    given.notices.push(Notice::File(path.to_owned()));
-    given.notices.extend(repeated.clone().map(Notice::RepeatedKey));
+    let mut given = Settings::default();
+    given.note(Notice::File(path.to_owned()));
+    repeated.iter().for_each(|key| given.note(Notice::RepeatedKey(key.clone())));
     match (read_keys(keys, &mut given).and_then(|()| build(given)), repeated) {
         // The value that does not count may be the one that is missing.
         (Err(source), Some(key)) => {
@@ -96,7 +96,7 @@ pub(super) fn read(
     }
 }
 
-fn read_keys(keys: Map<String, Json>, given: &mut Given) -> Result<(), InvalidConfig> {
+fn read_keys(keys: Map<String, Json>, given: &mut Settings) -> Result<(), InvalidConfig> {
     for (key, json) in keys {
         let key = key.to_ascii_lowercase();
         match SECTIONS.iter().find(|section| section.key == key) {
@@ -124,7 +124,7 @@ fn keys(text: &str, path: &Path) -> Result<Map<String, Json>, InvalidConfig> {
     }
 }
 
-fn read_section(section: &Section, json: &Json, given: &mut Given) -> Result<(), InvalidConfig> {
+fn read_section(section: &Section, json: &Json, given: &mut Settings) -> Result<(), InvalidConfig> {
     let keys = match json {
         Json::Null => return Ok(()),
         Json::Object(keys) => keys,
@@ -162,20 +162,21 @@ fn is_zero(json: &Json) -> bool {
     }
 }
 
-fn read_key(name: &str, shown: &str, json: &Json, given: &mut Given) -> Result<(), InvalidConfig> {
-    let flag = flags::find(name)
-        .filter(|flag| flag.support != FlagSupport::Ignored && !NOT_IN_FILES.contains(&flag.name));
-    let Some(flag) = flag else {
-        given.notices.push(Notice::UnknownKey(shown.to_owned()));
+fn read_key(
+    name: &str,
+    shown: &str,
+    json: &Json,
+    given: &mut Settings,
+) -> Result<(), InvalidConfig> {
+    let is_key = |flag: &&Flag| match flag.support {
+        // Old sample files contain `proxy: off` and similar keys, which etcd no longer reads.
+        FlagSupport::Refused(_) | FlagSupport::Warned(_) if flags::is_retired(flag) => false,
+        support => support != FlagSupport::Ignored && !NOT_IN_FILES.contains(&flag.name),
+    };
+    let Some(flag) = flags::find(name).filter(is_key) else {
+        given.note(Notice::UnknownKey(shown.to_owned()));
         return Ok(());
     };
-    // Old sample files contain `proxy: off` and similar keys, which etcd no longer reads.
-    if flags::is_retired(flag)
-        && matches!(flag.support, FlagSupport::Refused(_) | FlagSupport::Warned(_))
-    {
-        given.notices.push(Notice::UnknownKey(shown.to_owned()));
-        return Ok(());
-    }
     if !json.is_null() {
         given.set(flag.name, typed(flag, shown, json)?, Source::File);
     }

@@ -3,9 +3,7 @@
 //! As in etcd, the usage goes to stderr and the flags to stdout, so that
 //! `metastore --help | grep compaction` works.
 
-use std::fmt::Write;
-
-use super::flags::{CONTROL, Flag, FlagSupport, GROUPS};
+use super::flags::{CONTROL, Flag, GROUPS};
 use super::program::Program;
 use super::value::Kind;
 
@@ -32,30 +30,14 @@ pub fn usage(program: Program) -> String {
 }
 
 pub fn flag_list() -> String {
-    let mut text = String::new();
-    for group in GROUPS {
-        add_group(&mut text, group.title, group.flags);
-    }
-    add_group(&mut text, "Where settings come from", CONTROL);
-    text
+    let groups = GROUPS.iter().map(|group| section(group.title, group.flags));
+    groups.chain([section("Where settings come from", CONTROL)]).collect()
 }
 
-fn add_group(text: &mut String, title: &str, flags: &[Flag]) {
-    writeln!(text, "\n{title}:").expect("a string takes everything");
-    for flag in flags {
-        add_flag(text, flag).expect("a string takes everything");
-    }
-}
-
-fn add_flag(text: &mut String, flag: &Flag) -> std::fmt::Result {
-    match flag.kind {
-        Kind::Bool if flag.default == "false" => writeln!(text, "  --{}", flag.name)?,
-        _ => writeln!(text, "  --{} '{}'", flag.name, flag.default)?,
-    }
-    writeln!(text, "    {}", flag.help)?;
-    match flag.support {
-        FlagSupport::Warned(instead) => writeln!(text, "    (accepted with a warning: {instead})"),
-        FlagSupport::Refused(why) => writeln!(text, "    (refused: {why})"),
-        _ => Ok(()),
-    }
+fn section(title: &str, flags: &[Flag]) -> String {
+    let entry = |Flag { name, kind, default, help, .. }: &Flag| match (kind, *default) {
+        (Kind::Bool, "false") => format!("  --{name}\n    {help}\n"),
+        _ => format!("  --{name} '{default}'\n    {help}\n"),
+    };
+    format!("\n{title}:\n{}", flags.iter().map(entry).collect::<String>())
 }

@@ -87,8 +87,6 @@ pub use traces::TraceSettings;
 pub use urls::{BindAddress, Scheme, Url, UrlError};
 pub use value::{Kind, Value};
 
-use settings::Given;
-
 /// Bytes of events in a short queue. A stream that keeps up collects some while its thread is busy.
 pub const WATCH_QUEUE_BYTES_SHORT: usize = 64 << 10;
 
@@ -426,17 +424,17 @@ impl Config {
         if let Some(path) = named_file(arguments, variables) {
             return Config::read_file(path);
         }
-        let mut given = Given::default();
+        let mut given = Settings::default();
         environment::read(variables, arguments, &mut given)?;
         for (name, value) in arguments.iter() {
             given.set(name, value.clone(), Source::Flag(name));
         }
-        build::build(Settings::settle(given)?)
+        build::build(given.settle()?)
     }
 
     /// Reads a configuration file, and checks everything.
     pub fn read_file(path: PathBuf) -> Result<Loaded, InvalidConfig> {
-        let loaded = file::read(&path, |given| build::build(Settings::settle(given)?))?;
+        let loaded = file::read(&path, |given| build::build(given.settle()?))?;
         Ok(Loaded { file: Some(path), ..loaded })
     }
 

@@ -3,8 +3,6 @@
 //! Scripts and test suites start the server as `etcd` through a link and compare its output. The
 //! output of `--version` and the log then have etcd's format.
 
-use std::fmt::Write;
-
 /// The version of etcd whose API is served. Clients parse it: three numbers, nothing else.
 pub const ETCD_VERSION: &str = "3.7.3";
 
@@ -38,22 +36,17 @@ impl Program {
     pub fn version_text(self) -> String {
         let revision = option_env!("METASTORE_GIT_SHA").unwrap_or("not recorded");
         let platform = format!("{}/{}", std::env::consts::OS, go_arch());
-        let mut text = String::new();
-        let written = match self {
-            Program::Etcd => write!(
-                text,
+        match self {
+            Program::Etcd => format!(
                 "etcd Version: {ETCD_VERSION}\nGit SHA: {revision}\n\
                  Go Version: none, MetaStore {METASTORE_VERSION} is written in Rust\n\
                  Go OS/Arch: {platform}\n"
             ),
-            Program::Metastore => write!(
-                text,
+            Program::Metastore => format!(
                 "metastore Version: {METASTORE_VERSION}\netcd API Version: {ETCD_VERSION}\n\
                  Git SHA: {revision}\nOS/Arch: {platform}\n"
             ),
-        };
-        written.expect("a string takes everything");
-        text
+        }
     }
 }
 

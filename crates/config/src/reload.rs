@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::flags::Flag;
+use super::flags::{self, FlagSupport};
+use super::settings::Settings;
 use super::{AuditSettings, Config, Limits};
 
 /// The settings whose values differ from those of the running member.
@@ -24,13 +25,23 @@ pub struct Changes {
     pub refused: BTreeMap<&'static str, &'static str>,
 }
 
-impl Changes {
-    pub(super) fn add(&mut self, flag: &'static Flag) {
-        if flag.is_reloaded {
-            self.changed.push(flag.name);
-        } else {
-            self.refused.insert(flag.name, refusal(flag.name));
+impl Settings {
+    /// Takes over the values of `new` that a running member can use, and returns what differs.
+    pub fn adopt(&mut self, new: &Settings) -> Changes {
+        let mut changes = Changes::default();
+        for flag in flags::all().filter(|flag| flag.support == FlagSupport::Works) {
+            let name = flag.name;
+            if self.value(name) == new.value(name) {
+                continue;
+            }
+            if flag.is_reloaded {
+                self.set(name, new.value(name).clone(), new.source(name).clone());
+                changes.changed.push(name);
+            } else {
+                changes.refused.insert(name, refusal(name));
+            }
         }
+        changes
     }
 }
 
@@ -83,7 +94,6 @@ impl Config {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::flags::{self, FlagSupport};
     use crate::{Kind, Loaded};
 
     fn load(flags: &[&str]) -> Option<Loaded> {

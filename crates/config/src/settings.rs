@@ -2,8 +2,8 @@
 //!
 //! ```text
 //!   command line + environment   ─┐
-//!            or                   ├─▶ Given ──settle──▶ Settings ──build──▶ Config
-//!   configuration file           ─┘       (old names, support, defaults)
+//!            or                   ├─▶ Settings ──settle──▶ Settings ──build──▶ Config
+//!   configuration file           ─┘    as given   (old names, support, defaults)
 //! ```
 //!
 //! `settle` applies the [`FlagSupport`] of each flag: an old name sets the new one unless that is given
@@ -18,17 +18,8 @@ use super::flags::{self, Flag, FlagSupport, RETIRED};
 use super::gates::FeatureGates;
 use super::log_levels::LogLevels;
 use super::notice::Notice;
-use super::reload::Changes;
 use super::urls::Url;
 use super::value::Value;
-
-/// The settings as given, under old names as well.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Given {
-    pub values: BTreeMap<&'static str, Value>,
-    sources: BTreeMap<&'static str, Source>,
-    pub notices: Vec<Notice>,
-}
 
 /// Where the value of a setting comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,16 +33,10 @@ pub enum Source {
     Flag(&'static str),
 }
 
-impl Given {
-    pub(super) fn set(&mut self, name: &'static str, value: Value, source: Source) {
-        self.values.insert(name, value);
-        self.sources.insert(name, source);
-    }
-}
-
 /// Every setting with its value and its source.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Settings {
+    /// Before `settle`, only those that were given, under old names as well.
     values: BTreeMap<&'static str, Value>,
     /// Of those that were given.
     sources: BTreeMap<&'static str, Source>,
@@ -59,22 +44,25 @@ pub struct Settings {
 }
 
 impl Settings {
+    pub(super) fn set(&mut self, name: &'static str, value: Value, source: Source) {
+        self.values.insert(name, value);
+        self.sources.insert(name, source);
+    }
+
     /// Applies old names, support and defaults.
-    pub(super) fn settle(given: Given) -> Result<Settings, InvalidConfig> {
-        let Given { values, sources, notices } = given;
-        let mut settings = Settings { values, sources, notices };
+    pub(super) fn settle(mut self) -> Result<Settings, InvalidConfig> {
         for flag in RETIRED {
-            settings.redirect(flag);
+            self.redirect(flag);
         }
         for flag in flags::all() {
-            settings.check_support(flag)?;
-            settings.values.entry(flag.name).or_insert_with(|| default_of(flag));
+            self.check_support(flag)?;
+            self.values.entry(flag.name).or_insert_with(|| default_of(flag));
         }
         // Old names without a successor: `redirect` has removed the others.
         for flag in RETIRED {
-            settings.check_support(flag)?;
+            self.check_support(flag)?;
         }
-        Ok(settings)
+        Ok(self)
     }
 
     /// Sets the successor of an old name.
@@ -143,21 +131,9 @@ impl Settings {
         self.sources.get(name).unwrap_or(&Source::Default)
     }
 
-    /// Takes over the values of `new` that a running member can use, and returns what differs.
-    pub fn adopt(&mut self, new: &Settings) -> Changes {
-        let mut changes = Changes::default();
-        for flag in flags::all().filter(|flag| flag.support == FlagSupport::Works) {
-            let name = flag.name;
-            if self.value(name) == new.value(name) {
-                continue;
-            }
-            if flag.is_reloaded {
-                self.values.insert(name, new.value(name).clone());
-                self.sources.insert(name, new.source(name).clone());
-            }
-            changes.add(flag);
-        }
-        changes
+    /// The value of a text flag for which an empty one means none.
+    pub(super) fn nonempty(&self, name: &str) -> Option<&str> {
+        Some(self.text(name)).filter(|text| !text.is_empty())
     }
 
     pub(super) fn note(&mut self, notice: Notice) {

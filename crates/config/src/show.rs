@@ -13,6 +13,7 @@ use std::fmt::Write;
 use super::file::NOT_IN_FILES;
 use super::flags::{Flag, FlagSupport, GROUPS};
 use super::settings::{Settings, Source};
+use super::urls;
 use super::value::{Kind, Value};
 
 impl Settings {
@@ -83,10 +84,7 @@ fn yaml(value: &Value, kind: Kind) -> String {
         Value::Int(number) => number.to_string(),
         Value::Uint(number) => number.to_string(),
         Value::Duration(duration) => quoted(&duration.to_string()),
-        Value::Urls(urls) => {
-            let urls: Vec<String> = urls.iter().map(ToString::to_string).collect();
-            quoted(&urls.join(","))
-        }
+        Value::Urls(list) => quoted(&urls::join(list)),
         Value::Texts(texts) if kind == Kind::Sequence => {
             serde_json::Value::from(texts.clone()).to_string()
         }

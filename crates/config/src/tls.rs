@@ -138,14 +138,6 @@ impl Side {
         }
     }
 
-    /// The flag that names the list of revoked certificates.
-    fn revocation_flag(self) -> &'static str {
-        match self {
-            Side::Clients => "client-crl-file",
-            Side::Members => "peer-crl-file",
-        }
-    }
-
     /// etcd's word in messages.
     fn name(self) -> &'static str {
         match self {
@@ -192,7 +184,7 @@ fn read_side(
     urls: &[&Url],
     data_dir: &Path,
 ) -> Result<TlsConfig, InvalidConfig> {
-    let path = |name| Some(settings.text(&side.flag(name))).filter(|path| !path.is_empty());
+    let path = |name| settings.nonempty(&side.flag(name));
     let files = pair(path("cert-file"), path("key-file"))
         .map_err(|(certificate, key)| InvalidConfig::HalfCertificate { certificate, key })?;
     let client_certificate = pair(path("client-cert-file"), path("client-key-file"))
@@ -200,8 +192,7 @@ fn read_side(
     let trusted_ca = path("trusted-ca-file").map(PathBuf::from);
     let client_cert_auth = settings.switch(&side.flag("client-cert-auth"));
     let requires_certificates = client_cert_auth || trusted_ca.is_some();
-    let revoked = settings.text(side.revocation_flag());
-    let revoked = Some(revoked).filter(|path| !path.is_empty()).map(PathBuf::from);
+    let revoked = settings.nonempty(&format!("{}-crl-file", side.name())).map(PathBuf::from);
     let allowed = allowed_names(settings, side)?;
     if !requires_certificates && (allowed != AllowedNames::All || revoked.is_some()) {
         settings.note(Notice::NoCertificatesRequired(side.name()));

@@ -76,7 +76,7 @@ impl Kind {
     pub fn parse(self, text: &str) -> Result<Value, ValueError> {
         match self {
             Kind::Text => Ok(Value::Text(text.to_owned())),
-            Kind::Bool => parse_bool(text).map(Value::Bool),
+            Kind::Bool => interop::parse_bool(text).map(Value::Bool).ok_or(ValueError::Form),
             Kind::Int => parse_int(text).map(Value::Int),
             Kind::Uint => parse_uint(text).map(Value::Uint),
             Kind::Uint32 => match parse_uint(text)? {
@@ -94,27 +94,14 @@ impl Kind {
     }
 }
 
-/// As Go's `strconv.ParseBool`.
-pub(super) fn parse_bool(text: &str) -> Result<bool, ValueError> {
-    match text {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
-        _ => Err(ValueError::Form),
-    }
-}
-
 fn split_list(text: &str) -> Vec<String> {
     text.split(',').map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect()
 }
 
 fn parse_int(text: &str) -> Result<i64, ValueError> {
-    let (negative, digits) = match text.as_bytes().first() {
-        Some(b'-') => (true, &text[1..]),
-        Some(b'+') => (false, &text[1..]),
-        _ => (false, text),
-    };
-    let magnitude = i128::from(parse_uint(digits)?);
-    i64::try_from(if negative { -magnitude } else { magnitude }).map_err(|_| ValueError::Range)
+    let magnitude = i128::from(parse_uint(text.strip_prefix(['-', '+']).unwrap_or(text))?);
+    let number = if text.starts_with('-') { -magnitude } else { magnitude };
+    i64::try_from(number).map_err(|_| ValueError::Range)
 }
 
 /// Go's integer literals: `0x1f`, `0o17`, `017`, `0b101`, `1_000`.
