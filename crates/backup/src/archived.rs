@@ -12,25 +12,16 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, bail};
-use config::{Config, StoreTimeouts, chain};
+use config::{StoreTimeouts, chain};
 use state::{ClusterId, Revision};
 use storage::archive::{ArchivedState, BackupName, Moment, Plan, restorable};
 use storage::encryption::MasterKeys;
 use storage::restore::{Backup, BackupFormat, Progress};
 use tokio::runtime::{Builder, Runtime};
 
-use super::arguments::{Arguments, BadArguments, Flag};
-use super::opened::{Copies, KEY_FLAGS, Opened};
+use super::arguments::{Arguments, BadArguments};
+use super::opened::{Copies, Opened};
 use crate::archive::store::{BackupFolder, BackupStore};
-
-/// The flags of `snapshot list`. It accepts those with a key, as a restore does, and needs none: names are not encrypted.
-pub(super) const FLAGS: &[Flag] = &[
-    Flag::value("from-cluster"),
-    Flag::value(KEY_FLAGS[0]),
-    Flag::value(KEY_FLAGS[1]),
-    Flag::value(StoreTimeouts::FLAGS[0]),
-    Flag::value(StoreTimeouts::FLAGS[1]),
-];
 
 /// A moment in a store of scheduled backups.
 #[derive(Debug)]
@@ -75,13 +66,8 @@ impl Archive {
         names.push(plan.tables);
         names.sort();
         names.dedup();
-        let size_bytes = runtime.block_on(async {
-            let mut size_bytes = 0;
-            for name in &names {
-                size_bytes += folder.size_bytes(name).await?;
-            }
-            anyhow::Ok(size_bytes)
-        })?;
+        let sizes = names.iter().map(|name| runtime.block_on(folder.size_bytes(name)));
+        let size_bytes = sizes.sum::<Result<u64>>()?;
         let copies = match folder.file(&plan.tables) {
             Some(_) => None,
             None => {
@@ -99,7 +85,7 @@ impl Archive {
         let backup = Backup { format, view, etcd: None, size_bytes, stored_as: None };
         let as_of = (plan.revision == plan.tables.revision).then(|| time(plan.tables.time_ms));
         let newest = backups.iter().max().map(|name| name.revision);
-        Ok(Opened { backup, replayed: None, _lock: None, _copies: copies, as_of, newest })
+        Ok(Opened { _copies: copies, as_of, newest, ..Opened::new(backup) })
     }
 
     async fn find_cluster(&self, store: &BackupStore) -> Result<ClusterId> {
@@ -123,10 +109,8 @@ impl Archive {
 
 /// The timeouts of S3, with the flags and the defaults of a member.
 fn timeouts(arguments: &Arguments) -> Result<StoreTimeouts, BadArguments> {
-    let given = |name| Some(format!("--{name}={}", arguments.get(name)?));
-    let words: Vec<String> = StoreTimeouts::FLAGS.into_iter().filter_map(given).collect();
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    let loaded = Config::from_flags(&words).map_err(|error| BadArguments(chain(&error)))?;
+    let loaded = arguments.config(&StoreTimeouts::FLAGS, &[]);
+    let loaded = loaded.map_err(|error| BadArguments(chain(&error)))?;
     StoreTimeouts::read(&loaded.settings).map_err(|error| BadArguments(chain(&error)))
 }
 
@@ -201,13 +185,8 @@ fn counter(
 
 fn cluster(arguments: &Arguments) -> Result<Option<ClusterId>, BadArguments> {
     let Some(text) = arguments.get("from-cluster") else { return Ok(None) };
-    match u64::from_str_radix(text, 16) {
-        Ok(id) => Ok(Some(ClusterId(id))),
-        Err(_) => {
-            let message = format!("--from-cluster is a hexadecimal number, not {text:?}");
-            Err(BadArguments(message))
-        }
-    }
+    let invalid = |_| BadArguments(format!("--from-cluster is a hexadecimal number, not {text:?}"));
+    Ok(Some(ClusterId(u64::from_str_radix(text, 16).map_err(invalid)?)))
 }
 
 /// Milliseconds since 1970 of a time such as `2026-12-22T05:07:33Z`.
@@ -229,7 +208,8 @@ fn time(ms: u64) -> SystemTime {
 #[test]
 fn the_timeouts_of_a_store_can_be_set() {
     let seconds = |words: &[&str]| {
-        let StoreTimeouts { answer, retry } = timeouts(&Arguments::parse(words, FLAGS)?)?;
+        let arguments = Arguments::parse(&[&["snapshot", "list"], words].concat())?;
+        let StoreTimeouts { answer, retry } = timeouts(&arguments)?;
         Ok::<_, BadArguments>((answer.as_secs(), retry.as_secs()))
     };
     assert_eq!(seconds(&[]), Ok((60, 60)));

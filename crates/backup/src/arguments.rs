@@ -1,27 +1,81 @@
-//! The words after a command, in the syntax of etcd's tools: flags and files in any order.
+//! The commands and their flags, in the syntax of etcd's tools: flags and files in any order.
 //!
 //! ```text
-//! backup.db --name m1 --skip-hash-check -w=json   ─▶ file backup.db, name m1, skip-hash-check true, write-out json
+//! backup.db -name m1 --skip-hash-check -w=json   ─▶ file backup.db, name m1, skip-hash-check true, write-out json
 //! ```
+//!
+//! One clap definition decides which flags are accepted and what a shell completes. The parser of clap is not used: it
+//! rejects a long flag with one dash, and a value for a switch.
 
 use std::collections::BTreeMap;
+use std::str::FromStr;
 
-/// A flag of a command.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Flag {
-    pub(crate) name: &'static str,
-    /// Otherwise it is a switch.
-    pub(crate) takes_value: bool,
+use anyhow::Result;
+use clap::{Arg, ArgAction, Command, ValueHint};
+use clap_complete::{Shell, generate};
+use config::{Config, ConfigError, Loaded, StoreTimeouts};
+
+/// The flags that give a key. They mean the same to the server.
+pub(crate) const KEY_FLAGS: [&str; 2] = ["encryption-key-file", "encryption-key-command"];
+
+/// The flags of a restore that say who the new member is. They mean the same to the server.
+pub(crate) const MEMBER_FLAGS: [&str; 7] = [
+    "name",
+    "data-dir",
+    "wal-dir",
+    "initial-cluster",
+    "initial-cluster-token",
+    "initial-advertise-peer-urls",
+    "engine",
+];
+
+/// The flags that choose a state in a store of scheduled backups.
+pub(crate) const STORE_FLAGS: [&str; 3] = ["revision", "time", "from-cluster"];
+
+/// All commands. Some of their flags have no effect, and are accepted for scripts that were written for etcdutl:
+/// there is no file to map or to wait for, and names of backups are not encrypted.
+fn definition() -> Command {
+    let command = |name, flags: &[&[&'static str]], switches: &[&'static str]| {
+        let flags = flags.concat().into_iter().map(|name| Arg::new(name).long(name));
+        let switches = switches.iter().map(|name| Arg::new(name).long(name));
+        Command::new(name)
+            .args(flags.map(|flag| flag.action(ArgAction::Set).value_hint(ValueHint::AnyPath)))
+            .args(switches.map(|switch| switch.action(ArgAction::SetTrue)))
+    };
+    let file = Arg::new("file").value_hint(ValueHint::FilePath);
+    let (common, keys, s3) = (&["write-out", "timeout"], &KEY_FLAGS, &StoreTimeouts::FLAGS);
+    let restore = |name| {
+        let sources = &["from-snapshot", "from-data-dir", "from-wal-dir"];
+        let others = &["bump-revision", "initial-memory-map-size"];
+        let switches = &["dry-run", "skip-hash-check", "mark-compacted", "follow"];
+        command(name, &[sources, &STORE_FLAGS, others, common, &MEMBER_FLAGS, keys, s3], switches)
+    };
+    let offline = |name| command(name, &[&["data-dir", "from"], common, keys], &[]);
+    let snapshot = Command::new("snapshot")
+        .subcommand(command("status", &[common, keys], &[]).arg(&file))
+        .subcommand(restore("restore").arg(&file))
+        .subcommand(command("list", &[&["from-cluster"], keys, s3], &[]).arg(&file));
+    let shell = Arg::new("shell").value_parser(clap::value_parser!(Shell));
+    Command::new("etcdutl")
+        .subcommand(snapshot)
+        .subcommand(command("hashkv", &[&["rev"], common, keys], &[]).arg(&file))
+        .subcommand(restore("import"))
+        .subcommands(["check", "dump-log", "defrag"].map(offline))
+        .subcommand(offline("repair").arg(&file))
+        .subcommand(command("migrate", &[&["data-dir", "target-version"], common], &["force"]))
+        .subcommand(Command::new("version"))
+        .subcommand(Command::new("completion").arg(shell))
 }
 
-impl Flag {
-    pub(crate) const fn value(name: &'static str) -> Flag {
-        Flag { name, takes_value: true }
-    }
-
-    pub(crate) const fn switch(name: &'static str) -> Flag {
-        Flag { name, takes_value: false }
-    }
+/// `etcdutl completion SHELL`: a script that completes the commands and their flags. `metastorectl` has its own.
+pub(crate) fn completion(arguments: &Arguments) -> Result<String> {
+    let shell = arguments.only_file("completion")?;
+    let shell: Shell = shell.parse().map_err(|_| {
+        BadArguments(format!("unknown shell {shell:?}: bash, zsh, fish, powershell or elvish"))
+    })?;
+    let mut script = Vec::new();
+    generate(shell, &mut definition(), "etcdutl", &mut script);
+    Ok(String::from_utf8(script)?)
 }
 
 /// The command was called in a wrong way.
@@ -32,13 +86,18 @@ pub(crate) struct BadArguments(pub(crate) String);
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Arguments {
     files: Vec<String>,
-    values: BTreeMap<&'static str, String>,
+    values: BTreeMap<String, String>,
 }
 
 impl Arguments {
-    pub(crate) fn parse(words: &[&str], flags: &[Flag]) -> Result<Arguments, BadArguments> {
+    /// Parses a command line that begins with the name of its command.
+    pub(crate) fn parse(words: &[&str]) -> Result<Arguments, BadArguments> {
+        let (mut command, mut words) = (&definition(), words.iter().peekable());
+        while let Some(inner) = words.peek().and_then(|word| command.find_subcommand(word)) {
+            command = inner;
+            words.next();
+        }
         let mut arguments = Arguments::default();
-        let mut words = words.iter();
         while let Some(word) = words.next() {
             let Some(body) = word.strip_prefix("--").or_else(|| word.strip_prefix('-')) else {
                 arguments.files.push((*word).to_owned());
@@ -49,25 +108,40 @@ impl Arguments {
                 None => (body, None),
             };
             let name = if name == "w" { "write-out" } else { name };
-            let flag = flags.iter().find(|flag| flag.name == name);
+            let flag = command.get_arguments().find(|flag| flag.get_long() == Some(name));
             let flag = flag.ok_or_else(|| BadArguments(format!("unknown flag: --{name}")))?;
-            let value = match (inline, flag.takes_value) {
+            let takes_value = flag.get_action().takes_values();
+            let value = match (inline, takes_value) {
                 (Some(value), _) => value,
                 (None, false) => "true",
                 (None, true) => words
                     .next()
                     .ok_or_else(|| BadArguments(format!("flag needs an argument: --{name}")))?,
             };
-            if !flag.takes_value && !["true", "false"].contains(&value) {
+            if !takes_value && !["true", "false"].contains(&value) {
                 return Err(BadArguments(format!("--{name} is true or false, not {value:?}")));
             }
-            arguments.values.insert(flag.name, value.to_owned());
+            arguments.values.insert(name.to_owned(), value.to_owned());
         }
         Ok(arguments)
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<&str> {
         self.values.get(name).map(String::as_str)
+    }
+
+    /// The value of a flag that is 0 by default. `what` describes it in an error.
+    pub(crate) fn number<N: FromStr>(&self, name: &str, what: &str) -> Result<N, BadArguments> {
+        let text = self.get(name).unwrap_or("0");
+        text.parse().map_err(|_| BadArguments(format!("--{name} is {what}, not {text:?}")))
+    }
+
+    /// The configuration of a member that gets the values of these flags, and the `others`.
+    pub(crate) fn config(&self, names: &[&str], others: &[&str]) -> Result<Loaded, ConfigError> {
+        let given = names.iter().filter_map(|name| Some(format!("--{name}={}", self.get(name)?)));
+        let given: Vec<String> = given.collect();
+        let words = given.iter().map(String::as_str).chain(others.iter().copied());
+        Config::from_flags(&words.collect::<Vec<_>>())
     }
 
     pub(crate) fn is_on(&self, name: &str) -> bool {
@@ -125,23 +199,27 @@ fn flags_before_the_command_are_accepted() {
 
 #[test]
 fn flags_and_files_come_in_any_order() {
-    let flags = [Flag::value("name"), Flag::value("write-out"), Flag::switch("force")];
     let parse = |line: &str| {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        Arguments::parse(&words, &flags)
+        let words: Vec<&str> = ["import"].into_iter().chain(line.split_whitespace()).collect();
+        Arguments::parse(&words)
     };
-    let arguments = parse("--name a file -w json --force").expect("valid");
+    let arguments = parse("-name a file -w json --follow").expect("valid");
     assert_eq!(arguments.only_file("it"), Ok("file"));
     assert_eq!((arguments.get("name"), arguments.get("write-out")), (Some("a"), Some("json")));
-    assert!(arguments.is_on("force") && !parse("--force=false").expect("valid").is_on("force"));
+    assert!(arguments.is_on("follow") && !parse("--follow=false").expect("valid").is_on("follow"));
     for (line, message) in [
         ("--bogus", "unknown flag: --bogus"),
         ("--name", "flag needs an argument: --name"),
-        ("--force=x", "--force is true or false, not \"x\""),
+        ("--follow=x", "--follow is true or false, not \"x\""),
     ] {
         assert_eq!(parse(line), Err(BadArguments(message.to_owned())));
     }
     let two = parse("a b").expect("valid").only_file("snapshot status").map(str::to_owned);
     let message = "snapshot status requires exactly one argument";
     assert_eq!(two, Err(BadArguments(message.to_owned())));
+}
+
+#[test]
+fn the_definition_is_consistent() {
+    definition().debug_assert();
 }

@@ -11,17 +11,9 @@ use state::mvcc::hash::hash_kv;
 use state::{ClusterId, State};
 use storage::restore::{Backup, Digest};
 
-use super::arguments::{Arguments, BadArguments, Flag};
-use super::opened::{KEY_FLAGS, master_keys};
+use super::arguments::Arguments;
+use super::opened::master_keys;
 use super::write_out::{Column, Format};
-
-pub(super) const FLAGS: &[Flag] = &[
-    Flag::value("rev"),
-    Flag::value("write-out"),
-    Flag::value("timeout"),
-    Flag::value(KEY_FLAGS[0]),
-    Flag::value(KEY_FLAGS[1]),
-];
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -36,10 +28,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<String> {
         // Not with the exit code of the other commands.
         bail!("accepts 1 arg(s), received {}", arguments.files().len());
     };
-    let revision = arguments.get("rev").unwrap_or("0");
-    let revision: i64 = revision
-        .parse()
-        .map_err(|_| BadArguments(format!("--rev is a revision, not {revision:?}")))?;
+    let revision: i64 = arguments.number("rev", "a revision")?;
     let format = Format::of(arguments)?;
     let master = master_keys(arguments)?;
     let backup = Backup::open_with(file.as_ref(), Digest::Ignored, master.as_ref(), &mut |_| {})?;

@@ -16,7 +16,6 @@ mod adopt;
 pub mod archive;
 mod archived;
 mod arguments;
-mod completion;
 mod hash;
 mod log_request;
 mod migrate;
@@ -77,33 +76,22 @@ fn run_command(words: &[String]) -> anyhow::Result<String> {
     if has_no_command || words.iter().any(|word| ["-h", "--help"].contains(word)) {
         return Ok(USAGE.to_owned());
     }
-    match &words[..] {
-        ["snapshot", "status", rest @ ..] => {
-            let arguments = Arguments::parse(rest, status::FLAGS)?;
-            status::run(&arguments)
-        }
-        ["snapshot", "restore", rest @ ..] => {
-            let arguments = Arguments::parse(rest, &restore::flags())?;
-            let file = arguments.only_file("snapshot restore")?;
-            restore::run(&arguments, &source::Source::at(file, &arguments)?)
-        }
-        ["snapshot", "list", rest @ ..] => {
-            archived::list(&Arguments::parse(rest, archived::FLAGS)?)
-        }
-        ["hashkv", rest @ ..] => hash::run(&Arguments::parse(rest, hash::FLAGS)?),
-        ["import", rest @ ..] => {
-            let arguments = Arguments::parse(rest, &restore::flags())?;
-            restore::run(&arguments, &source::Source::named(&arguments)?)
-        }
+    let command = match &words[..] {
+        ["snapshot", "status", ..] => status::run,
+        ["snapshot", "restore", ..] => restore::restore_snapshot,
+        ["snapshot", "list", ..] => archived::list,
+        ["hashkv", ..] => hash::run,
+        ["import", ..] => restore::import,
         // Only `etcdutl` has these.
         ["version"] => {
             let api_version = ETCD_VERSION.rsplit_once('.').map_or(ETCD_VERSION, |(api, _)| api);
-            Ok(format!("etcdutl version: {ETCD_VERSION}\nAPI version: {api_version}\n"))
+            return Ok(format!("etcdutl version: {ETCD_VERSION}\nAPI version: {api_version}\n"));
         }
-        ["migrate", rest @ ..] => migrate::run(&Arguments::parse(rest, migrate::FLAGS)?),
-        ["completion", rest @ ..] => completion::run(&Arguments::parse(rest, &[])?),
-        _ => Err(BadArguments(format!("unknown command\n{USAGE}")).into()),
-    }
+        ["migrate", ..] => migrate::run,
+        ["completion", ..] => arguments::completion,
+        _ => return Err(BadArguments(format!("unknown command\n{USAGE}")).into()),
+    };
+    command(&Arguments::parse(&words)?)
 }
 
 const USAGE: &str = "\

@@ -6,15 +6,7 @@ use anyhow::{Result, bail};
 use config::ETCD_VERSION;
 use storage::data_dir::DataDir;
 
-use super::arguments::{Arguments, BadArguments, Flag};
-
-pub(super) const FLAGS: &[Flag] = &[
-    Flag::value("data-dir"),
-    Flag::value("target-version"),
-    Flag::switch("force"),
-    Flag::value("timeout"),
-    Flag::value("write-out"),
-];
+use super::arguments::{Arguments, BadArguments};
 
 /// The oldest version of whose files etcdutl knows the format.
 const TARGET_MIN: (u32, u32) = (3, 5);

@@ -28,18 +28,8 @@ use state::State;
 use storage::data_dir::{DataDir, Stamp};
 use storage::log_disk::{LogDir, LogOptions};
 
-use crate::arguments::{Arguments, BadArguments, Flag};
+use crate::arguments::{Arguments, BadArguments, KEY_FLAGS};
 use log_files::LogFiles;
-
-const FLAGS: [Flag; 6] = [
-    Flag::value("data-dir"),
-    Flag::value("from"),
-    Flag::value("encryption-key-file"),
-    Flag::value("encryption-key-command"),
-    // Accepted for scripts that were written for etcdutl.
-    Flag::value("timeout"),
-    Flag::value("write-out"),
-];
 
 const USAGE: &str = "\
 Usage, for a member that does not run:
@@ -73,9 +63,8 @@ fn run_command(words: &[String]) -> Result<String> {
     if words.iter().any(|word| ["-h", "--help"].contains(word)) {
         return Ok(USAGE.to_owned());
     }
-    let (command, rest) = words.split_first().context("a command")?;
-    let arguments = Arguments::parse(rest, &FLAGS)?;
-    match *command {
+    let arguments = Arguments::parse(&words)?;
+    match *words.first().context("a command")? {
         "check" => check::run(&arguments),
         "dump-log" => dump_log::run(&arguments),
         "defrag" => defrag::run(&arguments),
@@ -95,12 +84,9 @@ impl StoppedMember {
         let path = arguments.get("data-dir").ok_or_else(missing)?;
         let stamp = DataDir::stamp_of(Path::new(path))?;
         let stamp = stamp.with_context(|| format!("there is no member in {path}"))?;
-        let mut words = vec![format!("--data-dir={path}"), format!("--engine={}", stamp.engine)];
-        for name in ["encryption-key-file", "encryption-key-command"] {
-            words.extend(arguments.get(name).map(|value| format!("--{name}={value}")));
-        }
-        let words: Vec<&str> = words.iter().map(String::as_str).collect();
-        let config = Config::from_flags(&words)?.config;
+        let (data_dir, engine) =
+            (format!("--data-dir={path}"), format!("--engine={}", stamp.engine));
+        let config = arguments.config(&KEY_FLAGS, &[&data_dir, &engine])?.config;
         let master = encryption_key::read(config.encryption_key.as_ref())?;
         let data_dir = DataDir::open_with(&config.data_dir, &stamp, master.as_ref())?;
         Ok(StoppedMember { config, data_dir: Arc::new(data_dir) })

@@ -6,14 +6,13 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use anyhow::Result;
-use config::Config;
 use member::encryption_key;
 use state::Revision;
 use state::engine::EngineView;
 use storage::encryption::MasterKeys;
 use storage::restore::Backup;
 
-use super::arguments::Arguments;
+use super::arguments::{Arguments, KEY_FLAGS};
 use super::replay::Replayed;
 
 /// An open backup.
@@ -53,13 +52,7 @@ impl Drop for Copies {
     }
 }
 
-/// The flags that give a key. They mean the same to the server.
-pub(super) const KEY_FLAGS: [&str; 2] = ["encryption-key-file", "encryption-key-command"];
-
 /// The keys for encrypted backups, if there are any.
 pub(super) fn master_keys(arguments: &Arguments) -> Result<Option<MasterKeys>> {
-    let given = KEY_FLAGS.iter().filter_map(|name| Some((name, arguments.get(name)?)));
-    let words: Vec<String> = given.map(|(name, value)| format!("--{name}={value}")).collect();
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    encryption_key::read(Config::from_flags(&words)?.config.encryption_key.as_ref())
+    encryption_key::read(arguments.config(&KEY_FLAGS, &[])?.config.encryption_key.as_ref())
 }

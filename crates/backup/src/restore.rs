@@ -9,7 +9,7 @@ use std::num::NonZeroU32;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result};
-use config::{Config, StoreTimeouts};
+use config::Config;
 use member::{encryption_key, engines};
 use sha1::{Digest as _, Sha1};
 use state::checkpoint::CheckpointHeader;
@@ -17,52 +17,23 @@ use state::{ClusterId, Revision};
 use storage::data_dir::{DataDir, Stamp};
 use storage::restore::{BackupFormat, Digest, NewMember, RestoredState, RevisionBump, restore};
 
-use super::arguments::{Arguments, BadArguments, Flag};
+use super::arguments::{Arguments, BadArguments, KEY_FLAGS, MEMBER_FLAGS};
 use super::opened::Opened;
 use super::progress::Reporter;
 use super::replay::Replayed;
 use super::source::Source;
 
-/// The flags of `restore` and `import`.
-pub(super) fn flags() -> Vec<Flag> {
-    let mut flags = vec![
-        Flag::value("from-snapshot"),
-        Flag::value("from-data-dir"),
-        Flag::value("from-cluster"),
-        Flag::value("revision"),
-        Flag::value("time"),
-        Flag::switch("dry-run"),
-        Flag::value("from-wal-dir"),
-        Flag::switch("skip-hash-check"),
-        Flag::value("bump-revision"),
-        Flag::switch("mark-compacted"),
-        Flag::switch("follow"),
-        // Accepted for scripts that were written for etcdutl: there is no file to map or to wait for.
-        Flag::value("initial-memory-map-size"),
-        Flag::value("timeout"),
-        Flag::value("write-out"),
-    ];
-    flags.extend(FLAGS_OF_SERVER.map(Flag::value));
-    flags.extend(StoreTimeouts::FLAGS.map(Flag::value));
-    flags
+pub(super) fn restore_snapshot(arguments: &Arguments) -> Result<String> {
+    run(arguments, &Source::at(arguments.only_file("snapshot restore")?, arguments)?)
 }
 
-/// The flags that mean the same to the server.
-const FLAGS_OF_SERVER: [&str; 9] = [
-    "name",
-    "data-dir",
-    "wal-dir",
-    "initial-cluster",
-    "initial-cluster-token",
-    "initial-advertise-peer-urls",
-    "engine",
-    "encryption-key-file",
-    "encryption-key-command",
-];
+pub(super) fn import(arguments: &Arguments) -> Result<String> {
+    run(arguments, &Source::named(arguments)?)
+}
 
-pub(super) fn run(arguments: &Arguments, source: &Source) -> Result<String> {
+fn run(arguments: &Arguments, source: &Source) -> Result<String> {
     let bump = revision_bump(arguments)?;
-    let config = server_config(arguments)?;
+    let config = arguments.config(&[&MEMBER_FLAGS[..], &KEY_FLAGS].concat(), &[])?.config;
     let digest =
         if arguments.is_on("skip-hash-check") { Digest::Ignored } else { Digest::Required };
     let purpose = if arguments.is_on("follow") { Purpose::Follow } else { Purpose::Serve };
@@ -145,11 +116,7 @@ fn summary(member: &NewMember<'_>, opened: &Opened, revision: i64) -> String {
 
 /// Both flags belong together: without the compaction, a client could read revisions that never existed.
 fn revision_bump(arguments: &Arguments) -> Result<RevisionBump, BadArguments> {
-    let amount = arguments.get("bump-revision").unwrap_or("0");
-    let amount: u32 = amount.parse().map_err(|_| {
-        BadArguments(format!("--bump-revision is a number below 2^32, not {amount:?}"))
-    })?;
-    let amount = NonZeroU32::new(amount);
+    let amount = NonZeroU32::new(arguments.number("bump-revision", "a number below 2^32")?);
     if amount.is_some() != arguments.is_on("mark-compacted") {
         return Err(BadArguments("--mark-compacted required if --revision-bump > 0".to_owned()));
     }
@@ -168,13 +135,6 @@ fn refuse_low_bump(
         ))),
         _ => Ok(()),
     }
-}
-
-fn server_config(arguments: &Arguments) -> Result<Config> {
-    let given = FLAGS_OF_SERVER.iter().filter_map(|name| Some((name, arguments.get(name)?)));
-    let words: Vec<String> = given.map(|(name, value)| format!("--{name}={value}")).collect();
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    Ok(Config::from_flags(&words)?.config)
 }
 
 fn cluster_id(

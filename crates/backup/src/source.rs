@@ -20,7 +20,7 @@ use storage::etcd::{self, LogError};
 use storage::restore::{Backup, Digest, Progress};
 
 use super::archived::Archive;
-use super::arguments::{Arguments, BadArguments};
+use super::arguments::{Arguments, BadArguments, STORE_FLAGS};
 use super::opened::Opened;
 use super::replay::replay;
 use crate::archive::store;
@@ -42,8 +42,7 @@ impl Source {
         if store::is_store(address) {
             return Ok(Source::Archive(Archive::new(address, arguments)?));
         }
-        let mut of_stores =
-            ["revision", "time", "from-cluster"].into_iter().chain(StoreTimeouts::FLAGS);
+        let mut of_stores = STORE_FLAGS.into_iter().chain(StoreTimeouts::FLAGS);
         match of_stores.find(|name| arguments.get(name).is_some()) {
             Some(name) => {
                 let message = format!("--{name} needs a store of scheduled backups, not a file");

@@ -13,16 +13,9 @@ use state::{ClusterId, Revision, Version};
 use storage::etcd::EtcdStatus;
 use storage::restore::{Backup, Digest};
 
-use super::arguments::{Arguments, Flag};
-use super::opened::{KEY_FLAGS, master_keys};
+use super::arguments::Arguments;
+use super::opened::master_keys;
 use super::write_out::{Column, Format};
-
-pub(super) const FLAGS: &[Flag] = &[
-    Flag::value("write-out"),
-    Flag::value("timeout"),
-    Flag::value(KEY_FLAGS[0]),
-    Flag::value(KEY_FLAGS[1]),
-];
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]

@@ -5,8 +5,9 @@
 //! fields   "Hash" : 758812177  …
 //! ```
 
-use std::fmt::{Display, Write as _};
+use std::fmt::Display;
 
+use interop::Table;
 use serde::Serialize;
 
 use super::arguments::Arguments;
@@ -66,36 +67,19 @@ impl Format {
         columns: [Column; N],
         json: &impl Serialize,
     ) -> String {
+        let row = columns.iter().map(|column| column.text.clone()).collect();
+        let titles = columns.iter().map(|column| column.title).collect();
+        let table = Table { columns: titles, rows: vec![row] };
         match self {
-            Format::Simple => columns.map(|column| column.text).join(", ") + "\n",
+            Format::Simple => table.simple(),
             Format::Json => {
                 serde_json::to_string(json).expect("plain fields can be encoded") + "\n"
             }
-            Format::Table => table(&columns),
+            Format::Table => table.framed(),
             Format::Fields => {
                 let line = |Column { field, value, .. }| format!("\"{field}\" : {value}\n");
                 columns.map(line).concat()
             }
         }
     }
-}
-
-/// A table with one row.
-fn table<const N: usize>(columns: &[Column; N]) -> String {
-    let widths = columns.each_ref().map(|column| column.title.len().max(column.text.len()));
-    let line = |left: &str, between: &str, right: &str| {
-        let cells = widths.map(|width| "─".repeat(width + 2));
-        format!("{left}{}{right}\n", cells.join(between))
-    };
-    let mut text = line("┌", "┬", "┐");
-    for (Column { title, .. }, width) in columns.iter().zip(widths) {
-        write!(text, "│ {title:^width$} ").expect("a string takes everything");
-    }
-    text += "│\n";
-    text += &line("├", "┼", "┤");
-    for (Column { text: value, .. }, width) in columns.iter().zip(widths) {
-        write!(text, "│ {value:>width$} ").expect("a string takes everything");
-    }
-    text += "│\n";
-    text + &line("└", "┴", "┘")
 }

@@ -17,14 +17,11 @@ use state::command::decode_batch;
 use telemetry::slow;
 
 use super::StoppedMember;
-use crate::arguments::{Arguments, BadArguments};
+use crate::arguments::Arguments;
 
 pub(super) fn run(arguments: &Arguments) -> Result<String> {
     arguments.refuse_files()?;
-    let from = arguments.get("from").unwrap_or("0");
-    let from: u64 = from
-        .parse()
-        .map_err(|_| BadArguments(format!("--from is the number of an entry, not {from:?}")))?;
+    let from: u64 = arguments.number("from", "the number of an entry")?;
     let member = StoppedMember::open(arguments)?;
     let log = member.check_log(member.log_files()).context("read the log")?;
     let Some(log) = log else { return Ok(String::new()) };
