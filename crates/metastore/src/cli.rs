@@ -43,6 +43,16 @@ pub enum Outcome {
     },
 }
 
+impl Outcome {
+    fn success(stdout: String) -> Outcome {
+        Outcome::Print { stdout, stderr: String::new(), code: 0 }
+    }
+
+    fn failure(stderr: String, code: u8) -> Outcome {
+        Outcome::Print { stdout: String::new(), stderr, code }
+    }
+}
+
 /// Decides with the arguments and the environment of this process.
 pub fn from_process() -> Outcome {
     let variables = std::env::vars_os().filter_map(|(key, value)| {
@@ -79,35 +89,26 @@ pub fn decide(
         Ok(words) => words,
         Err(word) => return refuse(program, &UsageError::NotText(word).into()),
     };
-    if let Some(command @ ("gateway" | "grpc-proxy")) = words.first().map(String::as_str) {
-        let stderr = format!(
-            "{}: {command} is not part of MetaStore: clients talk to the member itself\n",
-            program.name()
-        );
-        return Outcome::Print { stdout: String::new(), stderr, code: 1 };
+    match words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        [command @ ("gateway" | "grpc-proxy"), ..] => {
+            let why = "is not part of MetaStore: clients talk to the member itself";
+            Outcome::failure(format!("{}: {command} {why}\n", program.name()), 1)
+        }
+        ["snapshot" | "import" | "hashkv", ..] => Outcome::Backup(words),
+        ["check" | "dump-log" | "repair" | "defrag", ..] => Outcome::Offline(words),
+        _ if is_etcdutl => Outcome::Backup(words),
+        ["config", ..] => settings::run(program, &words[1..], variables),
+        ["audit", "verify", path] => verify_audit_log(path.as_ref()),
+        _ => start(program, &words, variables),
     }
-    match words.first().map(String::as_str) {
-        Some("snapshot" | "import" | "hashkv") => return Outcome::Backup(words),
-        Some("check" | "dump-log" | "repair" | "defrag") => return Outcome::Offline(words),
-        _ if is_etcdutl => return Outcome::Backup(words),
-        _ => {}
-    }
-    if let Some(("config", rest)) = words.split_first().map(|(first, rest)| (first.as_str(), rest))
-    {
-        return settings::run(program, rest, variables);
-    }
-    if let [audit, verify, path] = &words[..]
-        && (audit.as_str(), verify.as_str()) == ("audit", "verify")
-    {
-        return verify_audit_log(path.as_ref());
-    }
-    match Request::parse(&words) {
+}
+
+fn start(program: Program, words: &[String], variables: &[(String, String)]) -> Outcome {
+    match Request::parse(words) {
         Ok(Request::Help) => {
             Outcome::Print { stdout: help::flag_list(), stderr: help::usage(program), code: 0 }
         }
-        Ok(Request::Version) => {
-            Outcome::Print { stdout: program.version_text(), stderr: String::new(), code: 0 }
-        }
+        Ok(Request::Version) => Outcome::success(program.version_text()),
         Ok(Request::Start(arguments)) => match Config::load(&arguments, variables) {
             Ok(loaded) => Outcome::Start(program, Box::new(loaded)),
             Err(error) => refuse(program, &error.into()),
@@ -118,20 +119,12 @@ pub fn decide(
 
 /// `metastore audit verify FILE`: 0 if nobody has changed the log.
 fn verify_audit_log(path: &Path) -> Outcome {
-    let (mut stdout, mut stderr) = (String::new(), String::new());
-    let code = match verify::verify(path) {
-        Ok(verify::Verified { records, first, hash }) => {
-            stdout = format!(
-                "{records} records from number {first} on, the last one has the hash {hash}\n"
-            );
-            0
-        }
-        Err(error) => {
-            stderr = format!("metastore: {}\n", chain(&error));
-            1
-        }
-    };
-    Outcome::Print { stdout, stderr, code }
+    match verify::verify(path) {
+        Ok(verify::Verified { records, first, hash }) => Outcome::success(format!(
+            "{records} records from number {first} on, the last one has the hash {hash}\n"
+        )),
+        Err(error) => Outcome::failure(format!("metastore: {}\n", chain(&error)), 1),
+    }
 }
 
 /// Started as `etcd`, the message has etcd's form: tools search for `failed to verify flags`.
@@ -141,14 +134,12 @@ fn refuse(program: Program, error: &ConfigError) -> Outcome {
         (ConfigError::Usage(_), _) => (format!("{message}\n{}", help::usage(program)), 2),
         (ConfigError::Invalid(_), Program::Metastore) => (format!("metastore: {message}\n"), 1),
         (ConfigError::Invalid(_), Program::Etcd) => {
-            let text =
-                line::now("warn", concat!("config/cli.rs:", line!()), "failed to verify flags")
-                    .with("error", &message)
-                    .to_json();
-            (text, 1)
+            let caller = concat!("config/cli.rs:", line!());
+            let line = line::now("warn", caller, "failed to verify flags");
+            (line.with("error", &message).to_json(), 1)
         }
     };
-    Outcome::Print { stdout: String::new(), stderr, code }
+    Outcome::failure(stderr, code)
 }
 
 #[test]

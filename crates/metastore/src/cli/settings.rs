@@ -27,11 +27,11 @@ pub(super) fn run(program: Program, words: &[String], variables: &[(String, Stri
     let command = match words.first().map(String::as_str) {
         Some("check") => check,
         Some("show") => show,
-        _ => return usage(2),
+        _ => return Outcome::failure(USAGE.to_owned(), 2),
     };
     let arguments: Arguments = match Request::parse(&words[1..]) {
         Ok(Request::Start(arguments)) => arguments,
-        Ok(Request::Help | Request::Version) => return usage(0),
+        Ok(Request::Help | Request::Version) => return Outcome::success(USAGE.to_owned()),
         Err(error) => return refuse(program, &error.into()),
     };
     match Config::load(&arguments, variables) {
@@ -40,16 +40,8 @@ pub(super) fn run(program: Program, words: &[String], variables: &[(String, Stri
     }
 }
 
-fn usage(code: u8) -> Outcome {
-    let (stdout, stderr) = match code {
-        0 => (USAGE.to_owned(), String::new()),
-        _ => (String::new(), USAGE.to_owned()),
-    };
-    Outcome::Print { stdout, stderr, code }
-}
-
 fn check(loaded: &Loaded) -> Outcome {
-    let mut stderr = telemetry::warnings(|| {
+    let stderr = telemetry::warnings(|| {
         loaded.notices.iter().for_each(Notice::log);
         TlsFiles::new(&loaded.config).report_ends();
     });
@@ -58,10 +50,7 @@ fn check(loaded: &Loaded) -> Outcome {
             let stdout = "the configuration is valid\n".to_owned();
             Outcome::Print { stdout, stderr, code: 0 }
         }
-        Err(error) => {
-            stderr.push_str(&format!("metastore: {error:#}\n"));
-            Outcome::Print { stdout: String::new(), stderr, code: 1 }
-        }
+        Err(error) => Outcome::failure(format!("{stderr}metastore: {error:#}\n"), 1),
     }
 }
 
@@ -74,5 +63,5 @@ fn check_files(config: &Config) -> anyhow::Result<()> {
 }
 
 fn show(loaded: &Loaded) -> Outcome {
-    Outcome::Print { stdout: loaded.settings.to_yaml(), stderr: String::new(), code: 0 }
+    Outcome::success(loaded.settings.to_yaml())
 }
