@@ -1,16 +1,14 @@
-//! The definition of the command line: global options and commands.
+//! The syntax of etcdctl's command line, where it differs from that of clap.
 
 mod refusal;
 
 use std::ffi::OsString;
 use std::path::Path;
-use std::time::Duration;
 
-use clap::builder::BoolishValueParser;
-use clap::{ArgAction, Args, CommandFactory as _, Parser};
+use clap::ArgAction;
 
-use crate::command::Command;
-use crate::duration;
+#[cfg(test)]
+use crate::command::definition;
 pub(crate) use refusal::refusal;
 
 /// The commands of etcdctl. Under its name, an abbreviation means one of these if it can.
@@ -41,155 +39,14 @@ const ETCDCTL_COMMANDS: [&str; 24] = [
     "watch",
 ];
 
-/// Reads and writes keys, and looks after a cluster of MetaStore or etcd.
-#[derive(Debug, Parser)]
-#[command(infer_subcommands = true, args_override_self = true, disable_version_flag = true)]
-pub(crate) struct Cli {
-    #[command(flatten)]
-    pub(crate) options: Options,
-    #[command(subcommand)]
-    pub(crate) command: Command,
-}
-
-/// Options of all commands. Each can be set by an environment variable: `ETCDCTL_ENDPOINTS` is `--endpoints`.
-#[derive(Args, Clone, Debug)]
-#[command(next_help_heading = "Options of all commands")]
-pub(crate) struct Options {
-    /// Addresses of members, with commas in between.
-    #[arg(
-        long,
-        global = true,
-        value_delimiter = ',',
-        default_value = "127.0.0.1:2379",
-        hide_short_help = true
-    )]
-    pub(crate) endpoints: Vec<String>,
-    /// The format of the output: simple, json, fields, protobuf or table.
-    #[arg(short = 'w', long, global = true, default_value = "simple", hide_short_help = true)]
-    pub(crate) write_out: String,
-    /// Print ids, keys and values in hexadecimal digits.
-    #[arg(long, global = true, hide_short_help = true)]
-    pub(crate) hex: bool,
-    /// The name of a user, or name:password. Without a password, it is asked for.
-    #[arg(
-        long,
-        global = true,
-        default_value = "",
-        hide_default_value = true,
-        hide_short_help = true
-    )]
-    pub(crate) user: String,
-    /// The password of the user.
-    #[arg(
-        long,
-        global = true,
-        default_value = "",
-        hide_default_value = true,
-        hide_short_help = true
-    )]
-    pub(crate) password: String,
-    /// A JSON web token, instead of a user.
-    #[arg(
-        long,
-        global = true,
-        default_value = "",
-        hide_default_value = true,
-        hide_short_help = true
-    )]
-    pub(crate) auth_jwt_token: String,
-    /// The file with the authorities that sign the certificates of the members.
-    #[arg(long, global = true, hide_short_help = true)]
-    pub(crate) cacert: Option<String>,
-    /// The file with the certificate of this client.
-    #[arg(long, global = true, hide_short_help = true)]
-    pub(crate) cert: Option<String>,
-    /// The file with the private key of this client.
-    #[arg(long = "key", global = true, hide_short_help = true)]
-    pub(crate) private_key: Option<String>,
-    /// With `=false`, addresses without a scheme mean TLS.
-    #[arg(long, global = true, hide_short_help = true, action = ArgAction::Set, default_value = "true")]
-    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    #[arg(value_parser = BoolishValueParser::new(), hide_possible_values = true)]
-    pub(crate) insecure_transport: bool,
-    /// Accept any certificate of a member. For tests only: anybody could pretend to be one.
-    #[arg(long, global = true, hide_short_help = true)]
-    pub(crate) insecure_skip_tls_verify: bool,
-    /// The domain whose SRV records name the members, instead of `--endpoints`.
-    #[arg(short = 'd', long, global = true, hide_short_help = true)]
-    pub(crate) discovery_srv: Option<String>,
-    /// The suffix of the service in these records.
-    #[arg(long, global = true, hide_short_help = true)]
-    pub(crate) discovery_srv_name: Option<String>,
-    /// With `=false`, members without TLS in these records are ignored.
-    #[arg(long, global = true, hide_short_help = true, action = ArgAction::Set)]
-    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    #[arg(default_value = "true", value_parser = BoolishValueParser::new(), hide_possible_values = true)]
-    pub(crate) insecure_discovery: bool,
-    /// The time limit of a request.
-    #[arg(long, global = true, value_parser = duration::parse, default_value = "5s", hide_short_help = true)]
-    pub(crate) command_timeout: Duration,
-    /// The time limit of a connection attempt.
-    #[arg(long, global = true, value_parser = duration::parse, default_value = "2s", hide_short_help = true)]
-    pub(crate) dial_timeout: Duration,
-    /// The silence of a member after which it gets a ping, at least 10s. 0s means no pings.
-    #[arg(long, global = true, value_parser = duration::parse, default_value = "10s", hide_short_help = true)]
-    pub(crate) keepalive_time: Duration,
-    /// The time limit of the answer to a ping.
-    #[arg(long, global = true, value_parser = duration::parse, default_value = "6s", hide_short_help = true)]
-    pub(crate) keepalive_timeout: Duration,
-    /// The size limit of a request in bytes; 0 means 2 MiB.
-    #[arg(long, global = true, value_parser = integer, default_value = "0", hide_short_help = true)]
-    pub(crate) max_request_bytes: i64,
-    /// The size limit of an answer in bytes; 0 means 2 GiB.
-    #[arg(long, global = true, value_parser = integer, default_value = "0", hide_short_help = true)]
-    pub(crate) max_recv_bytes: i64,
-    /// The saved options to use: see `use`.
-    #[arg(long, global = true, hide_short_help = true)]
-    pub(crate) context: Option<String>,
-    /// Do not ask before something that cannot be undone.
-    #[arg(short = 'y', long, global = true, hide_short_help = true)]
-    pub(crate) yes: bool,
-    /// Print the options of the connection, wherever they come from, to standard error.
-    #[arg(long, global = true, hide_short_help = true)]
-    pub(crate) debug: bool,
-}
-
-impl Options {
-    /// The options of the connection as variables of the environment, without secrets.
-    pub(crate) fn describe(&self) -> String {
-        let file = |path: &Option<String>| path.clone().unwrap_or_default();
-        let time = |time: Duration| format!("{}s", time.as_secs_f64());
-        let variables = [
-            ("CACERT", file(&self.cacert)),
-            ("CERT", file(&self.cert)),
-            ("COMMAND_TIMEOUT", time(self.command_timeout)),
-            ("DIAL_TIMEOUT", time(self.dial_timeout)),
-            ("ENDPOINTS", self.endpoints.join(",")),
-            ("INSECURE_SKIP_TLS_VERIFY", self.insecure_skip_tls_verify.to_string()),
-            ("INSECURE_TRANSPORT", self.insecure_transport.to_string()),
-            ("KEEPALIVE_TIME", time(self.keepalive_time)),
-            ("KEEPALIVE_TIMEOUT", time(self.keepalive_timeout)),
-            ("KEY", file(&self.private_key)),
-            ("USER", self.user.split(':').next().unwrap_or_default().to_owned()),
-        ];
-        variables.map(|(name, value)| format!("ETCDCTL_{name}={value}\n")).concat()
-    }
-}
-
 /// The name by which the program was called, without its folder.
 pub(crate) fn program_name(arguments: &[OsString]) -> String {
     let name = arguments.first().and_then(|path| Path::new(path).file_stem());
     name.map_or_else(|| "metastorectl".to_owned(), |name| name.to_string_lossy().into_owned())
 }
 
-/// The definition, for this name of the program.
-pub(crate) fn definition(program: &str) -> clap::Command {
-    let name = if program == "etcdctl" { "etcdctl" } else { "metastorectl" };
-    with_any_values(Cli::command().name(name).bin_name(program))
-}
-
 /// As in etcdctl, the word after a flag is its value even if it begins with a hyphen: `--rev -1`, `--password -x`.
-fn with_any_values(command: clap::Command) -> clap::Command {
+pub(crate) fn with_any_values(command: clap::Command) -> clap::Command {
     let with_any_value = |argument: clap::Arg| match argument.get_long() {
         Some(_) if takes_next_word(&argument) => argument.allow_hyphen_values(true),
         _ => argument,
@@ -209,10 +66,8 @@ pub(crate) fn normalise(definition: &clap::Command, arguments: &[OsString]) -> V
             return Some(argument.clone());
         };
         let name = flag.strip_prefix("--").unwrap_or_default();
-        match value {
-            _ if !is_switch(&commands, name) => Some(argument.clone()),
-            "true" | "t" | "T" | "True" | "TRUE" | "1" => Some(flag.into()),
-            "false" | "f" | "F" | "False" | "FALSE" | "0" => None,
+        match interop::parse_bool(value) {
+            Some(is_on) if is_switch(&commands, name) => is_on.then(|| flag.into()),
             _ => Some(argument.clone()),
         }
     });
@@ -296,41 +151,6 @@ fn is_switch(commands: &[&clap::Command], name: &str) -> bool {
         argument.get_long() == Some(name) && matches!(argument.get_action(), ArgAction::SetTrue)
     };
     commands.iter().any(|command| command.get_arguments().any(is_same))
-}
-
-/// Parses a number, with the error text of etcdctl.
-pub(crate) fn integer(text: &str) -> Result<i64, String> {
-    let in_radix = |(prefix, radix)| Some(i64::from_str_radix(text.strip_prefix(prefix)?, radix));
-    let number = [("0x", 16), ("0o", 8), ("0b", 2)].into_iter().find_map(in_radix);
-    let number = number.unwrap_or_else(|| text.parse());
-    number.map_err(|_| format!("strconv.ParseInt: parsing {text:?}: invalid syntax"))
-}
-
-#[test]
-fn a_prefix_selects_the_radix_of_a_number() {
-    assert_eq!(["-16", "0x10", "0o20", "0b10000"].map(integer), [Ok(-16), Ok(16), Ok(16), Ok(16)]);
-    integer("0x").expect_err("it has no digits");
-}
-
-#[test]
-fn the_definition_is_consistent() {
-    definition("metastorectl").debug_assert();
-}
-
-/// A value of one would be read as that of the other, with another type.
-#[test]
-fn no_command_has_an_argument_with_the_name_of_an_option() {
-    fn check(command: &clap::Command, options: &clap::Command) {
-        for argument in command.get_arguments() {
-            let is_option =
-                options.get_arguments().any(|option| option.get_id() == argument.get_id());
-            assert!(!is_option, "{} {}", command.get_name(), argument.get_id());
-        }
-        command.get_subcommands().for_each(|command| check(command, options));
-    }
-    let options = Options::augment_args(clap::Command::new("options"));
-    // Not built: global options are not part of the commands yet.
-    Cli::command().get_subcommands().for_each(|command| check(command, &options));
 }
 
 #[test]

@@ -5,13 +5,15 @@ use std::io::{IsTerminal as _, Write as _};
 use std::sync::{Mutex, PoisonError};
 
 use metastore_client::{Client, Config, Rpc, Tls};
+use metastore_proto::etcdserverpb as pb;
 use prost::Message;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
-use crate::cli::Options;
+use crate::calls::Call;
 use crate::failure::{Exit, Failure};
 use crate::input;
+use crate::options::Options;
 use crate::output::Output;
 
 /// The size limit of a request, if the options do not set one.
@@ -35,17 +37,6 @@ pub(crate) struct Cluster {
     answer_bytes_max: usize,
 }
 
-/// The method of a generated client, for [`Cluster::call`]: `send!(KvClient.range)`.
-macro_rules! send {
-    ($client:ident.$method:ident) => {
-        |channel, request| async move {
-            let mut client = $client::new(channel).max_decoding_message_size(usize::MAX);
-            client.$method(request).await
-        }
-    };
-}
-pub(crate) use send;
-
 impl Context {
     pub(crate) fn output(&self) -> Result<Output, Failure> {
         Output::new(&self.options.write_out, self.options.hex)
@@ -58,6 +49,39 @@ impl Context {
     /// Connects to some of the members.
     pub(crate) async fn connect_to(&self, endpoints: &[String]) -> Result<Cluster, Failure> {
         self.open(self.config(endpoints)?).await
+    }
+
+    pub(crate) async fn connect_one(&self, endpoint: &str) -> Result<Cluster, Failure> {
+        self.connect_to(&[endpoint.to_owned()]).await
+    }
+
+    /// Connects, and sends one request.
+    pub(crate) async fn call<M: Call>(&self, request: M) -> Result<M::Response, Failure> {
+        self.connect().await?.call(request).await
+    }
+
+    /// The same for a request about one member.
+    pub(crate) async fn call_one<M: Call>(
+        &self,
+        endpoint: &str,
+        request: M,
+    ) -> Result<M::Response, Failure> {
+        self.connect_one(endpoint).await?.call(request).await
+    }
+
+    /// The endpoints of the options, or the client URLs of all members.
+    pub(crate) async fn endpoints(&self, of_cluster: bool) -> Result<Vec<String>, Failure> {
+        if !of_cluster {
+            return Ok(self.options.endpoints.clone());
+        }
+        let members =
+            self.connect().await?.call(pb::MemberListRequest { linearizable: true }).await;
+        let members = members.map_err(|failure| {
+            failure.map_message(|why| {
+                format!("failed to fetch endpoints from etcd cluster member list: {why}")
+            })
+        })?;
+        Ok(members.members.into_iter().flat_map(|member| member.client_ur_ls).collect())
     }
 
     /// Connects with other settings than those of the options.
@@ -112,7 +136,7 @@ impl Context {
         let _ = write!(std::io::stderr(), "{what}. The cluster is {endpoints}. Go on? [y/N] ");
         match input::read_word()?.to_lowercase().as_str() {
             "y" | "yes" => Ok(()),
-            _ => Err(Failure::new(Exit::Error, "nothing was changed")),
+            _ => Err(Failure::error("nothing was changed")),
         }
     }
 
@@ -141,10 +165,7 @@ impl Context {
         if !options.auth_jwt_token.is_empty() {
             return Ok(config.token(&options.auth_jwt_token));
         }
-        match credentials(&options.user, &options.password, "Password: ")? {
-            Some((name, password)) => Ok(config.user(name, password)),
-            None => Ok(config),
-        }
+        with_user(config, &options.user, &options.password, "Password: ")
     }
 }
 
@@ -196,24 +217,39 @@ fn needs_tls(endpoint: &str) -> bool {
     ["https://", "unixs:"].iter().any(|scheme| endpoint.trim().starts_with(scheme))
 }
 
-/// The name and the password of a user. Asks for the password if there is none.
-pub(crate) fn credentials(
+/// Adds the name and the password of a user. Asks for the password if there is none.
+pub(crate) fn with_user(
+    config: Config,
     user: &str,
     password: &str,
     prompt: &str,
-) -> Result<Option<(String, String)>, Failure> {
+) -> Result<Config, Failure> {
     let (name, password) = match user.split_once(':') {
-        _ if user.is_empty() => return Ok(None),
+        _ if user.is_empty() => return Ok(config),
         _ if !password.is_empty() => (user, password.to_owned()),
         Some((name, password)) => (name, password.to_owned()),
         None => (user, input::password(prompt)?),
     };
-    Ok(Some((name.to_owned(), password)))
+    Ok(config.user(name, password))
 }
 
 impl Cluster {
     /// Sends a request and returns the whole answer.
-    pub(crate) async fn call<M, R, A>(
+    pub(crate) async fn call<M: Call>(&self, request: M) -> Result<M::Response, Failure> {
+        self.call_with(request.rpc(), request, M::send).await
+    }
+
+    /// Reads a key, which needs a majority of the members.
+    pub(crate) async fn check_read(&self) -> Result<(), Failure> {
+        match self.call(pb::RangeRequest { key: "health".into(), ..Default::default() }).await {
+            // The leader has confirmed the read before the user was rejected.
+            Err(failure) if !failure.message().ends_with("permission denied") => Err(failure),
+            _ => Ok(()),
+        }
+    }
+
+    /// [`Cluster::call`] for a request that is not in the table of calls.
+    pub(crate) async fn call_with<M, R, A>(
         &self,
         rpc: Rpc,
         message: M,

@@ -6,33 +6,44 @@ mod check;
 mod completion;
 mod concurrency;
 mod diff;
-pub(crate) mod endpoint;
+mod endpoint;
 mod explain;
 mod history;
-pub(crate) mod kv;
+mod kv;
 mod lease;
 mod load;
 mod maintenance;
-pub(crate) mod member;
+mod member;
 mod migrate;
 mod mirror;
 mod prefixes;
-pub(crate) mod role;
+mod role;
 mod shadow;
 mod snapshot;
 mod top;
 mod transfer;
 mod txn;
 mod upgrade;
-pub(crate) mod user;
+mod user;
 mod watch;
 mod who_can;
 
-use clap::Subcommand;
+use clap::{CommandFactory as _, Parser, Subcommand};
 
 use crate::cluster::Context;
-use crate::contexts;
 use crate::failure::Failure;
+use crate::options::Options;
+use crate::{cli, complete, contexts};
+
+/// Reads and writes keys, and looks after a cluster of MetaStore or etcd.
+#[derive(Debug, Parser)]
+#[command(infer_subcommands = true, args_override_self = true, disable_version_flag = true)]
+pub(crate) struct Cli {
+    #[command(flatten)]
+    pub(crate) options: Options,
+    #[command(subcommand)]
+    pub(crate) command: Command,
+}
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
@@ -94,11 +105,29 @@ pub(crate) enum Command {
     Explain(explain::Explain),
     Diagnose(explain::Diagnose),
     WhoCan(who_can::WhoCan),
-    Use(contexts::Use),
+    /// Chooses the cluster for all following commands.
+    ///
+    /// `use staging --endpoints=10.0.0.1:2379 --cacert=ca.crt` saves these options under the name `staging` and uses them from now on.
+    /// `use staging` uses them again, `use default` uses none, and `use` prints what is saved.
+    Use {
+        #[arg(add = complete::contexts())]
+        name: Option<String>,
+        /// Forget the options of this name.
+        #[arg(long)]
+        delete: bool,
+    },
     Completion(completion::Completion),
     Man(completion::Man),
-    Version(completion::Version),
-    Options(completion::Options),
+    /// Prints the version of this program and of the API.
+    Version,
+    /// Prints the options of all commands.
+    Options,
+}
+
+/// The definition, for this name of the program.
+pub(crate) fn definition(program: &str) -> clap::Command {
+    let name = if program == "etcdctl" { "etcdctl" } else { "metastorectl" };
+    cli::with_any_values(Cli::command().name(name).bin_name(program))
 }
 
 /// Runs a command to its end.
@@ -140,10 +169,31 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<(), Failu
         Command::Explain(command) => command.run(context).await,
         Command::Diagnose(command) => command.run(context).await,
         Command::WhoCan(command) => command.run(context).await,
-        Command::Use(command) => command.run(context),
+        Command::Use { name, delete } => contexts::change(name.as_deref(), delete, &context.given),
         Command::Completion(command) => command.run(context),
-        Command::Man(command) => command.run(context),
-        Command::Version(command) => command.run(context),
-        Command::Options(command) => command.run(context),
+        Command::Man(command) => command.run(definition(&context.program)),
+        Command::Version => completion::version(&context.program),
+        Command::Options => completion::options(),
     }
+}
+
+#[test]
+fn the_definition_is_consistent() {
+    definition("metastorectl").debug_assert();
+}
+
+/// A value of one would be read as that of the other, with another type.
+#[test]
+fn no_command_has_an_argument_with_the_name_of_an_option() {
+    fn check(command: &clap::Command, options: &clap::Command) {
+        for argument in command.get_arguments() {
+            let is_option =
+                options.get_arguments().any(|option| option.get_id() == argument.get_id());
+            assert!(!is_option, "{} {}", command.get_name(), argument.get_id());
+        }
+        command.get_subcommands().for_each(|command| check(command, options));
+    }
+    let options = Options::definition();
+    // Not built: global options are not part of the commands yet.
+    Cli::command().get_subcommands().for_each(|command| check(command, &options));
 }

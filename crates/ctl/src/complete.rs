@@ -8,12 +8,13 @@ use std::time::Duration;
 use clap_complete::CompleteEnv;
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate};
 use metastore_client::{Client, Get, KeyRange};
+use metastore_proto::etcdserverpb as pb;
 use tokio::time::timeout;
 
 use crate::cluster::{Cluster, Context};
-use crate::command::{member, role, user};
 use crate::failure::Failure;
 use crate::key_range::prefix_end;
+use crate::options::Options;
 use crate::{cli, contexts, discovery, environment};
 
 /// Its value is the shell that asks.
@@ -26,9 +27,9 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const KEYS_MAX: usize = 100;
 
 /// Answers a shell. `false` if this call comes from none.
-pub(crate) fn answer(program: &str, arguments: &[OsString]) -> Result<bool, Failure> {
+pub(crate) fn answer(definition: &clap::Command, arguments: &[OsString]) -> Result<bool, Failure> {
     let folder = std::env::current_dir().ok();
-    CompleteEnv::with_factory(|| cli::definition(program))
+    CompleteEnv::with_factory(|| definition.clone())
         .var(VARIABLE)
         .try_complete(arguments, folder.as_deref())
         .map_err(|error| Failure::arguments(error.to_string()))
@@ -46,7 +47,8 @@ pub(crate) fn keys() -> ArgValueCompleter {
 pub(crate) fn members() -> ArgValueCompleter {
     ArgValueCompleter::new(|current: &OsStr| {
         ask(current, async |cluster| {
-            let members = member::members(cluster, false).await?.members;
+            let members =
+                cluster.call(pb::MemberListRequest { linearizable: false }).await?.members;
             Ok(members.iter().map(|member| format!("{:x}", member.id)).collect())
         })
     })
@@ -54,13 +56,13 @@ pub(crate) fn members() -> ArgValueCompleter {
 
 pub(crate) fn users() -> ArgValueCompleter {
     ArgValueCompleter::new(|current: &OsStr| {
-        ask(current, async |cluster| Ok(user::users(cluster).await?.users))
+        ask(current, async |cluster| Ok(cluster.call(pb::AuthUserListRequest {}).await?.users))
     })
 }
 
 pub(crate) fn roles() -> ArgValueCompleter {
     ArgValueCompleter::new(|current: &OsStr| {
-        ask(current, async |cluster| Ok(role::roles(cluster).await?.roles))
+        ask(current, async |cluster| Ok(cluster.call(pb::AuthRoleListRequest {}).await?.roles))
     })
 }
 
@@ -80,9 +82,10 @@ fn ask(
     current: &OsStr,
     names: impl AsyncFnOnce(&Cluster) -> Result<Vec<String>, Failure>,
 ) -> Vec<CompletionCandidate> {
+    let definition = cli::with_any_values(Options::definition()).args_override_self(true);
     let asking = async {
-        let parsed = environment::parse("metastorectl", &options_on_line()).ok()??;
-        let options = discovery::resolve(parsed.cli.options).await.ok()?;
+        let parsed = environment::parse(&definition, &options_on_line(&definition)).ok()??;
+        let options = discovery::resolve(parsed.cli).await.ok()?;
         let has_secret = options.user.contains(':')
             || !options.password.is_empty()
             || !options.auth_jwt_token.is_empty();
@@ -101,19 +104,17 @@ fn ask(
 }
 
 /// A command line with the options of all commands that the unfinished line contains.
-fn options_on_line() -> Vec<OsString> {
-    let known = environment::options();
-    let mut options = vec!["metastorectl".into(), "options".into()];
+fn options_on_line(definition: &clap::Command) -> Vec<OsString> {
+    let mut options = vec!["metastorectl".into()];
     let mut words = std::env::args_os().skip_while(|word| word != "--").skip(1);
     while let Some(word) = words.next() {
         let text = word.to_string_lossy();
         let Some(option) = text.strip_prefix("--") else { continue };
         let name = option.split('=').next().unwrap_or_default();
-        let Some(definition) = known.iter().find(|known| known.get_long() == Some(name)) else {
-            continue;
-        };
+        let known = definition.get_arguments().find(|known| known.get_long() == Some(name));
+        let Some(known) = known else { continue };
         options.push(word.clone());
-        if name == option && cli::takes_next_word(definition) {
+        if name == option && cli::takes_next_word(known) {
             options.extend(words.next());
         }
     }

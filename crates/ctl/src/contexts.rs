@@ -12,10 +12,8 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use clap::Args;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::Context;
 use crate::failure::{Exit, Failure};
 use crate::output::Text;
 
@@ -66,36 +64,22 @@ fn path() -> Option<PathBuf> {
     Some(folder.join("metastore").join("contexts.json"))
 }
 
-/// Chooses the cluster for all following commands.
-///
-/// `use staging --endpoints=10.0.0.1:2379 --cacert=ca.crt` saves these options under the name `staging` and uses them from now on.
-/// `use staging` uses them again, `use default` uses none, and `use` prints what is saved.
-#[derive(Args, Debug)]
-pub(crate) struct Use {
-    #[arg(add = crate::complete::contexts())]
-    name: Option<String>,
-    /// Forget the options of this name.
-    #[arg(long)]
-    delete: bool,
-}
-
-impl Use {
-    pub(crate) fn run(self, context: &Context) -> Result<(), Failure> {
-        let Some(path) = path() else {
-            let failure = Failure::new(Exit::Io, "there is no folder for saved options");
-            return Err(failure.advise("Set HOME or XDG_CONFIG_HOME."));
-        };
-        let mut saved = Contexts::read(&path)?;
-        let Some(name) = self.name else { return saved.list() };
-        let mut given = context.given.clone();
-        given.retain(|name, _| !["context", "yes"].contains(&name.as_str()));
-        match self.delete {
-            true => saved.delete(&name)?,
-            false => saved.choose(&name, given)?,
-        }
-        saved.write(&path)?;
-        saved.list()
+/// The command `use`. `given` contains the options on its command line.
+pub(crate) fn change(name: Option<&str>, delete: bool, given: &Options) -> Result<(), Failure> {
+    let Some(path) = path() else {
+        let failure = Failure::new(Exit::Io, "there is no folder for saved options");
+        return Err(failure.advise("Set HOME or XDG_CONFIG_HOME."));
+    };
+    let mut saved = Contexts::read(&path)?;
+    let Some(name) = name else { return saved.list() };
+    let mut given = given.clone();
+    given.retain(|name, _| !["context", "yes"].contains(&name.as_str()));
+    match delete {
+        true => saved.delete(name)?,
+        false => saved.choose(name, given)?,
     }
+    saved.write(&path)?;
+    saved.list()
 }
 
 impl Contexts {
@@ -173,10 +157,8 @@ impl Contexts {
         for (name, options) in &self.contexts {
             let options = options.iter().map(|(name, value)| format!(" --{name}={value}"));
             let options: String = options.collect();
-            text.line(format_args!(
-                "{} {name}{options}",
-                mark(self.current.as_ref() == Some(name))
-            ));
+            let mark = mark(self.current.as_ref() == Some(name));
+            text.line(format_args!("{mark} {name}{options}"));
         }
         text.print()
     }

@@ -9,11 +9,12 @@ use std::ffi::OsString;
 use std::io::Write as _;
 
 use clap::parser::ValueSource;
-use clap::{ArgMatches, Args as _, FromArgMatches as _};
+use clap::{ArgMatches, FromArgMatches};
 
-use crate::cli::{self, Cli, Options};
-use crate::contexts;
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
+use crate::options::Options;
+use crate::output::say;
+use crate::{cli, contexts};
 
 const PREFIX: &str = "ETCDCTL_";
 
@@ -21,17 +22,19 @@ const PREFIX: &str = "ETCDCTL_";
 const OTHERS: &[&str] = &["ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END", "ETCDCTL_API"];
 
 /// A valid command line.
-pub(crate) struct Parsed {
-    pub(crate) cli: Cli,
+pub(crate) struct Parsed<C> {
+    pub(crate) cli: C,
     /// The options of all commands on the command line, by name.
     pub(crate) given: BTreeMap<String, String>,
 }
 
 /// Parses the arguments, and adds other options. `None` if only help was wanted, which is printed.
-pub(crate) fn parse(program: &str, arguments: &[OsString]) -> Result<Option<Parsed>, Failure> {
-    let definition = cli::definition(program);
-    let arguments = cli::normalise(&definition, arguments);
-    let Some(matches) = matches(program, definition.clone(), &arguments)? else { return Ok(None) };
+pub(crate) fn parse<C: FromArgMatches>(
+    definition: &clap::Command,
+    arguments: &[OsString],
+) -> Result<Option<Parsed<C>>, Failure> {
+    let arguments = cli::normalise(definition, arguments);
+    let Some(mut matches) = matches(definition, &arguments)? else { return Ok(None) };
     let given = given(&matches);
     let mut more = of_variables(&given)?;
     let is_known = |name: &str| given.contains_key(name) || more.contains_key(name);
@@ -39,43 +42,33 @@ pub(crate) fn parse(program: &str, arguments: &[OsString]) -> Result<Option<Pars
     let wanted = wanted.or_else(|| Some(more.get("context")?.to_string_lossy().into_owned()));
     // The options of one cluster must not reach another one: credentials would.
     let names_cluster = is_known("endpoints") || is_known("discovery-srv");
-    let saved = match (&wanted, names_cluster || program == "etcdctl") {
+    let saved = match (&wanted, names_cluster || definition.get_name() == "etcdctl") {
         (None, true) => BTreeMap::new(),
         _ => contexts::options(wanted.as_deref())?,
     };
     for (name, value) in saved.into_iter().filter(|(name, _)| !given.contains_key(name)) {
         more.entry(name).or_insert_with(|| value.into());
     }
-    let matches = match more.is_empty() {
-        true => matches,
-        false => {
-            let more = more.into_iter().map(|(name, value)| {
-                let mut argument = OsString::from(format!("--{name}="));
-                argument.push(value);
-                argument
-            });
-            let program_argument = arguments.iter().take(1).cloned();
-            let rest = arguments.iter().skip(1).cloned();
-            let all: Vec<OsString> = program_argument.chain(more).chain(rest).collect();
-            let all = cli::normalise(&definition, &all);
-            match self::matches(program, definition, &all)? {
-                Some(matches) => matches,
-                None => return Ok(None),
-            }
-        }
-    };
-    let cli = Cli::from_arg_matches(&matches);
-    let cli = cli.map_err(|error| cli::refusal(program, &arguments, &error))?;
+    if !more.is_empty() {
+        let more = more.into_iter().map(|(name, value)| {
+            let mut argument = OsString::from(format!("--{name}="));
+            argument.push(value);
+            argument
+        });
+        let mut words = arguments.iter().cloned();
+        let all: Vec<OsString> = words.next().into_iter().chain(more).chain(words).collect();
+        let all = cli::normalise(definition, &all);
+        let Some(all) = self::matches(definition, &all)? else { return Ok(None) };
+        matches = all;
+    }
+    let cli = C::from_arg_matches(&matches);
+    let cli = cli.map_err(|error| cli::refusal(definition, &arguments, &error))?;
     Ok(Some(Parsed { cli, given }))
 }
 
-/// The definitions of the options of all commands.
-pub(crate) fn options() -> Vec<clap::Arg> {
-    Options::augment_args(clap::Command::new("options")).get_arguments().cloned().collect()
-}
-
 fn given(matches: &ArgMatches) -> BTreeMap<String, String> {
-    let given = options().into_iter().filter_map(|option| {
+    let options = Options::definition();
+    let given = options.get_arguments().filter_map(|option| {
         let id = option.get_id().as_str();
         if matches.value_source(id) != Some(ValueSource::CommandLine) {
             return None;
@@ -90,15 +83,14 @@ fn given(matches: &ArgMatches) -> BTreeMap<String, String> {
 fn of_variables(given: &BTreeMap<String, String>) -> Result<BTreeMap<String, OsString>, Failure> {
     let mut found = BTreeMap::new();
     let mut known: Vec<String> = OTHERS.iter().map(|name| (*name).to_owned()).collect();
-    for option in options() {
+    for option in Options::definition().get_arguments() {
         let Some(name) = option.get_long() else { continue };
         let variable = format!("{PREFIX}{}", name.to_uppercase().replace('-', "_"));
         let value = std::env::var_os(&variable).filter(|value| !value.is_empty());
         known.push(variable.clone());
         let Some(value) = value else { continue };
         if given.contains_key(name) {
-            let failure =
-                Failure::new(Exit::Error, format!("{variable} and --{name} are both set"));
+            let failure = Failure::error(format!("{variable} and --{name} are both set"));
             return Err(failure.advise("Unset the environment variable, or omit the flag."));
         }
         found.insert(name.to_owned(), value);
@@ -108,18 +100,17 @@ fn of_variables(given: &BTreeMap<String, String>) -> Result<BTreeMap<String, OsS
 }
 
 fn matches(
-    program: &str,
-    definition: clap::Command,
+    definition: &clap::Command,
     arguments: &[OsString],
 ) -> Result<Option<ArgMatches>, Failure> {
-    match definition.try_get_matches_from(arguments) {
+    match definition.clone().try_get_matches_from(arguments) {
         Ok(matches) => Ok(Some(matches)),
         Err(error) if is_help(&error) => {
             // As any other output, help may be cut by its reader.
             let _ = write!(std::io::stdout(), "{}", error.render());
             Ok(None)
         }
-        Err(error) => Err(cli::refusal(program, arguments, &error)),
+        Err(error) => Err(cli::refusal(definition, arguments, &error)),
     }
 }
 
@@ -132,7 +123,7 @@ fn warn_of_unknown(known: &[String]) {
     for (name, _) in std::env::vars_os() {
         let name = name.to_string_lossy();
         if name.starts_with(PREFIX) && !known.iter().any(|known| *known == name) {
-            let _ = writeln!(std::io::stderr(), "Warning: {name} is the variable of no option");
+            say(format_args!("Warning: {name} is the variable of no option"));
         }
     }
 }

@@ -40,6 +40,11 @@ impl Failure {
         Failure { exit, is_temporary: false, message: message.into(), cause: None, advice: None }
     }
 
+    /// A failure without an exit code of its own.
+    pub(crate) fn error(message: impl Into<String>) -> Failure {
+        Failure::new(Exit::Error, message)
+    }
+
     /// Arguments that do not fit together.
     pub(crate) fn arguments(message: impl Into<String>) -> Failure {
         Failure::new(Exit::BadArguments, message)
@@ -47,7 +52,7 @@ impl Failure {
 
     /// The command has printed what went wrong.
     pub(crate) fn reported() -> Failure {
-        Failure::new(Exit::Error, "")
+        Failure::error("")
     }
 
     pub(crate) fn io(doing: &str, error: &std::io::Error) -> Failure {
@@ -56,7 +61,7 @@ impl Failure {
 
     /// A failed request. `status` is the last answer of a member.
     pub(crate) fn request(error: &Error, status: Option<&Status>) -> Failure {
-        let failure = Failure::new(Exit::Error, message(error, status));
+        let failure = Failure::error(message(error, status));
         let failure = Failure { is_temporary: error.is_temporary(), ..failure };
         match error {
             Error::Timeout { .. } | Error::Unreachable { .. } => failure.unanswered(error, status),
@@ -86,7 +91,7 @@ impl Failure {
 
     /// A message that this client refuses to send or to receive.
     pub(crate) fn request_limit(what: &str) -> Failure {
-        Failure::new(Exit::Error, format!("rpc error: code = ResourceExhausted desc = {what}"))
+        Failure::error(format!("rpc error: code = ResourceExhausted desc = {what}"))
     }
 
     /// Adds what the user can do.

@@ -6,12 +6,10 @@
 
 use std::time::{Duration, Instant};
 
+use interop::duration;
 use metastore_proto::etcdserverpb as pb;
 
 use crate::cluster::Context;
-use crate::command::endpoint::member_status;
-use crate::command::kv;
-use crate::duration;
 use crate::failure::{Failure, advice};
 use crate::metrics::{Metrics, label};
 
@@ -69,27 +67,15 @@ pub(crate) struct Observed {
 }
 
 pub(crate) async fn observe(context: &Context, endpoint: &str) -> Observed {
-    let one = [endpoint.to_owned()];
     let asking = async {
-        let cluster = context.connect_to(&one).await?;
-        Ok::<_, Failure>((member_status(&cluster).await?, cluster))
+        let cluster = context.connect_one(endpoint).await?;
+        let status = cluster.call(pb::StatusRequest {}).await?;
+        let started = Instant::now();
+        Ok::<_, Failure>((status, cluster.check_read().await.map(|()| started.elapsed())))
     };
-    let (status, read) = match asking.await {
-        Ok((status, cluster)) => {
-            let started = Instant::now();
-            let request = pb::RangeRequest { key: "health".into(), ..Default::default() };
-            let read = match kv::get(&cluster, request).await {
-                // The leader has confirmed the read before the user was refused.
-                Err(failure) if !failure.message().ends_with("permission denied") => Err(failure),
-                _ => Ok(started.elapsed()),
-            };
-            (Ok(status), read)
-        }
-        Err(failure) => (Err(failure.clone()), Err(failure)),
-    };
-    let metrics = match &status {
-        Ok(_) => Metrics::fetch(context, endpoint).await.ok(),
-        Err(_) => None,
+    let (status, read, metrics) = match asking.await {
+        Ok((status, read)) => (Ok(status), read, Metrics::fetch(context, endpoint).await.ok()),
+        Err(failure) => (Err(failure.clone()), Err(failure), None),
     };
     Observed { endpoint: endpoint.to_owned(), status, read, metrics }
 }
@@ -289,7 +275,7 @@ mod tests {
                        metastore_refused_total{limit=\"watches\"} 4\n\
                        grpc_server_handled_total{grpc_code=\"PermissionDenied\",grpc_method=\"Put\"} 7\n\
                        os_fd_used 90\nos_fd_limit 100\n";
-        let failure = Failure::new(crate::failure::Exit::Error, "context deadline exceeded");
+        let failure = Failure::error("context deadline exceeded");
         let down = Observed {
             endpoint: "b:1".to_owned(),
             status: Err(failure.clone()),

@@ -7,8 +7,9 @@ use std::future::poll_fn;
 
 use http_body_util::{BodyExt as _, Empty};
 use hyper::body::{Body, Bytes};
+use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
-use metastore_client::Rpc;
+use metastore_client::{Rpc, Source};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;
@@ -17,7 +18,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 use crate::cluster::Context;
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 
 /// The page at a path such as `/metrics` of one member. A failed health check is an answer as well.
 pub(crate) async fn fetch(
@@ -34,7 +35,7 @@ pub(crate) async fn fetch_as_user(
     endpoint: &str,
     path: &str,
 ) -> Result<String, Failure> {
-    let cluster = context.connect_to(&[endpoint.to_owned()]).await?;
+    let cluster = context.connect_one(endpoint).await?;
     // This request is not sent: it only shows the token of the login.
     let read = |_: Channel, request: Request<()>| async move {
         let token = request.metadata().get("token").and_then(|token| token.to_str().ok());
@@ -65,45 +66,38 @@ async fn request(context: &Context, endpoint: &str, page: Page<'_>) -> Result<St
     let fetching = async {
         match context.has_tls(endpoint)? {
             true => fetch_with_tls(context, endpoint, page).await,
-            false => fetch_plain(endpoint, page).await,
+            false => {
+                fetch_plain(endpoint, page).await.map_err(|why| Failure::error(why.to_string()))
+            }
         }
     };
     let path = page.path;
     let limit = context.options.command_timeout;
-    let failed = |why| Failure::new(Exit::Error, format!("fetch {path} of {endpoint}: {why}"));
+    let failed = |why| Failure::error(format!("fetch {path} of {endpoint}: {why}"));
     let page = timeout(limit, fetching).await;
     page.map_err(|_| failed("context deadline exceeded".to_owned()))?
         .map_err(|failure| failed(failure.message().to_owned()))
 }
 
-async fn fetch_plain(endpoint: &str, page: Page<'_>) -> Result<String, Failure> {
+async fn fetch_plain(endpoint: &str, page: Page<'_>) -> Result<String, Source> {
     if let Some(path) = endpoint.trim().strip_prefix("unix:") {
-        let socket = UnixStream::connect(path.strip_prefix("//").unwrap_or(path)).await;
-        return fetch_from(socket.map_err(|error| failed(&error))?, "localhost", page).await;
+        let socket = UnixStream::connect(path.strip_prefix("//").unwrap_or(path)).await?;
+        return fetch_from(socket, "localhost", page).await;
     }
     let address = endpoint.trim().trim_start_matches("http://").trim_end_matches('/');
-    let socket = TcpStream::connect(address).await.map_err(|error| failed(&error))?;
-    fetch_from(socket, address, page).await
-}
-
-fn failed(error: &dyn std::error::Error) -> Failure {
-    Failure::new(Exit::Error, error.to_string())
+    fetch_from(TcpStream::connect(address).await?, address, page).await
 }
 
 async fn fetch_from(
     socket: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     host: &str,
     page: Page<'_>,
-) -> Result<String, Failure> {
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(socket))
-        .await
-        .map_err(|error| failed(&error))?;
+) -> Result<String, Source> {
+    let (mut sender, connection) = http1::handshake(TokioIo::new(socket)).await?;
     // Its errors are those of the request.
     tokio::spawn(connection);
-    let request = page.request().header(http::header::HOST, host);
-    let request = request.body(Empty::<Bytes>::new()).map_err(|error| failed(&error))?;
-    let response = sender.send_request(request).await.map_err(|error| failed(&error))?;
-    text(response).await.map_err(|why| Failure::new(Exit::Error, why))
+    let request = page.request().header(http::header::HOST, host).body(Empty::<Bytes>::new())?;
+    Ok(text(sender.send_request(request).await?).await?)
 }
 
 async fn fetch_with_tls(
@@ -111,7 +105,7 @@ async fn fetch_with_tls(
     endpoint: &str,
     page: Page<'_>,
 ) -> Result<String, Failure> {
-    let cluster = context.connect_to(&[endpoint.to_owned()]).await?;
+    let cluster = context.connect_one(endpoint).await?;
     let send = |mut channel: Channel, _: Request<()>| {
         let request = page.request().body(tonic::body::Body::empty());
         async move {

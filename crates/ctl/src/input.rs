@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::io::Read as _;
 
 use crate::failure::{Exit, Failure};
+use crate::output::ESCAPES;
 
 /// The bytes of an argument.
 pub(crate) fn bytes(argument: OsString) -> Vec<u8> {
@@ -15,6 +16,14 @@ pub(crate) fn text(argument: OsString) -> Result<String, Failure> {
     argument
         .into_string()
         .map_err(|argument| Failure::arguments(format!("{} is not UTF-8", argument.display())))
+}
+
+/// Checks the number of the arguments.
+pub(crate) fn exactly<T, const N: usize>(
+    arguments: Vec<T>,
+    usage: &str,
+) -> Result<[T; N], Failure> {
+    arguments.try_into().map_err(|_| Failure::arguments(usage))
 }
 
 /// Everything on standard input.
@@ -104,14 +113,7 @@ fn unescape<'a>(text: &'a str, value: &mut Vec<u8>) -> Option<&'a str> {
     let rest = &text[kind.len_utf8()..];
     let hexadecimal = |digits: usize| u32::from_str_radix(rest.get(..digits)?, 16).ok();
     let simple = match kind {
-        'a' => 7,
-        'b' => 8,
-        'f' => 12,
-        'n' => b'\n',
-        'r' => b'\r',
-        't' => b'\t',
-        'v' => 11,
-        '\\' | '"' | '\'' => u8::try_from(kind).ok()?,
+        '\'' => kind,
         'x' => {
             value.push(u8::try_from(hexadecimal(2)?).ok()?);
             return rest.get(2..);
@@ -125,9 +127,9 @@ fn unescape<'a>(text: &'a str, value: &mut Vec<u8>) -> Option<&'a str> {
             value.push(u8::from_str_radix(text.get(..3)?, 8).ok()?);
             return text.get(3..);
         }
-        _ => return None,
+        _ => ESCAPES.iter().find(|(_, letter)| *letter == kind)?.0,
     };
-    value.push(simple);
+    push(value, simple);
     Some(rest)
 }
 

@@ -17,13 +17,13 @@
 //! {"header":{"cluster_id":…},"kvs":[{"key":"Z3JlZXRpbmc=",…}],"count":1}
 //! ```
 
+mod calls;
 mod cli;
 mod cluster;
 mod command;
 mod complete;
 mod contexts;
 mod discovery;
-mod duration;
 mod environment;
 mod failure;
 mod findings;
@@ -31,6 +31,7 @@ mod http;
 mod input;
 mod key_range;
 mod metrics;
+mod options;
 mod output;
 
 use std::ffi::OsString;
@@ -38,6 +39,7 @@ use std::io::Write as _;
 use std::process::ExitCode;
 
 use crate::cluster::Context;
+use crate::command::Cli;
 use crate::environment::Parsed;
 use crate::failure::Failure;
 
@@ -56,10 +58,11 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
 
 fn execute(arguments: &[OsString]) -> Result<(), Failure> {
     let program = cli::program_name(arguments);
-    if complete::answer(&program, arguments)? {
+    let definition = command::definition(&program);
+    if complete::answer(&definition, arguments)? {
         return Ok(());
     }
-    let Some(Parsed { cli, given }) = environment::parse(&program, arguments)? else {
+    let Some(Parsed { cli, given }) = environment::parse::<Cli>(&definition, arguments)? else {
         return Ok(());
     };
     let runtime = tokio::runtime::Builder::new_current_thread()

@@ -8,18 +8,17 @@
 //! | `protobuf` | the message of the protocol |
 //! | `table` | members and endpoints |
 //!
-//! Each answer has a function that matches on [`Output::format`] and leaves what it does not know to [`Output::message`], which
-//! prints or refuses it.
+//! A command knows the formats `simple` and `fields` of its answer, and leaves the others to [`Output::message`], which prints
+//! or refuses them.
 
 mod change;
 pub(crate) mod json;
 mod json_line;
-pub(crate) mod key_values;
+mod key_values;
 mod progress;
-pub(crate) mod quote;
-mod table;
+mod quote;
 
-use std::fmt::{Display, Write as _};
+use std::fmt::Display;
 use std::io::Write as _;
 
 use metastore_proto::etcdserverpb as pb;
@@ -27,11 +26,11 @@ use prost::Message;
 
 use crate::failure::{Exit, Failure};
 pub(crate) use change::Change;
-pub(crate) use interop::size;
+pub(crate) use interop::{Table, size};
+use json::Named;
 pub(crate) use json_line::{JsonEvent, JsonLine};
 pub(crate) use progress::Progress;
-pub(crate) use quote::quoted;
-pub(crate) use table::Table;
+pub(crate) use quote::{ESCAPES, quoted};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Format {
@@ -68,33 +67,46 @@ impl Output {
         Ok(Output { format, hex })
     }
 
-    /// Prints a message in the formats that are the same for all messages. `name` is that of its type.
-    pub(crate) fn message(self, name: &str, message: &impl Message) -> Result<(), Failure> {
+    /// Prints a message in the formats that are the same for all messages.
+    pub(crate) fn message(self, message: &impl Named) -> Result<(), Failure> {
         match self.format {
-            Format::Json => {
-                let mut text = Text::default();
-                text.line(json::message(name, &message.encode_to_vec(), false));
-                text.print()
-            }
+            Format::Json => print_line(json::message(message, false)),
             Format::Protobuf => print(&message.encode_to_vec()),
             _ => Err(self.unsupported()),
         }
     }
 
-    /// Prints an answer that has only a header. In simple format it is this line.
-    pub(crate) fn acknowledge(
+    /// Prints an answer with the lines that one of the functions adds. In the format `fields`, they follow its header.
+    pub(crate) fn answer(
         self,
-        name: &str,
-        message: &impl Message,
-        line: impl Display,
+        answer: &impl Named,
+        simple: impl FnOnce(&mut Text),
+        fields: impl FnOnce(&mut Text),
     ) -> Result<(), Failure> {
         let mut text = Text::default();
         match self.format {
-            Format::Simple => text.line(line),
-            Format::Fields => text.header(header(message).as_ref(), self.hex),
-            _ => return self.message(name, message),
+            Format::Simple => simple(&mut text),
+            Format::Fields => {
+                text.header(header(answer).as_ref(), self.hex);
+                fields(&mut text);
+            }
+            _ => return self.message(answer),
         }
         text.print()
+    }
+
+    /// Prints an answer that does not have the format `fields`. In simple format it is this line.
+    pub(crate) fn line(self, answer: &impl Named, line: impl Display) -> Result<(), Failure> {
+        if self.format == Format::Simple { print_line(line) } else { self.message(answer) }
+    }
+
+    /// Prints a table in the formats `simple` and `table`.
+    pub(crate) fn table(self, table: &Table) -> Result<(), Failure> {
+        match self.format {
+            Format::Simple => print(table.simple().as_bytes()),
+            Format::Table => print(table.framed().as_bytes()),
+            _ => Err(self.unsupported()),
+        }
     }
 
     pub(crate) fn unsupported(self) -> Failure {
@@ -111,7 +123,7 @@ impl Output {
 }
 
 /// The header of an answer: the first field of all of them.
-fn header(answer: &impl Message) -> Option<pb::ResponseHeader> {
+pub(crate) fn header(answer: &impl Message) -> Option<pb::ResponseHeader> {
     // This answer has no other field.
     let answer = pb::AuthEnableResponse::decode(answer.encode_to_vec().as_slice());
     answer.expect("it was encoded just now").header
@@ -119,9 +131,13 @@ fn header(answer: &impl Message) -> Option<pb::ResponseHeader> {
 
 /// Prints one line, whatever the output format is.
 pub(crate) fn print_line(line: impl Display) -> Result<(), Failure> {
-    let mut text = Text::default();
-    text.line(line);
-    text.print()
+    print(format!("{line}\n").as_bytes())
+}
+
+/// Prints one line to standard error.
+pub(crate) fn say(line: impl Display) {
+    // Nobody is left to tell if standard error is closed.
+    let _ = writeln!(std::io::stderr(), "{line}");
 }
 
 /// Text for standard output. Keys and values may be any bytes.
@@ -157,10 +173,6 @@ impl Text {
         print(&self.0)
     }
 
-    pub(crate) fn append(&mut self, other: Text) {
-        self.0.extend(other.0);
-    }
-
     #[cfg(test)]
     pub(crate) fn as_str(&self) -> &str {
         std::str::from_utf8(&self.0).expect("a test prints text")
@@ -179,12 +191,8 @@ pub(crate) fn lease_id(id: i64, hex: bool) -> String {
 
 /// A list as Go prints it.
 pub(crate) fn list(items: impl IntoIterator<Item = impl Display>) -> String {
-    let mut text = String::from("[");
-    for (index, item) in items.into_iter().enumerate() {
-        let space = if index == 0 { "" } else { " " };
-        write!(text, "{space}{item}").expect("a string can be written");
-    }
-    text + "]"
+    let items: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
+    format!("[{}]", items.join(" "))
 }
 
 /// Writes to standard output. The end of the reader, such as `head`, is no failure of the command.

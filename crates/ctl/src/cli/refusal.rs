@@ -4,10 +4,14 @@ use std::ffi::OsString;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 
 /// Why a command line is invalid.
-pub(crate) fn refusal(program: &str, arguments: &[OsString], error: &clap::Error) -> Failure {
+pub(crate) fn refusal(
+    definition: &clap::Command,
+    arguments: &[OsString],
+    error: &clap::Error,
+) -> Failure {
     let context = |kind| match error.get(kind) {
         Some(ContextValue::String(text)) => text.as_str(),
         _ => "",
@@ -18,7 +22,7 @@ pub(crate) fn refusal(program: &str, arguments: &[OsString], error: &clap::Error
     let unknown = context(ContextKind::InvalidSubcommand);
     // The words after an unknown command could begin like another one.
     let known = arguments.iter().position(|argument| !unknown.is_empty() && argument == unknown);
-    let name = command_name(program, &arguments[..known.unwrap_or(arguments.len())]);
+    let name = command_name(definition, &arguments[..known.unwrap_or(arguments.len())]);
     let message = match error.kind() {
         ErrorKind::UnknownArgument if argument.starts_with("--") => {
             format!("unknown flag: {argument}")
@@ -49,15 +53,14 @@ pub(crate) fn refusal(program: &str, arguments: &[OsString], error: &clap::Error
         _ => None,
     };
     let meant = meant.map_or(String::new(), |meant| format!("Did you mean '{name} {meant}'? "));
-    Failure::new(Exit::Error, message).advise(format!("{meant}Run '{name} --help' for usage."))
+    Failure::error(message).advise(format!("{meant}Run '{name} --help' for usage."))
 }
 
 /// The name of the command that was called, as far as it is known.
-fn command_name(program: &str, arguments: &[OsString]) -> String {
-    let definition = super::definition(program);
-    let commands = super::called(&definition, arguments);
-    let names = commands.iter().skip(1).map(|command| format!(" {}", command.get_name()));
-    format!("{program}{}", names.collect::<String>())
+fn command_name(definition: &clap::Command, arguments: &[OsString]) -> String {
+    let commands = super::called(definition, arguments);
+    let names = commands.iter().map(|command| command.get_bin_name().unwrap_or(command.get_name()));
+    names.collect::<Vec<_>>().join(" ")
 }
 
 #[test]
@@ -78,6 +81,6 @@ fn the_most_similar_command_is_suggested() {
     ] {
         let words: Vec<OsString> = line.split(' ').map(OsString::from).collect();
         let error = super::definition("x").try_get_matches_from(&words).expect_err(line);
-        assert_eq!(refusal("x", &words, &error).to_string(), expected);
+        assert_eq!(refusal(&super::definition("x"), &words, &error).to_string(), expected);
     }
 }

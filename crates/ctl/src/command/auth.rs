@@ -1,16 +1,12 @@
 //! `auth …`: whether users must log in. With what `user …` and `role …` have in common.
 
 use clap::Subcommand;
-use metastore_client::Rpc;
 use metastore_proto::etcdserverpb as pb;
-use metastore_proto::etcdserverpb::auth_client::AuthClient;
-use prost::Message;
-use tonic::transport::Channel;
-use tonic::{Request, Response, Status};
 
-use crate::cluster::{Cluster, Context, send};
+use crate::calls::Call;
+use crate::cluster::{Cluster, Context};
 use crate::failure::Failure;
-use crate::output::{Format, Text};
+use crate::output::print_line;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Auth {
@@ -44,74 +40,45 @@ impl Auth {
         }
         let output = context.output()?;
         let cluster = context.connect().await?;
-        let mut text = Text::default();
         match self {
             Auth::Enable { .. } => {
                 enable(&cluster).await?;
-                text.line("Authentication Enabled");
+                print_line("Authentication Enabled")
             }
             Auth::Disable { .. } => {
-                let (rpc, send) = (Rpc::once("AuthDisable"), send!(AuthClient.auth_disable));
-                cluster.call(rpc, pb::AuthDisableRequest {}, send).await?;
-                text.line("Authentication Disabled");
+                cluster.call(pb::AuthDisableRequest {}).await?;
+                print_line("Authentication Disabled")
             }
             Auth::Status { .. } => {
-                let (rpc, send) = (Rpc::repeatable("AuthStatus"), send!(AuthClient.auth_status));
-                let answer = cluster.call(rpc, pb::AuthStatusRequest {}, send).await?;
-                if output.format != Format::Simple {
-                    return output.message("etcdserverpb.AuthStatusResponse", &answer);
-                }
-                text.line(format_args!("Authentication Status: {}", answer.enabled));
-                text.line(format_args!("AuthRevision: {}", answer.auth_revision));
+                let answer = cluster.call(pb::AuthStatusRequest {}).await?;
+                let (enabled, revision) = (answer.enabled, answer.auth_revision);
+                let lines = format!("Authentication Status: {enabled}\nAuthRevision: {revision}");
+                output.line(&answer, lines)
             }
         }
-        text.print()
     }
 }
 
 /// Gives the role `root` to the user `root` if that is missing.
 async fn enable(cluster: &Cluster) -> Result<(), Failure> {
-    let enable = async || {
-        let (rpc, send) = (Rpc::once("AuthEnable"), send!(AuthClient.auth_enable));
-        cluster.call(rpc, pb::AuthEnableRequest {}, send).await.map(|_| ())
-    };
-    match enable().await {
+    match cluster.call(pb::AuthEnableRequest {}).await {
         Err(failure) if failure.message() == "etcdserver: root user does not have root role" => {}
         Err(failure) if failure.message() == "etcdserver: root user does not exist" => {
             return Err(failure.advise("Add the user first: `user add root`."));
         }
-        result => return result,
+        result => return result.map(drop),
     }
     let root = || "root".to_owned();
-    let add = pb::AuthRoleAddRequest { name: root() };
-    cluster.call(Rpc::once("RoleAdd"), add, send!(AuthClient.role_add)).await?;
-    let grant = pb::AuthUserGrantRoleRequest { user: root(), role: root() };
-    cluster.call(Rpc::once("UserGrantRole"), grant, send!(AuthClient.user_grant_role)).await?;
-    enable().await
+    cluster.call(pb::AuthRoleAddRequest { name: root() }).await?;
+    cluster.call(pb::AuthUserGrantRoleRequest { user: root(), role: root() }).await?;
+    cluster.call(pb::AuthEnableRequest {}).await.map(drop)
 }
 
-/// Checks the number of the arguments.
-pub(super) fn one<const N: usize>(
-    arguments: Vec<String>,
-    usage: &str,
-) -> Result<[String; N], Failure> {
-    arguments.try_into().map_err(|_| Failure::arguments(usage))
-}
-
-/// Changes users or roles with a call such as `RoleAdd`, and prints `line`.
-pub(super) async fn change<M, R, A>(
+/// Changes users or roles, and prints `line`. The answer has only a header.
+pub(super) async fn change(
     context: &Context,
-    call: &'static str,
-    request: M,
-    send: impl Fn(Channel, Request<M>) -> A,
     line: String,
-) -> Result<(), Failure>
-where
-    M: Message + Clone,
-    R: Message,
-    A: Future<Output = Result<Response<R>, Status>>,
-{
-    let (output, cluster) = (context.output()?, context.connect().await?);
-    let answer = cluster.call(Rpc::once(call), request, send).await?;
-    output.acknowledge(&format!("etcdserverpb.Auth{call}Response"), &answer, line)
+    request: impl Call,
+) -> Result<(), Failure> {
+    context.output()?.answer(&context.call(request).await?, |text| text.line(line), |_| ())
 }

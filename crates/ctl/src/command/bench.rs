@@ -9,11 +9,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use interop::duration;
 
-use super::check::{Cleanup, add_errors, clients, refuse_keys};
-use super::load::{Answers, send_all};
-use crate::cluster::{Cluster, Context};
-use crate::duration;
+use super::load::{Answers, Cleanup, Run, send_all};
+use crate::cluster::Context;
 use crate::failure::Failure;
 use crate::output::Text;
 use workload::{Data, Sender, Workload};
@@ -40,12 +39,9 @@ pub(crate) struct Bench {
 
 impl Bench {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
-        context.output()?;
-        let cluster = context.connect().await?;
-        refuse_keys(context, &cluster, &self.data.prefix).await?;
-        let measured = self.measure(context, &cluster).await;
-        // The keys must not stay, whatever has failed.
-        self.cleanup.run(context, &cluster, &self.data.prefix).await?;
+        let run = Run::begin(context, &self.data.prefix).await?;
+        let measured = self.measure(&run).await;
+        run.end(self.cleanup).await?;
         let (mut answers, elapsed) = measured?;
         answers.times.sort_unstable();
         let mut text = Text::default();
@@ -58,19 +54,14 @@ impl Bench {
                 text.line(format_args!("{percent:>3} % within {milliseconds:.2} ms"));
             }
         }
-        let has_failed = !answers.errors.is_empty();
-        add_errors(&mut text, answers.errors);
+        answers.report_errors(&mut text);
         text.print()?;
-        if has_failed { Err(Failure::reported()) } else { Ok(()) }
+        if answers.errors.is_empty() { Ok(()) } else { Err(Failure::reported()) }
     }
 
-    async fn measure(
-        &self,
-        context: &Context,
-        cluster: &Cluster,
-    ) -> Result<(Answers, Duration), Failure> {
-        let clients = clients(context, cluster, self.clients.max(1)).await?;
-        self.data.load(&cluster.client, self.workload).await?;
+    async fn measure(&self, run: &Run<'_>) -> Result<(Answers, Duration), Failure> {
+        let clients = run.clients(self.clients).await?;
+        self.data.load(&run.cluster.client, self.workload).await?;
         let (started, time, rate) = (Instant::now(), self.time, self.rate);
         let schedule = Arc::new(Schedule { started, time, rate, requests_count: 0.into() });
         let send = |client| {
@@ -79,7 +70,7 @@ impl Bench {
             async move {
                 let mut answers = Answers::default();
                 while let Some(due) = schedule.next().await {
-                    answers.add_since(due, sender.send()).await;
+                    answers.add(due, sender.send()).await;
                 }
                 answers.errors.extend(sender.finish().await.err().map(|error| error.to_string()));
                 answers

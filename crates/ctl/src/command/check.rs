@@ -3,15 +3,10 @@
 mod datascale;
 mod perf;
 
-use clap::{Args, Subcommand};
-use metastore_client::{Client, Delete, Get, KeyRange};
+use clap::Subcommand;
 
-use super::endpoint::endpoints;
-use super::kv::compact;
-use super::maintenance::defragment;
-use crate::cluster::{Cluster, Context};
+use crate::cluster::Context;
 use crate::failure::{Exit, Failure};
-use crate::output::Text;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Check {
@@ -30,74 +25,25 @@ impl Check {
     }
 }
 
-// No documentation: it would replace that of the commands.
-#[derive(Args, Clone, Copy, Debug)]
-pub(super) struct Cleanup {
-    /// Delete the history in the end.
-    #[arg(long)]
-    auto_compact: bool,
-    /// Defragment the members in the end.
-    #[arg(long)]
-    auto_defrag: bool,
+/// What `--load` stands for.
+#[derive(Clone, Copy)]
+struct Load {
+    /// Writes per second, or keys.
+    amount: u32,
+    clients: usize,
 }
 
-impl Cleanup {
-    /// Deletes the keys of a check.
-    pub(super) async fn run(
-        self,
-        context: &Context,
-        cluster: &Cluster,
-        prefix: &str,
-    ) -> Result<(), Failure> {
-        let range = KeyRange::prefix(prefix);
-        let deleted = cluster.client.delete(Delete::range(range)).await?;
-        if self.auto_compact {
-            compact(cluster, deleted.revision, true).await?;
-        }
-        if self.auto_defrag {
-            for endpoint in endpoints(context, false).await? {
-                defragment(context, &endpoint).await?;
-            }
-        }
-        Ok(())
-    }
-}
-
-/// The keys of a check are deleted in the end, so that nothing else may have its prefix.
-pub(super) async fn refuse_keys(
-    context: &Context,
-    cluster: &Cluster,
-    prefix: &str,
-) -> Result<(), Failure> {
-    let get = Get::range(KeyRange::prefix(prefix)).limit(1).keys_only();
-    if cluster.client.get(get).await?.kvs.is_empty() {
-        return Ok(());
-    }
-    let program = &context.program;
-    let failure = Failure::new(Exit::InvalidInput, format!("prefix {prefix:?} has keys"));
-    Err(failure.advise(format!("Delete them with `{program} del --prefix {prefix}`.")))
-}
-
-/// Clients with a connection each.
-pub(super) async fn clients(
-    context: &Context,
-    cluster: &Cluster,
-    count: usize,
-) -> Result<Vec<Client>, Failure> {
-    let mut clients = vec![cluster.client.clone()];
-    while clients.len() < count {
-        clients.push(context.connect().await?.client);
-    }
-    Ok(clients)
-}
-
-/// Adds the errors of writes, and how often each has occurred.
-pub(super) fn add_errors(text: &mut Text, mut errors: Vec<String>) {
-    if !errors.is_empty() {
-        text.line("FAIL: too many errors");
-    }
-    errors.sort_unstable();
-    for errors in errors.chunk_by(|a, b| a == b) {
-        text.line(format_args!("FAIL: ERROR({}) -> {}", errors[0], errors.len()));
+impl Load {
+    /// `amounts` are those of s, m, l and xl.
+    fn named(name: &str, amounts: [u32; 4]) -> Result<Load, Failure> {
+        let [small, medium, large, largest] = amounts;
+        let (amount, clients) = match name {
+            "s" | "small" => (small, 50),
+            "m" | "medium" => (medium, 200),
+            "l" | "large" => (large, 500),
+            "xl" | "xLarge" => (largest, 1000),
+            _ => return Err(Failure::new(Exit::BadFeature, format!("unknown load option {name}"))),
+        };
+        Ok(Load { amount, clients })
     }
 }

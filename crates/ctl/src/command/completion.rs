@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use clap::Args;
 use clap_complete::env::Shells;
 
-use crate::cli;
 use crate::cluster::Context;
 use crate::complete;
-use crate::failure::{Exit, Failure};
-use crate::output::Text;
+use crate::failure::Failure;
+use crate::options::Options;
+use crate::output::{Text, print_line};
 
 /// The version of etcdctl whose commands these are.
 const ETCDCTL_VERSION: &str = "3.7.3";
@@ -27,12 +27,12 @@ pub(crate) struct Completion {
 impl Completion {
     pub(crate) fn run(self, context: &Context) -> Result<(), Failure> {
         let advice = "Name your shell: bash, zsh, fish, powershell or elvish.";
-        let shell = self.shell.ok_or_else(|| {
-            Failure::new(Exit::Error, "accepts 1 arg(s), received 0").advise(advice)
-        })?;
+        let shell = self
+            .shell
+            .ok_or_else(|| Failure::error("accepts 1 arg(s), received 0").advise(advice))?;
         let program = &context.program;
         if program.contains(' ') {
-            let failure = Failure::new(Exit::Error, "a shell completes only a program of one word");
+            let failure = Failure::error("a shell completes only a program of one word");
             let advice = "Make a link with the name `metastorectl` to this program, and call that.";
             return Err(failure.advise(advice));
         }
@@ -64,43 +64,21 @@ pub(crate) struct Man {
 }
 
 impl Man {
-    pub(crate) fn run(self, context: &Context) -> Result<(), Failure> {
+    pub(crate) fn run(self, definition: clap::Command) -> Result<(), Failure> {
         let folder = &self.folder;
         std::fs::create_dir_all(folder)
-            .and_then(|()| clap_mangen::generate_to(cli::definition(&context.program), folder))
+            .and_then(|()| clap_mangen::generate_to(definition, folder))
             .map_err(|error| Failure::io(&format!("write to {}", folder.display()), &error))
     }
 }
 
-/// Prints the version of this program and of the API.
-#[derive(Args, Debug)]
-pub(crate) struct Version {}
-
-impl Version {
-    pub(crate) fn run(self, context: &Context) -> Result<(), Failure> {
-        let program = &context.program;
-        let version = match program.as_str() {
-            "etcdctl" => ETCDCTL_VERSION,
-            _ => env!("CARGO_PKG_VERSION"),
-        };
-        let mut text = Text::default();
-        text.line(format_args!("{program} version: {version}"));
-        text.line(format_args!("API version: {API_VERSION}"));
-        text.print()
-    }
+pub(crate) fn version(program: &str) -> Result<(), Failure> {
+    let version = if program == "etcdctl" { ETCDCTL_VERSION } else { env!("CARGO_PKG_VERSION") };
+    print_line(format_args!("{program} version: {version}\nAPI version: {API_VERSION}"))
 }
 
-/// Prints the options of all commands.
-#[derive(Args, Debug)]
-pub(crate) struct Options {}
-
-impl Options {
-    pub(crate) fn run(self, _: &Context) -> Result<(), Failure> {
-        let options = cli::Options::augment_args(clap::Command::new("options"));
-        let mut options = options.help_template("{options}").disable_help_flag(true);
-        let mut text = Text::default();
-        text.line("The following options can be passed to any command:\n");
-        text.line(options.render_long_help());
-        text.print()
-    }
+pub(crate) fn options() -> Result<(), Failure> {
+    let mut options = Options::definition().help_template("{options}").disable_help_flag(true);
+    let options = options.render_long_help();
+    print_line(format_args!("The following options can be passed to any command:\n\n{options}"))
 }

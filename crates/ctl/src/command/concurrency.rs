@@ -5,15 +5,16 @@ use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use clap::Args;
+use metastore_client::Error;
 use metastore_client::concurrency::{Election, Mutex, Session};
 use metastore_proto::etcdserverpb as pb;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::kv::get;
-use crate::cli::integer;
 use crate::cluster::{Cluster, Context};
 use crate::failure::{Exit, Failure};
 use crate::input::{bytes, text};
+use crate::options::integer;
+use crate::output::Output;
 
 /// Waits for a lock, and holds it while a command runs, or until it is interrupted.
 ///
@@ -39,23 +40,10 @@ impl Lock {
         let cluster = context.connect().await?;
         let ttl = Duration::from_secs(u64::try_from(self.ttl).unwrap_or(0));
         let session = Session::with_ttl(&cluster.client, ttl).await?;
-        let mutex = Mutex::new(&session, name);
-        let lock = tokio::select! {
-            lock = mutex.lock() => lock?,
-            signal = interrupted() => {
-                signal?;
-                session.close().await?;
-                return Err(Failure::new(Exit::Error, "context canceled"));
-            }
-        };
+        let lock = acquire(&session, Mutex::new(&session, name).lock()).await?;
         let Some(program) = arguments.next() else {
-            output.get(&read(&cluster, lock.key().to_owned()).await?)?;
-            tokio::select! {
-                signal = interrupted() => signal?,
-                () = session.ended() => {
-                    return Err(Failure::new(Exit::Error, "session expired"));
-                }
-            }
+            print_key(&cluster, output, lock.key()).await?;
+            hold(&session, "session expired").await?;
             lock.unlock().await?;
             return Ok(session.close().await?);
         };
@@ -77,7 +65,7 @@ impl Lock {
             }
             Err(error) => {
                 let message = format!("exec: {:?}: {error}", program.display().to_string());
-                Err(Failure::new(Exit::Error, message))
+                Err(Failure::error(message))
             }
         }
     }
@@ -100,11 +88,30 @@ async fn interrupted() -> Result<(), Failure> {
     Ok(())
 }
 
-async fn read(
-    cluster: &Cluster,
-    key: impl Into<bytes::Bytes>,
-) -> Result<pb::RangeResponse, Failure> {
-    get(cluster, pb::RangeRequest { key: key.into(), ..Default::default() }).await
+/// Waits for a lock or a leadership. An interruption ends the session.
+async fn acquire<T>(
+    session: &Session,
+    wait: impl Future<Output = Result<T, Error>>,
+) -> Result<T, Failure> {
+    tokio::select! {
+        acquired = wait => return Ok(acquired?),
+        signal = interrupted() => signal?,
+    }
+    session.clone().close().await?;
+    Err(Failure::error("context canceled"))
+}
+
+/// Waits for an interruption. The end of the session is an error with this message.
+async fn hold(session: &Session, expired: &str) -> Result<(), Failure> {
+    tokio::select! {
+        signal = interrupted() => signal,
+        () = session.ended() => Err(Failure::error(expired)),
+    }
+}
+
+async fn print_key(cluster: &Cluster, output: Output, key: &str) -> Result<(), Failure> {
+    let request = pb::RangeRequest { key: key.to_owned().into(), ..Default::default() };
+    output.get(&cluster.call(request).await?)
 }
 
 /// Becomes the leader of an election, or prints who leads.
@@ -123,14 +130,12 @@ pub(crate) struct Elect {
 impl Elect {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
         let mut arguments = self.arguments.into_iter();
-        let (name, proposal) = match (arguments.next(), arguments.next(), arguments.next()) {
-            (Some(name), proposal, None) => (text(name)?, proposal.map(bytes)),
-            _ => {
-                return Err(Failure::arguments(
-                    "elect takes one election name argument and an optional proposal argument",
-                ));
-            }
+        let (Some(name), proposal, None) = (arguments.next(), arguments.next(), arguments.next())
+        else {
+            let usage = "elect takes one election name argument and an optional proposal argument";
+            return Err(Failure::arguments(usage));
         };
+        let (name, proposal) = (text(name)?, proposal.map(bytes));
         match (proposal, self.listen) {
             (None, false) => Err(Failure::arguments("no proposal argument but -l not set")),
             (Some(_), true) => Err(Failure::arguments("proposal given but -l is set")),
@@ -150,10 +155,9 @@ async fn observe(context: &Context, name: &str) -> Result<(), Failure> {
             signal = interrupted() => return signal,
         };
         // The whole answer, for the other formats.
-        let key = leader.key.clone();
-        let revision = leader.mod_revision;
-        let request = pb::RangeRequest { key, revision, ..Default::default() };
-        output.get(&get(&cluster, request).await?)?;
+        let (key, revision) = (leader.key, leader.mod_revision);
+        output
+            .get(&cluster.call(pb::RangeRequest { key, revision, ..Default::default() }).await?)?;
     }
 }
 
@@ -161,22 +165,9 @@ async fn campaign(context: &Context, name: String, proposal: Vec<u8>) -> Result<
     let output = context.output()?;
     let cluster = context.connect().await?;
     let session = Session::start(&cluster.client).await?;
-    let election = Election::new(&session, name);
-    let leadership = tokio::select! {
-        leadership = election.campaign(proposal) => leadership?,
-        signal = interrupted() => {
-            signal?;
-            session.close().await?;
-            return Err(Failure::new(Exit::Error, "context canceled"));
-        }
-    };
-    output.get(&read(&cluster, leadership.key().to_owned()).await?)?;
-    tokio::select! {
-        signal = interrupted() => signal?,
-        () = session.ended() => {
-            return Err(Failure::new(Exit::Error, "elect: session expired"));
-        }
-    }
+    let leadership = acquire(&session, Election::new(&session, name).campaign(proposal)).await?;
+    print_key(&cluster, output, leadership.key()).await?;
+    hold(&session, "elect: session expired").await?;
     leadership.resign().await?;
     Ok(session.close().await?)
 }

@@ -9,11 +9,11 @@ use std::vec::IntoIter;
 use clap::Args;
 use metastore_client::{Client, Get, KeyRange, KeyValue, Pages};
 
-use crate::cli::integer;
 use crate::cluster::Context;
 use crate::failure::Failure;
 use crate::input::bytes;
-use crate::output::{Change, Text, quoted};
+use crate::options::integer;
+use crate::output::{Change, print_line, quoted};
 
 /// Prints the keys that differ between two revisions, with their values.
 ///
@@ -57,16 +57,14 @@ impl Diff {
                 (None, Some(after)) => (Change::New, &after.key),
                 (None, None) => unreachable!("one of them has the smaller key"),
             };
-            let mut text = Text::default();
             let name = String::from_utf8_lossy(key);
             if self.keys_only {
-                text.line(format_args!("{change} {name}"));
+                print_line(format_args!("{change} {name}"))?;
             } else {
                 let values = [old.value(&before).await?, new.value(&after).await?];
                 let values: Vec<String> = values.into_iter().flatten().collect();
-                text.line(format_args!("{change} {name} {}", values.join(" -> ")));
+                print_line(format_args!("{change} {name} {}", values.join(" -> ")))?;
             }
-            text.print()?;
         }
     }
 }

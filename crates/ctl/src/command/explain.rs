@@ -4,16 +4,15 @@ use std::path::PathBuf;
 
 use clap::Args;
 use futures_util::future::join_all;
-use prost::Message as _;
+use interop::duration;
+use metastore_proto::etcdserverpb as pb;
 
-use super::endpoint::{endpoints, hash_kv};
-use super::maintenance::alarms;
-use super::member::members;
 use crate::cluster::Context;
-use crate::failure::{Exit, Failure, advice};
+use crate::failure::{Failure, advice};
 use crate::findings::{Finding, Observed, find, observe};
-use crate::output::{Text, json};
-use crate::{duration, http};
+use crate::http;
+use crate::output::Text;
+use crate::output::json::{self, Named};
 
 /// Says why requests are slow or refused.
 ///
@@ -51,7 +50,7 @@ impl Explain {
 }
 
 async fn observe_all(context: &Context, of_cluster: bool) -> Result<Vec<Observed>, Failure> {
-    let endpoints = endpoints(context, of_cluster).await?;
+    let endpoints = context.endpoints(of_cluster).await?;
     Ok(join_all(endpoints.iter().map(|endpoint| observe(context, endpoint))).await)
 }
 
@@ -91,10 +90,8 @@ impl Diagnose {
         let version = env!("CARGO_PKG_VERSION");
         report.section("report", &format!("metastorectl {version}, Unix time {seconds}"));
         let observed = observe_all(context, self.cluster).await?;
-        let mut found = Text::default();
-        add_findings(&mut found, &find(&observed));
         report.0.line("=== problems");
-        report.0.append(found);
+        add_findings(&mut report.0, &find(&observed));
         report.of_cluster(context).await;
         for member in &observed {
             report.of_member(context, member).await;
@@ -110,7 +107,7 @@ impl Diagnose {
         report.0.print()?;
         match observed.iter().any(|member| member.status.is_ok()) {
             true => Ok(()),
-            false => Err(Failure::new(Exit::Error, "no member has answered")),
+            false => Err(Failure::error("no member has answered")),
         }
     }
 }
@@ -129,39 +126,29 @@ impl Report {
         self.section(title, &text);
     }
 
+    fn message(&mut self, title: &str, message: Result<impl Named, Failure>) {
+        self.answer(title, message.map(|message| json::message(&message, true)));
+    }
+
     async fn of_cluster(&mut self, context: &Context) {
-        let message = |name, bytes: Vec<u8>| json::message(name, &bytes, true);
-        let asking = async {
-            let cluster = context.connect().await?;
-            Ok::<_, Failure>((members(&cluster, false).await, alarms(&cluster).await))
-        };
-        let (members, alarms) = match asking.await {
-            Ok(answers) => answers,
+        let cluster = match context.connect().await {
+            Ok(cluster) => cluster,
             Err(failure) => return self.answer("members", Err(failure)),
         };
-        let members =
-            members.map(|all| message("etcdserverpb.MemberListResponse", all.encode_to_vec()));
-        self.answer("members", members);
-        let alarms = alarms.map(|all| message("etcdserverpb.AlarmResponse", all.encode_to_vec()));
-        self.answer("alarms", alarms);
+        self.message("members", cluster.call(pb::MemberListRequest { linearizable: false }).await);
+        self.message("alarms", cluster.call(pb::AlarmRequest::default()).await);
     }
 
     async fn of_member(&mut self, context: &Context, member: &Observed) {
         let endpoint = &member.endpoint;
         let title = |what: &str| format!("{endpoint}: {what}");
-        let status = member.status.clone().map(|status| {
-            json::message("etcdserverpb.StatusResponse", &status.encode_to_vec(), true)
-        });
-        let is_reached = status.is_ok();
-        self.answer(&title("status"), status);
-        if !is_reached {
+        self.message(&title("status"), member.status.clone());
+        if member.status.is_err() {
             return;
         }
         self.answer(&title("read"), member.read.clone().map(duration::text));
-        let hash = hash_kv(context, endpoint, 0)
-            .await
-            .map(|hash| json::message("etcdserverpb.HashKVResponse", &hash.encode_to_vec(), true));
-        self.answer(&title("hash"), hash);
+        let hash = context.call_one(endpoint, pb::HashKvRequest { revision: 0 }).await;
+        self.message(&title("hash"), hash);
         for page in PAGES {
             match http::fetch_as_user(context, endpoint, page).await {
                 Err(failure) if page == STACKS && failure.message().contains(": 404 ") => {

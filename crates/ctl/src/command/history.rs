@@ -1,21 +1,18 @@
 //! `history` and `restore`: what a key was, and how to get it back.
 
 use std::ffi::OsString;
-use std::io::Write as _;
 use std::time::Duration;
 
 use clap::Args;
 use metastore_client::{Compare, Get, Put, Txn};
 use metastore_proto::etcdserverpb as pb;
-use prost::Message as _;
 
 use super::watch::Watches;
-use crate::cli::integer;
 use crate::cluster::Context;
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::input::bytes;
-use crate::output::key_values::event_type;
-use crate::output::{Format, Text, json, quoted};
+use crate::options::integer;
+use crate::output::{Format, Text, json, print_line, quoted, say};
 
 /// A member answers a request for progress after it has sent the whole history, and ignores it before.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
@@ -45,17 +42,13 @@ impl History {
             };
             if response.compact_revision > 0 {
                 let oldest = response.compact_revision;
-                // Nobody is left to tell if standard error is closed.
-                let _ = writeln!(
-                    std::io::stderr(),
-                    "The changes before revision {oldest} are deleted."
-                );
+                say(format_args!("The changes before revision {oldest} are deleted."));
                 request.start_revision = oldest;
                 watches = Watches::open(&cluster, request.clone(), Vec::new()).await?;
                 continue;
             }
             if response.canceled {
-                return Err(Failure::new(Exit::Error, response.cancel_reason));
+                return Err(Failure::error(response.cancel_reason));
             }
             if response.created {
                 continue;
@@ -66,15 +59,13 @@ impl History {
             let mut text = Text::default();
             for event in &response.events {
                 let kv = event.kv.clone().unwrap_or_default();
-                let (revision, kind) = (kv.mod_revision, event_type(event.r#type()));
+                let (revision, kind) = (kv.mod_revision, event.r#type().as_str_name());
                 match output.format {
                     Format::Simple if kind == "PUT" => {
                         text.line(format_args!("{revision}  {kind} {}", quoted(&kv.value)));
                     }
                     Format::Simple => text.line(format_args!("{revision}  {kind}")),
-                    Format::Json => {
-                        text.line(json::message("mvccpb.Event", &event.encode_to_vec(), false));
-                    }
+                    Format::Json => text.line(json::message(event, false)),
                     _ => return Err(output.unsupported()),
                 }
             }
@@ -105,20 +96,20 @@ impl Restore {
         let Some(old) = old.first() else {
             let message = format!("{name} did not exist at revision {revision}");
             let advice = format!("`{} history {name}` prints its revisions.", context.program);
-            return Err(Failure::new(Exit::Error, message).advise(advice));
+            return Err(Failure::error(message).advise(advice));
         };
         let now = client.get(Get::key(key.clone())).await?;
         let (current, mod_revision) =
             now.first().map_or((None, 0), |kv| (Some(&kv.value), kv.mod_revision));
-        let mut text = Text::default();
         if current == Some(&old.value) {
-            text.line(format_args!("{name} has the value of revision {revision}"));
-            return text.print();
+            return print_line(format_args!("{name} has the value of revision {revision}"));
         }
         if self.dry_run {
             let now = current.map_or_else(|| "no value".to_owned(), |value| quoted(value));
-            text.line(format_args!("{name} has {now}, and would get {}", quoted(&old.value)));
-            return text.print();
+            return print_line(format_args!(
+                "{name} has {now}, and would get {}",
+                quoted(&old.value)
+            ));
         }
         // A change in the meantime must not be lost. The lease stays as it is.
         let mut put = Put::new(key.clone(), old.value.clone());
@@ -128,9 +119,8 @@ impl Restore {
         let txn = Txn::new().when(Compare::mod_revision(key).equals(mod_revision)).then(put);
         if !client.txn(txn).await?.succeeded {
             let message = format!("{name} was changed in the meantime");
-            return Err(Failure::new(Exit::Error, message).advise("Look at it, and try again."));
+            return Err(Failure::error(message).advise("Look at it, and try again."));
         }
-        text.line(format_args!("{name} has the value of revision {revision} again"));
-        text.print()
+        print_line(format_args!("{name} has the value of revision {revision} again"))
     }
 }

@@ -1,25 +1,23 @@
 //! `get`, `put`, `del`, `compaction`.
 
 use std::ffi::OsString;
-use std::io::Write as _;
 use std::time::Duration;
 
 use clap::Args;
-use metastore_client::Rpc;
+use interop::duration;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use prost::Message as _;
 
-use super::endpoint::endpoints;
-use crate::cli::integer;
-use crate::cluster::{Cluster, Context, send};
-use crate::duration;
+use crate::calls::{Call as _, send};
+use crate::cluster::{Cluster, Context};
 use crate::failure::{Exit, Failure};
 use crate::http;
-use crate::input::{bytes, read_all};
+use crate::input::{bytes, exactly, read_all};
 use crate::key_range::KeyRange;
-use crate::output::{Format, Text, quoted};
+use crate::options::{integer, parse_lease_id};
+use crate::output::{Format, Text, print_line, quoted, say};
 
 /// The time to interrupt the deletion of a range without `--range`.
 const RANGE_DELETION_DELAY: Duration = Duration::from_secs(2);
@@ -93,7 +91,7 @@ impl Get {
         let cluster = context.connect().await?;
         let answer = match is_stream {
             true => get_stream(&cluster, request).await?,
-            false => get(&cluster, request).await?,
+            false => cluster.call(request).await?,
         };
         if is_count && output.format != Format::Fields {
             return Err(Failure::arguments("--count-only is only for `--write-out=fields`"));
@@ -149,12 +147,11 @@ async fn revision_at(context: &Context, ago: Duration) -> Result<i64, Failure> {
     let mut first = None;
     // A member that was started again does not know it, but the others do.
     for of_cluster in [false, true] {
-        let Ok(endpoints) = endpoints(context, of_cluster).await else { break };
+        let Ok(endpoints) = context.endpoints(of_cluster).await else { break };
         for endpoint in endpoints {
             match http::fetch(context, &endpoint, &path).await {
                 Ok(text) => {
-                    let unknown =
-                        |_| Failure::new(Exit::Error, format!("{endpoint} answered {text:?}"));
+                    let unknown = |_| Failure::error(format!("{endpoint} answered {text:?}"));
                     return text.trim().parse().map_err(unknown);
                 }
                 Err(failure) => first = first.or(Some(failure)),
@@ -207,32 +204,16 @@ pub(crate) fn is_serializable(consistency: &str) -> Result<bool, Failure> {
     }
 }
 
-/// A member without a leader answers serializable requests.
-fn read(name: &'static str, request: &pb::RangeRequest) -> Rpc {
-    if request.serializable { Rpc::local(name) } else { Rpc::repeatable(name) }
-}
-
-pub(crate) async fn get(
-    cluster: &Cluster,
-    request: pb::RangeRequest,
-) -> Result<pb::RangeResponse, Failure> {
-    cluster.call(read("Range", &request), request, send!(KvClient.range)).await
-}
-
 async fn get_stream(
     cluster: &Cluster,
     request: pb::RangeRequest,
 ) -> Result<pb::RangeResponse, Failure> {
-    let mut parts =
-        cluster.open(read("RangeStream", &request), request, send!(KvClient.range_stream)).await?;
+    let mut parts = cluster.open(request.rpc(), request, send!(KvClient.range_stream)).await?;
     let mut answer = pb::RangeResponse::default();
-    let failed =
-        |status: tonic::Status| Failure::new(Exit::Error, crate::failure::of_status(&status));
+    let failed = |status: tonic::Status| Failure::error(crate::failure::of_status(&status));
     while let Some(part) = parts.message().await.map_err(failed)? {
         let part = part.range_response.unwrap_or_default().encode_to_vec();
-        answer
-            .merge(part.as_slice())
-            .map_err(|error| Failure::new(Exit::Error, error.to_string()))?;
+        answer.merge(part.as_slice()).map_err(|error| Failure::error(error.to_string()))?;
     }
     Ok(answer)
 }
@@ -260,10 +241,7 @@ pub(crate) struct Put {
 impl Put {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
         let request = self.request(read_all)?;
-        let output = context.output()?;
-        let cluster = context.connect().await?;
-        let answer = cluster.call(Rpc::once("Put"), request, send!(KvClient.put)).await?;
-        output.put(&answer)
+        context.output()?.put(&context.call(request).await?)
     }
 
     /// Checks the arguments. `read` is called if the value is not one of them.
@@ -284,15 +262,9 @@ impl Put {
             }
             (None, true) => Vec::new(),
             (Some(value), false) => value,
-            (None, false) => {
-                let value = read().map_err(|_| missing())?;
-                if value.is_empty() {
-                    return Err(missing());
-                }
-                value
-            }
+            (None, false) => read().ok().filter(|value| !value.is_empty()).ok_or_else(missing)?,
         };
-        let lease = hexadecimal(&self.lease).map_err(|error| {
+        let lease = parse_lease_id(&self.lease).map_err(|error| {
             Failure::arguments(format!("bad lease ID ({error}), expecting ID in Hex"))
         })?;
         Ok(pb::PutRequest {
@@ -304,12 +276,6 @@ impl Put {
             ignore_lease: self.ignore_lease,
         })
     }
-}
-
-/// Parses the id of a lease, with the error text of etcdctl.
-pub(crate) fn hexadecimal(text: &str) -> Result<i64, String> {
-    i64::from_str_radix(text, 16)
-        .map_err(|_| format!("strconv.ParseInt: parsing {text:?}: invalid syntax"))
 }
 
 /// Deletes a key or a range of keys, and prints how many there were.
@@ -349,7 +315,7 @@ impl Del {
                 count_only: !is_dry_run,
                 ..Default::default()
             };
-            let found = get(&cluster, found).await?;
+            let found = cluster.call(found).await?;
             if is_dry_run {
                 let mut text = Text::default();
                 found.kvs.iter().for_each(|kv| text.bytes(&kv.key));
@@ -358,34 +324,26 @@ impl Del {
             }
             context.confirm(&format!("This deletes {} keys", found.count))?;
         }
-        let (rpc, send) = (Rpc::once("DeleteRange"), send!(KvClient.delete_range));
-        let answer = cluster.call(rpc, request, send).await?;
-        output.delete(&answer)
+        output.delete(&cluster.call(request).await?)
     }
 
     /// Checks the arguments, and waits if a range may be deleted by mistake.
     pub(crate) fn request(self) -> Result<pb::DeleteRangeRequest, Failure> {
-        let keys: Vec<Vec<u8>> = self.keys.into_iter().map(bytes).collect();
-        let (key, end) = match <[Vec<u8>; 2]>::try_from(keys) {
-            Ok([key, end]) => (key, Some(end)),
-            Err(mut keys) if keys.len() == 1 => (keys.remove(0), None),
-            Err(_) => {
-                return Err(Failure::arguments(
-                    "del command needs one argument as key and an optional argument as range_end",
-                ));
-            }
+        let mut keys = self.keys.into_iter().map(bytes);
+        let (Some(key), end, None) = (keys.next(), keys.next(), keys.next()) else {
+            return Err(Failure::arguments(
+                "del command needs one argument as key and an optional argument as range_end",
+            ));
         };
         let range = KeyRange::of_arguments(key, end, self.prefix, self.from_key)?;
         let is_chosen = self.range || self.prefix || self.from_key || self.dry_run;
         if !range.end.is_empty() && !is_chosen {
             // As etcdctl: a second key is easily taken for another key to delete.
-            let _ = writeln!(
-                std::io::stderr(),
-                "Warning: Keys between {} and {} will be deleted. Please interrupt the command within next 2 seconds to cancel. \
-                 You can provide `--range` flag to avoid the delay.",
-                quoted(&range.key),
-                quoted(&range.end),
-            );
+            let (key, end) = (quoted(&range.key), quoted(&range.end));
+            say(format_args!(
+                "Warning: Keys between {key} and {end} will be deleted. Please interrupt the command within next 2 seconds to \
+                 cancel. You can provide `--range` flag to avoid the delay."
+            ));
             std::thread::sleep(RANGE_DELETION_DELAY);
         }
         Ok(pb::DeleteRangeRequest {
@@ -407,25 +365,11 @@ pub(crate) struct Compaction {
 
 impl Compaction {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
-        let [revision] = self.revision.as_slice() else {
-            return Err(Failure::arguments("compaction command needs 1 argument"));
-        };
-        let revision = integer(revision).map_err(|error| Failure::new(Exit::Error, error))?;
+        let [revision] = exactly(self.revision, "compaction command needs 1 argument")?;
+        let revision = integer(&revision).map_err(Failure::error)?;
         context.output()?;
         context.confirm(&format!("This deletes the history before revision {revision}"))?;
-        let cluster = context.connect().await?;
-        compact(&cluster, revision, self.physical).await?;
-        let mut text = Text::default();
-        text.line(format_args!("compacted revision {revision}"));
-        text.print()
+        context.call(pb::CompactionRequest { revision, physical: self.physical }).await?;
+        print_line(format_args!("compacted revision {revision}"))
     }
-}
-
-pub(crate) async fn compact(
-    cluster: &Cluster,
-    revision: i64,
-    physical: bool,
-) -> Result<(), Failure> {
-    let request = pb::CompactionRequest { revision, physical };
-    cluster.call(Rpc::once("Compact"), request, send!(KvClient.compact)).await.map(|_| ())
 }

@@ -8,11 +8,11 @@ use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::lease_client::LeaseClient;
 use tonic::{Response, Status};
 
-use super::kv::hexadecimal;
-use crate::cli::integer;
-use crate::cluster::{Cluster, Context, send};
+use crate::cluster::{Cluster, Context};
 use crate::failure::{Exit, Failure};
-use crate::output::{Format, Output, Text, json, lease_id, list, quoted};
+use crate::input::exactly;
+use crate::options::{integer, parse_lease_id};
+use crate::output::{Format, Output, Text, json, lease_id, list, print_line, quoted};
 
 /// A lease is renewed this many times while it lasts.
 const RENEWALS_PER_TTL: u32 = 3;
@@ -52,67 +52,53 @@ pub(crate) enum Lease {
 impl Lease {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
         match self {
-            Lease::Grant { arguments } => grant(context, &arguments).await,
+            Lease::Grant { arguments } => grant(context, arguments).await,
             Lease::Revoke { arguments } => {
-                let id = id(&arguments, "lease revoke command needs 1 argument")?;
+                let id = id(arguments, "lease revoke command needs 1 argument")?;
                 revoke(context, id).await
             }
             Lease::Timetolive { arguments, keys } => {
-                let id = id(&arguments, "lease timetolive command needs lease ID as argument")?;
+                let id = id(arguments, "lease timetolive command needs lease ID as argument")?;
                 time_to_live(context, id, keys).await
             }
             Lease::List => leases(context).await,
             Lease::KeepAlive { arguments, once } => {
-                let id = id(&arguments, "lease keep-alive command needs lease ID as argument")?;
+                let id = id(arguments, "lease keep-alive command needs lease ID as argument")?;
                 keep_alive(context, id, once).await
             }
         }
     }
 }
 
-fn id(arguments: &[String], usage: &str) -> Result<i64, Failure> {
-    let [id] = arguments else { return Err(Failure::arguments(usage)) };
-    hexadecimal(id).map_err(|error| {
+fn id(arguments: Vec<String>, usage: &str) -> Result<i64, Failure> {
+    let [id] = exactly(arguments, usage)?;
+    parse_lease_id(&id).map_err(|error| {
         Failure::arguments(format!("bad lease ID arg ({error}), expecting ID in Hex"))
     })
 }
 
-async fn grant(context: &Context, arguments: &[String]) -> Result<(), Failure> {
-    let [ttl] = arguments else {
-        return Err(Failure::arguments("lease grant command needs TTL argument"));
-    };
-    let ttl = integer(ttl).map_err(|error| Failure::arguments(format!("bad TTL ({error})")))?;
-    let output = context.output()?;
-    let request = pb::LeaseGrantRequest { ttl, id: 0 };
-    let cluster = context.connect().await?;
-    let answer: pb::LeaseGrantResponse = cluster
-        .call(Rpc::once("LeaseGrant"), request, send!(LeaseClient.lease_grant))
-        .await
+async fn grant(context: &Context, arguments: Vec<String>) -> Result<(), Failure> {
+    let [ttl] = exactly(arguments, "lease grant command needs TTL argument")?;
+    let ttl = integer(&ttl).map_err(|error| Failure::arguments(format!("bad TTL ({error})")))?;
+    let (output, cluster) = (context.output()?, context.connect().await?);
+    let answer = cluster.call(pb::LeaseGrantRequest { ttl, id: 0 }).await;
+    let answer = answer
         .map_err(|failure| failure.map_message(|why| format!("failed to grant lease ({why})")))?;
-    let header = answer.header.as_ref();
     let (id, ttl) = (answer.id, answer.ttl);
-    let mut text = Text::default();
-    match output.format {
-        Format::Simple => text.line(format_args!("lease {id:016x} granted with TTL({ttl}s)")),
-        Format::Fields => add_fields(&mut text, output, header, id, ttl),
-        Format::Json => text.line(format_args!(
-            r#"{{{}"ID":{id},"TTL":{ttl},"Error":{}}}"#,
-            json::flat_header(header),
-            json::string(&answer.error)
-        )),
-        _ => return output.message("etcdserverpb.LeaseGrantResponse", &answer),
+    if output.format == Format::Json {
+        let error = json::string(&answer.error);
+        return print_json(answer.header, format!(r#""ID":{id},"TTL":{ttl},"Error":{error}"#));
     }
-    text.print()
+    let line = format!("lease {id:016x} granted with TTL({ttl}s)");
+    output.answer(&answer, |text| text.line(line), |text| add_fields(text, output, id, ttl))
 }
 
-fn add_fields(
-    text: &mut Text,
-    output: Output,
-    header: Option<&pb::ResponseHeader>,
-    id: i64,
-    ttl: i64,
-) {
-    text.header(header, output.hex);
+/// In JSON, the fields of the header and those of the answer are one object.
+fn print_json(header: Option<pb::ResponseHeader>, fields: String) -> Result<(), Failure> {
+    print_line(format_args!("{{{}{fields}}}", json::flat_header(header)))
+}
+
+fn add_fields(text: &mut Text, output: Output, id: i64, ttl: i64) {
     text.field("ID", lease_id(id, output.hex));
     text.field("TTL", ttl);
 }
@@ -120,132 +106,84 @@ fn add_fields(
 async fn revoke(context: &Context, id: i64) -> Result<(), Failure> {
     let output = context.output()?;
     context.confirm(&format!("This deletes the lease {id:016x} and its keys"))?;
-    let cluster = context.connect().await?;
-    let request = pb::LeaseRevokeRequest { id };
-    let answer: pb::LeaseRevokeResponse = cluster
-        .call(Rpc::once("LeaseRevoke"), request, send!(LeaseClient.lease_revoke))
-        .await
+    let answer = context.connect().await?.call(pb::LeaseRevokeRequest { id }).await;
+    let answer = answer
         .map_err(|failure| failure.map_message(|why| format!("failed to revoke lease ({why})")))?;
-    let line = format!("lease {id:016x} revoked");
-    output.acknowledge("etcdserverpb.LeaseRevokeResponse", &answer, line)
+    output.answer(&answer, |text| text.line(format_args!("lease {id:016x} revoked")), |_| ())
 }
 
 async fn time_to_live(context: &Context, id: i64, keys: bool) -> Result<(), Failure> {
-    let output = context.output()?;
-    let cluster = context.connect().await?;
-    let request = pb::LeaseTimeToLiveRequest { id, keys };
-    let (rpc, send) = (Rpc::repeatable("LeaseTimeToLive"), send!(LeaseClient.lease_time_to_live));
-    let answer: pb::LeaseTimeToLiveResponse = cluster
-        .call(rpc, request, send)
-        .await
-        .map_err(|failure| failure.with_exit(Exit::BadConnection))?;
-    let header = answer.header.as_ref();
+    let (output, cluster) = (context.output()?, context.connect().await?);
+    let answer = cluster.call(pb::LeaseTimeToLiveRequest { id, keys }).await;
+    let answer = answer.map_err(|failure| failure.with_exit(Exit::BadConnection))?;
     let (id, ttl, granted) = (answer.id, answer.ttl, answer.granted_ttl);
-    let mut text = Text::default();
-    match output.format {
-        Format::Simple if granted == 0 && ttl == -1 => {
-            text.line(format_args!("lease {id:016x} already expired"));
-        }
-        Format::Simple => {
-            let attached = answer.keys.iter().map(|key| String::from_utf8_lossy(key));
-            let attached = match keys {
-                true => format!(", attached keys({})", list(attached)),
-                false => String::new(),
-            };
-            text.line(format_args!(
-                "lease {id:016x} granted with TTL({granted}s), remaining({ttl}s){attached}"
-            ));
-        }
-        Format::Fields => {
-            add_fields(&mut text, output, header, id, ttl);
-            text.field("GrantedTTL", granted);
-            for key in &answer.keys {
-                text.field("Key", quoted(key));
-            }
-        }
-        Format::Json => {
-            let keys: Vec<String> = answer.keys.iter().map(|key| json::bytes(key)).collect();
-            let keys =
-                if keys.is_empty() { "null".to_owned() } else { format!("[{}]", keys.join(",")) };
-            text.line(format_args!(
-                r#"{{{}"id":{id},"ttl":{ttl},"granted-ttl":{granted},"keys":{keys}}}"#,
-                json::flat_header(header)
-            ));
-        }
-        _ => return output.message("etcdserverpb.LeaseTimeToLiveResponse", &answer),
+    if output.format == Format::Json {
+        let keys = json::array(answer.keys.iter().map(|key| json::bytes(key)));
+        let fields = format!(r#""id":{id},"ttl":{ttl},"granted-ttl":{granted},"keys":{keys}"#);
+        return print_json(answer.header, fields);
     }
-    text.print()
+    let attached = list(answer.keys.iter().map(|key| String::from_utf8_lossy(key)));
+    let attached = if keys { format!(", attached keys({attached})") } else { String::new() };
+    let line = match (granted, ttl) {
+        (0, -1) => format!("lease {id:016x} already expired"),
+        _ => format!("lease {id:016x} granted with TTL({granted}s), remaining({ttl}s){attached}"),
+    };
+    let fields = |text: &mut Text| {
+        add_fields(text, output, id, ttl);
+        text.field("GrantedTTL", granted);
+        answer.keys.iter().for_each(|key| text.field("Key", quoted(key)));
+    };
+    output.answer(&answer, |text| text.line(line), fields)
 }
 
 async fn leases(context: &Context) -> Result<(), Failure> {
-    let output = context.output()?;
-    let cluster = context.connect().await?;
-    let (rpc, send) = (Rpc::repeatable("LeaseLeases"), send!(LeaseClient.lease_leases));
-    let answer: pb::LeaseLeasesResponse = cluster
-        .call(rpc, pb::LeaseLeasesRequest {}, send)
-        .await
-        .map_err(|failure| failure.with_exit(Exit::BadConnection))?;
-    let ids = answer.leases.iter().map(|lease| lease.id);
-    let mut text = Text::default();
-    match output.format {
-        Format::Simple => {
-            text.line(format_args!("found {} leases", answer.leases.len()));
-            ids.for_each(|id| text.line(format_args!("{id:016x}")));
-        }
-        Format::Fields => {
-            text.header(answer.header.as_ref(), output.hex);
-            ids.for_each(|id| text.field("ID", lease_id(id, output.hex)));
-        }
-        Format::Json => {
-            let ids: Vec<String> = ids.map(|id| format!(r#"{{"id":{id}}}"#)).collect();
-            text.line(format_args!(
-                r#"{{{}"leases":[{}]}}"#,
-                json::flat_header(answer.header.as_ref()),
-                ids.join(",")
-            ));
-        }
-        _ => return output.message("etcdserverpb.LeaseLeasesResponse", &answer),
+    let (output, cluster) = (context.output()?, context.connect().await?);
+    let answer = cluster.call(pb::LeaseLeasesRequest {}).await;
+    let answer = answer.map_err(|failure| failure.with_exit(Exit::BadConnection))?;
+    let ids = || answer.leases.iter().map(|lease| lease.id);
+    if output.format == Format::Json {
+        let ids: Vec<String> = ids().map(|id| format!(r#"{{"id":{id}}}"#)).collect();
+        return print_json(answer.header, format!(r#""leases":[{}]"#, ids.join(",")));
     }
-    text.print()
+    let simple = |text: &mut Text| {
+        text.line(format_args!("found {} leases", answer.leases.len()));
+        ids().for_each(|id| text.line(format_args!("{id:016x}")));
+    };
+    let fields = |text: &mut Text| ids().for_each(|id| text.field("ID", lease_id(id, output.hex)));
+    output.answer(&answer, simple, fields)
 }
 
 async fn keep_alive(context: &Context, id: i64, once: bool) -> Result<(), Failure> {
-    let output = context.output()?;
-    let cluster = context.connect().await?;
+    let (output, cluster) = (context.output()?, context.connect().await?);
     loop {
         let answer = renew(&cluster, id).await?;
         let ttl = answer.ttl;
         if ttl <= 0 {
             break;
         }
-        let mut text = Text::default();
-        match output.format {
-            Format::Simple => {
-                text.line(format_args!("lease {id:016x} keepalived with TTL({ttl})"));
-            }
-            Format::Fields => add_fields(&mut text, output, answer.header.as_ref(), id, ttl),
-            Format::Json => text.line(format_args!(
-                r#"{{{}"ID":{id},"TTL":{ttl}}}"#,
-                json::flat_header(answer.header.as_ref())
-            )),
-            _ => return output.message("etcdserverpb.LeaseKeepAliveResponse", &answer),
+        if output.format == Format::Json {
+            print_json(answer.header, format!(r#""ID":{id},"TTL":{ttl}"#))?;
+        } else {
+            let line = format!("lease {id:016x} keepalived with TTL({ttl})");
+            output.answer(
+                &answer,
+                |text| text.line(line),
+                |text| add_fields(text, output, id, ttl),
+            )?;
         }
-        text.print()?;
-        if once {
+        // Several messages of protobuf could not be told apart.
+        if once || output.format == Format::Protobuf {
             return Ok(());
         }
-        let seconds = u64::try_from(ttl).unwrap_or(1);
-        tokio::time::sleep(Duration::from_secs(seconds) / RENEWALS_PER_TTL).await;
+        tokio::time::sleep(Duration::from_secs(ttl.unsigned_abs()) / RENEWALS_PER_TTL).await;
     }
-    if once {
-        let message = "etcdserver: requested lease not found";
-        return Err(Failure::new(Exit::BadConnection, message));
+    match output.format {
+        _ if once => {
+            Err(Failure::new(Exit::BadConnection, "etcdserver: requested lease not found"))
+        }
+        Format::Simple => print_line(format_args!("lease {id:016x} expired or revoked.")),
+        _ => Ok(()),
     }
-    let mut text = Text::default();
-    if output.format == Format::Simple {
-        text.line(format_args!("lease {id:016x} expired or revoked."));
-    }
-    text.print()
 }
 
 async fn renew(cluster: &Cluster, id: i64) -> Result<pb::LeaseKeepAliveResponse, Failure> {
@@ -256,6 +194,6 @@ async fn renew(cluster: &Cluster, id: i64) -> Result<pb::LeaseKeepAliveResponse,
         let answer = answers.message().await?;
         answer.map(Response::new).ok_or_else(|| Status::unavailable("the stream has ended"))
     };
-    let answer = cluster.call(Rpc::repeatable("LeaseKeepAlive"), request, send).await;
+    let answer = cluster.call_with(Rpc::repeatable("LeaseKeepAlive"), request, send).await;
     answer.map_err(|failure| failure.with_exit(Exit::BadConnection))
 }

@@ -2,9 +2,69 @@
 
 use std::time::{Duration, Instant};
 
-use metastore_client::{Client, Error};
+use clap::Args;
+use metastore_client::{Client, Error, Get, KeyRange};
+use metastore_proto::etcdserverpb as pb;
 
+use crate::cluster::{Cluster, Context};
 use crate::failure::{Exit, Failure};
+use crate::output::Text;
+
+// No documentation: it would replace that of the commands.
+#[derive(Args, Clone, Copy, Debug)]
+pub(super) struct Cleanup {
+    /// Delete the history in the end.
+    #[arg(long)]
+    auto_compact: bool,
+    /// Defragment the members in the end.
+    #[arg(long)]
+    auto_defrag: bool,
+}
+
+/// A run that writes keys with a prefix, and deletes them in the end.
+pub(super) struct Run<'a> {
+    context: &'a Context,
+    pub(super) cluster: Cluster,
+    pub(super) prefix: &'a str,
+}
+
+impl<'a> Run<'a> {
+    /// Connects, and checks that the end will delete no other keys.
+    pub(super) async fn begin(context: &'a Context, prefix: &'a str) -> Result<Run<'a>, Failure> {
+        context.output()?;
+        let cluster = context.connect().await?;
+        let get = Get::range(KeyRange::prefix(prefix)).limit(1).keys_only();
+        if cluster.client.get(get).await?.kvs.is_empty() {
+            return Ok(Run { context, cluster, prefix });
+        }
+        let program = &context.program;
+        let failure = Failure::new(Exit::InvalidInput, format!("prefix {prefix:?} has keys"));
+        Err(failure.advise(format!("Delete them with `{program} del --prefix {prefix}`.")))
+    }
+
+    /// Clients with a connection each, at least one.
+    pub(super) async fn clients(&self, count: usize) -> Result<Vec<Client>, Failure> {
+        let mut clients = vec![self.cluster.client.clone()];
+        while clients.len() < count {
+            clients.push(self.context.connect().await?.client);
+        }
+        Ok(clients)
+    }
+
+    /// Deletes the keys. They must not stay, whatever has failed.
+    pub(super) async fn end(self, cleanup: Cleanup) -> Result<(), Failure> {
+        let revision = self.cluster.client.delete(KeyRange::prefix(self.prefix)).await?.revision;
+        if cleanup.auto_compact {
+            self.cluster.call(pb::CompactionRequest { revision, physical: true }).await?;
+        }
+        if cleanup.auto_defrag {
+            for endpoint in &self.context.options.endpoints {
+                self.context.call_one(endpoint, pb::DefragmentRequest {}).await?;
+            }
+        }
+        Ok(())
+    }
+}
 
 /// The answers to some requests.
 #[derive(Default)]
@@ -15,13 +75,8 @@ pub(super) struct Answers {
 }
 
 impl Answers {
-    /// Waits for the answer to a request, and notes it.
-    pub(super) async fn add<T>(&mut self, request: impl Future<Output = Result<T, Error>>) {
-        self.add_since(Instant::now(), request).await;
-    }
-
-    /// The same for a request whose latency has begun earlier.
-    pub(super) async fn add_since<T>(
+    /// Waits for the answer to a request whose latency has begun at `sent`, and notes it.
+    pub(super) async fn add<T>(
         &mut self,
         sent: Instant,
         request: impl Future<Output = Result<T, Error>>,
@@ -29,6 +84,17 @@ impl Answers {
         match request.await {
             Ok(_) => self.times.push(sent.elapsed()),
             Err(error) => self.errors.push(error.to_string()),
+        }
+    }
+
+    /// Adds the errors to a report, and how often each has occurred.
+    pub(super) fn report_errors(&mut self, text: &mut Text) {
+        if !self.errors.is_empty() {
+            text.line("FAIL: too many errors");
+        }
+        self.errors.sort_unstable();
+        for errors in self.errors.chunk_by(|a, b| a == b) {
+            text.line(format_args!("FAIL: ERROR({}) -> {}", errors[0], errors.len()));
         }
     }
 }
@@ -44,7 +110,7 @@ where
     let senders: Vec<_> = clients.into_iter().map(|client| tokio::spawn(send(client))).collect();
     let mut all = Answers::default();
     for sender in senders {
-        let one = sender.await.map_err(|error| Failure::new(Exit::Error, error.to_string()))?;
+        let one = sender.await.map_err(|error| Failure::error(error.to_string()))?;
         all.times.extend(one.times);
         all.errors.extend(one.errors);
     }

@@ -1,22 +1,19 @@
 //! `alarm …`, `defrag`, `move-leader`, `downgrade …`.
 
-use std::io::Write as _;
 use std::time::Instant;
 
 use clap::{Args, Subcommand};
-use metastore_client::Rpc;
+use interop::duration;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
 use metastore_proto::etcdserverpb::downgrade_request::DowngradeAction;
-use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 
-use super::endpoint::{endpoints, member_status};
-use super::member::parse_id;
 use super::migrate::FOLLOWING;
-use crate::cluster::{Cluster, Context, send};
-use crate::duration;
+use crate::cluster::Context;
 use crate::failure::Failure;
-use crate::output::{Format, Output, Text, id, list};
+use crate::input::exactly;
+use crate::options::parse_member_id;
+use crate::output::{Output, Text, id, list, print_line, say};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Alarm {
@@ -44,15 +41,15 @@ impl Alarm {
         }
         let output = context.output()?;
         let cluster = context.connect().await?;
-        let mut answer = alarms(&cluster).await?;
+        let mut answer = cluster.call(pb::AlarmRequest::default()).await?;
         if let Alarm::Disarm { .. } = self {
             let active = std::mem::take(&mut answer).alarms;
             if let Some(danger) = active.iter().find_map(danger_of_disarming) {
                 context.confirm(danger)?;
             }
-            for alarm in active {
-                let action = AlarmAction::Deactivate;
-                let disarmed = request_alarm(&cluster, action, &alarm).await?;
+            for pb::AlarmMember { member_id, alarm } in active {
+                let action = AlarmAction::Deactivate.into();
+                let disarmed = cluster.call(pb::AlarmRequest { action, member_id, alarm }).await?;
                 answer.alarms.extend(disarmed.alarms);
             }
         }
@@ -71,43 +68,22 @@ fn danger_of_disarming(alarm: &pb::AlarmMember) -> Option<&'static str> {
     )
 }
 
-/// The alarms of all members.
-pub(crate) async fn alarms(cluster: &Cluster) -> Result<pb::AlarmResponse, Failure> {
-    request_alarm(cluster, AlarmAction::Get, &pb::AlarmMember::default()).await
-}
-
-async fn request_alarm(
-    cluster: &Cluster,
-    action: AlarmAction,
-    alarm: &pb::AlarmMember,
-) -> Result<pb::AlarmResponse, Failure> {
-    let request =
-        pb::AlarmRequest { action: action.into(), member_id: alarm.member_id, alarm: alarm.alarm };
-    cluster.call(Rpc::repeatable("Alarm"), request, send!(MaintenanceClient.alarm)).await
-}
-
 fn print_alarms(output: Output, answer: &pb::AlarmResponse) -> Result<(), Failure> {
-    let mut text = Text::default();
-    match output.format {
-        Format::Simple => {
-            for alarm in &answer.alarms {
-                match alarm.member_id {
-                    0 => text.line(format_args!("alarm:{}", kind(alarm))),
-                    member => text.line(format_args!("memberID:{member} alarm:{}", kind(alarm))),
-                }
+    let simple = |text: &mut Text| {
+        for alarm in &answer.alarms {
+            match alarm.member_id {
+                0 => text.line(format_args!("alarm:{}", kind(alarm))),
+                member => text.line(format_args!("memberID:{member} alarm:{}", kind(alarm))),
             }
         }
-        Format::Fields => {
-            text.header(answer.header.as_ref(), output.hex);
-            for alarm in &answer.alarms {
-                text.field("MemberID", id(alarm.member_id, output.hex));
-                text.field("AlarmType", kind(alarm));
-                text.line("");
-            }
+    };
+    output.answer(answer, simple, |text| {
+        for alarm in &answer.alarms {
+            text.field("MemberID", id(alarm.member_id, output.hex));
+            text.field("AlarmType", kind(alarm));
+            text.line("");
         }
-        _ => return output.message("etcdserverpb.AlarmResponse", answer),
-    }
-    text.print()
+    })
 }
 
 /// The name of an alarm, or its number if etcd does not have it.
@@ -128,37 +104,21 @@ impl Defrag {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
         context.output()?;
         let mut has_failed = false;
-        for endpoint in endpoints(context, self.cluster).await? {
+        for endpoint in context.endpoints(self.cluster).await? {
             let started = Instant::now();
-            let result = defragment(context, &endpoint).await;
-            let took = duration::text(started.elapsed());
+            let result = context.call_one(&endpoint, pb::DefragmentRequest {}).await;
+            let member =
+                format!("etcd member[{endpoint}]. took {}", duration::text(started.elapsed()));
             match result {
-                Ok(()) => {
-                    let mut text = Text::default();
-                    text.line(format_args!(
-                        "Finished defragmenting etcd member[{endpoint}]. took {took}"
-                    ));
-                    text.print()?;
-                }
+                Ok(_) => print_line(format_args!("Finished defragmenting {member}"))?,
                 Err(failure) => {
                     has_failed = true;
-                    let why = failure.message();
-                    // Nobody is left to tell if standard error is closed.
-                    let _ = writeln!(
-                        std::io::stderr(),
-                        "Failed to defragment etcd member[{endpoint}]. took {took}. ({why})"
-                    );
+                    say(format_args!("Failed to defragment {member}. ({})", failure.message()));
                 }
             }
         }
         if has_failed { Err(Failure::reported()) } else { Ok(()) }
     }
-}
-
-pub(crate) async fn defragment(context: &Context, endpoint: &String) -> Result<(), Failure> {
-    let cluster = context.connect_to(std::slice::from_ref(endpoint)).await?;
-    let (rpc, send) = (Rpc::local("Defragment"), send!(MaintenanceClient.defragment));
-    cluster.call(rpc, pb::DefragmentRequest {}, send).await.map(|_| ())
 }
 
 /// Gives the leadership to another member. `--endpoints` must contain the leader.
@@ -170,44 +130,23 @@ pub(crate) struct MoveLeader {
 
 impl MoveLeader {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
-        let [target] = self.arguments.as_slice() else {
-            return Err(Failure::arguments("move-leader command needs 1 argument"));
-        };
-        let target_id = parse_id(target).map_err(Failure::arguments)?;
+        let [target] = exactly(self.arguments, "move-leader command needs 1 argument")?;
+        let target_id = parse_member_id(&target).map_err(Failure::arguments)?;
         let output = context.output()?;
         for endpoint in &context.options.endpoints {
-            let cluster = context.connect_to(std::slice::from_ref(endpoint)).await?;
-            let status = member_status(&cluster).await?;
+            let cluster = context.connect_one(endpoint).await?;
+            let status = cluster.call(pb::StatusRequest {}).await?;
             let leader = status.leader;
             if status.header.is_none_or(|header| header.member_id != leader) {
                 continue;
             }
-            let request = pb::MoveLeaderRequest { target_id };
-            let (rpc, send) = (Rpc::once("MoveLeader"), send!(MaintenanceClient.move_leader));
-            let answer: pb::MoveLeaderResponse = cluster.call(rpc, request, send).await?;
+            let answer = cluster.call(pb::MoveLeaderRequest { target_id }).await?;
             let line = format!("Leadership transferred from {leader:x} to {target_id:x}");
-            return print_answer(output, "etcdserverpb.MoveLeaderResponse", &answer, line);
+            return output.line(&answer, line);
         }
         let endpoints = list(&context.options.endpoints);
         let failure = Failure::arguments(format!("no leader endpoint given at {endpoints}"));
         Err(failure.advise("`endpoint status --cluster` shows which member leads."))
-    }
-}
-
-/// Prints an answer that has no fields to show.
-pub(crate) fn print_answer(
-    output: Output,
-    name: &str,
-    answer: &impl prost::Message,
-    line: String,
-) -> Result<(), Failure> {
-    match output.format {
-        Format::Simple => {
-            let mut text = Text::default();
-            text.line(line);
-            text.print()
-        }
-        _ => output.message(name, answer),
     }
 }
 
@@ -231,32 +170,25 @@ impl Downgrade {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
         let (action, name, version) = match self {
             Downgrade::Validate { arguments } => {
-                (DowngradeAction::Validate, "validate", target_version(arguments)?)
+                (DowngradeAction::Validate, "validate", target_version(&arguments)?)
             }
             Downgrade::Enable { arguments } => {
-                (DowngradeAction::Enable, "enable", target_version(arguments)?)
+                (DowngradeAction::Enable, "enable", target_version(&arguments)?)
             }
             Downgrade::Cancel => (DowngradeAction::Cancel, "cancel", String::new()),
         };
         let output = context.output()?;
-        let cluster = context.connect().await?;
-        let request = pb::DowngradeRequest { action: action.into(), version };
-        let (rpc, send) = (Rpc::once("Downgrade"), send!(MaintenanceClient.downgrade));
-        let answer: pb::DowngradeResponse = cluster.call(rpc, request, send).await?;
+        let answer = context.call(pb::DowngradeRequest { action: action.into(), version }).await?;
         let line = format!("Downgrade {name} success, cluster version {}", answer.version);
-        print_answer(output, "etcdserverpb.DowngradeResponse", &answer, line)
+        output.line(&answer, line)
     }
 }
 
-fn target_version(arguments: Vec<String>) -> Result<String, Failure> {
-    match <[String; 1]>::try_from(arguments) {
-        Ok([version]) if version.is_empty() => {
-            Err(Failure::arguments("target version not provided"))
-        }
-        Ok([version]) => Ok(version),
-        Err(arguments) if arguments.is_empty() => {
-            Err(Failure::arguments("TARGET_VERSION not provided"))
-        }
-        Err(_) => Err(Failure::arguments("too many arguments")),
+fn target_version(arguments: &[String]) -> Result<String, Failure> {
+    match arguments {
+        [] => Err(Failure::arguments("TARGET_VERSION not provided")),
+        [version] if version.is_empty() => Err(Failure::arguments("target version not provided")),
+        [version] => Ok(version.clone()),
+        _ => Err(Failure::arguments("too many arguments")),
     }
 }

@@ -1,16 +1,16 @@
 //! `member …`: the members of the cluster.
 
 use clap::Subcommand;
-use metastore_client::Rpc;
 use metastore_proto::etcdserverpb as pb;
-use metastore_proto::etcdserverpb::cluster_client::ClusterClient;
-use prost::Message;
 
 use super::kv::is_serializable;
-use crate::cluster::{Cluster, Context, send};
+use crate::calls::Call;
+use crate::cluster::Context;
 use crate::complete;
-use crate::failure::{Exit, Failure};
-use crate::output::{Format, Output, Table, Text, id, json, quoted};
+use crate::failure::Failure;
+use crate::options::parse_member_id;
+use crate::output::json::{self, Named};
+use crate::output::{Format, Output, Table, Text, header, id, print_line, quoted};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Member {
@@ -58,36 +58,23 @@ impl Member {
                 add(context, &arguments, &peer_urls, learner).await
             }
             Member::Remove { arguments } => {
-                let request = pb::MemberRemoveRequest { id: member_id(&arguments)? };
-                context.confirm(&format!("This removes the member {:x} for good", request.id))?;
-                let (output, cluster) = (context.output()?, context.connect().await?);
-                let (rpc, send) = (Rpc::once("MemberRemove"), send!(ClusterClient.member_remove));
-                let answer: pb::MemberRemoveResponse = cluster.call(rpc, request, send).await?;
-                let name = "etcdserverpb.MemberRemoveResponse";
-                changed(output, name, &answer, answer.header.as_ref(), request.id, "removed from")
+                let id = member_id(&arguments)?;
+                context.confirm(&format!("This removes the member {id:x} for good"))?;
+                change(context, pb::MemberRemoveRequest { id }, id, "removed from").await
             }
             Member::Update { arguments, peer_urls } => {
                 let id = member_id(&arguments)?;
                 let request = pb::MemberUpdateRequest { id, peer_ur_ls: urls(&peer_urls)? };
-                let (output, cluster) = (context.output()?, context.connect().await?);
-                let (rpc, send) = (Rpc::once("MemberUpdate"), send!(ClusterClient.member_update));
-                let answer: pb::MemberUpdateResponse = cluster.call(rpc, request, send).await?;
-                let name = "etcdserverpb.MemberUpdateResponse";
-                changed(output, name, &answer, answer.header.as_ref(), id, "updated in")
+                change(context, request, id, "updated in").await
             }
             Member::Promote { arguments } => {
-                let request = pb::MemberPromoteRequest { id: member_id(&arguments)? };
-                let (output, cluster) = (context.output()?, context.connect().await?);
-                let (rpc, send) = (Rpc::once("MemberPromote"), send!(ClusterClient.member_promote));
-                let answer: pb::MemberPromoteResponse = cluster.call(rpc, request, send).await?;
-                let name = "etcdserverpb.MemberPromoteResponse";
-                changed(output, name, &answer, answer.header.as_ref(), request.id, "promoted in")
+                let id = member_id(&arguments)?;
+                change(context, pb::MemberPromoteRequest { id }, id, "promoted in").await
             }
             Member::List { consistency } => {
-                let linearizable = !is_serializable(&consistency)?;
-                let output = context.output()?;
-                let answer = members(&context.connect().await?, linearizable).await?;
-                print_members(output, &answer)
+                let request =
+                    pb::MemberListRequest { linearizable: !is_serializable(&consistency)? };
+                print_members(context.output()?, &context.call(request).await?)
             }
         }
     }
@@ -96,15 +83,10 @@ impl Member {
 /// Parses the id of a member, with the error text of etcdctl.
 fn member_id(arguments: &[String]) -> Result<u64, Failure> {
     let [id] = arguments else { return Err(Failure::arguments("member ID is not provided")) };
-    parse_id(id).map_err(|error| {
+    parse_member_id(id).map_err(|error| {
         Failure::arguments(format!("bad member ID arg ({error}), expecting ID in Hex"))
             .advise("`member list` prints the ids.")
     })
-}
-
-pub(crate) fn parse_id(text: &str) -> Result<u64, String> {
-    u64::from_str_radix(text, 16)
-        .map_err(|_| format!("strconv.ParseUint: parsing {text:?}: invalid syntax"))
 }
 
 fn urls(list: &str) -> Result<Vec<String>, Failure> {
@@ -119,7 +101,7 @@ fn urls(list: &str) -> Result<Vec<String>, Failure> {
 
 /// etcd does not check the URLs of an update: an invalid one stops all members.
 fn check_url(url: &str) -> Result<(), Failure> {
-    let invalid = |why: &str| Err(Failure::new(Exit::Error, format!("{why}: {url}")));
+    let invalid = |why: &str| Err(Failure::error(format!("{why}: {url}")));
     let (scheme, rest) = url.split_once("://").unwrap_or_default();
     match scheme {
         "unix" | "unixs" => return Ok(()),
@@ -137,35 +119,16 @@ fn check_url(url: &str) -> Result<(), Failure> {
     }
 }
 
-/// All members, as this member knows them or as the leader does.
-pub(crate) async fn members(
-    cluster: &Cluster,
-    linearizable: bool,
-) -> Result<pb::MemberListResponse, Failure> {
-    let rpc = if linearizable { Rpc::repeatable("MemberList") } else { Rpc::local("MemberList") };
-    let request = pb::MemberListRequest { linearizable };
-    cluster.call(rpc, request, send!(ClusterClient.member_list)).await
+async fn change(context: &Context, request: impl Call, id: u64, done: &str) -> Result<(), Failure> {
+    print_change(context.output()?, &context.call(request).await?, id, done)
 }
 
-/// Prints the answer to a change.
-fn changed(
-    output: Output,
-    name: &str,
-    answer: &impl Message,
-    header: Option<&pb::ResponseHeader>,
-    member: u64,
-    change: &str,
-) -> Result<(), Failure> {
-    let mut text = Text::default();
-    match output.format {
-        Format::Simple => {
-            let cluster = header.map_or(0, |header| header.cluster_id);
-            text.line(format_args!("Member {member:16x} {change} cluster {cluster:16x}"));
-        }
-        Format::Json => text.line(json::message(name, &answer.encode_to_vec(), output.hex)),
-        _ => return output.message(name, answer),
+fn print_change(output: Output, answer: &impl Named, id: u64, done: &str) -> Result<(), Failure> {
+    if output.format == Format::Json {
+        return print_line(json::message(answer, output.hex));
     }
-    text.print()
+    let cluster = header(answer).map_or(0, |header| header.cluster_id);
+    output.line(answer, format_args!("Member {id:16x} {done} cluster {cluster:16x}"))
 }
 
 async fn add(
@@ -185,13 +148,10 @@ async fn add(
         }
     };
     let request = pb::MemberAddRequest { peer_ur_ls: urls(peer_urls)?, is_learner };
-    let (output, cluster) = (context.output()?, context.connect().await?);
-    let (rpc, send) = (Rpc::once("MemberAdd"), send!(ClusterClient.member_add));
-    let answer: pb::MemberAddResponse = cluster.call(rpc, request, send).await?;
+    let (output, answer) = (context.output()?, context.call(request).await?);
     let added = answer.member.clone().unwrap_or_default();
-    let change = if added.is_learner { "added as learner to" } else { "added to" };
-    let type_name = "etcdserverpb.MemberAddResponse";
-    changed(output, type_name, &answer, answer.header.as_ref(), added.id, change)?;
+    let done = if added.is_learner { "added as learner to" } else { "added to" };
+    print_change(output, &answer, added.id, done)?;
     if output.format != Format::Simple {
         return Ok(());
     }
@@ -211,35 +171,24 @@ async fn add(
 }
 
 fn print_members(output: Output, answer: &pb::MemberListResponse) -> Result<(), Failure> {
-    let mut text = Text::default();
-    match output.format {
-        Format::Simple => table(&answer.members).add_simple(&mut text),
-        Format::Table => table(&answer.members).add(&mut text),
-        Format::Json => text.line(json::message(
-            "etcdserverpb.MemberListResponse",
-            &answer.encode_to_vec(),
-            output.hex,
-        )),
-        Format::Fields => {
-            text.header(answer.header.as_ref(), output.hex);
-            for member in &answer.members {
-                text.field("ID", id(member.id, output.hex));
-                text.field("Name", quoted(member.name.as_bytes()));
-                for url in &member.peer_ur_ls {
-                    text.field("PeerURL", quoted(url.as_bytes()));
-                }
-                for url in &member.client_ur_ls {
-                    text.field("ClientURL", quoted(url.as_bytes()));
-                }
-                text.field("IsLearner", member.is_learner);
-                text.line("");
+    let fields = |text: &mut Text| {
+        for member in &answer.members {
+            text.field("ID", id(member.id, output.hex));
+            text.field("Name", quoted(member.name.as_bytes()));
+            for (name, urls) in
+                [("PeerURL", &member.peer_ur_ls), ("ClientURL", &member.client_ur_ls)]
+            {
+                urls.iter().for_each(|url| text.field(name, quoted(url.as_bytes())));
             }
+            text.field("IsLearner", member.is_learner);
+            text.line("");
         }
-        Format::Protobuf | Format::JsonLines => {
-            return output.message("etcdserverpb.MemberListResponse", answer);
-        }
+    };
+    match output.format {
+        Format::Simple | Format::Table => output.table(&table(&answer.members)),
+        Format::Json => print_line(json::message(answer, output.hex)),
+        _ => output.answer(answer, |_| (), fields),
     }
-    text.print()
 }
 
 fn table(members: &[pb::Member]) -> Table {
@@ -254,7 +203,7 @@ fn table(members: &[pb::Member]) -> Table {
         ]
     };
     Table {
-        columns: &["ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner"],
+        columns: vec!["ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner"],
         rows: members.iter().map(row).collect(),
     }
 }

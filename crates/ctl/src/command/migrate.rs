@@ -28,8 +28,8 @@ use tokio::signal;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
 use crate::cluster::Context;
-use crate::failure::{Exit, Failure};
-use crate::output::{Text, print_line};
+use crate::failure::Failure;
+use crate::output::print_line;
 use alarm::set_alarm;
 pub(super) use alarm::{FOLLOWING, has_alarm};
 pub(super) use changes::Changes;
@@ -182,19 +182,15 @@ impl Migration {
         stopped.map_err(|error| Failure::from(error).advise(advice))?;
         let copied = tokio::select! {
             copied = self.copy_the_rest() => copied,
-            _ = signal::ctrl_c() => Err(Failure::new(Exit::Error, "interrupted")),
+            _ = signal::ctrl_c() => Err(Failure::error("interrupted")),
         };
         match copied {
             Ok(hash) => {
                 let opened = self.target.take_writes().await;
                 opened.map_err(|failure| failure.advise("Run the command again."))?;
                 let revision = self.target.revision();
-                let mut text = Text::default();
-                text.line(format_args!(
-                    "cut over at revision {revision}: both have the hash {hash}"
-                ));
-                text.line("the source refuses writes until `alarm disarm`");
-                text.print()
+                print_line(format!("cut over at revision {revision}: both have the hash {hash}"))?;
+                print_line("the source refuses writes until `alarm disarm`")
             }
             Err(failure) => {
                 let alarm = AlarmType::Corrupt.into();
@@ -232,5 +228,5 @@ async fn newest_revision(client: &Client) -> Result<i64, Failure> {
 const NEW_SNAPSHOT: &str = "Restore the new cluster from a new snapshot of the source.";
 
 fn not_a_copy(message: impl Into<String>) -> Failure {
-    Failure::new(Exit::Error, message).advise(NEW_SNAPSHOT)
+    Failure::error(message).advise(NEW_SNAPSHOT)
 }

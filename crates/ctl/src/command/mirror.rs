@@ -7,11 +7,11 @@ use clap::{ArgAction, Args};
 use metastore_client::{Client, Config, Delete, Event, EventKind, KeyRange, Put, Txn, Watch};
 use tokio::time::{Instant, interval_at};
 
-use crate::cli::integer;
-use crate::cluster::{Context, TlsFiles, credentials};
+use crate::cluster::{Context, TlsFiles, with_user};
 use crate::failure::Failure;
 use crate::input::bytes;
-use crate::output::Text;
+use crate::options::integer;
+use crate::output::print_line;
 
 /// The interval in which the number of copied keys is printed.
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
@@ -97,11 +97,7 @@ impl MakeMirror {
         if let Some(tls) = files.read(&endpoints)? {
             config = config.tls(tls);
         }
-        let prompt = "Destination Password: ";
-        match credentials(&self.dest_user, &self.dest_password, prompt)? {
-            Some((name, password)) => Ok(config.user(name, password)),
-            None => Ok(config),
-        }
+        with_user(config, &self.dest_user, &self.dest_password, "Destination Password: ")
     }
 }
 
@@ -115,12 +111,9 @@ struct Mirror {
 
 impl Mirror {
     async fn run(&mut self, source: &Client, first_revision: i64) -> Result<(), Failure> {
-        let range = || match self.prefix.is_empty() {
-            true => KeyRange::all(),
-            false => KeyRange::prefix(self.prefix.clone()),
-        };
+        let range = KeyRange::prefix(self.prefix.clone());
         let mut report = interval_at(Instant::now() + REPORT_INTERVAL, REPORT_INTERVAL);
-        let (range, mut pages) = (range(), source.pages(range()));
+        let mut pages = source.pages(range.clone());
         let mut seen_revision = first_revision - 1;
         if seen_revision <= 0 {
             while let Some(page) = pages.next().await? {
@@ -135,11 +128,7 @@ impl Mirror {
         loop {
             tokio::select! {
                 events = watcher.next() => self.apply(events?).await?,
-                _ = report.tick() => {
-                    let mut text = Text::default();
-                    text.line(self.copied);
-                    text.print()?;
-                }
+                _ = report.tick() => print_line(self.copied)?,
             }
         }
     }

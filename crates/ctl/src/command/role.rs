@@ -3,18 +3,16 @@
 use std::ffi::OsString;
 
 use clap::{Args, Subcommand};
-use metastore_client::Rpc;
 use metastore_proto::authpb::{Permission, permission::Type};
 use metastore_proto::etcdserverpb as pb;
-use metastore_proto::etcdserverpb::auth_client::AuthClient;
 
-use super::auth::{change, one};
-use crate::cluster::{Cluster, Context, send};
+use super::auth::change;
+use crate::cluster::Context;
 use crate::complete;
 use crate::failure::Failure;
-use crate::input::{bytes, text};
+use crate::input::{bytes, exactly, text};
 use crate::key_range::{KeyRange, OPEN_END, prefix_end};
-use crate::output::{Format, Output, Text, quoted};
+use crate::output::{Output, Text, quoted};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Role {
@@ -70,26 +68,26 @@ impl Role {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
         match self {
             Role::Add { arguments } => {
-                let [name] = one(arguments, "role add command requires role name as its argument")?;
+                let [name] =
+                    exactly(arguments, "role add command requires role name as its argument")?;
                 let line = format!("Role {name} created");
-                let request = pb::AuthRoleAddRequest { name };
-                change(context, "RoleAdd", request, send!(AuthClient.role_add), line).await
+                change(context, line, pb::AuthRoleAddRequest { name }).await
             }
             Role::Delete { arguments } => {
                 let [role] =
-                    one(arguments, "role delete command requires role name as its argument")?;
+                    exactly(arguments, "role delete command requires role name as its argument")?;
                 context.confirm(&format!("This deletes the role {role} and its permissions"))?;
                 let line = format!("Role {role} deleted");
-                let request = pb::AuthRoleDeleteRequest { role };
-                change(context, "RoleDelete", request, send!(AuthClient.role_delete), line).await
+                change(context, line, pb::AuthRoleDeleteRequest { role }).await
             }
             Role::Get { arguments } => {
-                let [name] = one(arguments, "role get command requires role name as its argument")?;
-                let (output, cluster) = (context.output()?, context.connect().await?);
-                print(output, &name, &get(&cluster, name.clone()).await?)
+                let [name] =
+                    exactly(arguments, "role get command requires role name as its argument")?;
+                let request = pb::AuthRoleGetRequest { role: name.clone() };
+                print(context.output()?, &name, &context.call(request).await?)
             }
             Role::List { arguments } => {
-                let [] = one(arguments, "role list command requires no arguments")?;
+                let [] = exactly(arguments, "role list command requires no arguments")?;
                 list(context).await
             }
             Role::GrantPermission { arguments, range } => grant(context, arguments, range).await,
@@ -98,78 +96,51 @@ impl Role {
     }
 }
 
-pub(crate) async fn get(
-    cluster: &Cluster,
-    role: String,
-) -> Result<pb::AuthRoleGetResponse, Failure> {
-    let (rpc, send) = (Rpc::repeatable("RoleGet"), send!(AuthClient.role_get));
-    cluster.call(rpc, pb::AuthRoleGetRequest { role }, send).await
-}
-
-/// The names of all roles.
-pub(crate) async fn roles(cluster: &Cluster) -> Result<pb::AuthRoleListResponse, Failure> {
-    let (rpc, send) = (Rpc::repeatable("RoleList"), send!(AuthClient.role_list));
-    cluster.call(rpc, pb::AuthRoleListRequest {}, send).await
-}
-
 async fn list(context: &Context) -> Result<(), Failure> {
-    let (output, cluster) = (context.output()?, context.connect().await?);
-    let answer = roles(&cluster).await?;
-    let mut text = Text::default();
-    match output.format {
-        Format::Simple => answer.roles.iter().for_each(|role| text.line(role)),
-        Format::Fields => {
-            text.header(answer.header.as_ref(), output.hex);
-            let roles = answer.roles.iter().map(|role| format!(" {}", quoted(role.as_bytes())));
-            text.line(format_args!("\"Roles\" :{}", roles.collect::<String>()));
-        }
-        _ => return output.message("etcdserverpb.AuthRoleListResponse", &answer),
-    }
-    text.print()
+    let output = context.output()?;
+    let answer = context.call(pb::AuthRoleListRequest {}).await?;
+    let names = answer.roles.iter().map(|role| format!(" {}", quoted(role.as_bytes())));
+    output.answer(
+        &answer,
+        |text| answer.roles.iter().for_each(|role| text.line(role)),
+        |text| text.line(format_args!("\"Roles\" :{}", names.collect::<String>())),
+    )
 }
 
 /// Prints the permissions of a role.
-pub(crate) fn print(
+pub(super) fn print(
     output: Output,
     role: &str,
     answer: &pb::AuthRoleGetResponse,
 ) -> Result<(), Failure> {
-    let mut text = Text::default();
-    match output.format {
-        Format::Simple => {
-            text.line(format_args!("Role {role}"));
+    let fields = |text: &mut Text| {
+        for permission in &answer.perm {
+            // With two spaces, as etcdctl.
+            text.field("PermType", format_args!(" {}", permission.perm_type().as_str_name()));
+            text.field("Key", quoted(&permission.key));
+            text.field("RangeEnd", quoted(&permission.range_end));
+        }
+    };
+    output.answer(answer, |text| add_simple(text, role, &answer.perm), fields)
+}
+
+fn add_simple(text: &mut Text, role: &str, permissions: &[Permission]) {
+    text.line(format_args!("Role {role}"));
+    for (title, kind) in [("KV Read:", Type::Read), ("KV Write:", Type::Write)] {
+        text.line(title);
+        if role == "root" && permissions.is_empty() {
             // Everything is allowed, although no permission is stored.
-            let everything = Permission {
-                perm_type: Type::Readwrite.into(),
-                range_end: OPEN_END.into(),
-                ..Default::default()
-            };
-            let permissions = match role {
-                "root" if answer.perm.is_empty() => std::slice::from_ref(&everything),
-                _ => answer.perm.as_slice(),
-            };
-            for (title, kind) in [("KV Read:", Type::Read), ("KV Write:", Type::Write)] {
-                text.line(title);
-                let allows = |permission: &&Permission| {
-                    [kind, Type::Readwrite].contains(&permission.perm_type())
-                };
-                permissions.iter().filter(allows).for_each(|permission| {
-                    text.line(format_args!("\t{}", range_text(permission)));
-                });
-            }
+            text.line(format_args!("\t{}", bounds(b"", OPEN_END)));
         }
-        Format::Fields => {
-            text.header(answer.header.as_ref(), output.hex);
-            for permission in &answer.perm {
-                // With two spaces, as etcdctl.
-                text.field("PermType", format_args!(" {}", permission.perm_type().as_str_name()));
-                text.field("Key", quoted(&permission.key));
-                text.field("RangeEnd", quoted(&permission.range_end));
-            }
+        for permission in permissions.iter().filter(|permission| grants(permission, kind)) {
+            text.line(format_args!("\t{}", range_text(permission)));
         }
-        _ => return output.message("etcdserverpb.AuthRoleGetResponse", answer),
     }
-    text.print()
+}
+
+/// Whether a permission includes `Type::Read` or `Type::Write`.
+pub(super) fn grants(permission: &Permission, kind: Type) -> bool {
+    [kind, Type::Readwrite].contains(&permission.perm_type())
 }
 
 fn range_text(permission: &Permission) -> String {
@@ -244,8 +215,7 @@ async fn grant(
         range_end: range.end.into(),
     };
     let request = pb::AuthRoleGrantPermissionRequest { name, perm: Some(perm) };
-    let send = send!(AuthClient.role_grant_permission);
-    change(context, "RoleGrantPermission", request, send, line).await
+    change(context, line, request).await
 }
 
 async fn revoke(
@@ -261,21 +231,15 @@ async fn revoke(
     };
     let (role, key) = (text(role)?, bytes(key));
     let range = flags.range(key.clone(), arguments.next().map(bytes))?;
-    let line = match range.end.is_empty() {
-        true => format!(
-            "Permission of key {} is revoked from role {role}",
-            String::from_utf8_lossy(&key)
-        ),
-        false => {
-            let range = bounds(&key, &range.end);
-            format!("Permission of range {range} is revoked from role {role}")
-        }
+    let revoked = match range.end.is_empty() {
+        true => format!("key {}", String::from_utf8_lossy(&key)),
+        false => format!("range {}", bounds(&key, &range.end)),
     };
+    let line = format!("Permission of {revoked} is revoked from role {role}");
     let request = pb::AuthRoleRevokePermissionRequest {
         role,
         key: range.key.into(),
         range_end: range.end.into(),
     };
-    let send = send!(AuthClient.role_revoke_permission);
-    change(context, "RoleRevokePermission", request, send, line).await
+    change(context, line, request).await
 }

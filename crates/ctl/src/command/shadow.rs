@@ -28,14 +28,14 @@ use std::thread;
 use std::time::Duration;
 
 use clap::Args;
+use interop::duration;
 use tokio::net::TcpListener;
 use tokio::runtime::Builder;
 use tokio::signal;
 
 use super::migrate::{FOLLOWING, Target, compare, has_alarm};
 use crate::cluster::Context;
-use crate::duration;
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::output::print_line;
 use observer::Observer;
 use tls::{Certificates, Connector};
@@ -80,8 +80,7 @@ impl Shadow {
         let relay = thread::Builder::new().name("relay".to_owned()).spawn(run);
         let relay = relay.map_err(|error| Failure::io("start a thread", &error))?;
         if starts.await.is_err() {
-            let ended =
-                relay.join().map_err(|_| Failure::new(Exit::Error, "the relay has failed"))?;
+            let ended = relay.join().map_err(|_| Failure::error("the relay has failed"))?;
             return ended.map_err(|error| Failure::io("listen for clients", &error));
         }
         lower_priority();
@@ -103,8 +102,8 @@ impl Shadow {
         context: &Context,
         parts: mpsc::Receiver<relay::Part>,
     ) -> Result<(), Failure> {
-        let primary = context.connect_to(std::slice::from_ref(&self.primary)).await?.client;
-        let secondary = context.connect_to(std::slice::from_ref(&self.secondary)).await?.client;
+        let primary = context.connect_one(&self.primary).await?.client;
+        let secondary = context.connect_one(&self.secondary).await?.client;
         // The primary under another address would execute each change twice.
         if !has_alarm(&secondary, FOLLOWING).await? {
             return Err(Failure::arguments("--secondary was not imported with --follow"));

@@ -8,9 +8,11 @@ use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use tokio::io::AsyncWriteExt as _;
 
-use crate::cluster::{Cluster, Context, send};
+use crate::calls::send;
+use crate::cluster::{Cluster, Context};
 use crate::failure::{Exit, Failure, of_status};
-use crate::output::{Progress, Text, list};
+use crate::input::exactly;
+use crate::output::{Progress, list, print_line};
 
 /// The last part of a snapshot is the checksum of the others.
 const CHECKSUM_BYTES: usize = 32;
@@ -27,9 +29,7 @@ pub(crate) enum Snapshot {
 impl Snapshot {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
         let Snapshot::Save { files } = self;
-        let [file] = files.as_slice() else {
-            return Err(Failure::arguments("snapshot save expects one argument <filename>"));
-        };
+        let [file] = exactly(files, "snapshot save expects one argument <filename>")?;
         context.output()?;
         let endpoints = &context.options.endpoints;
         if endpoints.len() != 1 {
@@ -41,13 +41,9 @@ impl Snapshot {
         }
         let cluster = context.connect().await?;
         let version =
-            save(&cluster, file).await.map_err(|failure| failure.with_exit(Exit::Interrupted))?;
-        let mut text = Text::default();
-        text.line(format_args!("Snapshot saved at {}", file.display()));
-        if !version.is_empty() {
-            text.line(format_args!("Server version {version}"));
-        }
-        text.print()
+            save(&cluster, &file).await.map_err(|failure| failure.with_exit(Exit::Interrupted))?;
+        print_line(format_args!("Snapshot saved at {}", file.display()))?;
+        if version.is_empty() { Ok(()) } else { print_line(format!("Server version {version}")) }
     }
 }
 

@@ -13,13 +13,12 @@ use std::time::Duration;
 
 use clap::Args;
 use futures_util::future::join_all;
+use interop::duration;
 use metastore_proto::etcdserverpb as pb;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::endpoint::{endpoints, member_status};
 use super::watch::Watches;
 use crate::cluster::{Cluster, Context};
-use crate::duration;
 use crate::failure::Failure;
 use crate::findings::{CALLS, SINGLE_CALLS, SYNCS};
 use crate::input::bytes;
@@ -60,7 +59,7 @@ pub(crate) struct Top {
 
 impl Top {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
-        let endpoints = endpoints(context, self.cluster).await?;
+        let endpoints = context.endpoints(self.cluster).await?;
         let mut changes = match self.no_keys {
             true => None,
             // Without a quorum there are no changes to watch, and the table is what matters.
@@ -81,7 +80,7 @@ impl Top {
                 text.bytes(CLEAR.as_bytes());
             }
             let rows = now.iter().zip(&before).map(|(now, before)| now.row(before)).collect();
-            Table { columns: &COLUMNS, rows }.add(&mut text);
+            text.line(Table { columns: COLUMNS.into(), rows }.framed().trim_end());
             if let Some(changes) = &mut changes {
                 changes.add(&mut text, self.interval);
             }
@@ -140,9 +139,9 @@ impl Member {
     async fn ask(&mut self, context: &Context) -> Result<(pb::StatusResponse, Metrics), Failure> {
         let cluster = match &mut self.cluster {
             Some(cluster) => cluster,
-            none => none.insert(context.connect_to(std::slice::from_ref(&self.endpoint)).await?),
+            none => none.insert(context.connect_one(&self.endpoint).await?),
         };
-        let status = member_status(cluster).await?;
+        let status = cluster.call(pb::StatusRequest {}).await?;
         let metrics = Metrics::fetch(context, &self.endpoint).await.unwrap_or_default();
         Ok((status, metrics))
     }

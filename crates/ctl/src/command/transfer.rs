@@ -14,7 +14,7 @@ use metastore_client::{Client, Get, KeyRange, Put, Txn};
 use crate::cluster::Context;
 use crate::failure::{Exit, Failure};
 use crate::input::bytes;
-use crate::output::{Change, JsonLine, Text};
+use crate::output::{Change, JsonLine, Text, print_line};
 
 /// Writes of a transaction, and their bytes: both are below the limits of a server without flags.
 const BATCH_WRITES_MAX: usize = 100;
@@ -78,9 +78,7 @@ impl Import {
             count += 1;
         }
         finish(&mut batch).await?;
-        let mut text = Text::default();
-        text.line(format_args!("{count} keys {}", if self.dry_run { "read" } else { "imported" }));
-        text.print()
+        print_line(format_args!("{count} keys {}", if self.dry_run { "read" } else { "imported" }))
     }
 }
 

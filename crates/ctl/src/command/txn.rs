@@ -12,17 +12,16 @@
 use std::io::BufRead;
 
 use clap::{Args, Parser};
-use metastore_client::Rpc;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::request_op::Request;
 
-use super::kv::{Del, Get, Put, hexadecimal};
-use crate::cluster::{Context, send};
+use super::kv::{Del, Get, Put};
+use crate::cluster::Context;
 use crate::failure::{Exit, Failure};
 use crate::input::{unquote, words};
-use crate::output::Text;
+use crate::options::parse_lease_id;
+use crate::output::print_line;
 
 /// Runs several requests in one transaction.
 ///
@@ -54,9 +53,7 @@ impl Txn {
         }
         let output = context.output()?;
         let request = self.read(&mut std::io::stdin().lock())?;
-        let cluster = context.connect().await?;
-        let answer = cluster.call(Rpc::once("Txn"), request, send!(KvClient.txn)).await?;
-        output.txn(&answer)
+        output.txn(&context.call(request).await?)
     }
 
     fn read(&self, input: &mut impl BufRead) -> Result<pb::TxnRequest, Failure> {
@@ -70,11 +67,7 @@ impl Txn {
     }
 
     fn prompt(&self, line: &str) -> Result<(), Failure> {
-        let mut text = Text::default();
-        if self.interactive {
-            text.line(line);
-        }
-        text.print()
+        if self.interactive { print_line(line) } else { Ok(()) }
     }
 }
 
@@ -156,7 +149,7 @@ fn comparison(line: &str) -> Result<pb::Compare, Failure> {
         "m" | "mod" => (CompareTarget::Mod, TargetUnion::ModRevision(number()?)),
         "val" | "value" => (CompareTarget::Value, TargetUnion::Value(value.into())),
         "lease" => {
-            let lease = hexadecimal(&text).map_err(|_| malformed())?;
+            let lease = parse_lease_id(&text).map_err(|_| malformed())?;
             (CompareTarget::Lease, TargetUnion::Lease(lease))
         }
         _ => return Err(malformed().map_message(|why| format!("{why} (unknown target {target})"))),

@@ -6,9 +6,10 @@ use metastore_proto::metastore::v1 as own_pb;
 use metastore_proto::metastore::v1::upgrade_client::UpgradeClient;
 use serde_json::json;
 
-use crate::cluster::{Cluster, Context, send};
+use crate::calls::send;
+use crate::cluster::{Cluster, Context};
 use crate::failure::Failure;
-use crate::output::{Format, Output, Table, Text};
+use crate::output::{Format, Output, Table, print_line};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Upgrade {
@@ -33,7 +34,7 @@ impl Upgrade {
             }
             let (rpc, send) =
                 (Rpc::repeatable("UpgradeFinalize"), send!(UpgradeClient.upgrade_finalize));
-            status = cluster.call(rpc, own_pb::UpgradeFinalizeRequest {}, send).await?;
+            status = cluster.call_with(rpc, own_pb::UpgradeFinalizeRequest {}, send).await?;
         }
         print(output, &status, level_before)
     }
@@ -44,10 +45,10 @@ async fn find_member(context: &Context) -> Result<(Cluster, own_pb::UpgradeRespo
     let mut failed = Failure::arguments("no endpoints given");
     for endpoint in &context.options.endpoints {
         let ask = async {
-            let cluster = context.connect_to(std::slice::from_ref(endpoint)).await?;
+            let cluster = context.connect_one(endpoint).await?;
             let (rpc, send) =
                 (Rpc::repeatable("UpgradeStatus"), send!(UpgradeClient.upgrade_status));
-            let status = cluster.call(rpc, own_pb::UpgradeStatusRequest {}, send).await?;
+            let status = cluster.call_with(rpc, own_pb::UpgradeStatusRequest {}, send).await?;
             Ok::<_, Failure>((cluster, status))
         };
         match ask.await {
@@ -69,19 +70,17 @@ fn print(
     level_before: u64,
 ) -> Result<(), Failure> {
     let own_pb::UpgradeResponse { active_level, members, available_level, obstacle, .. } = status;
-    let mut text = Text::default();
     if output.format == Format::Json {
         let member = |member: &own_pb::MemberLevel| {
             let id = if output.hex { json!(format!("{:x}", member.id)) } else { json!(member.id) };
             json!({"id": id, "name": member.name, "highest_level": member.highest_level})
         };
-        text.line(json!({
+        return print_line(json!({
             "active_level": active_level,
             "available_level": available_level,
             "obstacle": obstacle,
             "members": members.iter().map(member).collect::<Vec<_>>(),
         }));
-        return text.print();
     }
     let rows = members.iter().map(|member| {
         let level = match member.highest_level {
@@ -90,18 +89,12 @@ fn print(
         };
         vec![format!("{:x}", member.id), member.name.clone(), level]
     });
-    let table = Table { columns: &["ID", "NAME", "FORMAT LEVELS"], rows: rows.collect() };
-    if output.format == Format::Table {
-        table.add(&mut text);
-    } else {
-        table.add_simple(&mut text);
-    }
+    output.table(&Table { columns: vec!["ID", "NAME", "FORMAT LEVELS"], rows: rows.collect() })?;
     let next = match (available_level, obstacle.as_str()) {
         _ if *active_level > level_before => "The upgrade is finalized.".to_owned(),
         (0, "") => "There is nothing to finalize.".to_owned(),
         (0, obstacle) => format!("The upgrade cannot be finalized: {obstacle}."),
         (level, _) => format!("`upgrade finalize` activates level {level}."),
     };
-    text.line(format_args!("Format level {active_level} is active. {next}"));
-    text.print()
+    print_line(format_args!("Format level {active_level} is active. {next}"))
 }

@@ -3,7 +3,6 @@
 //! A lost connection is opened again, and the watches continue after the last revision that was printed.
 
 use std::ffi::OsString;
-use std::io::Write as _;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -15,13 +14,12 @@ use metastore_proto::etcdserverpb::watch_request::RequestUnion;
 use tokio::sync::mpsc;
 use tonic::{Response, Streaming};
 
-use crate::cli::integer;
 use crate::cluster::{Cluster, Context};
 use crate::failure::{Exit, Failure};
 use crate::input::{bytes, words};
-use crate::key_range::{KeyRange, OPEN_END, prefix_end};
-use crate::output::key_values::event_type;
-use crate::output::{Format, Output, Text, quoted};
+use crate::key_range::KeyRange;
+use crate::options::integer;
+use crate::output::{Format, Output, list, print_line, quoted, say};
 
 /// Requests that wait for the connection: more than people type.
 const REQUESTS_MAX: usize = 64;
@@ -119,12 +117,8 @@ impl Watch {
                     "`range_end` and `--prefix` are mutually exclusive",
                 ));
             }
-            (Some(end), false) => KeyRange { key, end },
-            (None, true) if key.is_empty() => {
-                KeyRange { key: OPEN_END.to_vec(), end: OPEN_END.to_vec() }
-            }
-            (None, true) => KeyRange { end: prefix_end(&key), key },
-            (None, false) => KeyRange { key, end: Vec::new() },
+            (None, true) => KeyRange::prefix(key),
+            (end, false) => KeyRange { key, end: end.unwrap_or_default() },
         };
         if keys.next().is_some() {
             return Err(bad_number());
@@ -184,7 +178,7 @@ async fn interactive(context: &Context, output: Output) -> Result<(), Failure> {
                 let watch = match Line::try_parse_from(arguments) {
                     Ok(line) => line.watch,
                     Err(error) => {
-                        say(&format!("Invalid command {line} ({})", error.kind()));
+                        say(format_args!("Invalid command {line} ({})", error.kind()));
                         continue;
                     }
                 };
@@ -198,14 +192,9 @@ async fn interactive(context: &Context, output: Output) -> Result<(), Failure> {
             }
             ("progress", Some(watches)) => watches.request_progress().await,
             ("progress", None) => say("There is no watch yet"),
-            _ => say(&format!("Invalid command: {line} (watch and progress supported)")),
+            _ => say(format_args!("Invalid command: {line} (watch and progress supported)")),
         }
     }
-}
-
-fn say(line: &str) {
-    // Nobody is left to tell if standard error is closed.
-    let _ = writeln!(std::io::stderr(), "{line}");
 }
 
 /// Watches on one stream.
@@ -304,7 +293,7 @@ impl Watches {
             }
         }
         if response.canceled {
-            say(&format!("watch was canceled ({})", cancel_reason(response)));
+            say(format_args!("watch was canceled ({})", cancel_reason(response)));
             self.all.retain(|watched| watched.id != Some(response.watch_id));
         } else if response.events.is_empty() {
             // One that was requested is for all watches.
@@ -314,11 +303,9 @@ impl Watches {
             for watched in self.all.iter_mut().filter(is_for) {
                 watched.request.start_revision =
                     watched.request.start_revision.max(revision.saturating_add(1));
-                let mut text = Text::default();
                 if output.format != Format::JsonLines {
-                    text.line(format_args!("progress notify: {revision}"));
+                    print_line(format_args!("progress notify: {revision}"))?;
                 }
-                text.print()?;
                 output.watch(response)?;
             }
             return Ok(false);
@@ -382,7 +369,7 @@ async fn run(
     let status = tokio::process::Command::new(program)
         .args(arguments)
         .env("ETCD_WATCH_REVISION", revision.to_string())
-        .env("ETCD_WATCH_EVENT_TYPE", quoted(event_type(event.r#type()).as_bytes()))
+        .env("ETCD_WATCH_EVENT_TYPE", quoted(event.r#type().as_str_name().as_bytes()))
         .env("ETCD_WATCH_KEY", quoted(&kv.key))
         .env("ETCD_WATCH_VALUE", quoted(&kv.value))
         .stdin(Stdio::null())
@@ -394,6 +381,6 @@ async fn run(
         Err(error) => error.to_string(),
     };
     let words = command.iter().map(|word| quoted(word.as_encoded_bytes()));
-    say(&format!("command {} error ({problem})", crate::output::list(words)));
+    say(format_args!("command {} error ({problem})", list(words)));
     Err(Failure::reported())
 }

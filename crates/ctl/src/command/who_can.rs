@@ -3,13 +3,11 @@
 use std::ffi::OsString;
 
 use clap::{Args, ValueEnum};
-use metastore_client::Rpc;
 use metastore_proto::authpb::{Permission, permission::Type};
 use metastore_proto::etcdserverpb as pb;
-use metastore_proto::etcdserverpb::auth_client::AuthClient;
 
-use super::{role, user};
-use crate::cluster::{Context, send};
+use super::role::grants;
+use crate::cluster::Context;
 use crate::failure::Failure;
 use crate::input::bytes;
 use crate::key_range::{KeyRange, OPEN_END};
@@ -36,10 +34,7 @@ impl WhoCan {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
         let cluster = context.connect().await?;
         let mut text = Text::default();
-        let (rpc, send) = (Rpc::repeatable("AuthStatus"), send!(AuthClient.auth_status));
-        let status: pb::AuthStatusResponse =
-            cluster.call(rpc, pb::AuthStatusRequest {}, send).await?;
-        if !status.enabled {
+        if !cluster.call(pb::AuthStatusRequest {}).await?.enabled {
             text.line("Everybody: authentication is off. With it on, it would be:");
         }
         let key = bytes(self.key);
@@ -48,16 +43,17 @@ impl WhoCan {
             false => KeyRange { key, end: Vec::new() },
         };
         let mut allowing = Vec::new();
-        for name in role::roles(&cluster).await?.roles {
-            let permissions = role::get(&cluster, name.clone()).await?.perm;
+        for name in cluster.call(pb::AuthRoleListRequest {}).await?.roles {
+            let permissions =
+                cluster.call(pb::AuthRoleGetRequest { role: name.clone() }).await?.perm;
             if name == "root" || allows(&permissions, self.access, &range) {
                 allowing.push(name);
             }
         }
-        for name in user::users(&cluster).await?.users {
-            let roles = user::get(&cluster, name.clone()).await?.roles;
-            let roles: Vec<String> =
-                roles.into_iter().filter(|role| allowing.contains(role)).collect();
+        for name in cluster.call(pb::AuthUserListRequest {}).await?.users {
+            let mut roles =
+                cluster.call(pb::AuthUserGetRequest { name: name.clone() }).await?.roles;
+            roles.retain(|role| allowing.contains(role));
             if !roles.is_empty() {
                 text.line(format_args!("{name} (role {})", roles.join(", ")));
             }
@@ -73,9 +69,7 @@ fn allows(permissions: &[Permission], access: Access, wanted: &KeyRange) -> bool
         Access::Write => Type::Write,
     };
     let end = last(&wanted.key, &wanted.end);
-    let allowed = permissions
-        .iter()
-        .filter(|permission| [kind, Type::Readwrite].contains(&permission.perm_type()));
+    let allowed = permissions.iter().filter(|permission| grants(permission, kind));
     let mut ranges: Vec<(Vec<u8>, Option<Vec<u8>>)> = allowed
         .map(|permission| (permission.key.to_vec(), last(&permission.key, &permission.range_end)))
         .collect();

@@ -4,51 +4,42 @@ use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::response_op::Response;
 use metastore_proto::mvccpb::{KeyValue, event::EventType};
 
-use super::{Format, JsonEvent, JsonLine, Output, Text, json, lease_id, quoted};
+use super::json::{self, Named};
+use super::{Format, JsonEvent, JsonLine, Output, Text, lease_id, print_line, quoted};
 use crate::failure::Failure;
 
 impl Output {
     pub(crate) fn get(self, answer: &pb::RangeResponse) -> Result<(), Failure> {
-        self.answer("etcdserverpb.RangeResponse", answer, |text| self.add_get(text, answer))
+        self.keys(answer, Output::add_get)
     }
 
     /// Only the values, in simple format.
     pub(crate) fn values(self, answer: &pb::RangeResponse) -> Result<(), Failure> {
         let mut text = Text::default();
-        for kv in &answer.kvs {
-            self.add_bytes(&mut text, &kv.value);
-        }
+        answer.kvs.iter().for_each(|kv| self.add_bytes(&mut text, &kv.value));
         text.print()
     }
 
     pub(crate) fn put(self, answer: &pb::PutResponse) -> Result<(), Failure> {
-        self.answer("etcdserverpb.PutResponse", answer, |text| self.add_put(text, answer))
+        self.keys(answer, Output::add_put)
     }
 
     pub(crate) fn delete(self, answer: &pb::DeleteRangeResponse) -> Result<(), Failure> {
-        self.answer("etcdserverpb.DeleteRangeResponse", answer, |text| {
-            self.add_delete(text, answer);
-        })
+        self.keys(answer, Output::add_delete)
     }
 
     pub(crate) fn txn(self, answer: &pb::TxnResponse) -> Result<(), Failure> {
-        self.answer("etcdserverpb.TxnResponse", answer, |text| self.add_txn(text, answer))
+        self.keys(answer, Output::add_txn)
     }
 
-    fn answer(
-        self,
-        name: &str,
-        message: &impl prost::Message,
-        lines: impl FnOnce(&mut Text),
-    ) -> Result<(), Failure> {
-        match self.format {
-            Format::Simple | Format::Fields => {
-                let mut text = Text::default();
-                lines(&mut text);
-                text.print()
-            }
-            _ => self.message(name, message),
+    /// `add` knows the formats `simple` and `fields`.
+    fn keys<M: Named>(self, answer: &M, add: fn(Output, &mut Text, &M)) -> Result<(), Failure> {
+        if !matches!(self.format, Format::Simple | Format::Fields) {
+            return self.message(answer);
         }
+        let mut text = Text::default();
+        add(self, &mut text, answer);
+        text.print()
     }
 
     fn is_simple(self) -> bool {
@@ -112,30 +103,29 @@ impl Output {
     }
 
     pub(crate) fn watch(self, answer: &pb::WatchResponse) -> Result<(), Failure> {
-        let mut text = Text::default();
         match self.format {
-            Format::Simple => {}
-            Format::Fields => text.header(answer.header.as_ref(), self.hex),
-            Format::Json => text.line(json::watch(answer)),
-            Format::JsonLines => add_json_lines(&mut text, answer),
-            Format::Protobuf | Format::Table => {
-                return self.message("etcdserverpb.WatchResponse", answer);
-            }
+            Format::Json => print_line(json::watch(answer)),
+            Format::JsonLines => print_json_lines(answer),
+            _ => self.keys(answer, Output::add_watch),
         }
-        if matches!(self.format, Format::Simple | Format::Fields) {
-            for event in &answer.events {
-                let kind = event_type(event.r#type());
-                match self.is_simple() {
-                    true => text.line(kind),
-                    false => text.field("Type", kind),
-                }
-                if let Some(previous) = &event.prev_kv {
-                    self.add(&mut text, "Prev", previous);
-                }
-                self.add(&mut text, "", &event.kv.clone().unwrap_or_default());
-            }
+    }
+
+    fn add_watch(self, text: &mut Text, answer: &pb::WatchResponse) {
+        if !self.is_simple() {
+            text.header(answer.header.as_ref(), self.hex);
         }
-        text.print()
+        for event in &answer.events {
+            let kind = event.r#type().as_str_name();
+            if self.is_simple() {
+                text.line(kind)
+            } else {
+                text.field("Type", kind)
+            }
+            if let Some(previous) = &event.prev_kv {
+                self.add(text, "Prev", previous);
+            }
+            self.add(text, "", &event.kv.clone().unwrap_or_default());
+        }
     }
 
     /// Adds a key with its value.
@@ -163,26 +153,18 @@ impl Output {
     }
 }
 
-fn add_json_lines(text: &mut Text, answer: &pb::WatchResponse) {
+fn print_json_lines(answer: &pb::WatchResponse) -> Result<(), Failure> {
+    let mut text = Text::default();
     for event in &answer.events {
         let kv = event.kv.clone().unwrap_or_default();
         let value = (event.r#type() == EventType::Put).then_some(&*kv.value);
         let line = Some(JsonLine::new(&kv.key, value));
-        text.line(JsonEvent {
-            r#type: event_type(event.r#type()),
-            revision: kv.mod_revision,
-            line,
-        });
+        let kind = event.r#type().as_str_name();
+        text.line(JsonEvent { r#type: kind, revision: kv.mod_revision, line });
     }
     if answer.events.is_empty() && !answer.canceled {
         let revision = answer.header.as_ref().map_or(0, |header| header.revision);
         text.line(JsonEvent { r#type: "PROGRESS", revision, line: None });
     }
-}
-
-pub(crate) fn event_type(kind: EventType) -> &'static str {
-    match kind {
-        EventType::Put => "PUT",
-        EventType::Delete => "DELETE",
-    }
+    text.print()
 }

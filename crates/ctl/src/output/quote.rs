@@ -1,41 +1,35 @@
 //! Text in double quotes with the escapes of Go, as in the format `fields`.
 
-use std::fmt::Write as _;
+/// The characters that are written as a backslash and a second character.
+pub(crate) const ESCAPES: [(char, char); 9] = [
+    ('"', '"'),
+    ('\\', '\\'),
+    ('\x07', 'a'),
+    ('\x08', 'b'),
+    ('\x0c', 'f'),
+    ('\n', 'n'),
+    ('\r', 'r'),
+    ('\t', 't'),
+    ('\x0b', 'v'),
+];
 
 /// Quotes any bytes. Letters of all languages stay readable.
 pub(crate) fn quoted(bytes: &[u8]) -> String {
     let mut text = String::from("\"");
     for chunk in bytes.utf8_chunks() {
         for character in chunk.valid().chars() {
-            match character {
-                '"' => text.push_str("\\\""),
-                '\\' => text.push_str("\\\\"),
-                '\x07' => text.push_str("\\a"),
-                '\x08' => text.push_str("\\b"),
-                '\x0c' => text.push_str("\\f"),
-                '\n' => text.push_str("\\n"),
-                '\r' => text.push_str("\\r"),
-                '\t' => text.push_str("\\t"),
-                '\x0b' => text.push_str("\\v"),
-                character if is_printable(character) => text.push(character),
-                character => escape(&mut text, character),
+            let escape = ESCAPES.iter().find(|(escaped, _)| *escaped == character);
+            match (escape, u32::from(character)) {
+                (Some((_, letter)), _) => text.extend(['\\', *letter]),
+                _ if is_printable(character) => text.push(character),
+                (None, code @ 0..0x80) => text += &format!("\\x{code:02x}"),
+                (None, code @ 0x80..0x10000) => text += &format!("\\u{code:04x}"),
+                (None, code) => text += &format!("\\U{code:08x}"),
             }
         }
-        for byte in chunk.invalid() {
-            write!(text, "\\x{byte:02x}").expect("a string can be written");
-        }
+        text.extend(chunk.invalid().iter().map(|byte| format!("\\x{byte:02x}")));
     }
     text + "\""
-}
-
-fn escape(text: &mut String, character: char) {
-    let code = u32::from(character);
-    match code {
-        0..0x80 => write!(text, "\\x{code:02x}"),
-        0x80..0x10000 => write!(text, "\\u{code:04x}"),
-        _ => write!(text, "\\U{code:08x}"),
-    }
-    .expect("a string can be written");
 }
 
 /// Whether a terminal shows it: no control, no space but the usual one, no formatting, no private character.

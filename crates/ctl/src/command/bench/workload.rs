@@ -13,7 +13,7 @@ use metastore_proto::etcdserverpb::lease_client::LeaseClient;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tonic::{Request, Status, Streaming};
 
-use crate::cluster::send;
+use crate::calls::send;
 
 /// The keys of a range, and of a batch.
 const REQUEST_KEYS: u32 = 100;
@@ -147,10 +147,8 @@ impl Sender {
             Workload::Count => client.get(Get::range(data.all_keys()).count_only()).await.map(drop),
             Workload::Txn => {
                 let exists = Compare::version(key.as_str()).is_greater_than(0);
-                client
-                    .txn(Txn::new().when(exists).then(Put::new(key, data.value())))
-                    .await
-                    .map(drop)
+                let put = Put::new(key, data.value());
+                client.txn(Txn::new().when(exists).then(put)).await.map(drop)
             }
             Workload::Watch => self.put_and_watch().await,
             Workload::NewWatcher => client.watch(key.as_str()).await.map(drop),

@@ -1,17 +1,18 @@
 //! `check datascale`: the memory that a member needs for its data.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Instant;
 
 use clap::Args;
 use metastore_client::Client;
 
-use super::{Cleanup, add_errors, clients, refuse_keys};
-use crate::cluster::{Cluster, Context};
-use crate::command::load::{Answers, random_key, send_all};
-use crate::failure::{Exit, Failure};
+use super::Load;
+use crate::cluster::Context;
+use crate::command::load::{Answers, Cleanup, Run, random_key, send_all};
+use crate::failure::Failure;
 use crate::metrics::Metrics;
-use crate::output::{Progress, Text};
+use crate::output::{Progress, Text, print_line};
 
 const KEY_BYTES: usize = 512;
 const VALUE_BYTES: usize = 512;
@@ -28,99 +29,58 @@ pub(crate) struct Datascale {
     cleanup: Cleanup,
 }
 
-#[derive(Clone, Copy)]
-struct Load {
-    keys: u64,
-    clients: usize,
-}
-
 impl Datascale {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
-        let load = load(&self.load)?;
-        context.output()?;
-        let cluster = context.connect().await?;
-        refuse_keys(context, &cluster, &self.prefix).await?;
+        let load = Load::named(&self.load, [10_000, 100_000, 1_000_000, 3_000_000])?;
+        let run = Run::begin(context, &self.prefix).await?;
         let before = memory_bytes(context, "before").await?;
-        let mut text = Text::default();
-        text.line(format_args!(
-            "Start data scale check for work load [{} key-value pairs, {} bytes per key-value, {} concurrent clients].",
-            load.keys,
-            KEY_BYTES + VALUE_BYTES,
-            load.clients,
-        ));
-        text.print()?;
-        let written = write(context, &cluster, &self.prefix, load).await;
+        let (keys, bytes, clients) = (load.amount, KEY_BYTES + VALUE_BYTES, load.clients);
+        print_line(format_args!(
+            "Start data scale check for work load [{keys} key-value pairs, {bytes} bytes per key-value, {clients} concurrent clients]."
+        ))?;
+        let written = write(&run, load).await;
         let after = memory_bytes(context, "after").await;
-        // The keys must not stay, whatever has failed.
-        self.cleanup.run(context, &cluster, &self.prefix).await?;
-        let (errors, after) = (written?, after?);
-        let mut text = Text::default();
-        if errors.is_empty() {
-            let megabytes = (after - before) / f64::from(1024 * 1024);
-            text.line(format_args!("PASS: Approximate system memory used : {megabytes:.2} MB."));
-            return text.print();
+        run.end(self.cleanup).await?;
+        let (mut answers, megabytes) = (written?, (after? - before) / f64::from(1024 * 1024));
+        if answers.errors.is_empty() {
+            return print_line(format!(
+                "PASS: Approximate system memory used : {megabytes:.2} MB."
+            ));
         }
-        add_errors(&mut text, errors);
+        let mut text = Text::default();
+        answers.report_errors(&mut text);
         text.print()?;
         Err(Failure::reported())
     }
-}
-
-fn load(name: &str) -> Result<Load, Failure> {
-    let (keys, clients) = match name {
-        "s" | "small" => (10_000, 50),
-        "m" | "medium" => (100_000, 200),
-        "l" | "large" => (1_000_000, 500),
-        "xl" | "xLarge" => (3_000_000, 1000),
-        _ => return Err(Failure::new(Exit::BadFeature, format!("unknown load option {name}"))),
-    };
-    Ok(Load { keys, clients })
 }
 
 /// The memory of the first member in `--endpoints`.
 async fn memory_bytes(context: &Context, moment: &str) -> Result<f64, Failure> {
     const NAME: &str = "process_resident_memory_bytes";
     let endpoint = context.options.endpoints.first().map(String::as_str).unwrap_or_default();
-    let metrics = Metrics::fetch(context, endpoint).await;
-    let unknown = |why: String| {
-        let mut text = Text::default();
-        text.line(format_args!("FAIL: Could not read {NAME} {moment} the put operations."));
-        text.print().and(Err(Failure::new(Exit::Error, why)))
+    let failure = match Metrics::fetch(context, endpoint).await.map(|all| all.value(NAME)) {
+        Ok(Some(bytes)) => return Ok(bytes),
+        Ok(None) => Failure::error(format!("no {NAME}")),
+        Err(failure) => failure,
     };
-    match metrics {
-        Ok(metrics) => metrics.value(NAME).map_or_else(|| unknown(format!("no {NAME}")), Ok),
-        Err(failure) => unknown(failure.message().to_owned()),
-    }
+    print_line(format_args!("FAIL: Could not read {NAME} {moment} the put operations."))?;
+    Err(failure)
 }
 
-/// Writes the keys, and returns the errors.
-async fn write(
-    context: &Context,
-    cluster: &Cluster,
-    prefix: &str,
-    load: Load,
-) -> Result<Vec<String>, Failure> {
-    let left = Arc::new(AtomicU64::new(load.keys));
-    let progress = Arc::new(Progress::new(load.keys));
-    let clients = clients(context, cluster, load.clients).await?;
-    let write =
-        |client| write_some(client, prefix.to_owned(), Arc::clone(&left), Arc::clone(&progress));
-    Ok(send_all(clients, write).await?.errors)
-}
-
-async fn write_some(
-    client: Client,
-    prefix: String,
-    left: Arc<AtomicU64>,
-    progress: Arc<Progress>,
-) -> Answers {
-    let mut answers = Answers::default();
-    while left
-        .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1))
-        .is_ok()
-    {
-        answers.add(client.put(random_key(&prefix, KEY_BYTES), vec![0; VALUE_BYTES])).await;
-        progress.add(1);
-    }
-    answers
+async fn write(run: &Run<'_>, load: Load) -> Result<Answers, Failure> {
+    let begun = Arc::new(AtomicU32::new(0));
+    let progress = Arc::new(Progress::new(load.amount.into()));
+    let write_some = |client: Client| {
+        let (prefix, begun, progress) = (run.prefix.to_owned(), begun.clone(), progress.clone());
+        async move {
+            let mut answers = Answers::default();
+            while begun.fetch_add(1, Ordering::Relaxed) < load.amount {
+                let key = random_key(&prefix, KEY_BYTES);
+                answers.add(Instant::now(), client.put(key, vec![0; VALUE_BYTES])).await;
+                progress.add(1);
+            }
+            answers
+        }
+    };
+    send_all(run.clients(load.clients).await?, write_some).await
 }

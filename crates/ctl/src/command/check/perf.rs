@@ -7,10 +7,10 @@ use clap::Args;
 use metastore_client::Client;
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::{Cleanup, add_errors, clients, refuse_keys};
-use crate::cluster::{Cluster, Context};
-use crate::command::load::{Answers, random_key, send_all};
-use crate::failure::{Exit, Failure};
+use super::Load;
+use crate::cluster::Context;
+use crate::command::load::{Answers, Cleanup, Run, random_key, send_all};
+use crate::failure::Failure;
 use crate::output::{Progress, Text};
 
 /// The time in which the writes are measured.
@@ -35,46 +35,21 @@ pub(crate) struct Perf {
     cleanup: Cleanup,
 }
 
-#[derive(Clone, Copy)]
-struct Load {
-    writes_per_second: u32,
-    clients: usize,
-}
-
 impl Perf {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
-        let load = load(&self.load)?;
-        context.output()?;
-        let cluster = context.connect().await?;
-        refuse_keys(context, &cluster, &self.prefix).await?;
-        let measured = measure(context, &cluster, &self.prefix, load).await;
-        // The keys must not stay, whatever has failed.
-        self.cleanup.run(context, &cluster, &self.prefix).await?;
+        let load = Load::named(&self.load, [150, 1000, 8000, 15_000])?;
+        let run = Run::begin(context, &self.prefix).await?;
+        let measured = measure(&run, load).await;
+        run.end(self.cleanup).await?;
         let (answers, elapsed) = measured?;
         report(answers, elapsed, load)
     }
 }
 
-fn load(name: &str) -> Result<Load, Failure> {
-    let (writes_per_second, clients) = match name {
-        "s" | "small" => (150, 50),
-        "m" | "medium" => (1000, 200),
-        "l" | "large" => (8000, 500),
-        "xl" | "xLarge" => (15_000, 1000),
-        _ => return Err(Failure::new(Exit::BadFeature, format!("unknown load option {name}"))),
-    };
-    Ok(Load { writes_per_second, clients })
-}
-
-async fn measure(
-    context: &Context,
-    cluster: &Cluster,
-    prefix: &str,
-    load: Load,
-) -> Result<(Answers, Duration), Failure> {
-    let clients = clients(context, cluster, load.clients).await?;
+async fn measure(run: &Run<'_>, load: Load) -> Result<(Answers, Duration), Failure> {
+    let (clients, prefix) = (run.clients(load.clients).await?, run.prefix);
     let started = Instant::now();
-    let progress = Arc::new(Progress::new(u64::from(load.writes_per_second) * DURATION.as_secs()));
+    let progress = Arc::new(Progress::new(u64::from(load.amount) * DURATION.as_secs()));
     let write = |client| write(client, prefix.to_owned(), load, started, Arc::clone(&progress));
     let answers = send_all(clients, write).await?;
     Ok((answers, started.elapsed()))
@@ -89,18 +64,19 @@ async fn write(
     progress: Arc<Progress>,
 ) -> Answers {
     let clients = u32::try_from(load.clients).unwrap_or(u32::MAX);
-    let mut ticks = interval(Duration::from_secs(1) * clients / load.writes_per_second);
+    let mut ticks = interval(Duration::from_secs(1) * clients / load.amount);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
     let mut answers = Answers::default();
     while started.elapsed() < DURATION {
         ticks.tick().await;
-        answers.add(client.put(random_key(&prefix, KEY_BYTES), vec![0; VALUE_BYTES])).await;
+        let key = random_key(&prefix, KEY_BYTES);
+        answers.add(Instant::now(), client.put(key, vec![0; VALUE_BYTES])).await;
         progress.add(1);
     }
     answers
 }
 
-fn report(answers: Answers, elapsed: Duration, load: Load) -> Result<(), Failure> {
+fn report(mut answers: Answers, elapsed: Duration, load: Load) -> Result<(), Failure> {
     let mut text = Text::default();
     let seconds: Vec<f64> = answers.times.iter().map(Duration::as_secs_f64).collect();
     let count = seconds.len() as f64;
@@ -110,13 +86,13 @@ fn report(answers: Answers, elapsed: Duration, load: Load) -> Result<(), Failure
     let deviation = (squares.sum::<f64>() / count.max(1.0)).sqrt();
     let slowest = seconds.iter().copied().fold(0.0, f64::max);
     let mut passes = answers.errors.is_empty();
-    add_errors(&mut text, answers.errors);
+    answers.report_errors(&mut text);
     let mut judge = |is_good: bool, good: String, bad: String| {
         passes &= is_good;
         text.line(if is_good { good } else { bad });
     };
     judge(
-        per_second / f64::from(load.writes_per_second) > THROUGHPUT_MIN,
+        per_second / f64::from(load.amount) > THROUGHPUT_MIN,
         format!("PASS: Throughput is {per_second:.0} writes/s"),
         format!("FAIL: Throughput too low: {per_second:.0} writes/s"),
     );

@@ -6,19 +6,16 @@ use metastore_client::{Client, Error, Event, KeyRange, Watch};
 use tokio::sync::mpsc::{self, Receiver};
 
 use super::NEW_SNAPSHOT;
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 
 /// Answers of the watch that wait to be copied.
 const ANSWERS_WAITING_MAX: usize = 16;
 
-pub(in crate::command) struct Changes(Receiver<Result<Vec<Event>, Error>>);
+pub(crate) struct Changes(Receiver<Result<Vec<Event>, Error>>);
 
 impl Changes {
     /// Begins with the first change after this revision.
-    pub(in crate::command) async fn after(
-        client: &Client,
-        revision: i64,
-    ) -> Result<Changes, Failure> {
+    pub(crate) async fn after(client: &Client, revision: i64) -> Result<Changes, Failure> {
         let watcher = client.watch(Watch::range(KeyRange::all()).after(revision)).await;
         let mut watcher = watcher.map_err(failure)?;
         let (sender, receiver) = mpsc::channel(ANSWERS_WAITING_MAX);
@@ -36,10 +33,10 @@ impl Changes {
     }
 
     /// Waits for the next events, with all events of each revision. Nothing is lost if it is cancelled.
-    pub(in crate::command) async fn next(&mut self) -> Result<Vec<Event>, Failure> {
+    pub(crate) async fn next(&mut self) -> Result<Vec<Event>, Failure> {
         match self.0.recv().await {
             Some(events) => events.map_err(failure),
-            None => Err(Failure::new(Exit::Error, "the watch of the source has ended")),
+            None => Err(Failure::error("the watch of the source has ended")),
         }
     }
 }

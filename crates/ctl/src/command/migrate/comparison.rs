@@ -7,7 +7,7 @@ use metastore_client::{Client, Error, HashKv, Reason};
 
 use super::not_a_copy;
 use super::users::compare_users;
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 
 /// The source may be compacted again while the hashes are computed.
 const ATTEMPTS_MAX: u32 = 10;
@@ -19,7 +19,7 @@ const HASH_PAUSE: Duration = Duration::from_millis(50);
 
 /// Compares users, roles, and the hashes of all keys, values and revisions up to `revision`. Returns the hash. The target is
 /// compacted like the source for that.
-pub(in crate::command) async fn compare(
+pub(crate) async fn compare(
     source: &Client,
     target: &Client,
     revision: i64,
@@ -38,7 +38,7 @@ pub(in crate::command) async fn compare(
             compacted => drop(compacted?),
         }
     }
-    let failure = Failure::new(Exit::Error, "the source is compacted too often to be compared");
+    let failure = Failure::error("the source is compacted too often to be compared");
     Err(failure.advise("Run the command again."))
 }
 
@@ -73,7 +73,7 @@ pub(super) async fn compare_keys(
                 "the new cluster is compacted at revision {target_compacted}, and the source at {source_compacted}: they cannot be compared"
             );
             let advice = "Start the new cluster without `--auto-compaction-retention`, or compact the source.";
-            Err(Failure::new(Exit::Error, message).advise(advice))
+            Err(Failure::error(message).advise(advice))
         }
     }
 }

@@ -3,16 +3,15 @@
 use metastore_client::{Client, Error, Rpc};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::AlarmType;
-use metastore_proto::etcdserverpb::cluster_client::ClusterClient;
 
 use super::alarm::{FOLLOWING, has_alarm};
 use super::newest_revision;
-use crate::cluster::send;
-use crate::failure::{Exit, Failure};
+use crate::calls::Call;
+use crate::failure::Failure;
 
 /// Returns the revision of the target.
 pub(super) async fn check_ends(source: &Client, target: &Client) -> Result<i64, Failure> {
-    let refuse = |message: &str, advice| Err(Failure::new(Exit::Error, message).advise(advice));
+    let refuse = |message: &str, advice| Err(Failure::error(message).advise(advice));
     // Each change would be written a second time, perhaps after a newer one.
     if Identity::of(source).await? == Identity::of(target).await? {
         return refuse("--from and --to are the same cluster", "Check both addresses.");
@@ -23,11 +22,9 @@ pub(super) async fn check_ends(source: &Client, target: &Client) -> Result<i64, 
     // A snapshot contains the alarms. After a cut-over, neither cluster would take writes.
     for alarm in [AlarmType::Corrupt, AlarmType::Nospace] {
         if has_alarm(target, alarm.into()).await? {
+            let name = alarm.as_str_name();
             return refuse(
-                &format!(
-                    "the new cluster has the alarm {}, and takes no writes",
-                    alarm.as_str_name()
-                ),
+                &format!("the new cluster has the alarm {name}, and takes no writes"),
                 "Remove its cause, and restore the new cluster from a snapshot without the alarm.",
             );
         }
@@ -47,7 +44,7 @@ pub(super) async fn check_ends(source: &Client, target: &Client) -> Result<i64, 
 pub(super) async fn check_snapshot_source(source: &Client) -> Result<(), Failure> {
     for alarm in [AlarmType::Corrupt.into(), AlarmType::Nospace.into(), FOLLOWING] {
         if has_alarm(source, alarm).await? {
-            let failure = Failure::new(Exit::Error, "the source has an alarm, and takes no writes");
+            let failure = Failure::error("the source has an alarm, and takes no writes");
             return Err(failure.advise("See its `alarm list`, and remove the cause first."));
         }
     }
@@ -64,7 +61,7 @@ struct Identity {
 impl Identity {
     async fn of(client: &Client) -> Result<Identity, Error> {
         let (rpc, request) = (Rpc::repeatable("MemberList"), pb::MemberListRequest::default());
-        let answer = client.call(rpc, request, send!(ClusterClient.member_list)).await?;
+        let answer = client.call(rpc, request, Call::send).await?;
         let cluster_id = answer.header.map_or(0, |header| header.cluster_id);
         Ok(Identity { cluster_id, members: answer.members })
     }

@@ -17,7 +17,7 @@ use tokio::time::{Duration, sleep};
 use super::newest_revision;
 use crate::cluster::{Cluster, Context};
 use crate::command::snapshot;
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::output::print_line;
 
 /// The time between two attempts to reach the new member.
@@ -78,7 +78,7 @@ impl Seed {
             let message = format!("{} is no data directory of etcd", data_dir.display());
             let advice =
                 "Remove it, and put etcd's own etcdutl into PATH, not a link to MetaStore.";
-            return Err(Failure::new(Exit::Error, message).advise(advice));
+            return Err(Failure::error(message).advise(advice));
         }
         Ok(())
     }
@@ -97,9 +97,7 @@ impl Seed {
         })?;
         match status.success() {
             true => Ok(()),
-            false => {
-                Err(Failure::new(Exit::Error, format!("{program} has not restored the snapshot")))
-            }
+            false => Err(Failure::error(format!("{program} has not restored the snapshot"))),
         }
     }
 }

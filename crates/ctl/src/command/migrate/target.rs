@@ -11,14 +11,12 @@ use futures_util::future::{join_all, try_join_all};
 use metastore_client::{Client, Error, Event, EventKind, LeaseId, Reason, Rpc};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
-use metastore_proto::etcdserverpb::kv_client::KvClient;
-use metastore_proto::etcdserverpb::lease_client::LeaseClient;
 use metastore_proto::etcdserverpb::request_op::Request;
 use tonic::metadata::MetadataValue;
 
 use super::alarm::has_alarm;
 use super::{FOLLOWING, newest_revision, not_a_copy, set_alarm};
-use crate::cluster::send;
+use crate::calls::Call;
 use crate::failure::Failure;
 
 /// Changes on their way to a target that checks their revisions.
@@ -40,19 +38,19 @@ const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 const LEASES_AT_ONCE: usize = 100;
 
 /// The answer to an executed request.
-pub(in crate::command) struct Answer {
-    pub(in crate::command) response: Result<pb::TxnResponse, Error>,
-    pub(in crate::command) latency: Duration,
+pub(crate) struct Answer {
+    pub(crate) response: Result<pb::TxnResponse, Error>,
+    pub(crate) latency: Duration,
 }
 
 impl Answer {
     /// Whether the request was not executed because another one was not, or not yet.
-    pub(in crate::command) fn is_out_of_order(&self) -> bool {
+    pub(crate) fn is_out_of_order(&self) -> bool {
         matches!(&self.response, Err(Error::Refused { message, .. }) if message == OTHER_REVISION)
     }
 }
 
-pub(in crate::command) struct Target {
+pub(crate) struct Target {
     client: Client,
     /// Of the last change that was copied.
     revision: i64,
@@ -62,7 +60,7 @@ pub(in crate::command) struct Target {
 }
 
 impl Target {
-    pub(in crate::command) async fn open(client: Client) -> Result<Target, Failure> {
+    pub(crate) async fn open(client: Client) -> Result<Target, Failure> {
         let is_following = has_alarm(&client, FOLLOWING).await?;
         if !is_following {
             // Ends with the program.
@@ -73,21 +71,21 @@ impl Target {
         Ok(Target { client, revision, is_following, leases })
     }
 
-    pub(in crate::command) fn client(&self) -> &Client {
+    pub(crate) fn client(&self) -> &Client {
         &self.client
     }
 
-    pub(in crate::command) fn revision(&self) -> i64 {
+    pub(crate) fn revision(&self) -> i64 {
         self.revision
     }
 
     /// Notes that a lease was revoked, so that a new one with its id is copied.
-    pub(in crate::command) fn forget_lease(&mut self, id: LeaseId) {
+    pub(crate) fn forget_lease(&mut self, id: LeaseId) {
         self.leases.remove(&id);
     }
 
     /// Repeats all changes, each at its own revision.
-    pub(in crate::command) async fn replay(
+    pub(crate) async fn replay(
         &mut self,
         source: &Client,
         events: &[Event],
@@ -123,7 +121,7 @@ impl Target {
     }
 
     /// Changes that can be on their way at the same time.
-    pub(in crate::command) fn in_flight_max(&self) -> usize {
+    pub(crate) fn in_flight_max(&self) -> usize {
         if self.is_following { CHANGES_IN_FLIGHT_MAX } else { 1 }
     }
 
@@ -142,7 +140,7 @@ impl Target {
                 let revision = MetadataValue::from(revision);
                 request.metadata_mut().insert("metastore-revision", revision);
             }
-            KvClient::new(channel).max_decoding_message_size(usize::MAX).txn(request).await
+            Call::send(channel, request).await
         };
         let answer = self.client.call(Rpc::once("Txn"), request, send).await?;
         match answer.header.as_ref().map_or(0, |header| header.revision) {
@@ -155,7 +153,7 @@ impl Target {
 
     /// Executes the requests that have caused the next changes in the source: one for each revision of the events, and at most
     /// [`Target::in_flight_max`]. After a failed one, the others fail as well.
-    pub(in crate::command) async fn execute(
+    pub(crate) async fn execute(
         &mut self,
         source: &Client,
         events: &[Event],
@@ -203,17 +201,14 @@ impl Target {
         let ttl = i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX);
         let request = pb::LeaseGrantRequest { id: id.0, ttl };
         let rpc = Rpc::repeatable("LeaseGrant");
-        match self.client.call(rpc, request, send!(LeaseClient.lease_grant)).await {
+        match self.client.call(rpc, request, Call::send).await {
             Err(Error::Refused { reason: Reason::LeaseExists, .. }) => Ok(()),
             result => result.map(drop),
         }
     }
 
     /// Creates the leases that have no keys, and removes those that have ended in the source.
-    pub(in crate::command) async fn match_leases(
-        &mut self,
-        source: &Client,
-    ) -> Result<(), Failure> {
+    pub(crate) async fn match_leases(&mut self, source: &Client) -> Result<(), Failure> {
         let expected: BTreeSet<LeaseId> = source.leases().await?.into_iter().collect();
         self.leases = self.client.leases().await?.into_iter().collect();
         let missing = expected.difference(&self.leases).copied().collect();
@@ -239,12 +234,12 @@ impl Target {
     }
 }
 
-pub(in crate::command) fn revision_of(events: &[Event]) -> i64 {
+pub(crate) fn revision_of(events: &[Event]) -> i64 {
     events.first().map_or(0, |event| event.kv.mod_revision)
 }
 
 /// A transaction with the same effect.
-pub(in crate::command) fn request_of(events: &[Event]) -> pb::TxnRequest {
+pub(crate) fn request_of(events: &[Event]) -> pb::TxnRequest {
     let success = events.iter().map(operation).collect();
     pb::TxnRequest { success, ..pb::TxnRequest::default() }
 }

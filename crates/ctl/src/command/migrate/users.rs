@@ -6,14 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
-use metastore_client::{Client, Error, Reason, Rpc};
+use metastore_client::{Client, Error, Reason};
 use metastore_proto::authpb::Permission;
 use metastore_proto::authpb::permission::Type;
 use metastore_proto::etcdserverpb as pb;
-use metastore_proto::etcdserverpb::auth_client::AuthClient;
 
 use super::not_a_copy;
-use crate::cluster::send;
+use crate::calls::Call;
+use crate::command::role::grants;
 use crate::failure::Failure;
 
 /// Users or roles that are looked up at the same time.
@@ -97,8 +97,7 @@ fn first_difference<'a, T: PartialEq>(
 
 /// `None` if the server does not have the call, as before etcd 3.5.
 async fn status(client: &Client) -> Result<Option<pb::AuthStatusResponse>, Error> {
-    let rpc = Rpc::repeatable("AuthStatus");
-    match client.call(rpc, pb::AuthStatusRequest {}, send!(AuthClient.auth_status)).await {
+    match Call::send_to(pb::AuthStatusRequest {}, client).await {
         Err(Error::Refused { message, .. }) if message.starts_with("unknown method") => Ok(None),
         status => status.map(Some),
     }
@@ -106,8 +105,7 @@ async fn status(client: &Client) -> Result<Option<pb::AuthStatusResponse>, Error
 
 /// Whether authentication is enabled: the refusal of a login without a name says it.
 async fn checks_passwords(client: &Client) -> Result<bool, Error> {
-    let (rpc, request) = (Rpc::repeatable("Authenticate"), pb::AuthenticateRequest::default());
-    match client.call(rpc, request, send!(AuthClient.authenticate)).await {
+    match pb::AuthenticateRequest::default().send_to(client).await {
         Err(Error::Refused { reason: Reason::AuthNotEnabled, .. }) => Ok(false),
         Err(Error::Refused { reason: Reason::AuthFailed, .. }) | Ok(_) => Ok(true),
         Err(error) => Err(error),
@@ -120,15 +118,14 @@ async fn rights_of(client: &Client, role: &str) -> Result<BTreeSet<Right>, Error
         return Ok(BTreeSet::new());
     }
     let request = pb::AuthRoleGetRequest { role: role.to_owned() };
-    let answer = client.call(Rpc::repeatable("RoleGet"), request, send!(AuthClient.role_get));
-    Ok(rights(&answer.await?.perm))
+    Ok(rights(&request.send_to(client).await?.perm))
 }
 
 fn rights(permissions: &[Permission]) -> BTreeSet<Right> {
     let mut rights = BTreeSet::new();
     for permission in permissions {
         for (kind, is_write) in [(Type::Read, false), (Type::Write, true)] {
-            if [kind, Type::Readwrite].contains(&permission.perm_type()) {
+            if grants(permission, kind) {
                 let (key, range_end) = (permission.key.clone(), permission.range_end.clone());
                 rights.insert(Right { key, range_end, is_write });
             }

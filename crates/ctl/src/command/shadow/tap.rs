@@ -206,3 +206,29 @@ fn status(headers: &Headers) -> Option<Status> {
     map.insert("grpc-message", HeaderValue::from_bytes(&headers.grpc_message).ok()?);
     Status::from_header_map(&map)
 }
+
+#[test]
+fn events_without_their_previous_value_count_as_left_out() {
+    use metastore_proto::etcdserverpb as pb;
+    use metastore_proto::mvccpb::{Event, KeyValue};
+    use prost::Message as _;
+
+    let create = pb::WatchCreateRequest { prev_kv: true, ..Default::default() };
+    let request_union = Some(pb::watch_request::RequestUnion::CreateRequest(create));
+    let request = Bytes::from(pb::WatchRequest { request_union }.encode_to_vec());
+    let count = |version, prev_kv| {
+        let kv = Some(KeyValue { version, ..KeyValue::default() });
+        let events = vec![Event { kv, prev_kv, ..Event::default() }];
+        let response = pb::WatchResponse { created: true, events, ..Default::default() };
+        let mut watchers = Watchers::default();
+        watchers.take_request(request.clone()).expect("a request");
+        watchers.take_response(response.encode_to_vec().into()).expect("a response");
+        let (requests, responses, mut found) = Default::default();
+        let (method, asked) = (Method::Watch, Instant::now());
+        Call { method, requests, responses, asked, watchers }.take_events(&mut found);
+        (found.exchanges.len(), found.left_out_count)
+    };
+    assert_eq!(count(2, None), (0, 1));
+    assert_eq!(count(2, Some(KeyValue::default())), (1, 0));
+    assert_eq!(count(1, None), (1, 0), "a new key has no previous value");
+}

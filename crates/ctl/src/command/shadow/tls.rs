@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
+use interop::pem::{self, PemError};
 use rustls::crypto::{CryptoProvider, ring};
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::pki_types::ServerName;
 use rustls::server::WebPkiClientVerifier;
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use rustls::{ClientConfig, ServerConfig};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -122,7 +122,7 @@ impl Certificates {
         };
         let verifier = match &self.listen_cacert {
             Some(path) => WebPkiClientVerifier::builder_with_provider(
-                Arc::new(read_authorities(path)?),
+                Arc::new(pem::authorities(path)?),
                 provider(),
             )
             .build()
@@ -133,7 +133,7 @@ impl Certificates {
             .with_safe_default_protocol_versions()
             .expect("ring has all versions of TLS")
             .with_client_cert_verifier(verifier)
-            .with_single_cert(read_certificates(certificate)?, read_key(key)?)
+            .with_single_cert(pem::certificates(certificate)?, pem::key(key)?)
             .map_err(|error| invalid(key, &error))?;
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         Ok(Some(TlsAcceptor::from(Arc::new(config))))
@@ -147,11 +147,11 @@ impl Certificates {
         let builder = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .expect("ring has all versions of TLS")
-            .with_root_certificates(read_authorities(authorities.as_ref())?);
+            .with_root_certificates(pem::authorities(authorities.as_ref())?);
         let (Some(certificate), Some(key)) = (&self.relay_cert, &self.relay_key) else {
             return Ok(builder.with_no_client_auth());
         };
-        let config = builder.with_client_auth_cert(read_certificates(certificate)?, read_key(key)?);
+        let config = builder.with_client_auth_cert(pem::certificates(certificate)?, pem::key(key)?);
         config.map_err(|error| invalid(key, &error))
     }
 }
@@ -161,25 +161,14 @@ fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
 
-fn read_authorities(path: &Path) -> Result<RootCertStore, Failure> {
-    let mut authorities = RootCertStore::empty();
-    for certificate in read_certificates(path)? {
-        authorities.add(certificate).map_err(|error| invalid(path, &error))?;
+impl From<PemError> for Failure {
+    fn from(error: PemError) -> Failure {
+        match &error {
+            PemError::Read { path, source, .. } => invalid(path, source),
+            PemError::Certificate { path, source } => invalid(path, source),
+            PemError::Empty(path) => invalid(path, &"it contains no certificate"),
+        }
     }
-    Ok(authorities)
-}
-
-fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Failure> {
-    let read = CertificateDer::pem_file_iter(path).and_then(Iterator::collect);
-    let certificates: Vec<_> = read.map_err(|error| invalid(path, &error))?;
-    if certificates.is_empty() {
-        return Err(invalid(path, &"it contains no certificate"));
-    }
-    Ok(certificates)
-}
-
-fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, Failure> {
-    PrivateKeyDer::from_pem_file(path).map_err(|error| invalid(path, &error))
 }
 
 fn invalid(path: &Path, why: &dyn std::fmt::Display) -> Failure {
