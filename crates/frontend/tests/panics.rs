@@ -12,8 +12,6 @@ use frontend::listen::{
 use http::HeaderMap;
 use telemetry::flight::{FlightRecorder, Progress};
 use telemetry::shutdown::Shutdown;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 
 const SECRETS: [&str; 4] = ["canary-key", "canary-parameter", "canary-token", "canary-value"];
 
@@ -46,16 +44,11 @@ async fn a_request_that_panics_leaves_no_secret_in_the_log_and_the_flight_record
     let endpoints = vec![Endpoint { bound, routes, tls: None }];
     let frontend = Frontend::start(endpoints, &shutdown, &settings).expect("started");
     let [key, parameter, token, value] = SECRETS;
-    let request = format!(
-        "PUT /kv/{key}?lease={parameter} HTTP/1.1\r\nHost: a\r\nAuthorization: {token}\r\nContent-Length: {}\r\n\
-         Connection: close\r\n\r\n{value}",
-        value.len()
-    );
-    let mut socket = TcpStream::connect(("127.0.0.1", port)).await.expect("it listens");
-    socket.write_all(request.as_bytes()).await.expect("sent");
-    let mut answer = String::new();
-    socket.read_to_string(&mut answer).await.expect("a text");
-    assert!(answer.starts_with("HTTP/1.1 500 Internal Server Error\r\n"), "{answer}");
+    let (line, headers) =
+        (format!("PUT /kv/{key}?lease={parameter}"), format!("Authorization: {token}\r\n"));
+    let response = testkit::http1::try_send(port, &line, &headers, value).expect("a response");
+    assert_eq!(response.status, 500, "{response:?}");
+    let answer = response.head + &response.body;
     shutdown.draining.cancel();
     shutdown.closed.cancel();
     tokio::task::spawn_blocking(move || frontend.join()).await.expect("joined");

@@ -1,6 +1,6 @@
 //! Three members of a cluster as child processes.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -8,11 +8,10 @@ use anyhow::{Context as _, Result, ensure};
 use metastore_proto::etcdserverpb::{StatusRequest, StatusResponse};
 use tempfile::TempDir;
 use testkit::PATIENCE;
-use testkit::ports::free_ports;
 use tokio::time::{sleep, timeout};
 
 use crate::client::{Connection, method};
-use crate::process::{Place, Program, Server};
+use crate::process::Program;
 
 /// The time between two questions whether the members are healthy.
 const POLL: Duration = Duration::from_millis(20);
@@ -24,10 +23,7 @@ pub(crate) type Member = usize;
 
 /// A running cluster. Dropping it kills the members.
 pub(crate) struct Cluster {
-    program: Program,
-    places: Vec<Place>,
-    /// `None` after a kill.
-    servers: Vec<Option<Server>>,
+    members: Vec<testkit::Member>,
     _folder: TempDir,
 }
 
@@ -42,56 +38,38 @@ pub(crate) struct Leader {
 impl Cluster {
     /// Starts three members without data.
     pub(crate) fn start(program: &Program, folder: TempDir) -> Result<Cluster> {
-        let ports: [u16; 6] = free_ports();
-        let place = |(ports, name): (&[u16], &str)| Place {
-            name: name.to_owned(),
-            client_port: ports[0],
-            peer_port: ports[1],
-            data_dir: folder.path().join(name),
-        };
-        let places: Vec<Place> = ports.chunks(2).zip(["a", "b", "c"]).map(place).collect();
-        // At once: a member is ready when the cluster has a leader.
-        let servers = std::thread::scope(|scope| {
-            let start = |place| Server::start_member(program, place, &places);
-            let starts: Vec<_> =
-                places.iter().map(|place| scope.spawn(move || start(place))).collect();
-            let servers = starts.into_iter().map(|start| start.join().expect("no panic").map(Some));
-            servers.collect::<Result<_>>()
-        })?;
-        Ok(Cluster { program: program.clone(), places, servers, _folder: folder })
+        let members = program.setup(&folder.path().join("data")).try_start_cluster(3)?;
+        Ok(Cluster { members, _folder: folder })
     }
 
-    /// The client address of a running member.
+    /// The client address of a member.
     pub(crate) fn address(&self, member: Member) -> SocketAddr {
-        self.servers[member].as_ref().expect("it runs").address
+        self.members[member].client
     }
 
     /// The members that run.
     pub(crate) fn running(&self) -> impl Iterator<Item = Member> {
-        (0..self.servers.len()).filter(|member| self.servers[*member].is_some())
+        (0..self.members.len()).filter(|member| self.members[*member].is_serving())
     }
 
     pub(crate) fn kill(&mut self, member: Member) {
-        self.servers[member].take().expect("it runs").kill();
+        self.members[member].discard();
     }
 
     /// Starts a killed member again.
     pub(crate) fn restart(&mut self, member: Member) -> Result<()> {
-        let server = Server::start_member(&self.program, &self.places[member], &self.places)?;
-        self.servers[member] = Some(server);
-        Ok(())
+        Ok(self.members[member].try_serve()?)
     }
 
-    /// The same in a thread, without waiting until it is ready. The caller keeps the server.
-    pub(crate) fn start_again(&self, member: Member) -> JoinHandle<Result<Server>> {
-        let (program, places) = (self.program.clone(), self.places.clone());
-        std::thread::spawn(move || Server::start_member(&program, &places[member], &places))
+    /// The same in a thread, without waiting until it is ready. The caller keeps the process.
+    pub(crate) fn start_again(&self, member: Member) -> JoinHandle<Result<testkit::Member>> {
+        let setup = self.members[member].setup.clone();
+        std::thread::spawn(move || Ok(setup.try_start()?))
     }
 
     /// The last entry that a member has applied.
     pub(crate) async fn applied(&self, member: Member) -> Result<u64> {
-        let address = (Ipv4Addr::LOCALHOST, self.places[member].client_port);
-        let answer = timeout(STATUS_TIMEOUT, status(address.into())).await;
+        let answer = timeout(STATUS_TIMEOUT, status(self.address(member))).await;
         Ok(answer.context("the member does not answer")??.raft_applied_index)
     }
 

@@ -4,17 +4,15 @@
 //! `bin/metastore --engine=rocksdb` or `etcd`.
 
 use std::fs;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::str::FromStr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use tempfile::TempDir;
-use testkit::ports::free_ports;
-use testkit::{PATIENCE, Running};
+use testkit::{Member, PATIENCE, Setup};
 
 /// A start may read gigabytes.
 const READY_TIMEOUT: Duration = Duration::from_mins(2);
@@ -47,6 +45,13 @@ impl Program {
         self
     }
 
+    /// It runs with the directory and the environment of the benchmark, to which its binary and its flags may refer.
+    pub(crate) fn setup(&self, data_dir: &Path) -> Setup {
+        let setup = Setup::of(&self.binary).folder(Path::new(".")).envs(std::env::vars_os());
+        let setup = setup.data_dir(data_dir).without_log().ready_timeout(READY_TIMEOUT);
+        setup.flags(["--quota-backend-bytes=8589934592"]).flags(&self.flags)
+    }
+
     /// Whether the flags select RocksDB.
     pub(crate) fn is_rocksdb(&self) -> bool {
         self.flags.iter().any(|flag| flag == "rocksdb" || flag == "--engine=rocksdb")
@@ -55,74 +60,26 @@ impl Program {
 
 /// A running server. Dropping it kills the process.
 pub(crate) struct Server {
-    running: Running,
+    member: Member,
     /// The client address.
     pub(crate) address: SocketAddr,
     /// The time from the start of the process until it was ready.
     pub(crate) started_in: Duration,
 }
 
-/// The place of a member: its name, ports and data.
-#[derive(Clone, Debug)]
-pub(crate) struct Place {
-    pub(crate) name: String,
-    pub(crate) client_port: u16,
-    pub(crate) peer_port: u16,
-    pub(crate) data_dir: PathBuf,
-}
-
-impl Place {
-    fn peer_url(&self) -> String {
-        format!("http://127.0.0.1:{}", self.peer_port)
-    }
-}
-
 impl Server {
     /// Starts a single member and waits until it is ready.
     pub(crate) fn start(program: &Program, data_dir: &Path) -> Result<Server> {
-        let [client_port, peer_port] = free_ports();
-        let data_dir = data_dir.to_owned();
-        let place = Place { name: "bench".to_owned(), client_port, peer_port, data_dir };
-        Server::start_member(program, &place, std::slice::from_ref(&place))
-    }
-
-    /// Starts a member of a cluster with these places, and waits until it is ready.
-    pub(crate) fn start_member(
-        program: &Program,
-        place: &Place,
-        cluster: &[Place],
-    ) -> Result<Server> {
-        let Program { binary, flags } = program;
-        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, place.client_port));
-        let cluster = cluster.iter().map(|place| format!("{}={}", place.name, place.peer_url()));
-        let mut command = Command::new(binary);
-        command
-            .arg(format!("--name={}", place.name))
-            .arg(format!("--data-dir={}", place.data_dir.display()))
-            .arg(format!("--listen-client-urls=http://{address}"))
-            .arg(format!("--advertise-client-urls=http://{address}"))
-            .arg(format!("--listen-peer-urls={}", place.peer_url()))
-            .arg(format!("--initial-advertise-peer-urls={}", place.peer_url()))
-            .arg(format!("--initial-cluster={}", cluster.collect::<Vec<_>>().join(",")))
-            .arg("--quota-backend-bytes=8589934592")
-            .args(flags);
         let begin = Instant::now();
-        let (mut running, _) = Running::serve(&mut command, READY_TIMEOUT)?;
-        running.ignore_lines();
-        Ok(Server { running, address, started_in: begin.elapsed() })
-    }
-
-    /// Sends SIGKILL.
-    pub(crate) fn kill(mut self) {
-        self.running.kill();
+        let member = program.setup(data_dir).try_start()?;
+        Ok(Server { address: member.client, member, started_in: begin.elapsed() })
     }
 
     /// Sends SIGTERM and waits for the end.
     pub(crate) fn stop(mut self) -> Result<()> {
-        ensure!(
-            self.running.terminate().is_some(),
-            "the server has not stopped after {PATIENCE:?}"
-        );
+        self.member.process().request_stop().context("stop the server")?;
+        let has_ended = self.member.try_wait_for_end().is_some();
+        ensure!(has_ended, "the server has not stopped after {PATIENCE:?}");
         Ok(())
     }
 
@@ -143,13 +100,13 @@ impl Server {
 
     /// The processor time of all its threads so far.
     pub(crate) fn processor_time(&self) -> Result<Duration> {
-        let path = format!("/proc/{}/stat", self.running.id());
+        let path = format!("/proc/{}/stat", self.member.process().id());
         let text = fs::read_to_string(&path).with_context(|| format!("read {path}"))?;
         processor_time(&text).with_context(|| format!("find the times in {path}"))
     }
 
     fn number(&self, file: &str, name: &str) -> Result<u64> {
-        let path = PathBuf::from(format!("/proc/{}/{file}", self.running.id()));
+        let path = PathBuf::from(format!("/proc/{}/{file}", self.member.process().id()));
         let text = fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))?;
         number_after(&text, name).with_context(|| format!("find {name} in {}", path.display()))
     }

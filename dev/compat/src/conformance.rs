@@ -24,9 +24,9 @@ use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use testkit::ports::PortBlock;
 use testkit::{Follow, Running};
 
-use crate::ports::PortBlock;
 pub use list::{Expected, Test};
 
 /// The longest line of the list takes half of this with etcd.
@@ -80,7 +80,7 @@ impl Suite {
         let text = std::fs::read_to_string(&path).context("read the list of tests")?;
         let (etcd, etcdctl) = (etcd_folder.join("etcd"), etcd_folder.join("etcdctl"));
         let suite = Suite { folder, etcd, etcdctl, tests: list::parse(&text)? };
-        let mut names = suite.command(&PortBlock::reserve()?);
+        let mut names = suite.command(&PortBlock::reserve());
         let names = names.args(["-test.list", "."]).output().context("list the tests")?;
         ensure!(names.status.success(), "{}", String::from_utf8_lossy(&names.stderr));
         list::check(&suite.tests, &String::from_utf8_lossy(&names.stdout))?;
@@ -130,7 +130,7 @@ impl Suite {
     }
 
     fn run_test(&self, subject: &Subject, programs: &Path, test: &Test) -> Result<TestRun> {
-        let ports = PortBlock::reserve()?;
+        let ports = PortBlock::reserve();
         // The data of the members. It is removed even if the test is killed.
         let folder = tempfile::tempdir().context("make a folder for the test")?;
         let mut command = self.command(&ports);

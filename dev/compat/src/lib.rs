@@ -36,7 +36,6 @@ pub mod generate;
 mod ids;
 pub mod known_state;
 mod normalise;
-pub mod ports;
 pub mod process;
 pub mod run;
 pub mod scenario;

@@ -1,16 +1,13 @@
-//! Servers as child processes with empty data directories: a single member, or the members of a cluster.
+//! The servers of a comparison: etcd and MetaStore get the same names and addresses, and so have the same ids.
 
 use std::net::SocketAddr;
 use std::os::unix::process::ExitStatusExt as _;
-use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::slice;
+use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, ensure};
-use testkit::{PATIENCE, Running};
-
-use crate::ports::PortBlock;
+use testkit::ports::PortBlock;
+use testkit::{Member, Setup, serve_all};
 
 /// The number of members of every cluster in the comparisons.
 pub const CLUSTER_MEMBERS: u16 = 3;
@@ -28,15 +25,11 @@ pub enum End {
 /// A running server. Dropping it kills the process and removes the data.
 #[derive(Debug)]
 pub struct Server {
-    /// The first field, so that the process has ended when its data is removed.
-    running: Running,
-    folder: tempfile::TempDir,
-    binary: PathBuf,
-    flags: Vec<String>,
+    member: Member,
     /// The client address.
     pub address: SocketAddr,
-    /// Reserved as long as the server may start again.
-    _ports: Arc<PortBlock>,
+    /// The ports of a cluster, reserved as long as the server may start again.
+    _ports: Option<Arc<PortBlock>>,
 }
 
 impl Server {
@@ -46,15 +39,8 @@ impl Server {
     ///
     /// If it does not become ready. The error contains its log.
     pub fn start(binary: &Path, flags: &[String]) -> Result<Server> {
-        let ports = Arc::new(PortBlock::reserve()?);
-        // The ids are computed from these flags, so that all servers have the same ids.
-        let cluster_flags = [
-            "--name=default",
-            "--initial-advertise-peer-urls=http://127.0.0.1:2380",
-            "--initial-cluster=default=http://127.0.0.1:2380",
-        ];
-        let flags = [&cluster_flags.map(str::to_owned)[..], flags].concat();
-        Server::launch(binary, flags, &ports, 0)
+        let member = Setup::of(binary).constant_ids().without_log().flags(flags).try_start()?;
+        Ok(Server::new(member, None))
     }
 
     /// Starts the members of a new cluster, which are called `m1`, `m2`, `m3`, and waits until they are ready. On the
@@ -68,20 +54,11 @@ impl Server {
         flags: &[String],
         ports: &Arc<PortBlock>,
     ) -> Result<Vec<Server>> {
-        let members: Vec<u16> = (0..CLUSTER_MEMBERS).collect();
-        let cluster_flags = initial_cluster(&members, ports);
-        // None is ready before most of them have started.
-        std::thread::scope(|scope| {
-            let start = |index| {
-                let flags =
-                    [&member_flags(index, ports)[..], slice::from_ref(&cluster_flags), flags]
-                        .concat();
-                scope.spawn(move || Server::launch(binary, flags, ports, index))
-            };
-            let starting: Vec<_> = members.iter().copied().map(start).collect();
-            let started = starting.into_iter().map(|server| server.join());
-            started.map(|server| server.expect("a start returns its errors")).collect()
-        })
+        let all: Vec<u16> = (0..CLUSTER_MEMBERS).collect();
+        let build = |index: &u16| setup(binary, ports, &all, *index).flags(flags).build();
+        let mut members: Vec<Member> = all.iter().map(build).collect();
+        serve_all(&mut members)?;
+        Ok(members.into_iter().map(|member| Server::new(member, Some(ports))).collect())
     }
 
     /// Starts a member that was added to a cluster of these other members. The indexes count from 0.
@@ -96,31 +73,13 @@ impl Server {
         others: &[u16],
         index: u16,
     ) -> Result<Server> {
-        let joining = [
-            initial_cluster(&[others, &[index]].concat(), ports),
-            "--initial-cluster-state=existing".into(),
-        ];
-        let flags = [&member_flags(index, ports)[..], &joining, flags].concat();
-        Server::launch(binary, flags, ports, index)
+        let setup = setup(binary, ports, &[others, &[index]].concat(), index);
+        let member = setup.flags(["--initial-cluster-state=existing"]).flags(flags).try_start()?;
+        Ok(Server::new(member, Some(ports)))
     }
 
-    fn launch(
-        binary: &Path,
-        flags: Vec<String>,
-        ports: &Arc<PortBlock>,
-        index: u16,
-    ) -> Result<Server> {
-        let folder = tempfile::tempdir().context("make a folder for the server's data")?;
-        let address = ports.address(2 * index);
-        let addresses = [
-            format!("--listen-client-urls=http://{address}"),
-            format!("--advertise-client-urls=http://{address}"),
-            format!("--listen-peer-urls={}", peer_url(index, ports)),
-        ];
-        let flags = [&addresses[..], &flags].concat();
-        let running = serve(binary, &flags, folder.path())?;
-        let (binary, _ports) = (binary.to_owned(), Arc::clone(ports));
-        Ok(Server { running, folder, binary, flags, address, _ports })
+    fn new(member: Member, ports: Option<&Arc<PortBlock>>) -> Server {
+        Server { address: member.client, member, _ports: ports.cloned() }
     }
 
     /// Restarts it with the same data and addresses.
@@ -130,8 +89,7 @@ impl Server {
     /// If it does not stop cleanly, or does not become ready.
     pub fn restart(&mut self, end: End) -> Result<()> {
         self.stop(end)?;
-        self.running = serve(&self.binary, &self.flags, self.folder.path())?;
-        Ok(())
+        Ok(self.member.try_serve()?)
     }
 
     /// Stops it. The data is kept.
@@ -140,16 +98,19 @@ impl Server {
     ///
     /// If it does not stop cleanly.
     pub fn stop(&mut self, end: End) -> Result<()> {
-        let binary = self.binary.display();
         match end {
             End::Graceful => {
-                let status = self.running.terminate();
+                if self.member.is_serving() {
+                    self.request_stop()?;
+                }
+                let status = self.member.try_wait_for_end();
+                let binary = self.member.setup.program.display();
                 let status = status.with_context(|| format!("{binary} does not stop"))?;
                 // After a clean stop etcd kills itself with the same signal, while MetaStore exits with 0.
                 let is_clean = status.success() || status.signal() == Some(SIGTERM);
                 ensure!(is_clean, "{binary} ended with {status}");
             }
-            End::Killed => self.running.kill(),
+            End::Killed => self.member.discard(),
         }
         Ok(())
     }
@@ -160,22 +121,22 @@ impl Server {
     ///
     /// If the process has ended.
     pub fn request_stop(&self) -> Result<()> {
-        self.running.request_stop().context("tell it to stop")
+        self.member.process().request_stop().context("tell it to stop")
     }
 
     /// Waits until it has ended by itself, and returns whether it has.
     pub fn wait(&mut self) -> bool {
-        self.running.wait().is_some()
+        self.member.try_wait_for_end().is_some()
     }
 
     /// The process id.
     pub fn pid(&self) -> u32 {
-        self.running.id()
+        self.member.process().id()
     }
 
     /// The folder that contains the data directory.
     pub fn folder(&self) -> &Path {
-        self.folder.path()
+        self.member.folder()
     }
 }
 
@@ -184,22 +145,11 @@ pub fn peer_url(index: u16, ports: &PortBlock) -> String {
     format!("http://{}", ports.address(2 * index + 1))
 }
 
-fn member_flags(index: u16, ports: &PortBlock) -> [String; 2] {
-    [
-        format!("--name=m{}", index + 1),
-        format!("--initial-advertise-peer-urls={}", peer_url(index, ports)),
-    ]
-}
-
-fn initial_cluster(members: &[u16], ports: &PortBlock) -> String {
-    let members = members.iter().map(|index| format!("m{}={}", index + 1, peer_url(*index, ports)));
-    format!("--initial-cluster={}", members.collect::<Vec<_>>().join(","))
-}
-
-fn serve(binary: &Path, flags: &[String], folder: &Path) -> Result<Running> {
-    let mut command = Command::new(binary);
-    command.current_dir(folder).env_clear().arg("--data-dir=data").args(flags);
-    let (mut running, _) = Running::serve(&mut command, PATIENCE)?;
-    running.ignore_lines();
-    Ok(running)
+/// For the member with this index in a cluster of `members`.
+fn setup(binary: &Path, ports: &PortBlock, members: &[u16], index: u16) -> Setup {
+    let name = |index: u16| format!("m{}", index + 1);
+    let entry = |index: &u16| format!("{}={}", name(*index), peer_url(*index, ports));
+    let entries: Vec<String> = members.iter().map(entry).collect();
+    let setup = Setup::of(binary).member_of(&name(index), &entries.join(",")).without_log();
+    setup.ports(ports.port(2 * index), ports.port(2 * index + 1))
 }

@@ -88,3 +88,14 @@ impl Authority {
         std::fs::write(path("crl.pem"), list.pem().expect("PEM")).expect("written");
     }
 }
+
+/// Writes one certificate that is its own CA to each of these files, and its key to the same names with the extension `key`.
+pub fn write_self_signed(folder: &Path, files: &[&str]) {
+    let hosts = ["127.0.0.1", "127.0.0.2"].map(str::to_owned);
+    let created = rcgen::generate_simple_self_signed(hosts).expect("a certificate");
+    for path in files.iter().map(|file| folder.join(file)) {
+        std::fs::write(&path, created.cert.pem()).expect("written");
+        let key = created.signing_key.serialize_pem();
+        std::fs::write(path.with_extension("key"), key).expect("written");
+    }
+}

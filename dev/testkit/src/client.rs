@@ -1,6 +1,32 @@
-//! Requests that several tests send.
+//! The generated gRPC clients for a member, and requests that several tests send.
 
 use metastore_proto::etcdserverpb as pb;
+use metastore_proto::etcdserverpb::kv_client::KvClient;
+use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use tonic::transport::{Channel, Endpoint};
+
+use crate::{Member, PATIENCE};
+
+impl Member {
+    /// A new connection without TLS.
+    pub async fn channel(&self) -> Channel {
+        channel(self.client_port).await
+    }
+
+    pub async fn kv(&self) -> KvClient<Channel> {
+        KvClient::new(self.channel().await)
+    }
+
+    pub async fn maintenance(&self) -> MaintenanceClient<Channel> {
+        MaintenanceClient::new(self.channel().await)
+    }
+}
+
+/// A new connection without TLS to a port of this machine.
+pub async fn channel(port: u16) -> Channel {
+    let endpoint = Endpoint::from_shared(format!("http://127.0.0.1:{port}")).expect("a URL");
+    endpoint.connect_timeout(PATIENCE).connect().await.expect("the member listens")
+}
 
 pub fn put(key: &str, value: &str) -> pb::PutRequest {
     pb::PutRequest {
@@ -11,11 +37,11 @@ pub fn put(key: &str, value: &str) -> pb::PutRequest {
 }
 
 /// Writes 600 versions that a compaction removes, and returns the request for it.
-pub async fn supersede_versions(channel: tonic::transport::Channel) -> pb::CompactionRequest {
+pub async fn supersede_versions(channel: Channel) -> pb::CompactionRequest {
     let write = |key| pb::request_op::Request::RequestPut(put(&format!("{key}"), "1"));
     let success = (0..100).map(|key| pb::RequestOp { request: Some(write(key)) }).collect();
     let txn = pb::TxnRequest { success, ..pb::TxnRequest::default() };
-    let mut kv = pb::kv_client::KvClient::new(channel);
+    let mut kv = KvClient::new(channel);
     for _ in 0..7 {
         kv.txn(txn.clone()).await.expect("written");
     }

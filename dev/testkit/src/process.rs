@@ -22,6 +22,7 @@
 //!
 //! What it does not do: it does not know the flags of a server.
 
+use std::cell::{Cell, RefCell};
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, channel};
@@ -45,6 +46,11 @@ pub struct Running {
     stdin: Option<ChildStdin>,
     /// `None` after [`Running::ignore_lines`].
     lines: Option<Receiver<String>>,
+    /// The lines that were received so far.
+    log: RefCell<Vec<String>>,
+    /// The index in `log` of the line that [`Running::next_line`] returns.
+    next: Cell<usize>,
+    program: String,
 }
 
 /// The output that is read; the other one is discarded.
@@ -54,14 +60,25 @@ pub enum Follow {
     Stderr,
 }
 
-/// Why a server is not ready.
+/// A server has ended before it was ready, or the timeout has passed.
 #[derive(Debug, thiserror::Error)]
-pub enum ServeError {
-    #[error("start {program}")]
-    Start { program: String, source: io::Error },
-    /// It has ended, or the timeout has passed.
-    #[error("{program} did not become ready; its log:\n{}", log.join("\n"))]
-    NotReady { program: String, log: Vec<String> },
+#[error("{program} did not become ready, exit code {code:?}; its log:\n{log}")]
+pub struct ServeError {
+    pub program: String,
+    /// `None` after a signal or the timeout.
+    pub code: Option<i32>,
+    pub log: String,
+}
+
+impl ServeError {
+    pub(crate) fn not_started(command: &Command, error: &io::Error) -> ServeError {
+        let log = format!("it cannot be run: {error}");
+        ServeError { program: program_name(command), code: None, log }
+    }
+}
+
+fn program_name(command: &Command) -> String {
+    command.get_program().to_string_lossy().into_owned()
 }
 
 /// The name of the file that counts how often each line runs, in builds that do.
@@ -100,7 +117,8 @@ impl Running {
                 let _ = sender.send(String::from_utf8_lossy(&line).into_owned());
             }
         });
-        Ok(Running { child, stdin, lines: Some(lines) })
+        let (log, next, program) = (RefCell::default(), Cell::new(0), program_name(command));
+        Ok(Running { child, stdin, lines: Some(lines), log, next, program })
     }
 
     /// Starts a server, waits until it is ready, and returns its log up to that line.
@@ -111,27 +129,109 @@ impl Running {
         command: &mut Command,
         timeout: Duration,
     ) -> Result<(Running, Vec<String>), ServeError> {
-        let program = command.get_program().to_string_lossy().into_owned();
-        let running = match Running::start(command, Follow::Stderr) {
-            Ok(running) => running,
-            Err(source) => return Err(ServeError::Start { program, source }),
-        };
+        let started = Running::start(command, Follow::Stderr);
+        let mut running = started.map_err(|error| ServeError::not_started(command, &error))?;
+        running.wait_until_ready(timeout)?;
+        let log = running.startup_log();
+        Ok((running, log))
+    }
+
+    /// Waits for the line [`READY`]. [`Running::next_line`] continues after it.
+    pub(crate) fn wait_until_ready(&mut self, timeout: Duration) -> Result<(), ServeError> {
         let deadline = Instant::now() + timeout;
-        let mut log = Vec::new();
-        while let Some(line) = running.next_line(deadline) {
-            let is_ready = line.contains(READY);
-            log.push(line);
-            if is_ready {
-                return Ok((running, log));
-            }
-        }
-        Err(ServeError::NotReady { program, log })
+        let Some(index) = self.find(0, deadline, |line| line.contains(READY)) else {
+            let code = self.wait_until(deadline).and_then(|status| status.code());
+            return Err(ServeError { program: self.program.clone(), code, log: self.log() });
+        };
+        self.next.set(index + 1);
+        Ok(())
+    }
+
+    /// The log of a ready server up to the line [`READY`].
+    pub fn startup_log(&self) -> Vec<String> {
+        let ready = self.wait_for(0, READY, |line| line.contains(READY));
+        self.log.borrow()[..=ready].to_vec()
     }
 
     /// The next line, or `None` at the deadline or the end of the process.
     pub fn next_line(&self, deadline: Instant) -> Option<String> {
-        let left = deadline.saturating_duration_since(Instant::now());
-        self.lines.as_ref()?.recv_timeout(left).ok()
+        let index = self.find(self.next.get(), deadline, |_| true)?;
+        self.next.set(index + 1);
+        Some(self.log.borrow()[index].clone())
+    }
+
+    /// Reads the next lines up to one with this text, and returns those before it.
+    pub fn lines_until(&self, text: &str) -> Vec<String> {
+        let first = self.next.get();
+        let index = self.wait_for(first, text, |line| line.contains(text));
+        self.next.set(index + 1);
+        self.log.borrow()[first..index].to_vec()
+    }
+
+    /// Waits for a line with this text, which may have come before, and returns it.
+    pub fn wait_for_line(&self, text: &str) -> String {
+        self.wait_for_match(text, |line| line.contains(text))
+    }
+
+    /// The same for any condition. `what` describes it in the failure of a test.
+    pub fn wait_for_match(&self, what: &str, is_wanted: impl FnMut(&str) -> bool) -> String {
+        let index = self.wait_for(0, what, is_wanted);
+        self.log.borrow()[index].clone()
+    }
+
+    /// Waits until `count` lines contain this text, earlier ones included.
+    pub fn wait_for_lines(&self, text: &str, count: usize) {
+        (0..count).fold(0, |first, _| self.wait_for(first, text, |line| line.contains(text)) + 1);
+    }
+
+    /// How many lines contain this text so far.
+    pub fn count_lines(&self, text: &str) -> usize {
+        self.receive_pending();
+        self.log.borrow().iter().filter(|line| line.contains(text)).count()
+    }
+
+    /// All lines so far.
+    pub fn log(&self) -> String {
+        self.receive_pending();
+        self.log.borrow().join("\n")
+    }
+
+    /// Forgets all but the newest lines.
+    pub(crate) fn shorten_log(&self, lines_kept: usize) {
+        self.receive_pending();
+        let excess = self.log.borrow().len().saturating_sub(lines_kept);
+        self.log.borrow_mut().drain(..excess);
+        self.next.set(self.next.get().saturating_sub(excess));
+    }
+
+    fn wait_for(&self, first: usize, what: &str, is_wanted: impl FnMut(&str) -> bool) -> usize {
+        let found = self.find(first, Instant::now() + PATIENCE, is_wanted);
+        found.unwrap_or_else(|| panic!("no line with {what:?} in:\n{}", self.log()))
+    }
+
+    /// The index of the first wanted line from `first` on; `None` at the deadline or the end of the process.
+    fn find(
+        &self,
+        first: usize,
+        deadline: Instant,
+        mut is_wanted: impl FnMut(&str) -> bool,
+    ) -> Option<usize> {
+        let mut log = self.log.borrow_mut();
+        let mut index = first;
+        loop {
+            if index == log.len() {
+                let left = deadline.saturating_duration_since(Instant::now());
+                log.push(self.lines.as_ref()?.recv_timeout(left).ok()?);
+            }
+            if is_wanted(&log[index]) {
+                return Some(index);
+            }
+            index += 1;
+        }
+    }
+
+    fn receive_pending(&self) {
+        self.log.borrow_mut().extend(self.lines.iter().flat_map(Receiver::try_iter));
     }
 
     /// Discards the output from now on.
@@ -271,13 +371,25 @@ mod tests {
     }
 
     #[test]
+    fn a_wait_finds_earlier_lines_and_reading_continues_where_it_was() {
+        let mut script = shell("printf '%s\\n' a1 b2 a3 c4");
+        let running = Running::start(&mut script, Follow::Stdout).expect("bash");
+        assert_eq!(running.wait_for_line("c"), "c4");
+        assert_eq!((running.wait_for_line("a"), running.count_lines("a")), ("a1".to_owned(), 2));
+        assert_eq!(running.lines_until("b"), ["a1"]);
+        running.shorten_log(3);
+        assert_eq!(running.lines_until("c"), ["a3"]);
+        assert_eq!(running.log(), "b2\na3\nc4");
+    }
+
+    #[test]
     fn the_error_of_a_server_that_is_not_ready_contains_its_log() {
         let error = Running::serve(&mut shell("echo no >&2; exit 1"), PATIENCE).expect_err("none");
-        assert_eq!(error.to_string(), "bash did not become ready; its log:\nno");
+        assert_eq!(error.to_string(), "bash did not become ready, exit code Some(1); its log:\nno");
         let silent = Running::serve(&mut shell("read"), Duration::ZERO).expect_err("none");
-        assert!(matches!(silent, ServeError::NotReady { log, .. } if log.is_empty()));
+        assert_eq!(silent.log, "");
         let absent = Running::serve(&mut Command::new("/absent"), PATIENCE).expect_err("none");
-        assert_eq!(absent.to_string(), "start /absent");
+        assert!(absent.program == "/absent" && absent.log.starts_with("it cannot be run: "));
     }
 
     #[test]

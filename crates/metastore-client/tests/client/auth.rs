@@ -77,10 +77,10 @@ async fn a_token_is_valid_on_every_member_at_once_and_outlives_each_of_them() {
             assert_eq!(client.get("b").await.unwrap_err().reason(), Some(Reason::PermissionDenied));
         }
         // One of them leads.
-        cluster.kill(index);
+        cluster[index].kill();
         let client = Client::connect(cluster.config().token(&token)).await.unwrap();
         client.get("a/1").await.unwrap();
-        cluster.start_again(index);
+        cluster[index].serve();
         client.get("a/1").await.unwrap();
     }
 }

@@ -66,7 +66,7 @@ async fn without_a_cluster_the_lease_is_given_up_in_time() {
     let client = cluster.client().await;
     let lease = client.grant(Duration::from_secs(2)).await.unwrap();
     let alive = client.keep_alive(lease.id).await.unwrap();
-    cluster.kill(0);
+    cluster[0].kill();
     // Long before the time limit of the renewal itself.
     timeout(PATIENCE / 4, alive.ended()).await.expect("it ends by the own clock");
 }

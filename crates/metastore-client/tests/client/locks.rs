@@ -8,8 +8,7 @@ use metastore_client::concurrency::{Lock, Mutex, RwMutex, Session};
 use metastore_client::{Client, Error, KeyRange, Put, Txn};
 use testkit::Cluster;
 use testkit::PATIENCE;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
+use testkit::metrics;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
@@ -64,17 +63,6 @@ async fn waiting_sessions_get_the_lock_in_their_order() {
     wait_for_keys(&client, "lock/", 0).await;
 }
 
-/// The value of a metric of the member.
-async fn metric(cluster: &Cluster, name: &str) -> u64 {
-    let mut socket = TcpStream::connect(cluster.endpoint(0)).await.unwrap();
-    let request = b"GET /metrics HTTP/1.0\r\n\r\n";
-    socket.write_all(request).await.unwrap();
-    let mut metrics = String::new();
-    socket.read_to_string(&mut metrics).await.unwrap();
-    let value = metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-    value.expect("it is a metric").parse().unwrap()
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_released_lock_wakes_one_of_a_thousand_waiting_sessions() {
     const WAITING: u64 = 1000;
@@ -94,19 +82,21 @@ async fn a_released_lock_wakes_one_of_a_thousand_waiting_sessions() {
             // A scrape is expensive for etcd.
             let mut pause = interval(Duration::from_millis(100));
             pause.set_missed_tick_behavior(MissedTickBehavior::Delay);
-            while metric(&cluster, "etcd_debugging_mvcc_watcher_total").await < count {
+            while metrics::count(cluster[0].client_port, "etcd_debugging_mvcc_watcher_total")
+                < count
+            {
                 pause.tick().await;
             }
         };
         timeout(PATIENCE, all_wait).await.unwrap_or_else(|_| panic!("fewer than {count} wait"));
     }
     let reads = "etcd_mvcc_range_total";
-    let before = metric(&cluster, reads).await;
+    let before = metrics::count(cluster[0].client_port, reads);
     for _ in 0..5 {
         lock.unlock().await.unwrap();
         lock = in_time(async { waiting.join_next().await.unwrap().expect("no panic") }).await;
     }
-    let reads = metric(&cluster, reads).await - before;
+    let reads = metrics::count(cluster[0].client_port, reads) - before;
     assert!(reads < 50, "{reads} reads for five releases");
 }
 
@@ -126,14 +116,14 @@ async fn a_cancelled_call_leaves_the_queue() {
 
 #[tokio::test]
 async fn a_call_that_is_cancelled_without_an_answer_leaves_no_key() {
-    let cluster = Cluster::single(&[]);
+    let mut cluster = Cluster::single(&[]);
     let client = cluster.client().await;
     let cancelled = Mutex::new(&session(&client).await, "lock");
     let other = Mutex::new(&session(&client).await, "lock");
     // The request reaches the member after the call was cancelled.
-    cluster.pause(0);
+    cluster[0].pause();
     assert!(cancelled.lock_within(Duration::from_millis(50)).await.unwrap().is_none());
-    cluster.resume(0);
+    cluster[0].resume();
     in_time(other.lock()).await.unlock().await.unwrap();
     let again = in_time(cancelled.lock()).await;
     assert!(client.txn(Txn::new().when(again.is_held())).await.unwrap().succeeded);
@@ -143,15 +133,15 @@ async fn a_call_that_is_cancelled_without_an_answer_leaves_no_key() {
 
 #[tokio::test]
 async fn the_key_of_a_cancelled_call_is_deleted_after_a_long_stall() {
-    let cluster = Cluster::single(&[]);
+    let mut cluster = Cluster::single(&[]);
     let client = cluster.client().await;
     let cancelled = session(&client).await;
-    cluster.pause(0);
+    cluster[0].pause();
     let mutex = Mutex::new(&cancelled, "lock");
     assert!(mutex.lock_within(Duration::from_millis(50)).await.unwrap().is_none());
     // Longer than a member that runs takes for a request.
     timeout(Duration::from_secs(9), client.get("lock")).await.expect_err("it is paused");
-    cluster.resume(0);
+    cluster[0].resume();
     wait_for_keys(&client, "lock/", 0).await;
     let late = Put::new(format!("lock/{}", cancelled.lease()), "").lease(cancelled.lease());
     client.put_with(late).await.unwrap();
@@ -201,10 +191,10 @@ async fn a_waiting_session_keeps_its_place_while_there_is_no_member() {
     wait_for_keys(&client, "lock/", 2).await;
     // The answers arrive in their order: now the session knows that it has a key.
     impatient.get("lock").await.unwrap();
-    cluster.kill(0);
+    cluster[0].kill();
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert!(!next.is_finished());
-    cluster.start_again(0);
+    cluster[0].serve();
     lock.unlock().await.unwrap();
     in_time(async { next.await.expect("no panic") }).await.unlock().await.unwrap();
 }
@@ -326,13 +316,13 @@ async fn no_two_sessions_have_the_lock_while_members_fail() {
         let member = fastrand::usize(..3);
         match fastrand::bool() {
             true => {
-                cluster.kill(member);
-                cluster.start_again(member);
+                cluster[member].kill();
+                cluster[member].serve();
             }
             false => {
-                cluster.pause(member);
+                cluster[member].pause();
                 tokio::time::sleep(Duration::from_millis(fastrand::u64(..3000))).await;
-                cluster.resume(member);
+                cluster[member].resume();
             }
         }
     }

@@ -12,7 +12,7 @@ async fn a_snapshot_arrives_completely_and_reports_its_progress() {
     for key in 0..20 {
         client.put(key.to_string(), fastrand_bytes(50_000)).await.unwrap();
     }
-    let path = cluster.folder().join("snapshot.db");
+    let path = cluster[0].folder().join("snapshot.db");
     let mut file = tokio::fs::File::create(&path).await.unwrap();
     let mut reports = Vec::new();
     let snapshot = client.maintenance().snapshot().await.unwrap();

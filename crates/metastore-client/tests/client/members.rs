@@ -27,8 +27,8 @@ async fn no_write_happens_twice_while_members_fail() {
         }
     });
     for failing in 0..3 {
-        cluster.kill(failing);
-        cluster.start_again(failing);
+        cluster[failing].kill();
+        cluster[failing].serve();
     }
     let written = writer.await.unwrap();
     assert!(written.len() > 500, "{} of 600", written.len());
@@ -47,16 +47,16 @@ async fn a_client_can_learn_the_endpoints_from_the_cluster() {
     let mut cluster = Cluster::three();
     let client = Client::connect(cluster.endpoint(0)).await.unwrap();
     client.cluster().sync_endpoints().await.unwrap();
-    cluster.kill(0);
+    cluster[0].kill();
     client.get("k").await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_does_not_answer_is_avoided() {
-    let cluster = Cluster::three();
+    let mut cluster = Cluster::three();
     let client = cluster.client().await;
     client.put("a", "1").await.unwrap();
-    cluster.pause(1);
+    cluster[1].pause();
     // Some of the reads are sent to the paused member. They move to another one after a failed health check, long before
     // their own time limit.
     let reads: Vec<_> = (0..30)
@@ -76,7 +76,7 @@ async fn a_member_that_does_not_answer_is_avoided() {
         let write = async { cluster.client().await.put("a", "2").await.unwrap() };
         tokio::time::timeout(PATIENCE / 2, write).await.expect("no write is stuck");
     }
-    cluster.resume(1);
+    cluster[1].resume();
 }
 
 #[tokio::test]

@@ -81,13 +81,13 @@ async fn a_mirror_misses_nothing_while_members_fail_and_history_is_compacted() {
         let member = random.usize(..3);
         match random.bool() {
             true => {
-                cluster.kill(member);
-                cluster.start_again(member);
+                cluster[member].kill();
+                cluster[member].serve();
             }
             false => {
-                cluster.pause(member);
+                cluster[member].pause();
                 sleep(Duration::from_millis(random.u64(..4000))).await;
-                cluster.resume(member);
+                cluster[member].resume();
             }
         }
     }

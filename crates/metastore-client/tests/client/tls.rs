@@ -1,31 +1,17 @@
 //! Connections with certificates on both sides.
 
-use std::path::Path;
 use std::time::Duration;
 
 use metastore_client::{Client, Error, Tls};
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
-use testkit::Cluster;
-
-/// Writes `ca.pem`, and the certificates and keys of `server` and `client`.
-fn write_certificates(folder: &Path) {
-    let mut authority = CertificateParams::default();
-    authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let issuer = CertifiedIssuer::self_signed(authority, KeyPair::generate().unwrap()).unwrap();
-    std::fs::write(folder.join("ca.pem"), issuer.pem()).unwrap();
-    for name in ["server", "client"] {
-        let key = KeyPair::generate().unwrap();
-        let hosts = vec!["127.0.0.1".to_owned(), "db.example".to_owned()];
-        let certificate = CertificateParams::new(hosts).unwrap().signed_by(&key, &issuer).unwrap();
-        std::fs::write(folder.join(format!("{name}.pem")), certificate.pem()).unwrap();
-        std::fs::write(folder.join(format!("{name}.key")), key.serialize_pem()).unwrap();
-    }
-}
+use testkit::{Authority, Cluster};
 
 #[tokio::test]
 async fn both_sides_check_their_certificates() {
     let folder = tempfile::tempdir().unwrap();
-    write_certificates(folder.path());
+    let authority = Authority::new(folder.path(), "ca");
+    for name in ["server", "client"] {
+        authority.sign_for(name, &["127.0.0.1", "db.example"], |_| {});
+    }
     let path = |name: &str| folder.path().join(name);
     let read = |name: &str| std::fs::read(path(name)).unwrap();
     let flags = [
@@ -34,7 +20,7 @@ async fn both_sides_check_their_certificates() {
         format!("--trusted-ca-file={}", path("ca.pem").display()),
         "--client-cert-auth".to_owned(),
     ];
-    let cluster = Cluster::single(&flags.each_ref().map(String::as_str));
+    let cluster = Cluster(Cluster::setup().client_tls().flags(flags).start_cluster(1));
 
     let trusting = Tls::new().authority(read("ca.pem"));
     let known = trusting.clone().identity(read("client.pem"), read("client.key"));

@@ -126,16 +126,16 @@ async fn a_watch_moves_between_the_members_of_a_cluster() {
         async move { write(&client, 0..300).await }
     });
     for index in 0..3 {
-        cluster.kill(index);
-        cluster.start_again(index);
+        cluster[index].kill();
+        cluster[index].serve();
     }
     // A member that is alive and does not answer.
-    cluster.pause(0);
+    cluster[0].pause();
     writer.await.unwrap();
     for watcher in &mut watchers {
         assert_eq!(values(watcher, 300).await, numbers(0..300));
     }
-    cluster.resume(0);
+    cluster[0].resume();
 }
 
 #[tokio::test]

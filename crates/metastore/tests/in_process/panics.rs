@@ -9,16 +9,15 @@ use std::time::{Duration, Instant};
 use config::{CompactionBatches, Config, Program};
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use testkit::client::supersede_versions;
-use testkit::ports::on_free_ports;
-use testkit::{PATIENCE, Running, ServeError};
+use testkit::{Member, PATIENCE, Running, Setup, block_on};
 
 /// Has the flags of the member in the process that runs it.
 const FLAGS: &str = "FLAGS_OF_DEFECTIVE_MEMBER";
 
 struct Defective {
     running: Running,
-    port: u16,
-    folder: tempfile::TempDir,
+    /// It has the ports and the directory, and is not started itself.
+    member: Member,
 }
 
 impl Defective {
@@ -33,19 +32,14 @@ impl Defective {
             metastore::run::run_process(Program::Metastore, &loaded);
             panic!("the member has no log");
         }
-        let started = on_free_ports(|[port, peer]| {
-            let folder = tempfile::tempdir().expect("make a folder");
-            let flags = [
-                format!("--data-dir=data --listen-peer-urls=http://127.0.0.1:{peer}"),
-                format!("--listen-client-urls=http://127.0.0.1:{port}"),
-                format!("--advertise-client-urls=http://127.0.0.1:{port}"),
-            ];
-            let mut child = Command::new(std::env::current_exe().expect("this binary"));
-            child.args(["--exact", test]).env(FLAGS, flags.join(" ")).current_dir(folder.path());
-            let (running, _) = Running::serve(&mut child, PATIENCE)?;
-            Ok(Defective { running, port, folder })
-        });
-        started.unwrap_or_else(|error: ServeError| panic!("{error}"))
+        let member = Setup::new().build();
+        let command = member.command();
+        let flags: Vec<_> = command.get_args().map(|flag| flag.to_string_lossy()).collect();
+        let mut child = Command::new(std::env::current_exe().expect("this binary"));
+        child.args(["--exact", test]).env(FLAGS, flags.join(" ")).current_dir(member.folder());
+        let served = Running::serve(&mut child, PATIENCE);
+        let (running, _) = served.unwrap_or_else(|error| panic!("{error}"));
+        Defective { running, member }
     }
 
     /// Waits until the member has ended by itself, and checks its log and its flight record.
@@ -55,7 +49,7 @@ impl Defective {
         assert_eq!(self.running.wait().and_then(|status| status.code()), Some(1), "{log:#?}");
         assert!(log.iter().any(|line| line.contains(&format!("panic: {panic}"))), "{log:#?}");
         assert!(log.last().is_some_and(|line| line.contains(reason)), "{log:#?}");
-        let records = std::fs::read_dir(self.folder.path().join("data/flight")).expect("a folder");
+        let records = std::fs::read_dir(self.member.data_dir().join("flight")).expect("a folder");
         let mut names = records.map(|record| record.expect("a file").file_name());
         assert!(names.any(|name| name.to_string_lossy().contains("-panic.")), "{log:#?}");
     }
@@ -67,11 +61,8 @@ fn a_panic_of_the_applier_stops_the_member() {
         // No flag can set it, and no clock can add it.
         config.compaction_batches = Some(CompactionBatches { versions: 1, pause: Duration::MAX });
     });
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.expect("a runtime").block_on(async {
-        let endpoint =
-            tonic::transport::Endpoint::from_shared(format!("http://127.0.0.1:{}", member.port));
-        let channel = endpoint.expect("an address").connect().await.expect("the member is ready");
+    block_on(async {
+        let channel = member.member.channel().await;
         let compaction = supersede_versions(channel.clone()).await;
         KvClient::new(channel).compact(compaction).await.expect_err("it is never complete");
     });

@@ -8,11 +8,11 @@ use anyhow::{Context as _, Result, bail};
 use metastore_proto::etcdserverpb as pb;
 use prost::Message as _;
 use testkit::grpc::{Call, Connection};
+use testkit::ports::PortBlock;
 
 use super::WINDOW_BYTES;
 use crate::answer::Answer;
 use crate::ids::Ids;
-use crate::ports::PortBlock;
 use crate::process::{End, Server};
 use crate::step::call;
 
@@ -62,7 +62,7 @@ impl Link {
 impl Side {
     pub(super) async fn start(binary: &Path, flags: &[String], is_cluster: bool) -> Result<Side> {
         let servers = if is_cluster {
-            Server::start_cluster(binary, flags, &Arc::new(PortBlock::reserve()?))?
+            Server::start_cluster(binary, flags, &Arc::new(PortBlock::reserve()))?
         } else {
             vec![Server::start(binary, flags)?]
         };

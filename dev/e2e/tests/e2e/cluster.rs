@@ -34,7 +34,6 @@ mod judge;
 mod leases;
 mod local;
 mod locks;
-mod member;
 mod member_faults;
 mod members;
 mod membership;

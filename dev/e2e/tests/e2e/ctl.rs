@@ -23,7 +23,7 @@ mod terminal;
 use std::path::Path;
 use std::sync::Arc;
 
-use compat::ports::PortBlock;
+use testkit::ports::PortBlock;
 use testkit::programs::{checkout, metastore};
 
 use crate::binaries::Binaries;
@@ -84,7 +84,7 @@ fn compare(file: &Path) {
     let subject = binaries::subject(&reference);
     let text = std::fs::read_to_string(file).expect("the session file");
     let steps = parse(&text).unwrap_or_else(|error| panic!("{}, {error}", file.display()));
-    let ports = Arc::new(PortBlock::reserve().expect("free ports"));
+    let ports = Arc::new(PortBlock::reserve());
     let run = |binaries: &Binaries| {
         comparable(run_session(binaries, &binaries.subject, &[], &steps, &ports))
     };

@@ -18,6 +18,7 @@ use std::io::Write as _;
 
 use compat::explained;
 use compat::run::{Pair, Report};
+use testkit::block_on;
 use testkit::programs::{go_program, metastore};
 
 /// The seed is fixed, so that a failure is caused by a change of the code.
@@ -100,9 +101,4 @@ fn pair(engine: &str) -> Option<Pair> {
 /// Prints although the test harness captures the output: a skipped comparison must be visible.
 fn print(line: &str) {
     let _ = writeln!(std::io::stderr(), "comparison with etcd: {line}");
-}
-
-fn block_on<F: Future>(future: F) -> F::Output {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.expect("build a runtime").block_on(future)
 }

@@ -8,13 +8,14 @@
 //! For example, a member gets SIGTERM while a client watches: the client reads `Unavailable`, and the
 //! exit code is 0 within a few seconds.
 //!
-//! Answers to requests are tested in `tests/compat` and `tests/clients`, kills in `tests/crash`.
+//! Answers to requests are tested in the modules `compat` and `clients`, kills in `crash`.
 
 mod audit;
 mod backups;
 mod cluster;
 mod connections;
 mod deadlines;
+mod dialer;
 mod engines;
 mod flags;
 mod flight;

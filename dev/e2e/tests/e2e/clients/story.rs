@@ -8,8 +8,8 @@
 use std::process::Command;
 use std::sync::Arc;
 
-use compat::ports::PortBlock;
 use compat::process::Server;
+use testkit::ports::PortBlock;
 use testkit::programs::{self, checkout};
 
 use crate::binaries::{self};
@@ -29,7 +29,7 @@ fn run_story(language: &str) {
     };
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            let ports = Arc::new(PortBlock::reserve().expect("free ports"));
+            let ports = Arc::new(PortBlock::reserve());
             let mut members =
                 Server::start_cluster(&binaries.subject, &[], &ports).expect("they start");
             let lines = play_with(&mut members[0], &binaries.subject, command);

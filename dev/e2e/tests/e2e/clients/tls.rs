@@ -8,11 +8,10 @@
 use std::path::Path;
 use std::process::Command;
 
+use testkit::Setup;
 use testkit::finished::run;
-use testkit::ports::on_free_ports;
 use testkit::programs::metastore;
 use testkit::programs::{self};
-use testkit::{PATIENCE, Running, ServeError};
 
 use crate::binaries;
 use testkit::Authority;
@@ -119,24 +118,10 @@ fn write_certificates(folder: &Path) {
 
 /// Connects all clients with all programs.
 fn play(scene: &Scene, server: &Path, folder: &Path, programs: &[Program]) {
-    let started = on_free_ports(|[client, peer]| {
-        let data = tempfile::tempdir().expect("make a folder");
-        let (url, peer) =
-            (format!("https://127.0.0.1:{client}"), format!("http://127.0.0.1:{peer}"));
-        let mut command = Command::new(server);
-        command
-            .current_dir(folder)
-            .env_clear()
-            .arg(format!("--data-dir={}", data.path().display()))
-            .args(["--listen-client-urls", &url, "--advertise-client-urls", &url])
-            .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
-            .arg(format!("--initial-cluster=default={peer}"))
-            .args(scene.flags.split_whitespace());
-        let (mut running, _) = Running::serve(&mut command, PATIENCE)?;
-        running.ignore_lines();
-        Ok((running, data, url))
-    });
-    let (_running, _data, url) = started.unwrap_or_else(|error: ServeError| panic!("{error}"));
+    let data = tempfile::tempdir().expect("make a folder");
+    let setup = Setup::of(server).folder(folder).data_dir(data.path()).client_tls();
+    let member = setup.flags(scene.flags.split_whitespace()).start();
+    let url = member.client_url();
     for client in scene.clients {
         for program in programs {
             let Some(mut command) = (program.command)(&program.path, client, &url) else {

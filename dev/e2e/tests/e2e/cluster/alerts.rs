@@ -8,7 +8,6 @@
 
 use std::collections::BTreeSet;
 
-use compat::ports::PortBlock;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use testkit::programs::checkout;
@@ -32,11 +31,9 @@ fn each_alert_fires_on_its_fault_and_on_no_other() {
     let folder = tempfile::tempdir().expect("make a temporary folder");
     let library = folder.path().join("faults.so");
     build_preload(&library, &["sync_delay.c", "clock_failure.c"]);
-    let ports = PortBlock::reserve().expect("free ports");
-    let members = FAULTS.iter().zip(0..).map(|(fault, index)| {
-        let addresses = [ports.address(2 * index), ports.address(2 * index + 1)];
-        FaultyMember::start(fault, &folder.path().join(fault.job), addresses, &library)
-    });
+    let members = FAULTS
+        .iter()
+        .map(|fault| FaultyMember::start(fault, &folder.path().join(fault.job), &library));
     let mut members: Vec<FaultyMember> = members.collect();
     let settings = Settings { preload: Some(library), election_ms: 1000, ..Settings::with_syncs() };
     let mut cluster = Cluster::start(settings);

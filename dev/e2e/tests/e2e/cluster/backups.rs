@@ -10,22 +10,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use compat::ports::PortBlock;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use metastore_proto::mvccpb::KeyValue;
 use state::Revision;
-use storage::archive::BackupName;
 use testkit::PATIENCE;
+use testkit::block_on;
 use testkit::finished::run;
 use testkit::programs::metastore;
 use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint};
 
 use crate::cluster::clients::{Clients, Pace};
-use crate::cluster::member::Member;
-use crate::cluster::members::{Cluster, Endpoints, Settings, block_on, until};
+use crate::cluster::members::{Cluster, Endpoints, Settings, single, until};
 
 /// The revisions whose hashes are compared.
 const RESTORES_COUNT: usize = 50;
@@ -52,17 +50,21 @@ impl Backups {
         Some(clusters.next()?.expect("read the folder").path())
     }
 
-    fn names(&self) -> Vec<BackupName> {
+    /// The names of the complete backups. Each begins with its revision.
+    fn names(&self) -> Vec<String> {
         let files = self.folder().and_then(|folder| std::fs::read_dir(folder).ok());
         let names = files.into_iter().flatten().filter_map(|file| {
             let name = file.expect("read the folder").file_name();
-            BackupName::parse(name.to_str().expect("a text"))
+            let name = name.into_string().expect("a text");
+            (name.ends_with(".full") || name.ends_with(".increment")).then_some(name)
         });
         names.collect()
     }
 
     fn newest(&self) -> Revision {
-        self.names().iter().max().map_or(Revision(0), |name| name.revision)
+        let revision = |name: &String| name.split('-').next()?.parse().ok();
+        let revisions = self.names().into_iter().map(|name| revision(&name).expect("a revision"));
+        Revision(revisions.max().unwrap_or(0))
     }
 
     fn wait_for(&self, revision: Revision) {
@@ -74,7 +76,7 @@ impl Backups {
     }
 
     /// Restores the revision of a photo, starts a member with it, and compacts as far as the cluster had.
-    fn restore(&self, photo: &Photo, ports: &PortBlock) -> Photo {
+    fn restore(&self, photo: &Photo) -> Photo {
         let folder = tempfile::tempdir().expect("make a temporary folder");
         let data_dir = folder.path().join("data");
         let mut restore = Command::new(metastore());
@@ -83,10 +85,7 @@ impl Backups {
         let restored = restored.expect("it can be run");
         assert_eq!(restored.code, Some(0), "{}", String::from_utf8_lossy(&restored.stderr));
 
-        let flags = vec!["--unsafe-no-fsync".to_owned()];
-        let mut member = Member::single(data_dir, ports.address(0), ports.address(1), flags);
-        member.spawn();
-        member.wait_until_ready();
+        let member = single(&data_dir).flags(["--unsafe-no-fsync"]).start();
         let address = member.client;
         until("the restored keys", async || {
             let channel = connect(&address.to_string()).await?;
@@ -133,7 +132,6 @@ async fn take_photo(endpoints: &Endpoints, backups: &Path, photos: &Photos) -> O
 
 /// Restores random revisions that clients have seen, until so many hashes were compared.
 fn restore_some(backups: &Backups, photos: &Photos, mut count: usize) {
-    let ports = PortBlock::reserve().expect("free ports");
     while count > 0 {
         let seen = until("a photo", async || {
             let mut photos = photos.lock().expect("nobody panics with it");
@@ -141,7 +139,7 @@ fn restore_some(backups: &Backups, photos: &Photos, mut count: usize) {
             photos.remove(&revision)
         });
         backups.wait_for(Revision(seen.revision));
-        let restored = backups.restore(&seen, &ports);
+        let restored = backups.restore(&seen);
         assert_eq!((restored.revision, &restored.keys), (seen.revision, &seen.keys));
         // Rarely, a compaction came between the photo and the backup of its revision. Then the hashes are of different things.
         if restored.compact_revision == seen.compact_revision {

@@ -42,7 +42,7 @@ fn a_snapshot_arrives_although_its_transfer_breaks_again_and_again() {
     member.wait_for_line("installed the snapshot of another member");
     member.wait_until_ready();
     // The receiver notices only some of the breaks, the sender each of them.
-    let failed = |member| cluster.member(member).count_lines("failed to send a snapshot");
+    let failed = |member| cluster.member(member).process().count_lines("failed to send a snapshot");
     assert!([1, 3].map(failed).into_iter().sum::<usize>() > 0, "no transfer was cut");
     load.judge(&cluster);
 }
@@ -100,7 +100,7 @@ fn a_snapshot_that_is_damaged_on_the_disk_of_its_receiver_is_sent_again() {
         let mut cluster = leave_behind(behind, "--snapshot-bytes-per-second=4000000");
         cluster.spawn(behind);
         let member = cluster.member(behind);
-        damage_snapshot(&member.data_dir, ".part");
+        damage_snapshot(&member.data_dir(), ".part");
         member.wait_for_line("asking the leader for another snapshot");
         member.wait_until_ready();
         assert_eq!(get(&cluster, behind).as_deref(), Some("precious"));
@@ -113,8 +113,8 @@ fn a_member_whose_installed_snapshot_is_damaged_at_its_restart_asks_for_another(
     cluster.start_again(&[3]);
     let member = cluster.member(3);
     member.wait_for_line("installed the snapshot of another member");
-    member.terminate();
-    damage_snapshot(&member.data_dir, ".snap");
+    member.stop();
+    damage_snapshot(&member.data_dir(), ".snap");
     cluster.start_again(&[3]);
     cluster.member(3).wait_for_line("asking the leader for another snapshot");
     assert_eq!(get(&cluster, 3).as_deref(), Some("precious"));

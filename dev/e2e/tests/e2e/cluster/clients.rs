@@ -18,12 +18,13 @@ use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::request_op::Request;
 use sim::checks::history::{Action, Operation, Outcome};
 use testkit::PATIENCE;
+use testkit::block_on;
 use tokio::net::TcpStream;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 
-use crate::cluster::members::{Endpoints, block_on};
+use crate::cluster::members::Endpoints;
 
 const CLIENTS: u64 = 6;
 /// Few, so that every read can return all of them.

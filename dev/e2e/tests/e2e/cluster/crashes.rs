@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use testkit::block_on;
 use tokio::time::interval;
 
 use crate::cluster::judge::Load;
-use crate::cluster::members::{Cluster, FOUNDERS, Settings, block_on};
+use crate::cluster::members::{Cluster, FOUNDERS, Settings};
 
 /// Clients get a response to each request, and none is an error.
 fn must_be_unnoticed(load: &Load) {
@@ -95,7 +96,7 @@ fn clients_do_not_notice_a_rolling_restart() {
     for _ in 0..2 {
         for number in FOUNDERS {
             load.clients.wait_for_writes(100);
-            cluster.member(number).terminate();
+            cluster.member(number).stop();
             cluster.start_again(&[number]);
             cluster.wait_for_leader();
         }

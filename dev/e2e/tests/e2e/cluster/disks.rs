@@ -97,7 +97,7 @@ fn a_member_stops_although_the_others_go_on_writing() {
     let load = Load::start(&cluster, 14);
     load.clients.wait_for_writes(50);
     let follower = cluster.wait_for_leader() % 3 + 1;
-    cluster.member(follower).terminate();
+    cluster.member(follower).stop();
     cluster.start_again(&[follower]);
     load.judge(&cluster);
 }
@@ -121,12 +121,12 @@ fn a_member_with_a_damaged_log_refuses_to_start_and_can_be_replaced() {
     let load = Load::start(&cluster, 12);
     load.clients.wait_for_writes(200);
     let damaged = cluster.wait_for_leader();
-    cluster.member(damaged).terminate();
-    damage(&cluster.member(damaged).data_dir.join("log"));
+    cluster.member(damaged).stop();
+    damage(&cluster.member(damaged).data_dir().join("log"));
     cluster.spawn(damaged);
     let member = cluster.member(damaged);
-    assert_eq!(member.wait_for_end(), Some(1), "{}", member.log_of_run());
-    let log = member.log_of_run();
+    assert_eq!(member.wait_for_end(), Some(1), "{}", member.log());
+    let log = member.log();
     assert!(log.contains("damaged") && log.contains(".wal"), "it says what is wrong:\n{log}");
     // The others have not waited for it.
     load.clients.wait_for_writes(100);
@@ -160,11 +160,11 @@ fn a_leader_that_cannot_read_its_data_for_another_member_stops() {
     write_much(&cluster);
     cluster.move_leader(WITH_ROCKSDB);
     let damaged = cluster.member(WITH_ROCKSDB);
-    damage_values(&damaged.data_dir);
+    damage_values(&damaged.data_dir());
     cluster.spawn(BEHIND);
     let damaged = cluster.member(WITH_ROCKSDB);
-    assert_eq!(damaged.wait_for_end(), Some(1), "{}", damaged.log_of_run());
-    let log = damaged.log_of_run();
+    assert_eq!(damaged.wait_for_end(), Some(1), "{}", damaged.log());
+    let log = damaged.log();
     assert!(log.contains("storage engine failed"), "it says what is wrong:\n{log}");
     // Another leader has sent its own state.
     cluster.member(BEHIND).wait_until_ready();

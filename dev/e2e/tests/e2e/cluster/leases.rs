@@ -20,12 +20,13 @@ use sim::checks::Violation;
 use sim::checks::leases::{LeasePromises, Promise};
 use state::LeaseId;
 use testkit::PATIENCE;
+use testkit::block_on;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tokio_stream::StreamExt as _;
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 
-use crate::cluster::members::{Cluster, Endpoints, FOUNDERS, Settings, block_on, until};
+use crate::cluster::members::{Cluster, Endpoints, FOUNDERS, Settings, until};
 
 const HOLDERS: u64 = 3;
 /// The pause between two looks at a lease.

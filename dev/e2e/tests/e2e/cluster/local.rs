@@ -4,9 +4,9 @@ use std::net::TcpStream;
 use std::process::Command;
 use std::time::Instant;
 
-use compat::ports::PortBlock;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
+use testkit::ports::PortBlock;
 use testkit::programs::metastore;
 use testkit::{Follow, PATIENCE, READY, Running};
 
@@ -30,7 +30,7 @@ impl Script {
 #[test]
 fn make_cluster_starts_three_members_and_ends_them_together() {
     let folder = tempfile::tempdir().expect("make a temporary folder");
-    let ports = PortBlock::reserve().expect("free ports");
+    let ports = PortBlock::reserve();
     let addresses = |first: u16| [0, 1, 2].map(|at| ports.address(first + at).to_string());
     let (clients, peers) = (addresses(0), addresses(3));
     let mut command = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../scripts/cluster"));

@@ -5,10 +5,11 @@ use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::lease_client::LeaseClient;
 use metastore_proto::v3lockpb::LockRequest;
 use metastore_proto::v3lockpb::lock_client::LockClient;
+use testkit::block_on;
 use tonic::Code;
 
 use crate::cluster::disks::build_sync_delay;
-use crate::cluster::members::{Cluster, FOUNDERS, Settings, block_on, until};
+use crate::cluster::members::{Cluster, FOUNDERS, Settings, until};
 
 #[test]
 fn lock_requests_that_are_applied_after_their_timeout_leave_no_key() {

@@ -1,8 +1,8 @@
 //! Faults of a single member, and the alerts that they must cause.
 
 use std::fs;
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
@@ -10,11 +10,12 @@ use metastore_proto::etcdserverpb::lease_client::LeaseClient;
 use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use metastore_proto::etcdserverpb::watch_client::WatchClient;
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
+use testkit::Member;
 use tokio_stream::StreamExt as _;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 
-use crate::cluster::member::Member;
+use crate::cluster::members::single;
 use crate::cluster::members::until;
 use crate::cluster::prometheus::{Alerts, Targets};
 
@@ -87,10 +88,11 @@ fn exceed_limit(member: &FaultyMember, alerts: &Alerts<'_>) {
 }
 
 fn lower_file_limit(member: &FaultyMember, alerts: &Alerts<'_>) {
-    let process = Pid::from_raw(member.process_id.cast_signed());
+    let process = Pid::from_raw(member.member.process().id().cast_signed());
     let maximum = rustix::process::getrlimit(Resource::Nofile).maximum;
     alerts.expect_while(&["MetaStoreFilesLow"], || {
-        let open = fs::read_dir(format!("/proc/{}/fd", member.process_id)).expect("it runs");
+        let open =
+            fs::read_dir(format!("/proc/{}/fd", member.member.process().id())).expect("it runs");
         // To count its files, the member opens one more.
         let current = Some(open.count() as u64 + 3);
         prlimit(process, Resource::Nofile, Rlimit { current, maximum }).expect("a lower limit");
@@ -158,30 +160,23 @@ fn block_flushes(member: &FaultyMember, alerts: &Alerts<'_>) {
 pub(crate) struct FaultyMember {
     fault: &'static Fault,
     member: Member,
-    process_id: u32,
+    channel: OnceLock<Channel>,
     folder: PathBuf,
 }
 
 impl FaultyMember {
     /// `library` delays syncs, and lets the clock fail.
-    pub(crate) fn start(
-        fault: &'static Fault,
-        folder: &Path,
-        [client, peer]: [SocketAddr; 2],
-        library: &Path,
-    ) -> FaultyMember {
+    pub(crate) fn start(fault: &'static Fault, folder: &Path, library: &Path) -> FaultyMember {
         fs::create_dir(folder).expect("make a folder");
         let path = folder.to_str().expect("a text");
-        let flags = fault.flags.iter().map(|flag| flag.replace("FOLDER", path)).collect();
-        let mut member = Member::single(folder.join("data"), client, peer, flags);
-        member.environment = vec![
-            ("LD_PRELOAD", library.into()),
-            ("SYNC_DELAY", folder.join("sync-delay").into()),
-            ("CLOCK_FAILURE", folder.join("clock-failure").into()),
-        ];
-        let process_id = member.spawn();
-        member.wait_until_ready();
-        FaultyMember { fault, member, process_id, folder: folder.to_owned() }
+        let flags = fault.flags.iter().map(|flag| flag.replace("FOLDER", path));
+        let setup = single(&folder.join("data")).flags(flags).envs([
+            ("LD_PRELOAD", library.to_owned()),
+            ("SYNC_DELAY", folder.join("sync-delay")),
+            ("CLOCK_FAILURE", folder.join("clock-failure")),
+        ]);
+        let (channel, folder) = (OnceLock::new(), folder.to_owned());
+        FaultyMember { fault, member: setup.start(), channel, folder }
     }
 
     pub(crate) fn targets(&self) -> Targets {
@@ -200,7 +195,7 @@ impl FaultyMember {
                 let endpoint = Endpoint::from_shared(format!("http://{}", self.member.client));
                 endpoint.expect("a valid URL").connect_lazy()
             };
-            Some(call(self.member.channel.get_or_init(connect).clone()).await)
+            Some(call(self.channel.get_or_init(connect).clone()).await)
         })
     }
 

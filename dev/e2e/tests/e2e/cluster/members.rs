@@ -1,23 +1,24 @@
 //! The members of a cluster, and what an operator does with them.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::{Duration, Instant};
 
-use compat::ports::PortBlock;
 use futures_util::future::join_all;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::cluster_client::ClusterClient;
 use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use testkit::PATIENCE;
+use testkit::ports::PortBlock;
+use testkit::programs::metastore;
+use testkit::{Member, PATIENCE, Setup};
 use tokio::runtime::Runtime;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
 
-use crate::cluster::member::Member;
 use crate::cluster::network::{Network, Place};
 
 /// The members that found each cluster, by their numbers.
@@ -74,6 +75,8 @@ impl Settings {
 /// Dropping it kills the members and removes their data, unless the test has failed.
 pub(crate) struct Cluster {
     members: BTreeMap<u16, Member>,
+    /// The connections of [`Cluster::channel`].
+    channels: RefCell<BTreeMap<u16, Channel>>,
     pub(crate) endpoints: Endpoints,
     /// Of a user with the role `root`, if authentication is on.
     pub(crate) token: Option<String>,
@@ -96,7 +99,7 @@ impl Cluster {
     }
 
     fn found(settings: Settings, founders: &[u16]) -> Cluster {
-        let ports = PortBlock::reserve().expect("free ports");
+        let ports = PortBlock::reserve();
         let place = |number| Place {
             number,
             advertised: address(&ports, number, Port::Advertised),
@@ -106,6 +109,7 @@ impl Cluster {
             settings.has_network.then(|| Network::start((1..=NUMBER_MAX).map(place).collect()));
         let mut cluster = Cluster {
             members: BTreeMap::new(),
+            channels: RefCell::default(),
             endpoints: Endpoints::default(),
             token: None,
             network,
@@ -124,16 +128,10 @@ impl Cluster {
     /// Creates a member without starting it. `listed` are the members that it is told of.
     fn prepare(&mut self, number: u16, listed: &[u16], state: &str) {
         let listed = listed.iter().map(|number| format!("m{number}={}", self.peer_url(*number)));
-        let client = address(&self.ports, number, Port::Client);
-        let peer = address(&self.ports, number, Port::Peer);
+        let listed: Vec<String> = listed.collect();
+        let port = |port| address(&self.ports, number, port).port();
         let election_ms = self.settings.election_ms;
         let mut flags = vec![
-            format!("--name=m{number}"),
-            format!("--listen-client-urls=http://{client}"),
-            format!("--advertise-client-urls=http://{client}"),
-            format!("--listen-peer-urls=http://{peer}"),
-            format!("--initial-advertise-peer-urls={}", self.peer_url(number)),
-            format!("--initial-cluster={}", listed.collect::<Vec<_>>().join(",")),
             format!("--initial-cluster-state={state}"),
             format!("--heartbeat-interval={}", election_ms / 10),
             format!("--election-timeout={election_ms}"),
@@ -147,16 +145,19 @@ impl Cluster {
         }
         let folder = self.folder.path().join(format!("m{number}"));
         let data_dir = self.settings.data_dirs.get(&number).cloned().unwrap_or(folder);
-        let mut member = Member::new(data_dir, client, flags);
-        if let Some(program) = &self.settings.program {
-            member.program.clone_from(program);
-        }
+        let mut setup = Setup::of(self.settings.program.as_deref().unwrap_or(metastore()))
+            .member_of(&format!("m{number}"), &listed.join(","))
+            .ports(port(Port::Client), port(Port::Peer))
+            .advertise_peer_url(&self.peer_url(number))
+            .folder(self.folder.path())
+            .data_dir(data_dir)
+            .flags(flags);
         if let Some(library) = &self.settings.preload {
-            let delay = self.sync_delay_file(number).into_os_string();
-            let library = library.clone().into_os_string();
-            member.environment = vec![("LD_PRELOAD", library), ("SYNC_DELAY", delay)];
+            let delay = self.sync_delay_file(number);
+            setup = setup.envs([("LD_PRELOAD", library), ("SYNC_DELAY", &delay)]);
         }
-        self.members.insert(number, member);
+        self.channels.get_mut().remove(&number);
+        self.members.insert(number, setup.build());
     }
 
     pub(crate) fn peer_url(&self, number: u16) -> String {
@@ -245,7 +246,7 @@ impl Cluster {
             let endpoint = Endpoint::from_shared(format!("http://{}", member.client));
             endpoint.expect("a valid URL").connect_timeout(ANSWER_MAX).connect_lazy()
         };
-        member.channel.get_or_init(connect).clone()
+        self.channels.borrow_mut().entry(number).or_insert_with(connect).clone()
     }
 
     /// Waits until all members that run name the same leader.
@@ -314,7 +315,7 @@ impl Cluster {
         });
         let mut member = self.members.remove(&number).expect("it is a member");
         if member.is_serving() {
-            assert_eq!(member.wait_for_end(), Some(0), "{}", member.log_of_run());
+            assert_eq!(member.wait_for_end(), Some(0), "{}", member.log());
         }
         self.publish_endpoints();
     }
@@ -354,7 +355,7 @@ impl Drop for Cluster {
         if !std::thread::panicking() {
             return;
         }
-        for (number, member) in &mut self.members {
+        for (number, member) in &self.members {
             let log = member.whole_log();
             // The test has failed already.
             let _ = std::fs::write(self.folder.path().join(format!("m{number}.log")), log);
@@ -379,6 +380,12 @@ pub(crate) fn is_done<T>(answer: Result<T, Status>, repeated: Code) -> Option<()
         Ok(_) => Some(()),
         Err(status) => (status.code() == repeated).then_some(()),
     }
+}
+
+/// A member that is a cluster of its own.
+pub(crate) fn single(data_dir: &Path) -> Setup {
+    // A member fills four segments with zeros when it starts.
+    Setup::new().data_dir(data_dir).constant_ids().flags(["--log-segment-bytes=2097152"])
 }
 
 /// The purpose of a port.
@@ -417,10 +424,4 @@ pub(crate) fn until<T>(what: &str, mut ask: impl AsyncFnMut() -> Option<T>) -> T
             pause.tick().await;
         }
     })
-}
-
-/// Runs the asynchronous part of a test on this thread.
-pub(crate) fn block_on<F: Future>(future: F) -> F::Output {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.expect("build a runtime").block_on(future)
 }

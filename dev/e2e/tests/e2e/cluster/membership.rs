@@ -41,7 +41,7 @@ fn a_member_finds_the_others_although_they_have_moved_while_it_was_away() {
         let (old, new) = (cluster.peer_url(number), cluster.peer_url(number + 3));
         let listen = |cluster: &mut Cluster, urls: &str| {
             cluster.member(number).kill();
-            cluster.member(number).flags.push(format!("--listen-peer-urls={urls}"));
+            cluster.member(number).setup.flags.push(format!("--listen-peer-urls={urls}"));
             cluster.start_again(&[number]);
         };
         listen(&mut cluster, &format!("{old},{new}"));

@@ -26,7 +26,12 @@ pub(crate) struct Memory {
 impl Memory {
     pub(crate) fn sample(&mut self, cluster: &mut Cluster) {
         for (number, member) in cluster.members() {
-            self.samples.entry(number).or_default().push(member.resident_bytes());
+            self.samples.entry(number).or_default().push(
+                member
+                    .process()
+                    .resident_bytes()
+                    .unwrap_or_else(|_| panic!("a member has ended:\n{}", member.whole_log())),
+            );
         }
     }
 

@@ -3,14 +3,14 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use compat::ports::PortBlock;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::cluster_client::ClusterClient;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::lease_client::LeaseClient;
+use testkit::Member;
+use testkit::ports::free_ports;
 use testkit::programs::metastore;
 
-use crate::cluster::member::Member;
 use crate::cluster::members::{Cluster, Settings, is_done, until};
 
 pub(crate) fn put(cluster: &Cluster, number: u16, value: &'static str) {
@@ -29,8 +29,8 @@ pub(crate) fn get(cluster: &Cluster, number: u16) -> Option<String> {
 
 /// Copies the data directory of a member that is stopped or paused.
 fn copy_of(member: &Member) -> PathBuf {
-    let copy = member.data_dir.with_extension("copy");
-    let copied = Command::new("cp").arg("-a").arg(&member.data_dir).arg(&copy).status();
+    let copy = member.data_dir().with_extension("copy");
+    let copied = Command::new("cp").arg("-a").arg(member.data_dir()).arg(&copy).status();
     assert!(copied.expect("cp is installed").success());
     copy
 }
@@ -38,9 +38,9 @@ fn copy_of(member: &Member) -> PathBuf {
 /// Kills a member, and replaces its data directory by a copy or by nothing.
 pub(crate) fn replace_directory(member: &mut Member, copy: Option<&Path>) {
     member.kill();
-    std::fs::remove_dir_all(&member.data_dir).expect("it has data");
+    std::fs::remove_dir_all(member.data_dir()).expect("it has data");
     if let Some(copy) = copy {
-        std::fs::rename(copy, &member.data_dir).expect("the same file system");
+        std::fs::rename(copy, member.data_dir()).expect("the same file system");
     }
 }
 
@@ -48,7 +48,7 @@ pub(crate) fn replace_directory(member: &mut Member, copy: Option<&Path>) {
 fn must_stop(member: &mut Member, text: &str) {
     member.spawn();
     let code = member.wait_for_end();
-    let log = member.log_of_run();
+    let log = member.log();
     assert_eq!(code, Some(1), "{log}");
     assert!(log.contains(text) && log.contains("`metastorectl member remove`"), "{log}");
     assert!(!log.contains("delete"), "{log}");
@@ -75,15 +75,15 @@ fn a_first_member_that_has_lost_its_disk_stops_and_stays_stopped() {
     cluster.member(3).kill();
     must_stop(cluster.member(1), "is older than its cluster");
     let mut check = Command::new(metastore());
-    let checked = check.args(["check", "--data-dir"]).arg(&cluster.member(1).data_dir).output();
+    let checked = check.args(["check", "--data-dir"]).arg(cluster.member(1).data_dir()).output();
     let checked = checked.expect("it runs");
     let said = String::from_utf8_lossy(&checked.stderr);
     assert!(!checked.status.success() && said.contains("is older than its cluster"), "{said}");
     // The operator decides that this directory counts.
-    cluster.member(1).flags.push("--force-new-cluster".to_owned());
+    cluster.member(1).setup.flags.push("--force-new-cluster".to_owned());
     cluster.start_again(&[1]);
-    cluster.member(1).terminate();
-    cluster.member(1).flags.pop();
+    cluster.member(1).stop();
+    cluster.member(1).setup.flags.pop();
     cluster.start_again(&[1]);
     assert_eq!(get(&cluster, 1), None);
 }
@@ -92,7 +92,7 @@ fn a_first_member_that_has_lost_its_disk_stops_and_stays_stopped() {
 fn a_volume_from_before_the_cluster_grew_stops_and_can_be_replaced() {
     let mut cluster = Cluster::start_small(Settings::quick(), &[1]);
     put(&cluster, 1, "old");
-    cluster.member(1).terminate();
+    cluster.member(1).stop();
     let copy = copy_of(cluster.member(1));
     cluster.start_again(&[1]);
     cluster.add(2, false);
@@ -116,12 +116,11 @@ fn a_clone_of_a_running_member_stops_although_nobody_connects_to_it() {
     original.pause();
     let copy = copy_of(original);
     original.resume();
-    let ports = PortBlock::reserve().expect("free ports");
-    let mut flags = original.flags.clone();
-    flags.push(format!("--listen-client-urls=http://{}", ports.address(0)));
-    flags.push(format!("--listen-peer-urls=http://{}", ports.address(1)));
+    let [client, peer] = free_ports();
+    let advertised = format!("--advertise-client-urls={}", original.client_url());
+    let clone = original.setup.clone().data_dir(copy).ports(client, peer).flags([advertised]);
     put(&cluster, 3, "precious");
-    must_stop(&mut Member::new(copy, ports.address(0), flags), "is an older copy");
+    must_stop(&mut clone.build(), "is an older copy");
     others_go_on(&cluster, [3, 1]);
 }
 
@@ -130,11 +129,11 @@ fn a_member_that_was_removed_while_it_was_down_stops_without_advice_to_delete() 
     let mut cluster = Cluster::start_small(Settings::quick(), &[1, 2, 3]);
     let away = cluster.member(3);
     away.kill();
-    let mut away = Member::new(away.data_dir.clone(), away.client, away.flags.clone());
+    let mut away = away.setup.clone().build();
     cluster.remove(3);
     away.spawn();
     away.wait_for_end();
-    let log = away.log_of_run();
+    let log = away.log();
     assert!(log.contains("was removed from its cluster") && !log.contains("delete"), "{log}");
 }
 
@@ -167,11 +166,11 @@ fn an_emptied_first_member_stops_also_after_the_others_have_replaced_its_id() {
     put(&cluster, 1, "precious");
     cluster.add(2, false);
     cluster.add(3, false);
-    let first_flags = cluster.member(1).flags.clone();
+    let first_setup = cluster.member(1).setup.clone();
     replace_directory(cluster.member(1), None);
     cluster.remove(1);
     cluster.announce(1, true);
-    cluster.member(1).flags = first_flags;
+    cluster.member(1).setup = first_setup;
     must_stop(cluster.member(1), "is older than its cluster");
     others_go_on(&cluster, [2, 3]);
 }
@@ -180,17 +179,17 @@ fn an_emptied_first_member_stops_also_after_the_others_have_replaced_its_id() {
 fn a_member_that_was_forced_to_go_on_alone_is_not_stopped_by_an_unknown_one() {
     let mut cluster = Cluster::start_small(Settings::quick(), &[1]);
     put(&cluster, 1, "old");
-    cluster.member(1).terminate();
+    cluster.member(1).stop();
     let copy = copy_of(cluster.member(1));
     cluster.start_again(&[1]);
     cluster.add(2, false);
     put(&cluster, 2, "lost");
     cluster.member(2).kill();
     replace_directory(cluster.member(1), Some(&copy));
-    cluster.member(1).flags.push("--force-new-cluster".to_owned());
+    cluster.member(1).setup.flags.push("--force-new-cluster".to_owned());
     cluster.start_again(&[1]);
-    cluster.member(1).terminate();
-    cluster.member(1).flags.pop();
+    cluster.member(1).stop();
+    cluster.member(1).setup.flags.pop();
     cluster.start_again(&[1]);
     put(&cluster, 1, "precious");
 
@@ -204,12 +203,12 @@ fn a_sole_voter_remembers_that_its_learner_has_proved_it_outdated() {
     let mut cluster = Cluster::start_small(Settings::quick(), &[1]);
     cluster.announce(2, true);
     cluster.start_again(&[2]);
-    cluster.member(1).terminate();
+    cluster.member(1).stop();
     let copy = copy_of(cluster.member(1));
     cluster.start_again(&[1]);
     put(&cluster, 1, "precious");
     // Each startup publishes how far the member has come.
-    cluster.member(1).terminate();
+    cluster.member(1).stop();
     cluster.start_again(&[1]);
     put(&cluster, 1, "newest");
     let read = pb::RangeRequest { key: "key".into(), serializable: true, ..Default::default() };

@@ -2,8 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
-use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::process::Command;
 use std::sync::Mutex;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -12,7 +11,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 use testkit::ports::on_free_ports;
 use testkit::programs::skipped;
-use testkit::{Follow, PATIENCE, Running};
+use testkit::{Follow, PATIENCE, Running, http1};
 
 /// Prometheus learns something new each second.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -94,14 +93,8 @@ impl Prometheus {
 
     /// The field `data` of the answer.
     fn get(&self, path: &str) -> Value {
-        let mut stream = TcpStream::connect(("127.0.0.1", self.port)).expect("connect");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a time that is not zero");
-        // With HTTP/1.0 the answer comes in one piece.
-        write!(stream, "GET /api/v1/{path} HTTP/1.0\r\n\r\n").expect("send");
-        let mut response = String::new();
-        stream.read_to_string(&mut response).expect("receive");
-        let (_, body) = response.split_once("\r\n\r\n").expect("a response has a head");
-        let answer: Value = serde_json::from_str(body).expect("JSON");
+        let (_, body) = http1::get(self.port, &format!("/api/v1/{path}"));
+        let answer: Value = serde_json::from_str(&body).expect("JSON");
         assert_eq!(answer["status"], "success", "{path}: {answer}");
         answer["data"].clone()
     }

@@ -180,7 +180,7 @@ impl Soak {
             }
             Step::RollingRestart => {
                 for number in FOUNDERS {
-                    self.cluster.member(number).terminate();
+                    self.cluster.member(number).stop();
                     self.cluster.start_again(&[number]);
                     self.cluster.wait_for_leader();
                 }

@@ -7,12 +7,13 @@ use std::process::Command;
 use futures_util::future::join_all;
 use metastore_proto::metastore::v1::UpgradeStatusRequest;
 use metastore_proto::metastore::v1::upgrade_client::UpgradeClient;
+use testkit::block_on;
 use testkit::finished::run;
 use testkit::programs::metastore;
 use testkit::programs::{built, checkout};
 
 use crate::cluster::judge::Load;
-use crate::cluster::members::{Cluster, FOUNDERS, Settings, block_on, until};
+use crate::cluster::members::{Cluster, FOUNDERS, Settings, until};
 use crate::cluster::mistakes::{get, put, replace_directory};
 
 /// The commit of that release.
@@ -31,8 +32,8 @@ fn older_release() -> Option<PathBuf> {
 }
 
 fn restart_with(cluster: &mut Cluster, number: u16, program: &Path) {
-    cluster.member(number).terminate();
-    cluster.member(number).program = program.to_owned();
+    cluster.member(number).stop();
+    cluster.member(number).setup.program = program.to_owned();
     cluster.start_again(&[number]);
     cluster.wait_for_leader();
 }
@@ -83,20 +84,20 @@ fn a_cluster_under_load_is_upgraded_rolled_back_upgraded_and_finalized() {
         "status",
         Ok("level 1 is active. `upgrade finalize` activates level 2"),
     );
-    cluster.member(3).terminate();
+    cluster.member(3).stop();
     until_upgrade(&cluster, "finalize", Err("does not respond"));
     cluster.start_again(&[3]);
     until_upgrade(&cluster, "finalize", Ok("level 2 is active. The upgrade is finalized."));
 
     let member = cluster.member(1);
     member.wait_for_line("raised the format level");
-    member.terminate();
-    member.program = older;
+    member.stop();
+    member.setup.program = older;
     member.spawn();
     assert_eq!(member.wait_for_end(), Some(1));
-    let log = member.log_of_run();
+    let log = member.log();
     assert!(log.contains("has format 3, and this version reads formats up to 2"), "{log}");
-    member.program = newer.to_owned();
+    member.setup.program = newer.to_owned();
     cluster.start_again(&[1]);
     load.clients.wait_for_writes(50);
     load.judge(&cluster);
@@ -108,19 +109,19 @@ fn a_new_cluster_has_the_highest_level_and_leaves_out_an_older_member() {
     let mut cluster = Cluster::start_small(Settings::with_stable_leader(), &[1, 2]);
     until_upgrade(&cluster, "status", Ok("level 2 is active"));
     cluster.announce(3, true);
-    cluster.member(3).program = older;
+    cluster.member(3).setup.program = older;
     cluster.spawn(3);
     cluster.member(1).wait_for_line("another member gets no raft messages until it is upgraded");
     put(&cluster, 1, "value");
     cluster.member(3).kill();
-    cluster.member(3).program = metastore().into();
+    cluster.member(3).setup.program = metastore().into();
     cluster.start_again(&[3]);
 }
 
 #[test]
 fn many_requests_for_the_status_do_not_use_up_the_open_files() {
     let mut cluster = Cluster::start_small(Settings::with_stable_leader(), &[1, 2]);
-    cluster.member(1).terminate();
+    cluster.member(1).stop();
     let process = cluster.member(1).spawn();
     cluster.member(1).wait_until_ready();
     let open_files = || std::fs::read_dir(format!("/proc/{process}/fd")).expect("Linux").count();

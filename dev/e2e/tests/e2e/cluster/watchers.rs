@@ -12,13 +12,14 @@ use metastore_proto::mvccpb::event::EventType;
 use sim::checks::history::Change;
 use sim::checks::watches::Response;
 use testkit::PATIENCE;
+use testkit::block_on;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Status, Streaming};
 
-use crate::cluster::members::{Endpoints, block_on};
+use crate::cluster::members::Endpoints;
 
 const WATCHERS: usize = 3;
 const RECONNECT_PAUSE: Duration = Duration::from_millis(50);

@@ -4,7 +4,6 @@
 //! deploy/helm ─▶ helm template ═ deploy/kubernetes/cluster.yaml ─▶ flags of three pods ─▶ three members that are ready
 //! ```
 
-use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
 
@@ -12,9 +11,9 @@ use testkit::finished::run;
 use testkit::ports::on_free_ports;
 use testkit::programs::metastore;
 use testkit::programs::{checkout, skipped};
-use testkit::{PATIENCE, Running, ServeError};
+use testkit::{PATIENCE, Running, ServeError, http1};
 
-use crate::compat::deployment::{request, values};
+use crate::compat::deployment::values;
 
 const MANIFEST: &str = "deploy/kubernetes/cluster.yaml";
 
@@ -110,8 +109,7 @@ fn the_pods_of_the_manifest_become_a_cluster() {
     });
     let (_members, ports) = started.unwrap_or_else(|error: ServeError| panic!("{error}"));
     for [_, _, monitoring] in ports {
-        let address = SocketAddr::from(([127, 0, 0, 1], monitoring));
-        assert_eq!(request(address, "GET /readyz", ""), (200, "ok\n".to_owned()));
+        assert_eq!(http1::get(monitoring, "/readyz"), (200, "ok\n".to_owned()));
     }
 }
 

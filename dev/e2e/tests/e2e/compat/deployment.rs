@@ -10,20 +10,15 @@
 //! `promtool` decides whether the alerts fire. Debian's package `prometheus` contains it.
 
 use std::collections::BTreeSet;
-use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::Arc;
 
-use compat::ports::PortBlock;
-use compat::process::Server;
 use testkit::finished::run;
 use testkit::ports::on_free_ports;
 use testkit::programs::metastore;
 use testkit::programs::{checkout, skipped};
-use testkit::{PATIENCE, Running};
+use testkit::{PATIENCE, Running, Setup, http1};
 
 /// The beginnings of all names of metrics. Labels have others.
 const METRIC_PREFIXES: [&str; 5] = ["etcd_", "grpc_server_", "metastore_", "os_fd_", "process_"];
@@ -83,15 +78,12 @@ fn each_alert_has_a_test_and_a_page() {
 
 #[test]
 fn rules_and_dashboard_use_metrics_that_members_have() {
-    let ports = Arc::new(PortBlock::reserve().expect("free ports"));
     // Some metrics appear when there is something to count: other members, and a refusal.
-    let subject = metastore();
-    let cluster = Server::start_cluster(subject, &["--max-leases=1".to_owned()], &ports);
-    let cluster = cluster.expect("the members start");
-    let member = cluster[0].address;
-    let grant = |()| request(member, "POST /v3/lease/grant", r#"{"TTL":"60"}"#).0;
+    let cluster = Setup::new().flags(["--max-leases=1"]).start_cluster(3);
+    let port = cluster[0].client_port;
+    let grant = |()| http1::send(port, "POST /v3/lease/grant", "", r#"{"TTL":"60"}"#).0;
     assert_eq!([(), ()].map(grant), [200, 429]);
-    let (status, metrics) = request(member, "GET /metrics", "");
+    let (status, metrics) = http1::get(port, "/metrics");
     assert_eq!(status, 200);
     let has = |name: &str| {
         let name = name.strip_suffix("_bucket").unwrap_or(name);
@@ -144,8 +136,7 @@ fn the_manifest_of_kubeadm_starts_a_member_and_its_probes_succeed() {
     let probes: Vec<&str> = values(&manifest, "        path: ").collect();
     assert_eq!(probes, ["/livez", "/readyz", "/readyz"]);
     for path in probes {
-        let address = SocketAddr::from(([127, 0, 0, 1], port));
-        assert_eq!(request(address, &format!("GET {path}"), ""), (200, "ok\n".to_owned()));
+        assert_eq!(http1::get(port, path), (200, "ok\n".to_owned()));
     }
 }
 
@@ -230,13 +221,8 @@ fn members_start_with_the_example_configurations() {
 /// One certificate, which is its own authority, under all names of the manifest and the examples.
 fn write_certificates(folder: &Path) {
     std::fs::create_dir(folder).expect("make a folder");
-    let hosts = ["127.0.0.1", "127.0.0.2"].map(str::to_owned);
-    let created = rcgen::generate_simple_self_signed(hosts).expect("a certificate");
-    for name in ["ca", "clients-ca", "members-ca", "server", "peer"] {
-        let path = |ending| folder.join(format!("{name}.{ending}"));
-        std::fs::write(path("crt"), created.cert.pem()).expect("write the certificate");
-        std::fs::write(path("key"), created.signing_key.serialize_pem()).expect("write the key");
-    }
+    let files = ["ca.crt", "clients-ca.crt", "members-ca.crt", "server.crt", "peer.crt"];
+    testkit::authority::write_self_signed(folder, &files);
 }
 
 /// The rest of each line that begins with `key`. The indentation is part of it.
@@ -247,17 +233,4 @@ pub(crate) fn values<'a>(text: &'a str, key: &'a str) -> impl Iterator<Item = &'
 fn read(path: &str) -> String {
     let path: PathBuf = checkout().join(path);
     std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
-}
-
-/// Status and body of an HTTP request.
-pub(crate) fn request(address: SocketAddr, line: &str, body: &str) -> (u16, String) {
-    let mut stream = TcpStream::connect(address).expect("connect");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a time that is not zero");
-    let head = format!("{line} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n");
-    write!(stream, "{head}Content-Length: {}\r\n\r\n{body}", body.len()).expect("send");
-    let mut response = String::new();
-    stream.read_to_string(&mut response).expect("receive");
-    let (head, body) = response.split_once("\r\n\r\n").expect("a response has a head");
-    let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
-    (status.expect("a status"), body.to_owned())
 }

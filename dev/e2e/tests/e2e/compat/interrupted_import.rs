@@ -11,10 +11,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use compat::ports::PortBlock;
 use compat::process::{End, Server};
 use testkit::finished::run;
-use testkit::{PATIENCE, Running, ServeError};
+use testkit::ports::PortBlock;
+use testkit::{PATIENCE, Running, Setup};
 
 use crate::binaries;
 use crate::compat::killed::LATE_COMMITS;
@@ -61,11 +61,7 @@ fn an_adoption_that_is_killed_at_any_step_continues() {
             command.args(trial.tools.binaries.engines().last().expect("an engine"));
             command
         };
-        let is_killed = match Running::serve(trial.kill_at(step, &mut adopt()), PATIENCE) {
-            Ok(_) => false,
-            Err(ServeError::NotReady { .. }) => true,
-            Err(error) => panic!("{error}"),
-        };
+        let is_killed = Running::serve(trial.kill_at(step, &mut adopt()), PATIENCE).is_err();
         let is_adopted =
             trial.data_dir.join("MANIFEST").exists() && !trial.data_dir.join("restoring").exists();
         trial.check(step, &mut adopt());
@@ -102,7 +98,7 @@ fn at_every_step(kill: impl Fn(&Trial<'_>, usize) -> Option<usize>) {
         source: data_dir(&etcd),
         data_dir: folder.path().join("data"),
         library: build_library(folder.path()),
-        ports: PortBlock::reserve().expect("free ports"),
+        ports: PortBlock::reserve(),
         hash,
     };
     let before = checksums(&trial.source);
@@ -122,16 +118,10 @@ impl Trial<'_> {
     }
 
     fn member(&self) -> Command {
-        let (client, peer) = (self.ports.address(0), self.ports.address(1));
-        let mut command = Command::new(&self.tools.binaries.subject);
-        command.env_clear().arg("--data-dir").arg(&self.data_dir).args([
-            format!("--listen-client-urls=http://{client}"),
-            format!("--advertise-client-urls=http://{client}"),
-            format!("--listen-peer-urls=http://{peer}"),
-            // Each of the many startups fills four segments with zeros.
-            "--log-segment-bytes=1048576".to_owned(),
-        ]);
-        command
+        let setup = Setup::of(&self.tools.binaries.subject).folder(self.tools.folder);
+        let setup = setup.data_dir(&self.data_dir).ports(self.ports.port(0), self.ports.port(1));
+        // Each of the many startups fills four segments with zeros.
+        setup.constant_ids().flags(["--log-segment-bytes=1048576"]).build().command()
     }
 
     /// Starts a member, which must have the data of etcd.

@@ -12,9 +12,9 @@ use std::process::Command;
 use std::slice;
 use std::sync::Arc;
 
-use compat::ports::PortBlock;
 use compat::process::{End, Server, peer_url};
 use testkit::finished::run;
+use testkit::ports::PortBlock;
 
 use crate::binaries::{self, Binaries};
 
@@ -150,7 +150,7 @@ impl Tools<'_> {
 
     /// Three members with these flags of the engine. `restore` is the snapshot, and more flags for its restore.
     pub(crate) fn restored_cluster(&self, restore: &str, flags: &[String]) -> Vec<Server> {
-        let ports = Arc::new(PortBlock::reserve().expect("free ports"));
+        let ports = Arc::new(PortBlock::reserve());
         let mut members =
             Server::start_cluster(&self.binaries.subject, flags, &ports).expect("they start");
         let url = |index| peer_url(index, &ports);

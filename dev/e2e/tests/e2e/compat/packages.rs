@@ -17,10 +17,10 @@ use testkit::finished::run;
 use testkit::ports::on_free_ports;
 use testkit::programs::metastore;
 use testkit::programs::{checkout, skipped};
-use testkit::{PATIENCE, Running};
+use testkit::{PATIENCE, Running, http1};
 
 use crate::binaries::{self};
-use crate::compat::deployment::{request, values};
+use crate::compat::deployment::values;
 use crate::compat::markdown::scripts_of_root;
 
 /// Answers the questions of apt, and replaces programs that the bare system does not have. It writes the name of a unit that is started to `/started`.
@@ -165,7 +165,7 @@ impl BareSystem {
     fn install_in_place_of(&self, etcd: &Path, script: &str) {
         let mut etcd = Server::start(etcd, &[]).expect("etcd starts");
         let put = r#"{"key":"YQ==","value":"b2xk"}"#;
-        assert_eq!(request(etcd.address, "POST /v3/kv/put", put).0, 200);
+        assert_eq!(http1::send(etcd.address.port(), "POST /v3/kv/put", "", put).0, 200);
         etcd.stop(End::Graceful).expect("etcd stops");
         fs::create_dir(self.0.join("var/lib/etcd")).expect("make a folder");
         let (data, copy) = (etcd.folder().join("data"), self.0.join("var/lib/etcd/default"));
@@ -225,7 +225,7 @@ impl BareSystem {
         });
         let (member, port) = started.unwrap_or_else(|error| panic!("{error}"));
         let address = SocketAddr::from(([127, 0, 0, 1], port));
-        assert_eq!(request(address, "GET /readyz", ""), (200, "ok\n".to_owned()));
+        assert_eq!(http1::get(port, "/readyz"), (200, "ok\n".to_owned()));
         (member, address)
     }
 }

@@ -6,9 +6,9 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Instant;
 
-use compat::ports::PortBlock;
 use compat::process::{End, Server, peer_url};
 use testkit::finished::run;
+use testkit::ports::PortBlock;
 use testkit::{Follow, PATIENCE, Running};
 
 use crate::binaries::Binaries;

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use compat::ports::PortBlock;
+use testkit::ports::PortBlock;
 use testkit::programs::checkout;
 
 use crate::binaries::{self, Binaries};
@@ -119,7 +119,7 @@ fn run_clusters(
 }
 
 fn ports() -> Arc<PortBlock> {
-    Arc::new(PortBlock::reserve().expect("free ports"))
+    Arc::new(PortBlock::reserve())
 }
 
 #[test]

@@ -213,11 +213,8 @@ fn clients_with_certificates_pass_the_relay() {
     let tools = Tools { binaries, folder: folder.path() };
     let path = |name: &str| folder.path().join(name).display().to_string();
     // Each certificate is its own authority.
-    for name in ["etcd", "relay", "client"] {
-        let created = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("a key");
-        std::fs::write(path(&format!("{name}.crt")), created.cert.pem()).expect("write a file");
-        let key = created.signing_key.serialize_pem();
-        std::fs::write(path(&format!("{name}.key")), key).expect("write a file");
+    for file in ["etcd.crt", "relay.crt", "client.crt"] {
+        testkit::authority::write_self_signed(folder.path(), &[file]);
     }
     let [port] = free_ports::<1>();
     let primary = format!("https://127.0.0.1:{port}");

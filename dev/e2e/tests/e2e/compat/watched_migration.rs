@@ -12,7 +12,6 @@ use std::sync::Arc;
 use std::thread;
 
 use bytes::Bytes;
-use compat::ports::PortBlock;
 use compat::process::{End, Server};
 use futures_util::future::join_all;
 use metastore_proto::etcdserverpb as pb;
@@ -22,6 +21,8 @@ use metastore_proto::etcdserverpb::watch_client::WatchClient;
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
 use metastore_proto::mvccpb::event::EventType;
 use sim::checks::history::Change;
+use testkit::block_on;
+use testkit::ports::PortBlock;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
@@ -41,7 +42,7 @@ fn a_watcher_sees_each_change_once_while_the_cluster_is_replaced() {
     let Some(binaries) = binaries::find() else { return };
     let folder = tempfile::tempdir().expect("a folder");
     let tools = Tools { binaries, folder: folder.path() };
-    let ports = Arc::new(PortBlock::reserve().expect("free ports"));
+    let ports = Arc::new(PortBlock::reserve());
     let mut old = Server::start_cluster(&binaries.etcd, &[], &ports).expect("they start");
     tools.etcdctl(&old[0], "snapshot save etcd.db");
     let engine = binaries.engines().last().expect("an engine");
@@ -85,11 +86,6 @@ fn a_watcher_sees_each_change_once_while_the_cluster_is_replaced() {
         let found = usize::try_from(change.revision - 2).ok().and_then(|index| seen.get(index));
         assert_eq!(found, Some(&change));
     }
-}
-
-fn block_on<F: Future>(future: F) -> F::Output {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.expect("a runtime").block_on(future)
 }
 
 async fn connect(address: SocketAddr) -> Channel {

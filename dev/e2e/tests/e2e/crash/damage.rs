@@ -16,10 +16,11 @@ use std::path::{Path, PathBuf};
 
 use node::wal::record::{self, Frame};
 use node::wal::segment::{HEADER_BYTES, Segment};
+use testkit::{ServeError, block_on};
 
 use crate::crash::encryption::ENCRYPTED;
 use crate::crash::kills::SMALL;
-use crate::crash::member::{Ended, Member, block_on};
+use crate::crash::member::{Client, member_on};
 use crate::crash::oracle::{Oracle, Violation};
 use crate::crash::steps::{put, revision};
 use crate::crash::verify::replay;
@@ -78,11 +79,11 @@ impl Original {
         stop: &Stop,
     ) -> Self {
         let folder = tempfile::tempdir().expect("make a temporary folder");
-        let mut member = Member::new(&folder.path().join("data"), flags);
+        let mut member = member_on(&folder.path().join("data"), flags);
         let mut oracle = Oracle::default();
-        member.must_start();
+        member.serve();
         let last = block_on(async {
-            let mut client = member.client().await;
+            let mut client = Client::of(&member).await;
             for at in 0..count {
                 let key = format!("k{}", at % 7);
                 put(&mut client, &mut oracle, &key, at, value_bytes).await.expect("put");
@@ -92,9 +93,9 @@ impl Original {
             oracle.check(&history, 2, last, &[]).expect("the member was not killed");
             last
         });
-        member.wait_for_lines("saved snapshot", snapshots);
+        member.process().wait_for_lines("saved snapshot", snapshots);
         match stop {
-            Stop::Terminate => member.terminate(),
+            Stop::Terminate => member.stop(),
             Stop::Kill => member.kill(),
         }
         Original { folder, flags, oracle, last }
@@ -129,15 +130,15 @@ impl Copy<'_> {
     /// Starts a member on the copy and compares its data.
     pub(crate) fn start(&self) -> Outcome {
         let before = contents(&self.data());
-        let mut member = Member::new(&self.data(), self.original.flags);
-        if let Err(Ended { code, log }) = member.start() {
+        let mut member = member_on(&self.data(), self.original.flags);
+        if let Err(ServeError { code, log, .. }) = member.try_serve() {
             assert_eq!(code, Some(1), "exit code of a failed start; the log:\n{log}");
             assert!(!log.contains("panicked"), "the member panicked:\n{log}");
             assert_eq!(contents(&self.data()), before, "a failed start changes no file");
             return Outcome::Refused(log);
         }
         let (last, history) = block_on(async {
-            let mut client = member.client().await;
+            let mut client = Client::of(&member).await;
             let last = revision(&mut client).await;
             (last, replay(&mut client, 2, last).await)
         });
@@ -255,12 +256,12 @@ fn the_oracle_finds_the_loss_of_the_last_acknowledged_write() {
     change(&copy.newest_segment(), |bytes| bytes[last_write..].fill(0));
     assert_eq!(copy.start(), Outcome::Prefix(original.last - 1));
 
-    let mut member = Member::new(&copy.data(), &SMALL);
-    member.must_start();
+    let mut member = member_on(&copy.data(), &SMALL);
+    member.serve();
     let mut oracle = original.oracle.clone();
     let last = original.last;
     let lost = block_on(async {
-        let mut client = member.client().await;
+        let mut client = Client::of(&member).await;
         let history = replay(&mut client, 2, last - 1).await;
         oracle.check(&history, 2, last - 1, &[])
     });
@@ -299,13 +300,13 @@ fn after_damaged_snapshots_a_member_writes_new_ones_and_starts_from_them() {
     for snapshot in files(&copy.data().join("snap"), ".snap") {
         damage_middle(&snapshot);
     }
-    let mut member = Member::new(&copy.data(), &LONG_LOG);
+    let mut member = member_on(&copy.data(), &LONG_LOG);
     let mut oracle = original.oracle.clone();
-    member.must_start();
+    member.serve();
     // The replayed log is large enough for a snapshot.
-    member.wait_for_lines("saved snapshot", 1);
+    member.process().wait_for_lines("saved snapshot", 1);
     block_on(async {
-        let mut client = member.client().await;
+        let mut client = Client::of(&member).await;
         for at in 0..80 {
             put(&mut client, &mut oracle, "more", at, 64 << 10).await.expect("put");
         }
@@ -317,10 +318,10 @@ fn after_damaged_snapshots_a_member_writes_new_ones_and_starts_from_them() {
     assert!(files(&snap, ".damaged").len() == 2 || valid == 2);
     for _ in 0..2 {
         member.kill();
-        member.must_start();
-        assert!(!member.has_logged("snapshot is damaged"), "it starts from a valid snapshot");
+        member.serve();
+        assert!(!member.log().contains("snapshot is damaged"), "it starts from a valid snapshot");
         block_on(async {
-            let mut client = member.client().await;
+            let mut client = Client::of(&member).await;
             let last = revision(&mut client).await;
             let history = replay(&mut client, 2, last).await;
             oracle.check(&history, 2, last, &[]).expect("no data is lost");

@@ -8,9 +8,10 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use metastore_proto::etcdserverpb::{CompactionRequest, PutRequest, RangeRequest};
+use testkit::{Member, ServeError, block_on};
 
 use crate::crash::damage::{copy_folder, files};
-use crate::crash::member::{Ended, Member, block_on};
+use crate::crash::member::{Client, member_on};
 use crate::crash::oracle::Oracle;
 use crate::crash::steps::{put, revision};
 
@@ -28,10 +29,10 @@ const VALUE: &str = "Hk2-pD9-value-of-a-key-Ym7";
 fn files_with_clear_text(flags: &[&str]) -> Vec<PathBuf> {
     let folder = tempfile::tempdir().expect("make a temporary folder");
     let data = folder.path().join("data");
-    let mut member = Member::new(&data, flags);
-    member.must_start();
+    let mut member = member_on(&data, flags);
+    member.serve();
     block_on(async {
-        let mut client = member.client().await;
+        let mut client = Client::of(&member).await;
         let mut oracle = Oracle::default();
         for at in 0..100 {
             let (key, value) = (Bytes::from(KEY), Bytes::from(format!("{VALUE}{at}")));
@@ -44,13 +45,13 @@ fn files_with_clear_text(flags: &[&str]) -> Vec<PathBuf> {
         client.kv.compact(request).await.expect("compact");
     });
     let mut found = search(&data);
-    member.terminate();
+    member.stop();
     found.extend(search(&data));
-    member.must_start();
+    member.serve();
     member.kill();
-    member.must_start();
+    member.serve();
     block_on(async {
-        let mut client = member.client().await;
+        let mut client = Client::of(&member).await;
         let request = RangeRequest { key: Bytes::from(KEY), ..RangeRequest::default() };
         let answer = client.kv.range(request).await.expect("range").into_inner();
         assert_eq!(answer.kvs[0].value, Bytes::from(format!("{VALUE}99")));
@@ -107,10 +108,10 @@ fn no_file_of_an_encrypted_member_with_rocksdb_contains_a_name_or_a_value() {
 fn a_missing_or_wrong_key_is_refused_with_one_line() {
     let folder = tempfile::tempdir().expect("make a temporary folder");
     let start = |name: &str, flags: &[&str]| {
-        let mut member = Member::new(&folder.path().join(name), flags);
-        let started = member.start();
+        let mut member = member_on(&folder.path().join(name), flags);
+        let started = member.try_serve();
         member.kill();
-        started.map_err(|Ended { code, log }| {
+        started.map_err(|ServeError { code, log, .. }| {
             assert_eq!(code, Some(1), "{log}");
             log
         })
@@ -155,41 +156,41 @@ fn a_key_is_replaced_while_the_member_runs_and_when_it_was_killed_before() {
         fs::write(&file, lines.join("\n")).expect("write the key");
     };
     let flag = format!("--encryption-key-file={}", file.display());
-    let mut member = Member::new(&data, &[&flag]);
+    let mut member = member_on(&data, &[&flag]);
     let mut oracle = Oracle::default();
     let mut write = |member: &Member, at: usize| {
         block_on(async {
-            let mut client = member.client().await;
+            let mut client = Client::of(member).await;
             put(&mut client, &mut oracle, "k", at, 100).await.expect("put");
             assert_eq!(revision(&mut client).await, i64::try_from(at).expect("few") + 2);
         });
     };
     keys(&["aa"]);
-    member.must_start();
+    member.serve();
     write(&member, 0);
     keys(&["bb", "aa"]);
-    member.wait_for_lines("has a new encryption key", 1);
+    member.process().wait_for_lines("has a new encryption key", 1);
     write(&member, 1);
     member.kill();
     keys(&["bb"]);
-    member.must_start();
+    member.serve();
     write(&member, 2);
     member.kill();
     // The member is down when the key changes, as if it had been killed before it saw the new one.
     keys(&["cc", "bb"]);
-    member.must_start();
+    member.serve();
     write(&member, 3);
     member.kill();
     // A crash has left a manifest that was not finished.
     fs::write(data.join("MANIFEST.tmp"), "{\"magic\": ").expect("write");
     keys(&["cc"]);
-    member.must_start();
+    member.serve();
     write(&member, 4);
     member.kill();
     let copy = folder.path().join("copy");
     copy_folder(&data, &copy);
     keys(&["aa", "bb"]);
-    let mut old = Member::new(&copy, &[&flag]);
-    let refused = old.start().expect_err("these keys were replaced").log;
+    let mut old = member_on(&copy, &[&flag]);
+    let refused = old.try_serve().expect_err("these keys were replaced").log;
     assert!(refused.contains("is encrypted with another key"), "{refused}");
 }

@@ -9,10 +9,11 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use metastore_proto::etcdserverpb::RangeRequest;
+use testkit::{Member, ServeError, block_on};
 
 use crate::crash::damage::{copy_folder, files};
 use crate::crash::kills::ROCKSDB;
-use crate::crash::member::{Client, Ended, Member, block_on};
+use crate::crash::member::{Client, member_on};
 use crate::crash::oracle::Oracle;
 use crate::crash::steps::{put, revision};
 
@@ -33,10 +34,10 @@ impl Original {
     fn new(sizes: &[&'static str]) -> Original {
         let folder = tempfile::tempdir().expect("make a temporary folder");
         let flags = [ROCKSDB.flags, sizes].concat();
-        let mut member = Member::new(&folder.path().join("data"), &flags);
-        member.must_start();
+        let mut member = member_on(&folder.path().join("data"), &flags);
+        member.serve();
         let last = block_on(async {
-            let mut client = member.client().await;
+            let mut client = Client::of(&member).await;
             let mut oracle = Oracle::default();
             for at in 0..VALUES {
                 let key = format!("k{at}");
@@ -44,7 +45,7 @@ impl Original {
             }
             revision(&mut client).await
         });
-        member.terminate();
+        member.stop();
         Original { folder, flags, last }
     }
 
@@ -58,8 +59,8 @@ impl Original {
         let data = folder.path().join("data");
         copy_folder(&self.data(), &data);
         damage(&data.join("rocksdb"));
-        let mut member = Member::new(&data, &self.flags);
-        let started = member.start().map_err(|Ended { code, log }| {
+        let mut member = member_on(&data, &self.flags);
+        let started = member.try_serve().map_err(|ServeError { code, log, .. }| {
             assert_eq!(code, Some(1), "exit code of a failed start; the log:\n{log}");
             assert!(!log.contains("panicked"), "the member panicked:\n{log}");
             log
@@ -90,7 +91,7 @@ fn a_start_with_lost_or_foreign_files_is_refused_with_their_names() {
     let original = Original::new(&CUT);
     let (mut member, started, _folder) = original.start(|_| ());
     started.expect("nothing is damaged");
-    let bytes = block_on(async { read_all(&mut member.client().await).await }).expect("read");
+    let bytes = block_on(async { read_all(&mut Client::of(&member).await).await }).expect("read");
     assert!(bytes >= VALUES * VALUE_BYTES, "{bytes}");
     member.kill();
 
@@ -112,9 +113,9 @@ fn a_start_with_lost_or_foreign_files_is_refused_with_their_names() {
         let other = tempfile::tempdir().expect("make a temporary folder");
         let mut flags = ROCKSDB.flags.to_vec();
         flags.push("--initial-cluster-token=other");
-        let mut member = Member::new(&other.path().join("data"), &flags);
-        member.must_start();
-        member.terminate();
+        let mut member = member_on(&other.path().join("data"), &flags);
+        member.serve();
+        member.stop();
         fs::remove_dir_all(engine).expect("a folder");
         copy_folder(&other.path().join("data/rocksdb"), engine);
     });
@@ -125,7 +126,7 @@ fn a_start_with_lost_or_foreign_files_is_refused_with_their_names() {
 fn a_damaged_value_is_never_returned() {
     let original = Original::new(&CUT);
     let mut name = String::new();
-    let (mut member, started, _folder) = original.start(|engine| {
+    let (member, started, _folder) = original.start(|engine| {
         let size = |file: &PathBuf| fs::metadata(file).expect("a file").len();
         let file = files(engine, ".sst").into_iter().max_by_key(size).expect("there is one");
         name = file.file_name().expect("a name").to_string_lossy().into_owned();
@@ -136,9 +137,9 @@ fn a_damaged_value_is_never_returned() {
     let log = match started {
         Err(log) => log,
         Ok(()) => {
-            let read = block_on(async { read_all(&mut member.client().await).await });
+            let read = block_on(async { read_all(&mut Client::of(&member).await).await });
             let status = read.expect_err("a damaged block");
-            member.wait_for_lines("failed to read from the engine", 1);
+            member.process().wait_for_lines("failed to read from the engine", 1);
             format!("{status}\n{}", member.log())
         }
     };
@@ -152,7 +153,7 @@ fn a_lost_engine_is_restored_from_a_log_that_was_never_cut() {
         original.start(|engine| fs::remove_dir_all(engine).expect("a folder"));
     started.expect("the log is complete");
     let (last, bytes) = block_on(async {
-        let mut client = member.client().await;
+        let mut client = Client::of(&member).await;
         (revision(&mut client).await, read_all(&mut client).await.expect("read"))
     });
     assert_eq!(last, original.last);

@@ -8,8 +8,9 @@ use std::process::Command;
 use metastore_proto::etcdserverpb as pb;
 use testkit::finished::run;
 use testkit::programs::metastore;
+use testkit::{Member, block_on};
 
-use crate::crash::member::{Client, Member, block_on};
+use crate::crash::member::{Client, member_on};
 use crate::small_disk::SmallDisk;
 
 const FLAGS: [&str; 2] = ["--engine=rocksdb", "--log-segment-bytes=1048576"];
@@ -40,9 +41,9 @@ fn fill(disk: &Path) -> File {
 }
 
 fn assert_has_all_keys(member: &mut Member) {
-    member.must_start();
+    member.serve();
     let all = pb::RangeRequest { key: "k".into(), range_end: "l".into(), ..Default::default() };
-    let found = block_on(async { member.client().await.kv.range(all).await });
+    let found = block_on(async { Client::of(member).await.kv.range(all).await });
     assert_eq!(found.expect("range").into_inner().count, VALUES);
 }
 
@@ -50,10 +51,10 @@ fn assert_has_all_keys(member: &mut Member) {
 fn defrag_of_a_stopped_member_fails_without_room() {
     let Some(disk) = SmallDisk::mount(256 << 20, 0) else { return };
     let data_dir = disk.path().join("data");
-    let mut member = Member::new(&data_dir, &FLAGS);
-    member.must_start();
-    block_on(async { write(&mut member.client().await).await });
-    member.terminate();
+    let mut member = member_on(&data_dir, &FLAGS);
+    member.serve();
+    block_on(async { write(&mut Client::of(&member).await).await });
+    member.stop();
     let defrag = || {
         let mut command = Command::new(metastore());
         let finished = run(command.args(["defrag", "--data-dir"]).arg(&data_dir), b"");
@@ -69,10 +70,10 @@ fn defrag_of_a_stopped_member_fails_without_room() {
 #[test]
 fn defragment_of_a_running_member_fails_without_room() {
     let Some(disk) = SmallDisk::mount(256 << 20, 0) else { return };
-    let mut member = Member::new(&disk.path().join("data"), &FLAGS);
-    member.must_start();
+    let mut member = member_on(&disk.path().join("data"), &FLAGS);
+    member.serve();
     block_on(async {
-        let mut client = member.client().await;
+        let mut client = Client::of(&member).await;
         write(&mut client).await;
         let revision = write(&mut client).await;
         client

@@ -5,11 +5,12 @@ use std::time::Instant;
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
 use metastore_proto::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest};
 use testkit::PATIENCE;
+use testkit::block_on;
 
 #[cfg(feature = "rocksdb")]
 use crate::crash::kills::ROCKSDB;
 use crate::crash::kills::{Engine, MEMORY, SMALL};
-use crate::crash::member::{Client, Member, block_on};
+use crate::crash::member::{Client, member_on};
 use crate::crash::steps::{delete, put, revision};
 use crate::crash::verify::{Checker, Compaction};
 use crate::small_disk::SmallDisk;
@@ -33,21 +34,21 @@ fn a_member_with_rocksdb_and_a_full_disk_refuses_writes_and_recovers_without_dat
 
 fn fills_and_recovers(engine: Engine) {
     let Some(disk) = SmallDisk::mount(DISK_BYTES, OTHER_FILE_BYTES) else { return };
-    let mut member = Member::new(&disk.path().join("data"), &[engine.flags, &SMALL[..]].concat());
+    let mut member = member_on(&disk.path().join("data"), &[engine.flags, &SMALL[..]].concat());
     let mut checker = Checker::default();
-    member.must_start();
-    let written = block_on(async { fill(&mut member.client().await, &mut checker).await });
+    member.serve();
+    let written = block_on(async { fill(&mut Client::of(&member).await, &mut checker).await });
     assert!(written > 50, "only {written} values were written");
 
     block_on(async {
-        let mut client = member.client().await;
+        let mut client = Client::of(&member).await;
         let deleted = delete(&mut client, &mut checker.oracle, "k", "k3").await;
         assert!(deleted.expect("deletes are allowed") > 10, "the keys from k to k3");
         checker.check(&mut client, None).await.expect("no data is lost");
     });
     // An alarm that is cleared too early is raised again before the reserved log segment is full.
     block_on(async {
-        let mut client = member.client().await;
+        let mut client = Client::of(&member).await;
         let clear = AlarmRequest {
             action: AlarmAction::Deactivate.into(),
             alarm: AlarmType::Nospace.into(),
@@ -59,9 +60,9 @@ fn fills_and_recovers(engine: Engine) {
     });
     // The reserved log segment allows one restart. The alarm is still active.
     member.kill();
-    member.must_start();
+    member.serve();
     block_on(async {
-        let mut client = member.client().await;
+        let mut client = Client::of(&member).await;
         checker.check(&mut client, None).await.expect("no data is lost");
         let refused = put(&mut client, &mut checker.oracle, "k", 0, VALUE_BYTES).await;
         assert_eq!(refused.expect_err("the disk is full").message(), NO_SPACE);
@@ -71,15 +72,15 @@ fn fills_and_recovers(engine: Engine) {
     for _ in 0..starts_without_space {
         member.kill();
         member.spawn();
-        member.wait_for_lines("no space for the next log segment", 1);
+        member.process().wait_for_lines("no space for the next log segment", 1);
     }
     disk.remove_other_file();
     if starts_without_space > 0 {
-        member.wait_until_ready().expect("there is space again");
+        member.wait_until_ready();
     }
 
     block_on(async {
-        let mut client = member.client().await;
+        let mut client = Client::of(&member).await;
         let at = revision(&mut client).await;
         let compaction = CompactionRequest { revision: at, physical: true };
         client.kv.compact(compaction).await.expect("compact");
@@ -91,9 +92,9 @@ fn fills_and_recovers(engine: Engine) {
     });
     for _ in 0..2 {
         member.kill();
-        member.must_start();
+        member.serve();
         block_on(async {
-            let mut client = member.client().await;
+            let mut client = Client::of(&member).await;
             checker.check(&mut client, None).await.expect("no data is lost");
         });
     }

@@ -10,10 +10,11 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use testkit::PATIENCE;
+use testkit::{Member, block_on};
 
 use crate::crash::encryption::ENCRYPTION;
 use crate::crash::load::{self, Plan};
-use crate::crash::member::{IN_USE, Member, block_on};
+use crate::crash::member::{Client, member_on};
 use crate::crash::steps::put;
 use crate::crash::verify::{Checked, Checker, Compaction};
 
@@ -105,12 +106,12 @@ fn kill_during_first_start(engine: Engine) {
     for changes in 1..=10 {
         let folder = tempfile::tempdir().expect("make a temporary folder");
         let flags = [engine.flags, &SMALL[..]].concat();
-        let mut member = Member::new(&folder.path().join("data"), &flags);
+        let mut member = member_on(&folder.path().join("data"), &flags);
         kill_after_changes(&mut member, changes);
-        member.must_start();
+        member.serve();
         let mut checker = Checker::default();
         block_on(async {
-            let mut client = member.client().await;
+            let mut client = Client::of(&member).await;
             put(&mut client, &mut checker.oracle, "k", 0, 10).await.expect("put");
             checker.check(&mut client, None).await.expect("no data is lost");
         });
@@ -141,7 +142,7 @@ impl Run {
             seed,
             cycles: variable("METASTORE_CRASH_CYCLES").unwrap_or(cycles),
             rng: fastrand::Rng::with_seed(seed),
-            member: Member::new(data_dir, &[]),
+            member: member_on(data_dir, &[]),
             checker: Checker::default(),
             kills: 0,
             saves: BTreeSet::new(),
@@ -165,7 +166,7 @@ impl Run {
         if self.rng.u8(..4) == 0 {
             self.kill_while_it_starts();
         }
-        self.member.must_start();
+        self.member.serve();
         let plan = self.plan(cycle, is_small);
         let observations = block_on(load::run(&mut self.member, &plan));
         self.kills += 1;
@@ -175,7 +176,7 @@ impl Run {
         self.count_files();
         self.checker.add(observations).unwrap_or_else(|violation| self.fail(cycle, &violation));
 
-        self.member.must_start();
+        self.member.serve();
         let checked = self.check(cycle, compaction);
         let Checked { revision, revisions_replayed, writes_read, leases, .. } = checked;
         self.print(&format!(
@@ -184,8 +185,8 @@ impl Run {
         ));
         if self.rng.u8(..8) == 0 {
             // After a clean stop the hashes of HashKV must be equal as well.
-            self.member.terminate();
-            self.member.must_start();
+            self.member.stop();
+            self.member.serve();
             let again = self.check(cycle, None);
             assert!(again.hash_compared, "there was no compaction in between");
         }
@@ -196,7 +197,7 @@ impl Run {
     fn check(&mut self, cycle: u64, compaction: Option<Compaction>) -> Checked {
         let Run { member, checker, .. } = self;
         let checked = block_on(async {
-            let mut client = member.client().await;
+            let mut client = Client::of(member).await;
             checker.check(&mut client, compaction).await
         });
         let checked = checked.unwrap_or_else(|violation| self.fail(cycle, &violation));
@@ -284,8 +285,7 @@ fn kill_after_changes(member: &mut Member, changes: u8) {
     let (mut seen, mut last) = (0, all());
     member.spawn();
     let deadline = Instant::now() + PATIENCE;
-    // Another process may have taken its port: then it ends by itself.
-    while seen < changes && !member.has_logged("ready to serve") && !member.has_logged(IN_USE) {
+    while seen < changes && member.process().count_lines(testkit::READY) == 0 {
         assert!(Instant::now() < deadline, "it is not ready:\n{}", member.log());
         std::thread::yield_now();
         let now = all();

@@ -19,6 +19,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use metastore_proto::etcdserverpb::{CompactionRequest, LeaseGrantRequest, LeaseKeepAliveRequest};
+use testkit::Member;
 use testkit::PATIENCE;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
@@ -26,7 +27,7 @@ use tonic::{Code, Status};
 
 use crate::crash::keyspace::{Answer, Change, Keyspace, Op};
 use crate::crash::leases::{LeaseEvent, TTL_LONG_S};
-use crate::crash::member::{Client, Member};
+use crate::crash::member::Client;
 use crate::crash::oracle::{Acknowledged, Attempt, History};
 use crate::crash::requests::{send, watch_all};
 
@@ -141,15 +142,15 @@ pub(crate) async fn run(member: &mut Member, plan: &Plan) -> Observations {
     });
     let mut tasks = JoinSet::new();
     let (watching, ready) = tokio::sync::oneshot::channel();
-    tasks.spawn(watcher(member.client().await, plan.revision + 1, watching));
+    tasks.spawn(watcher(Client::of(member).await, plan.revision + 1, watching));
     ready.await.expect("the watch is created");
     for number in 0..WRITERS {
-        let worker = Worker::new(member.client().await, &trigger, plan, number);
+        let worker = Worker::new(Client::of(member).await, &trigger, plan, number);
         tasks.spawn(worker.write());
     }
-    tasks.spawn(Worker::new(member.client().await, &trigger, plan, WRITERS).hold_leases());
+    tasks.spawn(Worker::new(Client::of(member).await, &trigger, plan, WRITERS).hold_leases());
     if let Some(revision) = plan.compact_at {
-        tasks.spawn(compactor(member.client().await, Arc::clone(&trigger), revision));
+        tasks.spawn(compactor(Client::of(member).await, Arc::clone(&trigger), revision));
     }
     // If it times out, the errors of the clients say why.
     let fired = tokio::time::timeout(PATIENCE, trigger.fired.notified()).await;

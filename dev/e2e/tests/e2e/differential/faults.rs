@@ -6,8 +6,9 @@ use compat::driver::Driver;
 use compat::fault::Fault;
 use compat::generate::{self, Generator, Profile};
 use compat::step::{Step, WatchAction};
+use testkit::block_on;
 
-use super::{block_on, pair};
+use super::pair;
 
 /// Every fault finds an answer to change within this many steps.
 const STEPS_MAX: usize = 20_000;

@@ -2,8 +2,9 @@
 //! permissions, slow watchers, a stop.
 
 use compat::scenario::Scenario;
+use testkit::block_on;
 
-use super::{block_on, pair};
+use super::pair;
 
 macro_rules! scenarios {
     ($($name:ident: $scenario:ident)*) => {$(

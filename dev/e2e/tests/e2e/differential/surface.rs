@@ -4,9 +4,10 @@ use bytes::Bytes;
 use compat::coverage::Coverage;
 use compat::generate::Profile;
 use compat::{schema, surface};
+use testkit::block_on;
 use testkit::grpc::Call;
 
-use super::{block_on, pair};
+use super::pair;
 
 /// gRPC's code of a method that a server does not have.
 const UNIMPLEMENTED: Option<i32> = Some(12);

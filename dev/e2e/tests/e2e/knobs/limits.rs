@@ -8,16 +8,17 @@ use metastore_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, WatchCancelRequest, WatchCreateRequest, WatchRequest,
 };
 use prost::Message as _;
+use testkit::Member;
 use testkit::grpc::{Call, Connection};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::Code;
 
-use crate::knobs::member::{Member, get, put};
+use crate::knobs::member::{get, put, start};
 
 #[tokio::test]
 async fn an_address_has_a_limited_number_of_connections() {
-    let member = Member::start(&["--max-connections-per-source=2"]);
+    let member = start(&["--max-connections-per-source=2"]);
     let mut first = member.kv().await;
     let mut second = member.kv().await;
     first.put(put("a", "1")).await.unwrap();
@@ -41,7 +42,7 @@ async fn connect(member: &Member) -> Connection {
 #[tokio::test]
 async fn the_headers_of_a_request_have_a_limited_size() {
     for (flag, status) in [("--max-header-bytes=8192", 431), ("--max-header-bytes=65536", 200)] {
-        let member = Member::start(&[flag]);
+        let member = start(&[flag]);
         let call = Call {
             path: "/etcdserverpb.KV/Range".to_owned(),
             requests: vec![get("a", 0).encode_to_vec().into()],
@@ -55,7 +56,7 @@ async fn the_headers_of_a_request_have_a_limited_size() {
 
 #[tokio::test]
 async fn a_connection_has_a_limited_part_of_the_memory_for_requests() {
-    let member = Member::start(&["--max-in-flight-bytes-per-connection=16777216"]);
+    let member = start(&["--max-in-flight-bytes-per-connection=16777216"]);
     let connection = connect(&member).await;
     let megabyte = put("a", vec![b'x'; 1 << 20]).encode_to_vec();
     let mut unfinished = Vec::new();
@@ -76,7 +77,7 @@ async fn a_connection_has_a_limited_part_of_the_memory_for_requests() {
 
 #[tokio::test]
 async fn watches_are_limited_on_a_stream_and_in_all() {
-    let member = Member::start(&["--max-watches=3", "--max-watches-per-stream=2"]);
+    let member = start(&["--max-watches=3", "--max-watches-per-stream=2"]);
     let create = || {
         let create = WatchCreateRequest { key: "a".into(), ..WatchCreateRequest::default() };
         WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }
@@ -115,7 +116,7 @@ async fn watches_are_limited_on_a_stream_and_in_all() {
 
 #[tokio::test]
 async fn leases_are_limited() {
-    let member = Member::start(&["--max-leases=2"]);
+    let member = start(&["--max-leases=2"]);
     let mut client = LeaseClient::new(member.channel().await);
     let grant = |id| LeaseGrantRequest { ttl: 100, id };
     for id in [1, 2] {
@@ -128,7 +129,7 @@ async fn leases_are_limited() {
 
 #[tokio::test]
 async fn leases_are_renewed_although_there_are_too_many_requests() {
-    let member = Member::start(&["--max-requests-per-second=5"]);
+    let member = start(&["--max-requests-per-second=5"]);
     let channel = member.channel().await;
     let mut leases = LeaseClient::new(channel);
     leases.lease_grant(LeaseGrantRequest { ttl: 100, id: 7 }).await.unwrap();

@@ -5,60 +5,54 @@ use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use testkit::PATIENCE;
 use testkit::ports::free_ports;
+use testkit::{PATIENCE, http1};
 
-use crate::knobs::member::{Member, get, put};
+use crate::knobs::member::{get, put, start};
 
-/// Status and body of a GET request.
-async fn http(port: u16, path: &str) -> (String, String) {
-    http_from(port, path, "http://nobody").await.1
+/// The head of the response to a request from this origin, in lower case.
+fn head_for_origin(port: u16, origin: &str) -> String {
+    let response = http1::try_send(port, "GET /version", &format!("Origin: {origin}\r\n"), "");
+    response.unwrap().head.to_ascii_lowercase()
 }
 
-async fn http_from(port: u16, path: &str, origin: &str) -> (String, (String, String)) {
-    let mut socket = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
-    let request =
-        format!("GET {path} HTTP/1.1\r\nHost: a\r\nOrigin: {origin}\r\nConnection: close\r\n\r\n");
-    socket.write_all(request.as_bytes()).await.unwrap();
-    let mut answer = String::new();
-    socket.read_to_string(&mut answer).await.unwrap();
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap();
-    let status = head.split(' ').nth(1).unwrap();
-    (head.to_ascii_lowercase(), (status.to_owned(), body.to_owned()))
+/// Status and body of a GET request from an origin that no test allows.
+fn http(port: u16, path: &str) -> (u16, String) {
+    http1::send(port, &format!("GET {path}"), "Origin: http://nobody\r\n", "")
 }
 
 const NOT_FOUND: &str = "404 page not found\n";
 const VERSION: &str = r#"{"etcdserver":"3.7.3","etcdcluster":"3.7.0","storage":"3.7.0"}"#;
 const HEALTHY: &str = r#"{"health":"true","reason":""}"#;
 
-fn is(status: &str, body: &str) -> (String, String) {
-    (status.to_owned(), body.to_owned())
+fn is(status: u16, body: &str) -> (u16, String) {
+    (status, body.to_owned())
 }
 
 #[tokio::test]
 async fn each_listener_serves_only_its_own_paths() {
     let [http_port, metrics_port] = free_ports();
-    let member = Member::start(&[
+    let member = start(&[
         &format!("--listen-client-http-urls=http://127.0.0.1:{http_port}"),
         &format!("--listen-metrics-urls=http://127.0.0.1:{metrics_port}"),
     ]);
     // With an HTTP listener, the client listener serves gRPC only.
     member.kv().await.put(put("a", "1")).await.unwrap();
-    assert_eq!(http(member.client_port, "/health").await, is("404", NOT_FOUND));
+    assert_eq!(http(member.client_port, "/health"), is(404, NOT_FOUND));
 
-    assert_eq!(http(http_port, "/health").await, is("200", HEALTHY));
-    assert_eq!(http(http_port, "/version").await, is("200", VERSION));
+    assert_eq!(http(http_port, "/health"), is(200, HEALTHY));
+    assert_eq!(http(http_port, "/version"), is(200, VERSION));
 
-    assert_eq!(http(metrics_port, "/health").await, is("200", HEALTHY));
-    assert_eq!(http(metrics_port, "/livez").await, is("200", "ok\n"));
-    assert_eq!(http(metrics_port, "/readyz/linearizable_read").await, is("200", "ok\n"));
-    assert_eq!(http(metrics_port, "/version").await, is("404", NOT_FOUND));
-    let (status, metrics) = http(metrics_port, "/metrics").await;
-    assert_eq!(status, "200");
+    assert_eq!(http(metrics_port, "/health"), is(200, HEALTHY));
+    assert_eq!(http(metrics_port, "/livez"), is(200, "ok\n"));
+    assert_eq!(http(metrics_port, "/readyz/linearizable_read"), is(200, "ok\n"));
+    assert_eq!(http(metrics_port, "/version"), is(404, NOT_FOUND));
+    let (status, metrics) = http(metrics_port, "/metrics");
+    assert_eq!(status, 200);
     assert!(metrics.contains("\netcd_server_has_leader 1\n"), "{metrics}");
 
-    assert_eq!(http(member.peer_port, "/version").await, is("200", VERSION));
-    assert_eq!(http(member.peer_port, "/health").await, is("404", NOT_FOUND));
+    assert_eq!(http(member.peer_port, "/version"), is(200, VERSION));
+    assert_eq!(http(member.peer_port, "/health"), is(404, NOT_FOUND));
     let channel = format!("http://127.0.0.1:{}", member.peer_port);
     let channel = tonic::transport::Endpoint::from_shared(channel).unwrap().connect().await;
     let mut kv = metastore_proto::etcdserverpb::kv_client::KvClient::new(channel.unwrap());
@@ -67,40 +61,37 @@ async fn each_listener_serves_only_its_own_paths() {
 
 #[tokio::test]
 async fn the_client_listener_serves_http_by_default_to_allowed_origins() {
-    let member = Member::start(&["--cors=http://a.example,http://b.example"]);
+    let member = start(&["--cors=http://a.example,http://b.example"]);
     member.kv().await.put(put("a", "1")).await.unwrap();
-    assert_eq!(http(member.client_port, "/health").await, is("200", HEALTHY));
+    assert_eq!(http(member.client_port, "/health"), is(200, HEALTHY));
     // Browsers refuse a response without this header.
     let allowed = "access-control-allow-origin: http://b.example\r\n";
-    let (head, _) = http_from(member.client_port, "/version", "http://b.example").await;
+    let head = head_for_origin(member.client_port, "http://b.example");
     assert!(head.contains(allowed), "{head}");
-    let (head, _) = http_from(member.client_port, "/version", "http://c.example").await;
+    let head = head_for_origin(member.client_port, "http://c.example");
     assert!(!head.contains("access-control"), "{head}");
 }
 
 #[tokio::test]
 async fn requests_for_another_host_name_are_refused() {
-    // The requests of these tests name the host `a`.
-    let member = Member::start(&["--host-whitelist=b,a"]);
-    assert_eq!(http(member.client_port, "/health").await, is("200", HEALTHY));
-    let member = Member::start(&["--host-whitelist=b"]);
-    let (status, reason) = http(member.client_port, "/health").await;
-    assert_eq!(status, "421", "{reason}");
+    // The requests of these tests name the host `x`.
+    let member = start(&["--host-whitelist=b,x"]);
+    assert_eq!(http(member.client_port, "/health"), is(200, HEALTHY));
+    let member = start(&["--host-whitelist=b"]);
+    let (status, reason) = http(member.client_port, "/health");
+    assert_eq!(status, 421, "{reason}");
     member.kv().await.put(put("a", "1")).await.unwrap();
 }
 
-#[tokio::test]
-async fn a_unix_socket_serves_clients() {
-    let member = Member::start(&[]);
+#[test]
+fn a_unix_socket_serves_clients() {
+    let member = start(&[]);
     let path = member.folder().join("client.sock");
     // The last of several flags counts; the port of the first one stays free.
     let url = format!("unix://{}", path.display());
-    let other = Member::start(&["--listen-client-urls", &url]);
-    let mut socket = tokio::net::UnixStream::connect(&path).await.unwrap();
-    socket.write_all(b"GET /health HTTP/1.0\r\n\r\n").await.unwrap();
-    let mut answer = String::new();
-    socket.read_to_string(&mut answer).await.unwrap();
-    assert!(answer.ends_with(HEALTHY), "{answer}");
+    let other = start(&["--listen-client-urls", &url]);
+    let socket = std::os::unix::net::UnixStream::connect(&path).unwrap();
+    assert_eq!(http1::exchange(socket, "GET /health HTTP/1.0\r\n\r\n").unwrap().body, HEALTHY);
     drop(other);
 }
 
@@ -142,7 +133,7 @@ impl Frames {
 
 #[tokio::test]
 async fn an_idle_connection_is_pinged_and_closed_if_the_ping_is_not_answered() {
-    let member = Member::start(&[
+    let member = start(&[
         "--grpc-keepalive-interval=100ms",
         "--grpc-keepalive-timeout=150ms",
         "--max-concurrent-streams=7",
@@ -165,7 +156,7 @@ async fn an_idle_connection_is_pinged_and_closed_if_the_ping_is_not_answered() {
 
 #[tokio::test]
 async fn a_connection_is_not_pinged_if_the_timeout_is_zero() {
-    let member = Member::start(&["--grpc-keepalive-interval=50ms", "--grpc-keepalive-timeout=0s"]);
+    let member = start(&["--grpc-keepalive-interval=50ms", "--grpc-keepalive-timeout=0s"]);
     let mut silent = Frames::connect(member.client_port).await;
     let mut kv = member.kv().await;
     // Long enough for several pings.
@@ -180,8 +171,8 @@ async fn a_connection_is_not_pinged_if_the_timeout_is_zero() {
 
 #[test]
 fn a_port_is_shared_by_processes_that_ask_for_it() {
-    let first = Member::start(&["--socket-reuse-port"]);
+    let first = start(&["--socket-reuse-port"]);
     let url = format!("http://127.0.0.1:{}", first.client_port);
-    let second = Member::start(&["--socket-reuse-port", "--listen-client-urls", &url]);
+    let second = start(&["--socket-reuse-port", "--listen-client-urls", &url]);
     drop(second);
 }

@@ -8,12 +8,12 @@ use metastore_proto::etcdserverpb::{WatchCreateRequest, WatchRequest};
 
 use testkit::PATIENCE;
 
-use crate::knobs::member::{Member, put};
+use crate::knobs::member::{put, start};
 
 #[tokio::test]
 async fn an_idle_watcher_gets_progress_notifications_at_the_interval() {
     // Below the minimum, which is 100 ms.
-    let member = Member::start(&["--watch-progress-notify-interval=20ms"]);
+    let member = start(&["--watch-progress-notify-interval=20ms"]);
     let channel = member.channel().await;
     let mut kv = member.kv().await;
     let create = WatchCreateRequest {

@@ -9,11 +9,12 @@ use metastore_proto::etcdserverpb::{
     AlarmMember, AlarmRequest, CompactionRequest, DefragmentRequest, DeleteRangeRequest,
     StatusRequest, StatusResponse,
 };
+use testkit::Member;
 #[cfg(feature = "rocksdb")]
 use testkit::PATIENCE;
 use tonic::transport::Channel;
 
-use crate::knobs::member::{Member, get, put};
+use crate::knobs::member::{crash, get, put, start};
 
 /// 13 pages of etcd, which cannot start with fewer.
 const QUOTA: i64 = 53_248;
@@ -67,7 +68,7 @@ async fn a_full_member_with_rocksdb_behaves_the_same() {
 
 async fn fills_and_recovers(engine: &str) {
     let quota = format!("--quota-backend-bytes={QUOTA}");
-    let mut member = Member::start(&[engine, &quota]);
+    let mut member = start(&[engine, &quota]);
     let (mut kv, mut maintenance) = (member.kv().await, member.maintenance().await);
     let began = status(&mut maintenance).await;
     assert!(began.db_size < QUOTA / 2, "an empty store takes {} bytes", began.db_size);
@@ -79,7 +80,7 @@ async fn fills_and_recovers(engine: &str) {
     assert_eq!((alarm.alarm, alarm.member_id), (1, began.leader));
 
     // Requests that do not grow the data are served, also after a restart.
-    member.crash(&[engine, &quota]);
+    crash(&mut member, &[engine, &quota]);
     let (mut kv, mut maintenance) = (member.kv().await, member.maintenance().await);
     assert_eq!(alarms(&mut maintenance).await.len(), 1);
     assert_eq!(kv.put(put("b", "")).await.unwrap_err().message(), NO_SPACE);
@@ -107,7 +108,7 @@ async fn fills_and_recovers(engine: &str) {
 #[tokio::test]
 async fn garbage_in_files_counts_until_defragment_removes_it() {
     const QUOTA: i64 = 24 << 20;
-    let member = Member::start(&[
+    let member = start(&[
         "--engine=rocksdb",
         &format!("--quota-backend-bytes={QUOTA}"),
         "--rocksdb-compression=none",
@@ -148,12 +149,12 @@ async fn garbage_in_files_counts_until_defragment_removes_it() {
 
 #[tokio::test]
 async fn a_negative_quota_means_no_limit_and_zero_the_default() {
-    let mut member = Member::start(&["--quota-backend-bytes=0"]);
+    let mut member = start(&["--quota-backend-bytes=0"]);
     let told = status(&mut member.maintenance().await).await.db_size_quota;
     assert_eq!(told, 2 << 30);
-    member.crash(&["--quota-backend-bytes=1"]);
+    crash(&mut member, &["--quota-backend-bytes=1"]);
     fill(&mut member.kv().await, 1).await;
-    member.crash(&["--quota-backend-bytes=-1"]);
+    crash(&mut member, &["--quota-backend-bytes=-1"]);
     let mut maintenance = member.maintenance().await;
     assert_eq!(status(&mut maintenance).await.db_size_quota, -1);
     // The alarm is part of the replicated state and stays until it is cleared.
@@ -165,7 +166,7 @@ async fn a_negative_quota_means_no_limit_and_zero_the_default() {
 #[tokio::test]
 async fn a_restart_does_not_judge_replayed_puts_by_the_quota() {
     let flags = ["--quota-backend-bytes=16000000"];
-    let mut member = Member::start(&flags);
+    let mut member = start(&flags);
     let mut kv = member.kv().await;
     for number in 0..40 {
         let value = vec![b'x'; 1_000_000];
@@ -177,7 +178,7 @@ async fn a_restart_does_not_judge_replayed_puts_by_the_quota() {
     }
     assert_eq!(alarms(&mut member.maintenance().await).await, []);
     for _ in 0..2 {
-        member.crash(&flags);
+        crash(&mut member, &flags);
         assert_eq!(alarms(&mut member.maintenance().await).await, []);
         member.kv().await.put(put("key0", "1")).await.unwrap();
     }

@@ -1,6 +1,6 @@
 //! `--max-request-bytes`, `--quota-backend-bytes`.
 
-use crate::knobs::member::{Member, get, put};
+use crate::knobs::member::{crash, get, put, start};
 
 #[tokio::test]
 async fn the_largest_accepted_request_is_that_of_etcd() {
@@ -11,7 +11,7 @@ async fn the_largest_accepted_request_is_that_of_etcd() {
     ];
     for (token, largest) in [("etcd-cluster", 1_572_840), ("t3", 1_572_839)] {
         let token = format!("--initial-cluster-token={token}");
-        let member = Member::start(&[identity[0], identity[1], &token]);
+        let member = start(&[identity[0], identity[1], &token]);
         let mut kv = member.kv().await;
         kv.put(put("a", vec![b'x'; largest])).await.unwrap();
         let refused = kv.put(put("a", vec![b'x'; largest + 1])).await.unwrap_err();
@@ -23,7 +23,7 @@ async fn the_largest_accepted_request_is_that_of_etcd() {
 #[tokio::test]
 async fn a_value_larger_than_a_log_segment_survives_a_crash() {
     let flags = ["--max-request-bytes=33554432", "--log-segment-bytes=1048576"];
-    let mut member = Member::start(&flags);
+    let mut member = start(&flags);
     let large = vec![b'x'; 20 << 20];
     let mut kv = member.kv().await.max_decoding_message_size(64 << 20);
     kv.put(put("small", "1")).await.unwrap();
@@ -31,7 +31,7 @@ async fn a_value_larger_than_a_log_segment_survives_a_crash() {
         kv.put(put(key, large.clone())).await.unwrap();
     }
     kv.put(put("small", "2")).await.unwrap();
-    member.crash(&flags);
+    crash(&mut member, &flags);
     let mut kv = member.kv().await.max_decoding_message_size(64 << 20);
     for key in ["a", "b"] {
         let kvs = kv.range(get(key, 0)).await.unwrap().into_inner().kvs;

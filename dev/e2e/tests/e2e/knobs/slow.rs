@@ -1,14 +1,13 @@
 //! `--warning-apply-duration`, `--warning-unary-request-duration`.
 
-use crate::knobs::member::{Member, get, put};
+use crate::knobs::member::{get, log_line, put, start};
 
 #[tokio::test]
 async fn slow_requests_are_logged_with_the_messages_and_keys_of_etcd() {
-    let member =
-        Member::start(&["--warning-apply-duration=1ns", "--warning-unary-request-duration=1ns"]);
+    let member = start(&["--warning-apply-duration=1ns", "--warning-unary-request-duration=1ns"]);
     let mut kv = member.kv().await;
     kv.put(put("a", "secret")).await.unwrap();
-    let applied = member.log_line(&["apply request took too long", "put:<key"]);
+    let applied = log_line(&member, &["apply request took too long", "put:<key"]);
     let line: serde_json::Value = serde_json::from_str(&applied).unwrap();
     assert_eq!(line["level"], "warn");
     assert_eq!((&line["expected-duration"], &line["prefix"]), (&"1ns".into(), &"".into()));
@@ -18,7 +17,7 @@ async fn slow_requests_are_logged_with_the_messages_and_keys_of_etcd() {
     assert!(request.ends_with(" > put:<key:\"a\" value_size:6 >"), "{applied}");
     assert!(!applied.contains("secret"), "{applied}");
 
-    let stats = member.log_line(&["request stats"]);
+    let stats = log_line(&member, &["request stats"]);
     let line: serde_json::Value = serde_json::from_str(&stats).unwrap();
     assert_eq!(line["response type"], "/etcdserverpb.KV/Put");
     assert!(line["time spent"].as_str().unwrap().ends_with('s'), "{stats}");
@@ -30,7 +29,7 @@ async fn slow_requests_are_logged_with_the_messages_and_keys_of_etcd() {
     }
 
     kv.range(get("a", 0)).await.unwrap();
-    let read = member.log_line(&["apply request took too long", "read-only range "]);
+    let read = log_line(&member, &["apply request took too long", "read-only range "]);
     let line: serde_json::Value = serde_json::from_str(&read).unwrap();
     assert_eq!(line["request"], "key:\"a\"");
     let found = line["response"].as_str().unwrap();
@@ -40,12 +39,11 @@ async fn slow_requests_are_logged_with_the_messages_and_keys_of_etcd() {
 #[tokio::test]
 async fn fast_requests_are_not_logged() {
     let flags = ["--warning-apply-duration=1h", "--warning-unary-request-duration=1h"];
-    let member = Member::start(&[flags[0], flags[1], "--auto-compaction-retention=1s"]);
+    let member = start(&[flags[0], flags[1], "--auto-compaction-retention=1s"]);
     let mut kv = member.kv().await;
     kv.put(put("a", "1")).await.unwrap();
     kv.range(get("a", 0)).await.unwrap();
     // This line comes after those of the requests.
-    member.log_line(&["completed auto periodic compaction"]);
-    let log = member.log_so_far();
+    let log = member.process().lines_until("completed auto periodic compaction").join("\n");
     assert!(!log.contains("\"warn\""), "{log}");
 }

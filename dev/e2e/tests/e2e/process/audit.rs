@@ -1,7 +1,7 @@
 //! What the audit log says about requests.
 
-use crate::process::http::send;
-use crate::process::member::Member;
+use testkit::Member;
+use testkit::http1::send;
 
 #[test]
 fn records_show_what_was_granted_executed_compacted_and_added() {
@@ -31,7 +31,7 @@ fn records_show_what_was_granted_executed_compacted_and_added() {
         let (status, answer) = send(member.client_port, &format!("POST /v3/{call}"), "", body);
         assert_eq!(status, 200, "{answer}");
     }
-    member.running.terminate().expect("it ends");
+    member.stop();
     let log = std::fs::read_to_string(path).expect("the audit log");
     for (_, _, expected) in requests {
         assert!(log.contains(expected), "no {expected} in {log}");

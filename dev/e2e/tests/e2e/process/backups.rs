@@ -5,12 +5,14 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use metastore_proto::etcdserverpb as pb;
+use testkit::Member;
 use testkit::PATIENCE;
+use testkit::Setup;
+use testkit::client::put;
 use testkit::finished::run;
-use testkit::ports::on_free_ports;
+use testkit::programs::bare;
 use testkit::programs::metastore;
 
-use crate::process::member::{Member, await_ready, bare, command, put};
 use crate::process::s3::{Fault, S3};
 
 const STORE: &str = "s3://bucket/some/folder";
@@ -43,13 +45,7 @@ fn output(mut command: Command) -> String {
 }
 
 fn start(s3: &S3, flags: &[&str]) -> Member {
-    let started = on_free_ports(|[client_port, peer_port]| {
-        let folder = tempfile::tempdir().expect("make a folder");
-        let mut command = command(folder.path(), client_port, peer_port);
-        let (running, log) = await_ready(command.args(flags).envs(s3.variables()))?;
-        Ok(Member { running, client_port, peer_port, log, folder })
-    });
-    started.unwrap_or_else(|error: testkit::ServeError| panic!("{error}"))
+    Setup::new().flags(flags).envs(s3.variables()).start()
 }
 
 fn snapshot(s3: &S3, folder: &Path, words: &str) -> String {
@@ -119,13 +115,7 @@ async fn an_old_revision_is_restored_from_s3() {
     let enough = snapshot(&format!("{bump} --bump-revision 7"));
     assert!(enough.contains("revision 10"), "{enough}");
 
-    let started = on_free_ports(|[client_port, peer_port]| {
-        let mut command = command(folder.path(), client_port, peer_port);
-        let (running, log) = await_ready(&mut command)?;
-        let folder = tempfile::tempdir().expect("make a folder");
-        Ok(Member { running, client_port, peer_port, log, folder })
-    });
-    let member = started.unwrap_or_else(|error: testkit::ServeError| panic!("{error}"));
+    let member = Setup::new().folder(folder.path()).start();
     assert_eq!(greeting(&member).await, "hello");
 }
 
@@ -182,8 +172,7 @@ async fn encrypted_backups_are_restored_with_the_keys_that_were_valid_then() {
     kv.put(put("greeting", "hello")).await.expect("written");
     wait_for(&s3, 2);
     write_keys(&["bb", "aa"]);
-    let deadline = Instant::now() + PATIENCE;
-    while !member.running.next_line(deadline).expect("a line").contains("new encryption key") {}
+    member.process().lines_until("new encryption key");
     kv.put(put("greeting", "good evening")).await.expect("written");
     wait_for(&s3, 3);
     drop(member);
@@ -214,13 +203,7 @@ async fn encrypted_backups_are_restored_with_the_keys_that_were_valid_then() {
     restore(&format!("{key} --revision 2"));
     // The new directory has the first key.
     write_keys(&["cc"]);
-    let started = on_free_ports(|[client_port, peer_port]| {
-        let mut command = command(folder.path(), client_port, peer_port);
-        let (running, log) = await_ready(command.arg(&key))?;
-        let folder = tempfile::tempdir().expect("make a folder");
-        Ok(Member { running, client_port, peer_port, log, folder })
-    });
-    let member = started.unwrap_or_else(|error: testkit::ServeError| panic!("{error}"));
+    let member = Setup::new().folder(folder.path()).flags([key]).start();
     assert_eq!(greeting(&member).await, "hello");
 }
 

@@ -2,17 +2,16 @@
 
 use std::io::Write as _;
 use std::net::TcpStream;
-use std::process::Command;
 
-use frontend::listen::raise_files_limit;
 use metastore_proto::etcdserverpb as pb;
 use prost::Message as _;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use testkit::Member;
 use testkit::PATIENCE;
+use testkit::Setup;
+use testkit::client::put;
 use testkit::grpc::{Call, Connection};
-use testkit::ports::on_free_ports;
-
-use crate::process::http;
-use crate::process::member::{Member, await_ready, bare, command, put};
+use testkit::http1;
 
 /// More than the member may have open in either case.
 const SILENT_COUNT: usize = 2000;
@@ -31,21 +30,13 @@ pub(crate) async fn get(connection: &Connection) {
 
 #[tokio::test]
 async fn connections_that_do_not_begin_keep_nobody_out() {
-    raise_files_limit();
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })
+        .expect("raise the soft limit");
     // What systemd gives, and a container that allows no more.
     for limits in ["ulimit -Sn 1024", "ulimit -n 1024"] {
-        let (_folder, _running, client_port, peer_port) = on_free_ports(|[client, peer]| {
-            let folder = tempfile::tempdir().expect("make a folder");
-            let member = command(folder.path(), client, peer);
-            let mut shell: Command = bare("/bin/sh".as_ref(), folder.path());
-            shell
-                .args(["-c", &format!("{limits} && exec \"$0\" \"$@\"")])
-                .arg(member.get_program())
-                .args(member.get_args());
-            let (running, _) = await_ready(&mut shell)?;
-            Ok::<_, testkit::ServeError>((folder, running, client, peer))
-        })
-        .unwrap_or_else(|error| panic!("{error}"));
+        let member = Setup::new().after_shell_line(limits).start();
+        let (client_port, peer_port) = (member.client_port, member.peer_port);
         let idle = Connection::open(([127, 0, 0, 1], client_port).into(), 1 << 20).await;
         let idle = idle.expect("connect");
         get(&idle).await;
@@ -58,15 +49,11 @@ async fn connections_that_do_not_begin_keep_nobody_out() {
         let silent: Vec<TcpStream> =
             OPENINGS.iter().cycle().take(SILENT_COUNT).map(connect).collect();
         let put = async {
-            let address = format!("http://127.0.0.1:{client_port}");
-            let channel = tonic::transport::Endpoint::from_shared(address).expect("an address");
-            let channel = channel.connect().await.expect("connect");
-            let mut kv = pb::kv_client::KvClient::new(channel);
-            kv.put(put("a", "1")).await.expect("put");
+            member.kv().await.put(put("a", "1")).await.expect("put");
         };
         tokio::time::timeout(PATIENCE, put).await.expect("a place for the client");
-        assert_eq!(http::get(client_port, "/health").0, 200, "{limits}");
-        assert_eq!(http::get(peer_port, "/version").0, 200, "{limits}");
+        assert_eq!(http1::get(client_port, "/health").0, 200, "{limits}");
+        assert_eq!(http1::get(peer_port, "/version").0, 200, "{limits}");
         tokio::time::timeout(PATIENCE, get(&idle)).await.expect("an idle client keeps its place");
         drop(silent);
     }
@@ -81,7 +68,7 @@ const GROWTH_MIB_MAX: u64 = 256;
 #[tokio::test]
 async fn requests_that_are_never_finished_take_bounded_memory() {
     let member = Member::start(&[]);
-    let resident_mib = || resident_kib(member.running.id()) >> 10;
+    let resident_mib = || resident_kib(member.process().id()) >> 10;
     let before_mib = resident_mib();
     let address = ([127, 0, 0, 1], member.client_port).into();
     let connection = Connection::open(address, 1 << 20).await.expect("connect");

@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use metastore_proto::etcdserverpb as pb;
 use prost::Message as _;
+use testkit::Member;
+use testkit::client::put;
 use testkit::grpc::{Call, Connection};
 use tonic::Code;
-
-use crate::process::member::{Member, put};
 
 /// A call whose client waits for a second.
 fn call(path: &str, request: Vec<u8>) -> Call {

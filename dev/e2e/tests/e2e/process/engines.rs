@@ -9,13 +9,12 @@
 
 use std::fs;
 
+use testkit::Member;
 use testkit::finished::run;
-
-use crate::process::member::{Member, command};
 
 /// Starts the program on the data of `member`: exit code and stderr.
 fn start_with(member: &Member, flags: &[&str]) -> (Option<i32>, String) {
-    let mut command = command(member.folder.path(), member.client_port, member.peer_port);
+    let mut command = member.command();
     let finished = run(command.args(flags), b"").expect("it runs");
     (finished.code, String::from_utf8_lossy(&finished.stderr).into_owned())
 }

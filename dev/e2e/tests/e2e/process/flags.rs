@@ -6,13 +6,14 @@ use std::time::{Duration, Instant};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::metastore::v1::BatchGetRequest;
 use metastore_proto::metastore::v1::batch_client::BatchClient;
+use testkit::Member;
 use testkit::PATIENCE;
+use testkit::Setup;
+use testkit::client::put;
 use testkit::client::supersede_versions;
-use testkit::ports::on_free_ports;
+use testkit::http1;
+use testkit::programs::bare;
 use testkit::programs::metastore;
-
-use crate::process::http;
-use crate::process::member::{Member, await_ready, bare, command, put};
 
 /// The files of the log, oldest first.
 fn log_files(member: &Member) -> Vec<PathBuf> {
@@ -52,17 +53,17 @@ async fn a_compaction_pauses_after_each_batch() {
     assert!(begun.elapsed() >= Duration::from_millis(400), "five batches: {:?}", begun.elapsed());
 }
 
+fn process_status(member: &Member) -> String {
+    std::fs::read_to_string(format!("/proc/{}/status", member.process().id())).expect("it runs")
+}
+
 #[test]
 fn memory_is_locked_or_the_start_is_refused() {
-    let started = on_free_ports(|[client, peer]| {
-        let folder = tempfile::tempdir().expect("make a folder");
-        let (running, _) = await_ready(command(folder.path(), client, peer).arg("--memory-mlock"))?;
-        let status = std::fs::read_to_string(format!("/proc/{}/status", running.id()));
-        Ok::<_, testkit::ServeError>(status.expect("it runs"))
-    });
+    let started = Setup::new().flags(["--memory-mlock"]).try_start();
     // The rights of whoever runs the test decide.
     match started {
-        Ok(status) => {
+        Ok(member) => {
+            let status = process_status(&member);
             let locked = status.lines().find_map(|line| line.strip_prefix("VmLck:"));
             assert_ne!(locked.expect("a line").trim(), "0 kB");
         }
@@ -73,13 +74,7 @@ fn memory_is_locked_or_the_start_is_refused() {
 #[cfg(target_os = "linux")]
 #[test]
 fn a_member_gets_no_huge_pages() {
-    let status = on_free_ports(|[client, peer]| {
-        let folder = tempfile::tempdir().expect("make a folder");
-        let (running, _) = await_ready(&mut command(folder.path(), client, peer))?;
-        let status = std::fs::read_to_string(format!("/proc/{}/status", running.id()));
-        Ok::<_, testkit::ServeError>(status.expect("it runs"))
-    });
-    let status = status.expect("it starts");
+    let status = process_status(&Member::start(&[]));
     // Some sandboxes have no huge pages, and no such line.
     assert!(!status.contains("THP_enabled:\t1"), "{status}");
 }
@@ -87,7 +82,7 @@ fn a_member_gets_no_huge_pages() {
 #[test]
 fn a_report_contains_the_stacks_of_a_member_that_shows_them() {
     let report = |member: &Member| {
-        let mut diagnose = bare(metastore(), member.folder.path());
+        let mut diagnose = bare(metastore(), member.folder());
         diagnose.args(["ctl", "diagnose", "--dial-timeout=60s", "--command-timeout=60s"]);
         diagnose.arg(format!("--endpoints=127.0.0.1:{}", member.client_port));
         let finished = testkit::finished::run(&mut diagnose, b"").expect("it runs");
@@ -99,7 +94,7 @@ fn a_report_contains_the_stacks_of_a_member_that_shows_them() {
 
     let member = Member::start(&["--enable-pprof"]);
     for path in ["/debug/pprof/", "/debug/pprof/heap", "/debug/pprof/goroutine"] {
-        assert_eq!(http::get(member.client_port, path).0, 501, "{path}");
+        assert_eq!(http1::get(member.client_port, path).0, 501, "{path}");
     }
     let stacks = report(&member);
     assert!(stacks.contains("\nthreads: "), "{stacks}");
@@ -109,7 +104,7 @@ fn a_report_contains_the_stacks_of_a_member_that_shows_them() {
     let expected =
         if has_tool && !stacks.contains("not permitted") { "Core" } else { "no stacks: " };
     assert!(stacks.contains(expected), "{stacks}");
-    assert_eq!(http::get(member.client_port, "/livez").0, 200);
+    assert_eq!(http1::get(member.client_port, "/livez").0, 200);
 }
 
 #[tokio::test]
@@ -124,12 +119,9 @@ async fn a_batch_has_a_limited_number_of_keys() {
 
 #[test]
 fn a_command_for_the_key_has_a_limited_time() {
-    let started = on_free_ports(|[client, peer]| {
-        let folder = tempfile::tempdir().expect("make a folder");
-        let flags =
-            ["--encryption-key-command=exec sleep 600", "--encryption-key-command-timeout=50ms"];
-        await_ready(command(folder.path(), client, peer).args(flags)).map(drop)
-    });
+    let flags =
+        ["--encryption-key-command=exec sleep 600", "--encryption-key-command-timeout=50ms"];
+    let started = Setup::new().flags(flags).try_start();
     let error = started.expect_err("it has no key").to_string();
     assert!(error.contains("the command takes longer than 50ms"), "{error}");
 }
@@ -148,7 +140,7 @@ fn the_number_of_connection_threads_can_be_set() {
     let member = Member::start(&["--client-threads=5"]);
     let deadline = Instant::now() + PATIENCE;
     let has_thread = |name: &str| {
-        let threads = std::fs::read_dir(format!("/proc/{}/task", member.running.id()));
+        let threads = std::fs::read_dir(format!("/proc/{}/task", member.process().id()));
         let mut threads = threads.expect("it runs").filter_map(Result::ok);
         threads.any(|thread| {
             std::fs::read_to_string(thread.path().join("comm"))
@@ -167,7 +159,7 @@ fn the_number_of_connection_threads_can_be_set() {
 fn the_self_test_reports_a_disk_that_is_slower_than_the_flag_allows() {
     for (limit, is_reported) in [("0s", true), ("1h", false)] {
         let member = Member::start(&[&format!("--warning-sync-duration={limit}")]);
-        let log = member.log.concat();
+        let log = member.process().startup_log().concat();
         assert_eq!(log.contains("slow-disk.md"), is_reported, "{log}");
     }
 }

@@ -2,11 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+use testkit::Member;
 use testkit::PATIENCE;
+use testkit::client::put;
+use testkit::http1::get;
+use testkit::metrics::metric;
 
-use crate::process::http::get;
-use crate::process::member::{Member, put};
-use crate::process::metrics::metric;
 use crate::process::trio::Trio;
 
 fn stage_count(port: u16, stage: &str) -> f64 {
@@ -31,7 +32,7 @@ fn written_record(member: &Member, reason: &str) -> String {
 #[tokio::test]
 async fn a_signal_and_a_stall_write_what_the_member_did() {
     let timing = ["--heartbeat-interval=20", "--election-timeout=200"];
-    let member = Member::start(&[timing[0], timing[1], "--warning-stall-duration=1ms"]);
+    let mut member = Member::start(&[timing[0], timing[1], "--warning-stall-duration=1ms"]);
     let sent = "etcd_network_client_grpc_sent_bytes_total";
     assert_eq!(metric(member.client_port, sent), 0.0, "HTTP does not count");
     member.kv().await.put(put("secret", "1")).await.expect("it is written");
@@ -40,7 +41,7 @@ async fn a_signal_and_a_stall_write_what_the_member_did() {
         assert!(stage_count(member.client_port, stage) >= 1.0, "{stage}");
     }
 
-    let process = rustix::process::Pid::from_raw(member.running.id().cast_signed());
+    let process = rustix::process::Pid::from_raw(member.process().id().cast_signed());
     rustix::process::kill_process(process.expect("not 0"), rustix::process::Signal::USR1)
         .expect("it runs");
     let record = written_record(&member, "signal");
@@ -51,13 +52,13 @@ async fn a_signal_and_a_stall_write_what_the_member_did() {
     let shown = get(member.client_port, "/debug/flight-recorder").1;
     assert!(shown.starts_with("flight record of MetaStore "), "{shown}");
 
-    member.running.pause().expect("it runs");
+    member.pause();
     // A request that nobody answers takes longer than an election timeout.
     let address = ("127.0.0.1", member.client_port);
     let mut client = std::net::TcpStream::connect(address).expect("the system answers");
     client.set_read_timeout(Some(Duration::from_secs(1))).expect("a time that is not zero");
     std::io::Read::read(&mut client, &mut [0]).expect_err("the member does not run");
-    member.running.resume().expect("it runs");
+    member.resume();
     let record = written_record(&member, "stall");
     // On a slow machine, the record may be about another stall.
     assert!(record.contains(" did not run for ") || record.contains(" stuck "), "{record}");

@@ -4,14 +4,15 @@
 use std::io;
 use std::time::Instant;
 
+use testkit::Member;
 use testkit::PATIENCE;
 use testkit::grpc::{Call, Connection};
+use testkit::http1;
+use testkit::metrics::{samples, value};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use crate::process::connections::{get, resident_kib};
-use crate::process::http;
-use crate::process::member::Member;
 
 const PREFACE_AND_SETTINGS: &[u8] =
     b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00";
@@ -165,7 +166,7 @@ async fn requests_with_too_large_headers_are_counted() {
     assert_eq!(connection.call(&call).await.text, "etcdserver: headers exceed --max-header-bytes");
     get(&connection).await;
     // The member closes a connection of HTTP/1, so the client may get no answer.
-    let _ = http::try_send(port, "GET /health", &format!("token: {long}\r\n"), "");
+    let _ = http1::try_send(port, "GET /health", &format!("token: {long}\r\n"), "");
     await_refusals(port, "headers", 2);
 }
 
@@ -181,7 +182,7 @@ async fn unfinished_requests_do_not_keep_the_buffers_that_they_were_read_from() 
         let mut socket =
             TcpStream::connect(("127.0.0.1", member.client_port)).await.expect("connect");
         socket.write_all(PREFACE_AND_SETTINGS).await.expect("sent");
-        let before_kib = resident_kib(member.running.id());
+        let before_kib = resident_kib(member.process().id());
         for stream in (1..2 * STREAMS).step_by(2) {
             let headers = headers_of_a_post(path, content_type);
             let mut bytes = frame(HEADERS, END_HEADERS, stream, &headers);
@@ -195,7 +196,7 @@ async fn unfinished_requests_do_not_keep_the_buffers_that_they_were_read_from() 
                 }
             }
         }
-        resident_kib(member.running.id()).saturating_sub(before_kib)
+        resident_kib(member.process().id()).saturating_sub(before_kib)
     };
     let (json_path, json) = ("/v3/kv/range", "application/json");
     let grpc_kib = grown_kib(RANGE, GRPC, &[]).await;
@@ -215,14 +216,14 @@ async fn unfinished_requests_do_not_keep_the_buffers_that_they_were_read_from() 
 
 /// Waits for this count of refusals: a connection may be counted after its end.
 fn await_refusals(port: u16, limit: &str, count: usize) {
-    let count = format!("metastore_refused_total{{limit=\"{limit}\"}} {count}");
+    let name = format!("metastore_refused_total{{limit=\"{limit}\"}}");
     let deadline = Instant::now() + PATIENCE;
     loop {
-        let (_, metrics) = http::get(port, "/metrics");
-        if metrics.lines().any(|line| line == count) {
+        let (_, metrics) = http1::get(port, "/metrics");
+        if value(&metrics, &name) == Some(count as f64) {
             break;
         }
-        assert!(Instant::now() < deadline, "no {count} in\n{metrics}");
+        assert!(Instant::now() < deadline, "{name} is not {count} in\n{metrics}");
     }
 }
 
@@ -231,8 +232,8 @@ async fn a_flood_below_the_limits_of_a_connection_is_slowed_down() {
     let member = Member::start(&["--max-useless-frames-per-second=1"]);
     assert!(is_served_after(member.client_port, Kind::EmptyFrames, 90).await);
     let is_throttled = || {
-        let (_, metrics) = http::get(member.client_port, "/metrics");
-        metrics.lines().any(|line| line.contains("useless_frames") && !line.ends_with(" 0"))
+        let (_, metrics) = http1::get(member.client_port, "/metrics");
+        samples(&metrics).any(|(name, value)| name.contains("useless_frames") && value > 0.0)
     };
     assert!(!is_throttled());
     assert!(is_served_after(member.client_port, Kind::EmptyFrames, 90).await);

@@ -1,11 +1,10 @@
 //! Clients that try passwords. Each attempt takes tens of milliseconds of a processor.
 
 use metastore_proto::etcdserverpb as pb;
+use testkit::Member;
 use testkit::PATIENCE;
 use testkit::grpc::{Call, Connection, Reply};
 use tokio::task::JoinSet;
-
-use crate::process::member::Member;
 
 /// Clients that guess, and their connections.
 const GUESSING: usize = 200;

@@ -4,11 +4,9 @@ use std::time::Instant;
 
 use metastore_proto::v3lockpb::lock_client::LockClient;
 use metastore_proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest};
+use testkit::Member;
 use testkit::PATIENCE;
 use tokio::task::JoinSet;
-
-use crate::process::http;
-use crate::process::member::Member;
 
 const WAITING: u64 = 1000;
 /// A request reads whether its own key still exists, and which one is before it.
@@ -20,9 +18,7 @@ const READS_WHEN_WOKEN: u64 = 1 + READS_OF_QUEUE;
 
 /// The number of reads that the member has answered.
 fn reads(member: &Member) -> u64 {
-    let (_, metrics) = http::get(member.client_port, "/metrics");
-    let value = metrics.lines().find_map(|line| line.strip_prefix("etcd_mvcc_range_total "));
-    value.expect("it is a metric").parse().expect("a number")
+    testkit::metrics::count(member.client_port, "etcd_mvcc_range_total")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

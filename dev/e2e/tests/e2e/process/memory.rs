@@ -3,11 +3,11 @@
 use std::time::Instant;
 
 use metastore_proto::etcdserverpb as pb;
+use testkit::Member;
 use testkit::PATIENCE;
+use testkit::client::put;
+use testkit::http1;
 use tokio::task::JoinSet;
-
-use crate::process::http;
-use crate::process::member::{Member, put};
 
 const LIMIT_BYTES: u64 = 400 << 20;
 const VALUE_BYTES: usize = 1_000_000;
@@ -39,11 +39,11 @@ async fn overload_is_refused_before_the_memory_is_used_up() {
     }
     let refusals: usize = writers.join_all().await.into_iter().sum();
     assert!(refusals > 0 && refusals < WRITERS * PUTS, "{refusals}");
-    let peak = peak_bytes(member.running.id());
+    let peak = peak_bytes(member.process().id());
     assert!(peak < LIMIT_BYTES, "{peak} bytes");
 
     // What frees memory is served, and then there is room again.
-    assert_eq!(http::get(member.client_port, "/livez").0, 200);
+    assert_eq!(http1::get(member.client_port, "/livez").0, 200);
     let mut kv = member.kv().await;
     let all = pb::DeleteRangeRequest {
         key: "\0".into(),

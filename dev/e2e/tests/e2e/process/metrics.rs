@@ -5,24 +5,14 @@ use std::time::Instant;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::lease_client::LeaseClient;
 use metastore_proto::etcdserverpb::watch_client::WatchClient;
+use testkit::Member;
 use testkit::PATIENCE;
+use testkit::client::put;
+use testkit::http1::get;
+use testkit::http1::send;
+use testkit::metrics::{metric, value};
 use testkit::ports::free_ports;
 use tokio_stream::StreamExt as _;
-
-use crate::process::http::{get, send};
-use crate::process::member::{Member, put};
-
-/// The value of a metric, with its labels as `/metrics` shows them.
-pub(crate) fn metric(port: u16, name: &str) -> f64 {
-    let (status, metrics) = get(port, "/metrics");
-    assert_eq!(status, 200);
-    value(&metrics, name).unwrap_or_else(|| panic!("no {name} in\n{metrics}"))
-}
-
-fn value(metrics: &str, name: &str) -> Option<f64> {
-    let value = metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-    Some(value?.parse().expect("a number"))
-}
 
 /// Waits until a metric that is published from time to time has this value.
 fn await_metric(port: u16, name: &str, expected: f64) {

@@ -4,11 +4,12 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
 
+use testkit::Member;
 use testkit::PATIENCE;
 use testkit::finished::run;
+use testkit::programs::bare;
 use testkit::programs::metastore;
 
-use crate::process::member::{Member, bare};
 use crate::process::trio::Trio;
 
 fn output(command: &mut Command) -> String {
@@ -27,7 +28,7 @@ fn link(folder: &Path, name: &str) -> Command {
 #[test]
 fn the_server_contains_the_tools() {
     let member = Member::start(&[]);
-    let folder = member.folder.path();
+    let folder = member.folder();
     let endpoints = format!("--endpoints=127.0.0.1:{}", member.client_port);
     let put = output(bare(metastore(), folder).args(["ctl", "put", "a", "1", &endpoints]));
     assert_eq!(put, "OK\n");
@@ -59,7 +60,7 @@ fn the_server_contains_the_tools() {
 fn etcdutl_migrates_and_completes() {
     let mut member = Member::start(&[]);
     member.stop();
-    let folder = member.folder.path();
+    let folder = member.folder();
     let migrate = |data_dir: &str| {
         let arguments = ["migrate", "--data-dir", data_dir, "--target-version=3.6"];
         output(link(folder, "etcdutl").args(arguments))
@@ -79,7 +80,7 @@ fn etcdutl_migrates_and_completes() {
 #[test]
 fn a_key_is_read_as_it_was_seconds_ago() {
     let member = Member::start(&[]);
-    let folder = member.folder.path();
+    let folder = member.folder();
     let endpoints = format!("--endpoints=127.0.0.1:{}", member.client_port);
     let ctl = |line: &str| {
         let mut command = bare(metastore(), folder);

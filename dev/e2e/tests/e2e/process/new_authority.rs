@@ -11,99 +11,59 @@
 //! Meanwhile clients send requests on 500 connections, and none fails.
 
 use std::path::Path;
-use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
-use std::time::Instant;
 
-use config::Url;
 use futures_util::future::join_all;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
-use testkit::ports::on_free_ports;
-use testkit::programs::metastore;
-use testkit::{PATIENCE, Running, ServeError};
+use testkit::block_on;
+use testkit::client::put;
+use testkit::{Member, Setup};
 use tonic::transport::Channel;
 
-use crate::process::member::{bare, put};
-use crate::process::tls::{dialer, kv, version};
+use crate::process::dialer::Dialer;
 use testkit::Authority;
 
 const CONNECTIONS: usize = 500;
 /// Requests at the same time.
 const REQUESTS: usize = 50;
 
-struct Cluster {
-    members: [Running; 3],
-    clients: [Url; 3],
-    peers: [Url; 3],
-}
-
-impl Cluster {
-    fn start(folder: &Path) -> Cluster {
-        let started = on_free_ports(|[a, b, c, d, e, f]| {
-            let url = |port| Url::parse(&format!("https://127.0.0.1:{port}")).expect("a URL");
-            let (clients, peers) = ([a, b, c].map(url), [d, e, f].map(url));
-            let starting = [0, 1, 2].map(|at| {
-                let mut command = command(folder, at, &clients, &peers);
-                std::thread::spawn(move || Running::serve(&mut command, PATIENCE))
-            });
-            let [a, b, c] = starting.map(|thread| thread.join().expect("it does not panic"));
-            Ok(Cluster { members: [a?.0, b?.0, c?.0], clients, peers })
-        });
-        started.unwrap_or_else(|error: ServeError| panic!("{error}"))
-    }
-
-    /// Waits until all members use the changed files.
-    fn wait_for_change(&self) {
-        for member in &self.members {
-            let deadline = Instant::now() + PATIENCE;
-            // Clients and members have the same files.
-            for _ in 0..2 {
-                loop {
-                    let line = member.next_line(deadline).expect("it notices the change");
-                    assert!(!line.contains("cannot be used"), "{line}");
-                    if line.contains("new connections use the changed TLS files") {
-                        break;
-                    }
-                }
-            }
+/// Waits until all members use the changed files.
+fn wait_for_change(members: &[Member]) {
+    for member in members {
+        // Clients and members have the same files.
+        for _ in 0..2 {
+            let log = member.process().lines_until("new connections use the changed TLS files");
+            assert!(!log.iter().any(|line| line.contains("cannot be used")), "{log:?}");
         }
     }
 }
 
 /// Connects to the members in turn.
 async fn connect(
-    members: &[Url; 3],
+    urls: &[String],
     folder: &Path,
     own: &str,
     count: usize,
 ) -> Vec<KvClient<Channel>> {
-    let dialer = dialer(folder, "trusted.pem", Some(own));
+    let dialer = Dialer::new(folder, "trusted.pem", Some(own));
     let mut connected = Vec::new();
-    for url in members.iter().cycle().take(count) {
-        connected.push(kv(&dialer, url).await.expect("the certificates are accepted"));
+    for url in urls.iter().cycle().take(count) {
+        connected.push(dialer.kv(url).await);
     }
     connected
 }
 
-fn command(folder: &Path, at: usize, clients: &[Url; 3], peers: &[Url; 3]) -> Command {
-    let initial_cluster: Vec<String> =
-        peers.iter().enumerate().map(|(at, url)| format!("m{at}={url}")).collect();
-    let (client, peer) = (clients[at].as_str(), peers[at].as_str());
-    let mut command = bare(metastore(), folder);
-    command
-        .args(["--name", &format!("m{at}"), "--data-dir", &format!("m{at}")])
-        .args(["--listen-client-urls", client, "--advertise-client-urls", client])
-        .args(["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer])
-        .args(["--initial-cluster", &initial_cluster.join(",")])
-        .args(["--cert-file=member.pem", "--key-file=member.key", "--client-cert-auth"])
-        .args([
-            "--peer-cert-file=member.pem",
-            "--peer-key-file=member.key",
-            "--peer-client-cert-auth",
-        ])
-        .args(["--trusted-ca-file=trusted.pem", "--peer-trusted-ca-file=trusted.pem"]);
-    command
+fn start_cluster(folder: &Path) -> Vec<Member> {
+    Setup::new()
+        .folder(folder)
+        .client_tls()
+        .peer_tls()
+        .flags(["--cert-file=member.pem", "--key-file=member.key", "--client-cert-auth"])
+        .flags(["--peer-cert-file=member.pem", "--peer-key-file=member.key"])
+        .flags(["--peer-client-cert-auth"])
+        .flags(["--trusted-ca-file=trusted.pem", "--peer-trusted-ca-file=trusted.pem"])
+        .start_cluster(3)
 }
 
 /// Ends the requests, also after a failure of the test, which would otherwise wait for them.
@@ -132,11 +92,6 @@ async fn send_requests(clients: Vec<KvClient<Channel>>, is_done: &AtomicBool) ->
     }
 }
 
-fn block_on<T>(work: impl Future<Output = T>) -> T {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.expect("a runtime").block_on(work)
-}
-
 /// Replaces the authorities that everybody trusts.
 fn trust(folder: &Path, names: &[&str]) {
     let read = |name: &&str| std::fs::read_to_string(folder.join(name)).expect("written before");
@@ -152,12 +107,13 @@ fn a_new_authority_replaces_the_old_one_and_no_request_fails() {
     trust(folder, &["old.pem"]);
     old.sign("member");
     old.sign("alice");
-    let mut cluster = Cluster::start(folder);
+    let mut cluster = start_cluster(folder);
+    let urls: Vec<String> = cluster.iter().map(Member::client_url).collect();
 
     let is_done = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let (connected, connecting) = mpsc::channel();
-        let (members, is_done) = (&cluster.clients, &is_done);
+        let (members, is_done) = (&urls, &is_done);
         let end = EndOfRequests(is_done);
         let requests = scope.spawn(move || {
             block_on(async {
@@ -169,10 +125,10 @@ fn a_new_authority_replaces_the_old_one_and_no_request_fails() {
         connecting.recv().expect("all connect");
         let new = Authority::new(folder, "new");
         trust(folder, &["old.pem", "new.pem"]);
-        cluster.wait_for_change();
+        wait_for_change(&cluster);
         new.sign("member");
         new.sign("bob");
-        cluster.wait_for_change();
+        wait_for_change(&cluster);
         block_on(async {
             for client in ["alice", "bob"] {
                 let clients = connect(members, folder, client, 3).await;
@@ -180,19 +136,18 @@ fn a_new_authority_replaces_the_old_one_and_no_request_fails() {
             }
         });
         trust(folder, &["new.pem"]);
-        cluster.wait_for_change();
+        wait_for_change(&cluster);
         drop(end);
         assert!(requests.join().expect("no request failed") >= CONNECTIONS);
     });
 
     // The old authority has no say any more, neither with clients nor between members.
     block_on(async {
-        let former = dialer(folder, "trusted.pem", Some("alice"));
-        version(&former, &cluster.clients[0]).await.expect_err("the old authority has signed it");
-        connect(&cluster.clients, folder, "bob", 3).await;
+        let former = Dialer::new(folder, "trusted.pem", Some("alice"));
+        former.version(&urls[0]).await.expect_err("the old authority has signed it");
+        connect(&urls, folder, "bob", 3).await;
     });
-    cluster.members[0].kill();
-    let mut again = command(folder, 0, &cluster.clients, &cluster.peers);
-    let (running, _) = Running::serve(&mut again, PATIENCE).expect("the others accept it");
-    cluster.members[0] = running;
+    cluster[0].kill();
+    // The others accept it.
+    cluster[0].serve();
 }

@@ -4,13 +4,13 @@ use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use prost::Message as _;
 use testkit::grpc::{Call, Connection};
+use testkit::http1;
 use testkit::{PATIENCE, READY};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tonic::Code;
 
 use crate::process::group::{Group, eventually};
-use crate::process::http;
 
 const TIMING: [&str; 3] =
     ["--heartbeat-interval=20", "--election-timeout=200", "--request-timeout=500ms"];
@@ -28,11 +28,11 @@ fn assert_alive_and_not_ready(group: &Group) {
             ("/readyz", 503),
             ("/health", 503),
         ] {
-            assert_eq!(http::get(port, path).0, status, "{path}");
+            assert_eq!(http1::get(port, path).0, status, "{path}");
         }
-        assert!(http::get(port, "/metrics").1.contains("\netcd_server_has_leader 0\n"));
+        assert!(http1::get(port, "/metrics").1.contains("\netcd_server_has_leader 0\n"));
     }
-    assert_eq!(http::get(ports.client, "/version").0, 200);
+    assert_eq!(http1::get(ports.client, "/version").0, 200);
 }
 
 #[tokio::test]
@@ -41,7 +41,7 @@ async fn a_member_can_be_observed_at_its_first_start_after_losing_its_quorum_and
     group.spawn(0, &[]);
     group.wait_for_ports(0).await;
     assert_alive_and_not_ready(&group);
-    assert_eq!(http::get(group.ports[0].client, "/config").0, 503, "no request waits for ever");
+    assert_eq!(http1::get(group.ports[0].client, "/config").0, 503, "no request waits for ever");
     assert!(!group.has_logged(0, READY));
 
     group.spawn(1, &[]);

@@ -1,16 +1,16 @@
-//! The commands for a data directory, on the files of a member that runs or has stopped. `tests/crash/offline.rs` tests them on
+//! The commands for a data directory, on the files of a member that runs or has stopped. `crash/offline.rs` tests them on
 //! damaged files.
 
 use std::process::Command;
 
+use testkit::Member;
 use testkit::finished::run;
+use testkit::programs::bare;
 use testkit::programs::metastore;
-
-use crate::process::member::{Member, bare};
 
 /// The exit code and the output of a command in the folder of the member, whose data is in `data`.
 fn offline(member: &Member, line: &str) -> (Option<i32>, String) {
-    let mut command: Command = bare(metastore(), member.folder.path());
+    let mut command: Command = bare(metastore(), member.folder());
     let finished = run(command.args(line.split(' ')), b"").expect("it starts");
     let output = [finished.stdout, finished.stderr].concat();
     (finished.code, String::from_utf8_lossy(&output).into_owned())
@@ -51,7 +51,7 @@ fn files_without_unused_space_hold_the_same_data() {
         // A directory that no member has started with.
         let line = "snapshot restore saved.db --data-dir new --wal-dir log --engine";
         assert_eq!(offline(&member, &format!("{line} {engine}")).0, Some(0));
-        assert!(member.folder.path().join("log").read_dir().is_ok_and(|files| files.count() > 0));
+        assert!(member.folder().join("log").read_dir().is_ok_and(|files| files.count() > 0));
         let (code, text) = offline(&member, "check --data-dir new");
         assert_eq!(code, Some(0), "{text}");
         let (_, text) = offline(&member, "repair --data-dir new again.db");

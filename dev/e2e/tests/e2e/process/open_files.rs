@@ -4,11 +4,9 @@ use std::io::Write as _;
 use std::net::TcpStream;
 
 use metastore_proto::etcdserverpb as pb;
-use metastore_proto::etcdserverpb::kv_client::KvClient;
-use testkit::ports::on_free_ports;
-use tonic::transport::Endpoint;
-
-use crate::process::member::{await_ready, bare, command, put};
+use testkit::Setup;
+use testkit::client::put;
+use testkit::ports::free_ports;
 
 const FILES_MAX: usize = 260;
 /// With the connections that the member once accepted under this limit, these are too many.
@@ -16,26 +14,15 @@ const TABLES: usize = 150;
 
 #[tokio::test]
 async fn connections_to_all_listeners_leave_files_for_the_data() {
-    let folder = tempfile::tempdir().expect("make a directory");
-    let (_running, ports) = on_free_ports(|ports @ [client, peer, metrics]| {
-        let member = command(folder.path(), client, peer);
-        let mut shell = bare("/bin/sh".as_ref(), folder.path());
-        shell
-            .args(["-c", &format!("ulimit -n {FILES_MAX} && exec \"$0\" \"$@\"")])
-            .arg(member.get_program())
-            .args(member.get_args())
-            .arg(format!("--listen-metrics-urls=http://127.0.0.1:{metrics}"))
-            .args([
-                "--engine=rocksdb",
-                "--rocksdb-write-buffer-bytes=1048576",
-                "--client-threads=1",
-            ])
-            .args(["--max-connections-per-source=1000", "--unsafe-no-fsync"]);
-        await_ready(&mut shell).map(|(running, _)| (running, ports))
-    })
-    .unwrap_or_else(|error| panic!("{error}"));
-    let endpoint = Endpoint::from_shared(format!("http://127.0.0.1:{}", ports[0]));
-    let mut kv = KvClient::new(endpoint.expect("an address").connect().await.expect("connect"));
+    let [metrics] = free_ports();
+    let member = Setup::new()
+        .after_shell_line(&format!("ulimit -n {FILES_MAX}"))
+        .flags([format!("--listen-metrics-urls=http://127.0.0.1:{metrics}")])
+        .flags(["--engine=rocksdb", "--rocksdb-write-buffer-bytes=1048576", "--client-threads=1"])
+        .flags(["--max-connections-per-source=1000", "--unsafe-no-fsync"])
+        .start();
+    let ports = [member.client_port, member.peer_port, metrics];
+    let mut kv = member.kv().await;
     kv.put(put("first", "")).await.expect("the connection has its slot");
 
     let connect = |port| {

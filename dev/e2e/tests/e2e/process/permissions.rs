@@ -14,9 +14,9 @@ use bytes::Bytes;
 use metastore_proto::etcdserverpb as pb;
 use prost::Message as _;
 use prost_reflect::DescriptorPool;
+use testkit::Member;
 use testkit::grpc::{Call, Connection, Reply};
 
-use crate::process::member::Member;
 use callers::{CALLERS, Caller, Refusal};
 use requests::{Case, requests};
 

@@ -1,15 +1,17 @@
 //! Client addresses: `localhost`, Unix sockets, several addresses. The place of the log.
 
-use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::os::unix::net::UnixStream;
 
 use metastore_proto::etcdserverpb as pb;
+use testkit::Member;
+use testkit::client::put;
+use testkit::http1;
 use testkit::ports::free_ports;
+use testkit::programs::bare;
 use testkit::programs::metastore;
 
-use crate::process::http;
-use crate::process::member::{Member, await_ready, bare, put};
+use crate::process::member::await_ready;
 
 #[test]
 fn localhost_is_a_valid_address() {
@@ -23,7 +25,7 @@ fn localhost_is_a_valid_address() {
         .args(["--listen-peer-urls", &peer_url, "--initial-advertise-peer-urls", &peer_url])
         .args(["--initial-cluster", &format!("default={peer_url}")]);
     let (mut running, _) = await_ready(&mut command).expect("it starts");
-    assert_eq!(http::get(client, "/health").0, 200);
+    assert_eq!(http1::get(client, "/health").0, 200);
     TcpStream::connect(("127.0.0.1", peer)).expect("it listens for members");
     assert_eq!(running.terminate().expect("it ends").code(), Some(0));
 }
@@ -39,13 +41,10 @@ fn a_unix_socket_serves_clients_beside_a_tcp_address() {
     for _ in 0..2 {
         // The second start replaces the socket file that the killed process has left.
         let (mut running, _) = await_ready(&mut arguments).expect("it starts");
-        let mut stream = UnixStream::connect(&socket).expect("connect");
-        let request = "GET /health HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
-        stream.write_all(request.as_bytes()).expect("send");
-        let mut response = String::new();
-        stream.read_to_string(&mut response).expect("receive");
-        assert!(response.starts_with("HTTP/1.1 200"), "{response}");
-        assert_eq!(http::get(client, "/health").0, 200, "the other address serves as well");
+        let stream = UnixStream::connect(&socket).expect("connect");
+        let response = http1::exchange(stream, &http1::request("GET /health", "", ""));
+        assert_eq!(response.expect("a response").status, 200);
+        assert_eq!(http1::get(client, "/health").0, 200, "the other address serves as well");
         running.kill();
     }
 }
@@ -59,7 +58,7 @@ async fn the_log_can_be_on_another_disk() {
     let mut member = member.stopped().await;
     assert!(folder.read_dir().expect("it was created").count() > 0);
     // The member finds it without the flag as well.
-    member.start_again();
+    member.set_flags(&[]).serve();
     let range = pb::RangeRequest { key: "a".into(), ..pb::RangeRequest::default() };
     let found = member.kv().await.range(range).await.expect("range").into_inner();
     assert_eq!(found.kvs[0].value, "1");

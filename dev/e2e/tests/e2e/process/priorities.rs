@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 use std::fs;
 
+use testkit::Setup;
+use testkit::authority::write_self_signed;
 use testkit::finished::run;
-use testkit::ports::on_free_ports;
+use testkit::programs::bare;
 use testkit::programs::metastore;
-
-use crate::process::member::{await_ready, bare, command};
-use crate::process::tls::write_certificate;
 
 /// The nice value of each thread, by its name.
 fn nice_values(process: u32) -> BTreeMap<String, String> {
@@ -26,25 +25,19 @@ fn nice_values(process: u32) -> BTreeMap<String, String> {
 #[test]
 fn handshakes_passwords_and_hashes_have_the_normal_priority() {
     let folder = tempfile::tempdir().expect("make a directory");
-    write_certificate(folder.path(), "server");
-    let (running, port) = on_free_ports(|[client, peer]| {
-        let url = format!("https://127.0.0.1:{client}");
-        let mut command = command(folder.path(), client, peer);
-        command.args(["--listen-client-urls", &url, "--advertise-client-urls", &url]);
-        command.args(["--cert-file=server.pem", "--key-file=server.key", "--bcrypt-cost=4"]);
-        await_ready(&mut command).map(|(running, _)| (running, client))
-    })
-    .unwrap_or_else(|error| panic!("{error}"));
+    write_self_signed(folder.path(), &["server.pem"]);
+    let flags = ["--cert-file=server.pem", "--key-file=server.key", "--bcrypt-cost=4"];
+    let member = Setup::new().folder(folder.path()).client_tls().flags(flags).start();
     for (line, threads) in [
         ("user add root:pw", ["handshakes", "passwords"]),
         ("endpoint hashkv", ["scan", "log-reader"]),
     ] {
         let mut ctl = bare(metastore(), folder.path());
-        ctl.arg("ctl").args(line.split(' ')).arg(format!("--endpoints=https://127.0.0.1:{port}"));
+        ctl.arg("ctl").args(line.split(' ')).arg(format!("--endpoints={}", member.client_url()));
         ctl.args(["--cacert=server.pem", "--dial-timeout=60s", "--command-timeout=60s"]);
         let finished = run(&mut ctl, b"").expect("it starts");
         assert_eq!(finished.code, Some(0), "{}", String::from_utf8_lossy(&finished.stderr));
-        let nice = nice_values(running.id());
+        let nice = nice_values(member.process().id());
         for thread in threads {
             assert_eq!(nice.get(thread), Some(&nice["core"]), "{thread} in {nice:?}");
         }

@@ -3,11 +3,13 @@
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 
+use testkit::Member;
 use testkit::finished::{Finished, run};
 use testkit::ports::free_ports;
+use testkit::programs::bare;
 use testkit::programs::metastore;
 
-use crate::process::member::{Member, bare, command};
+use crate::process::member::command;
 
 fn refused(arguments: &[&str]) -> (Option<i32>, String) {
     let folder = tempfile::tempdir().expect("make a folder");
@@ -84,22 +86,22 @@ fn the_error_names_the_address_in_use() {
 fn a_second_process_with_the_same_data_directory_is_refused() {
     let mut member = Member::start(&[]);
     let [client, peer] = free_ports();
-    let finished = run(&mut command(member.folder.path(), client, peer), b"").expect("it runs");
+    let finished = run(&mut command(member.folder(), client, peer), b"").expect("it runs");
     let text = said(&finished);
     assert_eq!(finished.code, Some(1), "{text}");
     assert!(text.contains("data"), "the directory is named: {text}");
     assert!(text.contains("another process") || text.contains("in use"), "{text}");
-    assert_eq!(crate::process::http::get(member.client_port, "/health").0, 200);
+    assert_eq!(testkit::http1::get(member.client_port, "/health").0, 200);
     member.stop();
 }
 
 #[test]
 fn a_second_process_leaves_the_unix_socket_of_the_first_alone() {
     let member = Member::start(&["--listen-client-urls", "unix://client.sock:0"]);
-    let socket = member.folder.path().join("client.sock:0");
+    let socket = member.folder().join("client.sock:0");
     std::os::unix::net::UnixStream::connect(&socket).expect("the first listens");
     let [client, peer] = free_ports();
-    let mut second = command(member.folder.path(), client, peer);
+    let mut second = command(member.folder(), client, peer);
     second.args(["--listen-client-urls", "unix://client.sock:0"]);
     let finished = run(&mut second, b"").expect("it runs");
     assert_eq!(finished.code, Some(1), "{}", said(&finished));
@@ -137,14 +139,14 @@ fn the_error_names_file_and_offset_of_a_damaged_log_record() {
     let mut member = Member::start(&[]);
     member.stop();
     let log = PathBuf::from("data/log");
-    let files = std::fs::read_dir(member.folder.path().join(&log))
+    let files = std::fs::read_dir(member.folder().join(&log))
         .expect("the log")
         .map(|file| file.expect("a file").path());
     let segment = |path: &PathBuf| path.extension().is_some_and(|kind| kind == "wal");
     let first = &files.filter(segment).min().expect("a segment");
     // In the first batch after the header. The clean stop has recorded that all of it was synced.
     flip(first, 64 + 30);
-    let mut again = command(member.folder.path(), member.client_port, member.peer_port);
+    let mut again = command(member.folder(), member.client_port, member.peer_port);
     let finished = run(&mut again, b"").expect("it runs");
     let text = said(&finished);
     assert_eq!(finished.code, Some(1), "{text}");

@@ -12,17 +12,15 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Instant;
 
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::auth_client::AuthClient;
 use metastore_proto::etcdserverpb::lease_client::LeaseClient;
 use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use testkit::Member;
+use testkit::Setup;
+use testkit::client::put;
 use testkit::finished::run;
-use testkit::ports::on_free_ports;
-use testkit::{PATIENCE, ServeError};
-
-use crate::process::member::{Member, await_ready, command, put};
 
 /// Small files, and a state that is saved after the first megabyte of log.
 const FLAGS: [&str; 2] = ["--log-segment-bytes=1048576", "--snapshot-log-bytes=1048576"];
@@ -41,15 +39,15 @@ async fn data_of_releases_with_rocksdb_is_kept() {
 async fn compare_with_releases(engine: &str) {
     let engine_flag = format!("--engine={engine}");
     let flags = [FLAGS[0], FLAGS[1], &engine_flag];
-    let mut new = Member::start(&flags);
-    fill(&mut new).await;
+    let new = Member::start(&flags);
+    fill(&new).await;
     let expected = read(&new).await;
     let new = new.stopped().await;
     let archives = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/releases");
     let (version, level) = (env!("CARGO_PKG_VERSION"), state::FormatLevel::HIGHEST);
     let present = archives.join(format!("{version}-level{level}-{engine}.tar.gz"));
     if !present.exists() && std::env::var_os("UPDATE_GOLDENFILES").is_some() {
-        tar(&["--create", "--gzip", "--file"], &present, new.folder.path());
+        tar(&["--create", "--gzip", "--file"], &present, new.folder());
     }
     let of_engine = |path: &PathBuf| path.to_string_lossy().ends_with(&format!("-{engine}.tar.gz"));
     let archives = fs::read_dir(archives).expect("the folder of the archives");
@@ -81,18 +79,14 @@ fn tar(action: &[&str], archive: &Path, folder: &Path) {
 
 /// Starts a member with the data of an archive.
 fn open(archive: &Path, flags: &[&str]) -> Member {
-    let started = on_free_ports(|[client_port, peer_port]| {
-        let folder = tempfile::tempdir().expect("make a folder");
-        tar(&["--extract", "--gzip", "--file"], archive, folder.path());
-        let mut command = command(folder.path(), client_port, peer_port);
-        let (running, log) = await_ready(command.args(flags))?;
-        Ok(Member { running, client_port, peer_port, log, folder })
-    });
-    started.unwrap_or_else(|error: ServeError| panic!("{}: {error}", archive.display()))
+    let mut member = Setup::new().flags(flags).build();
+    tar(&["--extract", "--gzip", "--file"], archive, member.folder());
+    member.try_serve().unwrap_or_else(|error| panic!("{}: {error}", archive.display()));
+    member
 }
 
 /// Writes something of everything, in files of every kind. The archives contain the result, so this must not change.
-async fn fill(member: &mut Member) {
+async fn fill(member: &Member) {
     let mut kv = member.kv().await;
     let mut lease = LeaseClient::new(member.channel().await);
     let mut auth = AuthClient::new(member.channel().await);
@@ -118,13 +112,7 @@ async fn fill(member: &mut Member) {
     for _ in 0..12 {
         kv.put(put("large", &large)).await.expect("put");
     }
-    let deadline = Instant::now() + PATIENCE;
-    while let Some(line) = member.running.next_line(deadline) {
-        if line.contains("saved snapshot") {
-            break;
-        }
-    }
-    assert!(Instant::now() < deadline, "no state was saved");
+    member.process().lines_until("saved snapshot");
     kv.put(put("last", "1")).await.expect("put");
 }
 

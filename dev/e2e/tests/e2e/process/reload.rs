@@ -9,13 +9,16 @@ use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::lease_client::LeaseClient;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
+use testkit::Member;
+use testkit::client::put;
+use testkit::http1;
 use testkit::ports::on_free_ports;
+use testkit::programs::bare;
 use testkit::programs::metastore;
 use testkit::{PATIENCE, Running, ServeError};
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 
-use crate::process::http;
-use crate::process::member::{Member, await_ready, bare, put};
+use crate::process::member::await_ready;
 
 /// A member with a configuration file, which the test changes.
 struct Configured {
@@ -71,8 +74,7 @@ impl Configured {
     }
 
     async fn channel(&self) -> Channel {
-        let endpoint = Endpoint::from_shared(format!("http://127.0.0.1:{}", self.port));
-        endpoint.expect("an address").connect().await.expect("the member is ready")
+        testkit::client::channel(self.port).await
     }
 }
 
@@ -123,7 +125,7 @@ async fn a_changed_file_is_used_after_a_signal_and_an_invalid_one_is_not() {
 #[tokio::test]
 async fn root_reloads_the_configuration_by_request() {
     let mut member = Configured::start("");
-    let post = |headers: &str| http::send(member.port, "POST /config/reload", headers, "");
+    let post = |headers: &str| http1::send(member.port, "POST /config/reload", headers, "");
     assert_eq!(post(""), (200, "{\"changed\":[],\"refused\":{}}\n".to_owned()));
 
     member.configure("auto-compaction-retention: 1s\nmax-connections-per-source: 2\nname: b\n");
@@ -150,8 +152,8 @@ async fn root_reloads_the_configuration_by_request() {
     let dropped = Instant::now();
     let (status, answer) = loop {
         tokio::task::yield_now().await;
-        if let Some(answered) = http::try_send(member.port, "POST /config/reload", "", "") {
-            break answered;
+        if let Ok(response) = http1::try_send(member.port, "POST /config/reload", "", "") {
+            break (response.status, response.body);
         }
         assert!(dropped.elapsed() < PATIENCE, "no connection becomes free");
     };
@@ -165,7 +167,7 @@ async fn root_reloads_the_configuration_by_request() {
 async fn only_root_changes_the_levels_of_the_log() {
     let member = Configured::start("");
     let set = |headers: &str, levels: &str| {
-        http::send(member.port, "PUT /config/log-level", headers, levels)
+        http1::send(member.port, "PUT /config/log-level", headers, levels)
     };
     assert_eq!(set("", "loud").0, 400);
     assert_eq!(set("", "error"), (200, "ok\n".to_owned()));
@@ -188,24 +190,24 @@ async fn only_root_changes_the_levels_of_the_log() {
     auth.auth_enable(pb::AuthEnableRequest {}).await.expect("enable authentication");
     for path in ["GET /config", "PUT /config/log-level", "POST /config/reload"] {
         let refused = (400, "etcdserver: user name is empty\n".to_owned());
-        assert_eq!(http::send(member.port, path, "", "info"), refused, "{path}");
+        assert_eq!(http1::send(member.port, path, "", "info"), refused, "{path}");
     }
     let login = auth.authenticate(pb::AuthenticateRequest { name, password }).await;
     let token = login.expect("log in").into_inner().token;
     let authorization = format!("Authorization: {token}\r\n");
     assert_eq!(set(&authorization, "info"), (200, "ok\n".to_owned()));
-    let (status, settings) = http::send(member.port, "GET /config", &authorization, "");
+    let (status, settings) = http1::send(member.port, "GET /config", &authorization, "");
     assert!(status == 200 && settings.starts_with("# Member\n"), "{settings}");
 }
 
 #[test]
 fn a_member_without_a_file_continues_after_a_signal() {
     let mut member = Member::start(&[]);
-    let process = Pid::from_raw(member.running.id().cast_signed()).expect("not 0");
+    let process = Pid::from_raw(member.process().id().cast_signed()).expect("not 0");
     kill_process(process, Signal::HUP).expect("it runs");
     let deadline = Instant::now() + PATIENCE;
-    let mut lines = std::iter::from_fn(|| member.running.next_line(deadline));
+    let mut lines = std::iter::from_fn(|| member.process().next_line(deadline));
     assert!(lines.any(|line| line.contains("nothing to reload")), "the member has ended");
-    assert_eq!(http::get(member.client_port, "/livez").0, 200);
+    assert_eq!(http1::get(member.client_port, "/livez").0, 200);
     member.stop();
 }

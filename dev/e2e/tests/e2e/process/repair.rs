@@ -4,9 +4,9 @@ use std::path::Path;
 use std::time::Instant;
 
 use testkit::PATIENCE;
+use testkit::http1;
 use tonic::Code;
 
-use crate::process::http;
 use crate::process::trio::{Trio, replace_in_log};
 
 #[tokio::test]
@@ -68,7 +68,7 @@ async fn other_roles_leases_and_compactions_are_found_as_well() {
         let deadline = Instant::now() + PATIENCE;
         loop {
             let (status, response) =
-                http::send(trio.client_port(0), &format!("POST /v3/{call}"), "", body);
+                http1::send(trio.client_port(0), &format!("POST /v3/{call}"), "", body);
             // An attempt that an election has interrupted may have had its effect.
             if status == 200
                 || response.contains("already exists")
@@ -219,7 +219,7 @@ async fn a_member_stops_when_the_leader_misses_what_it_had_acknowledged() {
     trio.kill(2);
     std::fs::remove_dir_all(&data).expect("the member has ended");
     std::fs::rename(&copy, &data).expect("the same folder");
-    let log = trio.stops_by_itself(2);
+    let log = trio.refused(2, &[]);
     assert!(log.contains("has lost entries that it had acknowledged"), "{log}");
 }
 

@@ -3,8 +3,8 @@
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::lease_client::LeaseClient;
 use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
-
-use crate::process::member::{Member, put};
+use testkit::Member;
+use testkit::client::put;
 
 /// Everything that a client can read.
 #[derive(Debug, PartialEq)]
@@ -78,7 +78,7 @@ async fn a_restart_keeps_keys_history_leases_and_alarms() {
     assert_eq!(before.keys.count, 21);
     for round in 0..3 {
         member = member.stopped().await;
-        member.start_again();
+        member.set_flags(&[]).serve();
         assert_eq!(read_all(&member).await, before, "start {round}");
     }
     // The alarm is active and can be cleared.
@@ -97,7 +97,7 @@ async fn a_restart_keeps_keys_history_leases_and_alarms() {
 /// The most memory that the process has used so far.
 #[cfg(target_os = "linux")]
 fn peak_memory_bytes(member: &Member) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", member.running.id()));
+    let status = std::fs::read_to_string(format!("/proc/{}/status", member.process().id()));
     let status = status.expect("the process is running");
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
     let kib = peak.and_then(|peak| peak.trim().strip_suffix(" kB")).expect("it has a peak");
@@ -120,8 +120,8 @@ async fn a_restart_uses_little_more_memory_than_the_member_before_it() {
         kv.compact(pb::CompactionRequest { revision, physical: true }).await.expect("compact");
     }
     let before = peak_memory_bytes(&member);
-    member.running.kill();
-    member.start_again();
+    member.kill();
+    member.set_flags(&[]).serve();
     let after = peak_memory_bytes(&member);
     // It reads the log by segments of 16 MiB.
     assert!(after < before + (64 << 20), "{after} bytes after a restart, {before} before");
@@ -136,8 +136,8 @@ async fn a_restart_with_much_data_uses_at_most_three_tenths_more_memory() {
         kv.put(put(&format!("key{key}"), &"x".repeat(1_000_000))).await.expect("put");
     }
     let before = peak_memory_bytes(&member);
-    member.running.kill();
-    member.start_again();
+    member.kill();
+    member.set_flags(&[]).serve();
     let after = peak_memory_bytes(&member);
     assert!(after < before / 10 * 13, "{after} bytes after a restart, {before} before");
 }

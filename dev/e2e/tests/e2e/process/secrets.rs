@@ -1,5 +1,5 @@
 //! Passwords, tokens and values appear nowhere but where they belong: not in the log, the audit log, metrics, errors or, if the data
-//! directory is encrypted, in its files and in the scheduled backups. `tests/panics.rs` looks for them after a panic.
+//! directory is encrypted, in its files and in the scheduled backups. A test of `frontend` looks for them after a panic.
 
 use std::path::Path;
 use std::process::Command;
@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::auth_client::AuthClient;
+use testkit::Member;
 use testkit::PATIENCE;
+use testkit::client::put;
 use testkit::finished::run;
+use testkit::http1;
 use tonic::Request;
-
-use crate::process::http;
-use crate::process::member::{Member, put};
 
 const PASSWORD: &str = "canary-password-58201";
 const WRONG_PASSWORD: &str = "canary-mistyped-73114";
@@ -93,12 +93,12 @@ async fn use_secrets(is_encrypted: bool) {
     let mut request = Request::new(put("", VALUE));
     request.metadata_mut().insert("token", token.parse().expect("a header"));
     let invalid = kv.put(request).await.expect_err("a put without a key");
-    let metrics = http::get(member.client_port, "/metrics").1;
-    let backups = member.folder.path().join("backups");
+    let metrics = http1::get(member.client_port, "/metrics").1;
+    let backups = member.folder().join("backups");
     wait_for_backup(&backups, written.header.expect("a header").revision).await;
     member.stop();
 
-    let folder = member.folder.path();
+    let folder = member.folder();
     assert_ne!(files_with(folder, KEY), "", "the audit log names keys");
     let audit = std::fs::read_to_string(folder.join("audit")).expect("the audit log");
     assert_eq!(audit.matches("\"UserAdd\"").count(), 1, "one line for each new user: {audit}");

@@ -3,13 +3,15 @@
 use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, Instant};
 
+use testkit::Member;
 use testkit::finished::run;
+use testkit::http1;
 use testkit::ports::free_ports;
+use testkit::programs::bare;
 use testkit::programs::metastore;
 use testkit::{Follow, PATIENCE, READY, Running};
 
-use crate::process::http;
-use crate::process::member::{Member, as_etcd, await_ready, bare, command};
+use crate::process::member::{as_etcd, await_ready, command};
 
 #[test]
 fn help_and_version_exit_with_code_0() {
@@ -81,7 +83,7 @@ fn variables_configure_it_and_unknown_ones_are_logged() {
     assert!(log.iter().any(|line| line.contains("ETCD_ROOT_PASSWORD")), "{log:?}");
     assert!(!log.iter().any(|line| line.contains("secret")), "{log:?}");
     assert!(folder.path().join("from-the-environment.etcd").is_dir(), "the data directory");
-    assert_eq!(http::get(client, "/health").0, 200);
+    assert_eq!(http1::get(client, "/health").0, 200);
     assert_eq!(running.terminate().expect("it ends").code(), Some(0));
 }
 
@@ -102,7 +104,7 @@ fn a_file_configures_it() {
         await_ready(command.args(["--config-file", "config.yaml"])).expect("it starts");
     assert!(log.last().expect("ready").contains("filed"));
     assert!(folder.path().join("here").is_dir());
-    assert_eq!(http::get(client, "/health").0, 200);
+    assert_eq!(http1::get(client, "/health").0, 200);
     assert_eq!(running.terminate().expect("it ends").code(), Some(0));
 }
 
@@ -111,7 +113,7 @@ fn the_last_of_several_equal_flags_counts() {
     let flags = ["--snapshot-count=5", "--unsafe-no-fsync", "--strict-reconfig-check=false"];
     let again = ["-snapshot-count", "7", "--quota-backend-bytes=1", "--quota-backend-bytes=0"];
     let mut member = Member::start(&[&flags[..], &again[..]].concat());
-    assert_eq!(http::get(member.client_port, "/health").0, 200);
+    assert_eq!(http1::get(member.client_port, "/health").0, 200);
     member.stop();
 }
 
@@ -148,7 +150,7 @@ fn it_runs_on_a_terminal() {
     let lines = BufReader::new(std::fs::File::from(terminal)).lines();
     let ready = lines.map_while(Result::ok).find(|line| line.contains(READY));
     assert!(ready.is_some(), "it serves");
-    assert_eq!(http::get(client, "/health").0, 200);
+    assert_eq!(http1::get(client, "/health").0, 200);
     child.kill().expect("it runs");
     child.wait().expect("it is ours");
 }
@@ -184,6 +186,6 @@ fn it_keeps_running_when_its_log_is_not_read() {
         assert!(Instant::now() < deadline, "it does not listen");
         std::thread::yield_now();
     }
-    assert_eq!(http::get(client, "/health").0, 200);
+    assert_eq!(http1::get(client, "/health").0, 200);
     running.kill();
 }

@@ -11,17 +11,18 @@ use metastore_proto::v3electionpb::CampaignRequest;
 use metastore_proto::v3electionpb::election_client::ElectionClient;
 use metastore_proto::v3lockpb::LockRequest;
 use metastore_proto::v3lockpb::lock_client::LockClient;
+use testkit::Member;
+use testkit::client::put;
 use tokio_stream::StreamExt;
 use tonic::Code;
 
-use crate::process::member::{Member, put};
 use crate::process::trio::Trio;
 
 /// A shutdown waits so long for requests in flight: a member that waited for anything else would not end during the test.
 const ENDLESS_REQUESTS: &str = "--request-timeout=1h";
 
 fn signal(member: &Member, name: &str) {
-    let pid = member.running.id();
+    let pid = member.process().id();
     let kill = format!("kill -{name} {pid}");
     let asked = Command::new("bash").args(["-c", &kill]).status().expect("bash starts");
     assert!(asked.success(), "the member runs");
@@ -109,7 +110,7 @@ async fn calls_that_wait_for_a_lock_end_at_once_and_leave_the_queue() {
         assert_eq!(status.code(), Code::Unavailable, "{status:?}");
     }
     let mut member = member.ended().await;
-    member.start_again();
+    member.set_flags(&[]).serve();
     assert_eq!(queued(&member).await, 1);
 }
 
@@ -190,7 +191,7 @@ async fn requests_in_flight_are_answered_and_acknowledged_writes_are_kept() {
         acknowledged.push((writer, count));
     }
     let mut member = member.ended().await;
-    member.start_again();
+    member.set_flags(&[]).serve();
     let mut kv = member.kv().await;
     for (writer, count) in acknowledged {
         let keys = pb::RangeRequest {
@@ -246,10 +247,9 @@ async fn a_leader_gives_the_leadership_away_before_it_stops() {
 fn a_second_signal_is_ignored() {
     let mut member = Member::start(&[]);
     signal(&member, "TERM");
-    let pid = member.running.id();
+    let pid = member.process().id();
     // The process may have ended already.
     let kill = format!("kill -TERM {pid} 2>/dev/null; kill -INT {pid} 2>/dev/null; true");
     Command::new("bash").args(["-c", &kill]).status().expect("bash starts");
-    let status = member.running.wait().expect("it ends in time");
-    assert_eq!(status.code(), Some(0));
+    assert_eq!(member.wait_for_end(), Some(0));
 }

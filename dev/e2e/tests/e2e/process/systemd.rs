@@ -3,9 +3,9 @@
 use std::os::unix::net::UnixDatagram;
 
 use testkit::PATIENCE;
+use testkit::http1;
 use testkit::ports::free_ports;
 
-use crate::process::http;
 use crate::process::member::{await_ready, command};
 
 #[test]
@@ -24,7 +24,7 @@ fn systemd_learns_that_the_member_serves_runs_and_stops() {
     command.env("NOTIFY_SOCKET", &path).env("WATCHDOG_USEC", "30000");
     let (mut running, _) = await_ready(&mut command).expect("it starts");
     assert_eq!(receive(), "READY=1");
-    assert_eq!(http::get(client, "/health").0, 200);
+    assert_eq!(http1::get(client, "/health").0, 200);
     assert_eq!([(), (), ()].map(|()| receive()), ["WATCHDOG=1"; 3]);
     running.request_stop().expect("it runs");
     let other = std::iter::repeat_with(receive).find(|message| message != "WATCHDOG=1");

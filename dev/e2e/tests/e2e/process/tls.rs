@@ -1,115 +1,30 @@
 //! A member whose listeners speak TLS.
 
-use std::io::{self, Read as _, Write};
+use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
-use std::time::Instant;
 
-use config::{Config, Url};
-use hyper_util::rt::TokioIo;
-use member::peer::dial::Dialer;
 use metastore_proto::etcdserverpb::cluster_client::ClusterClient;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::{MemberAddRequest, RangeRequest};
+use testkit::authority::write_self_signed;
+use testkit::client::put;
 use testkit::finished::run;
-use testkit::ports::on_free_ports;
-use testkit::programs::metastore;
-use testkit::{PATIENCE, Running, ServeError};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tonic::transport::{Channel, Endpoint};
+use testkit::programs::{bare, metastore};
+use testkit::{Authority, Member, PATIENCE, Setup};
 
-use crate::process::member::{await_ready, bare, put};
-use testkit::Authority;
-
-struct SecureMember {
-    running: Running,
-    /// The log up to the line that says that the member is ready.
-    log: Vec<String>,
-    client: Url,
-    peer: Url,
-}
+use crate::process::dialer::Dialer;
 
 /// A member with `https://` URLs and these flags. Paths are relative to `folder`.
-fn start(folder: &Path, flags: &[&str]) -> SecureMember {
-    let started = on_free_ports(|[client_port, peer_port]| {
-        let client = format!("https://127.0.0.1:{client_port}");
-        let peer = format!("https://127.0.0.1:{peer_port}");
-        let mut command = bare(metastore(), folder);
-        command
-            .args(["--data-dir", "data"])
-            .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
-            .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
-            .args(["--initial-cluster", &format!("default={peer}")])
-            .args(flags);
-        let (running, log) = await_ready(&mut command)?;
-        let url = |text: &str| Url::parse(text).expect("a URL");
-        Ok(SecureMember { running, log, client: url(&client), peer: url(&peer) })
-    });
-    started.unwrap_or_else(|error: ServeError| panic!("{error}"))
-}
-
-/// Writes a certificate that is its own authority, and its key.
-pub(crate) fn write_certificate(folder: &Path, name: &str) {
-    let hosts = vec!["127.0.0.1".to_owned()];
-    let created = rcgen::generate_simple_self_signed(hosts).expect("a certificate");
-    std::fs::write(folder.join(format!("{name}.pem")), created.cert.pem()).expect("written");
-    let key = created.signing_key.serialize_pem();
-    std::fs::write(folder.join(format!("{name}.key")), key).expect("written");
-}
-
-/// Connects as another member would that has these files.
-pub(crate) fn dialer(folder: &Path, trusted: &str, own: Option<&str>) -> Dialer {
-    let flag = |name: &str, file: &str| format!("--peer-{name}={}", folder.join(file).display());
-    let mut flags = vec![flag("trusted-ca-file", trusted)];
-    if let Some(own) = own {
-        flags.push(flag("cert-file", &format!("{own}.pem")));
-        flags.push(flag("key-file", &format!("{own}.key")));
-    }
-    let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
-    Dialer::new(&Config::from_flags(&flags).expect("good flags").config).expect("good files")
-}
-
-pub(crate) async fn kv(
-    dialer: &Dialer,
-    url: &Url,
-) -> Result<KvClient<Channel>, tonic::transport::Error> {
-    channel(dialer, url).await.map(KvClient::new)
-}
-
-async fn channel(dialer: &Dialer, url: &Url) -> Result<Channel, tonic::transport::Error> {
-    let (dialer, url) = (dialer.clone(), url.clone());
-    let connector = tower::service_fn(move |_| {
-        let (dialer, url) = (dialer.clone(), url.clone());
-        async move { Ok::<_, io::Error>(TokioIo::new(dialer.dial(&url).await?)) }
-    });
-    let endpoint = Endpoint::from_static("http://localhost");
-    endpoint.connect_with_connector(connector).await
-}
-
-/// The first line of the answer to `GET /version` over HTTP/1.1.
-pub(crate) async fn version(dialer: &Dialer, url: &Url) -> io::Result<String> {
-    status_line(dialer, url, "/version", "").await
-}
-
-async fn status_line(dialer: &Dialer, url: &Url, path: &str, headers: &str) -> io::Result<String> {
-    exchange(dialer, url, &format!("GET {path}"), headers).await
-}
-
-/// Sends a request without a body, and returns the status line.
-async fn exchange(dialer: &Dialer, url: &Url, request: &str, headers: &str) -> io::Result<String> {
-    let mut socket = dialer.dial(url).await?;
-    let request = format!("{request} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{headers}\r\n");
-    socket.write_all(request.as_bytes()).await?;
-    let mut answer = String::new();
-    socket.read_to_string(&mut answer).await?;
-    Ok(answer.lines().next().unwrap_or_default().to_owned())
+fn start(folder: &Path, flags: &[&str]) -> Member {
+    Setup::new().folder(folder).client_tls().peer_tls().flags(flags).start()
 }
 
 #[tokio::test]
 async fn clients_show_their_certificates() {
     let folder = tempfile::tempdir().expect("make a folder");
-    for name in ["server", "client", "stranger"] {
-        write_certificate(folder.path(), name);
+    for file in ["server.pem", "client.pem", "stranger.pem"] {
+        write_self_signed(folder.path(), &[file]);
     }
     let mut member = start(
         folder.path(),
@@ -122,42 +37,37 @@ async fn clients_show_their_certificates() {
         ],
     );
     // A handshake that does not end holds up nobody.
-    let mut stuck = TcpStream::connect(member.client.address()).expect("the member listens");
+    let mut stuck = TcpStream::connect(member.client).expect("the member listens");
     stuck.write_all(&[0x16]).expect("sent");
 
-    let client = dialer(folder.path(), "server.pem", Some("client"));
-    let mut kv_client = kv(&client, &member.client).await.expect("connected");
+    let client = Dialer::new(folder.path(), "server.pem", Some("client"));
+    let mut kv_client = client.kv(&member.client_url()).await;
     kv_client.put(put("a", &"large ".repeat(100_000))).await.expect("put");
     let range = RangeRequest { key: "a".into(), ..RangeRequest::default() };
     let read = kv_client.range(range).await.expect("range").into_inner();
     assert_eq!(read.kvs.len(), 1);
-    assert_eq!(version(&client, &member.client).await.expect("served"), "HTTP/1.1 200 OK");
-    let in_json = exchange(&client, &member.client, "POST /v3/maintenance/status", "").await;
-    assert_eq!(in_json.expect("served"), "HTTP/1.1 200 OK");
+    assert_eq!(client.version(&member.client_url()).await.expect("served"), 200);
+    let in_json = client.status(&member.client_url(), "POST /v3/maintenance/status", "").await;
+    assert_eq!(in_json.expect("served"), 200);
 
     for own in [None, Some("stranger")] {
-        let refused = dialer(folder.path(), "server.pem", own);
-        version(&refused, &member.client).await.expect_err("the certificate is not trusted");
+        let refused = Dialer::new(folder.path(), "server.pem", own);
+        refused.version(&member.client_url()).await.expect_err("the certificate is not trusted");
     }
-    let deceived = dialer(folder.path(), "stranger.pem", Some("client"));
-    version(&deceived, &member.client).await.expect_err("the server is not trusted");
-    assert_eq!(member.running.terminate().expect("it ends").code(), Some(0));
+    let deceived = Dialer::new(folder.path(), "stranger.pem", Some("client"));
+    deceived.version(&member.client_url()).await.expect_err("the server is not trusted");
+    member.stop();
 }
 
 /// Handshakes that stop half way.
 const STALLED_COUNT: usize = 100;
 
 /// Sends the first message of a handshake, and waits for the answer.
-#[expect(deprecated, reason = "the provider with post-quantum algorithms needs a C library")]
-fn begin_handshake(member: &SecureMember) -> TcpStream {
-    let provider = rustls::crypto::ring::default_provider().into();
-    let config = rustls::ClientConfig::builder_with_provider(provider);
-    let config = config.with_safe_default_protocol_versions().expect("it has them");
-    let config = config.with_root_certificates(rustls::RootCertStore::empty());
-    let config = config.with_no_client_auth().into();
+fn begin_handshake(dialer: &Dialer, member: &Member) -> TcpStream {
+    let config = dialer.0.clone();
     let name = "localhost".try_into().expect("a name");
     let mut client = rustls::ClientConnection::new(config, name).expect("a client");
-    let mut socket = TcpStream::connect(member.client.address()).expect("the member listens");
+    let mut socket = TcpStream::connect(member.client).expect("the member listens");
     client.write_tls(&mut socket).expect("sent");
     socket.set_read_timeout(Some(PATIENCE)).expect("set");
     socket.peek(&mut [0]).expect("the member answers");
@@ -170,30 +80,33 @@ async fn ghsa_6vch_q96h_7gc3_a_handshake_that_stops_half_way_ends_in_time_and_ho
     Authority::new(folder.path(), "ca").sign("server");
     let flags = ["--cert-file=server.pem", "--key-file=server.key", "--peer-auto-tls"];
     let member = start(folder.path(), &flags);
-    let client = dialer(folder.path(), "ca.pem", None);
-    let stalled: Vec<TcpStream> = (0..STALLED_COUNT).map(|_| begin_handshake(&member)).collect();
-    let served = version(&client, &member.client);
+    let client = Dialer::new(folder.path(), "ca.pem", None);
+    let stalled: Vec<TcpStream> =
+        (0..STALLED_COUNT).map(|_| begin_handshake(&client, &member)).collect();
+    let url = member.client_url();
+    let served = client.version(&url);
     let served = tokio::time::timeout(PATIENCE, served).await.expect("others are served");
-    assert_eq!(served.expect("served"), "HTTP/1.1 200 OK");
+    assert_eq!(served.expect("served"), 200);
     for mut socket in stalled {
         // The answer of the member, and then the end.
         let mut answer = Vec::new();
         socket.read_to_end(&mut answer).expect("the member closes it");
         assert!(!answer.is_empty(), "it has not begun the handshake");
     }
-    wait_for_line(&member, "rejected connection");
+    member.process().lines_until("rejected connection");
 }
 
 #[tokio::test]
 async fn generated_certificates_are_kept_in_the_data_directory() {
     let folder = tempfile::tempdir().expect("make a folder");
     let mut member = start(folder.path(), &["--auto-tls", "--peer-auto-tls"]);
-    let client = dialer(folder.path(), "data/fixtures/client/cert.pem", None);
-    assert_eq!(version(&client, &member.client).await.expect("served"), "HTTP/1.1 200 OK");
-    let other_member = Config::from_flags(&["--peer-auto-tls"]).expect("good flags").config;
-    let other_member = Dialer::new(&other_member).expect("it needs no files");
-    assert_eq!(version(&other_member, &member.peer).await.expect("served"), "HTTP/1.1 200 OK");
-    assert_eq!(member.running.terminate().expect("it ends").code(), Some(0));
+    let client = Dialer::new(folder.path(), "data/fixtures/client/cert.pem", None);
+    assert_eq!(client.version(&member.client_url()).await.expect("served"), 200);
+    let other_member = Dialer::new(folder.path(), "data/fixtures/peer/cert.pem", None);
+    assert_eq!(other_member.version(&member.peer_url()).await.expect("served"), 200);
+    // Members with generated certificates accept each other.
+    Setup::new().peer_tls().flags(["--peer-auto-tls"]).start_cluster(2);
+    member.stop();
 }
 
 #[tokio::test]
@@ -204,20 +117,21 @@ async fn new_files_are_used_without_a_restart() {
     authority.sign_expired("server");
     let flags = ["--cert-file=server.pem", "--key-file=server.key", "--peer-auto-tls"];
     let member = start(folder, &flags);
-    let expired = member.log.iter().filter(|line| line.contains("a certificate has expired"));
-    assert_eq!(expired.count(), 1, "{:?}", member.log);
-    let client = dialer(folder, "ca.pem", None);
-    version(&client, &member.client).await.expect_err("the certificate has expired");
+    let log = member.process().startup_log();
+    let expired = log.iter().filter(|line| line.contains("a certificate has expired"));
+    assert_eq!(expired.count(), 1, "{log:?}");
+    let client = Dialer::new(folder, "ca.pem", None);
+    client.version(&member.client_url()).await.expect_err("the certificate has expired");
 
     authority.sign("server");
-    wait_for_line(&member, "new connections use the changed TLS files");
-    assert_eq!(version(&client, &member.client).await.expect("served"), "HTTP/1.1 200 OK");
+    member.process().lines_until("new connections use the changed TLS files");
+    assert_eq!(client.version(&member.client_url()).await.expect("served"), 200);
 
     std::fs::write(folder.join("server.key"), "not a key").expect("written");
-    wait_for_line(&member, "the changed TLS files cannot be used");
-    assert_eq!(version(&client, &member.client).await.expect("served"), "HTTP/1.1 200 OK");
+    member.process().lines_until("the changed TLS files cannot be used");
+    assert_eq!(client.version(&member.client_url()).await.expect("served"), 200);
     authority.sign("server");
-    let between = wait_for_line(&member, "new connections use the changed TLS files");
+    let between = member.process().lines_until("new connections use the changed TLS files");
     assert!(between.is_empty(), "the broken file is reported once: {between:?}");
 }
 
@@ -230,8 +144,9 @@ fn a_certificate_is_reported_two_weeks_before_its_end() {
         authority.sign_for("server", &["127.0.0.1"], |parameters| parameters.not_after = end);
         let flags = ["--cert-file=server.pem", "--key-file=server.key", "--peer-auto-tls"];
         let member = start(folder.path(), &flags);
-        let reported = member.log.iter().any(|line| line.contains("a certificate expires soon"));
-        assert_eq!(reported, is_reported, "{days} days: {:?}", member.log);
+        let log = member.process().startup_log();
+        let reported = log.iter().any(|line| line.contains("a certificate expires soon"));
+        assert_eq!(reported, is_reported, "{days} days: {log:?}");
         let mut check = bare(metastore(), folder.path());
         let checked = run(check.args(["config", "check"]).args(flags), b"").expect("it runs");
         let warnings = String::from_utf8_lossy(&checked.stderr);
@@ -246,7 +161,7 @@ fn an_expired_certificate_is_explained() {
     Authority::new(folder.path(), "ca").sign_expired("server");
     let flags = ["--cert-file=server.pem", "--key-file=server.key", "--peer-auto-tls"];
     let member = start(folder.path(), &flags);
-    let endpoints = format!("--endpoints={}", member.client);
+    let endpoints = format!("--endpoints={}", member.client_url());
     let mut explained = String::new();
     // The first attempt may take long on a busy machine. A refused one is repeated until the time is over.
     for seconds in [1, 5, 30, 90] {
@@ -261,19 +176,6 @@ fn an_expired_certificate_is_explained() {
     panic!("{explained}");
 }
 
-/// Waits until the member logs this, and returns the lines before it.
-fn wait_for_line(member: &SecureMember, text: &str) -> Vec<String> {
-    let deadline = Instant::now() + PATIENCE;
-    let mut log = Vec::new();
-    while let Some(line) = member.running.next_line(deadline) {
-        if line.contains(text) {
-            return log;
-        }
-        log.push(line);
-    }
-    panic!("no line with {text:?} in:\n{}", log.join("\n"));
-}
-
 #[tokio::test]
 async fn unix_sockets_have_tls_as_well() {
     let folder = tempfile::tempdir().expect("make a folder");
@@ -282,9 +184,8 @@ async fn unix_sockets_have_tls_as_well() {
     let listen = format!("--listen-client-http-urls={url}");
     let flags = ["--cert-file=server.pem", "--key-file=server.key", "--peer-auto-tls", &listen];
     let _member = start(folder.path(), &flags);
-    let client = dialer(folder.path(), "ca.pem", None);
-    let url = Url::parse(&url).expect("a URL");
-    assert_eq!(version(&client, &url).await.expect("served"), "HTTP/1.1 200 OK");
+    let client = Dialer::new(folder.path(), "ca.pem", None);
+    assert_eq!(client.version(&url).await.expect("served"), 200);
 }
 
 /// Both kinds of listeners require certificates of `ca`.
@@ -304,8 +205,8 @@ async fn the_certificate_of_one_member_does_not_speak_for_another() {
     authority.sign("server");
     authority.sign_for("second", &["127.0.0.1", "127.0.0.2"], |_| {});
     let member = start(folder.path(), &MUTUAL);
-    let dialer = |name| dialer(folder.path(), "ca.pem", Some(name));
-    let channel = channel(&dialer("server"), &member.client).await.expect("connected");
+    let dialer = |name| Dialer::new(folder.path(), "ca.pem", Some(name));
+    let channel = dialer("server").channel(&member.client_url()).await;
     let add = MemberAddRequest { peer_ur_ls: vec!["https://127.0.0.2:1".into()], is_learner: true };
     let added =
         ClusterClient::new(channel.clone()).member_add(add).await.expect("added").into_inner();
@@ -316,9 +217,10 @@ async fn the_certificate_of_one_member_does_not_speak_for_another() {
     let headers = format!(
         "x-etcd-cluster-id: {cluster:x}\r\nx-metastore-to: {to:x}\r\nx-metastore-from: {from:x}\r\n"
     );
-    for (name, expected) in [("second", "HTTP/1.1 200 OK"), ("server", "HTTP/1.1 403 Forbidden")] {
-        let answer =
-            status_line(&dialer(name), &member.peer, "/metastore/peer/v1/hash/0/1", &headers).await;
+    for (name, expected) in [("second", 200), ("server", 403)] {
+        let answer = dialer(name)
+            .status(&member.peer_url(), "GET /metastore/peer/v1/hash/0/1", &headers)
+            .await;
         assert_eq!(answer.expect("an answer"), expected);
     }
 }
@@ -330,21 +232,16 @@ async fn ghsa_3wh4_j44w_pg92_every_listener_refuses_a_revoked_certificate() {
     authority.sign("server");
     authority.sign_with_serial("revoked", 7);
     authority.revoke("list", &[7]);
-    let [http, metrics] = ["http", "metrics"].map(|name| {
-        Url::parse(&format!("unixs://{}/{name}.sock", folder.path().display())).expect("a URL")
-    });
+    let [http, metrics] =
+        ["http", "metrics"].map(|name| format!("unixs://{}/{name}.sock", folder.path().display()));
     let listen =
         [format!("--listen-client-http-urls={http}"), format!("--listen-metrics-urls={metrics}")];
     let flags = ["--client-crl-file=list.crl", "--peer-crl-file=list.crl", &listen[0], &listen[1]];
     let member = start(folder.path(), &[&MUTUAL[..], &flags].concat());
-    for url in [&member.client, &member.peer, &http, &metrics] {
+    for url in [&member.client_url(), &member.peer_url(), &http, &metrics] {
         for (name, is_served) in [("server", true), ("revoked", false)] {
-            let answer = version(&dialer(folder.path(), "ca.pem", Some(name)), url).await;
-            assert_eq!(
-                answer.is_ok_and(|line| line.starts_with("HTTP")),
-                is_served,
-                "{name} at {url}"
-            );
+            let answer = Dialer::new(folder.path(), "ca.pem", Some(name)).version(url).await;
+            assert_eq!(answer.is_ok(), is_served, "{name} at {url}");
         }
     }
 }

@@ -10,12 +10,13 @@ use opentelemetry_proto::tonic::collector::trace::v1::{
     ExportTraceServiceRequest, ExportTraceServiceResponse,
 };
 use opentelemetry_proto::tonic::trace::v1::Span;
+use testkit::Member;
+use testkit::client::put;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Request, Response, Status};
 
-use crate::process::member::{Member, put};
 use crate::process::trio::Trio;
 
 /// Passes on what it receives.
@@ -56,7 +57,7 @@ async fn requests_without_a_trace_begin_one_at_the_configured_rate() {
         for key in ["a", "b"] {
             member.kv().await.put(put(key, "secret")).await.expect("it is written");
         }
-        let (status, _) = crate::process::http::get(member.client_port, "/health");
+        let (status, _) = testkit::http1::get(member.client_port, "/health");
         assert_eq!(status, 200);
         member.stopped().await;
         let batches = std::iter::from_fn(|| received.try_recv().ok());

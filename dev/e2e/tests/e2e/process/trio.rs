@@ -1,7 +1,6 @@
 //! A cluster of three members, each of which can be stopped, damaged and started again.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use metastore_proto::etcdserverpb as pb;
@@ -11,156 +10,81 @@ use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use node::wal::segment::HEADER_BYTES;
 use node::wal::{Segment, record};
-use testkit::finished::run;
-use testkit::ports::on_free_ports;
-use testkit::programs::metastore;
-use testkit::{Follow, PATIENCE, Running, ServeError};
-use tonic::transport::{Channel, Endpoint};
+use testkit::client::put;
+use testkit::http1;
+use testkit::{Member, PATIENCE, Setup};
+use tonic::transport::Channel;
 
-use crate::process::http;
-use crate::process::member::{bare, put};
-
-/// Short, so that a test takes seconds.
-const TIMING: [&str; 3] =
-    ["--heartbeat-interval=20", "--election-timeout=200", "--corrupt-check-time=300ms"];
+/// Short times, so that a test takes seconds.
+const FLAGS: [&str; 4] = [
+    "--heartbeat-interval=20",
+    "--election-timeout=200",
+    "--corrupt-check-time=300ms",
+    "--log-segment-bytes=1048576",
+];
 
 /// The pause before a request is repeated.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The addresses of a member.
-#[derive(Clone, Copy)]
-struct Ports {
-    client: u16,
-    peer: u16,
-}
-
 /// Three members. Dropping it kills them and removes their folder.
-pub(crate) struct Trio {
-    folder: tempfile::TempDir,
-    ports: [Ports; 3],
-    running: [Option<Running>; 3],
-    /// What each member has logged before it was ready.
-    logged: [Vec<String>; 3],
-}
+pub(crate) struct Trio(Vec<Member>);
 
 impl Trio {
     /// Starts the members and waits until all are ready.
     pub(crate) fn start() -> Trio {
-        let started = on_free_ports(|[a, b, c, d, e, f]| {
-            let ports = [[a, b], [c, d], [e, f]].map(|[client, peer]| Ports { client, peer });
-            let folder = tempfile::tempdir().expect("make a folder");
-            let mut trio =
-                Trio { folder, ports, running: [None, None, None], logged: Default::default() };
-            trio.running = trio.serve_all()?;
-            Ok(trio)
-        });
-        started.unwrap_or_else(|error: ServeError| panic!("{error}"))
+        Trio(Setup::new().flags(FLAGS).start_cluster(3))
     }
 
-    /// At the same time: none is ready without another one.
-    fn serve_all(&self) -> Result<[Option<Running>; 3], ServeError> {
-        let started = [0, 1, 2].map(|at| {
-            let mut command = self.command(at, &[]);
-            std::thread::spawn(move || Running::serve(&mut command, PATIENCE))
-        });
-        let [first, second, third] =
-            started.map(|thread| thread.join().expect("it does not panic"));
-        Ok([Some(first?.0), Some(second?.0), Some(third?.0)])
-    }
-
-    fn command(&self, at: usize, flags: &[&str]) -> Command {
-        let url = |port| format!("http://127.0.0.1:{port}");
-        let Ports { client, peer } = self.ports[at];
-        let (client, peer) = (url(client), url(peer));
-        let mut command = bare(metastore(), self.folder.path());
-        command
-            .args(["--name", &format!("m{at}"), "--data-dir", &format!("m{at}")])
-            .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
-            .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
-            .args([&self.initial_cluster(&[0, 1, 2]), "--log-segment-bytes=1048576"])
-            .args(TIMING)
-            .args(flags);
-        command
+    /// A member whose next run has these flags in addition.
+    fn with_flags(&mut self, at: usize, flags: &[&str]) -> &mut Member {
+        self.0[at].set_flags(&[&FLAGS, flags].concat())
     }
 
     /// The flag with these members.
     pub(crate) fn initial_cluster(&self, members: &[usize]) -> String {
-        let member = |at: &usize| format!("m{at}=http://127.0.0.1:{}", self.ports[*at].peer);
-        let members: Vec<String> = members.iter().map(member).collect();
+        let members: Vec<String> = members.iter().map(|at| self.0[*at].cluster_entry()).collect();
         format!("--initial-cluster={}", members.join(","))
     }
 
     /// Starts a member again, with these flags in addition, and waits until it is ready.
     pub(crate) fn serve(&mut self, at: usize, flags: &[&str]) {
-        let served = Running::serve(&mut self.command(at, flags), PATIENCE);
-        let (running, logged) = served.unwrap_or_else(|error| panic!("{error}"));
-        (self.running[at], self.logged[at]) = (Some(running), logged);
+        self.with_flags(at, flags).serve();
     }
 
-    /// Starts a member that does not get ready, and returns its log.
-    pub(crate) fn refused(&self, at: usize, flags: &[&str]) -> String {
-        let finished = run(&mut self.command(at, flags), b"").expect("it runs");
-        assert_eq!(finished.code, Some(1));
-        String::from_utf8_lossy(&finished.stderr).into_owned()
+    /// Starts a member that must end with an error, and returns its log.
+    pub(crate) fn refused(&mut self, at: usize, flags: &[&str]) -> String {
+        let member = self.with_flags(at, flags);
+        member.spawn();
+        assert_eq!(member.wait_for_end(), Some(1), "{}", member.log());
+        member.log()
     }
 
-    /// Stops a member with SIGTERM.
     pub(crate) fn stop(&mut self, at: usize) {
-        let mut running = self.running[at].take().expect("it runs");
-        let status = running.terminate().expect("it ends in time");
-        assert_eq!(status.code(), Some(0), "exit code");
+        self.0[at].stop();
     }
 
     pub(crate) fn kill(&mut self, at: usize) {
-        self.running[at].take().expect("it runs").kill();
+        self.0[at].kill();
     }
 
     /// Stops a member from running while `work` looks at its files.
-    pub(crate) fn paused(&self, at: usize, work: impl FnOnce()) {
-        let running = self.running[at].as_ref().expect("it runs");
-        running.pause().expect("it runs");
+    pub(crate) fn paused(&mut self, at: usize, work: impl FnOnce()) {
+        self.0[at].pause();
         work();
-        running.resume().expect("it runs");
+        self.0[at].resume();
     }
 
-    /// Starts a member that gets ready or not, and waits until it has stopped by itself: its log.
-    pub(crate) fn stops_by_itself(&self, at: usize) -> String {
-        let mut command = self.command(at, &[]);
-        let mut running = Running::start(&mut command, Follow::Stderr).expect("it starts");
-        let deadline = Instant::now() + PATIENCE;
-        let log: Vec<String> = std::iter::from_fn(|| running.next_line(deadline)).collect();
-        let status = running.wait().expect("it ends in time");
-        assert_eq!(status.code(), Some(1), "{log:?}");
-        log.join("\n")
-    }
-
-    /// Waits until a member has logged this since it was started with [`Trio::serve`].
+    /// Waits until a member has logged this since it was started.
     pub(crate) fn wait_for_line(&self, at: usize, text: &str) {
-        let running = self.running[at].as_ref().expect("it runs");
-        let deadline = Instant::now() + PATIENCE;
-        let mut log = Vec::new();
-        let before = self.logged[at].iter().cloned();
-        for line in before.chain(std::iter::from_fn(|| running.next_line(deadline))) {
-            if line.contains(text) {
-                return;
-            }
-            log.push(line);
-        }
-        for other in (0..3).filter(|other| *other != at) {
-            log.push(format!("the log of member {other}:"));
-            let running = self.running[other].as_ref();
-            log.extend(std::iter::from_fn(|| running?.next_line(Instant::now())));
-        }
-        panic!("no line with {text:?} in:\n{}", log.join("\n"));
+        self.0[at].wait_for_line(text);
     }
 
     pub(crate) fn data_dir(&self, at: usize) -> PathBuf {
-        self.folder.path().join(format!("m{at}"))
+        self.0[at].data_dir()
     }
 
     async fn channel(&self, at: usize) -> Channel {
-        let endpoint = Endpoint::from_shared(format!("http://127.0.0.1:{}", self.ports[at].client));
-        endpoint.expect("an address").connect().await.expect("the member is ready")
+        self.0[at].channel().await
     }
 
     /// Puts a key through this member.
@@ -186,7 +110,7 @@ impl Trio {
     }
 
     pub(crate) fn client_port(&self, at: usize) -> u16 {
-        self.ports[at].client
+        self.0[at].client_port
     }
 
     /// What this member itself holds under a key.
@@ -219,7 +143,7 @@ impl Trio {
     /// `etcdctl member add`. Members refuse it until they have been connected for some seconds.
     pub(crate) async fn add_identity(&self, asked: usize, added: usize) {
         let mut cluster = ClusterClient::new(self.channel(asked).await);
-        let peer_ur_ls = vec![format!("http://127.0.0.1:{}", self.ports[added].peer)];
+        let peer_ur_ls = vec![self.0[added].peer_url()];
         let add = pb::MemberAddRequest { peer_ur_ls, is_learner: false };
         let deadline = Instant::now() + PATIENCE;
         while let Err(status) = cluster.member_add(add.clone()).await {
@@ -238,7 +162,7 @@ impl Trio {
     pub(crate) async fn wait_for_progress(&self, asked: usize, at: usize, applied: u64) {
         let member = self.id(at).await;
         let known = || {
-            let (_, members) = http::get(self.ports[asked].peer, "/members");
+            let (_, members) = http1::get(self.0[asked].peer_port, "/members");
             let members: serde_json::Value = serde_json::from_str(&members).expect("JSON");
             let mut members = members.as_array().expect("a list").iter();
             let known = members.find(|known| known["id"] == member).expect("it is a member");
@@ -277,7 +201,7 @@ impl Trio {
     async fn transfer(&self, to: usize) -> bool {
         let target_id = self.id(to).await;
         let mut is_done = false;
-        for other in (0..3).filter(|other| *other != to && self.running[*other].is_some()) {
+        for other in (0..3).filter(|other| *other != to && self.0[*other].is_serving()) {
             let mut other = MaintenanceClient::new(self.channel(other).await);
             is_done |= other.move_leader(pb::MoveLeaderRequest { target_id }).await.is_ok();
         }
@@ -316,6 +240,14 @@ impl Trio {
     }
 }
 
+impl Drop for Trio {
+    fn drop(&mut self) {
+        for (at, member) in self.0.iter().enumerate().filter(|_| std::thread::panicking()) {
+            eprintln!("the log of m{at}:\n{}", member.log());
+        }
+    }
+}
+
 /// Lets a stopped member apply something else than the others: replaces bytes in its log, and makes the checksums fit.
 pub(crate) fn replace_in_log(data_dir: &Path, from: &[u8], to: &[u8]) {
     assert_eq!(from.len(), to.len());
@@ -344,7 +276,7 @@ pub(crate) fn replace_in_log(data_dir: &Path, from: &[u8], to: &[u8]) {
     assert!(replaced > 0, "the log does not contain it");
 }
 
-/// Repeats a call while the cluster is unavailable: with the short [`TIMING`], a busy machine causes elections.
+/// Repeats a call while the cluster is unavailable: with the short times in [`FLAGS`], a busy machine causes elections.
 async fn despite_elections<T>(mut call: impl AsyncFnMut() -> Result<T, tonic::Status>) {
     let deadline = Instant::now() + PATIENCE;
     while let Err(status) = call().await {

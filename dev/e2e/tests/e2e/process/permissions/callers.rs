@@ -7,8 +7,8 @@ use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::auth_client::AuthClient;
 use metastore_proto::etcdserverpb::lease_client::LeaseClient;
 use state::KeyRange;
-
-use crate::process::member::{Member, put};
+use testkit::Member;
+use testkit::client::put;
 
 /// The password of every user.
 const PASSWORD: &str = "secret";
