@@ -32,62 +32,50 @@ const ADDRESS_ON_PAGES: &str = "127.0.0.1:2379";
 /// Ports of members that a page starts.
 const OTHER_PORTS_ON_PAGES: [u16; 6] = [12379, 12380, 22379, 22380, 32379, 32380];
 
-/// A test for each page, so that the pages run in parallel.
-macro_rules! pages {
-    ($($name:ident $path:literal)*) => {
-        const PAGES_WITH_A_TEST: &[&str] = &[$($path),*];
-
+/// The pages are dealt out to several tests, which run in parallel. `PAGE=docs/api.md` selects one page.
+macro_rules! parts {
+    ($($name:ident)*) => {
         mod every_command_has_the_output_shown {
+            const PARTS: &[&str] = &[$(stringify!($name)),*];
             $(
                 #[test]
                 fn $name() {
-                    let Some(binaries) = super::binaries::find() else { return };
-                    let commands_count = super::run_page(binaries, &super::checkout().join($path));
-                    assert!(commands_count > 0, "no commands were found");
+                    let index = PARTS.iter().position(|name| *name == stringify!($name));
+                    super::run_part(index.expect("it is listed"), PARTS.len());
                 }
             )*
         }
     };
 }
 
-pages! {
-    contributing "CONTRIBUTING.md"
-    readme "README.md"
-    api "docs/api.md"
-    ctl "docs/ctl.md"
-    examples "docs/examples.md"
-    migration "docs/migration.md"
-    operations_backup "docs/operations/backup.md"
-    operations_configure "docs/operations/configure.md"
-    operations_install "docs/operations/install.md"
-    operations_kubernetes "docs/operations/kubernetes.md"
-    operations_monitoring "docs/operations/monitoring.md"
-    operations_out_of_space "docs/operations/out-of-space.md"
-    operations_resize "docs/operations/resize.md"
-    operations_slow_disk "docs/operations/slow-disk.md"
-    operations_upgrade "docs/operations/upgrade.md"
-    performance "docs/performance.md"
-    repair "docs/repair.md"
-    rest "docs/rest.md"
-    security "docs/security.md"
-    simulator "docs/simulator.md"
-    tour_01_data_model "docs/tour/01-data-model.md"
-    tour_02_log_and_durability "docs/tour/02-log-and-durability.md"
-    tour_03_consensus_turn "docs/tour/03-consensus-turn.md"
-    tour_04_index_and_views "docs/tour/04-index-and-views.md"
-    tour_05_watch "docs/tour/05-watch.md"
-    tour_06_leases "docs/tour/06-leases.md"
-    tour_07_server "docs/tour/07-server.md"
+parts! { part_1 part_2 part_3 part_4 part_5 part_6 part_7 part_8 }
+
+fn run_part(index: usize, parts_count: usize) {
+    let Some(binaries) = binaries::find() else { return };
+    let mut pages = pages();
+    if let Some(selected) = std::env::var_os("PAGE") {
+        pages = vec![checkout().join(selected)];
+    }
+    let failures = pages.iter().skip(index).step_by(parts_count).filter_map(|page| {
+        let text = std::fs::read_to_string(page).expect("a page");
+        let why = match try_page(binaries, &text) {
+            Ok(0) if ["```sh\n", "```console\n"].iter().any(|block| text.contains(block)) => {
+                "no commands were found".to_owned()
+            }
+            result => result.err()?,
+        };
+        Some(format!("{}: {why}", page.display()))
+    });
+    let failures: Vec<String> = failures.collect();
+    assert!(failures.is_empty(), "{}", failures.join("\n\n"));
 }
 
 #[test]
-fn every_command_on_the_other_pages_has_the_output_shown() {
-    let Some(binaries) = binaries::find() else { return };
-    for page in pages() {
-        if !PAGES_WITH_A_TEST.iter().any(|path| page == checkout().join(path)) {
-            run_page(binaries, &page);
-        }
-    }
+fn the_pages_of_the_root_and_of_all_directories_are_found() {
+    let pages = pages();
+    assert!(pages.contains(&checkout().join("README.md")), "{pages:?}");
+    let is_nested = |page: &PathBuf| page.ancestors().nth(2) == Some(&checkout().join("docs"));
+    assert!(pages.iter().any(is_nested), "{pages:?}");
 }
 
 #[test]
@@ -130,12 +118,6 @@ fn pages() -> Vec<PathBuf> {
     }
     pages.sort();
     pages
-}
-
-/// Returns the number of commands, and fails the test at the first error.
-fn run_page(binaries: &Binaries, page: &Path) -> usize {
-    let text = std::fs::read_to_string(page).expect("a page");
-    try_page(binaries, &text).unwrap_or_else(|why| panic!("{}: {why}", page.display()))
 }
 
 /// Runs the commands of a page and returns their number, or the first error.
@@ -272,7 +254,7 @@ const CARGO: &str = r#"#!/bin/sh
 previous=
 for word in "$@"; do
     case $previous in
-        -p) test "$word" = xtask || test -d "$CHECKOUT/crates/$word" || exit 101 ;;
+        -p) test "$word" = xtask || test -d "$CHECKOUT/crates/$word" || test -d "$CHECKOUT/dev/$word" || exit 101 ;;
         xtask) grep -q "\"$word\" =>" "$CHECKOUT/xtask/src/main.rs" || exit 101 ;;
     esac
     previous=$word
