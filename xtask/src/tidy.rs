@@ -17,6 +17,7 @@ mod links;
 mod names;
 mod purity;
 mod source;
+mod targets;
 mod translations;
 pub(crate) mod tree;
 
@@ -67,11 +68,14 @@ const CHECKS: &[fn(&Tree) -> Vec<Violation>] = &[
     cycles::check,
     dead::check,
     edges::check,
+    edges::check_development,
     form::check,
     lengths::check,
+    lengths::check_crates,
     links::check,
     names::check,
     purity::check,
+    targets::check,
     translations::check,
 ];
 

@@ -28,7 +28,7 @@ pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
 }
 
 /// Whether the file is the root of a target.
-fn is_root(tree: &Tree, path: &str) -> bool {
+pub(super) fn is_root(tree: &Tree, path: &str) -> bool {
     let parts: Vec<&str> = path.split('/').collect();
     let manifest = |depth: usize| {
         let folder = parts.get(..parts.len().saturating_sub(depth)).unwrap_or_default();
@@ -78,7 +78,7 @@ fn module_name(line: &str) -> Option<&str> {
     (is_declaration && name.chars().all(super::source::is_name)).then_some(name)
 }
 
-fn join(folder: &str, target: &str) -> String {
+pub(super) fn join(folder: &str, target: &str) -> String {
     let mut parts: Vec<&str> = folder.split('/').collect();
     for part in target.split('/') {
         match part {

@@ -31,23 +31,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("testkit", &["metastore-client"], &[]),
     ("bench", &["testkit"], &[]),
     ("compat", &["testkit"], &[]),
-    (
-        "e2e",
-        &[],
-        &[
-            "bench",
-            "compat",
-            "config",
-            "frontend",
-            "member",
-            "metastore-proto",
-            "node",
-            "sim",
-            "state",
-            "storage",
-            "testkit",
-        ],
-    ),
+    ("e2e", &[], &["bench", "compat", "metastore-proto", "node", "sim", "state", "testkit"]),
     ("fuzz", &["frontend"], &[]),
     ("xtask", &[], &[]),
     // The client program in Rust, outside the workspace.
@@ -84,6 +68,40 @@ pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
             if PURE.contains(&name) && is_impure {
                 found.push(violation(dependency.line, format!("{used} in the pure crate {name}")));
             }
+        }
+    }
+    found
+}
+
+/// The crates of the server. The tests in `e2e` see them only as a program, so that an edit does not compile those tests again.
+const SERVER: &[&str] = &[
+    "admission",
+    "api",
+    "backup",
+    "config",
+    "ctl",
+    "frontend",
+    "member",
+    "metastore",
+    "storage",
+    "telemetry",
+    "tls",
+];
+
+/// Whatever the table says: the product needs nothing in `dev`, and nothing in `dev` links the server.
+pub(crate) fn check_development(tree: &Tree) -> Vec<Violation> {
+    let mut found = Vec::new();
+    for (path, text) in tree.texts("/Cargo.toml") {
+        for Dependency { name, line, is_for_tests } in dependencies(text) {
+            let is_development = tree.text(&format!("dev/{name}/Cargo.toml")).is_some();
+            let what = if path.starts_with("crates/") && is_development && !is_for_tests {
+                format!("the product depends on dev/{name}")
+            } else if path.starts_with("dev/") && SERVER.contains(&name.as_str()) {
+                format!("e2e would link {name}, a crate of the server")
+            } else {
+                continue;
+            };
+            found.push(Violation { path: path.to_owned(), line, rule: "edges", what });
         }
     }
     found
@@ -141,4 +159,20 @@ fn a_dependency_that_is_not_in_the_table_is_found() {
         ("crates/state/Cargo.toml", 3),
     ];
     assert_eq!(super::found(check, &files), expected.map(|(path, line)| (path.to_owned(), line)));
+}
+
+#[test]
+fn a_dependency_between_the_product_and_its_tools_is_found() {
+    let files = [
+        ("crates/api/Cargo.toml", "[dependencies]\ntestkit.workspace = true\n"),
+        ("crates/tls/Cargo.toml", "[dev-dependencies]\ntestkit.workspace = true\n"),
+        ("dev/e2e/Cargo.toml", "[dev-dependencies]\nnode.workspace = true\ntls.workspace = true\n"),
+        ("dev/testkit/Cargo.toml", "[dependencies]\nconfig.workspace = true\n"),
+    ];
+    let expected =
+        [("crates/api/Cargo.toml", 2), ("dev/e2e/Cargo.toml", 3), ("dev/testkit/Cargo.toml", 2)];
+    assert_eq!(
+        super::found(check_development, &files),
+        expected.map(|(path, line)| (path.to_owned(), line))
+    );
 }

@@ -1,4 +1,4 @@
-//! The maximum length of files and functions.
+//! The maximum length of crates, files and functions.
 //!
 //! `xtask/long.txt` lists the exceptions with their lengths:
 //!
@@ -20,6 +20,8 @@ const FUNCTION_LINES_MAX: usize = 70;
 const FILE_LINES_REMARK: usize = 600;
 /// Tests do not count.
 const FILE_LINES_MAX: usize = 1000;
+/// A larger crate has more than one job, and takes too long from an edit to its tests. Tests do not count.
+const CRATE_LINES_MAX: usize = 17_000;
 
 const KNOWN: &str = "xtask/long.txt";
 
@@ -49,6 +51,19 @@ pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
         }
     }
     found
+}
+
+/// Reports the crates that are too long. There are no exceptions.
+pub(crate) fn check_crates(tree: &Tree) -> Vec<Violation> {
+    let violation = |root: &str| {
+        let inside = format!("{root}/");
+        let sources = tree.sources().filter(|(path, _)| path.starts_with(&inside));
+        let lines_count: usize = sources.map(|(_, source)| file_length(source)).sum();
+        let what = format!("{root} has {lines_count} lines without tests: split it");
+        let path = format!("{root}/Cargo.toml");
+        (lines_count > CRATE_LINES_MAX).then_some(Violation { path, line: 0, rule: "length", what })
+    };
+    tree.crates().filter_map(violation).collect()
 }
 
 /// Files that are long, but below the limit.
@@ -120,6 +135,18 @@ fn a_long_function_and_a_long_file_are_found() {
     let files = [("a.rs", fits.as_str()), ("b.rs", &long), ("c.rs", &file), ("d.rs", &tests)];
     let expected = [("b.rs".to_owned(), 1), ("c.rs".to_owned(), 0)];
     assert_eq!(super::found(check, &files), expected);
+}
+
+#[test]
+fn a_long_crate_is_found() {
+    let half = "\n".repeat(CRATE_LINES_MAX / 2 - 1);
+    let places = |third: &str| {
+        let files =
+            [("a/Cargo.toml", ""), ("a/src/x.rs", &half), ("a/src/y.rs", &half), (third, "")];
+        super::found(check_crates, &files)
+    };
+    assert_eq!(places("a/src/z.rs"), [("a/Cargo.toml".to_owned(), 0)]);
+    assert_eq!(places("a/tests/z.rs"), []);
 }
 
 #[test]

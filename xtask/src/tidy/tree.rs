@@ -78,6 +78,11 @@ impl Tree {
         texts.filter(move |(path, _)| path.ends_with(ending))
     }
 
+    /// The directories of the crates.
+    pub(crate) fn crates(&self) -> impl Iterator<Item = &str> {
+        self.texts.keys().filter_map(|path| path.strip_suffix("/Cargo.toml"))
+    }
+
     pub(crate) fn sources(&self) -> impl Iterator<Item = (&str, &Source)> {
         self.sources.iter().map(|(path, source)| (path.as_str(), source))
     }
