@@ -13,7 +13,7 @@ use state::command::auth::{
 use state::command::{Operation, Principal, User};
 
 use super::audit::Audited;
-use super::limits::TOKEN_RENEWALS_PER_LIFETIME;
+use super::identity::TOKEN_RENEWALS_PER_LIFETIME;
 use super::passwords::{self, new_token};
 use super::permissions::{AuthStatus, PasswordHash, RoleDetails, RootOnly, UserDetails};
 use super::{Api, Caller, EtcdError, Reply, Token};

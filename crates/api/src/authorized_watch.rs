@@ -15,10 +15,12 @@ use state::watch::{
 use state::{ClusterId, MemberId, Term};
 use tokio::time::Sleep;
 
-use super::limits::UNCHARGED_KEY_BYTES_MAX;
 use super::memory_budget::MemoryReservation;
 use super::watch::{HubSubscription, WatchContext};
 use super::{Api, Caller, EtcdError};
+
+/// Keys of a watcher above this size are charged to its connection.
+const UNCHARGED_KEY_BYTES_MAX: usize = 512;
 
 pub struct AuthorizedWatch {
     api: Arc<Api>,

@@ -11,9 +11,11 @@ use state::Revision;
 use state::outcome::{RangeOutcome, TxnResponse};
 use tonic::Code;
 
-use super::limits::JOINED_REQUESTS;
 use super::lock_queue::op;
 use super::{Api, Caller, EtcdError, Reply};
+
+/// The requests of a batch that wait together. `join_all` gives each request a waker of its own if there are more.
+const JOINED_REQUESTS: usize = 30;
 
 /// What a batch has changed.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -18,9 +18,11 @@ use state::command::auth::{self, AuthOperation, RenewTokens};
 use state::command::{Operation, Principal, User};
 use state::view::Published;
 
-use super::limits::TOKEN_RENEWALS_PER_LIFETIME;
 use super::permissions::LongWait;
 use super::{Api, Caller, EtcdError, Token};
+
+/// A token in use is renewed after this part of its lifetime, so that the log gets few commands.
+pub(super) const TOKEN_RENEWALS_PER_LIFETIME: u64 = 8;
 
 /// Tokens whose renewal is on its way to the log.
 #[derive(Clone, Debug, Default)]

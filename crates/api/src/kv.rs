@@ -13,9 +13,8 @@ use state::outcome::{DeleteOutcome, Outcome, PutOutcome, RangeOutcome, TxnOutcom
 use telemetry::metrics::METRICS;
 
 use super::caller::RequestNotes;
-use super::limits::TXN_OPS_FACTOR;
 use super::list_pace::{ListCost, has_scan};
-use super::validate::{self, TxnKind, TxnOpsMax};
+use super::validate::{self, TXN_OPS_FACTOR, TxnKind, TxnOpsMax};
 use super::{Api, Caller, EtcdError, List, Reply, mismatched};
 
 /// Counts a transaction and its steps, as etcd does.

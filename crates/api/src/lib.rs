@@ -32,7 +32,6 @@ mod identity;
 pub mod jwt;
 mod kv;
 mod lease;
-pub mod limits;
 mod list;
 mod list_pace;
 mod lock;
@@ -70,8 +69,7 @@ pub use election::LeaderObserver;
 pub use error::EtcdError;
 pub use gauges::{Gauge, GaugeValue};
 pub use lease::GrantedLease;
-pub use limits::WHOLE_LIST_BYTES;
-pub use list::List;
+pub use list::{List, WHOLE_LIST_BYTES};
 pub use maintenance::MemberStatus;
 pub use settings::{ReloadError, SettingsRequest};
 pub use snapshot::{SnapshotPart, SnapshotReader};
@@ -91,6 +89,9 @@ use identity::TokenRenewals;
 use passwords::Passwords;
 use permissions::OverQuota;
 use store::AuthorizedStore;
+
+/// Threads for snapshots and hashes: one that waits for its client takes none, see `snapshot`.
+const SCAN_THREADS: usize = 4;
 
 /// All calls of a member. Adapters share one.
 pub struct Api {
@@ -153,7 +154,7 @@ impl Api {
         Ok(Api {
             store: AuthorizedStore::new(handle),
             readers,
-            scans: Pool::new("scan", limits::SCAN_THREADS)?,
+            scans: Pool::new("scan", SCAN_THREADS)?,
             late_lock_memory: admission.commands.child(),
             draining: CancellationToken::new(),
             ready: SetOnce::new_with(Some(())),

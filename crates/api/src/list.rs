@@ -10,10 +10,12 @@ use state::mvcc::range::{RangeChunk, RangeCursor, in_key_order};
 use state::outcome::RangeOutcome;
 
 use super::authorize::Authorized;
-use super::limits::WHOLE_LIST_BYTES;
 use super::list_pace::{ListCost, ListPace};
 use super::memory_budget::no_memory;
 use super::{Api, Caller, EtcdError};
+
+/// Lists with up to this many bytes of key-values are encoded at once.
+pub const WHOLE_LIST_BYTES: usize = 512 << 10;
 
 /// Bytes of a list that is served although memory is scarce.
 const SCARCE_LIST_BYTES_MAX: u64 = 64 << 10;

@@ -10,9 +10,17 @@ use state::command::{Principal, Txn, TxnOperation};
 use state::mvcc::range::needs_whole_range;
 use state::outcome::{RangeOutcome, TxnOutcome, TxnResponse};
 
-use super::limits::{LIST_KEY_BYTES, UNPACED_LIST_BYTES, UNPACED_SCAN_KEYS};
 use super::memory_budget::MemoryBudget;
 use super::{Api, Caller, EtcdError};
+
+/// Charged for each key of a list on top of its bytes: finding it takes as long as sending these.
+const LIST_KEY_BYTES: u64 = 128;
+
+/// Lists of up to so many bytes cost little more than a get, and never pause.
+const UNPACED_LIST_BYTES: u64 = 16 << 10;
+
+/// Keys that a sorted or filtered read may drop without a charge: each waiter of a lock reads the whole queue.
+const UNPACED_SCAN_KEYS: u64 = 10_000;
 
 /// The pace of one user.
 pub(super) struct ListPace {

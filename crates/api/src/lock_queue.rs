@@ -13,7 +13,7 @@
 //! and deletes it only if no other request has written it since.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use member::handle::Header;
@@ -28,9 +28,17 @@ use state::command::Operation;
 use state::outcome::{TxnOutcome, TxnResponse};
 use tokio_util::sync::CancellationToken;
 
-use super::limits::{LOCK_CLEANUP_ATTEMPTS_MAX, LOCK_CLEANUP_PAUSE, LOCK_TASK_BYTES};
 use super::range_changes::RangeChanges;
 use super::{Api, Caller, EtcdError, Reply, validate};
+
+/// The pause between two attempts to delete the key of a cancelled lock request: about the time of an election.
+const LOCK_CLEANUP_PAUSE: Duration = Duration::from_secs(1);
+
+/// These attempts continue for an hour at least.
+const LOCK_CLEANUP_ATTEMPTS_MAX: u32 = 3600;
+
+/// Charged for a task that waits for its write beyond the timeout.
+const LOCK_TASK_BYTES: usize = 4 << 10;
 
 /// The lifetime of a lease that the server grants because the client has none; etcd's number.
 const LEASE_TTL_S: i64 = 60;

@@ -11,7 +11,16 @@ use admission::{Admission, Budget, Client, Reservation, Shares};
 use telemetry::metrics::METRICS;
 
 use super::error::EtcdError;
-use super::limits::{LIVENESS_BYTES_MAX, REQUEST_OVERHEAD_BYTES};
+
+/// Bytes of headers that honest clients need: the longest token, and some more.
+pub const USUAL_HEADER_BYTES: u32 = 10 << 10;
+
+/// Charged for each request on top of its own bytes: about what its stream, its task and its answer take.
+const REQUEST_OVERHEAD_BYTES: u64 = 4 << 10;
+
+/// Each connection may use so much for health checks and for renewing leases when its other requests are refused: eight streams, and the headers with a long
+/// token. That is about as much as its HTTP/2 buffers take anyway.
+const LIVENESS_BYTES_MAX: u64 = 8 * REQUEST_OVERHEAD_BYTES + USUAL_HEADER_BYTES as u64;
 
 /// The accounts of one connection. Clones share them.
 #[derive(Clone, Debug)]

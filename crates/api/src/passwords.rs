@@ -21,8 +21,20 @@ use state::auth::UserRow;
 
 use super::EtcdError;
 use super::caller::Connection;
-use super::limits::{ATTEMPT_WAIT_FIRST, FAILURES_FORGOTTEN_AFTER, LOGINS_REMEMBERED, TOKEN_BYTES};
 use super::login_queue::{LoginPermit, LoginQueue};
+
+/// Random bytes of a token: nobody guesses 256 bits.
+const TOKEN_BYTES: usize = 32;
+
+/// Users whose password needs no bcrypt any more, and pairs of user and address whose failed attempts are counted: a few
+/// hundred bytes each.
+const LOGINS_REMEMBERED: usize = 10_000;
+
+/// The first delay after `--login-free-attempts`. It doubles with each wrong password, up to `--login-delay-max`.
+const ATTEMPT_WAIT_FIRST: Duration = Duration::from_millis(100);
+
+/// Wrong passwords no longer count after this time without another one.
+const FAILURES_FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
 
 /// bcrypt ignores all bytes after these, so longer passwords are refused, as by etcd.
 const BCRYPT_BYTES_MAX: usize = 72;

@@ -25,9 +25,16 @@ use telemetry::slow;
 use telemetry::stages::RequestTimes;
 
 use super::authorize::Authorized;
-use super::limits::{INLINE_READ_KEYS, READ_STEP_BYTES};
 use super::list_pace::ListCost;
 use super::{Api, Caller, EtcdError};
+
+/// Keys, live or not, that a read may look at on the thread of its connection: some 50 µs. Beyond, others come
+/// first.
+const INLINE_READ_KEYS: usize = 512;
+
+/// Bytes of key-values that one step of a read collects. Some 100 µs of work: a put whose connection
+/// shares the thread waits no longer.
+const READ_STEP_BYTES: usize = 512 << 10;
 
 impl Api {
     /// Waits until a read sees every write that was acknowledged before it.

@@ -13,7 +13,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use admission::{DutyCycle, Pool, Running};
 use bytes::{Bytes, BytesMut};
@@ -26,9 +26,20 @@ use state::view::ReadBudget;
 use storage::etcd::EtcdImage;
 
 use super::EtcdError;
-use super::limits::{
-    SNAPSHOT_BLOCK_BYTES, SNAPSHOT_MESSAGE_BYTES, SNAPSHOT_STEP_BYTES, SNAPSHOT_STEP_TIME_MAX,
-};
+
+/// Bytes of data in one message of a snapshot; etcd's number.
+const SNAPSHOT_MESSAGE_BYTES: usize = 32 << 10;
+
+/// Bytes of a snapshot that are read at a time, while the client takes those before: hides the time of a
+/// hand-over between threads.
+const SNAPSHOT_STEP_BYTES: usize = 512 << 10;
+
+/// The longest time of one step of measuring a snapshot that counts as work. More is waiting for the disk or a processor.
+const SNAPSHOT_STEP_TIME_MAX: Duration = Duration::from_millis(1);
+
+/// Clients tell a snapshot with a checksum by its size: the data is a multiple of this, and the 32
+/// bytes of the checksum follow.
+const SNAPSHOT_BLOCK_BYTES: u64 = 512;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotPart {

@@ -31,10 +31,12 @@ use state::{ClusterId, ClusterTime, KeyRange, LeaseId, MemberId, Revision};
 use telemetry::stages::RequestTimes;
 
 use super::authorize::Authorized;
-use super::limits::LATE_OUTCOME_MAX;
 use super::permissions::{Maintenance, MemberList, OverQuota, ReadsKeys, ReadsUsers};
 use super::watch::HubSubscription;
 use super::{Caller, EtcdError, Reply};
+
+/// How long the member waits for a write of a lock request that has timed out, to undo it: longer than most outages.
+const LATE_OUTCOME_MAX: Duration = Duration::from_secs(600);
 
 pub(super) struct AuthorizedStore {
     member: MemberHandle,

@@ -9,7 +9,8 @@ use std::sync::{Arc, OnceLock};
 use constant_time_eq::constant_time_eq;
 use sha2::{Digest as _, Sha256};
 
-use super::limits::TOKEN_BYTES_MAX;
+/// Bytes of a token in a request. JSON web tokens of other programs can be long.
+const TOKEN_BYTES_MAX: usize = 8 << 10;
 
 pub struct Token {
     text: Box<[u8]>,

@@ -12,9 +12,17 @@ use state::limits::PUT_OVERHEAD_BYTES;
 use state::mvcc::range::{in_key_order, is_filtered};
 
 use super::error::EtcdError;
-use super::limits::{TXN_DEPTH_MAX, TXN_OPS_FACTOR};
 
 mod overlap;
+
+/// Levels of transactions inside transactions. A log entry nests one message deeper than the
+/// request, and both decoders stop at 100 messages, two per level: what is accepted here can be
+/// read back from the log.
+const TXN_DEPTH_MAX: usize = 40;
+const _: () = assert!(2 * TXN_DEPTH_MAX + 4 < 100);
+
+/// By default, the operations on all levels of a transaction may be this many times `--max-txn-ops`, which limits each list.
+pub(super) const TXN_OPS_FACTOR: usize = 8;
 
 /// A read.
 ///

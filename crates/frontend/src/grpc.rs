@@ -35,7 +35,6 @@ use body::{GrpcBody, frame};
 use call_options::CallOptions;
 use fair_stream::FairStream;
 use idle_timeout::IdleTimeoutStream;
-use limits::{GRPC_OVERHEAD_BYTES, UNCOUNTED_REQUEST_BYTES};
 use messages::{MessageReader, RpcKind};
 use shutdown_stream::ShutdownStream;
 use status::{deadline_exceeded, unknown_method};
@@ -52,7 +51,6 @@ pub mod headers;
 mod health;
 mod idle_timeout;
 mod keep_alive;
-pub mod limits;
 mod lock_and_election;
 mod messages;
 mod range_stream;
@@ -63,6 +61,12 @@ mod status;
 mod stream_end;
 mod upgrade;
 mod watch;
+
+/// What gRPC's framing and metadata may add to a request of the configured size; etcd's number.
+const GRPC_OVERHEAD_BYTES: usize = 512 << 10;
+
+/// A request of up to so many bytes cannot have too many fields: each takes two bytes at least.
+const UNCOUNTED_REQUEST_BYTES: usize = 32 << 10;
 
 /// All services. Cheap to clone: every call has its own.
 #[derive(Clone)]

@@ -26,9 +26,14 @@ use tokio::time::{Instant, Sleep};
 use tokio_stream::Stream;
 use tonic::Status;
 
-use super::limits::PREFIX_BYTES;
-use super::limits::UNCHARGED_BYTES_MAX;
 use super::status::deadline_exceeded;
+
+/// Bytes of a stream's messages that are not charged: an open stream takes as much memory anyway, and most events
+/// are smaller.
+pub(crate) const UNCHARGED_BYTES_MAX: usize = 512;
+
+/// Bytes in front of each message: whether it is compressed, and its length.
+pub(crate) const PREFIX_BYTES: usize = 5;
 
 #[derive(Default)]
 pub struct GrpcBody {

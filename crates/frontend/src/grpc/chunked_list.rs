@@ -17,17 +17,16 @@ use std::time::Duration;
 use std::vec::IntoIter;
 
 use admission::Reservation;
-use api::{Api, EtcdError};
+use api::{Api, EtcdError, WHOLE_LIST_BYTES};
 use bytes::{BufMut, Bytes, BytesMut};
 use metastore_proto::server::etcdserverpb::RangeResponse;
 use prost::Message;
 use tokio_stream::Stream;
 use tonic::Status;
 
-use super::body::{GrpcBody, frame};
-use super::fair_stream::FairStream;
+use super::body::{GrpcBody, PREFIX_BYTES, frame};
+use super::fair_stream::{FairStream, STREAM_CHUNK_BYTES};
 use super::idle_timeout::IdleTimeoutStream;
-use super::limits::{CHUNK_BYTES, PREFIX_BYTES, WHOLE_RESPONSE_BYTES};
 
 /// No client takes a larger message, and etcd sends none.
 const MESSAGE_BYTES_MAX: usize = i32::MAX as usize;
@@ -39,7 +38,7 @@ pub(super) fn body(
     memory: Option<Reservation>,
     unread_max: Duration,
 ) -> Result<GrpcBody, Status> {
-    if list.kvs.iter().map(Bytes::len).sum::<usize>() <= WHOLE_RESPONSE_BYTES {
+    if list.kvs.iter().map(Bytes::len).sum::<usize>() <= WHOLE_LIST_BYTES {
         return Ok(GrpcBody::message(&list));
     }
     check_size(list.encoded_len())?;
@@ -65,7 +64,7 @@ pub(super) async fn message(
     refusal: EtcdError,
 ) -> Result<GrpcBody, Status> {
     let bytes = message.encoded_len();
-    if bytes <= WHOLE_RESPONSE_BYTES {
+    if bytes <= WHOLE_LIST_BYTES {
         return Ok(GrpcBody::message(&message));
     }
     check_size(bytes)?;
@@ -74,7 +73,7 @@ pub(super) async fn message(
     let mut rest = encoded.map_err(|_| Status::internal("etcdserver: request handler failed"))?;
     let chunks = std::iter::from_fn(move || {
         let _held = &memory;
-        (!rest.is_empty()).then(|| Ok(rest.split_to(CHUNK_BYTES.min(rest.len()))))
+        (!rest.is_empty()).then(|| Ok(rest.split_to(STREAM_CHUNK_BYTES.min(rest.len()))))
     });
     let chunks = FairStream::new(tokio_stream::iter(chunks), None);
     Ok(GrpcBody::stream(IdleTimeoutStream::new(chunks, api.config().limits.unread_view)))
@@ -106,7 +105,7 @@ impl Chunks {
     fn next_chunk(&mut self) -> Bytes {
         let mut part = RangeResponse::default();
         let mut bytes = 0;
-        while bytes < CHUNK_BYTES {
+        while bytes < STREAM_CHUNK_BYTES {
             let Some(kv) = self.kvs.next() else {
                 part = RangeResponse { kvs: part.kvs, ..std::mem::take(&mut self.tail) };
                 self.is_over = true;
@@ -156,14 +155,18 @@ mod tests {
     #[test]
     fn chunks_join_to_the_message() {
         for (kv_bytes, count) in
-            [(100, 0), (10, 3), (1000, 1000), (CHUNK_BYTES, 5), (CHUNK_BYTES + 1, 2)]
+            [(100, 0), (10, 3), (1000, 1000), (STREAM_CHUNK_BYTES, 5), (STREAM_CHUNK_BYTES + 1, 2)]
         {
             let list = list(kv_bytes, count);
             let mut chunks = Chunks::new(list.clone(), None);
             let mut joined = Vec::new();
             while !chunks.is_over {
                 let chunk = chunks.next_chunk();
-                assert!(chunk.len() < 2 * CHUNK_BYTES + 100, "a chunk of {} bytes", chunk.len());
+                assert!(
+                    chunk.len() < 2 * STREAM_CHUNK_BYTES + 100,
+                    "a chunk of {} bytes",
+                    chunk.len()
+                );
                 joined.extend_from_slice(&chunk);
             }
             assert_eq!(joined, whole(&list), "{count} of {kv_bytes} bytes");
@@ -172,7 +175,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_large_list_is_answered_in_several_chunks_and_succeeds() {
-        let list = list(1000, 2 * WHOLE_RESPONSE_BYTES / 1000);
+        let list = list(1000, 2 * WHOLE_LIST_BYTES / 1000);
         let mut body = body(list.clone(), None, Duration::from_secs(60)).expect("not too large");
         let (mut joined, mut chunks_count) = (Vec::new(), 0);
         let trailers = loop {

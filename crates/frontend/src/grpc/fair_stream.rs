@@ -15,7 +15,16 @@ use admission::DutyCycle;
 use tokio::time::Sleep;
 use tokio_stream::Stream;
 
-use super::limits::{ITEM_TIME_MAX, WORK_MIN};
+/// Bytes of key-values in one message of a range stream, or in one chunk of a large response. At most two are in memory.
+pub(super) const STREAM_CHUNK_BYTES: usize = 128 << 10;
+
+/// The time a long stream works between two decisions whether to pause: a put may wait this long. A pause takes at
+/// least a millisecond, the resolution of the runtime's clock.
+const WORK_MIN: Duration = Duration::from_micros(250);
+
+/// The longest time of one item that counts as work: a message of [`STREAM_CHUNK_BYTES`] takes this long to encode
+/// and send. More is waiting for the client.
+const ITEM_TIME_MAX: Duration = Duration::from_micros(200);
 
 /// Forwards the inner stream, at most one item for each poll.
 pub(crate) struct FairStream<S> {

@@ -17,9 +17,14 @@ use tokio_stream::Stream;
 use tonic::Status;
 
 use super::body::frame;
-use super::limits::{KEEP_ALIVE_BYTES, KEEP_ALIVES_TOGETHER};
 use super::messages::{MessageReader, RpcKind};
 use super::{RequestBody, response};
+
+/// Keep-alives of one stream that are renewed together if they have arrived. The thread serves others after some 200 µs.
+const KEEP_ALIVES_TOGETHER: usize = 256;
+
+/// Memory that is charged for each keep-alive of such a group: its future and its query.
+const KEEP_ALIVE_BYTES: u64 = 1 << 10;
 
 /// The framed answers of one stream.
 pub(super) fn answers<B: RequestBody>(

@@ -20,7 +20,7 @@ use telemetry::metrics::METRICS;
 use tonic::Status;
 
 use super::RequestBody;
-use super::limits::PREFIX_BYTES;
+use super::body::PREFIX_BYTES;
 
 /// The kind of a method. It determines the error text for a message that cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

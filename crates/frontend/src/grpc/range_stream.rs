@@ -19,8 +19,11 @@ use tokio_stream::Stream;
 use tonic::Status;
 
 use super::body::frame;
-use super::limits::{STREAM_CHUNK_BYTES, STREAM_FIRST_CHUNK_BYTES};
+use super::fair_stream::STREAM_CHUNK_BYTES;
 use super::response;
+
+/// Bytes of the first message of a range stream: small, so that the client can start early.
+const STREAM_FIRST_CHUNK_BYTES: usize = 16 << 10;
 
 /// The messages of one read, framed.
 pub(super) fn messages(list: List) -> impl Stream<Item = Result<Bytes, Status>> + Send {

@@ -14,7 +14,8 @@ use api::{Api, EtcdError};
 use telemetry::shutdown::Shutdown;
 use tokio_util::sync::CancellationToken;
 
-use super::limits::NO_LEADER_SAMPLES;
+/// Election timeouts without a leader after which the streams of clients end that need one; etcd's number.
+const NO_LEADER_SAMPLES: u32 = 3;
 
 /// Ends streams when its token is cancelled.
 #[derive(Clone, Debug)]

@@ -25,10 +25,21 @@ use tonic::Status;
 
 use super::RequestBody;
 use super::body::GrpcBody;
-use super::limits::{WATCH_OUTBOX_BYTES, WATCH_OUTBOX_RESPONSES, WATCH_REQUESTS_TOGETHER};
 use super::messages::{MessageError, MessageReader, RpcKind};
 use super::shutdown_stream::ShutdownStream;
 use super::stream_end::StreamEnd;
+
+/// Bytes of watch responses that are given to the connection together. A client that stops reading
+/// holds about two of them.
+const WATCH_OUTBOX_BYTES: usize = 256 << 10;
+
+/// Watch responses that are given to the connection together: bounds the time that a stream works without
+/// reading its requests.
+const WATCH_OUTBOX_RESPONSES: usize = 1024;
+
+/// Requests of a watch stream that are handled together if they have arrived: their responses stay far below
+/// [`WATCH_OUTBOX_BYTES`], and the thread serves others after some 50 µs.
+const WATCH_REQUESTS_TOGETHER: usize = 64;
 
 /// Opens a stream.
 pub(super) fn open<B: RequestBody>(

@@ -10,8 +10,7 @@ use prost::Message;
 use telemetry::metrics::inner_calls::InnerCall;
 use tonic::{Code, Status};
 
-use crate::grpc::body::GrpcBody;
-use crate::grpc::limits::{PREFIX_BYTES, UNCHARGED_BYTES_MAX};
+use crate::grpc::body::{GrpcBody, PREFIX_BYTES, UNCHARGED_BYTES_MAX};
 use crate::grpc::{RequestBody, Services};
 
 /// The headers that every gRPC request has.

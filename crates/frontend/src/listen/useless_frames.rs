@@ -13,7 +13,7 @@
 
 use std::time::{Duration, Instant};
 
-use api::limits::USUAL_HEADER_BYTES;
+use api::memory_budget::USUAL_HEADER_BYTES;
 
 use super::authority::{FRAME_HEAD_BYTES, PREFACE};
 
