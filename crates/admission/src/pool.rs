@@ -10,7 +10,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use state::view::ReadBudget;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::Notify;
-use tokio::task::{AbortHandle, JoinHandle};
+use tokio::task::JoinHandle;
 
 /// Clones share the threads.
 #[derive(Clone)]
@@ -40,9 +40,7 @@ impl Pool {
         let budget = Arc::new(ReadBudget::until_cancelled());
         let given = Arc::clone(&budget);
         let runtime = self.0.0.as_ref().expect("it is there until the pool is dropped");
-        let task = runtime.spawn_blocking(move || work(given));
-        let cancel = CancelOnDrop { task: task.abort_handle(), budget };
-        Running { task, _cancel: cancel }
+        Running { task: runtime.spawn_blocking(move || work(given)), budget }
     }
 
     /// Does `work` and waits for it; see [`Pool::start`].
@@ -87,7 +85,7 @@ impl Wake for Woken {
 /// Work under way, given up when dropped.
 pub struct Running<T> {
     task: JoinHandle<T>,
-    _cancel: CancelOnDrop,
+    budget: Arc<ReadBudget>,
 }
 
 impl<T> Running<T> {
@@ -105,12 +103,7 @@ impl<T> Running<T> {
     }
 }
 
-struct CancelOnDrop {
-    task: AbortHandle,
-    budget: Arc<ReadBudget>,
-}
-
-impl Drop for CancelOnDrop {
+impl<T> Drop for Running<T> {
     fn drop(&mut self) {
         self.budget.cancel();
         self.task.abort();

@@ -14,12 +14,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use admission::{Admission, Busy};
-use config::Config;
+use admission::Busy;
 use node::applier::{Applier, ApplierOutputs};
 use node::applier_timer::ApplierTimer;
 use node::consensus::Clock;
-use node::messages::{ApplierInput, ApplierOutput, ConsensusInput, EntryId, Fatal, PeerLane};
+use node::messages::{
+    ApplierInput, ApplierOutput, ConsensusInput, EntryId, Fatal, PeerLane, ReceivedSnapshot,
+};
 use state::outcome::{AlarmMember, AlarmType};
 use state::view::Tables;
 use state::watch::{StreamId, StreamInput};
@@ -31,6 +32,7 @@ use telemetry::stages::{LogTimes, Stage};
 use crate::compaction_times::CompactionTimes;
 use crate::engines::{self, Installer};
 use crate::error::CoreError;
+use crate::handle::MemberHandle;
 use crate::lease_counts::LeaseCounts;
 use crate::messages::{ApplierMessage, SavedState};
 use crate::peer::Peers;
@@ -42,7 +44,7 @@ use crate::table_changes;
 use crate::watch_queue::{WatchQueueLimits, WatchQueues};
 
 /// The applier with everything that its outputs need.
-pub struct ApplierLoop {
+pub(crate) struct ApplierLoop {
     applier: Applier,
     timer: ApplierTimer,
     inbox: VecDeque<ApplierInput>,
@@ -66,25 +68,6 @@ pub struct ApplierLoop {
     is_disk_full: bool,
     /// A snapshot of another member waits for the applier.
     is_installing: bool,
-}
-
-pub struct ApplierParts<'a> {
-    pub applier: Applier,
-    /// The clock of the consensus.
-    pub clock: Clock,
-    /// The log continues after this snapshot, which cannot be loaded.
-    pub missing_snapshot: Option<EntryId>,
-    /// When to write snapshots.
-    pub state_saver: StateSaver,
-    pub installer: Installer,
-    pub peers: Peers,
-    /// The status that handlers read.
-    pub status: Arc<SharedStatus>,
-    pub member: MemberId,
-    pub config: &'a Config,
-    pub admission: &'a Admission,
-    /// When the clock of the machines started.
-    pub started: Instant,
 }
 
 /// Carries out the outputs of the applier.
@@ -119,46 +102,46 @@ impl TurnTimes {
 }
 
 impl ApplierLoop {
-    pub fn new(parts: ApplierParts<'_>) -> ApplierLoop {
-        let state = parts.applier.state();
-        let (applied, tables) = (state.applied(), Arc::clone(state.tables()));
-        let (time, leases) = (state.time(), state.leases().len());
-        parts.status.set_cluster_time(time);
-        let compaction_times = CompactionTimes::new(state);
+    /// The clock of the machines has `started` at that time. The log may continue after a `missing_snapshot`, which cannot be loaded.
+    pub(crate) fn new(
+        applier: Applier,
+        clock: Clock,
+        missing_snapshot: Option<EntryId>,
+        state_saver: StateSaver,
+        installer: Installer,
+        handle: &MemberHandle,
+        started: Instant,
+    ) -> ApplierLoop {
+        let (state, config, admission) = (applier.state(), handle.config(), handle.admission());
+        handle.status.set_cluster_time(state.time());
         let mut applier_loop = ApplierLoop {
-            applier: parts.applier,
-            timer: ApplierTimer::new(parts.clock),
-            inbox: parts.missing_snapshot.map(ApplierInput::InstallFailed).into_iter().collect(),
+            timer: ApplierTimer::new(clock),
+            inbox: missing_snapshot.map(ApplierInput::InstallFailed).into_iter().collect(),
             outputs: Outputs {
-                state_saver: parts.state_saver,
-                slow: SlowApply::new(parts.config.slow_apply),
+                state_saver,
+                slow: SlowApply::new(config.slow_apply),
                 pending: PendingRequests::default(),
-                streams: WatchQueues::new(WatchQueueLimits::new(
-                    parts.config,
-                    &parts.admission.shares,
-                )),
-                peers: parts.peers,
-                applied,
+                streams: WatchQueues::new(WatchQueueLimits::new(&config, &admission.shares)),
+                peers: handle.peers.clone(),
+                applied: state.applied(),
                 times: TurnTimes::default(),
-                leases: LeaseCounts::new(leases),
+                leases: LeaseCounts::new(state.leases().len()),
                 to_consensus: VecDeque::new(),
             },
-            installer: parts.installer,
-            status: parts.status,
-            member: parts.member,
-            tables,
-            time,
-            started: parts.started,
+            installer,
+            status: Arc::clone(&handle.status),
+            member: handle.member_id(),
+            tables: Arc::clone(state.tables()),
+            time: state.time(),
+            started,
             next_check: Instant::now() + DEADLINE_CHECK_INTERVAL,
-            busy: parts.admission.busy.clone(),
-            sweep_pace: SweepPace::new(
-                parts.admission.busy.duty_cycle(),
-                parts.config.compaction_batches,
-            ),
-            compaction_times,
+            busy: admission.busy.clone(),
+            sweep_pace: SweepPace::new(admission.busy.duty_cycle(), config.compaction_batches),
+            compaction_times: CompactionTimes::new(state),
             is_log_full: false,
             is_disk_full: false,
             is_installing: false,
+            applier,
         };
         applier_loop.publish_members();
         applier_loop.installer.record_level(applier_loop.tables.format_level);
@@ -174,12 +157,12 @@ impl ApplierLoop {
     }
 
     /// See [`ApplierTimer`].
-    pub fn timer(&mut self) -> &mut ApplierTimer {
+    pub(crate) fn timer(&mut self) -> &mut ApplierTimer {
         &mut self.timer
     }
 
     /// A reading of the clock of the machines.
-    pub fn now_ms(&self) -> u64 {
+    pub(crate) fn now_ms(&self) -> u64 {
         u64::try_from(self.started.elapsed().as_millis()).expect("below 2^64 ms")
     }
 
@@ -187,7 +170,7 @@ impl ApplierLoop {
     ///
     /// # Errors
     /// The engine failed, or a committed entry cannot be read: the member must stop.
-    pub fn turn(
+    pub(crate) fn turn(
         &mut self,
         now_ms: u64,
         messages: &mut Vec<ApplierMessage>,
@@ -232,7 +215,7 @@ impl ApplierLoop {
     }
 
     /// Moves the inputs for the consensus into `inputs`; returns whether there were any.
-    pub fn take_consensus_inputs(&mut self, inputs: &mut VecDeque<ConsensusInput>) -> bool {
+    pub(crate) fn take_consensus_inputs(&mut self, inputs: &mut VecDeque<ConsensusInput>) -> bool {
         let any = !self.outputs.to_consensus.is_empty();
         inputs.append(&mut self.outputs.to_consensus);
         any
@@ -268,9 +251,8 @@ impl ApplierLoop {
                 self.inbox.push_back(ApplierInput::Watch(input));
             }
             ApplierMessage::StateSaved(saved) => {
-                if let Some(SavedState { index, log_kept_after }) =
-                    outputs.state_saver.finished(saved)
-                {
+                let saved = outputs.state_saver.finished(saved);
+                if let Some(SavedState { index, log_kept_after }) = saved {
                     let input = ConsensusInput::StateSaved { index, log_kept_after };
                     outputs.to_consensus.push_back(input);
                 }
@@ -323,8 +305,7 @@ impl ApplierLoop {
             return self.installer.discard(entry).map_err(CoreError::Install);
         };
         self.outputs.state_saver.replace(installed.save_method);
-        self.inbox
-            .push_back(ApplierInput::Install(node::messages::ReceivedSnapshot(installed.engine)));
+        self.inbox.push_back(ApplierInput::Install(ReceivedSnapshot(installed.engine)));
         self.is_installing = true;
         let took = format!("{:?}", begun.elapsed());
         tracing::info!(index = entry.index.0, took, "installed the snapshot of another member");
@@ -368,7 +349,7 @@ impl ApplierLoop {
     ///
     /// # Errors
     /// The engine failed.
-    pub fn maintain(&mut self) -> Result<(), CoreError> {
+    pub(crate) fn maintain(&mut self) -> Result<(), CoreError> {
         self.outputs.state_saver.maybe_begin(self.applier.state());
         let now = Instant::now();
         if now >= self.next_check {
@@ -384,12 +365,11 @@ impl ApplierLoop {
         } else if self.is_log_full || self.outputs.state_saver.is_room_check_due() {
             self.check_free_space();
         }
-        self.sweep()?;
-        Ok(())
+        self.sweep()
     }
 
     /// When [`ApplierLoop::turn`] or [`ApplierLoop::maintain`] has something to do.
-    pub fn due(&self) -> Instant {
+    pub(crate) fn due(&self) -> Instant {
         let due = self.next_turn().min(self.next_check);
         self.sweep_pace.due().map_or(due, |sweep| sweep.min(due))
     }

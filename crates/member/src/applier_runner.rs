@@ -20,7 +20,7 @@ use crate::applier_loop::ApplierLoop;
 use crate::error::CoreError;
 use crate::messages::{ApplierMessage, CoreInput, CoreSender};
 
-pub enum ApplierRunner {
+pub(crate) enum ApplierRunner {
     CoreThread(Box<ApplierLoop>),
     OwnThread(ApplierThread),
     /// The thread has ended.
@@ -28,7 +28,7 @@ pub enum ApplierRunner {
 }
 
 /// The applier on its own thread.
-pub struct ApplierThread {
+pub(crate) struct ApplierThread {
     /// `None` once the thread has been told to end.
     batches: Option<mpsc::Sender<Batch>>,
     thread: Option<JoinHandle<Result<(), CoreError>>>,
@@ -46,7 +46,7 @@ impl ApplierRunner {
     ///
     /// # Errors
     /// The applier has failed.
-    pub fn turn(
+    pub(crate) fn turn(
         &mut self,
         now_ms: u64,
         clock: Clock,
@@ -82,7 +82,7 @@ impl ApplierRunner {
     ///
     /// # Errors
     /// The thread cannot be started.
-    pub fn move_to_thread(&mut self, core: &CoreSender) -> Result<(), CoreError> {
+    pub(crate) fn move_to_thread(&mut self, core: &CoreSender) -> Result<(), CoreError> {
         let mut applier = match std::mem::replace(self, ApplierRunner::Ended) {
             ApplierRunner::CoreThread(applier) => applier,
             other => {
@@ -105,7 +105,7 @@ impl ApplierRunner {
     ///
     /// # Errors
     /// The engine failed.
-    pub fn maintain(&mut self) -> Result<(), CoreError> {
+    pub(crate) fn maintain(&mut self) -> Result<(), CoreError> {
         match self {
             ApplierRunner::CoreThread(applier) => applier.maintain(),
             ApplierRunner::OwnThread(applier) => {
@@ -117,7 +117,7 @@ impl ApplierRunner {
     }
 
     /// When [`ApplierRunner::maintain`] has something to do, if it runs on this thread.
-    pub fn due(&self) -> Option<Instant> {
+    pub(crate) fn due(&self) -> Option<Instant> {
         match self {
             ApplierRunner::CoreThread(applier) => Some(applier.due()),
             _ => None,
@@ -157,15 +157,11 @@ fn run(
     let mut inputs = VecDeque::new();
     loop {
         let patience = applier.due().saturating_duration_since(Instant::now());
-        match inbox.recv_timeout(patience) {
-            Ok(batch) => {
-                applier.timer().set_clock(batch.clock);
-                messages.extend(batch.messages);
-            }
-            Err(RecvTimeoutError::Timeout) => {}
+        let first = match inbox.recv_timeout(patience) {
             Err(RecvTimeoutError::Disconnected) => return Ok(()),
-        }
-        while let Ok(batch) = inbox.try_recv() {
+            received => received.ok(),
+        };
+        for batch in first.into_iter().chain(inbox.try_iter()) {
             applier.timer().set_clock(batch.clock);
             messages.extend(batch.messages);
         }

@@ -5,7 +5,7 @@
 //! --initial-cluster-state=existing   joins the cluster that the others run: they know the ids
 //! ```
 //!
-//! The members can also be listed in DNS (`identity/dns.rs`) or in the keys of another cluster (`identity/registry.rs`).
+//! The members can also be listed in DNS (`bootstrap/dns.rs`) or in the keys of another cluster (`bootstrap/registry.rs`).
 //!
 //! This module asks the other members. [`node::identity`] judges their reports.
 

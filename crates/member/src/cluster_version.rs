@@ -4,7 +4,6 @@
 //! new level. So the version does not depend on which member starts last, or leads.
 
 use state::command::{ClusterVersion, Operation};
-use tokio_util::sync::CancellationToken;
 
 use crate::handle::MemberHandle;
 use crate::status::MEMBER_VERSION;
@@ -28,9 +27,10 @@ fn wanted<'a>(present: Option<&str>, downgrade_target: Option<&'a str>) -> Optio
 }
 
 /// Corrects the version at the interval of `--downgrade-check-time` while this member leads.
-pub async fn run(handle: MemberHandle, draining: CancellationToken) {
+pub async fn run(handle: MemberHandle) {
     let interval = handle.config().downgrade_check;
-    while draining.run_until_cancelled(tokio::time::sleep(interval)).await.is_some() {
+    loop {
+        tokio::time::sleep(interval).await;
         if let Some(correction) = correction(&handle).filter(|_| handle.leads()) {
             // After a failure, the next check proposes it again.
             let _ = handle.propose(correction).await;
@@ -57,7 +57,7 @@ async fn the_version_follows_a_downgrade_and_its_cancellation() {
         config.downgrade_check = Duration::from_millis(1);
     })
     .await;
-    tokio::spawn(run(member.handle.clone(), member.shutdown.draining.clone()));
+    tokio::spawn(run(member.handle.clone()));
     for (target, expected) in [("3.6.0", "3.6.0"), ("", "3.7.0")] {
         member.propose(Operation::Downgrade(Downgrade { target_version: target.to_owned() })).await;
         let changed = async {

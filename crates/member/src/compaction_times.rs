@@ -6,7 +6,7 @@ use state::{Revision, State};
 use telemetry::metrics::METRICS;
 
 #[derive(Debug)]
-pub struct CompactionTimes {
+pub(crate) struct CompactionTimes {
     /// The compacted revision at the last sweep.
     compacted: Option<Revision>,
     /// When the oldest compaction began whose versions are not removed yet.
@@ -14,12 +14,12 @@ pub struct CompactionTimes {
 }
 
 impl CompactionTimes {
-    pub fn new(state: &State) -> CompactionTimes {
+    pub(crate) fn new(state: &State) -> CompactionTimes {
         CompactionTimes { compacted: state.reader().compacted(), begun: None }
     }
 
     /// A sweep that began at this time has ended.
-    pub fn swept(&mut self, state: &State, sweep_begun: Instant) {
+    pub(crate) fn swept(&mut self, state: &State, sweep_begun: Instant) {
         let compacted = state.reader().compacted();
         if std::mem::replace(&mut self.compacted, compacted) != compacted {
             self.begun.get_or_insert(sweep_begun);

@@ -12,33 +12,20 @@ use state::Revision;
 use state::command::{Compact, Operation};
 use state::outcome::Refusal;
 use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
 
 use crate::handle::MemberHandle;
 
-/// Compacts by the settings, which may change, until the member stops.
-pub async fn run(
-    mut settings: watch::Receiver<AutoCompaction>,
-    handle: MemberHandle,
-    draining: CancellationToken,
-) {
+/// Compacts by the settings, which may change.
+pub async fn run(mut settings: watch::Receiver<AutoCompaction>, handle: MemberHandle) {
     loop {
         let policy = policy(&settings.borrow_and_update());
-        let compacting = async {
-            match policy {
-                Some(policy) => compact_by(policy, &handle).await,
-                None => pending().await,
-            }
+        let changed = tokio::select! {
+            changed = settings.changed() => changed,
+            () = compact_by(policy, &handle) => Ok(()),
         };
-        tokio::select! {
-            () = draining.cancelled() => return,
-            changed = settings.changed() => {
-                // Who could change them has ended, so the member stops.
-                if changed.is_err() {
-                    return;
-                }
-            }
-            () = compacting => {}
+        // Who could change them has ended, so the member stops.
+        if changed.is_err() {
+            return;
         }
     }
 }
@@ -56,7 +43,8 @@ fn policy(setting: &AutoCompaction) -> Option<Policy> {
 }
 
 /// Compacts whenever it is due.
-async fn compact_by(policy: Policy, handle: &MemberHandle) {
+async fn compact_by(policy: Option<Policy>, handle: &MemberHandle) {
+    let Some(policy) = policy else { return pending().await };
     let begun = Instant::now();
     let now_ms = || u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX);
     let mut compactor = Compactor::new(policy, 0);
@@ -68,7 +56,7 @@ async fn compact_by(policy: Policy, handle: &MemberHandle) {
     loop {
         let wait_ms = compactor.next_tick_ms().saturating_sub(now_ms());
         tokio::time::sleep(Duration::from_millis(wait_ms)).await;
-        let leads = handle.status().leader == handle.member_id().0;
+        let leads = handle.leads();
         let Some(target) = compactor.tick(now_ms(), handle.reader().revision(), leads) else {
             continue;
         };

@@ -9,7 +9,7 @@
 //!
 //! The applier runs here as well while the member is alone: for a single put, passing it to another thread costs more than
 //! the turn of either machine. With other members it has a thread of its own, so that an entry that takes long to apply
-//! does not delay heartbeats, votes and acknowledgements ([`ApplierRunner`]).
+//! does not delay heartbeats, votes and acknowledgements (`ApplierRunner`).
 //!
 //! This file decides nothing about the data or the log; the machines do.
 
@@ -36,6 +36,7 @@ use crate::applier_runner::ApplierRunner;
 use crate::decisions;
 use crate::entry_times::EntryTimes;
 use crate::error::CoreError;
+use crate::handle::MemberHandle;
 use crate::log_reader::LogReader;
 use crate::messages::{ApplierMessage, CoreInput, CoreReceiver, CoreSender};
 use crate::peer::Peers;
@@ -60,7 +61,7 @@ pub enum StopReason {
 }
 
 /// The parts of a running member that the core thread owns.
-pub struct Core {
+pub(crate) struct Core {
     consensus: Consensus,
     disk: LogDisk,
     log_reader: LogReader,
@@ -89,45 +90,36 @@ pub struct Core {
     failure: Option<CoreError>,
 }
 
-pub struct CoreParts {
-    pub consensus: Consensus,
-    pub applier: ApplierLoop,
-    pub disk: LogDisk,
-    pub log_reader: LogReader,
-    pub peers: Peers,
-    /// The receiver of all inputs.
-    pub inbox: CoreReceiver,
-    /// To `inbox`, for the thread of the applier.
-    pub sender: CoreSender,
-    /// The status that handlers read.
-    pub status: Arc<SharedStatus>,
-    /// The heartbeat interval.
-    pub tick: Duration,
-    /// When the clock of the machines started.
-    pub started: Instant,
-}
-
 impl Core {
-    pub fn new(parts: CoreParts) -> Core {
-        let now = Instant::now();
+    /// `inbox` receives what `handle` sends. The clock of the machines has `started` at that time.
+    pub(crate) fn new(
+        consensus: Consensus,
+        applier: ApplierLoop,
+        disk: LogDisk,
+        log_reader: LogReader,
+        inbox: CoreReceiver,
+        handle: &MemberHandle,
+        started: Instant,
+    ) -> Core {
+        let (now, tick) = (Instant::now(), handle.config().raft.heartbeat);
         Core {
-            installing: parts.consensus.missing_snapshot(),
-            consensus: parts.consensus,
-            disk: parts.disk,
-            log_reader: parts.log_reader,
-            peers: parts.peers,
-            inbox: parts.inbox,
-            sender: parts.sender,
-            status: parts.status,
+            installing: consensus.missing_snapshot(),
+            consensus,
+            disk,
+            log_reader,
+            peers: handle.peers.clone(),
+            inbox,
+            sender: handle.core().clone(),
+            status: Arc::clone(&handle.status),
             reads: PendingReads::default(),
             entry_times: EntryTimes::default(),
-            applier: ApplierRunner::CoreThread(Box::new(parts.applier)),
+            applier: ApplierRunner::CoreThread(Box::new(applier)),
             consensus_inbox: VecDeque::new(),
             consensus_inbox_memory: Vec::new(),
             to_applier: Vec::new(),
-            tick: parts.tick,
-            started: parts.started,
-            next_tick: now + parts.tick,
+            tick,
+            started,
+            next_tick: now + tick,
             next_check: now + DEADLINE_CHECK_INTERVAL,
             is_check_due: false,
             refusals: ReplyBatcher::default(),
@@ -141,7 +133,7 @@ impl Core {
     ///
     /// # Errors
     /// A machine or the log failed: nothing more may be acknowledged.
-    pub fn run(mut self) -> Result<StopReason, CoreError> {
+    pub(crate) fn run(mut self) -> Result<StopReason, CoreError> {
         loop {
             self.turn()?;
             if self.is_removed {
@@ -165,10 +157,7 @@ impl Core {
                 failed = failed.take().or(disk.append(write).err());
             }
         });
-        match failed {
-            Some(error) => Err(error.into()),
-            None => Ok(settled && disk.in_flight() == 0),
-        }
+        failed.map_or(Ok(settled && disk.in_flight() == 0), |error| Err(error.into()))
     }
 
     /// Waits for an input or the next deadline, and takes all inputs that have come.
@@ -393,10 +382,7 @@ impl Core {
             entry_times.appended(number, consensus.last_entry().index, now);
         }
         self.is_removed |= is_removed;
-        match failed {
-            Some(error) => Err(error.into()),
-            None => Ok(()),
-        }
+        failed.map_or(Ok(()), |error| Err(error.into()))
     }
 }
 

@@ -19,7 +19,6 @@ use state::MemberId;
 use state::command::{Alarm, Operation};
 use state::digest::Digest;
 use state::outcome::{AlarmMember, AlarmType};
-use tokio_util::sync::CancellationToken;
 
 use crate::handle::MemberHandle;
 use crate::peer::{HashError, digest_up_to};
@@ -65,7 +64,9 @@ async fn ask_all(handle: &MemberHandle, own: Digest) -> Responses {
     let members = handle.members().into_iter().map(|member| member.member_id());
     let responses = members.map(async |member| match member == handle.member_id() {
         true => (member, Some(own.into())),
-        false => (member, handle.digest_of(member, own.applied, own.history.hash_revision).await),
+        false => {
+            (member, handle.peers.digest_of(member, own.applied, own.history.hash_revision).await)
+        }
     });
     join_all(responses).await.into_iter().collect()
 }
@@ -95,15 +96,12 @@ pub async fn check_at_start(handle: &MemberHandle) -> Result<()> {
     Ok(())
 }
 
-/// Compares again and again until the member stops.
-pub async fn run(handle: MemberHandle, draining: CancellationToken) {
+/// Compares again and again.
+pub async fn run(handle: MemberHandle) {
     let pause = handle.config().raft.election;
     let mut monitor = Monitor { handle, last: Instant::now(), has_judged_alarm: false };
     loop {
-        tokio::select! {
-            () = draining.cancelled() => return,
-            () = tokio::time::sleep(pause) => {}
-        }
+        tokio::time::sleep(pause).await;
         if let Err(error) = monitor.tick().await {
             let error = anyhow::Error::new(error);
             tracing::warn!("failed to compare the data with that of other members: {error:#}");

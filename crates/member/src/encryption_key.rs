@@ -19,7 +19,6 @@ use config::{KeyCommand, KeySource};
 use rustix::process::{Pid, Signal, kill_process};
 use storage::data_dir::DataDir;
 use storage::encryption::MasterKeys;
-use tokio_util::sync::CancellationToken;
 
 /// Bytes of a file with encryption keys that are read: a thousand keys.
 const KEY_FILE_BYTES_MAX: u64 = 64 << 10;
@@ -75,14 +74,15 @@ fn run(command: &KeyCommand) -> Result<String> {
 }
 
 /// Reads the keys again from time to time, and replaces the key in use when there is a new one.
-pub async fn watch(source: KeySource, data_dir: Arc<DataDir>, stop: CancellationToken) {
+pub async fn watch(source: KeySource, data_dir: Arc<DataDir>) {
     let interval = match &source {
         KeySource::File(_) => KEY_FILE_INTERVAL,
         KeySource::Command(command) => command.interval,
     };
     let source = Arc::new(source);
     let mut is_readable = true;
-    while stop.run_until_cancelled(tokio::time::sleep(interval)).await.is_some() {
+    loop {
+        tokio::time::sleep(interval).await;
         let (source, data_dir) = (Arc::clone(&source), Arc::clone(&data_dir));
         // A command may take long.
         let rotated = tokio::task::spawn_blocking(move || rotate(&source, &data_dir)).await;

@@ -37,23 +37,7 @@ pub struct OpenEngine {
     pub older: Option<EntryId>,
     /// Snapshots that cannot be read: to be renamed once the log is found to reach back far enough
     /// without them.
-    pub damaged: Vec<DamagedSnapshot>,
-}
-
-/// A snapshot file that cannot be read.
-pub struct DamagedSnapshot {
-    files: Arc<SnapshotFiles>,
-    name: SnapshotName,
-}
-
-impl DamagedSnapshot {
-    /// Renames it, so that it no longer counts as a snapshot.
-    ///
-    /// # Errors
-    /// It cannot be renamed.
-    pub fn set_aside(self) -> Result<()> {
-        Ok(self.files.set_aside(self.name)?)
-    }
+    pub damaged: Vec<SnapshotName>,
 }
 
 /// The name of the engine, in the configuration and in the manifest of the data directory.
@@ -169,27 +153,13 @@ pub fn conf_state(view: &dyn EngineView) -> Result<Bytes, EngineError> {
     Ok(view.get(Table::Meta, meta::CONF_STATE)?.unwrap_or_default())
 }
 
-fn open_memory(config: &Config, data_dir: &DataDir) -> Result<OpenEngine> {
-    let cluster = data_dir.stamp().cluster;
-    let files = Arc::new(SnapshotFiles::of(data_dir)?);
-    let Restored { engine, older, damaged } = restore_newest(&files, cluster)?;
-    let log_bytes_min = config.log.snapshot_after_bytes;
-    let save_method = Arc::new(SnapshotMethod::new(Arc::clone(&files), cluster, log_bytes_min));
-    let damaged = damaged.into_iter();
-    let damaged = damaged.map(|name| DamagedSnapshot { files: Arc::clone(&files), name }).collect();
-    Ok(OpenEngine { engine, save_method, older, damaged })
-}
-
-/// An engine filled from a snapshot file, or an empty one if there is none.
-struct Restored {
-    engine: Box<MemoryEngine>,
-    older: Option<EntryId>,
-    damaged: Vec<SnapshotName>,
-}
-
 /// Fills the engine from the newest snapshot that can be read. Whether the log reaches back to it is
 /// found when the log is replayed.
-fn restore_newest(snapshots: &SnapshotFiles, cluster: ClusterId) -> Result<Restored> {
+fn open_memory(config: &Config, data_dir: &DataDir) -> Result<OpenEngine> {
+    let cluster = data_dir.stamp().cluster;
+    let snapshots = Arc::new(SnapshotFiles::of(data_dir)?);
+    let log_bytes_min = config.log.snapshot_after_bytes;
+    let save_method = Arc::new(SnapshotMethod::new(Arc::clone(&snapshots), cluster, log_bytes_min));
     let mut damaged = Vec::new();
     let mut names = snapshots.list()?.into_iter();
     while let Some(name) = names.next() {
@@ -205,7 +175,7 @@ fn restore_newest(snapshots: &SnapshotFiles, cluster: ClusterId) -> Result<Resto
                     index: name.index,
                     term: name.term,
                 });
-                return Ok(Restored { engine, older: Some(older), damaged });
+                return Ok(OpenEngine { save_method, engine, older: Some(older), damaged });
             }
             Err(error) => {
                 let error = anyhow::Error::new(error);
@@ -215,7 +185,7 @@ fn restore_newest(snapshots: &SnapshotFiles, cluster: ClusterId) -> Result<Resto
             }
         }
     }
-    Ok(Restored { engine: Box::new(MemoryEngine::new()), older: None, damaged })
+    Ok(OpenEngine { save_method, engine: Box::new(MemoryEngine::new()), older: None, damaged })
 }
 
 #[cfg(feature = "rocksdb")]

@@ -21,7 +21,7 @@ const WRITES_TIMED_MAX: usize = 1024;
 
 /// The writes whose entries are not all applied, oldest first.
 #[derive(Debug, Default)]
-pub struct EntryTimes {
+pub(crate) struct EntryTimes {
     writes: VecDeque<WriteTimes>,
 }
 
@@ -42,7 +42,7 @@ struct Synced {
 
 impl EntryTimes {
     /// A write was given to the disk. With it, the log ends with the entry `last`.
-    pub fn appended(&mut self, number: u64, last: LogIndex, now: Instant) {
+    pub(crate) fn appended(&mut self, number: u64, last: LogIndex, now: Instant) {
         if self.writes.back().is_some_and(|write| write.last == last) {
             // It contains no entry.
             return;
@@ -54,7 +54,7 @@ impl EntryTimes {
     }
 
     /// A write is durable, and so are all before it. Its sync took `took`.
-    pub fn synced(&mut self, number: u64, took: Duration, now: Instant) {
+    pub(crate) fn synced(&mut self, number: u64, took: Duration, now: Instant) {
         let waiting = self.writes.iter_mut().filter(|write| write.number <= number);
         for write in waiting.filter(|write| write.synced.is_none()) {
             write.synced = Some(Synced { at: now, took });
@@ -62,7 +62,7 @@ impl EntryTimes {
     }
 
     /// Committed entries, for the applier.
-    pub fn apply(&mut self, entries: Vec<CommittedEntry>, now: Instant) -> ApplierMessage {
+    pub(crate) fn apply(&mut self, entries: Vec<CommittedEntry>, now: Instant) -> ApplierMessage {
         let first = entries.first().map(|entry| entry.index);
         let times = first.and_then(|first| self.committed(first, now));
         if let Some(times) = &times {

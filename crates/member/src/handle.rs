@@ -3,6 +3,7 @@
 //! A [`MemberHandle`] holds no lock and no part of the state machine. Commands and queries go to the core thread,
 //! and the reply returns through a channel. Reads open a view and run on the thread of the caller.
 
+use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -11,7 +12,6 @@ use admission::Admission;
 use arc_swap::{ArcSwap, Guard};
 use bytes::Bytes;
 use config::Config;
-use node::comparison::MemberDigest;
 use node::messages::{ConsensusInput, Query, QueryReply};
 use node::request_ids::RequestIds;
 use node::roster::ClusterReport;
@@ -20,8 +20,8 @@ use state::alarms::Quota;
 use state::command::{Alarm, Command, Operation, Principal};
 use state::members::{Member, MemberChange};
 use state::outcome::{AlarmMember, AlarmType, CommandResult, Outcome};
-use state::view::Reader;
-use state::{ClusterId, ClusterTime, LogIndex, MemberId, RequestId, Revision};
+use state::view::{Published, Reader};
+use state::{ClusterId, ClusterTime, MemberId, RequestId, Revision};
 use telemetry::metrics::{Counted, METRICS};
 use telemetry::stages::CommandTimes;
 use telemetry::traces::SpanId;
@@ -85,13 +85,14 @@ pub struct Proposer {
 pub type CurrentConfig = Guard<Arc<Config>>;
 
 #[derive(Clone)]
-pub struct MemberHandle(Arc<Inner>);
+pub struct MemberHandle(Arc<MemberInfo>);
 
-struct Inner {
+/// The part of a [`MemberHandle`] that neither shows nor changes keys and leases. The API uses it without a permission.
+pub struct MemberInfo {
     core: Arc<CoreSender>,
     reader: Reader,
-    status: Arc<SharedStatus>,
-    peers: Peers,
+    pub(crate) status: Arc<SharedStatus>,
+    pub(crate) peers: Peers,
     config: ArcSwap<Config>,
     cluster: ClusterId,
     member: MemberId,
@@ -102,7 +103,15 @@ struct Inner {
     admission: Arc<Admission>,
 }
 
-pub struct HandleParts {
+impl Deref for MemberHandle {
+    type Target = MemberInfo;
+
+    fn deref(&self) -> &MemberInfo {
+        &self.0
+    }
+}
+
+pub(crate) struct HandleParts {
     /// To the core thread.
     pub core: CoreSender,
     pub reader: Reader,
@@ -119,12 +128,12 @@ pub struct HandleParts {
 }
 
 impl MemberHandle {
-    pub fn new(parts: HandleParts) -> MemberHandle {
+    pub(crate) fn new(parts: HandleParts) -> MemberHandle {
         // The layout of etcd's lease ids: 15 bits of member id, 40 bits of time, 8 bits of counter. The counter may
         // overflow into the time, which only has to be unique.
         let member_bits = (parts.member.0 & 0x7fff) << 48;
         let first_lease = member_bits | (parts.started_ms & 0xff_ffff_ffff) << 8;
-        MemberHandle(Arc::new(Inner {
+        MemberHandle(Arc::new(MemberInfo {
             core: Arc::new(parts.core),
             reader: parts.reader,
             status: parts.status,
@@ -139,60 +148,13 @@ impl MemberHandle {
         }))
     }
 
-    /// The header of a response with the current revision.
-    pub fn header(&self) -> Header {
-        self.header_of_read(self.0.reader.revision())
-    }
-
-    /// The header of a response with this revision and the current term.
-    pub fn header_of_read(&self, revision: Revision) -> Header {
-        self.header_at(revision, self.0.reader.inspect(|published| published.term).0)
-    }
-
-    /// The header of a response with this revision.
-    pub fn header_at(&self, revision: Revision, raft_term: u64) -> Header {
-        Header {
-            cluster_id: self.0.cluster.0,
-            member_id: self.0.member.0,
-            revision: revision.0,
-            raft_term,
-        }
-    }
-
-    /// See [`SharedStatus::cluster_time`].
-    pub fn cluster_time(&self) -> ClusterTime {
-        self.0.status.cluster_time()
-    }
-
-    pub fn member_id(&self) -> MemberId {
-        self.0.member
-    }
-
-    pub fn config(&self) -> CurrentConfig {
-        self.0.config.load()
-    }
-
-    /// Uses these settings from now on. They may differ only in what [`Config::adopt`] takes over.
-    ///
-    /// # Errors
-    /// The core thread is gone.
-    pub fn set_config(&self, config: Config) -> Result<(), RequestError> {
-        let (quota, slow_apply) = (Quota(config.limits.quota_bytes), config.slow_apply);
-        self.0.config.store(Arc::new(config));
-        self.send(CoreInput::Applier(ApplierMessage::Settings { quota, slow_apply }))
-    }
-
-    pub fn admission(&self) -> &Arc<Admission> {
-        &self.0.admission
-    }
-
     pub fn reader(&self) -> &Reader {
-        &self.0.reader
+        &self.reader
     }
 
     /// The core thread's inbox.
     pub fn core(&self) -> &CoreSender {
-        &self.0.core
+        &self.core
     }
 
     /// Puts a command of this member into the log and waits until it has applied it.
@@ -229,10 +191,10 @@ impl MemberHandle {
         let (reply, receiver) = ReplySender::new(timeout);
         let begun = reply.submitted();
         let command = command.encode_to_vec();
-        let memory = self.0.admission.commands.overdraw(command.len() as u64);
+        let memory = self.admission.commands.overdraw(command.len() as u64);
         let sent = memory.ok_or(RequestError::TooManyRequests).map(|memory| {
             let command = admission::hold(command.into(), memory);
-            submit(&self.0.core, CoreInput::Propose { request, command, reply, span });
+            submit(&self.core, CoreInput::Propose { request, command, reply, span });
         });
         async move {
             sent?;
@@ -260,31 +222,6 @@ impl MemberHandle {
         })
     }
 
-    /// Why a command that was proposed at `begun` has timed out.
-    pub fn timeout_cause(&self, begun: Instant) -> RequestError {
-        let is_connected = |member: MemberId| {
-            let since = self.0.peers.connected_since(member);
-            member == self.0.member || since.is_some_and(|since| since <= begun)
-        };
-        let leader = Some(MemberId(self.0.status.leader.load(Ordering::Acquire)));
-        let leader = leader.filter(|leader| leader.0 != 0);
-        let is_connected = if leader == Some(self.0.member) {
-            let members = self.members();
-            let connected = members.iter().filter(|member| is_connected(member.member_id()));
-            connected.count() > members.len() / 2
-        } else {
-            leader.is_some_and(is_connected)
-        };
-        Wait {
-            begun,
-            election: self.config().raft.election,
-            leader_changes: self.0.status.leader_changes(),
-            has_leader: leader.is_some(),
-            is_connected,
-        }
-        .timeout_cause()
-    }
-
     /// Changes the membership, and waits until this member has applied that. It takes as long as it needs a leader and a
     /// quorum: the client decides how long it waits.
     ///
@@ -293,52 +230,21 @@ impl MemberHandle {
     pub async fn change_member(&self, change: MemberChange) -> Result<CommandResult, RequestError> {
         let request = self.next_request_id();
         let (reply, receiver) = ReplySender::new(MEMBER_CHANGE_MAX);
-        let is_own_removal = change == MemberChange::Remove(self.0.member);
+        let is_own_removal = change == MemberChange::Remove(self.member);
         self.send(CoreInput::ChangeMember { request, change, reply })?;
         let replied = wait(receiver).await;
-        if is_own_removal && self.0.status.is_removed.load(Ordering::Acquire) {
+        if is_own_removal && self.status.is_removed.load(Ordering::Acquire) {
             // A voter stops without applying its own removal.
             let mut others = self.members();
-            others.retain(|member| member.member_id() != self.0.member);
+            others.retain(|member| member.member_id() != self.member);
             return Ok(Ok(Outcome::Members(others)));
         }
         Ok(replied?.reply.result)
     }
 
-    /// How long another member has been connected; `None` if it is not.
-    pub fn connected_for(&self, member: MemberId) -> Option<Duration> {
-        self.0.peers.connected_since(member).map(|since| since.elapsed())
-    }
-
-    /// Whether this member has no vote.
-    pub fn is_learner(&self) -> bool {
-        self.0.status.is_learner.load(Ordering::Acquire)
-    }
-
     fn next_request_id(&self) -> RequestId {
-        let number = self.0.requests.fetch_add(1, Ordering::Relaxed);
-        self.0.request_ids.of_client(number)
-    }
-
-    /// Whether a read of the newest view is linearizable without a ReadIndex round.
-    ///
-    /// Proof: writes are acknowledged after they are published to readers, and while this member
-    /// is the only member nobody else can acknowledge any.
-    pub fn is_sole_member(&self) -> bool {
-        self.0.status.sole_member.load(Ordering::Acquire)
-    }
-
-    /// Waits until a view taken from now on shows every write acknowledged before the call.
-    ///
-    /// # Errors
-    /// See [`RequestError`].
-    pub async fn read_barrier(&self) -> Result<(), RequestError> {
-        if self.is_sole_member() {
-            return Ok(());
-        }
-        let (reply, receiver) = ReplySender::new(self.config().raft.request_timeout());
-        submit(&self.0.core, CoreInput::ReadBarrier { reply });
-        wait(receiver).await
+        let number = self.requests.fetch_add(1, Ordering::Relaxed);
+        self.request_ids.of_client(number)
     }
 
     /// Asks the applier, which owns leases and compaction.
@@ -357,20 +263,8 @@ impl MemberHandle {
         let timeout = if is_paced { NO_DEADLINE } else { self.config().raft.request_timeout() };
         let (reply, receiver) = ReplySender::new(timeout);
         let query = ApplierMessage::Query { request, principal, query, reply };
-        submit(&self.0.core, CoreInput::Applier(query));
+        submit(&self.core, CoreInput::Applier(query));
         wait(receiver).await
-    }
-
-    /// A new lease id: positive, and unique among members and over restarts.
-    pub fn new_lease_id(&self) -> i64 {
-        let id = self.0.next_lease.fetch_add(1, Ordering::Relaxed) & (u64::MAX >> 1);
-        id.cast_signed()
-    }
-
-    /// Whether an operation of this cost still fits under the quota.
-    pub fn quota_available(&self, cost: u64) -> bool {
-        let size = self.0.reader.inspect(|published| published.size);
-        Quota(self.config().limits.quota_bytes).admits(size.total_bytes, cost)
     }
 
     /// Raises this member's NOSPACE alarm and waits until it is active.
@@ -379,22 +273,13 @@ impl MemberHandle {
     /// See [`RequestError`].
     pub async fn raise_nospace(&self) -> Result<(), RequestError> {
         let alarm = AlarmType::NO_SPACE.number();
-        let alarm = Alarm { action: 1, member: self.0.member.0, alarm, is_disk: false };
+        let alarm = Alarm { action: 1, member: self.member.0, alarm, is_disk: false };
         self.propose(Operation::Alarm(alarm)).await.map(|_| ())
     }
 
     /// The members as applied here, in order of their ids.
     pub fn members(&self) -> Vec<Member> {
-        self.0.reader.published().tables.members.iter().cloned().collect()
-    }
-
-    pub fn alarms(&self) -> Vec<AlarmMember> {
-        self.0.reader.published().tables.alarms.iter().collect()
-    }
-
-    /// Whether this member is the leader.
-    pub fn leads(&self) -> bool {
-        self.0.status.leader.load(Ordering::Acquire) == self.0.member.0
+        self.reader.published().tables.members.iter().cloned().collect()
     }
 
     /// Transfers the leadership to another member, if there is one.
@@ -405,60 +290,102 @@ impl MemberHandle {
 
     /// Whether a CORRUPT alarm names this member.
     pub fn has_corrupt_alarm(&self) -> bool {
-        let alarm = AlarmMember { member: self.0.member, alarm: AlarmType::CORRUPT };
-        self.0.reader.published().tables.alarms.iter().any(|active| active == alarm)
+        let alarm = AlarmMember { member: self.member, alarm: AlarmType::CORRUPT };
+        self.published().tables.alarms.contains(alarm)
     }
 
     /// Refuses all requests of clients for the data until the member starts again. Returns `false` if it already did.
     pub fn fence(&self) -> bool {
-        !self.0.status.is_fenced.swap(true, Ordering::AcqRel)
-    }
-
-    /// Whether clients must not see the data, because it differs from that of the other members.
-    pub fn is_fenced(&self) -> bool {
-        self.0.status.is_fenced.load(Ordering::Acquire)
+        !self.status.is_fenced.swap(true, Ordering::AcqRel)
     }
 
     /// Whether all data has been replaced by that of another member since the start.
     pub fn has_replaced_data(&self) -> bool {
-        self.0.status.has_replaced_data.load(Ordering::Acquire)
+        self.status.has_replaced_data.load(Ordering::Acquire)
     }
 
     /// Whether the core thread has ended.
     pub fn has_stopped(&self) -> bool {
-        self.0.status.stopped.load(Ordering::Acquire)
+        self.status.stopped.load(Ordering::Acquire)
     }
 
     /// What this member tells the others.
     pub fn own_report(&self) -> ClusterReport {
-        self.0.peers.own_report()
+        self.peers.own_report()
     }
 
-    /// Asks another member for its report; `None` if it does not respond.
-    pub async fn report_of(&self, member: MemberId) -> Option<ClusterReport> {
-        self.0.peers.report_of(member).await
+    /// Sends a message to the core thread.
+    ///
+    /// # Errors
+    /// The core thread is gone.
+    pub fn send(&self, input: CoreInput) -> Result<(), RequestError> {
+        self.core.send(input).map_err(|_| RequestError::Stopped)
+    }
+}
+
+impl MemberInfo {
+    /// The header of a response with the current revision.
+    pub fn header(&self) -> Header {
+        self.header_of_read(self.reader.revision())
     }
 
-    /// The digest of another member; see `Peers::digest_of`. `None` if it cannot be fetched.
-    pub async fn digest_of(
-        &self,
-        member: MemberId,
-        applied: LogIndex,
-        revision: i64,
-    ) -> Option<MemberDigest> {
-        match self.0.peers.digest_of(member, applied, revision).await {
-            Ok(hash) => Some(hash),
-            Err(error) => {
-                tracing::debug!(%member, "no hash of another member: {error:#}");
-                None
-            }
+    /// The header of a response with this revision and the current term.
+    pub fn header_of_read(&self, revision: Revision) -> Header {
+        self.header_at(revision, self.reader.inspect(|published| published.term).0)
+    }
+
+    /// The header of a response with this revision.
+    fn header_at(&self, revision: Revision, raft_term: u64) -> Header {
+        Header {
+            cluster_id: self.cluster.0,
+            member_id: self.member.0,
+            revision: revision.0,
+            raft_term,
         }
+    }
+
+    pub fn member_id(&self) -> MemberId {
+        self.member
+    }
+
+    pub fn config(&self) -> CurrentConfig {
+        self.config.load()
+    }
+
+    /// Uses these settings from now on. They may differ only in what [`Config::adopt`] takes over.
+    ///
+    /// # Errors
+    /// The core thread is gone.
+    pub fn set_config(&self, config: Config) -> Result<(), RequestError> {
+        let (quota, slow_apply) = (Quota(config.limits.quota_bytes), config.slow_apply);
+        self.config.store(Arc::new(config));
+        let settings = CoreInput::Applier(ApplierMessage::Settings { quota, slow_apply });
+        self.core.send(settings).map_err(|_| RequestError::Stopped)
+    }
+
+    pub fn admission(&self) -> &Arc<Admission> {
+        &self.admission
+    }
+
+    /// The cluster time now. That of the last entry stands still while nobody writes.
+    pub fn cluster_time(&self) -> ClusterTime {
+        self.status.cluster_time()
+    }
+
+    /// The published state except the keys: users and roles, alarms, cluster time.
+    pub fn published(&self) -> Arc<Published> {
+        self.reader.published()
+    }
+
+    /// Looks at the published state for a moment.
+    pub fn inspect<T>(&self, look: impl FnOnce(&Published) -> T) -> T {
+        self.reader.inspect(look)
     }
 
     /// The status of this member, as the core thread and the applier have published it.
     pub fn status(&self) -> NodeStatus {
-        let published = self.0.reader.published();
-        let status = &self.0.status;
+        let published = self.reader.published();
+        let status = &self.status;
         NodeStatus {
             leader: status.leader.load(Ordering::Acquire),
             committed: status.committed.load(Ordering::Acquire).max(published.applied.0),
@@ -471,12 +398,86 @@ impl MemberHandle {
         }
     }
 
-    /// Sends a message to the core thread.
+    pub fn alarms(&self) -> Vec<AlarmMember> {
+        self.reader.published().tables.alarms.iter().collect()
+    }
+
+    /// Whether this member has no vote.
+    pub fn is_learner(&self) -> bool {
+        self.status.is_learner.load(Ordering::Acquire)
+    }
+
+    /// Whether clients must not see the data, because it differs from that of the other members.
+    pub fn is_fenced(&self) -> bool {
+        self.status.is_fenced.load(Ordering::Acquire)
+    }
+
+    /// Whether this member is the leader.
+    pub fn leads(&self) -> bool {
+        self.status.leader.load(Ordering::Acquire) == self.member.0
+    }
+
+    /// How long another member has been connected; `None` if it is not.
+    pub fn connected_for(&self, member: MemberId) -> Option<Duration> {
+        self.peers.connected_since(member).map(|since| since.elapsed())
+    }
+
+    /// Why a command that was proposed at `begun` has timed out.
+    pub fn timeout_cause(&self, begun: Instant) -> RequestError {
+        let is_connected = |member: MemberId| {
+            let since = self.peers.connected_since(member);
+            member == self.member || since.is_some_and(|since| since <= begun)
+        };
+        let leader = Some(MemberId(self.status.leader.load(Ordering::Acquire)));
+        let leader = leader.filter(|leader| leader.0 != 0);
+        let is_connected = if leader == Some(self.member) {
+            let members = &self.published().tables.members;
+            let connected = members.iter().filter(|member| is_connected(member.member_id()));
+            connected.count() > members.iter().count() / 2
+        } else {
+            leader.is_some_and(is_connected)
+        };
+        Wait {
+            begun,
+            election: self.config().raft.election,
+            leader_changes: self.status.leader_changes(),
+            has_leader: leader.is_some(),
+            is_connected,
+        }
+        .timeout_cause()
+    }
+
+    /// Whether a read of the newest view is linearizable without a ReadIndex round.
+    ///
+    /// Proof: writes are acknowledged after they are published to readers, and while this member
+    /// is the only member nobody else can acknowledge any.
+    pub fn is_sole_member(&self) -> bool {
+        self.status.sole_member.load(Ordering::Acquire)
+    }
+
+    /// Waits until a view taken from now on shows every write acknowledged before the call.
     ///
     /// # Errors
-    /// The core thread is gone.
-    pub fn send(&self, input: CoreInput) -> Result<(), RequestError> {
-        self.0.core.send(input).map_err(|_| RequestError::Stopped)
+    /// See [`RequestError`].
+    pub async fn read_barrier(&self) -> Result<(), RequestError> {
+        if self.is_sole_member() {
+            return Ok(());
+        }
+        let (reply, receiver) = ReplySender::new(self.config().raft.request_timeout());
+        submit(&self.core, CoreInput::ReadBarrier { reply });
+        wait(receiver).await
+    }
+
+    /// A new lease id: positive, and unique among members and over restarts.
+    pub fn new_lease_id(&self) -> i64 {
+        let id = self.next_lease.fetch_add(1, Ordering::Relaxed) & (u64::MAX >> 1);
+        id.cast_signed()
+    }
+
+    /// Whether an operation of this cost still fits under the quota.
+    pub fn quota_available(&self, cost: u64) -> bool {
+        let size = self.inspect(|published| published.size);
+        Quota(self.config().limits.quota_bytes).admits(size.total_bytes, cost)
     }
 }
 

@@ -8,26 +8,26 @@ pub mod encryption_key;
 pub mod engines;
 pub mod open;
 
-pub mod applier_loop;
-pub mod applier_runner;
+mod applier_loop;
+mod applier_runner;
 mod coarse_clock;
 pub mod core;
 mod decisions;
-pub mod entry_times;
+mod entry_times;
 pub mod error;
 pub mod handle;
 mod lease_counts;
-pub mod log_reader;
+mod log_reader;
 pub mod messages;
 mod peer_inbox;
-pub mod pending;
-pub mod pending_reads;
+mod pending;
+mod pending_reads;
 pub mod replies;
 pub mod status;
 pub mod submissions;
 mod table_changes;
-pub mod timeout;
-pub mod traced_commands;
+mod timeout;
+mod traced_commands;
 pub mod watch_queue;
 
 pub mod peer;
@@ -38,10 +38,10 @@ pub mod rebuild;
 pub mod revision_times;
 pub mod upgrade;
 
-pub mod compaction_times;
+mod compaction_times;
 pub mod compactor;
 pub mod state_saver;
-pub mod sweep_pace;
+mod sweep_pace;
 
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

@@ -14,7 +14,7 @@ use storage::log_disk::{LogDir, LogError};
 use crate::messages::{CoreInput, CoreSender};
 
 /// The sending side; see the module.
-pub struct LogReader(mpsc::Sender<LogRange>);
+pub(crate) struct LogReader(mpsc::Sender<LogRange>);
 
 /// The segment that was read last: a follower that catches up needs it several times.
 struct LastSegment {
@@ -27,7 +27,7 @@ impl LogReader {
     ///
     /// # Errors
     /// The thread cannot be started.
-    pub fn start(log: LogDir, core: CoreSender) -> io::Result<LogReader> {
+    pub(crate) fn start(log: LogDir, core: CoreSender) -> io::Result<LogReader> {
         let (ranges, orders) = mpsc::channel::<LogRange>();
         let run = move || {
             let mut last: Option<LastSegment> = None;
@@ -48,7 +48,7 @@ impl LogReader {
         Ok(LogReader(ranges))
     }
 
-    pub fn read(&self, range: LogRange) {
+    pub(crate) fn read(&self, range: LogRange) {
         // The thread ends only with this sender.
         let _ = self.0.send(range);
     }

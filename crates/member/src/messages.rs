@@ -60,7 +60,7 @@ pub enum CoreInput {
     Stop,
 }
 
-/// A message to [`ApplierLoop`](super::applier_loop::ApplierLoop): an input of the machine, or what only the server knows,
+/// A message to `ApplierLoop`: an input of the machine, or what only the server knows,
 /// such as reply channels and queues.
 pub enum ApplierMessage {
     /// For the machine itself.

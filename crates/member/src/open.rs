@@ -26,30 +26,25 @@ use node::wal::{CheckedLog, ReplayError, SnapshotMark};
 use state::alarms::Quota;
 use state::command::{Operation, Publish};
 use state::members::Member;
-use state::view::Reader;
 use state::{LogIndex, MemberId, State};
 use storage::data_dir::{DataDir, Stamp};
 use storage::log_disk::{LogDir, LogOptions, PairSyncs, segment_path};
 use storage::log_start::{LogStart, LogStartError, Segments};
-use storage::snapshots::SnapshotFiles;
-use telemetry::metrics::METRICS;
+use storage::snapshots::{SnapshotFiles, SnapshotName};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use crate::applier_loop::{ApplierLoop, ApplierParts};
+use crate::applier_loop::ApplierLoop;
 use crate::bootstrap::{self, FirstStart, IdentityError, Restarted};
-use crate::core::{Core, CoreParts, StopReason};
+use crate::core::{Core, StopReason};
 use crate::directory::{MemberDir, first_write};
-use crate::engines::{self, DamagedSnapshot, Installer, OpenEngine};
+use crate::engines::{self, Installer, OpenEngine};
 use crate::error::CoreError;
 use crate::handle::{HandleParts, MemberHandle};
 use crate::log_reader::LogReader;
-use crate::messages::{CoreInput, CoreSender};
-use crate::peer::dial::Dialer;
-use crate::peer::{PeerEvent, PeerParts, Peers};
-use crate::peer_inbox::PeerInbox;
+use crate::messages::CoreInput;
+use crate::peer::Peers;
 use crate::state_saver::{SaveMethod, StateSaver};
-use crate::status::SharedStatus;
 use crate::{cluster_version, upgrade};
 
 /// Pause between two attempts to publish a member that has just started.
@@ -85,32 +80,33 @@ pub struct Running {
 /// # Errors
 /// The data directory is damaged, or the configuration does not fit it.
 pub fn start(config: &Config, directory: MemberDir) -> Result<Running> {
-    let config = config.clone();
+    let MemberDir { data_dir, first_start } = directory;
+    let data_dir = Arc::new(data_dir);
+    let (config, directory) = (config.clone(), Arc::clone(&data_dir));
     let (opened, opening) = mpsc::channel();
     let (ending, ended) = oneshot::channel();
     let run = move || {
         let _dropped_at_the_end: oneshot::Sender<()> = ending;
-        let Opened { core, handle, peers, data_dir } = match open(&config, directory) {
+        let (core, handle) = match open(&config, &directory, first_start) {
             Ok(parts) => parts,
             Err(error) => {
-                // The caller waits for it.
+                // A failed start unlocks the directory before it is reported. The caller waits for that.
+                drop(directory);
                 let _ = opened.send(Err(error));
                 return Ok(StopReason::Requested);
             }
         };
-        let _ = opened.send(Ok((handle, peers, Arc::clone(&data_dir))));
+        let _ = opened.send(Ok(handle));
         core.run().inspect_err(|error| {
             if let CoreError::Fatal(Fatal::Outdated(proof)) = error {
-                remember_outdated(proof, &data_dir);
+                remember_outdated(proof, &directory);
             }
         })
     };
-    let core = std::thread::Builder::new()
-        .name("core".to_owned())
-        .spawn(run)
-        .context("start the core thread")?;
-    let (handle, peers, data_dir) = opening.recv().context("the core thread ended")??;
-    Ok(Running { peers, handle, core, ended, data_dir })
+    let core = std::thread::Builder::new().name("core".to_owned()).spawn(run);
+    let core = core.context("start the core thread")?;
+    let handle: MemberHandle = opening.recv().context("the core thread ended")??;
+    Ok(Running { peers: handle.peers.clone(), handle, core, ended, data_dir })
 }
 
 /// Keeps a member from starting again: while the others are down, it could serve its outdated data.
@@ -121,83 +117,62 @@ fn remember_outdated(proof: &Outdated, data_dir: &DataDir) {
     }
 }
 
-/// A member that has been opened.
-struct Opened {
-    core: Core,
-    handle: MemberHandle,
-    peers: Peers,
-    data_dir: Arc<DataDir>,
-}
-
-fn open(config: &Config, directory: MemberDir) -> Result<Opened> {
-    let MemberDir { data_dir, first_start } = directory;
-    let data_dir = Arc::new(data_dir);
+fn open(
+    config: &Config,
+    data_dir: &Arc<DataDir>,
+    first_start: Option<FirstStart>,
+) -> Result<(Core, MemberHandle)> {
     let Stamp { cluster, member, .. } = *data_dir.stamp();
-    let installer = Installer::new(config.clone(), Arc::clone(&data_dir));
+    let installer = Installer::new(config.clone(), Arc::clone(data_dir));
     let SavedData { state, log, save_method, older, damaged, missing } =
-        open_data(config, &data_dir, &installer)?;
+        open_data(config, data_dir, &installer)?;
     let (core_sender, inbox) = mpsc::channel();
     // With the size of the saved data: the replay adds to it.
     let saved_bytes = state.reader().published().size.total_bytes;
     let mut state_saver = StateSaver::new(core_sender.clone(), save_method, saved_bytes);
-    let log = open_or_create_log(config, &data_dir, log, state.applied(), first_start)?;
+    let log = open_or_create_log(config, data_dir, log, state.applied(), first_start)?;
     let missing_snapshot = missing.as_ref().map(SnapshotMark::entry);
     let (state, consensus) = match missing {
-        None => replay(config, &data_dir, state, older, log, &mut state_saver)?,
-        Some(mark) => start_without_snapshot(config, &data_dir, state, log, mark)?,
+        None => replay(config, data_dir, state, older, log, &mut state_saver)?,
+        Some(mark) => start_without_snapshot(config, data_dir, state, log, mark)?,
     };
     // They were not needed. Under their names they would count among the snapshots to keep, and sound ones
     // would be removed in their place.
-    damaged.into_iter().try_for_each(DamagedSnapshot::set_aside)?;
+    damaged.into_iter().try_for_each(|name| SnapshotFiles::of(data_dir)?.set_aside(name))?;
 
     let report = core_sender.clone();
-    let log = || LogDir::new(&data_dir.log(), log_options(config, &data_dir));
+    let log = || LogDir::new(&data_dir.log(), log_options(config, data_dir));
     // The core thread may have ended by the time the disk reports.
     let disk = log().start(move |event| drop(report.send(CoreInput::Log(event))))?;
     let log_reader = LogReader::start(log(), core_sender.clone()).context("start a thread")?;
     let admission = Arc::new(Admission::new(Shares::new(&config.limits)));
-    let peers = start_peers(config, &data_dir, &core_sender, state.reader(), &admission)?;
-    let status = Arc::new(SharedStatus::default());
+    let peers = Peers::start(config, data_dir, &core_sender, state.reader(), &admission)?;
     let (started, started_ms) = (Instant::now(), unix_ms());
     let handle = MemberHandle::new(HandleParts {
-        core: core_sender.clone(),
+        core: core_sender,
         reader: state.reader().clone(),
-        status: Arc::clone(&status),
-        peers: peers.clone(),
+        status: Arc::default(),
+        peers,
         config: config.clone(),
-        admission: Arc::clone(&admission),
+        admission,
         cluster,
         member,
         started_ms,
     });
     let request_ids = RequestIds::new(member, started_ms);
-    let applier = ApplierLoop::new(ApplierParts {
-        applier: Applier::new(state, member, request_ids, config.max_learners)
-            .with_progress(publish(config, member)),
-        clock: consensus.clock(),
+    let applier = Applier::new(state, member, request_ids, config.max_learners)
+        .with_progress(publish(config, member));
+    let clock = consensus.clock();
+    let applier = ApplierLoop::new(
+        applier,
+        clock,
         missing_snapshot,
         state_saver,
         installer,
-        peers: peers.clone(),
-        status: Arc::clone(&status),
-        member,
-        config,
-        admission: &admission,
+        &handle,
         started,
-    });
-    let core = Core::new(CoreParts {
-        consensus,
-        applier,
-        disk,
-        log_reader,
-        peers: peers.clone(),
-        inbox,
-        sender: core_sender,
-        status,
-        tick: config.raft.heartbeat,
-        started,
-    });
-    Ok(Opened { core, handle, peers, data_dir })
+    );
+    Ok((Core::new(consensus, applier, disk, log_reader, inbox, &handle, started), handle))
 }
 
 /// The contents of a data directory.
@@ -206,7 +181,7 @@ struct SavedData {
     log: Option<CheckedLog<Segments>>,
     save_method: Arc<dyn SaveMethod>,
     older: Option<EntryId>,
-    damaged: Vec<DamagedSnapshot>,
+    damaged: Vec<SnapshotName>,
     /// The log continues after this snapshot, which is newer than `state` and cannot be loaded.
     missing: Option<SnapshotMark>,
 }
@@ -240,41 +215,6 @@ fn open_data(config: &Config, data_dir: &Arc<DataDir>, installer: &Installer) ->
     }
     SnapshotFiles::of(data_dir)?.discard_received()?;
     Ok(SavedData { state, log, save_method, older, damaged, missing })
-}
-
-/// Starts to receive messages of other members. Nothing is sent before the applier has published the members.
-fn start_peers(
-    config: &Config,
-    data_dir: &DataDir,
-    core: &CoreSender,
-    reader: &Reader,
-    admission: &Admission,
-) -> Result<Peers> {
-    let (core, inbox) = (core.clone(), PeerInbox::new(&admission.peers));
-    let events = move |event| {
-        let input = match event {
-            PeerEvent::Message { from, message, bytes } => match inbox.reserve(&message, bytes) {
-                Some(memory) => CoreInput::Peer { from, message, memory },
-                None => return METRICS.refused("memory"),
-            },
-            PeerEvent::Input(input) => CoreInput::Consensus([input].into()),
-            PeerEvent::EngineFailed(error) => CoreInput::EngineFailed(error),
-        };
-        // The core thread may have ended.
-        let _ = core.send(input);
-    };
-    let Stamp { cluster, member, .. } = *data_dir.stamp();
-    let peers = Peers::start(PeerParts {
-        cluster,
-        member,
-        dialer: Dialer::new(config)?,
-        silence: config.raft.outgoing_silence,
-        events: Arc::new(events),
-        snapshots: SnapshotFiles::of(data_dir)?,
-        snapshot_rate: config.log.snapshot_rate,
-        reader: reader.clone(),
-    });
-    peers.context("start the thread for other members")
 }
 
 /// Starts the consensus, unless other members know that the data directory is an older copy.

@@ -15,21 +15,22 @@
 //! The messages are opaque here; [`node::peer`] describes them.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::num::NonZeroU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use admission::Admission;
+use anyhow::Context as _;
 use bytes::Bytes;
-use config::Url;
+use config::{Config, Url};
 use node::messages::{ConsensusInput, EntryId, PeerLane};
-use node::peer::PeerMessage;
 use node::roster::Roster;
-use state::engine::{EngineError, EngineView};
+use state::engine::EngineView;
 use state::members::Members;
 use state::view::Reader;
 use state::{ClusterId, FormatLevel, LogIndex, MemberId};
+use storage::data_dir::{DataDir, Stamp};
 use storage::snapshots::SnapshotFiles;
 use telemetry::metrics::METRICS;
 use tls::ClientTls;
@@ -46,6 +47,8 @@ mod reports;
 mod requests;
 mod snapshots;
 
+use crate::messages::{CoreInput, CoreSender};
+use crate::peer_inbox::PeerInbox;
 use dial::Dialer;
 pub use hashes::{HashError, digest_up_to};
 pub use incoming::router;
@@ -56,24 +59,6 @@ use snapshots::{OutgoingSnapshot, Receiving};
 /// The path of all requests between members, with the version of their protocol.
 const PATH: &str = "/metastore/peer/v1";
 
-/// An event of the connections, for the core thread.
-#[derive(Debug)]
-pub enum PeerEvent {
-    Message {
-        from: MemberId,
-        message: PeerMessage,
-        /// Its encoded size.
-        bytes: usize,
-    },
-    /// For the consensus: a member is unreachable, a snapshot has arrived, this member was removed.
-    Input(ConsensusInput),
-    /// The data of this member cannot be read for another one.
-    EngineFailed(EngineError),
-}
-
-/// Takes the events of the peers; called from their threads, and must not wait.
-pub type PeerEvents = Arc<dyn Fn(PeerEvent) + Send + Sync>;
-
 /// The other members. Clones share everything.
 #[derive(Clone)]
 pub struct Peers(Arc<Shared>);
@@ -82,10 +67,12 @@ struct Shared {
     cluster: ClusterId,
     member: MemberId,
     dialer: Dialer,
+    /// A connection is closed after this time without a sign of life.
     silence: Duration,
     runtime: Handle,
     thread: Mutex<Option<JoinHandle<()>>>,
-    events: PeerEvents,
+    core: CoreSender,
+    inbox: PeerInbox,
     /// The members as applied here.
     members: Mutex<Members>,
     links: Mutex<BTreeMap<MemberId, Link>>,
@@ -105,22 +92,6 @@ struct Shared {
     closed: CancellationToken,
 }
 
-/// The arguments of [`Peers::start`].
-pub struct PeerParts {
-    pub cluster: ClusterId,
-    pub member: MemberId,
-    pub dialer: Dialer,
-    /// A connection is closed after this time without a sign of life.
-    pub silence: Duration,
-    pub events: PeerEvents,
-    /// The folder for snapshots of other members.
-    pub snapshots: SnapshotFiles,
-    /// The most bytes of a snapshot that are sent in a second.
-    pub snapshot_rate: Option<NonZeroU64>,
-    /// The data of this member.
-    pub reader: Reader,
-}
-
 /// Locks a table. No operation on one can panic half-way.
 fn lock<T>(table: &Mutex<T>) -> MutexGuard<'_, T> {
     table.lock().unwrap_or_else(PoisonError::into_inner)
@@ -130,34 +101,44 @@ impl Peers {
     /// Starts the thread for connections. None is opened before [`Peers::set_members`].
     ///
     /// # Errors
-    /// The thread cannot be started.
-    pub fn start(parts: PeerParts) -> io::Result<Peers> {
-        let runtime = Builder::new_current_thread().enable_all().build()?;
+    /// A certificate cannot be used, or the thread cannot be started.
+    pub(crate) fn start(
+        config: &Config,
+        data_dir: &DataDir,
+        core: &CoreSender,
+        reader: &Reader,
+        admission: &Admission,
+    ) -> anyhow::Result<Peers> {
+        const CONTEXT: &str = "start the thread for other members";
+        let Stamp { cluster, member, .. } = *data_dir.stamp();
+        let (dialer, snapshots) = (Dialer::new(config)?, SnapshotFiles::of(data_dir)?);
+        let runtime = Builder::new_current_thread().enable_all().build().context(CONTEXT)?;
         let (closed, handle) = (CancellationToken::new(), runtime.handle().clone());
         let end = closed.clone();
         let run = move || {
             runtime.block_on(end.cancelled());
             runtime.shutdown_background();
         };
-        let thread = std::thread::Builder::new().name("peers".to_owned()).spawn(run)?;
+        let thread = std::thread::Builder::new().name("peers".to_owned()).spawn(run);
         let peers = Peers(Arc::new(Shared {
-            cluster: parts.cluster,
-            member: parts.member,
-            dialer: parts.dialer,
-            silence: parts.silence,
+            cluster,
+            member,
+            dialer,
+            silence: config.raft.outgoing_silence,
             runtime: handle,
-            thread: Mutex::new(Some(thread)),
-            events: parts.events,
+            thread: Mutex::new(Some(thread.context(CONTEXT)?)),
+            core: core.clone(),
+            inbox: PeerInbox::new(&admission.peers),
             members: Mutex::default(),
             links: Mutex::default(),
             announced: Mutex::default(),
-            roster: Mutex::new(Roster::new(parts.cluster, parts.member, FormatLevel::HIGHEST)),
+            roster: Mutex::new(Roster::new(cluster, member, FormatLevel::HIGHEST)),
             expelling: Mutex::default(),
             outgoing_snapshot: Mutex::default(),
-            receiving: Receiving::new(parts.snapshots),
+            receiving: Receiving::new(snapshots),
             pending_bytes: admission::Budget::new(frames::PENDING_BYTES_MAX),
-            snapshot_rate: parts.snapshot_rate,
-            reader: parts.reader,
+            snapshot_rate: config.log.snapshot_rate,
+            reader: reader.clone(),
             closed,
         }));
         peers.0.runtime.spawn(snapshots::leftovers::remove(peers.clone()));
@@ -263,7 +244,7 @@ impl Peers {
                 (Some(snapshot), Some(urls)) => {
                     match snapshots::send(&peers, to, &urls, snapshot).await {
                         Ok(is_complete) => is_complete,
-                        Err(error) => return (peers.0.events)(PeerEvent::EngineFailed(error)),
+                        Err(error) => return peers.tell_core(CoreInput::EngineFailed(error)),
                     }
                 }
                 _ => false,
@@ -292,7 +273,12 @@ impl Peers {
     }
 
     fn report(&self, input: ConsensusInput) {
-        (self.0.events)(PeerEvent::Input(input));
+        self.tell_core(CoreInput::Consensus([input].into()));
+    }
+
+    fn tell_core(&self, input: CoreInput) {
+        // The core thread may have ended.
+        let _ = self.0.core.send(input);
     }
 }
 

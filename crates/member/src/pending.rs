@@ -19,7 +19,7 @@ pub(crate) const DEADLINE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The reply channels of all requests at the applier. Replies are collected until [`PendingRequests::send_replies`].
 #[derive(Debug, Default)]
-pub struct PendingRequests {
+pub(crate) struct PendingRequests {
     proposals: HashMap<RequestId, ReplySender<ProposalReply>>,
     queries: HashMap<RequestId, ReplySender<QueryReply>>,
     confirmed: Vec<ConfirmedReads>,
@@ -37,26 +37,26 @@ struct ConfirmedReads {
 
 impl PendingRequests {
     /// Adds a command that waits for its result.
-    pub fn add_proposal(&mut self, request: RequestId, reply: ReplySender<ProposalReply>) {
+    pub(crate) fn add_proposal(&mut self, request: RequestId, reply: ReplySender<ProposalReply>) {
         self.proposals.insert(request, reply);
     }
 
     /// Adds a command of another member whose request is traced.
-    pub fn add_traced(&mut self, traced: TracedRequest) {
+    pub(crate) fn add_traced(&mut self, traced: TracedRequest) {
         self.traced.add(traced, Instant::now());
     }
 
-    pub fn add_query(&mut self, request: RequestId, reply: ReplySender<QueryReply>) {
+    pub(crate) fn add_query(&mut self, request: RequestId, reply: ReplySender<QueryReply>) {
         self.queries.insert(request, reply);
     }
 
     /// Adds reads that may go on once `index` is applied.
-    pub fn add_reads(&mut self, index: LogIndex, reads: Vec<ReplySender<()>>) {
+    pub(crate) fn add_reads(&mut self, index: LogIndex, reads: Vec<ReplySender<()>>) {
         self.confirmed.push(ConfirmedReads { index, replies: reads });
     }
 
     /// Replies to the reads that wait for an entry up to `applied`, which readers can see now.
-    pub fn release_reads(&mut self, applied: LogIndex) {
+    pub(crate) fn release_reads(&mut self, applied: LogIndex) {
         for reads in self.confirmed.extract_if(.., |reads| reads.index <= applied) {
             for reply in reads.replies {
                 self.batcher.reply(reply, Ok(()));
@@ -65,7 +65,12 @@ impl PendingRequests {
     }
 
     /// Replies to the request of an applied command. No request waits here for commands of other members or of an earlier run.
-    pub fn applied(&mut self, result: CommandReply, log: Option<LogTimes>, applied: Instant) {
+    pub(crate) fn applied(
+        &mut self,
+        result: CommandReply,
+        log: Option<LogTimes>,
+        applied: Instant,
+    ) {
         if let Some(reply) = self.proposals.remove(&result.request) {
             let submitted = reply.submitted();
             if let Some(log) = &log {
@@ -81,7 +86,7 @@ impl PendingRequests {
 
     /// Replies to a query. If a change of the membership is refused, the answer to the query is the reply to the
     /// proposal.
-    pub fn answered(&mut self, request: RequestId, answer: QueryReply) {
+    pub(crate) fn answered(&mut self, request: RequestId, answer: QueryReply) {
         if let Some(reply) = self.queries.remove(&request) {
             self.batcher.reply(reply, Ok(answer));
         } else if let QueryReply::Refused(refusal) = answer
@@ -95,7 +100,7 @@ impl PendingRequests {
     }
 
     /// Refuses the request of a command that did not enter the log.
-    pub fn refuse(&mut self, request: RequestId, why: ProposalError) {
+    pub(crate) fn refuse(&mut self, request: RequestId, why: ProposalError) {
         if let Some(reply) = self.proposals.remove(&request) {
             let why = match why {
                 ProposalError::NoLeader | ProposalError::Unknown => RequestError::NoLeader,
@@ -107,36 +112,33 @@ impl PendingRequests {
 
     /// Removes the requests whose deadline has passed or whose client has gone, and replies `Timeout`. Returns the ids of
     /// the removed queries and proposals. Visits all pending requests.
-    pub fn expire(&mut self, now: Instant) -> BTreeSet<RequestId> {
+    pub(crate) fn expire(&mut self, now: Instant) -> BTreeSet<RequestId> {
         self.traced.expire(now);
         self.time_out(Some(now))
     }
 
     /// The same for all requests: the applier will be busy with the installation of a snapshot.
-    pub fn time_out_all(&mut self) -> BTreeSet<RequestId> {
+    pub(crate) fn time_out_all(&mut self) -> BTreeSet<RequestId> {
         self.time_out(None)
     }
 
     /// Replies `Timeout` to the expired and cancelled requests, or to all requests if `now` is `None`.
     fn time_out(&mut self, now: Option<Instant>) -> BTreeSet<RequestId> {
+        fn is_over<T>(reply: &ReplySender<T>, now: Option<Instant>) -> bool {
+            now.is_none_or(|now| reply.is_over(now))
+        }
         let PendingRequests { proposals, queries, confirmed, batcher, .. } = self;
         let mut ended = BTreeSet::new();
-        for (request, reply) in
-            proposals.extract_if(|_, reply| now.is_none_or(|now| reply.is_over(now)))
-        {
+        for (request, reply) in proposals.extract_if(|_, reply| is_over(reply, now)) {
             ended.insert(request);
             batcher.reply(reply, Err(RequestError::Timeout));
         }
-        for (request, reply) in
-            queries.extract_if(|_, reply| now.is_none_or(|now| reply.is_over(now)))
-        {
+        for (request, reply) in queries.extract_if(|_, reply| is_over(reply, now)) {
             ended.insert(request);
             batcher.reply(reply, Err(RequestError::Timeout));
         }
         for reads in confirmed {
-            for reply in
-                reads.replies.extract_if(.., |reply| now.is_none_or(|now| reply.is_over(now)))
-            {
+            for reply in reads.replies.extract_if(.., |reply| is_over(reply, now)) {
                 batcher.reply(reply, Err(RequestError::Timeout));
             }
         }
@@ -144,12 +146,12 @@ impl PendingRequests {
     }
 
     /// Sends the collected replies and wake-ups.
-    pub fn send_replies(&mut self) {
+    pub(crate) fn send_replies(&mut self) {
         self.batcher.send();
     }
 
     /// For wake-ups that are sent together with the replies.
-    pub fn batcher(&mut self) -> &mut ReplyBatcher {
+    pub(crate) fn batcher(&mut self) -> &mut ReplyBatcher {
         &mut self.batcher
     }
 }

@@ -16,7 +16,7 @@ use crate::replies::{ReplyBatcher, ReplySender, RequestError};
 
 /// The reads that wait, see the module.
 #[derive(Debug, Default)]
-pub struct PendingReads {
+pub(crate) struct PendingReads {
     /// Reads for the next round.
     waiting: Vec<ReplySender<()>>,
     /// Rounds under way.
@@ -32,12 +32,12 @@ struct Round {
 }
 
 impl PendingReads {
-    pub fn add(&mut self, reply: ReplySender<()>) {
+    pub(crate) fn add(&mut self, reply: ReplySender<()>) {
         self.waiting.push(reply);
     }
 
     /// Starts a round for the reads that were added since the last one, if there are any.
-    pub fn begin_round(&mut self) -> Option<ReadRound> {
+    pub(crate) fn begin_round(&mut self) -> Option<ReadRound> {
         if self.waiting.is_empty() {
             return None;
         }
@@ -49,21 +49,21 @@ impl PendingReads {
     }
 
     /// The leader has confirmed a round: its reads may go on once they see the entry.
-    pub fn confirm(&mut self, round: ReadRound, now: Instant) -> Vec<ReplySender<()>> {
+    pub(crate) fn confirm(&mut self, round: ReadRound, now: Instant) -> Vec<ReplySender<()>> {
         let Some(Round { begun, reads }) = self.rounds.remove(&round) else { return Vec::new() };
         METRICS.stages.observe(Stage::Confirm, now.saturating_duration_since(begun));
         reads
     }
 
     /// A round was lost: a message was lost, or the leader has changed. Its reads join the next round.
-    pub fn retry_round(&mut self, round: ReadRound) {
+    pub(crate) fn retry_round(&mut self, round: ReadRound) {
         METRICS.raft.reads_repeated.inc();
         let round = self.rounds.remove(&round);
         self.waiting.extend(round.into_iter().flat_map(|round| round.reads));
     }
 
     /// Removes the reads whose deadline has passed or whose client has gone, and replies `Timeout`.
-    pub fn expire(&mut self, now: Instant) {
+    pub(crate) fn expire(&mut self, now: Instant) {
         let PendingReads { waiting, rounds, batcher, .. } = self;
         for reads in rounds.values_mut().map(|round| &mut round.reads).chain([waiting]) {
             for reply in reads.extract_if(.., |reply| reply.is_over(now)) {
@@ -74,7 +74,7 @@ impl PendingReads {
     }
 
     /// Refuses all reads: the applier will be busy with the installation of a snapshot.
-    pub fn time_out_all(&mut self) {
+    pub(crate) fn time_out_all(&mut self) {
         let PendingReads { waiting, rounds, batcher, .. } = self;
         let in_rounds = rounds.drain().flat_map(|(_, round)| round.reads);
         for reply in in_rounds.chain(waiting.drain(..)) {
@@ -83,7 +83,7 @@ impl PendingReads {
         }
     }
 
-    pub fn send_replies(&mut self) {
+    pub(crate) fn send_replies(&mut self) {
         self.batcher.send();
     }
 }

@@ -12,7 +12,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use state::Revision;
-use tokio_util::sync::CancellationToken;
 
 use crate::handle::MemberHandle;
 
@@ -58,14 +57,11 @@ impl RevisionTimes {
     }
 }
 
-/// Looks at the revision every second until the member stops.
-pub async fn run(times: Arc<RevisionTimes>, handle: MemberHandle, draining: CancellationToken) {
+/// Looks at the revision every second.
+pub async fn run(times: Arc<RevisionTimes>, handle: MemberHandle) {
     loop {
         times.note(Instant::now(), handle.reader().revision());
-        tokio::select! {
-            () = draining.cancelled() => return,
-            () = tokio::time::sleep(REVISION_TIMES_INTERVAL) => {}
-        }
+        tokio::time::sleep(REVISION_TIMES_INTERVAL).await;
     }
 }
 

@@ -29,7 +29,7 @@ const SWEEP_RETRY_MAX: Duration = Duration::from_millis(64);
 
 /// Tells when superseded versions are removed and for how long.
 #[derive(Debug)]
-pub struct SweepPace {
+pub(crate) struct SweepPace {
     /// When the next run begins at the earliest; `None` while there is nothing to remove.
     due: Option<Instant>,
     /// The next pause while a view holds everything that could be removed.
@@ -42,7 +42,7 @@ pub struct SweepPace {
 
 /// One uninterrupted run of removing versions.
 #[derive(Debug)]
-pub struct SweepRun {
+pub(crate) struct SweepRun {
     begin: Instant,
     /// How much longer than necessary the pause before it was.
     late: Duration,
@@ -50,17 +50,17 @@ pub struct SweepRun {
 
 impl SweepPace {
     /// Nothing has to be removed yet.
-    pub fn new(duty_cycle: DutyCycle, batches: Option<CompactionBatches>) -> SweepPace {
+    pub(crate) fn new(duty_cycle: DutyCycle, batches: Option<CompactionBatches>) -> SweepPace {
         SweepPace { due: None, retry: SWEEP_RETRY, duty_cycle, batches, batch_versions: 0 }
     }
 
     /// When to call [`SweepPace::begin`] again, at the latest.
-    pub fn due(&self) -> Option<Instant> {
+    pub(crate) fn due(&self) -> Option<Instant> {
         self.due
     }
 
     /// Begins a run after a turn, if one is due.
-    pub fn begin(&mut self, now: Instant, garbage: Garbage) -> Option<SweepRun> {
+    pub(crate) fn begin(&mut self, now: Instant, garbage: Garbage) -> Option<SweepRun> {
         if garbage == Garbage::None {
             self.due = None;
             return None;
@@ -71,7 +71,7 @@ impl SweepPace {
     }
 
     /// Counts a step, and returns whether the run makes another one.
-    pub fn step(&mut self, run: &SweepRun, now: Instant, garbage: Garbage) -> bool {
+    pub(crate) fn step(&mut self, run: &SweepRun, now: Instant, garbage: Garbage) -> bool {
         if garbage != Garbage::Removable {
             return false;
         }
@@ -86,7 +86,7 @@ impl SweepPace {
     }
 
     /// Ends a run, with what is left to remove.
-    pub fn end(&mut self, run: &SweepRun, now: Instant, garbage: Garbage) {
+    pub(crate) fn end(&mut self, run: &SweepRun, now: Instant, garbage: Garbage) {
         let pause = match garbage {
             Garbage::None => {
                 (self.due, self.retry, self.batch_versions) = (None, SWEEP_RETRY, 0);

@@ -13,7 +13,7 @@ use crate::status::LeaderChanges;
 
 /// What a member knows when a command has timed out.
 #[derive(Clone, Copy, Debug)]
-pub struct Wait {
+pub(crate) struct Wait {
     pub begun: Instant,
     /// The election timeout.
     pub election: Duration,
@@ -24,7 +24,7 @@ pub struct Wait {
 }
 
 impl Wait {
-    pub fn timeout_cause(&self) -> RequestError {
+    pub(crate) fn timeout_cause(&self) -> RequestError {
         let LeaderChanges { last, elected } = self.leader_changes;
         let follows = |elected| self.begun < elected && elected < self.begun + 2 * self.election;
         match self.has_leader {

@@ -22,7 +22,7 @@ const TRACED_COMMAND_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// The commands that have not been applied yet.
 #[derive(Debug, Default)]
-pub struct TracedCommands(HashMap<RequestId, TracedCommand>);
+pub(crate) struct TracedCommands(HashMap<RequestId, TracedCommand>);
 
 #[derive(Debug)]
 struct TracedCommand {
@@ -32,7 +32,7 @@ struct TracedCommand {
 }
 
 impl TracedCommands {
-    pub fn add(&mut self, traced: TracedRequest, now: Instant) {
+    pub(crate) fn add(&mut self, traced: TracedRequest, now: Instant) {
         let TracedRequest { request, trace_id, span_id } = traced;
         if self.0.len() < TRACED_COMMANDS_MAX {
             let command = TracedCommand { request: SpanId { trace_id, span_id }, announced: now };
@@ -41,7 +41,7 @@ impl TracedCommands {
     }
 
     /// Sends the spans of a command, if it is traced.
-    pub fn applied(&mut self, request: RequestId, log: Option<LogTimes>, applied: Instant) {
+    pub(crate) fn applied(&mut self, request: RequestId, log: Option<LogTimes>, applied: Instant) {
         if self.0.is_empty() {
             return;
         }
@@ -52,7 +52,7 @@ impl TracedCommands {
         }
     }
 
-    pub fn expire(&mut self, now: Instant) {
+    pub(crate) fn expire(&mut self, now: Instant) {
         self.0.retain(|_, command| {
             now.saturating_duration_since(command.announced) < TRACED_COMMAND_WAIT_MAX
         });

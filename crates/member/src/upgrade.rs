@@ -18,7 +18,7 @@ pub async fn levels(handle: &MemberHandle) -> Levels {
     let members = own.members.iter().map(|member| member.member_id()).map(async |member| {
         let highest = match member == handle.member_id() {
             true => Some(FormatLevel::HIGHEST),
-            false => handle.report_of(member).await.map(|report| report.highest_level),
+            false => handle.peers.report_of(member).await.map(|report| report.highest_level),
         };
         (member, highest)
     });

@@ -37,7 +37,7 @@ const WATCH_EVENTS_BYTES_PRUNED: usize = 2 << 20;
 const _: () = assert!(4 * WATCH_EVENTS_BYTES_PRUNED as u64 <= WATCH_QUEUES_BYTES_MIN);
 
 /// Bytes of events that wait for watch streams. Above, streams read the history.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct WatchQueueLimits {
     total_bytes: usize,
     stream_bytes: usize,
@@ -162,7 +162,7 @@ pub enum QueueItem {
 }
 
 /// The queues of all open streams, owned by the applier.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct WatchQueues {
     limits: WatchQueueLimits,
     queues: HashMap<StreamId, Arc<WatchQueue>>,
@@ -195,13 +195,7 @@ impl TimedTurns {
 
 impl WatchQueues {
     pub fn new(limits: WatchQueueLimits) -> WatchQueues {
-        WatchQueues {
-            limits,
-            queues: HashMap::new(),
-            held: HeldEvents::default(),
-            lagging: HashSet::new(),
-            timed: TimedTurns::default(),
-        }
+        WatchQueues { limits, ..WatchQueues::default() }
     }
 
     /// Adds the queue of a new stream.

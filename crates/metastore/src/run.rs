@@ -42,6 +42,7 @@ use tls::{ServerTls, TlsFiles};
 use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{mpsc, watch};
+use tokio_util::sync::CancellationToken;
 
 use crate::reload::Reloader;
 use crate::{self_test, systemd};
@@ -137,7 +138,7 @@ fn record_flight(config: &Config, member: &Running) -> std::io::Result<FlightRec
 async fn serve(
     loaded: &Loaded,
     mut member: Running,
-    sockets: Sockets,
+    mut sockets: Sockets,
     tls: ListenerTls,
     jwt: Option<Arc<JwtTokens>>,
     hangups: Option<Signal>,
@@ -151,7 +152,6 @@ async fn serve(
             flight::write(Reason::Signal);
         }
     }));
-    let mut sockets = sockets;
     let members = PeerListener::start(config, &member, std::mem::take(&mut sockets.peers), &tls)?;
     let shutdown = Shutdown::default();
     let mut frontend = None;
@@ -160,8 +160,16 @@ async fn serve(
         let api = Api::new(member.handle.clone(), jwt.clone())?.with_settings(settings);
         let api = Arc::new(api.with_draining(shutdown.draining.clone()).starting());
         let connections = frontend.insert(listen(config, &api, sockets, &tls, &shutdown)?).limits();
-        let clients = ClientListener { api, connections, settings_requests: requests };
-        start_serving(loaded, &member, clients, jwt, hangups, &shutdown).await
+        become_ready(config, &member).await?;
+        api.set_ready();
+        log_addresses(&config.listen.client);
+        let (compaction, changes) = watch::channel(config.auto_compaction);
+        spawn_tasks(config, &member, &api, changes, &shutdown.draining);
+        let (file, settings) = (loaded.file.clone(), loaded.settings.clone());
+        let reloader = Reloader { file, settings, api, connections, compaction };
+        let reloading = reloader.run(hangups, requests, shutdown.draining.clone());
+        tokio::spawn(supervised::vital("reload", reloading));
+        start_serving(config, &member, jwt, &shutdown.draining)
     };
     let started = tokio::select! {
         ready = starting => ready.map(Some),
@@ -234,64 +242,30 @@ fn listen(
     Frontend::start(endpoints, shutdown, &settings).context("start to serve")
 }
 
-/// The listeners for clients, while they serve only probes.
-struct ClientListener {
-    api: Arc<Api>,
-    connections: ConnectionLimits,
-    settings_requests: mpsc::Receiver<SettingsRequest>,
-}
-
-async fn start_serving(
-    loaded: &Loaded,
-    member: &Running,
-    clients: ClientListener,
-    jwt: Option<Arc<JwtTokens>>,
-    hangups: Option<Signal>,
-    shutdown: &Shutdown,
-) -> Result<()> {
-    let config = &loaded.config;
+/// Waits until the member has joined its cluster and checked its data.
+async fn become_ready(config: &Config, member: &Running) -> Result<()> {
     member.become_ready(config).await?;
-    let handle = &member.handle;
     if config.rebuild {
         rebuild::replace_data(member).await?;
     }
-    corruption::check_at_start(handle).await?;
-    let ClientListener { api, connections, settings_requests } = clients;
-    api.set_ready();
-    let revision_times = Arc::clone(&api.revision_times);
-    log_addresses(&config.listen.client);
-    let (compaction, changes) = watch::channel(config.auto_compaction);
-    spawn_tasks(member, changes, shutdown);
-    let reloader = Reloader {
-        file: loaded.file.clone(),
-        settings: loaded.settings.clone(),
-        api,
-        connections,
-        compaction,
-    };
-    let reloading = reloader.run(hangups, settings_requests, shutdown.draining.clone());
-    tokio::spawn(supervised::vital("reload", reloading));
-    if let Some(source) = config.encryption_key.clone() {
-        let (data_dir, stop) = (Arc::clone(&member.data_dir), shutdown.draining.clone());
-        supervised::spawn("encryption-key", move || {
-            encryption_key::watch(source.clone(), Arc::clone(&data_dir), stop.clone())
-        });
-    }
+    corruption::check_at_start(&member.handle).await
+}
+
+fn start_serving(
+    config: &Config,
+    member: &Running,
+    jwt: Option<Arc<JwtTokens>>,
+    stop: &CancellationToken,
+) -> Result<()> {
+    let handle = &member.handle;
     if let Some(jwt) = jwt {
-        let stop = shutdown.draining.clone();
-        supervised::spawn("token-keys", move || {
-            let (jwt, stop) = (Arc::clone(&jwt), stop.clone());
-            async move { jwt.watch_files(stop).await }
+        spawn("token-keys", stop, (jwt, stop.clone()), |(jwt, stop)| async move {
+            jwt.watch_files(stop).await
         });
     }
     if let Some(backup) = &config.backup {
-        let data_dir = Arc::clone(&member.data_dir);
-        archive::start(backup, handle.clone(), data_dir, shutdown.draining.clone())?;
+        archive::start(backup, handle.clone(), Arc::clone(&member.data_dir), stop.clone())?;
     }
-    let (times, stop) = (handle.clone(), shutdown.draining.clone());
-    supervised::spawn("revision-times", move || {
-        revision_times::run(Arc::clone(&revision_times), times.clone(), stop.clone())
-    });
     tracing::info!(
         name = config.name,
         member = format!("{:x}", handle.member_id().0),
@@ -301,18 +275,41 @@ async fn start_serving(
     Ok(())
 }
 
-/// Starts what every member does beside its requests.
-fn spawn_tasks(member: &Running, compaction: watch::Receiver<AutoCompaction>, shutdown: &Shutdown) {
-    let (handle, stop) = (member.handle.clone(), shutdown.draining.clone());
-    supervised::spawn("compaction", move || {
-        compactor::run(compaction.clone(), handle.clone(), stop.clone())
+/// Starts what a member does alongside its requests, until `stop`.
+fn spawn_tasks(
+    config: &Config,
+    member: &Running,
+    api: &Api,
+    compaction: watch::Receiver<AutoCompaction>,
+    stop: &CancellationToken,
+) {
+    let handle = &member.handle;
+    spawn("compaction", stop, (compaction, handle.clone()), |(settings, handle)| {
+        compactor::run(settings, handle)
     });
-    let admission = Arc::clone(member.handle.admission());
+    spawn("comparison", stop, handle.clone(), corruption::run);
+    spawn("version", stop, handle.clone(), cluster_version::run);
+    let times = (Arc::clone(&api.revision_times), handle.clone());
+    spawn("revision-times", stop, times, |(times, handle)| revision_times::run(times, handle));
+    if let Some(source) = config.encryption_key.clone() {
+        let key = (source, Arc::clone(&member.data_dir));
+        spawn("encryption-key", stop, key, |(source, data_dir)| {
+            encryption_key::watch(source, data_dir)
+        });
+    }
+    // The requests that drain need it as well.
+    let admission = Arc::clone(handle.admission());
     supervised::spawn("memory", move || Arc::clone(&admission).watch_memory());
-    let (handle, stop) = (member.handle.clone(), shutdown.draining.clone());
-    supervised::spawn("comparison", move || corruption::run(handle.clone(), stop.clone()));
-    let (handle, stop) = (member.handle.clone(), shutdown.draining.clone());
-    supervised::spawn("version", move || cluster_version::run(handle.clone(), stop.clone()));
+}
+
+/// Runs `task` until `stop`. After a panic it starts again, with another clone of `input`.
+fn spawn<I, F>(name: &'static str, stop: &CancellationToken, input: I, task: fn(I) -> F)
+where
+    I: Clone + Send + 'static,
+    F: Future<Output = ()> + Send + 'static,
+{
+    let task = supervised::run(name, move || task(input.clone()));
+    tokio::spawn(stop.clone().run_until_cancelled_owned(task));
 }
 
 fn log_addresses(urls: &[Url]) {

@@ -11,7 +11,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use config::{DiscoveryService, Login, Url};
+use config::{DiscoveryService, Keepalive, Login, Url};
 use hyper_util::rt::TokioIo;
 use metastore_proto::etcdserverpb::auth_client::AuthClient;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
@@ -20,6 +20,7 @@ use metastore_proto::etcdserverpb::watch_request::RequestUnion;
 use metastore_proto::etcdserverpb::{
     AuthenticateRequest, PutRequest, RangeRequest, RangeResponse, WatchCreateRequest, WatchRequest,
 };
+use metastore_proto::mvccpb::KeyValue;
 use state::MemberId;
 use tls::TlsError;
 use tokio_stream::StreamExt;
@@ -62,21 +63,6 @@ pub(super) struct Registry<'a> {
     dialer: Dialer,
 }
 
-/// The members that have registered, the earliest first.
-struct Registered {
-    registrations: Vec<Registration>,
-    /// Later registrations have greater ones.
-    revision: i64,
-}
-
-/// A member in these keys.
-struct Registration {
-    key: Bytes,
-    /// As in `--initial-cluster`.
-    member: String,
-    create_revision: i64,
-}
-
 impl Registry<'_> {
     pub(super) fn new(service: &DiscoveryService) -> Result<Registry<'_>, TlsError> {
         let dialer = Dialer::for_grpc(&service.tls, service.dial_timeout)?;
@@ -102,44 +88,36 @@ impl Registry<'_> {
 
     async fn register(&self, id: MemberId, member: &str) -> Result<String, DiscoveryError> {
         let session = self.connect().await?;
-        let own_key = Bytes::from(format!("{}/{:x}", self.key("members"), id.0));
+        let own_key = self.key(&format!("members/{:x}", id.0));
         let size = self.size(&session).await?;
-        initial_members(&self.members(&session).await?.registrations, size, &own_key)?;
-        let put = PutRequest {
-            key: own_key.clone(),
-            value: member.to_owned().into(),
-            ..PutRequest::default()
-        };
-        KvClient::new(session.channel.clone())
-            .put(session.request(put, self.service.request_timeout))
-            .await?;
+        initial_members(&self.members(&session).await?.kvs, size, &own_key)?;
+        let (key, value) = (own_key.clone(), member.to_owned().into());
+        let put = session.unary(PutRequest { key, value, ..PutRequest::default() });
+        KvClient::new(session.channel.clone()).put(put).await?;
         loop {
             let found = self.members(&session).await?;
-            let count = found.registrations.len();
-            if let Some(initial_members) = initial_members(&found.registrations, size, &own_key)? {
-                tracing::info!(
-                    cluster = initial_members,
-                    "found all needed peers from discovery service"
-                );
-                return Ok(initial_members);
+            if let Some(cluster) = initial_members(&found.kvs, size, &own_key)? {
+                tracing::info!(cluster, "found all needed peers from discovery service");
+                return Ok(cluster);
             }
             tracing::info!(
                 "cluster-size" = size,
-                "found-peers" = count,
+                "found-peers" = found.kvs.len(),
                 "waiting for peers from discovery service"
             );
-            self.wait_for_change(&session, found.revision + 1).await?;
+            let revision = found.header.map_or(0, |header| header.revision);
+            self.wait_for_change(&session, revision + 1).await?;
         }
     }
 
-    fn key(&self, name: &str) -> String {
-        format!("/_etcd/registry/{}/{name}", self.service.token)
+    fn key(&self, name: &str) -> Bytes {
+        format!("/_etcd/registry/{}/{name}", self.service.token).into()
     }
 
     async fn connect(&self) -> Result<Session, DiscoveryError> {
         let mut endpoint = Endpoint::from_static("http://discovery");
-        if let (Some(interval), Some(timeout)) =
-            (self.service.keepalive.interval, self.service.keepalive.timeout)
+        if let Keepalive { interval: Some(interval), timeout: Some(timeout) } =
+            self.service.keepalive
         {
             endpoint = endpoint
                 .http2_keep_alive_interval(interval)
@@ -152,10 +130,10 @@ impl Registry<'_> {
             async move { dial_any(&dialer, &urls).await.map(TokioIo::new) }
         });
         let channel = endpoint.connect_with_connector(connector).await?;
-        let mut session = Session { channel, token: None };
+        let mut session = Session { channel, token: None, timeout: self.service.request_timeout };
         if let Some(Login { user, password }) = &self.service.login {
             let login = AuthenticateRequest { name: user.clone(), password: password.clone() };
-            let login = session.request(login, self.service.request_timeout);
+            let login = session.unary(login);
             let answer = AuthClient::new(session.channel.clone()).authenticate(login).await?;
             session.token = Some(answer.into_inner().token);
         }
@@ -165,56 +143,33 @@ impl Registry<'_> {
     /// The number of members that bootstrap the cluster.
     async fn size(&self, session: &Session) -> Result<usize, DiscoveryError> {
         let key = self.key("_config/size");
-        let range = RangeRequest { key: key.clone().into(), ..RangeRequest::default() };
-        let found = session.range(range, self.service.request_timeout).await?;
+        let found = session.range(key.clone(), Bytes::new()).await?;
+        let key = String::from_utf8_lossy(&key).into_owned();
         let Some(kv) = found.kvs.first() else { return Err(DiscoveryError::SizeNotFound(key)) };
         let size = std::str::from_utf8(&kv.value).ok().and_then(|size| size.parse().ok());
         size.filter(|size| *size > 0).ok_or(DiscoveryError::BadSize(key))
     }
 
-    async fn members(&self, session: &Session) -> Result<Registered, DiscoveryError> {
-        let (key, range_end) = self.members_range();
-        let range = RangeRequest { key, range_end, ..RangeRequest::default() };
-        let found = session.range(range, self.service.request_timeout).await?;
-        let mut registrations = Vec::new();
-        for kv in found.kvs {
-            match String::from_utf8(kv.value.to_vec()) {
-                Ok(member) if member.contains('=') => {
-                    let create_revision = kv.create_revision;
-                    registrations.push(Registration { key: kv.key, member, create_revision });
-                }
-                _ => {
-                    tracing::warn!(key = ?kv.key, "invalid peer info returned from discovery service")
-                }
-            }
+    /// The members that have registered, the earliest first. Each value is as in `--initial-cluster`.
+    async fn members(&self, session: &Session) -> Result<RangeResponse, DiscoveryError> {
+        let mut found = session.range(self.key("members/"), self.key("members0")).await?;
+        let is_valid =
+            |kv: &KeyValue| str::from_utf8(&kv.value).is_ok_and(|text| text.contains('='));
+        for kv in found.kvs.extract_if(.., |kv| !is_valid(kv)) {
+            tracing::warn!(key = ?kv.key, "invalid peer info returned from discovery service");
         }
-        registrations.sort_by_key(|registration| registration.create_revision);
-        Ok(Registered { registrations, revision: found.header.map_or(0, |header| header.revision) })
+        found.kvs.sort_by_key(|kv| kv.create_revision);
+        Ok(found)
     }
 
-    /// All keys of members: `members/` to `members0`.
-    fn members_range(&self) -> (Bytes, Bytes) {
-        (self.key("members/").into(), self.key("members0").into())
-    }
-
-    /// Waits until a member registers after `revision`.
-    async fn wait_for_change(
-        &self,
-        session: &Session,
-        revision: i64,
-    ) -> Result<(), DiscoveryError> {
-        let (key, range_end) = self.members_range();
-        let create = WatchCreateRequest {
-            key,
-            range_end,
-            start_revision: revision,
-            ..WatchCreateRequest::default()
-        };
+    /// Waits until a member registers at `start_revision` or later.
+    async fn wait_for_change(&self, session: &Session, start_revision: i64) -> Result<(), Status> {
+        let (key, range_end) = (self.key("members/"), self.key("members0"));
+        let create = WatchCreateRequest { key, range_end, start_revision, ..Default::default() };
         let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
         // The watch ends with the stream of requests.
         let requests = tokio_stream::once(create).chain(tokio_stream::pending());
-        let mut request = Request::new(requests);
-        session.authorize(&mut request);
+        let request = session.request(requests);
         let answers = WatchClient::new(session.channel.clone()).watch(request).await?;
         let mut answers = answers.into_inner();
         while let Some(answer) = answers.message().await? {
@@ -222,26 +177,25 @@ impl Registry<'_> {
                 return Ok(());
             }
             if answer.canceled {
-                return Err(Status::unavailable(answer.cancel_reason).into());
+                return Err(Status::unavailable(answer.cancel_reason));
             }
         }
-        Err(Status::unavailable("the watch has ended").into())
+        Err(Status::unavailable("the watch has ended"))
     }
 }
 
 /// The members that bootstrap the cluster, if all of them have registered. `own_key` must be among them.
 fn initial_members(
-    registrations: &[Registration],
+    registered: &[KeyValue],
     size: usize,
     own_key: &Bytes,
 ) -> Result<Option<String>, DiscoveryError> {
-    let Some(initial_members) = registrations.get(..size) else { return Ok(None) };
-    if initial_members.iter().all(|registration| registration.key != *own_key) {
+    let Some(members) = registered.get(..size) else { return Ok(None) };
+    if members.iter().all(|kv| kv.key != *own_key) {
         return Err(DiscoveryError::Full);
     }
-    let initial_members: Vec<&str> =
-        initial_members.iter().map(|registration| registration.member.as_str()).collect();
-    Ok(Some(initial_members.join(",")))
+    let members: Vec<_> = members.iter().map(|kv| String::from_utf8_lossy(&kv.value)).collect();
+    Ok(Some(members.join(",")))
 }
 
 /// Connects to the first endpoint that answers.
@@ -260,24 +214,27 @@ async fn dial_any(dialer: &Dialer, urls: &[Url]) -> io::Result<PeerSocket> {
 struct Session {
     channel: Channel,
     token: Option<String>,
+    /// Of unary requests.
+    timeout: Duration,
 }
 
 impl Session {
-    async fn range(&self, range: RangeRequest, timeout: Duration) -> Result<RangeResponse, Status> {
-        let request = self.request(range, timeout);
+    async fn range(&self, key: Bytes, range_end: Bytes) -> Result<RangeResponse, Status> {
+        let request = self.unary(RangeRequest { key, range_end, ..RangeRequest::default() });
         Ok(KvClient::new(self.channel.clone()).range(request).await?.into_inner())
     }
 
-    fn request<T>(&self, message: T, timeout: Duration) -> Request<T> {
-        let mut request = Request::new(message);
-        request.set_timeout(timeout);
-        self.authorize(&mut request);
+    fn unary<T>(&self, message: T) -> Request<T> {
+        let mut request = self.request(message);
+        request.set_timeout(self.timeout);
         request
     }
 
-    fn authorize<T>(&self, request: &mut Request<T>) {
+    fn request<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
         if let Some(token) = self.token.as_ref().and_then(|token| token.parse().ok()) {
             request.metadata_mut().insert("token", token);
         }
+        request
     }
 }

@@ -114,18 +114,19 @@ pub(super) async fn answer(
 }
 
 impl Peers {
-    /// Asks another member for its digest with the history up to `revision`, once it has applied the entry `applied`.
-    ///
-    /// # Errors
-    /// It cannot be reached, or is behind.
+    /// Asks another member for its digest with the history up to `revision`, once it has applied the entry `applied`. `None` if
+    /// it cannot be reached, or is behind.
     pub(crate) async fn digest_of(
         &self,
         member: MemberId,
         applied: LogIndex,
         revision: i64,
-    ) -> anyhow::Result<MemberDigest> {
+    ) -> Option<MemberDigest> {
         let path = format!("{PATH}/hash/{}/{revision}", applied.0);
-        self.get(member, &path, HASH_ANSWER_MAX, read_digest).await
+        let digest = self.get(member, &path, HASH_ANSWER_MAX, read_digest).await;
+        digest
+            .inspect_err(|error| tracing::debug!(%member, "no hash of another member: {error:#}"))
+            .ok()
     }
 }
 

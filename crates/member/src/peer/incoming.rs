@@ -16,6 +16,7 @@ use axum::extract::{Path, Request, State};
 use axum::middleware::{map_request_with_state, map_response};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
+use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, StatusCode};
 use http_body_util::BodyExt as _;
 use node::messages::ConsensusInput;
@@ -31,7 +32,8 @@ use tls::MemberCertificate;
 
 use super::frames::FrameReader;
 use super::headers::{CLUSTER, FROM, PEER_URLS, REMOVAL, TO};
-use super::{PATH, PeerEvent, Peers, hashes, lock, parse, reports};
+use super::{PATH, Peers, hashes, lock, parse, reports};
+use crate::messages::CoreInput;
 
 /// The routes for other members.
 pub fn router(peers: Peers) -> Router {
@@ -133,29 +135,28 @@ async fn stream(
         let Some(bytes) = frame.data_ref() else { continue };
         received.inc_by(bytes.len() as u64);
         reader.push(bytes);
-        loop {
-            match reader.next() {
-                Ok(Some(encoded)) => match PeerMessage::decode(&encoded) {
-                    Ok(message) => {
-                        (peers.0.events)(PeerEvent::Message {
-                            from,
-                            message,
-                            bytes: encoded.len(),
-                        });
-                    }
-                    Err(error) => {
-                        METRICS.peers.invalid_messages.inc();
-                        tracing::debug!(%from, %error, "dropped a message");
-                    }
-                },
-                Ok(None) => break,
-                Err(error) => return Err((StatusCode::PAYLOAD_TOO_LARGE, format!("{error}\n"))),
-            }
+        let too_large = |error| (StatusCode::PAYLOAD_TOO_LARGE, format!("{error}\n"));
+        while let Some(encoded) = reader.next().map_err(too_large)? {
+            deliver(&peers, from, &encoded);
         }
         pending.release(pending.amount());
         if !pending.grow(reader.pending_bytes() as u64) {
             let text = "too many bytes of messages have arrived in part\n";
             return Err((StatusCode::SERVICE_UNAVAILABLE, text.to_owned()));
+        }
+    }
+}
+
+/// Hands a message to the core thread, unless it is invalid or too many are waiting.
+fn deliver(peers: &Peers, from: MemberId, encoded: &Bytes) {
+    match PeerMessage::decode(encoded) {
+        Ok(message) => match peers.0.inbox.reserve(&message, encoded.len()) {
+            Some(memory) => peers.tell_core(CoreInput::Peer { from, message, memory }),
+            None => METRICS.refused("memory"),
+        },
+        Err(error) => {
+            METRICS.peers.invalid_messages.inc();
+            tracing::debug!(%from, %error, "dropped a message");
         }
     }
 }
@@ -182,13 +183,9 @@ async fn hash(
     headers: HeaderMap,
 ) -> Result<String, Refusal> {
     sender(&peers, &headers)?;
-    match hashes::answer(&peers.0.reader, LogIndex(applied), revision).await {
-        Ok(json) => Ok(json),
-        Err(error) => {
-            let error = anyhow::Error::new(error);
-            Err((StatusCode::SERVICE_UNAVAILABLE, format!("{error:#}\n")))
-        }
-    }
+    let json = hashes::answer(&peers.0.reader, LogIndex(applied), revision).await;
+    let json = json.map_err(anyhow::Error::new);
+    json.map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, format!("{error:#}\n")))
 }
 
 async fn snapshot(

@@ -109,10 +109,8 @@ impl Link {
                 state: Arc::clone(&state),
                 messages,
             };
-            let closed = closed.clone();
-            peers.0.runtime.spawn(async move {
-                telemetry::supervised::vital("peer", closed.run_until_cancelled(task.run())).await;
-            });
+            let task = closed.clone().run_until_cancelled_owned(task.run());
+            peers.0.runtime.spawn(supervised::vital("peer", task));
             Lane { queue, state }
         };
         let (control, log) = (lane(PeerLane::Control), lane(PeerLane::Log));
@@ -142,8 +140,7 @@ impl Link {
             && lane.queue.send(message).is_ok();
         if is_queued {
             self.sent_bytes.inc_by(bytes as u64);
-        }
-        if !is_queued {
+        } else {
             state.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
         }
         is_queued
@@ -240,10 +237,9 @@ impl LaneTask {
         }
         let request = request.body(LaneBody::new(ReceiverStream::new(chunks)));
         let mut request = request.expect("all parts are valid");
-        let (mut sender, connection) = connect(&self.peers, url).await?;
+        let (mut sender, _connected) = connect(&self.peers, url).await?;
         let handshake = self.peers.own_report().handshake(self.peers.0.member, self.to);
         request.headers_mut().extend(encode_handshake(handshake));
-        let _closed_with_this_stream = spawn_connection(connection);
         let measured = (self.lane == PeerLane::Control).then(|| sender.clone());
         let answer = sender.send_request(request);
         tokio::pin!(answer);
@@ -268,10 +264,9 @@ impl LaneTask {
 
     /// Asks the other member for its report from time to time, and measures how long that takes, until the returned guard is dropped.
     fn spawn_round_trips(&self, url: Url, mut sender: http2::SendRequest<LaneBody>) -> DropGuard {
-        let (peers, to, ended) = (self.peers.clone(), self.to, CancellationToken::new());
-        let guard = ended.clone().drop_guard();
+        let (peers, to) = (self.peers.clone(), self.to);
         let seconds = METRICS.peers.round_trip.with_label_values(&[&label(to)]);
-        let measure = async move {
+        spawn_guarded(async move {
             loop {
                 let (_, nothing) = mpsc::channel(1);
                 let request = request(&peers, to, &url, "GET", MEMBERS_PATH);
@@ -288,9 +283,7 @@ impl LaneTask {
                 }
                 tokio::time::sleep(PEER_ROUND_TRIP_INTERVAL).await;
             }
-        };
-        tokio::spawn(async move { ended.run_until_cancelled(measure).await });
-        guard
+        })
     }
 
     /// Encodes `first` and further queued messages as one chunk of the body.
@@ -343,13 +336,11 @@ pub(super) fn request(
         .header(TO, format!("{:x}", to.0))
 }
 
-type Connection<B> = http2::Connection<TokioIo<super::dial::PeerSocket>, B, TokioExecutor>;
-
-/// Opens an HTTP/2 connection.
+/// Opens an HTTP/2 connection, which runs until the guard is dropped. Its requests learn of its errors.
 pub(super) async fn connect<B>(
     peers: &Peers,
     url: &Url,
-) -> Result<(http2::SendRequest<B>, Connection<B>), ConnectError>
+) -> Result<(http2::SendRequest<B>, DropGuard), ConnectError>
 where
     B: http_body::Body + Unpin + Send + 'static,
     B::Data: Send,
@@ -362,7 +353,8 @@ where
         .keep_alive_interval(peers.0.silence / 2)
         .keep_alive_timeout(peers.0.silence / 2)
         .keep_alive_while_idle(true);
-    Ok(protocol.handshake(TokioIo::new(socket)).await?)
+    let (sender, connection) = protocol.handshake(TokioIo::new(socket)).await?;
+    Ok((sender, spawn_guarded(connection)))
 }
 
 /// No HTTP/2 connection.
@@ -383,20 +375,11 @@ impl From<ConnectError> for LaneError {
     }
 }
 
-/// Runs a connection until the returned guard is dropped.
-pub(super) fn spawn_connection<B>(connection: Connection<B>) -> DropGuard
-where
-    B: http_body::Body + Unpin + Send + 'static,
-    B::Data: Send,
-    B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
-{
-    let closed = CancellationToken::new();
-    let guard = closed.clone().drop_guard();
-    tokio::spawn(async move {
-        // Its requests learn of an error.
-        let _ = closed.run_until_cancelled(connection).await;
-    });
-    guard
+/// Runs a task until the returned guard is dropped.
+fn spawn_guarded(task: impl Future<Output: Send> + Send + 'static) -> DropGuard {
+    let ended = CancellationToken::new();
+    tokio::spawn(ended.clone().run_until_cancelled_owned(task));
+    ended.drop_guard()
 }
 
 const _: () = assert!(PEER_RECONNECT_MIN.as_nanos() < PEER_RECONNECT_MAX.as_nanos());

@@ -25,7 +25,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 
-use super::outgoing::{ConnectError, connect, request, spawn_connection};
+use super::outgoing::{ConnectError, connect, request};
 use super::{PATH, Peers, lock};
 
 pub(super) mod leftovers;
@@ -134,8 +134,7 @@ async fn send_rest(
     let name = SnapshotName::from(snapshot.entry).to_string();
     let name = name.strip_suffix(".snap").unwrap_or(&name);
     let path = format!("{PATH}/snapshot/{name}/{}", snapshot.view_id);
-    let (mut sender, connection) = connect::<Empty<Bytes>>(peers, url).await?;
-    let connected = spawn_connection(connection);
+    let (mut sender, connected) = connect::<Empty<Bytes>>(peers, url).await?;
     let ask = request(peers, to, url, "GET", &path).body(Empty::new());
     let answer = sender.send_request(ask.expect("all parts are valid")).await?;
     if !answer.status().is_success() {
@@ -150,8 +149,7 @@ async fn send_rest(
     let offset: u64 = offset.ok_or(SendError::Answer)?;
 
     let StateParts { parts, mut failed } = read_state(peers, snapshot, offset)?;
-    let (mut sender, connection) = connect(peers, url).await?;
-    let _connected = spawn_connection(connection);
+    let (mut sender, _connected) = connect(peers, url).await?;
     let rest = request(peers, to, url, "POST", &format!("{path}/{offset}"));
     let rest = rest.body(StreamBody::new(ReceiverStream::new(parts)));
     let answer = sender.send_request(rest.expect("all parts are valid")).await;
@@ -213,11 +211,7 @@ fn read_state(
 
 impl Receiving {
     pub(super) fn new(files: SnapshotFiles) -> Receiving {
-        Receiving {
-            files,
-            received: tokio::sync::Mutex::default(),
-            transfer: std::sync::Mutex::default(),
-        }
+        Receiving { files, received: Default::default(), transfer: Default::default() }
     }
 
     /// How much of a snapshot has arrived. The sender asks before it sends the rest on another connection.
