@@ -3,6 +3,7 @@
 //! Changes go through the log, and the state machine checks them ([`state::auth`]). Lists are read after a read barrier.
 
 use bytes::Bytes;
+use config::AuditLevel;
 use metastore_proto::etcdserverpb as pb;
 use prost::Message;
 use state::auth::{Auth, ROOT, RoleRow, UserRow};
@@ -12,11 +13,11 @@ use state::command::auth::{
 };
 use state::command::{Operation, Principal, User};
 
-use super::audit::Audited;
 use super::identity::TOKEN_RENEWALS_PER_LIFETIME;
 use super::passwords::{self, new_token};
-use super::permissions::{AuthStatus, PasswordHash, RoleDetails, RootOnly, UserDetails};
-use super::{Api, Caller, EtcdError, Reply, Token};
+use super::permissions::{AuthRead, AuthStatus, PasswordHash};
+use super::{Api, Caller, EtcdError, Reply, Result, Token};
+use crate::audit_log::Action;
 
 /// Whether authentication is on, and how often users and roles have changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,16 +34,14 @@ impl AuthState {
 
 impl Api {
     /// Turns authentication on or off.
-    pub async fn auth_enable(&self, caller: &Caller, enable: bool) -> Result<Reply<()>, EtcdError> {
+    pub async fn auth_enable(&self, caller: &Caller, enable: bool) -> Result<Reply<()>> {
         self.change_auth(caller, AuthOperation::Enable(enable), 0).await
     }
 
-    pub async fn auth_status(&self, caller: &Caller) -> Result<Reply<AuthState>, EtcdError> {
+    pub async fn auth_status(&self, caller: &Caller) -> Result<Reply<AuthState>> {
         self.store.read_barrier().await?;
         let _ = self.authorize(caller, AuthStatus).await?;
-        let published = self.store.published();
-        let outcome = AuthState::of(&published.tables.auth);
-        Ok(Reply { header: self.header(), outcome })
+        Ok(self.reply(AuthState::of(&self.store.published().tables.auth)))
     }
 
     /// Checks a password and issues a token.
@@ -50,9 +49,10 @@ impl Api {
         &self,
         caller: &Caller,
         request: pb::AuthenticateRequest,
-    ) -> Result<Reply<String>, EtcdError> {
-        self.check_audit(&request)?;
-        let record = self.begin_audit(caller, None, request.action());
+    ) -> Result<Reply<String>> {
+        let action = || Action::new(AuditLevel::Admin, "Authenticate").on([&request.name]);
+        self.check_audit(action)?;
+        let record = self.begin_audit(caller, None, action());
         let token = self.issue_token(caller, request).await;
         record.end(token.as_ref().map(|reply| reply.header.revision).map_err(|error| *error));
         token
@@ -62,7 +62,7 @@ impl Api {
         &self,
         caller: &Caller,
         request: pb::AuthenticateRequest,
-    ) -> Result<Reply<String>, EtcdError> {
+    ) -> Result<Reply<String>> {
         self.check_rate(&Principal::Client(None))?;
         let pb::AuthenticateRequest { name, password } = request;
         loop {
@@ -77,7 +77,7 @@ impl Api {
             if let Some(jwt) = &self.jwt {
                 let user = User { name, auth_revision: auth.revision };
                 let token = jwt.issue(user).ok_or(EtcdError::VerifyOnlyKey)?;
-                return Ok(Reply { header: self.header(), outcome: token });
+                return Ok(self.reply(token));
             }
             let token = new_token()?;
             let ttl_ms =
@@ -104,7 +104,7 @@ impl Api {
         &self,
         caller: &Caller,
         request: pb::AuthUserAddRequest,
-    ) -> Result<Reply<()>, EtcdError> {
+    ) -> Result<Reply<()>> {
         let request_bytes = request.encoded_len();
         let has_no_password = request.options.is_some_and(|options| options.no_password);
         let caller = &self.check_root(caller, "UserAdd").await?;
@@ -120,7 +120,7 @@ impl Api {
         &self,
         caller: &Caller,
         request: pb::AuthUserChangePasswordRequest,
-    ) -> Result<Reply<()>, EtcdError> {
+    ) -> Result<Reply<()>> {
         let request_bytes = request.encoded_len();
         let caller = &self.check_root(caller, "UserChangePassword").await?;
         let password_hash = match request.password.is_empty() {
@@ -132,7 +132,7 @@ impl Api {
     }
 
     /// Hashing takes long: only those who may set passwords make the member do it.
-    async fn check_root(&self, caller: &Caller, call: &'static str) -> Result<Caller, EtcdError> {
+    async fn check_root(&self, caller: &Caller, call: &'static str) -> Result<Caller> {
         if self.is_auth_enabled() {
             // Another member may have granted the role a moment ago, or have turned authentication off.
             self.store.read_barrier().await?;
@@ -141,7 +141,7 @@ impl Api {
         self.with_principal(caller.clone()).await
     }
 
-    pub async fn user_delete(&self, caller: &Caller, name: String) -> Result<Reply<()>, EtcdError> {
+    pub async fn user_delete(&self, caller: &Caller, name: String) -> Result<Reply<()>> {
         let request_bytes = name.len();
         self.change_auth(caller, AuthOperation::DeleteUser(name), request_bytes).await
     }
@@ -150,30 +150,23 @@ impl Api {
     pub async fn user_get(
         &self,
         caller: &Caller,
-        name: String,
-    ) -> Result<Reply<UserRow>, EtcdError> {
-        self.store.read_barrier().await?;
-        let request = self.authorize(caller, UserDetails(name)).await?;
-        let auth = self.store.users_and_roles(&request);
-        let user = auth.user(&request.request().0);
-        let outcome = user.ok_or(EtcdError::UserNotFound)?.row.clone();
-        Ok(Reply { header: self.header(), outcome })
+        request: pb::AuthUserGetRequest,
+    ) -> Result<Reply<UserRow>> {
+        let auth = self.read_auth(caller, AuthRead::User(&request.name)).await?;
+        Ok(self.reply(auth.user(&request.name).ok_or(EtcdError::UserNotFound)?.row.clone()))
     }
 
     /// The names of all users, sorted.
-    pub async fn user_list(&self, caller: &Caller) -> Result<Reply<Vec<String>>, EtcdError> {
-        self.store.read_barrier().await?;
-        let request = self.authorize(caller, RootOnly("UserList")).await?;
-        let auth = self.store.users_and_roles(&request);
-        let outcome = auth.user_names().map(str::to_owned).collect();
-        Ok(Reply { header: self.header(), outcome })
+    pub async fn user_list(&self, caller: &Caller) -> Result<Reply<Vec<String>>> {
+        let auth = self.read_auth(caller, AuthRead::UserList).await?;
+        Ok(self.reply(auth.user_names().map(str::to_owned).collect()))
     }
 
     pub async fn user_grant_role(
         &self,
         caller: &Caller,
         request: pb::AuthUserGrantRoleRequest,
-    ) -> Result<Reply<()>, EtcdError> {
+    ) -> Result<Reply<()>> {
         let request_bytes = request.encoded_len();
         let grant = UserRole { user: request.user, role: request.role };
         self.change_auth(caller, AuthOperation::GrantRole(grant), request_bytes).await
@@ -183,18 +176,18 @@ impl Api {
         &self,
         caller: &Caller,
         request: pb::AuthUserRevokeRoleRequest,
-    ) -> Result<Reply<()>, EtcdError> {
+    ) -> Result<Reply<()>> {
         let request_bytes = request.encoded_len();
         let revoke = UserRole { user: request.name, role: request.role };
         self.change_auth(caller, AuthOperation::RevokeRole(revoke), request_bytes).await
     }
 
-    pub async fn role_add(&self, caller: &Caller, name: String) -> Result<Reply<()>, EtcdError> {
+    pub async fn role_add(&self, caller: &Caller, name: String) -> Result<Reply<()>> {
         let request_bytes = name.len();
         self.change_auth(caller, AuthOperation::AddRole(name), request_bytes).await
     }
 
-    pub async fn role_delete(&self, caller: &Caller, name: String) -> Result<Reply<()>, EtcdError> {
+    pub async fn role_delete(&self, caller: &Caller, name: String) -> Result<Reply<()>> {
         let request_bytes = name.len();
         self.change_auth(caller, AuthOperation::DeleteRole(name), request_bytes).await
     }
@@ -203,36 +196,28 @@ impl Api {
     pub async fn role_get(
         &self,
         caller: &Caller,
-        name: String,
-    ) -> Result<Reply<RoleRow>, EtcdError> {
-        self.store.read_barrier().await?;
-        let request = self.authorize(caller, RoleDetails(name)).await?;
-        let name = &request.request().0;
-        let auth = self.store.users_and_roles(&request);
-        let role = auth.role(name).ok_or(EtcdError::RoleNotFound)?;
-        let outcome = if name == ROOT {
-            let (key, range_end) = (Default::default(), vec![0].into());
-            RoleRow { permissions: vec![Permission { kind: 2, key, range_end }] }
-        } else {
-            role.row.clone()
-        };
-        Ok(Reply { header: self.header(), outcome })
+        request: pb::AuthRoleGetRequest,
+    ) -> Result<Reply<RoleRow>> {
+        let auth = self.read_auth(caller, AuthRead::Role(&request.role)).await?;
+        let role = auth.role(&request.role).ok_or(EtcdError::RoleNotFound)?;
+        if request.role != ROOT {
+            return Ok(self.reply(role.row.clone()));
+        }
+        let all = Permission { kind: 2, key: Bytes::new(), range_end: vec![0].into() };
+        Ok(self.reply(RoleRow { permissions: vec![all] }))
     }
 
     /// The names of all roles, sorted.
-    pub async fn role_list(&self, caller: &Caller) -> Result<Reply<Vec<String>>, EtcdError> {
-        self.store.read_barrier().await?;
-        let request = self.authorize(caller, RootOnly("RoleList")).await?;
-        let auth = self.store.users_and_roles(&request);
-        let outcome = auth.role_names().map(str::to_owned).collect();
-        Ok(Reply { header: self.header(), outcome })
+    pub async fn role_list(&self, caller: &Caller) -> Result<Reply<Vec<String>>> {
+        let auth = self.read_auth(caller, AuthRead::RoleList).await?;
+        Ok(self.reply(auth.role_names().map(str::to_owned).collect()))
     }
 
     pub async fn role_grant_permission(
         &self,
         caller: &Caller,
         request: pb::AuthRoleGrantPermissionRequest,
-    ) -> Result<Reply<()>, EtcdError> {
+    ) -> Result<Reply<()>> {
         let request_bytes = request.encoded_len();
         let permission = request.perm.map(|given| Permission {
             kind: given.perm_type,
@@ -247,11 +232,16 @@ impl Api {
         &self,
         caller: &Caller,
         request: pb::AuthRoleRevokePermissionRequest,
-    ) -> Result<Reply<()>, EtcdError> {
+    ) -> Result<Reply<()>> {
         let request_bytes = request.encoded_len();
         let pb::AuthRoleRevokePermissionRequest { role, key, range_end } = request;
         let revoke = RevokePermission { role, key, range_end };
         self.change_auth(caller, AuthOperation::RevokePermission(revoke), request_bytes).await
+    }
+
+    async fn read_auth(&self, caller: &Caller, read: AuthRead<'_>) -> Result<Auth> {
+        self.store.read_barrier().await?;
+        Ok(self.store.users_and_roles(&self.authorize(caller, read).await?))
     }
 
     async fn change_auth(
@@ -259,7 +249,7 @@ impl Api {
         caller: &Caller,
         operation: AuthOperation,
         request_bytes: usize,
-    ) -> Result<Reply<()>, EtcdError> {
+    ) -> Result<Reply<()>> {
         let change = Operation::Auth(auth::Auth { operation: Some(operation) });
         let Reply { header, .. } = self.propose(caller, change, request_bytes).await?;
         Ok(Reply { header, outcome: () })

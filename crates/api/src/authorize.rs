@@ -17,9 +17,8 @@ use state::lease::Leases;
 use state::outcome::Refusal;
 use telemetry::metrics::METRICS;
 
-use super::audit::Audited;
 use super::permissions::RequiresPermission;
-use super::{Api, AuthState, Caller, EtcdError};
+use super::{Api, AuthState, Caller, EtcdError, Result};
 
 /// A request whose caller may do what it asks for. For a command it proves only who the caller is: [`Api::check_command`] and the
 /// state machine check the permission.
@@ -32,12 +31,12 @@ pub(super) struct Authorized<T> {
 
 impl Api {
     /// Identifies the user of `caller`, and checks the rate of requests and the permission.
-    pub(super) async fn authorize<T: RequiresPermission + Audited>(
+    pub(super) async fn authorize<T: RequiresPermission>(
         &self,
         caller: &Caller,
         request: T,
-    ) -> Result<Authorized<T>, EtcdError> {
-        self.check_audit(&request)?;
+    ) -> Result<Authorized<T>> {
+        self.check_audit(|| request.action())?;
         let principal = match self.identify(caller).await {
             // A caller that is already identified was counted for the rate limit before its wait.
             Ok(principal) if request.is_rate_limit_exempt() || caller.identified.is_some() => {
@@ -64,7 +63,7 @@ impl Api {
     }
 
     /// Charges a request to its user, and to all clients together.
-    pub(super) fn check_rate(&self, principal: &Principal) -> Result<(), EtcdError> {
+    pub(super) fn check_rate(&self, principal: &Principal) -> Result<()> {
         let user = match principal {
             Principal::Client(Some(user)) => Some(user.name.as_str()),
             _ => None,
@@ -96,7 +95,7 @@ impl Api {
         &self,
         caller: &Caller,
         command: &Authorized<Operation>,
-    ) -> Result<(), EtcdError> {
+    ) -> Result<()> {
         self.store.read_barrier().await?;
         self.check_command(command).map_err(EtcdError::from).inspect_err(|error| {
             let action = || match command.principal {
@@ -112,7 +111,7 @@ impl Api {
         &self,
         principal: Principal,
         request: T,
-    ) -> Result<Authorized<T>, EtcdError> {
+    ) -> Result<Authorized<T>> {
         let checked_with = self.check_permission(&request, &principal, None)?;
         Ok(Authorized { request, principal, checked_with })
     }
@@ -122,7 +121,7 @@ impl Api {
     pub(super) fn recheck_permission<T: RequiresPermission>(
         &self,
         authorized: &Authorized<T>,
-    ) -> Result<(), EtcdError> {
+    ) -> Result<()> {
         let Authorized { request, principal, checked_with } = authorized;
         self.check_permission(request, principal, Some(*checked_with)).map(drop)
     }
@@ -133,7 +132,7 @@ impl Api {
         request: &T,
         principal: &Principal,
         checked_with: Option<AuthState>,
-    ) -> Result<AuthState, EtcdError> {
+    ) -> Result<AuthState> {
         if self.is_fenced() && request.shows_data() {
             return Err(EtcdError::Corrupt);
         }

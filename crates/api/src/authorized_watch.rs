@@ -17,7 +17,7 @@ use tokio::time::Sleep;
 
 use super::memory_budget::MemoryReservation;
 use super::watch::{HubSubscription, WatchContext};
-use super::{Api, Caller, EtcdError};
+use super::{Api, Caller, EtcdError, Result};
 
 /// Keys of a watcher above this size are charged to its connection.
 const UNCHARGED_KEY_BYTES_MAX: usize = 512;
@@ -41,7 +41,7 @@ pub struct AuthorizedWatch {
 
 impl AuthorizedWatch {
     /// Opens a stream without watchers.
-    pub fn open(api: Arc<Api>, caller: Caller) -> Result<AuthorizedWatch, EtcdError> {
+    pub fn open(api: Arc<Api>, caller: Caller) -> Result<AuthorizedWatch> {
         let queue = Arc::new(WatchQueue::of_current_thread());
         let subscription = api.open_watch(Arc::clone(&queue))?;
         let stream = subscription.stream();
@@ -73,7 +73,7 @@ impl AuthorizedWatch {
     }
 
     /// Creates or cancels a watcher, or asks for progress.
-    pub fn request(&mut self, request: WatchRequest, outbox: &mut Outbox) -> Result<(), EtcdError> {
+    pub fn request(&mut self, request: WatchRequest, outbox: &mut Outbox) -> Result<()> {
         self.check_fence()?;
         self.check_permissions(outbox);
         let mut rights = self.api.watch_rights(&self.caller);
@@ -99,7 +99,7 @@ impl AuthorizedWatch {
         &mut self,
         context: &mut Context<'_>,
         outbox: &mut Outbox,
-    ) -> Poll<Result<(), EtcdError>> {
+    ) -> Poll<Result<()>> {
         self.check_fence()?;
         if !self.has_work()
             && self.poll_tick(context).is_pending()
@@ -121,18 +121,18 @@ impl AuthorizedWatch {
     }
 
     /// Checks the limits for one more watcher, and reserves the memory of its range if that is large.
-    fn reserve(&self, create: &WatchCreate) -> Result<Option<MemoryReservation>, EtcdError> {
+    fn reserve(&self, create: &WatchCreate) -> Result<Option<MemoryReservation>> {
         self.subscription.check_limits()?;
         let bytes = create.key.len() + create.range_end.len();
         let memory = &self.caller.connection.memory;
         (bytes > UNCHARGED_KEY_BYTES_MAX).then(|| memory.hold(bytes as u64)).transpose()
     }
 
-    fn check_fence(&self) -> Result<(), EtcdError> {
+    fn check_fence(&self) -> Result<()> {
         if self.api.is_fenced() { Err(EtcdError::Corrupt) } else { Ok(()) }
     }
 
-    fn step(&mut self, outbox: &mut Outbox) -> Result<(), EtcdError> {
+    fn step(&mut self, outbox: &mut Outbox) -> Result<()> {
         self.check_permissions(outbox);
         let responses = outbox.count();
         let done = self.stream.step(self.subscription.reader(), outbox);
@@ -170,7 +170,7 @@ impl AuthorizedWatch {
         Poll::Ready(())
     }
 
-    fn tell_hub(&mut self) -> Result<(), EtcdError> {
+    fn tell_hub(&mut self) -> Result<()> {
         self.subscription.set_watches(self.stream.watcher_count());
         for input in self.stream.take_hub_inputs() {
             self.subscription.send(input)?;

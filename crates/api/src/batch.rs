@@ -12,7 +12,7 @@ use state::outcome::{RangeOutcome, TxnResponse};
 use tonic::Code;
 
 use super::lock_queue::op;
-use super::{Api, Caller, EtcdError, Reply};
+use super::{Api, Caller, EtcdError, Reply, Result};
 
 /// The requests of a batch that wait together. `join_all` gives each request a waker of its own if there are more.
 const JOINED_REQUESTS: usize = 30;
@@ -22,7 +22,7 @@ const JOINED_REQUESTS: usize = 30;
 pub struct BatchOutcome {
     pub changed: i64,
     /// The revision or the error of each key. Empty for an atomic batch.
-    pub results: Vec<Result<i64, EtcdError>>,
+    pub results: Vec<Result<i64>>,
 }
 
 /// The result for one key of a batch that is not atomic.
@@ -37,7 +37,7 @@ impl Api {
         &self,
         caller: &Caller,
         request: BatchPutRequest,
-    ) -> Result<Reply<BatchOutcome>, EtcdError> {
+    ) -> Result<Reply<BatchOutcome>> {
         self.check_batch_keys(request.puts.len())?;
         if request.atomic {
             let changed = i64::try_from(request.puts.len()).expect("it was checked");
@@ -56,7 +56,7 @@ impl Api {
         &self,
         caller: &Caller,
         request: BatchDeleteRequest,
-    ) -> Result<Reply<BatchOutcome>, EtcdError> {
+    ) -> Result<Reply<BatchOutcome>> {
         self.check_batch_keys(request.keys.len())?;
         let deletes = request.keys.into_iter();
         let deletes = deletes.map(|key| pb::DeleteRangeRequest { key, ..Default::default() });
@@ -82,7 +82,7 @@ impl Api {
         &self,
         caller: &Caller,
         request: BatchGetRequest,
-    ) -> Result<Reply<RangeOutcome>, EtcdError> {
+    ) -> Result<Reply<RangeOutcome>> {
         self.check_batch_keys(request.keys.len())?;
         let BatchGetRequest { keys, revision, serializable } = request;
         let gets = keys.into_iter().map(|key| {
@@ -100,7 +100,7 @@ impl Api {
         Ok(Reply { header, outcome: RangeOutcome { revision, kvs, more: false, count } })
     }
 
-    fn check_batch_keys(&self, keys: usize) -> Result<(), EtcdError> {
+    fn check_batch_keys(&self, keys: usize) -> Result<()> {
         if keys <= self.config().limits.batch_keys { Ok(()) } else { Err(EtcdError::TooManyOps) }
     }
 
@@ -108,7 +108,7 @@ impl Api {
         &self,
         caller: &Caller,
         operations: impl Iterator<Item = Request>,
-    ) -> Result<Reply<Vec<TxnResponse>>, EtcdError> {
+    ) -> Result<Reply<Vec<TxnResponse>>> {
         let keys_max = self.config().limits.batch_keys;
         let success = operations.map(op).collect();
         let txn = pb::TxnRequest { success, ..pb::TxnRequest::default() };
@@ -116,21 +116,18 @@ impl Api {
         Ok(Reply { header, outcome: outcome.responses })
     }
 
-    fn one_by_one(
-        &self,
-        done: Vec<Result<KeyResult, EtcdError>>,
-    ) -> Result<Reply<BatchOutcome>, EtcdError> {
+    fn one_by_one(&self, done: Vec<Result<KeyResult>>) -> Result<Reply<BatchOutcome>> {
         if let Some(error) = login_error(&done) {
             return Err(error);
         }
         let changed = done.iter().flatten().map(|key| key.changed).sum();
         let results = done.into_iter().map(|done| done.map(|key| key.revision)).collect();
-        Ok(Reply { header: self.header(), outcome: BatchOutcome { changed, results } })
+        Ok(self.reply(BatchOutcome { changed, results }))
     }
 }
 
 /// The error of the whole batch, if the caller must log in and nothing was written. Clients then log in and send it again.
-fn login_error(done: &[Result<KeyResult, EtcdError>]) -> Option<EtcdError> {
+fn login_error(done: &[Result<KeyResult>]) -> Option<EtcdError> {
     let mut found = None;
     for result in done {
         match *result.as_ref().err()? {

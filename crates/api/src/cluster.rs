@@ -20,8 +20,9 @@ use state::members::{Member, MemberChange};
 use state::outcome::Outcome;
 use state::{MemberId, Revision};
 
-use super::permissions::MemberList;
-use super::{Api, Caller, EtcdError, Reply, mismatched};
+use super::authorize::Authorized;
+use super::permissions::AnyUser;
+use super::{Api, Caller, EtcdError, Reply, Result, mismatched};
 
 /// A member counts as healthy after it has been connected for this time; etcd's number.
 const HEALTHY_AFTER: Duration = Duration::from_secs(5);
@@ -38,11 +39,11 @@ impl Api {
         &self,
         caller: &Caller,
         request: MemberListRequest,
-    ) -> Result<Reply<Vec<Member>>, EtcdError> {
+    ) -> Result<Reply<Vec<Member>>> {
         if request.linearizable {
             self.store.read_barrier().await?;
         }
-        let permission = self.authorize(caller, MemberList).await?;
+        let permission = self.authorize(caller, AnyUser("MemberList")).await?;
         Ok(self.members_reply(self.store.members(&permission)))
     }
 
@@ -51,7 +52,7 @@ impl Api {
         &self,
         caller: &Caller,
         request: MemberAddRequest,
-    ) -> Result<Reply<AddedMember>, EtcdError> {
+    ) -> Result<Reply<AddedMember>> {
         let MemberAddRequest { peer_ur_ls: urls, is_learner } = request;
         let urls = parse(&urls)?;
         let peer_urls = urls.iter().map(|url| url.as_str().to_owned()).collect();
@@ -83,7 +84,7 @@ impl Api {
         &self,
         caller: &Caller,
         request: MemberRemoveRequest,
-    ) -> Result<Reply<Vec<Member>>, EtcdError> {
+    ) -> Result<Reply<Vec<Member>>> {
         let id = MemberId(request.id);
         let change = self.authorize(caller, MemberChange::Remove(id)).await?;
         let voters = self.voters(&change);
@@ -108,7 +109,7 @@ impl Api {
         &self,
         caller: &Caller,
         request: MemberPromoteRequest,
-    ) -> Result<Reply<Vec<Member>>, EtcdError> {
+    ) -> Result<Reply<Vec<Member>>> {
         let change = self.authorize(caller, MemberChange::Promote(MemberId(request.id))).await?;
         if self.config().strict_reconfig_check {
             let voters = self.voters(&change);
@@ -126,7 +127,7 @@ impl Api {
         &self,
         caller: &Caller,
         request: MemberUpdateRequest,
-    ) -> Result<Reply<Vec<Member>>, EtcdError> {
+    ) -> Result<Reply<Vec<Member>>> {
         let request_bytes = request.encoded_len();
         // etcd takes any text here, and other members of it then crash.
         let urls = parse(&request.peer_ur_ls)?;
@@ -138,10 +139,7 @@ impl Api {
         }
     }
 
-    async fn change_member(
-        &self,
-        change: super::authorize::Authorized<MemberChange>,
-    ) -> Result<Reply<Vec<Member>>, EtcdError> {
+    async fn change_member(&self, change: Authorized<MemberChange>) -> Result<Reply<Vec<Member>>> {
         if self.is_auth_enabled() {
             // A change of the membership is not checked again when it is applied.
             self.store.read_barrier().await?;
@@ -158,7 +156,7 @@ impl Api {
         Reply { header: self.header().at(Revision(0)), outcome }
     }
 
-    fn voters(&self, change: &super::authorize::Authorized<MemberChange>) -> Vec<Member> {
+    fn voters(&self, change: &Authorized<MemberChange>) -> Vec<Member> {
         let mut members = self.store.members_for_change(change);
         members.retain(|member| !member.is_learner);
         members
@@ -181,9 +179,9 @@ fn quorum(members: usize) -> usize {
 }
 
 /// The peer URLs of a member, sorted.
-fn parse(urls: &[String]) -> Result<Vec<Url>, EtcdError> {
+fn parse(urls: &[String]) -> Result<Vec<Url>> {
     let parse = |url: &String| Url::parse(url.trim()).map_err(|_| EtcdError::MemberBadUrls);
-    let mut urls = urls.iter().map(parse).collect::<Result<Vec<Url>, EtcdError>>()?;
+    let mut urls = urls.iter().map(parse).collect::<Result<Vec<Url>>>()?;
     urls.sort();
     if urls.is_empty() { Err(EtcdError::MemberBadUrls) } else { Ok(urls) }
 }

@@ -15,7 +15,7 @@ use prost::Message;
 use state::command::{Downgrade, Operation};
 
 use super::permissions::Maintenance;
-use super::{Api, Caller, EtcdError, Reply};
+use super::{Api, Caller, EtcdError, Reply, Result};
 
 impl Api {
     /// Checks, begins or cancels a downgrade, and returns the version of the cluster without its patch number.
@@ -23,8 +23,8 @@ impl Api {
         &self,
         caller: &Caller,
         request: DowngradeRequest,
-    ) -> Result<Reply<String>, EtcdError> {
-        let _ = self.authorize(caller, Maintenance::Downgrade).await?;
+    ) -> Result<Reply<String>> {
+        let _ = self.authorize(caller, Maintenance::DOWNGRADE).await?;
         let request_bytes = request.encoded_len();
         let action = DowngradeAction::try_from(request.action);
         let target_version = match action.map_err(|_| EtcdError::UnknownMethod)? {
@@ -44,7 +44,7 @@ impl Api {
             self.propose(caller, downgrade, request_bytes).await?;
         }
         let MinorVersion { major, minor } = self.version_of_cluster()?;
-        Ok(Reply { header: self.header(), outcome: format!("{major}.{minor}") })
+        Ok(self.reply(format!("{major}.{minor}")))
     }
 
     /// The version of etcd for which snapshots are written.
@@ -53,7 +53,7 @@ impl Api {
     }
 
     /// The version to which the cluster can be downgraded, if it is the one that `text` names.
-    async fn downgrade_target(&self, text: &str) -> Result<String, EtcdError> {
+    async fn downgrade_target(&self, text: &str) -> Result<String> {
         let target = MinorVersion::parse_target(text).ok_or(EtcdError::WrongDowngradeVersion)?;
         self.version_of_cluster()?;
         self.store.read_barrier().await?;
@@ -69,7 +69,7 @@ impl Api {
         Ok(format!("{}.{}.0", target.major, target.minor))
     }
 
-    fn version_of_cluster(&self) -> Result<MinorVersion, EtcdError> {
+    fn version_of_cluster(&self) -> Result<MinorVersion> {
         let version = self.cluster_version().ok_or(EtcdError::ClusterVersionUnavailable)?;
         MinorVersion::parse(&version).ok_or(EtcdError::ClusterVersionUnavailable)
     }

@@ -12,7 +12,7 @@ use state::KeyRange;
 
 use super::lock_queue::{QueuedKey, decode, delete_if_created_at, first_created, if_created_at};
 use super::range_changes::RangeChanges;
-use super::{Api, Caller, EtcdError, Reply};
+use super::{Api, Caller, EtcdError, Reply, Result};
 
 impl Api {
     /// Waits until the caller leads.
@@ -20,7 +20,7 @@ impl Api {
         self: Arc<Api>,
         caller: Caller,
         request: CampaignRequest,
-    ) -> Result<Reply<LeaderKey>, EtcdError> {
+    ) -> Result<Reply<LeaderKey>> {
         let CampaignRequest { name, lease, value } = request;
         let mut participant = QueuedKey::join(self, caller, &name, lease, value).await?;
         let (key, rev) = (participant.key.clone(), participant.create_revision);
@@ -31,11 +31,7 @@ impl Api {
     }
 
     /// Changes the value of a leader.
-    pub async fn proclaim(
-        &self,
-        caller: &Caller,
-        request: ProclaimRequest,
-    ) -> Result<Reply<()>, EtcdError> {
+    pub async fn proclaim(&self, caller: &Caller, request: ProclaimRequest) -> Result<Reply<()>> {
         let ProclaimRequest { leader, value } = request;
         let LeaderKey { key, rev, lease, .. } = leader.ok_or(EtcdError::NoLeaderField)?;
         let lease = self.lease_or_new(caller, lease).await?;
@@ -50,22 +46,14 @@ impl Api {
     }
 
     /// Returns the key of the leader as it is sent.
-    pub async fn leader(
-        &self,
-        caller: &Caller,
-        request: &LeaderRequest,
-    ) -> Result<Reply<Bytes>, EtcdError> {
+    pub async fn leader(&self, caller: &Caller, request: &LeaderRequest) -> Result<Reply<Bytes>> {
         let Reply { header, outcome } = self.range(caller, first_created(&request.name)).await?;
         let leader = outcome.kvs.into_iter().next().ok_or(EtcdError::ElectionNoLeader)?;
         Ok(Reply { header, outcome: leader })
     }
 
     /// Ends a leadership or a candidacy. One that has ended before is no error.
-    pub async fn resign(
-        &self,
-        caller: &Caller,
-        request: ResignRequest,
-    ) -> Result<Reply<()>, EtcdError> {
+    pub async fn resign(&self, caller: &Caller, request: ResignRequest) -> Result<Reply<()>> {
         let LeaderKey { key, rev, .. } = request.leader.ok_or(EtcdError::NoLeaderField)?;
         let Reply { header, .. } = self.txn(caller, delete_if_created_at(key, rev)).await?;
         Ok(Reply { header, outcome: () })
@@ -79,7 +67,7 @@ impl Api {
         self: Arc<Api>,
         caller: Caller,
         request: LeaderRequest,
-    ) -> Result<LeaderObserver, EtcdError> {
+    ) -> Result<LeaderObserver> {
         let caller = self.with_principal(caller).await?;
         let pb::RangeRequest { key, range_end, .. } = first_created(&request.name);
         let changes = RangeChanges::watch(&self, KeyRange::from_request(key, range_end))?;
@@ -99,7 +87,7 @@ pub struct LeaderObserver {
 
 impl LeaderObserver {
     /// Waits for the next leader or its next value.
-    pub async fn next(&mut self) -> Result<Reply<Bytes>, EtcdError> {
+    pub async fn next(&mut self) -> Result<Reply<Bytes>> {
         loop {
             self.changes.next().await?;
             let leader = match self.api.leader(&self.caller, &self.request).await {

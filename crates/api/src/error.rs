@@ -16,6 +16,9 @@ use state::mvcc::range::ReadError;
 use state::outcome::Refusal;
 use tonic::{Code, Status};
 
+/// The result of a call.
+pub type Result<T, E = EtcdError> = std::result::Result<T, E>;
+
 /// Defines [`EtcdError`] by its rows: name, code and text.
 macro_rules! errors {
     ($($name:ident = $code:ident, $text:literal;)*) => {

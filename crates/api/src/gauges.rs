@@ -36,6 +36,16 @@ impl Gauge {
         let value = GaugeValue { labels: Vec::new(), value: value.into() };
         Gauge { name, help, values: vec![value] }
     }
+
+    /// A metric that says everything with its labels: each value is 1.
+    fn info(
+        name: &'static str,
+        help: &'static str,
+        labels: impl IntoIterator<Item = Vec<(&'static str, String)>>,
+    ) -> Gauge {
+        let values = labels.into_iter().map(|labels| GaugeValue { labels, value: 1 });
+        Gauge { name, help, values: values.collect() }
+    }
 }
 
 /// A label with an id, as etcd prints it.
@@ -70,56 +80,35 @@ impl Api {
 
     /// The member in its cluster.
     fn cluster_gauges(&self, node: &NodeStatus, published: &Published) -> Vec<Gauge> {
-        let member = self.store.member_id().0;
-        let alarm = |alarm: AlarmMember| {
-            let labels =
-                vec![id("server_id", alarm.member.0), ("alarm_type", alarm.alarm.to_string())];
-            GaugeValue { labels, value: 1 }
-        };
+        let (member, is_learner) = (self.store.member_id().0, self.store.is_learner());
+        let NodeStatus { leader, committed, applied, .. } = *node;
+        let fenced = "Whether clients are kept away from differing data.";
+        let alarms = published.tables.alarms.iter().map(|AlarmMember { member, alarm }| {
+            vec![id("server_id", member.0), ("alarm_type", alarm.to_string())]
+        });
         let version = node.cluster_version.as_ref().map(|version| {
             // `3.7`, as in etcd.
             let version = version.rsplit_once('.').map_or(version.as_str(), |(minor, _)| minor);
-            GaugeValue { labels: vec![("cluster_version", version.to_owned())], value: 1 }
+            vec![("cluster_version", version.to_owned())]
         });
-        let is_leader = node.leader == member;
         vec![
-            Gauge::new("etcd_server_has_leader", "Whether a leader is known.", node.leader != 0),
-            Gauge::new("etcd_server_is_leader", "Whether this member leads.", is_leader),
-            Gauge::new(
-                "etcd_server_is_learner",
-                "Whether this member has no vote.",
-                self.store.is_learner(),
-            ),
+            Gauge::new("etcd_server_has_leader", "Whether a leader is known.", leader != 0),
+            Gauge::new("etcd_server_is_leader", "Whether this member leads.", leader == member),
+            Gauge::new("etcd_server_is_learner", "Whether this member has no vote.", is_learner),
             Gauge::new(
                 "etcd_server_proposals_committed_total",
                 "The last committed entry.",
-                node.committed,
+                committed,
             ),
-            Gauge::new(
-                "etcd_server_proposals_applied_total",
-                "The last applied entry.",
-                node.applied,
+            Gauge::new("etcd_server_proposals_applied_total", "The last applied entry.", applied),
+            Gauge::new("metastore_fenced", fenced, self.is_fenced()),
+            Gauge::info(
+                "etcd_server_id",
+                "The id of this member.",
+                [vec![id("server_id", member)]],
             ),
-            Gauge::new(
-                "metastore_fenced",
-                "Whether clients are kept away from differing data.",
-                self.is_fenced(),
-            ),
-            Gauge {
-                name: "etcd_server_id",
-                help: "The id of this member.",
-                values: vec![GaugeValue { labels: vec![id("server_id", member)], value: 1 }],
-            },
-            Gauge {
-                name: "etcd_cluster_version",
-                help: "The version of the cluster.",
-                values: version.into_iter().collect(),
-            },
-            Gauge {
-                name: "etcd_debugging_server_alarms",
-                help: "Active alarms.",
-                values: published.tables.alarms.iter().map(alarm).collect(),
-            },
+            Gauge::info("etcd_cluster_version", "The version of the cluster.", version),
+            Gauge::info("etcd_debugging_server_alarms", "Active alarms.", alarms),
         ]
     }
 
@@ -132,7 +121,7 @@ impl Api {
             GaugeValue { labels, value: self.store.is_connected(peer).into() }
         });
         let active: Vec<GaugeValue> = active.collect();
-        let known = active.iter().map(|peer| GaugeValue { value: 1, ..peer.clone() }).collect();
+        let known = active.iter().map(|peer| peer.labels.clone());
         vec![
             Gauge::new("metastore_members", "Members of the cluster.", active.len() as u64 + 1),
             Gauge::new(
@@ -140,7 +129,7 @@ impl Api {
                 "Other members that are connected.",
                 active.iter().map(|peer| peer.value).sum::<u64>(),
             ),
-            Gauge { name: "etcd_network_known_peers", help: "The other members.", values: known },
+            Gauge::info("etcd_network_known_peers", "The other members.", known),
             Gauge {
                 name: "etcd_network_active_peers",
                 help: "Whether they are connected.",

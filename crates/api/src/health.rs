@@ -4,7 +4,7 @@ use state::outcome::AlarmMember;
 use tokio::sync::SetOnce;
 use tokio::time::timeout;
 
-use super::{Api, EtcdError};
+use super::{Api, EtcdError, Result};
 
 impl Api {
     /// The same for a member that starts: it is not ready before [`Api::set_ready`].
@@ -27,7 +27,7 @@ impl Api {
     ///
     /// # Errors
     /// It stops before that.
-    pub async fn until_ready(&self) -> Result<(), EtcdError> {
+    pub async fn until_ready(&self) -> Result<()> {
         if self.is_ready() {
             return Ok(());
         }
@@ -36,7 +36,7 @@ impl Api {
     }
 
     /// As [`until_ready`](Api::until_ready), for no longer than a request may take.
-    pub async fn until_ready_or_timeout(&self) -> Result<(), EtcdError> {
+    pub async fn until_ready_or_timeout(&self) -> Result<()> {
         if self.is_ready() {
             return Ok(());
         }
@@ -45,7 +45,7 @@ impl Api {
     }
 
     /// Whether the member can read its own data, and unless `serializable` whether the cluster confirms it.
-    pub async fn check_read(&self, serializable: bool) -> Result<(), EtcdError> {
+    pub async fn check_read(&self, serializable: bool) -> Result<()> {
         if !serializable {
             self.until_ready_or_timeout().await?;
             self.store.read_barrier().await?;

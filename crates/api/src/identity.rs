@@ -19,18 +19,17 @@ use state::command::{Operation, Principal, User};
 use state::view::Published;
 
 use super::permissions::LongWait;
-use super::{Api, Caller, EtcdError, Token};
+use super::{Api, Caller, EtcdError, Result, Token};
 
 /// A token in use is renewed after this part of its lifetime, so that the log gets few commands.
 pub(super) const TOKEN_RENEWALS_PER_LIFETIME: u64 = 8;
 
 /// Tokens whose renewal is on its way to the log.
-#[derive(Clone, Debug, Default)]
-pub(super) struct TokenRenewals(Arc<Mutex<BTreeSet<Bytes>>>);
+pub(super) type TokenRenewals = Arc<Mutex<BTreeSet<Bytes>>>;
 
 impl Api {
     /// Returns the user of a request, or none if the request names none or authentication is off.
-    pub(super) async fn identify(&self, caller: &Caller) -> Result<Principal, EtcdError> {
+    pub(super) async fn identify(&self, caller: &Caller) -> Result<Principal> {
         match self.identify_now(caller) {
             Err(EtcdError::InvalidAuthToken) if self.jwt.is_none() => {
                 self.store.read_barrier().await?;
@@ -41,11 +40,11 @@ impl Api {
     }
 
     /// The same without waiting. A token that another member has just issued may be unknown.
-    pub(super) fn identify_now(&self, caller: &Caller) -> Result<Principal, EtcdError> {
+    pub(super) fn identify_now(&self, caller: &Caller) -> Result<Principal> {
         self.store.inspect(|published| self.identify_by(published, caller))
     }
 
-    fn identify_by(&self, published: &Published, caller: &Caller) -> Result<Principal, EtcdError> {
+    fn identify_by(&self, published: &Published, caller: &Caller) -> Result<Principal> {
         let auth = &published.tables.auth;
         if !auth.is_enabled {
             return Ok(Principal::Client(None));
@@ -65,7 +64,8 @@ impl Api {
                 return Ok(principal);
             }
             (Some(token), None) => {
-                Some(self.user_of_token(auth, token, self.store.cluster_time(published))?)
+                let now = self.store.cluster_time().max(published.time);
+                Some(self.user_of_token(auth, token, now)?)
             }
             (None, _) if caller.ignores_certificate => None,
             (None, _) => caller.connection.certificate.clone(),
@@ -73,12 +73,7 @@ impl Api {
         Ok(Principal::Client(name.map(|name| User { name, auth_revision: auth.revision })))
     }
 
-    fn user_of_token(
-        &self,
-        auth: &Auth,
-        token: &Token,
-        now: ClusterTime,
-    ) -> Result<String, EtcdError> {
+    fn user_of_token(&self, auth: &Auth, token: &Token, now: ClusterTime) -> Result<String> {
         let digest = token.digest();
         let stored = auth.tokens.get(digest).ok_or(EtcdError::InvalidAuthToken)?;
         let left_ms = stored.deadline_ms.saturating_sub(now.0);
@@ -94,7 +89,7 @@ impl Api {
     }
 
     /// Stores the user in the caller before a long wait, during which the token may expire.
-    pub async fn with_principal(&self, caller: Caller) -> Result<Caller, EtcdError> {
+    pub async fn with_principal(&self, caller: Caller) -> Result<Caller> {
         let (_, principal) = self.authorize(&caller, LongWait).await?.into_parts();
         Ok(Caller { identified: Some(Box::new(principal)), ..caller })
     }
@@ -102,8 +97,8 @@ impl Api {
     /// Puts the renewal of a token into the log, unless one is on its way. No client waits for it: the next use of the token
     /// tries again.
     fn renew_token(&self, digest: Bytes) {
-        let renewals = self.renewals.clone();
-        if !renewals.begin(&digest) {
+        let renewals = Arc::clone(&self.renewals);
+        if !renewals.lock().unwrap_or_else(PoisonError::into_inner).insert(digest.clone()) {
             return;
         }
         let renew = AuthOperation::RenewTokens(RenewTokens { digests: vec![digest.clone()] });
@@ -111,17 +106,7 @@ impl Api {
         let proposed = self.store.propose_as_member(renew);
         tokio::spawn(async move {
             let _ = proposed.await;
-            renewals.end(&digest);
+            renewals.lock().unwrap_or_else(PoisonError::into_inner).remove(&digest);
         });
-    }
-}
-
-impl TokenRenewals {
-    fn begin(&self, digest: &Bytes) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(digest.clone())
-    }
-
-    fn end(&self, digest: &Bytes) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(digest);
     }
 }

@@ -15,7 +15,7 @@ use telemetry::metrics::METRICS;
 use super::caller::RequestNotes;
 use super::list_pace::{ListCost, has_scan};
 use super::validate::{self, TXN_OPS_FACTOR, TxnKind, TxnOpsMax};
-use super::{Api, Caller, EtcdError, List, Reply, mismatched};
+use super::{Api, Caller, EtcdError, List, Reply, Result, mismatched};
 
 /// Counts a transaction and its steps, as etcd does.
 fn count(outcome: &TxnOutcome) {
@@ -39,7 +39,7 @@ impl Api {
         &self,
         caller: &Caller,
         request: RangeRequest,
-    ) -> Result<Reply<RangeOutcome>, EtcdError> {
+    ) -> Result<Reply<RangeOutcome>> {
         caller.notes.set_range(&request.key, &request.range_end);
         let range = validate::range(request)?;
         if !range.serializable {
@@ -54,11 +54,7 @@ impl Api {
     }
 
     /// Reads the keys of a range step by step, in constant memory.
-    pub async fn range_stream(
-        &self,
-        caller: &Caller,
-        request: RangeRequest,
-    ) -> Result<List, EtcdError> {
+    pub async fn range_stream(&self, caller: &Caller, request: RangeRequest) -> Result<List> {
         let range = validate::range_stream(request)?;
         if !range.serializable {
             self.read_barrier(caller).await?;
@@ -70,48 +66,34 @@ impl Api {
         Ok(list)
     }
 
-    pub async fn put(
-        &self,
-        caller: &Caller,
-        request: PutRequest,
-    ) -> Result<Reply<PutOutcome>, EtcdError> {
+    pub async fn put(&self, caller: &Caller, request: PutRequest) -> Result<Reply<PutOutcome>> {
         caller.notes.set_range(&request.key, &Bytes::new());
         let request_bytes = request.encoded_len();
         let operation = || validate::put(request.clone()).map(Operation::Put);
         self.check_quota(caller, validate::put_cost(&request), operation).await?;
         let put = Operation::Put(validate::put(request)?);
-        match self.propose(caller, put, request_bytes).await? {
-            Reply { header, outcome: Outcome::Put(outcome) } => {
-                METRICS.requests.puts.inc();
-                Ok(Reply { header: header.at(outcome.revision), outcome })
-            }
-            Reply { outcome, .. } => mismatched(&outcome),
-        }
+        let Reply { header, outcome } = self.propose(caller, put, request_bytes).await?;
+        let Outcome::Put(outcome) = outcome else { mismatched(&outcome) };
+        METRICS.requests.puts.inc();
+        Ok(Reply { header: header.at(outcome.revision), outcome })
     }
 
     pub async fn delete_range(
         &self,
         caller: &Caller,
         request: DeleteRangeRequest,
-    ) -> Result<Reply<DeleteOutcome>, EtcdError> {
+    ) -> Result<Reply<DeleteOutcome>> {
         caller.notes.set_range(&request.key, &request.range_end);
         let request_bytes = request.encoded_len();
         let delete = Operation::DeleteRange(validate::delete_range(request)?);
-        match self.propose(caller, delete, request_bytes).await? {
-            Reply { header, outcome: Outcome::DeleteRange(outcome) } => {
-                METRICS.requests.deletes.inc();
-                Ok(Reply { header: header.at(outcome.revision), outcome })
-            }
-            Reply { outcome, .. } => mismatched(&outcome),
-        }
+        let Reply { header, outcome } = self.propose(caller, delete, request_bytes).await?;
+        let Outcome::DeleteRange(outcome) = outcome else { mismatched(&outcome) };
+        METRICS.requests.deletes.inc();
+        Ok(Reply { header: header.at(outcome.revision), outcome })
     }
 
     /// Evaluates the conditions, then executes one of two lists of operations.
-    pub async fn txn(
-        &self,
-        caller: &Caller,
-        request: TxnRequest,
-    ) -> Result<Reply<TxnOutcome>, EtcdError> {
+    pub async fn txn(&self, caller: &Caller, request: TxnRequest) -> Result<Reply<TxnOutcome>> {
         self.txn_with_limit(caller, request, self.txn_ops_max(caller)).await
     }
 
@@ -149,7 +131,7 @@ impl Api {
         caller: &Caller,
         request: TxnRequest,
         ops_max: TxnOpsMax,
-    ) -> Result<Reply<TxnOutcome>, EtcdError> {
+    ) -> Result<Reply<TxnOutcome>> {
         note_first_range(&request, &caller.notes);
         let request_bytes = request.encoded_len();
         let _memory = caller.connection.memory.hold(validate::txn_memory_bytes(&request) as u64)?;
@@ -179,28 +161,23 @@ impl Api {
             Some(revision) => Operation::Replay(Replay { revision, txn: Some(txn) }),
             None => Operation::Txn(txn),
         };
-        match self.propose(caller, operation, request_bytes).await? {
-            Reply { header, outcome: Outcome::Txn(outcome) } => {
-                count(&outcome);
-                let cost = ListCost::of_txn(&outcome, has_scan);
-                if cost.is_paced()
-                    && let Ok(principal) = self.identify_now(caller)
-                {
-                    // It was executed, so the client gets the answer even if there is no memory for a pause.
-                    let _ = self.pause_after(caller, &principal, cost).await;
-                }
-                Ok(Reply { header: header.at(outcome.revision), outcome })
-            }
+        let (header, outcome) = match self.propose(caller, operation, request_bytes).await? {
+            Reply { header, outcome: Outcome::Txn(outcome) } => (header, outcome),
             Reply { outcome, .. } => mismatched(&outcome),
+        };
+        count(&outcome);
+        let cost = ListCost::of_txn(&outcome, has_scan);
+        if cost.is_paced()
+            && let Ok(principal) = self.identify_now(caller)
+        {
+            // It was executed, so the client gets the answer even if there is no memory for a pause.
+            let _ = self.pause_after(caller, &principal, cost).await;
         }
+        Ok(Reply { header: header.at(outcome.revision), outcome })
     }
 
     /// Makes revisions below this one unreadable, and removes their data.
-    pub async fn compact(
-        &self,
-        caller: &Caller,
-        request: CompactionRequest,
-    ) -> Result<Reply<()>, EtcdError> {
+    pub async fn compact(&self, caller: &Caller, request: CompactionRequest) -> Result<Reply<()>> {
         let request_bytes = request.encoded_len();
         let CompactionRequest { revision, physical } = request;
         let compact = Operation::Compact(Compact { revision });

@@ -12,8 +12,8 @@ use state::limits::LEASE_OVERHEAD_BYTES;
 use state::outcome::Outcome;
 use telemetry::metrics::METRICS;
 
-use super::audit::Audited as _;
-use super::{Api, Caller, EtcdError, Reply, mismatched};
+use super::permissions::RequiresPermission as _;
+use super::{Api, Caller, EtcdError, Reply, Result, mismatched};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GrantedLease {
@@ -28,7 +28,7 @@ impl Api {
         &self,
         caller: &Caller,
         request: LeaseGrantRequest,
-    ) -> Result<Reply<GrantedLease>, EtcdError> {
+    ) -> Result<Reply<GrantedLease>> {
         let operation = || Ok(Operation::LeaseGrant(LeaseGrant::default()));
         self.check_quota(caller, LEASE_OVERHEAD_BYTES, operation).await?;
         if self.store.inspect(|published| published.leases) >= self.config().limits.leases {
@@ -41,12 +41,10 @@ impl Api {
             ttl_min_s: self.config().raft.lease_ttl_min_s(),
         };
         let request_bytes = request.encoded_len();
-        match self.propose(caller, Operation::LeaseGrant(grant), request_bytes).await? {
-            Reply { header, outcome: Outcome::LeaseGrant { id, ttl_s } } => {
-                Ok(Reply { header, outcome: GrantedLease { id, ttl_s } })
-            }
-            Reply { outcome, .. } => mismatched(&outcome),
-        }
+        let Reply { header, outcome } =
+            self.propose(caller, Operation::LeaseGrant(grant), request_bytes).await?;
+        let Outcome::LeaseGrant { id, ttl_s } = outcome else { mismatched(&outcome) };
+        Ok(Reply { header, outcome: GrantedLease { id, ttl_s } })
     }
 
     /// Ends a lease and deletes its keys.
@@ -54,18 +52,14 @@ impl Api {
         &self,
         caller: &Caller,
         request: LeaseRevokeRequest,
-    ) -> Result<Reply<()>, EtcdError> {
+    ) -> Result<Reply<()>> {
         let revoke = Operation::LeaseRevoke(LeaseRevoke { id: request.id });
         let reply = self.propose(caller, revoke, request.encoded_len()).await?;
         Ok(Reply { header: reply.header, outcome: () })
     }
 
     /// Renews a lease and returns its lifetime in seconds, or 0 if there is no such lease.
-    pub async fn lease_keep_alive(
-        &self,
-        caller: &Caller,
-        id: LeaseId,
-    ) -> Result<Reply<i64>, EtcdError> {
+    pub async fn lease_keep_alive(&self, caller: &Caller, id: LeaseId) -> Result<Reply<i64>> {
         // Taken before the renewal, as etcd does: the answer claims nothing newer.
         let header = self.header();
         match self.ask_about(caller, id, Query::KeepAlive(id)).await? {
@@ -82,21 +76,19 @@ impl Api {
         &self,
         caller: &Caller,
         request: LeaseTimeToLiveRequest,
-    ) -> Result<Reply<Option<LeaseInfo>>, EtcdError> {
+    ) -> Result<Reply<Option<LeaseInfo>>> {
         let id = LeaseId(request.id);
-        match self
-            .ask_about(caller, id, Query::TimeToLive { lease: id, with_keys: request.keys })
-            .await?
-        {
-            QueryReply::TimeToLive(lease) => Ok(Reply { header: self.header(), outcome: lease }),
+        let query = Query::TimeToLive { lease: id, with_keys: request.keys };
+        match self.ask_about(caller, id, query).await? {
+            QueryReply::TimeToLive(lease) => Ok(self.reply(lease)),
             other => wrong_reply(&other),
         }
     }
 
     /// Lists all leases, first those that end first.
-    pub async fn leases(&self, caller: &Caller) -> Result<Reply<Vec<LeaseId>>, EtcdError> {
+    pub async fn leases(&self, caller: &Caller) -> Result<Reply<Vec<LeaseId>>> {
         match self.lease_query(caller, Query::Leases).await? {
-            QueryReply::Leases(leases) => Ok(Reply { header: self.header(), outcome: leases }),
+            QueryReply::Leases(leases) => Ok(self.reply(leases)),
             other => wrong_reply(&other),
         }
     }
@@ -104,12 +96,7 @@ impl Api {
     /// Asks the leader about one lease. The leader may have applied less than this member: its disk may be slower, or it
     /// may have lost the leadership without noticing. Clients end their sessions when a lease does not exist, so this
     /// answer must be certain.
-    async fn ask_about(
-        &self,
-        caller: &Caller,
-        id: LeaseId,
-        query: Query,
-    ) -> Result<QueryReply, EtcdError> {
+    async fn ask_about(&self, caller: &Caller, id: LeaseId, query: Query) -> Result<QueryReply> {
         loop {
             let reply = self.lease_query(caller, query.clone()).await?;
             if !matches!(reply, QueryReply::KeepAlive(None) | QueryReply::TimeToLive(None)) {
@@ -123,7 +110,7 @@ impl Api {
         }
     }
 
-    async fn lease_query(&self, caller: &Caller, query: Query) -> Result<QueryReply, EtcdError> {
+    async fn lease_query(&self, caller: &Caller, query: Query) -> Result<QueryReply> {
         if self.is_auth_enabled() {
             // This member checks the permission, so it must know the latest ones.
             self.store.read_barrier().await?;

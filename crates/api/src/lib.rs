@@ -66,7 +66,7 @@ pub use batch::BatchOutcome;
 pub use caller::Caller;
 pub use cluster::AddedMember;
 pub use election::LeaderObserver;
-pub use error::EtcdError;
+pub use error::{EtcdError, Result};
 pub use gauges::{Gauge, GaugeValue};
 pub use lease::GrantedLease;
 pub use list::{List, WHOLE_LIST_BYTES};
@@ -83,11 +83,10 @@ use telemetry::metrics::METRICS;
 
 use crate::audit_log::{AuditError, AuditLog};
 use crate::jwt::JwtTokens;
-use audit::Audited as _;
 use authorize::Authorized;
 use identity::TokenRenewals;
 use passwords::Passwords;
-use permissions::OverQuota;
+use permissions::{OverQuota, RequiresPermission as _};
 use store::AuthorizedStore;
 
 /// Threads for snapshots and hashes: one that waits for its client takes none, see `snapshot`.
@@ -175,6 +174,11 @@ impl Api {
         self.store.header()
     }
 
+    /// A reply with the current revision.
+    fn reply<T>(&self, outcome: T) -> Reply<T> {
+        Reply { header: self.header(), outcome }
+    }
+
     pub fn admission(&self) -> &Arc<Admission> {
         &self.admission
     }
@@ -202,8 +206,8 @@ impl Api {
         &self,
         caller: &Caller,
         cost_bytes: u64,
-        operation: impl FnOnce() -> Result<Operation, EtcdError>,
-    ) -> Result<(), EtcdError> {
+        operation: impl FnOnce() -> Result<Operation>,
+    ) -> Result<()> {
         if cost_bytes == 0 {
             return Ok(());
         }
@@ -220,11 +224,7 @@ impl Api {
     }
 
     /// Raises the NOSPACE alarm, unless the caller may not execute the `operation`: an alarm stops the writes of everybody.
-    async fn raise_nospace(
-        &self,
-        caller: &Caller,
-        operation: Result<Operation, EtcdError>,
-    ) -> Result<(), EtcdError> {
+    async fn raise_nospace(&self, caller: &Caller, operation: Result<Operation>) -> Result<()> {
         // Like etcd, a member without users reports the quota before it validates the request.
         let operation = if self.is_auth_enabled() { Some(operation?) } else { operation.ok() };
         let request = self.authorize(caller, OverQuota(operation)).await?;
@@ -246,7 +246,7 @@ impl Api {
         caller: &Caller,
         operation: Operation,
         request_bytes: usize,
-    ) -> Result<Reply<Outcome>, EtcdError> {
+    ) -> Result<Reply<Outcome>> {
         let operation = self.authorize(caller, operation).await?;
         let logged_bytes = size::logged_bytes(request_bytes, self.store.member_id());
         if logged_bytes > self.config().limits.request_bytes {
@@ -266,7 +266,7 @@ impl Api {
         &self,
         caller: &Caller,
         operation: Authorized<Operation>,
-    ) -> Result<Reply<Outcome>, EtcdError> {
+    ) -> Result<Reply<Outcome>> {
         let (action, principal) = (operation.request().action(), operation.principal().clone());
         let mut record = self.begin_audit(caller, Some(principal), action);
         let reply = self.store.propose(operation, caller).await;

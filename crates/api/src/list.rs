@@ -12,7 +12,7 @@ use state::outcome::RangeOutcome;
 use super::authorize::Authorized;
 use super::list_pace::{ListCost, ListPace};
 use super::memory_budget::no_memory;
-use super::{Api, Caller, EtcdError};
+use super::{Api, Caller, EtcdError, Result};
 
 /// Lists with up to this many bytes of key-values are encoded at once.
 pub const WHOLE_LIST_BYTES: usize = 512 << 10;
@@ -41,7 +41,7 @@ impl Api {
     ///
     /// # Errors
     /// Memory is scarce, or other clients read their lists too slowly.
-    pub fn hold_list(&self, list: &RangeOutcome) -> Result<Option<Reservation>, EtcdError> {
+    pub fn hold_list(&self, list: &RangeOutcome) -> Result<Option<Reservation>> {
         let is_large = list.kvs.iter().map(Bytes::len).sum::<usize>() > WHOLE_LIST_BYTES;
         let bytes = self.list_bytes(&list.kvs);
         if is_large {
@@ -51,7 +51,7 @@ impl Api {
         }
     }
 
-    pub(super) fn hold_list_bytes(&self, bytes: u64) -> Result<Reservation, EtcdError> {
+    pub(super) fn hold_list_bytes(&self, bytes: u64) -> Result<Reservation> {
         check_memory(bytes)?;
         self.hold_answer(bytes)
     }
@@ -69,27 +69,19 @@ impl Api {
     ///
     /// # Errors
     /// Other clients read their answers too slowly.
-    pub fn hold_answer(&self, bytes: u64) -> Result<Reservation, EtcdError> {
+    pub fn hold_answer(&self, bytes: u64) -> Result<Reservation> {
         self.admission.lists.overdraw(bytes).ok_or_else(no_memory)
     }
 
     /// Begins a list.
-    pub(super) async fn list(
-        &self,
-        caller: &Caller,
-        request: &Authorized<Range>,
-    ) -> Result<List, EtcdError> {
+    pub(super) async fn list(&self, caller: &Caller, request: &Authorized<Range>) -> Result<List> {
         if !in_key_order(request.request()) {
             let mut totals = self.read(caller, request).await?;
             let memory = self.hold_list_bytes(self.list_bytes(&totals.kvs))?;
             let kvs = std::mem::take(&mut totals.kvs).into_iter();
             let source = Source::Sorted { kvs, totals, _memory: memory };
-            return Ok(List {
-                header: self.header(),
-                source,
-                threads: self.readers.clone(),
-                pace: None,
-            });
+            let threads = self.readers.clone();
+            return Ok(List { header: self.header(), source, threads, pace: None });
         }
         let cursor = RangeCursor::open(self.store.reader(request), request.request().clone())?;
         Ok(self.list_from(caller, cursor, request))
@@ -117,7 +109,7 @@ impl List {
     ///
     /// # Errors
     /// The storage failed.
-    pub async fn next(&mut self, bytes_max: usize) -> Result<RangeChunk, EtcdError> {
+    pub async fn next(&mut self, bytes_max: usize) -> Result<RangeChunk> {
         let place = match &mut self.source {
             Source::Cursor(cursor) => cursor,
             Source::Sorted { kvs, totals, .. } => return Ok(next_sorted(kvs, totals, bytes_max)),
@@ -143,7 +135,7 @@ impl List {
 }
 
 /// Refuses a large list while the memory of the process is scarce.
-fn check_memory(list_bytes: u64) -> Result<(), EtcdError> {
+fn check_memory(list_bytes: u64) -> Result<()> {
     if list_bytes > SCARCE_LIST_BYTES_MAX && memory::is_scarce() {
         return Err(no_memory());
     }

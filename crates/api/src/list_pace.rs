@@ -11,7 +11,7 @@ use state::mvcc::range::needs_whole_range;
 use state::outcome::{RangeOutcome, TxnOutcome, TxnResponse};
 
 use super::memory_budget::MemoryBudget;
-use super::{Api, Caller, EtcdError};
+use super::{Api, Caller, Result};
 
 /// Charged for each key of a list on top of its bytes: finding it takes as long as sending these.
 const LIST_KEY_BYTES: u64 = 128;
@@ -58,7 +58,7 @@ impl Api {
         caller: &Caller,
         principal: &Principal,
         cost: ListCost,
-    ) -> Result<(), EtcdError> {
+    ) -> Result<()> {
         match cost.is_paced().then(|| self.list_pace(caller, principal)).flatten() {
             Some(pace) => Box::pin(async move { pace.pause_after(cost).await }).await,
             None => Ok(()),
@@ -71,7 +71,7 @@ impl ListPace {
     ///
     /// # Errors
     /// There is no memory to keep the answer during the pause.
-    pub(super) async fn pause_after(&self, cost: ListCost) -> Result<(), EtcdError> {
+    pub(super) async fn pause_after(&self, cost: ListCost) -> Result<()> {
         if cost.charged_bytes() <= UNPACED_LIST_BYTES {
             return Ok(());
         }
@@ -132,6 +132,7 @@ pub(super) fn has_scan(txn: &Txn) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::EtcdError;
 
     #[tokio::test(start_paused = true)]
     async fn a_paused_list_counts_as_memory() {

@@ -7,7 +7,7 @@ use metastore_proto::etcdserverpb as pb;
 use metastore_proto::v3lockpb::{LockRequest, UnlockRequest};
 
 use super::lock_queue::QueuedKey;
-use super::{Api, Caller, EtcdError, Reply};
+use super::{Api, Caller, Reply, Result};
 
 impl Api {
     /// Waits until the caller has the lock, and returns the key that represents it.
@@ -15,7 +15,7 @@ impl Api {
         self: Arc<Api>,
         caller: Caller,
         request: LockRequest,
-    ) -> Result<Reply<Bytes>, EtcdError> {
+    ) -> Result<Reply<Bytes>> {
         let LockRequest { name, lease } = request;
         let joined = QueuedKey::join(self, caller, &name, lease, Bytes::new());
         let mut participant = joined.await?;
@@ -24,11 +24,7 @@ impl Api {
     }
 
     /// Releases a lock by deleting its key.
-    pub async fn unlock(
-        &self,
-        caller: &Caller,
-        request: UnlockRequest,
-    ) -> Result<Reply<()>, EtcdError> {
+    pub async fn unlock(&self, caller: &Caller, request: UnlockRequest) -> Result<Reply<()>> {
         let delete = pb::DeleteRangeRequest { key: request.key, ..Default::default() };
         let Reply { header, .. } = self.delete_range(caller, delete).await?;
         Ok(Reply { header, outcome: () })

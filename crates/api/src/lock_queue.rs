@@ -29,7 +29,7 @@ use state::outcome::{TxnOutcome, TxnResponse};
 use tokio_util::sync::CancellationToken;
 
 use super::range_changes::RangeChanges;
-use super::{Api, Caller, EtcdError, Reply, validate};
+use super::{Api, Caller, EtcdError, Reply, Result, validate};
 
 /// The pause between two attempts to delete the key of a cancelled lock request: about the time of an election.
 const LOCK_CLEANUP_PAUSE: Duration = Duration::from_secs(1);
@@ -65,7 +65,7 @@ impl QueuedKey {
         name: &[u8],
         lease: i64,
         value: Bytes,
-    ) -> Result<QueuedKey, EtcdError> {
+    ) -> Result<QueuedKey> {
         let caller = api.with_principal(caller).await?;
         let lease = api.lease_or_new(&caller, lease).await?;
         let key = key_of(name, lease);
@@ -88,15 +88,17 @@ impl QueuedKey {
 
     /// A client may leave at any moment, and a write may be applied after its timeout. So a task writes the key, and drops the
     /// result if nobody waits for it any more.
-    async fn write_in_task(self, txn: pb::TxnRequest) -> Result<QueuedKey, EtcdError> {
+    async fn write_in_task(self, txn: pb::TxnRequest) -> Result<QueuedKey> {
         let (api, begun) = (Arc::clone(&self.api), Instant::now());
         let time_max = api.config().raft.request_timeout();
         let written = tokio::time::timeout(time_max, tokio::spawn(self.write(txn))).await;
         // The task ends early only with the runtime.
-        written.map_err(|_| api.store.timeout_cause(begun))?.unwrap_or(Err(EtcdError::Stopped))
+        written
+            .map_err(|_| EtcdError::from(api.store.timeout_cause(begun)))?
+            .unwrap_or(Err(EtcdError::Stopped))
     }
 
-    async fn write(mut self, txn: pb::TxnRequest) -> Result<QueuedKey, EtcdError> {
+    async fn write(mut self, txn: pb::TxnRequest) -> Result<QueuedKey> {
         // Without memory, the task ends with its timeout.
         let memory = self.api.late_lock_memory.take((LOCK_TASK_BYTES + txn.encoded_len()) as u64);
         let caller = Caller { awaits_late_outcome: memory.is_some(), ..self.caller.clone() };
@@ -116,7 +118,7 @@ impl QueuedKey {
     /// # Errors
     /// [`EtcdError::SessionExpired`] if the own key was deleted meanwhile, for example because its lease has ended.
     /// [`EtcdError::Stopped`] if the member stops.
-    pub(super) async fn wait_for_turn(&mut self, name: &[u8]) -> Result<Header, EtcdError> {
+    pub(super) async fn wait_for_turn(&mut self, name: &[u8]) -> Result<Header> {
         let own = pb::RangeRequest { key: self.key.clone(), ..pb::RangeRequest::default() };
         let older = pb::RangeRequest {
             max_create_revision: self.create_revision - 1,
@@ -163,7 +165,7 @@ impl QueuedKey {
     }
 
     /// Writes the key once more after a later request has written it, so that the later request cannot delete it.
-    async fn take_over(&self) -> Result<Header, EtcdError> {
+    async fn take_over(&self) -> Result<Header> {
         let (key, lease) = (self.key.clone(), self.lease);
         let put =
             pb::PutRequest { key: key.clone(), lease, ignore_value: true, ..Default::default() };
@@ -192,7 +194,7 @@ impl Api {
     }
 
     /// The lease of a request, or a new one if it has none.
-    pub(super) async fn lease_or_new(&self, caller: &Caller, lease: i64) -> Result<i64, EtcdError> {
+    pub(super) async fn lease_or_new(&self, caller: &Caller, lease: i64) -> Result<i64> {
         if lease != 0 {
             return Ok(lease);
         }
@@ -206,16 +208,9 @@ impl Api {
     /// A client that has given up usually goes on renewing its lease, so that the key would block the lock for ever. And it
     /// often gives up because the cluster has no leader or is overloaded. So one attempt is not enough.
     async fn delete_own(self: Arc<Api>, key: Bytes, mod_revision: i64) {
-        let is_unchanged = pb::Compare {
-            key: key.clone(),
-            target: CompareTarget::Mod.into(),
-            result: CompareResult::Equal.into(),
-            target_union: Some(TargetUnion::ModRevision(mod_revision)),
-            ..pb::Compare::default()
-        };
-        let delete = pb::DeleteRangeRequest { key, ..pb::DeleteRangeRequest::default() };
-        let success = vec![op(Request::RequestDeleteRange(delete))];
-        let txn = pb::TxnRequest { compare: vec![is_unchanged], success, failure: Vec::new() };
+        let delete = pb::DeleteRangeRequest { key: key.clone(), ..Default::default() };
+        let unchanged = TargetUnion::ModRevision(mod_revision);
+        let txn = if_equal(key, CompareTarget::Mod, unchanged, Request::RequestDeleteRange(delete));
         let txn = validate::txn(txn, 1).expect("one operation on one key is valid");
         for _ in 0..LOCK_CLEANUP_ATTEMPTS_MAX {
             match self.store.propose_as_member(Operation::Txn(txn.clone())).await {
@@ -231,7 +226,7 @@ impl Api {
 }
 
 /// Waits until this key is deleted, or was created again.
-async fn wait_for_deletion(api: &Api, caller: &Caller, key: &KeyValue) -> Result<(), EtcdError> {
+async fn wait_for_deletion(api: &Api, caller: &Caller, key: &KeyValue) -> Result<()> {
     let mut changes = RangeChanges::watch(api, KeyRange::single(key.key.clone()))?;
     loop {
         changes.next().await?;
@@ -271,14 +266,13 @@ fn key_of(name: &[u8], lease: i64) -> Bytes {
 
 /// A transaction that does this if the key was created at this revision; 0: if it does not exist.
 pub(super) fn if_created_at(key: Bytes, revision: i64, request: Request) -> pb::TxnRequest {
-    let created = pb::Compare {
-        result: CompareResult::Equal.into(),
-        target: CompareTarget::Create.into(),
-        key,
-        range_end: Bytes::new(),
-        target_union: Some(TargetUnion::CreateRevision(revision)),
-    };
-    pb::TxnRequest { compare: vec![created], success: vec![op(request)], failure: Vec::new() }
+    if_equal(key, CompareTarget::Create, TargetUnion::CreateRevision(revision), request)
+}
+
+fn if_equal(key: Bytes, target: CompareTarget, to: TargetUnion, then: Request) -> pb::TxnRequest {
+    let (result, target) = (CompareResult::Equal.into(), target.into());
+    let equal = pb::Compare { result, target, key, target_union: Some(to), ..Default::default() };
+    pb::TxnRequest { compare: vec![equal], success: vec![op(then)], failure: Vec::new() }
 }
 
 pub(super) fn delete_if_created_at(key: Bytes, revision: i64) -> pb::TxnRequest {

@@ -25,7 +25,7 @@ use telemetry::metrics::METRICS;
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout};
 
-use super::EtcdError;
+use super::{EtcdError, Result};
 
 #[derive(Debug)]
 pub(super) struct LoginQueue {
@@ -70,7 +70,7 @@ impl LoginQueue {
         &self,
         connection: &ConnectionLogins,
         address: &Client,
-    ) -> Result<LoginPermit, EtcdError> {
+    ) -> Result<LoginPermit> {
         let turn = async {
             let _next = connection.next.lock().await;
             if let time_us @ 1.. = connection.failed_check_us.load(Ordering::Relaxed) {

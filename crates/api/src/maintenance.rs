@@ -8,12 +8,12 @@ use prost::Message;
 use state::command::{Alarm, Operation};
 use state::mvcc::hash::{HashKv, hash_all, hash_kv};
 use state::outcome::{AlarmMember, Outcome};
-use state::{MemberId, Revision};
+use state::{ClusterId, MemberId, Revision};
 use telemetry::metrics::METRICS;
 use tokio::time::Instant;
 
-use super::permissions::Maintenance;
-use super::{Api, Caller, EtcdError, Reply, SnapshotReader, mismatched};
+use super::permissions::{AnyUser, Maintenance};
+use super::{Api, Caller, EtcdError, Reply, Result, SnapshotReader, mismatched};
 
 /// What `Status` tells.
 #[derive(Clone, Debug)]
@@ -31,8 +31,8 @@ impl Api {
     ///
     /// # Errors
     /// The caller may not read them, or the member stops.
-    pub async fn stacks(&self, caller: &Caller) -> Result<String, EtcdError> {
-        let _ = self.authorize(caller, Maintenance::ShowStacks).await?;
+    pub async fn stacks(&self, caller: &Caller) -> Result<String> {
+        let _ = self.authorize(caller, Maintenance::SHOW_STACKS).await?;
         let stacks = tokio::task::spawn_blocking(telemetry::stacks::text);
         stacks.await.map_err(|_| EtcdError::Stopped)
     }
@@ -43,30 +43,25 @@ impl Api {
         &self,
         caller: &Caller,
         request: AlarmRequest,
-    ) -> Result<Reply<Vec<AlarmMember>>, EtcdError> {
+    ) -> Result<Reply<Vec<AlarmMember>>> {
         let request_bytes = request.encoded_len();
         let AlarmRequest { action, member_id: member, alarm } = request;
         let alarm = Operation::Alarm(Alarm { action, member, alarm, is_disk: false });
-        match self.propose(caller, alarm, request_bytes).await? {
-            Reply { header, outcome: Outcome::Alarm(alarms) } => {
-                Ok(Reply { header, outcome: alarms })
-            }
-            Reply { outcome, .. } => mismatched(&outcome),
-        }
+        let Reply { header, outcome } = self.propose(caller, alarm, request_bytes).await?;
+        let Outcome::Alarm(outcome) = outcome else { mismatched(&outcome) };
+        Ok(Reply { header, outcome })
     }
 
     /// Returns the status of the member.
-    pub async fn status(&self, caller: &Caller) -> Result<Reply<MemberStatus>, EtcdError> {
-        let _ = self.authorize(caller, Maintenance::Status).await?;
+    pub async fn status(&self, caller: &Caller) -> Result<Reply<MemberStatus>> {
+        let _ = self.authorize(caller, AnyUser("Status")).await?;
         let node = self.store.status();
         let mut errors = Vec::new();
         if node.leader == 0 {
             errors.push(EtcdError::NoLeader.text().to_owned());
         }
         errors.extend(self.store.alarms().into_iter().map(alarm_text));
-        let is_learner = self.store.is_learner();
-        let outcome = MemberStatus { node, errors, is_learner };
-        Ok(Reply { header: self.header(), outcome })
+        Ok(self.reply(MemberStatus { node, errors, is_learner: self.store.is_learner() }))
     }
 
     /// Returns free space to the disk.
@@ -74,8 +69,8 @@ impl Api {
     /// Compacted data is removed continuously, so there is nothing to rewrite. The call waits for the removal that is under
     /// way, because operators check the size next. An engine with files then frees its space at once, while it serves
     /// requests. The call fails if the engine cannot write.
-    pub async fn defragment(&self, caller: &Caller) -> Result<(), EtcdError> {
-        let permission = self.authorize(caller, Maintenance::Defragment).await?;
+    pub async fn defragment(&self, caller: &Caller) -> Result<()> {
+        let permission = self.authorize(caller, Maintenance::DEFRAGMENT).await?;
         let _duration = METRICS.defragmentations.start_timer();
         match self.store.query(self.authorize(caller, Query::AwaitSweep).await?).await {
             // A view may be open for longer than the request timeout. The data that it shows is removed later.
@@ -86,20 +81,16 @@ impl Api {
     }
 
     /// Hashes everything this member holds.
-    pub async fn hash(&self, caller: &Caller) -> Result<Reply<u32>, EtcdError> {
-        let permission = self.authorize(caller, Maintenance::Hash).await?;
+    pub async fn hash(&self, caller: &Caller) -> Result<Reply<u32>> {
+        let permission = self.authorize(caller, Maintenance::HASH).await?;
         let view = self.store.engine_view(&permission);
         let hash = self.scans.run(move |budget| hash_all(&*view, &budget)).await??;
-        Ok(Reply { header: self.header(), outcome: hash })
+        Ok(self.reply(hash))
     }
 
     /// Hashes the history up to a revision.
-    pub async fn hash_kv(
-        &self,
-        caller: &Caller,
-        request: HashKvRequest,
-    ) -> Result<Reply<HashKv>, EtcdError> {
-        let permission = self.authorize(caller, Maintenance::Hash).await?;
+    pub async fn hash_kv(&self, caller: &Caller, request: HashKvRequest) -> Result<Reply<HashKv>> {
+        let permission = self.authorize(caller, Maintenance::HASH).await?;
         let reader = self.store.reader(&permission).clone();
         let hash = move |budget| hash_kv(&reader.within(budget), request.revision);
         let hash = self.scans.run(hash).await??;
@@ -107,24 +98,21 @@ impl Api {
     }
 
     /// Begins to copy everything that the member holds.
-    pub async fn snapshot(&self, caller: &Caller) -> Result<SnapshotReader, EtcdError> {
-        let permission = self.authorize(caller, Maintenance::Snapshot).await?;
+    pub async fn snapshot(&self, caller: &Caller) -> Result<SnapshotReader> {
+        let permission = self.authorize(caller, Maintenance::SNAPSHOT).await?;
         let view = self.store.engine_view(&permission);
         let format = self.config().snapshot_format;
         let (threads, duty_cycle) = (self.scans.clone(), self.admission.busy.duty_cycle());
-        SnapshotReader::open(view, self.store.cluster_id(), format, threads, duty_cycle).await
+        SnapshotReader::open(view, ClusterId(self.header().cluster_id), format, threads, duty_cycle)
+            .await
     }
 
     /// Transfers the leadership of this member, and waits until the other one leads. Only the client limits how long this
     /// takes.
-    pub async fn move_leader(
-        &self,
-        caller: &Caller,
-        request: MoveLeaderRequest,
-    ) -> Result<(), EtcdError> {
-        let permission = self.authorize(caller, Maintenance::MoveLeader).await?;
+    pub async fn move_leader(&self, caller: &Caller, request: MoveLeaderRequest) -> Result<()> {
+        let permission = self.authorize(caller, Maintenance::MOVE_LEADER).await?;
         let target = MemberId(request.target_id);
-        if self.store.status().leader != self.store.member_id().0 {
+        if !self.store.leads() {
             return Err(EtcdError::NotLeader);
         }
         if !self.store.is_voter(&permission, target.0) {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use admission::{Admission, Budget, Client, Reservation, Shares};
 use telemetry::metrics::METRICS;
 
-use super::error::EtcdError;
+use super::error::{EtcdError, Result};
 
 /// Bytes of headers that honest clients need: the longest token, and some more.
 pub const USUAL_HEADER_BYTES: u32 = 10 << 10;
@@ -93,25 +93,21 @@ impl MemoryBudget {
     ///
     /// # Errors
     /// [`EtcdError::TooManyRequests`] if the budget is used up. This is the same for all methods.
-    pub fn take(&self) -> Result<MemoryReservation, EtcdError> {
+    pub fn take(&self) -> Result<MemoryReservation> {
         self.take_with(MemoryPriority::Normal)
     }
 
-    pub fn take_with(&self, priority: MemoryPriority) -> Result<MemoryReservation, EtcdError> {
+    pub fn take_with(&self, priority: MemoryPriority) -> Result<MemoryReservation> {
         self.0.admission.busy.note();
         self.hold_with(priority, REQUEST_OVERHEAD_BYTES)
     }
 
     /// Takes `bytes` for a part of a request or a response.
-    pub fn hold(&self, bytes: u64) -> Result<MemoryReservation, EtcdError> {
+    pub fn hold(&self, bytes: u64) -> Result<MemoryReservation> {
         self.hold_with(MemoryPriority::Normal, bytes)
     }
 
-    pub fn hold_with(
-        &self,
-        priority: MemoryPriority,
-        bytes: u64,
-    ) -> Result<MemoryReservation, EtcdError> {
+    pub fn hold_with(&self, priority: MemoryPriority, bytes: u64) -> Result<MemoryReservation> {
         let liveness = (priority == MemoryPriority::Liveness).then(|| self.0.liveness.empty());
         let mut reservation = MemoryReservation { requests: self.0.requests.empty(), liveness };
         reservation.charge(bytes)?;
@@ -119,7 +115,7 @@ impl MemoryBudget {
     }
 
     /// Holds the bytes of a message of a stream until it has been sent.
-    pub fn hold_stream(&self, bytes: u64) -> Result<Reservation, EtcdError> {
+    pub fn hold_stream(&self, bytes: u64) -> Result<Reservation> {
         self.0.client.streams.overdraw(bytes).ok_or_else(no_memory)
     }
 }
@@ -129,7 +125,7 @@ impl MemoryReservation {
     ///
     /// # Errors
     /// [`EtcdError::TooManyRequests`] if the budget is used up: the request should fail now.
-    pub fn charge(&mut self, bytes: u64) -> Result<(), EtcdError> {
+    pub fn charge(&mut self, bytes: u64) -> Result<()> {
         let fits = self.requests.grow(bytes)
             || self.liveness.as_mut().is_some_and(|liveness| liveness.grow(bytes));
         fits.then_some(()).ok_or_else(no_memory)

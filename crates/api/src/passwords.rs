@@ -19,9 +19,9 @@ use quick_cache::sync::Cache;
 use sha2::{Digest, Sha256};
 use state::auth::UserRow;
 
-use super::EtcdError;
 use super::caller::Connection;
 use super::login_queue::{LoginPermit, LoginQueue};
+use super::{EtcdError, Result};
 
 /// Random bytes of a token: nobody guesses 256 bits.
 const TOKEN_BYTES: usize = 32;
@@ -82,7 +82,7 @@ impl Passwords {
     }
 
     /// Hashes a password for the table of users.
-    pub(super) async fn hash(&self, password: String) -> Result<String, EtcdError> {
+    pub(super) async fn hash(&self, password: String) -> Result<String> {
         if password.len() > BCRYPT_BYTES_MAX {
             return Err(EtcdError::PasswordTooLong);
         }
@@ -100,7 +100,7 @@ impl Passwords {
         name: &str,
         user: Option<&UserRow>,
         password: &str,
-    ) -> Result<(), EtcdError> {
+    ) -> Result<()> {
         if user.is_some_and(|user| user.has_no_password) {
             return Err(EtcdError::NoPasswordUser);
         }
@@ -153,7 +153,7 @@ impl Passwords {
         &self,
         turn: LoginPermit,
         work: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, EtcdError> {
+    ) -> Result<T> {
         let work = move |_| {
             let done = work();
             // The next login starts only now: the thread is busy even if the client has gone.
@@ -188,7 +188,7 @@ pub(super) fn read_hash(encoded: &str) -> String {
 }
 
 /// A new token, which nobody can guess.
-pub(super) fn new_token() -> Result<String, EtcdError> {
+pub(super) fn new_token() -> Result<String> {
     let mut bytes = [0; TOKEN_BYTES];
     getrandom::fill(&mut bytes).map_err(|_| EtcdError::NoRandomness)?;
     Ok(BASE64_URL_SAFE_NO_PAD.encode(bytes))

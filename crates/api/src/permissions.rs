@@ -1,12 +1,17 @@
-//! The kinds of requests, and the permission that each one needs.
+//! The kinds of requests: the permission that each one needs, and how the audit log shows it.
 
+use config::AuditLevel::{self, Admin, All, Write};
 use node::messages::Query;
-use state::KeyRange;
-use state::auth::{Access, Rights, needs};
+use state::auth::{self, Rights, needs};
 use state::command::{Operation, Range, Txn};
 use state::lease::Leases;
 use state::members::MemberChange;
 use state::outcome::Refusal;
+use state::types::RangeEnd;
+use state::{KeyRange, LeaseId};
+
+use super::audit::{operation_action, range_action, txn_action};
+use crate::audit_log::{Access, Action};
 
 /// A request that needs a permission. [`AuthorizedStore`](super::store::AuthorizedStore) accepts only types that implement it.
 pub(super) trait RequiresPermission {
@@ -24,6 +29,9 @@ pub(super) trait RequiresPermission {
     }
 
     fn check(&self, rights: &Rights) -> Result<(), Refusal>;
+
+    /// Its description for the audit log.
+    fn action(&self) -> Action;
 }
 
 /// A request whose permission gives access to keys.
@@ -32,60 +40,22 @@ impl ReadsKeys for Range {}
 impl ReadsKeys for Txn {}
 impl ReadsKeys for Maintenance {}
 
-/// A request whose permission gives access to users and roles.
-pub(super) trait ReadsUsers {}
-impl ReadsUsers for RootOnly {}
-impl ReadsUsers for UserDetails {}
-impl ReadsUsers for RoleDetails {}
-
 /// A command of the log. It is checked before it is proposed, and when it is applied.
 impl RequiresPermission for Operation {
     const IS_AUDITED_LATER: bool = true;
 
     fn shows_data(&self) -> bool {
-        match self {
-            Operation::Put(_)
-            | Operation::DeleteRange(_)
-            | Operation::Txn(_)
-            | Operation::Replay(_) => true,
-            // A range in the log has no answer.
-            Operation::Range(_)
-            | Operation::LeaseGrant(_)
-            | Operation::Compact(_)
-            | Operation::LeaseRevoke(_)
-            | Operation::LeaseExpire(_)
-            | Operation::LeaseRenew(_)
-            | Operation::Alarm(_)
-            | Operation::Publish(_)
-            | Operation::ClusterVersion(_)
-            | Operation::MemberUpdate(_)
-            | Operation::Downgrade(_)
-            | Operation::RaiseLevel(_)
-            | Operation::Auth(_) => false,
-        }
+        // A range in the log has no answer.
+        matches!(self, Self::Put(_) | Self::DeleteRange(_) | Self::Txn(_) | Self::Replay(_))
     }
 
     fn check(&self, rights: &Rights) -> Result<(), Refusal> {
-        match self {
-            // etcd refuses this one before it writes the log, so that alarms do not matter.
-            Operation::LeaseGrant(_) => rights.any_user(),
-            Operation::Put(_)
-            | Operation::DeleteRange(_)
-            | Operation::Txn(_)
-            | Operation::Replay(_)
-            | Operation::Range(_)
-            | Operation::Compact(_)
-            | Operation::LeaseRevoke(_)
-            | Operation::LeaseExpire(_)
-            | Operation::LeaseRenew(_)
-            | Operation::Alarm(_)
-            | Operation::Publish(_)
-            | Operation::ClusterVersion(_)
-            | Operation::MemberUpdate(_)
-            | Operation::Downgrade(_)
-            | Operation::RaiseLevel(_)
-            | Operation::Auth(_) => Ok(()),
-        }
+        // etcd refuses this one before it writes the log, so that alarms do not matter.
+        if let Operation::LeaseGrant(_) = self { rights.any_user() } else { Ok(()) }
+    }
+
+    fn action(&self) -> Action {
+        operation_action(self)
     }
 }
 
@@ -98,6 +68,10 @@ impl RequiresPermission for OverQuota {
             Some(operation) => needs::permit(rights, &Leases::default(), operation),
             None => rights.root(),
         }
+    }
+
+    fn action(&self) -> Action {
+        Action::new(Write, "QuotaExceeded")
     }
 }
 
@@ -113,6 +87,17 @@ impl RequiresPermission for Query {
     fn check(&self, _rights: &Rights) -> Result<(), Refusal> {
         Ok(())
     }
+
+    fn action(&self) -> Action {
+        let on = |name, id: &LeaseId| Action::new(All, name).on([format!("{:016x}", id.0)]);
+        match self {
+            Query::KeepAlive(id) => on("LeaseKeepAlive", id),
+            Query::TimeToLive { lease, .. } => on("LeaseTimeToLive", lease),
+            Query::Leases => Action::new(All, "LeaseLeases"),
+            Query::AwaitSweep => Action::new(All, "Compact"),
+            Query::ChangeMember(change) => change.action(),
+        }
+    }
 }
 
 /// To read keys.
@@ -123,6 +108,10 @@ impl RequiresPermission for Range {
 
     fn check(&self, rights: &Rights) -> Result<(), Refusal> {
         needs::permit_range(rights, self)
+    }
+
+    fn action(&self) -> Action {
+        range_action(self)
     }
 }
 
@@ -136,6 +125,10 @@ impl RequiresPermission for Txn {
         // Only puts concern leases.
         needs::permit_txn(rights, &Leases::default(), self)
     }
+
+    fn action(&self) -> Action {
+        txn_action(self, All)
+    }
 }
 
 /// To watch the keys of a range.
@@ -145,54 +138,60 @@ impl RequiresPermission for KeyRange {
     }
 
     fn check(&self, rights: &Rights) -> Result<(), Refusal> {
-        rights.keys(self, Access::Read)
+        rights.keys(self, auth::Access::Read)
+    }
+
+    fn action(&self) -> Action {
+        let end = match &self.end {
+            RangeEnd::Single => &b""[..],
+            RangeEnd::Before(end) => end,
+            RangeEnd::Unbounded => b"\0",
+        };
+        Action::new(All, "Watch").with(Access::Read, &self.start, end)
     }
 }
 
-/// Requests about one member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Maintenance {
-    Status,
-    Defragment,
-    Hash,
-    Snapshot,
-    MoveLeader,
-    Downgrade,
-    UpgradeFinalize,
-    ShowSettings,
-    ShowStacks,
-    Reload,
-    SetLogLevels,
+/// A call for operators, with its level and its name in the audit log.
+#[derive(PartialEq, Eq)]
+pub(super) struct Maintenance(AuditLevel, &'static str);
+
+impl Maintenance {
+    pub(super) const DEFRAGMENT: Self = Maintenance(Admin, "Defragment");
+    pub(super) const HASH: Self = Maintenance(All, "Hash");
+    pub(super) const SNAPSHOT: Self = Maintenance(Admin, "Snapshot");
+    pub(super) const MOVE_LEADER: Self = Maintenance(Admin, "MoveLeader");
+    pub(super) const DOWNGRADE: Self = Maintenance(Admin, "Downgrade");
+    pub(super) const UPGRADE_FINALIZE: Self = Maintenance(Admin, "UpgradeFinalize");
+    pub(super) const SHOW_SETTINGS: Self = Maintenance(All, "ShowSettings");
+    pub(super) const SHOW_STACKS: Self = Maintenance(All, "ShowStacks");
+    pub(super) const RELOAD: Self = Maintenance(Admin, "Reload");
+    pub(super) const SET_LOG_LEVELS: Self = Maintenance(Admin, "SetLogLevels");
 }
 
 impl RequiresPermission for Maintenance {
     fn shows_data(&self) -> bool {
-        *self == Maintenance::Snapshot
+        *self == Maintenance::SNAPSHOT
     }
 
     fn check(&self, rights: &Rights) -> Result<(), Refusal> {
-        match self {
-            Maintenance::Status => rights.any_user(),
-            Maintenance::Defragment
-            | Maintenance::Hash
-            | Maintenance::Snapshot
-            | Maintenance::MoveLeader
-            | Maintenance::Downgrade
-            | Maintenance::UpgradeFinalize
-            | Maintenance::ShowSettings
-            | Maintenance::ShowStacks
-            | Maintenance::Reload
-            | Maintenance::SetLogLevels => rights.root(),
-        }
+        rights.root()
+    }
+
+    fn action(&self) -> Action {
+        Action::new(self.0, self.1)
     }
 }
 
-/// The members of the cluster.
-pub(super) struct MemberList;
+/// A call about the cluster that every user may make. The field is its name in the audit log.
+pub(super) struct AnyUser(pub(super) &'static str);
 
-impl RequiresPermission for MemberList {
+impl RequiresPermission for AnyUser {
     fn check(&self, rights: &Rights) -> Result<(), Refusal> {
         rights.any_user()
+    }
+
+    fn action(&self) -> Action {
+        Action::new(All, self.0)
     }
 }
 
@@ -200,6 +199,15 @@ impl RequiresPermission for MemberList {
 impl RequiresPermission for MemberChange {
     fn check(&self, rights: &Rights) -> Result<(), Refusal> {
         rights.root()
+    }
+
+    fn action(&self) -> Action {
+        let on = |name| Action::new(Admin, name).on([format!("{:x}", self.member().0)]);
+        match self {
+            MemberChange::Add(member) => on("MemberAdd").on(&member.peer_urls),
+            MemberChange::Remove(_) => on("MemberRemove"),
+            MemberChange::Promote(_) => on("MemberPromote"),
+        }
     }
 }
 
@@ -209,6 +217,10 @@ pub(super) struct AuthStatus;
 impl RequiresPermission for AuthStatus {
     fn check(&self, _rights: &Rights) -> Result<(), Refusal> {
         Ok(())
+    }
+
+    fn action(&self) -> Action {
+        Action::new(All, "AuthStatus")
     }
 }
 
@@ -221,14 +233,9 @@ impl RequiresPermission for LongWait {
     fn check(&self, _rights: &Rights) -> Result<(), Refusal> {
         Ok(())
     }
-}
 
-/// A call that only holders of the role root may make. The field is its name in the audit log.
-pub(super) struct RootOnly(pub(super) &'static str);
-
-impl RequiresPermission for RootOnly {
-    fn check(&self, rights: &Rights) -> Result<(), Refusal> {
-        rights.root()
+    fn action(&self) -> Action {
+        Action::new(All, "Lock or Election")
     }
 }
 
@@ -241,22 +248,35 @@ impl RequiresPermission for PasswordHash {
     fn check(&self, rights: &Rights) -> Result<(), Refusal> {
         rights.root()
     }
-}
 
-/// The roles of the user of this name. A user may see its own.
-pub(super) struct UserDetails(pub(super) String);
-
-impl RequiresPermission for UserDetails {
-    fn check(&self, rights: &Rights) -> Result<(), Refusal> {
-        if rights.are_of(&self.0) { Ok(()) } else { rights.root() }
+    fn action(&self) -> Action {
+        Action::new(Admin, self.0)
     }
 }
 
-/// The permissions of the role of this name. Its holders may see them.
-pub(super) struct RoleDetails(pub(super) String);
+/// To read users or roles. A user may see its own roles, and their permissions.
+pub(super) enum AuthRead<'a> {
+    UserList,
+    RoleList,
+    User(&'a str),
+    Role(&'a str),
+}
 
-impl RequiresPermission for RoleDetails {
+impl RequiresPermission for AuthRead<'_> {
     fn check(&self, rights: &Rights) -> Result<(), Refusal> {
-        if rights.include_role(&self.0) { Ok(()) } else { rights.root() }
+        match self {
+            AuthRead::User(name) if rights.are_of(name) => Ok(()),
+            AuthRead::Role(name) if rights.include_role(name) => Ok(()),
+            _ => rights.root(),
+        }
+    }
+
+    fn action(&self) -> Action {
+        match self {
+            AuthRead::UserList => Action::new(All, "UserList"),
+            AuthRead::RoleList => Action::new(All, "RoleList"),
+            AuthRead::User(name) => Action::new(All, "UserGet").on([name]),
+            AuthRead::Role(name) => Action::new(All, "RoleGet").on([name]),
+        }
     }
 }

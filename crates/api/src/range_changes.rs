@@ -8,7 +8,7 @@ use state::KeyRange;
 use state::watch::{HubInput, HubRequestId, StreamInput};
 
 use super::watch::HubSubscription;
-use super::{Api, EtcdError};
+use super::{Api, Result};
 
 /// The changes of a range of keys, without their content.
 pub(super) struct RangeChanges {
@@ -19,7 +19,7 @@ pub(super) struct RangeChanges {
 }
 
 impl RangeChanges {
-    pub(super) fn watch(api: &Api, range: KeyRange) -> Result<RangeChanges, EtcdError> {
+    pub(super) fn watch(api: &Api, range: KeyRange) -> Result<RangeChanges> {
         let queue = Arc::new(WatchQueue::of_current_thread());
         let hub = api.open_watch(Arc::clone(&queue))?;
         let (stream, request_id) = (hub.stream(), HubRequestId(1));
@@ -29,7 +29,7 @@ impl RangeChanges {
 
     /// Returns once at the start, and then after changes of the keys or of permissions. Every change is followed by a return, but one return may stand for
     /// several changes.
-    pub(super) async fn next(&mut self) -> Result<(), EtcdError> {
+    pub(super) async fn next(&mut self) -> Result<()> {
         let item = poll_fn(|context| self.queue.poll_pop(context)).await;
         if let QueueItem::Input(StreamInput::Lagged { .. }) = item {
             self.request_id.0 += 1;

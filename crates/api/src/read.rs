@@ -26,7 +26,7 @@ use telemetry::stages::RequestTimes;
 
 use super::authorize::Authorized;
 use super::list_pace::ListCost;
-use super::{Api, Caller, EtcdError};
+use super::{Api, Caller, Result};
 
 /// Keys, live or not, that a read may look at on the thread of its connection: some 50 µs. Beyond, others come
 /// first.
@@ -38,7 +38,7 @@ const READ_STEP_BYTES: usize = 512 << 10;
 
 impl Api {
     /// Waits until a read sees every write that was acknowledged before it.
-    pub(super) async fn read_barrier(&self, caller: &Caller) -> Result<(), EtcdError> {
+    pub(super) async fn read_barrier(&self, caller: &Caller) -> Result<()> {
         if !self.store.is_sole_member() {
             self.store.read_barrier().await?;
             caller.notes.set_times(RequestTimes::Read { confirmed: Instant::now() });
@@ -51,7 +51,7 @@ impl Api {
         &self,
         caller: &Caller,
         request: &Authorized<Range>,
-    ) -> Result<RangeOutcome, EtcdError> {
+    ) -> Result<RangeOutcome> {
         let begun = Instant::now();
         let (reader, query) = (self.store.reader(request), request.request());
         let is_list = !query.range_end.is_empty() && in_key_order(query) && !is_filtered(query);
@@ -77,7 +77,7 @@ impl Api {
         &self,
         caller: &Caller,
         request: &Authorized<Range>,
-    ) -> Result<RangeOutcome, EtcdError> {
+    ) -> Result<RangeOutcome> {
         let (reader, query) = (self.store.reader(request), request.request());
         let cursor = RangeCursor::open(reader, query.clone())?;
         if !cursor.has_short_steps()
@@ -109,7 +109,7 @@ impl Api {
     }
 
     /// Evaluates a transaction that only reads.
-    pub(super) async fn read_txn(&self, txn: &Authorized<Txn>) -> Result<TxnOutcome, EtcdError> {
+    pub(super) async fn read_txn(&self, txn: &Authorized<Txn>) -> Result<TxnOutcome> {
         let reader = self.store.reader(txn);
         let evaluate = |reader: &Reader| state::txn::read_only(reader, txn.request());
         if let Some(outcome) = answer_at_once(reader, evaluate) {

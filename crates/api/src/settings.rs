@@ -5,7 +5,7 @@ use member::replies::RequestError;
 use tokio::sync::{mpsc, oneshot};
 
 use super::permissions::Maintenance;
-use super::{Api, Caller, EtcdError};
+use super::{Api, Caller, EtcdError, Result};
 
 /// A request to the task that has the settings, with the sender for its answer.
 #[derive(Debug)]
@@ -38,20 +38,20 @@ impl Api {
         self
     }
 
-    async fn request_settings(&self, request: SettingsRequest) -> Result<(), EtcdError> {
+    async fn ask<T>(&self, request: fn(oneshot::Sender<T>) -> SettingsRequest) -> Result<T> {
         let settings = self.settings.as_ref().ok_or(EtcdError::Stopped)?;
-        settings.send(request).await.map_err(|_| EtcdError::Stopped)
+        let (reply, answer) = oneshot::channel();
+        settings.send(request(reply)).await.map_err(|_| EtcdError::Stopped)?;
+        answer.await.map_err(|_| EtcdError::Stopped)
     }
 
     /// The settings as a configuration file, without secrets.
     ///
     /// # Errors
     /// The caller may not read them, or the member stops.
-    pub async fn show_settings(&self, caller: &Caller) -> Result<String, EtcdError> {
-        let _ = self.authorize(caller, Maintenance::ShowSettings).await?;
-        let (request, answer) = oneshot::channel();
-        self.request_settings(SettingsRequest::Show(request)).await?;
-        answer.await.map_err(|_| EtcdError::Stopped)
+    pub async fn show_settings(&self, caller: &Caller) -> Result<String> {
+        let _ = self.authorize(caller, Maintenance::SHOW_SETTINGS).await?;
+        self.ask(SettingsRequest::Show).await
     }
 
     /// Reads the settings again, and uses those that can change while the member runs.
@@ -59,22 +59,16 @@ impl Api {
     /// # Errors
     /// See [`ReloadError`]. The former settings stay in use.
     pub async fn reload(&self, caller: &Caller) -> Result<Changes, ReloadError> {
-        let _ = self.authorize(caller, Maintenance::Reload).await?;
-        let (request, answer) = oneshot::channel();
-        self.request_settings(SettingsRequest::Reload(request)).await?;
-        answer.await.map_err(|_| EtcdError::Stopped)?.map_err(ReloadError::Invalid)
+        let _ = self.authorize(caller, Maintenance::RELOAD).await?;
+        self.ask(SettingsRequest::Reload).await?.map_err(ReloadError::Invalid)
     }
 
     /// Logs events of these levels until the settings are read again.
     ///
     /// # Errors
     /// The caller may not do that.
-    pub async fn set_log_levels(
-        &self,
-        caller: &Caller,
-        levels: &LogLevels,
-    ) -> Result<(), EtcdError> {
-        let _ = self.authorize(caller, Maintenance::SetLogLevels).await?;
+    pub async fn set_log_levels(&self, caller: &Caller, levels: &LogLevels) -> Result<()> {
+        let _ = self.authorize(caller, Maintenance::SET_LOG_LEVELS).await?;
         telemetry::set_levels(levels);
         tracing::info!(%levels, "the levels of the log have changed");
         Ok(())

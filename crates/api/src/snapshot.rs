@@ -25,7 +25,7 @@ use state::engine::{EngineError, EngineView};
 use state::view::ReadBudget;
 use storage::etcd::EtcdImage;
 
-use super::EtcdError;
+use super::{EtcdError, Result};
 
 /// Bytes of data in one message of a snapshot; etcd's number.
 const SNAPSHOT_MESSAGE_BYTES: usize = 32 << 10;
@@ -74,21 +74,23 @@ impl SnapshotReader {
         format: SnapshotFormat,
         threads: Pool,
         duty_cycle: DutyCycle,
-    ) -> Result<SnapshotReader, EtcdError> {
-        let open = move |budget| {
-            Ok::<_, EngineError>(match format {
-                SnapshotFormat::Etcd => Content::Etcd(Box::new(EtcdImage::in_steps(
-                    view,
-                    pause_between_steps(duty_cycle, budget),
-                )?)),
-                SnapshotFormat::MetaStore => {
-                    Content::Checkpoint(Box::new(CheckpointWriter::new(view, cluster)?))
+    ) -> Result<SnapshotReader> {
+        let open = move |budget| -> Result<(u64, Content), EngineError> {
+            match format {
+                SnapshotFormat::Etcd => {
+                    let pause = pause_between_steps(duty_cycle, budget);
+                    let mut image = EtcdImage::in_steps(view, pause)?;
+                    Ok((image.total_bytes(), Box::new(move || image.next_chunk())))
                 }
-            })
+                SnapshotFormat::MetaStore => {
+                    let mut checkpoint = CheckpointWriter::new(view, cluster)?;
+                    Ok((checkpoint.total_bytes(), Box::new(move || checkpoint.next_chunk())))
+                }
+            }
         };
-        let content = threads.run(open).await??;
-        let cutter = Some(Cutter::new(content.total_bytes()));
-        let step = Some(threads.start(|_| content.step()));
+        let (total_bytes, content) = threads.run(open).await??;
+        let cutter = Some(Cutter::new(total_bytes));
+        let step = Some(threads.start(|_| read_step(content)));
         Ok(SnapshotReader { threads, step, chunks: VecDeque::new(), cutter })
     }
 
@@ -96,7 +98,7 @@ impl SnapshotReader {
     ///
     /// # Errors
     /// The storage failed: the copy is not whole.
-    pub async fn next(&mut self) -> Result<Option<SnapshotPart>, EtcdError> {
+    pub async fn next(&mut self) -> Result<Option<SnapshotPart>> {
         while let Some(cutter) = &mut self.cutter {
             if let Some(part) = cutter.cut(&mut self.chunks) {
                 return Ok(Some(part));
@@ -108,7 +110,7 @@ impl SnapshotReader {
             self.step = None;
             let Step { chunks, rest } = step?.map_err(log_read_error)?;
             self.chunks = chunks;
-            self.step = rest.map(|content| self.threads.start(|_| content.step()));
+            self.step = rest.map(|content| self.threads.start(|_| read_step(content)));
         }
         Ok(None)
     }
@@ -134,36 +136,17 @@ fn log_read_error(error: EngineError) -> EtcdError {
     EtcdError::SnapshotCut
 }
 
-/// The data in one of the formats.
-enum Content {
-    Etcd(Box<EtcdImage>),
-    Checkpoint(Box<CheckpointWriter>),
-}
+/// Returns the next chunk of the data, in either format.
+type Content = Box<dyn FnMut() -> Result<Option<Bytes>, EngineError> + Send>;
 
-impl Content {
-    fn total_bytes(&self) -> u64 {
-        match self {
-            Content::Etcd(image) => image.total_bytes(),
-            Content::Checkpoint(checkpoint) => checkpoint.total_bytes(),
-        }
+fn read_step(mut content: Content) -> Result<Step, EngineError> {
+    let (mut chunks, mut bytes) = (VecDeque::new(), 0);
+    while bytes < SNAPSHOT_STEP_BYTES {
+        let Some(chunk) = content()? else { return Ok(Step { chunks, rest: None }) };
+        bytes += chunk.len();
+        chunks.push_back(chunk);
     }
-
-    fn next_chunk(&mut self) -> Result<Option<Bytes>, EngineError> {
-        match self {
-            Content::Etcd(image) => image.next_chunk(),
-            Content::Checkpoint(checkpoint) => checkpoint.next_chunk(),
-        }
-    }
-
-    fn step(mut self) -> Result<Step, EngineError> {
-        let (mut chunks, mut bytes) = (VecDeque::new(), 0);
-        while bytes < SNAPSHOT_STEP_BYTES {
-            let Some(chunk) = self.next_chunk()? else { return Ok(Step { chunks, rest: None }) };
-            bytes += chunk.len();
-            chunks.push_back(chunk);
-        }
-        Ok(Step { chunks, rest: Some(self) })
-    }
+    Ok(Step { chunks, rest: Some(content) })
 }
 
 /// Cuts the data into parts, and hashes each just before it is sent: then its bytes come into the cache of one processor only.

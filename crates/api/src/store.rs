@@ -1,19 +1,17 @@
 //! The only way from a request to the data of the member.
 //!
-//! Methods that read or change data take an [`Authorized`] request. The others return what every answer, health check and
-//! metric shows: ids, the configuration, the leader, the number of keys. They also serve authorization itself, which needs the
-//! users and roles, and the commands of the member itself.
+//! Methods that read or change data take an [`Authorized`] request. The others, and those of [`MemberInfo`], return what every
+//! answer, health check and metric shows: ids, the configuration, the leader, the number of keys. They also serve authorization
+//! itself, which needs the users and roles, and the commands of the member itself.
 
+use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use config::Config;
 use futures_util::FutureExt as _;
-use member::handle::{CurrentConfig, Header, MemberHandle, Proposer};
+use member::handle::{MemberHandle, MemberInfo, Proposer};
 use member::messages::{ApplierMessage, CoreInput};
-use member::replies::RequestError;
-use member::status::NodeStatus;
 use member::upgrade;
 use member::watch_queue::WatchQueue;
 use node::messages::{ConsensusInput, Query, QueryReply};
@@ -23,17 +21,17 @@ use state::command::{Operation, Range};
 use state::engine::EngineView;
 use state::members::{Member, MemberChange};
 use state::mvcc::range::{ReadError, range};
-use state::outcome::{AlarmMember, Outcome};
+use state::outcome::Outcome;
 use state::schema::Table;
-use state::view::{Published, Reader};
+use state::view::Reader;
 use state::watch::StreamId;
-use state::{ClusterId, ClusterTime, KeyRange, LeaseId, MemberId, Revision};
+use state::{KeyRange, LeaseId, MemberId, Revision};
 use telemetry::stages::RequestTimes;
 
 use super::authorize::Authorized;
-use super::permissions::{Maintenance, MemberList, OverQuota, ReadsKeys, ReadsUsers};
+use super::permissions::{AnyUser, AuthRead, Maintenance, OverQuota, ReadsKeys};
 use super::watch::HubSubscription;
-use super::{Caller, EtcdError, Reply};
+use super::{Caller, EtcdError, Reply, Result};
 
 /// How long the member waits for a write of a lock request that has timed out, to undo it: longer than most outages.
 const LATE_OUTCOME_MAX: Duration = Duration::from_secs(600);
@@ -42,62 +40,22 @@ pub(super) struct AuthorizedStore {
     member: MemberHandle,
 }
 
+impl Deref for AuthorizedStore {
+    type Target = MemberInfo;
+
+    fn deref(&self) -> &MemberInfo {
+        &self.member
+    }
+}
+
 impl AuthorizedStore {
     pub(super) fn new(member: MemberHandle) -> AuthorizedStore {
         AuthorizedStore { member }
     }
 
-    pub(super) fn header(&self) -> Header {
-        self.member.header()
-    }
-
-    pub(super) fn header_of_read(&self, revision: Revision) -> Header {
-        self.member.header_of_read(revision)
-    }
-
-    pub(super) fn config(&self) -> CurrentConfig {
-        self.member.config()
-    }
-
-    /// Uses these settings from now on.
-    pub(super) fn set_config(&self, config: Config) -> Result<(), RequestError> {
-        self.member.set_config(config)
-    }
-
-    pub(super) fn member_id(&self) -> MemberId {
-        self.member.member_id()
-    }
-
-    pub(super) fn cluster_id(&self) -> ClusterId {
-        ClusterId(self.member.header().cluster_id)
-    }
-
-    pub(super) fn status(&self) -> NodeStatus {
-        self.member.status()
-    }
-
-    pub(super) fn alarms(&self) -> Vec<AlarmMember> {
-        self.member.alarms()
-    }
-
     /// Whether this cluster copies the changes of another one, and refuses those of its own clients.
     pub(super) fn is_following(&self) -> bool {
         self.inspect(|published| published.tables.alarms.is_following())
-    }
-
-    /// The published state except the keys: users and roles, alarms, cluster time.
-    pub(super) fn published(&self) -> Arc<Published> {
-        self.member.reader().published()
-    }
-
-    /// The cluster time now, for deadlines.
-    pub(super) fn cluster_time(&self, published: &Published) -> ClusterTime {
-        self.member.cluster_time().max(published.time)
-    }
-
-    /// Looks at the published state for a moment.
-    pub(super) fn inspect<T>(&self, look: impl FnOnce(&Published) -> T) -> T {
-        self.member.reader().inspect(look)
     }
 
     /// The lowest revision that may be read; `None` before the first compaction.
@@ -115,29 +73,8 @@ impl AuthorizedStore {
         self.member.reader().keeps_values_resident()
     }
 
-    /// Whether clients must not see the data.
-    pub(super) fn is_fenced(&self) -> bool {
-        self.member.is_fenced()
-    }
-
-    /// Whether this member has no vote.
-    pub(super) fn is_learner(&self) -> bool {
-        self.member.is_learner()
-    }
-
-    pub(super) fn new_lease_id(&self) -> i64 {
-        self.member.new_lease_id()
-    }
-
-    pub(super) fn quota_available(&self, cost_bytes: u64) -> bool {
-        self.member.quota_available(cost_bytes)
-    }
-
     /// Raises this member's NOSPACE alarm, and waits until it is active.
-    pub(super) async fn raise_nospace(
-        &self,
-        _request: Authorized<OverQuota>,
-    ) -> Result<(), EtcdError> {
+    pub(super) async fn raise_nospace(&self, _request: Authorized<OverQuota>) -> Result<()> {
         Ok(self.member.raise_nospace().await?)
     }
 
@@ -146,7 +83,7 @@ impl AuthorizedStore {
         &self,
         operation: Authorized<Operation>,
         caller: &Caller,
-    ) -> impl Future<Output = Result<Reply<Outcome>, EtcdError>> {
+    ) -> impl Future<Output = Result<Reply<Outcome>>> {
         let (operation, principal) = operation.into_parts();
         let timeout = match caller.awaits_late_outcome {
             true => LATE_OUTCOME_MAX,
@@ -168,7 +105,7 @@ impl AuthorizedStore {
     pub(super) fn propose_as_member(
         &self,
         operation: Operation,
-    ) -> impl Future<Output = Result<Reply<Outcome>, EtcdError>> + Send + use<> {
+    ) -> impl Future<Output = Result<Reply<Outcome>>> + Send + use<> {
         let member = self.member.clone();
         async move {
             let applied = member.propose(operation).await?;
@@ -176,13 +113,8 @@ impl AuthorizedStore {
         }
     }
 
-    /// Why a command that was proposed at `begun` has timed out.
-    pub(super) fn timeout_cause(&self, begun: Instant) -> EtcdError {
-        self.member.timeout_cause(begun).into()
-    }
-
     /// Sends a query to the applier, and waits for its reply.
-    pub(super) async fn query(&self, query: Authorized<Query>) -> Result<QueryReply, EtcdError> {
+    pub(super) async fn query(&self, query: Authorized<Query>) -> Result<QueryReply> {
         let (query, principal) = query.into_parts();
         match self.member.query(principal, query).await? {
             QueryReply::Refused(refusal) => Err(refusal.into()),
@@ -191,11 +123,7 @@ impl AuthorizedStore {
     }
 
     /// Whether this member has such a lease.
-    pub(super) fn has_lease(
-        &self,
-        _request: &Authorized<Query>,
-        id: LeaseId,
-    ) -> Result<bool, EtcdError> {
+    pub(super) fn has_lease(&self, _request: &Authorized<Query>, id: LeaseId) -> Result<bool> {
         let row = self.member.reader().engine_view().get(Table::Lease, &id.0.to_be_bytes());
         Ok(row.map_err(ReadError::from)?.is_some())
     }
@@ -205,7 +133,7 @@ impl AuthorizedStore {
         self.member.reader()
     }
 
-    pub(super) fn users_and_roles<T: ReadsUsers>(&self, _request: &Authorized<T>) -> Auth {
+    pub(super) fn users_and_roles(&self, _request: &Authorized<AuthRead<'_>>) -> Auth {
         self.inspect(|published| published.tables.auth.clone())
     }
 
@@ -215,29 +143,19 @@ impl AuthorizedStore {
     }
 
     /// Reads the first key, for health checks, and does not return it.
-    pub(super) fn read_any_key(&self) -> Result<(), EtcdError> {
+    pub(super) fn read_any_key(&self) -> Result<()> {
         let (key, range_end) = (vec![0].into(), vec![0].into());
         let any = Range { key, range_end, limit: 1, keys_only: true, ..Range::default() };
         range(self.member.reader(), &any)?;
         Ok(())
     }
 
-    /// Whether a read sees every write that was acknowledged, without waiting.
-    pub(super) fn is_sole_member(&self) -> bool {
-        self.member.is_sole_member()
-    }
-
-    /// Waits until a read sees every write that was acknowledged before the call.
-    pub(super) async fn read_barrier(&self) -> Result<(), EtcdError> {
-        Ok(self.member.read_barrier().await?)
-    }
-
-    pub(super) fn members(&self, _request: &Authorized<MemberList>) -> Vec<Member> {
+    pub(super) fn members(&self, _request: &Authorized<AnyUser>) -> Vec<Member> {
         self.member.members()
     }
 
     /// Asks all members for their format levels.
-    pub(super) async fn levels(&self, _request: &Authorized<MemberList>) -> Levels {
+    pub(super) async fn levels(&self, _request: &Authorized<AnyUser>) -> Levels {
         upgrade::levels(&self.member).await
     }
 
@@ -247,10 +165,7 @@ impl AuthorizedStore {
     }
 
     /// Changes the membership and waits until this member has applied that.
-    pub(super) async fn change_member(
-        &self,
-        change: Authorized<MemberChange>,
-    ) -> Result<Outcome, EtcdError> {
+    pub(super) async fn change_member(&self, change: Authorized<MemberChange>) -> Result<Outcome> {
         Ok(self.member.change_member(change.into_parts().0).await??)
     }
 
@@ -258,16 +173,11 @@ impl AuthorizedStore {
         self.member.connected_for(member).is_some()
     }
 
-    /// How long another member has been connected; `None` if it is not.
-    pub(super) fn connected_for(&self, member: MemberId) -> Option<Duration> {
-        self.member.connected_for(member)
-    }
-
     pub(super) fn transfer_leadership(
         &self,
         _request: &Authorized<Maintenance>,
         target: MemberId,
-    ) -> Result<(), EtcdError> {
+    ) -> Result<()> {
         let transfer = ConsensusInput::Transfer(Some(target));
         Ok(self.member.send(CoreInput::Consensus([transfer].into()))?)
     }
@@ -278,10 +188,7 @@ impl AuthorizedStore {
     }
 
     /// Makes the engine return free space to the disk now, and waits until it has written its deletions.
-    pub(super) async fn free_space(
-        &self,
-        _request: &Authorized<Maintenance>,
-    ) -> Result<(), EtcdError> {
+    pub(super) async fn free_space(&self, _request: &Authorized<Maintenance>) -> Result<()> {
         let (reply, has_succeeded) = tokio::sync::oneshot::channel();
         self.member.send(CoreInput::Applier(ApplierMessage::FreeSpace(reply)))?;
         let has_succeeded = has_succeeded.await.map_err(|_| EtcdError::Stopped)?;
@@ -294,7 +201,7 @@ impl AuthorizedStore {
         stream: StreamId,
         queue: Arc<WatchQueue>,
         all_watches: Arc<AtomicUsize>,
-    ) -> Result<HubSubscription, EtcdError> {
+    ) -> Result<HubSubscription> {
         let open = ApplierMessage::OpenWatch { stream, queue };
         self.member.send(CoreInput::Applier(open))?;
         Ok(HubSubscription::new(self.member.clone(), stream, all_watches))

@@ -4,8 +4,8 @@ use node::upgrade::{Levels, NotFinalizable};
 use state::command::Operation;
 use state::members::Member;
 
-use super::permissions::{Maintenance, MemberList};
-use super::{Api, Caller, EtcdError, Reply};
+use super::permissions::{AnyUser, Maintenance};
+use super::{Api, Caller, Reply, Result};
 
 /// The members, and their levels.
 #[derive(Clone, Debug)]
@@ -16,20 +16,20 @@ pub struct UpgradeStatus {
 
 impl Api {
     /// Asks all members for their levels.
-    pub async fn upgrade_status(&self, caller: &Caller) -> Result<Reply<UpgradeStatus>, EtcdError> {
+    pub async fn upgrade_status(&self, caller: &Caller) -> Result<Reply<UpgradeStatus>> {
         self.store.read_barrier().await?;
-        let permission = self.authorize(caller, MemberList).await?;
+        let permission = self.authorize(caller, AnyUser("MemberList")).await?;
         let levels = self.store.levels(&permission).await;
         let outcome = UpgradeStatus { members: self.store.members(&permission), levels };
-        Ok(Reply { header: self.header(), outcome })
+        Ok(self.reply(outcome))
     }
 
     /// Activates the highest level that all members read, unless that is the active one.
     pub async fn upgrade_finalize(
         &self,
         caller: &Caller,
-    ) -> Result<Result<Reply<UpgradeStatus>, NotFinalizable>, EtcdError> {
-        let _ = self.authorize(caller, Maintenance::UpgradeFinalize).await?;
+    ) -> Result<Result<Reply<UpgradeStatus>, NotFinalizable>> {
+        let _ = self.authorize(caller, Maintenance::UPGRADE_FINALIZE).await?;
         let status = self.upgrade_status(caller).await?;
         let raise = match status.outcome.levels.finalize() {
             Ok(Some(raise)) => raise,

@@ -11,7 +11,7 @@ use state::command::{self, TxnOperation};
 use state::limits::PUT_OVERHEAD_BYTES;
 use state::mvcc::range::{in_key_order, is_filtered};
 
-use super::error::EtcdError;
+use super::error::{EtcdError, Result};
 
 mod overlap;
 
@@ -28,7 +28,7 @@ pub(super) const TXN_OPS_FACTOR: usize = 8;
 ///
 /// # Errors
 /// Without a key, or with a sort order or target that does not exist.
-pub fn range(request: pb::RangeRequest) -> Result<command::Range, EtcdError> {
+pub fn range(request: pb::RangeRequest) -> Result<command::Range> {
     if request.key.is_empty() {
         return Err(EtcdError::EmptyKey);
     }
@@ -58,7 +58,7 @@ pub fn range(request: pb::RangeRequest) -> Result<command::Range, EtcdError> {
 ///
 /// # Errors
 /// As [`range`]; or it asks for an order other than that of the keys, or leaves out keys by their revisions.
-pub fn range_stream(request: pb::RangeRequest) -> Result<command::Range, EtcdError> {
+pub fn range_stream(request: pb::RangeRequest) -> Result<command::Range> {
     let range = range(request)?;
     // A target without an order is accepted, as by etcd: the whole answer is sorted by it first.
     let by_order = range.sort_order != pb::range_request::SortOrder::None as i32;
@@ -75,7 +75,7 @@ pub fn range_stream(request: pb::RangeRequest) -> Result<command::Range, EtcdErr
 ///
 /// # Errors
 /// Without a key, or with a value or lease although it wants to keep what is there.
-pub fn put(request: pb::PutRequest) -> Result<command::Put, EtcdError> {
+pub fn put(request: pb::PutRequest) -> Result<command::Put> {
     if request.key.is_empty() {
         return Err(EtcdError::EmptyKey);
     }
@@ -99,7 +99,7 @@ pub fn put(request: pb::PutRequest) -> Result<command::Put, EtcdError> {
 ///
 /// # Errors
 /// Without a key.
-pub fn delete_range(request: pb::DeleteRangeRequest) -> Result<command::DeleteRange, EtcdError> {
+pub fn delete_range(request: pb::DeleteRangeRequest) -> Result<command::DeleteRange> {
     if request.key.is_empty() {
         return Err(EtcdError::EmptyKey);
     }
@@ -131,10 +131,7 @@ impl From<usize> for TxnOpsMax {
 /// # Errors
 /// The first thing wrong with it: size, compares, operations in order, and last whether a list
 /// writes a key twice.
-pub fn txn(
-    request: pb::TxnRequest,
-    ops_max: impl Into<TxnOpsMax>,
-) -> Result<command::Txn, EtcdError> {
+pub fn txn(request: pb::TxnRequest, ops_max: impl Into<TxnOpsMax>) -> Result<command::Txn> {
     let TxnOpsMax { list, total } = ops_max.into();
     let txn = nested_txn(request, list, TXN_DEPTH_MAX)?;
     if operations(&txn) > total {
@@ -160,26 +157,18 @@ fn operations(txn: &command::Txn) -> usize {
 }
 
 /// Each level may be as wide as its parent has left room for, and inherits the rest.
-fn nested_txn(
-    request: pb::TxnRequest,
-    ops_max: usize,
-    depth_max: usize,
-) -> Result<command::Txn, EtcdError> {
+fn nested_txn(request: pb::TxnRequest, ops_max: usize, depth_max: usize) -> Result<command::Txn> {
     let width = request.compare.len().max(request.success.len()).max(request.failure.len());
     let Some(ops_left) = ops_max.checked_sub(width) else { return Err(EtcdError::TooManyOps) };
     let Some(depth_left) = depth_max.checked_sub(1) else { return Err(EtcdError::TooManyOps) };
     let compare = request.compare.into_iter().map(compare).collect::<Result<_, _>>()?;
-    let ops = |ops: Vec<pb::RequestOp>| -> Result<Vec<command::TxnOp>, EtcdError> {
+    let ops = |ops: Vec<pb::RequestOp>| -> Result<Vec<command::TxnOp>> {
         ops.into_iter().map(|op| txn_op(op, ops_left, depth_left)).collect()
     };
     Ok(command::Txn { compare, success: ops(request.success)?, failure: ops(request.failure)? })
 }
 
-fn txn_op(
-    op: pb::RequestOp,
-    ops_max: usize,
-    depth_max: usize,
-) -> Result<command::TxnOp, EtcdError> {
+fn txn_op(op: pb::RequestOp, ops_max: usize, depth_max: usize) -> Result<command::TxnOp> {
     let operation = match op.request {
         Some(Request::RequestRange(request)) => TxnOperation::Range(range(request)?),
         Some(Request::RequestPut(request)) => TxnOperation::Put(put(request)?),
@@ -196,7 +185,7 @@ fn txn_op(
 }
 
 /// Keeps of the operands the one that belongs to the target; a wrong one counts as zero.
-fn compare(compare: pb::Compare) -> Result<command::Compare, EtcdError> {
+fn compare(compare: pb::Compare) -> Result<command::Compare> {
     if compare.key.is_empty() {
         return Err(EtcdError::EmptyKey);
     }

@@ -12,15 +12,15 @@ use state::watch::{HubInput, ReadPermission, StreamId};
 use state::{KeyRange, Term};
 use telemetry::metrics::METRICS;
 
-use super::audit::Audited as _;
-use super::{Api, AuthState, Caller, EtcdError};
+use super::permissions::RequiresPermission as _;
+use super::{Api, AuthState, Caller, EtcdError, Result};
 
 impl Api {
     /// Opens a watch stream whose events arrive in `queue`.
     ///
     /// # Errors
     /// The member is stopping.
-    pub(super) fn open_watch(&self, queue: Arc<WatchQueue>) -> Result<HubSubscription, EtcdError> {
+    pub(super) fn open_watch(&self, queue: Arc<WatchQueue>) -> Result<HubSubscription> {
         let stream = StreamId(self.last_stream.fetch_add(1, Ordering::Relaxed) + 1);
         self.store.subscribe(stream, queue, Arc::clone(&self.watches))
     }
@@ -30,7 +30,7 @@ impl Api {
     ///
     /// # Errors
     /// There is no leader to ask.
-    pub async fn prepare_watch(&self, caller: &Caller) -> Result<(), EtcdError> {
+    pub async fn prepare_watch(&self, caller: &Caller) -> Result<()> {
         match self.identify(caller).await {
             Ok(_) | Err(EtcdError::InvalidAuthToken) => Ok(()),
             Err(error) => Err(error),
@@ -68,7 +68,7 @@ pub(super) struct WatchContext {
 pub(super) struct WatchRights<'a> {
     api: &'a Api,
     /// The user, or why the client could not be identified.
-    pub(super) principal: Result<Principal, EtcdError>,
+    pub(super) principal: Result<Principal>,
     /// The caller that creates a watcher, for the audit log. `None` if existing watchers are checked again.
     creator: Option<&'a Caller>,
 }
@@ -83,23 +83,17 @@ impl ReadPermission for WatchRights<'_> {
 }
 
 impl WatchRights<'_> {
-    fn authorize(&self, range: &KeyRange) -> Result<(), EtcdError> {
+    fn authorize(&self, range: &KeyRange) -> Result<()> {
         if self.creator.is_some() {
-            self.api.check_audit(range)?;
+            self.api.check_audit(|| range.action())?;
             self.api.check_rate(self.principal.as_ref().unwrap_or(&Principal::Client(None)))?;
         }
-        let authorized = self.principal.clone().and_then(|principal| {
-            self.api
-                .authorize_principal(principal, range.clone())
-                .map(|_| self.api.header().revision)
-        });
+        let authorize = |principal| self.api.authorize_principal(principal, range.clone());
+        let authorized = self.principal.clone().and_then(authorize);
+        let authorized = authorized.map(|_| self.api.header().revision);
         if let Some(caller) = self.creator {
-            self.api.audit_request(
-                caller,
-                self.principal.as_ref().ok(),
-                || range.action(),
-                authorized,
-            );
+            let principal = self.principal.as_ref().ok();
+            self.api.audit_request(caller, principal, || range.action(), authorized);
         }
         authorized.map(drop)
     }
@@ -128,7 +122,7 @@ impl HubSubscription {
     ///
     /// # Errors
     /// [`EtcdError::TooManyWatches`]
-    pub(super) fn check_limits(&self) -> Result<(), EtcdError> {
+    pub(super) fn check_limits(&self) -> Result<()> {
         let limits = self.member.config().limits;
         if self.watches < limits.stream_watches
             && self.all_watches.load(Ordering::Relaxed) < limits.watches
@@ -156,7 +150,7 @@ impl HubSubscription {
     ///
     /// # Errors
     /// The member is stopping.
-    pub(super) fn send(&self, input: HubInput) -> Result<(), EtcdError> {
+    pub(super) fn send(&self, input: HubInput) -> Result<()> {
         Ok(self.member.send(CoreInput::Applier(ApplierMessage::Watch(input)))?)
     }
 

@@ -10,23 +10,12 @@ use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use p521::ecdsa::signature::{Signer as _, Verifier as _};
 use p521::ecdsa::{Signature, SigningKey, VerifyingKey};
-use p521::pkcs8::{self, DecodePrivateKey as _, DecodePublicKey as _, spki};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
 use super::Claims;
 
 const HEADER: &str = r#"{"typ":"JWT","alg":"ES512"}"#;
-
-/// Reads a private key in a PEM file.
-pub(super) fn signing_key(pem: &str) -> Result<SigningKey, pkcs8::Error> {
-    SigningKey::from_pkcs8_pem(pem)
-}
-
-/// Reads a public key in a PEM file.
-pub(super) fn verifying_key(pem: &str) -> Result<VerifyingKey, spki::Error> {
-    VerifyingKey::from_public_key_pem(pem)
-}
 
 #[derive(Deserialize)]
 struct Header {
@@ -74,6 +63,8 @@ fn read<T: DeserializeOwned>(part: &str) -> Option<T> {
 
 #[cfg(test)]
 pub(super) mod tests {
+    use p521::pkcs8::{DecodePrivateKey as _, DecodePublicKey as _};
+
     use super::*;
 
     /// The key of RFC 6979, A.2.7.
@@ -93,8 +84,11 @@ yWLNTS/d94IoXmRYQTnC+RtH+H/4I1TWYw90aiig2yV0G1s0qCgAiyKswj+ST6r7
 
     #[test]
     fn signatures_are_those_of_the_standard() {
-        let key = signing_key(KEY).expect("a key");
-        assert_eq!(&verifying_key(PUBLIC_KEY).expect("a key"), key.verifying_key());
+        let key = SigningKey::from_pkcs8_pem(KEY).expect("a key");
+        assert_eq!(
+            &VerifyingKey::from_public_key_pem(PUBLIC_KEY).expect("a key"),
+            key.verifying_key()
+        );
         let signature: Signature = key.try_sign(b"sample").expect("signed");
         let signature: String =
             signature.to_bytes().iter().map(|byte| format!("{byte:02x}")).collect();
@@ -108,7 +102,7 @@ yWLNTS/d94IoXmRYQTnC+RtH+H/4I1TWYw90aiig2yV0G1s0qCgAiyKswj+ST6r7
 
     #[test]
     fn a_token_of_another_algorithm_or_time_is_not_valid() {
-        let key = signing_key(KEY).expect("a key");
+        let key = SigningKey::from_pkcs8_pem(KEY).expect("a key");
         let verify = |header: &str, claims: &str| {
             let mut token = format!("{}.{}", BASE64.encode(header), BASE64.encode(claims));
             let signature: Signature = key.try_sign(token.as_bytes()).expect("signed");

@@ -7,6 +7,7 @@ use jsonwebtoken::{
     Algorithm, AlgorithmFamily, DecodingKey, EncodingKey, Header, Validation, decode, encode,
 };
 use p521::ecdsa::{SigningKey, VerifyingKey};
+use p521::pkcs8::{DecodePrivateKey as _, DecodePublicKey as _};
 
 use super::{Claims, es512, signatures};
 
@@ -120,10 +121,14 @@ fn read_es512(settings: &JwtSettings) -> Result<Keys, JwtError> {
         |path: &Path| Ok::<_, JwtError>(String::from_utf8_lossy(&read_file(path)?).into_owned());
     let signing = match &settings.private_key {
         None => None,
-        Some(path) => Some(es512::signing_key(&read(path)?).map_err(unusable(settings, path))?),
+        Some(path) => {
+            Some(SigningKey::from_pkcs8_pem(&read(path)?).map_err(unusable(settings, path))?)
+        }
     };
     let verifying = match (&settings.public_key, &signing) {
-        (Some(path), _) => es512::verifying_key(&read(path)?).map_err(unusable(settings, path))?,
+        (Some(path), _) => {
+            VerifyingKey::from_public_key_pem(&read(path)?).map_err(unusable(settings, path))?
+        }
         (None, Some(signing)) => *signing.verifying_key(),
         (None, None) => return Err(JwtError::NoKey(settings.algorithm)),
     };

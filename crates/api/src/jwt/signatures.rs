@@ -13,8 +13,8 @@ use ring::signature::{
 /// Makes `jsonwebtoken` use this module.
 pub(super) fn install() {
     static PROVIDER: CryptoProvider = CryptoProvider {
-        signer_factory: |algorithm, key| check(*algorithm, key.family(), key.clone()),
-        verifier_factory: |algorithm, key| check_verifier(*algorithm, key.family(), key.clone()),
+        signer_factory: |algorithm, key| Ok(Key::new(*algorithm, key.family(), key)?),
+        verifier_factory: |algorithm, key| Ok(Key::new(*algorithm, key.family(), key)?),
         key_utils: KeyUtils::new_unimplemented(),
     };
     // It fails if it was installed before.
@@ -27,26 +27,13 @@ struct Key<K> {
     key: K,
 }
 
-fn check(
-    algorithm: Algorithm,
-    family: AlgorithmFamily,
-    key: EncodingKey,
-) -> errors::Result<Box<dyn JwtSigner>> {
-    if algorithm.family() != family {
-        return Err(errors::ErrorKind::InvalidKeyFormat.into());
+impl<K: Clone> Key<K> {
+    fn new(algorithm: Algorithm, family: AlgorithmFamily, key: &K) -> errors::Result<Box<Key<K>>> {
+        if algorithm.family() != family {
+            return Err(errors::ErrorKind::InvalidKeyFormat.into());
+        }
+        Ok(Box::new(Key { algorithm, key: key.clone() }))
     }
-    Ok(Box::new(Key { algorithm, key }))
-}
-
-fn check_verifier(
-    algorithm: Algorithm,
-    family: AlgorithmFamily,
-    key: DecodingKey,
-) -> errors::Result<Box<dyn JwtVerifier>> {
-    if algorithm.family() != family {
-        return Err(errors::ErrorKind::InvalidKeyFormat.into());
-    }
-    Ok(Box::new(Key { algorithm, key }))
 }
 
 /// The key that verifies what `signing` signs.

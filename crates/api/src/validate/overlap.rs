@@ -16,13 +16,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use state::command::{DeleteRange, TxnOp, TxnOperation};
 
-use crate::error::EtcdError;
+use crate::error::{EtcdError, Result};
 
 /// Checks one list of a transaction.
 ///
 /// # Errors
 /// [`EtcdError::DuplicateKey`] if a key in it would be written twice.
-pub(super) fn check(ops: &[TxnOp]) -> Result<(), EtcdError> {
+pub(super) fn check(ops: &[TxnOp]) -> Result<()> {
     match ops {
         // By far the most common lists have nothing to collide with.
         [] => Ok(()),
@@ -38,7 +38,7 @@ struct Writes<'a> {
     deletes: Intervals<'a>,
 }
 
-fn writes_of(ops: &[TxnOp]) -> Result<Writes<'_>, EtcdError> {
+fn writes_of(ops: &[TxnOp]) -> Result<Writes<'_>> {
     let mut writes = Writes::default();
     for op in ops {
         if let Some(TxnOperation::DeleteRange(delete)) = &op.operation {
@@ -69,7 +69,7 @@ impl<'a> Writes<'a> {
     ///
     /// Each step takes as long as the smaller of two sets. So all levels together take O(n log n), however
     /// deep a request nests: visiting every key again on each level would take a second for 2 MiB.
-    fn add(&mut self, inner: Writes<'a>) -> Result<(), EtcdError> {
+    fn add(&mut self, inner: Writes<'a>) -> Result<()> {
         let keys = self.puts.len() + inner.puts.len();
         let deletes_a_put = self.deletes.contains_any(&inner.puts);
         extend_larger(&mut self.puts, inner.puts);
