@@ -32,13 +32,26 @@ use tokio_util::either::Either;
 use tonic::Status;
 
 use body::{GrpcBody, frame};
-use call_options::CallOptions;
 use fair_stream::FairStream;
 use idle_timeout::IdleTimeoutStream;
 use messages::{MessageReader, RpcKind};
 use shutdown_stream::ShutdownStream;
-use status::{deadline_exceeded, unknown_method};
-use stream_end::{LeaderLoss, StreamEnds};
+use stream_end::{LeaderLoss, StreamEnd};
+
+/// A unary method that calls a method of [`Api`], and converts its reply to the response.
+macro_rules! forward {
+    ($call:ident, $method:ident(request) => $response:expr) => {
+        $call.unary(async |api, caller, request| {
+            $crate::grpc::message($response(api.$method(&caller, request).await?))
+        })
+    };
+    // All requests without fields have the encoding of `()`.
+    ($call:ident, $method:ident($($argument:literal)?) => $response:expr) => {
+        $call.unary(async |api, caller, ()| {
+            $crate::grpc::message($response(api.$method(&caller, $($argument)?).await?))
+        })
+    };
+}
 
 mod auth;
 mod batch;
@@ -57,7 +70,6 @@ mod range_stream;
 mod response;
 mod shutdown_stream;
 mod snapshot_message;
-mod status;
 mod stream_end;
 mod upgrade;
 mod watch;
@@ -105,7 +117,7 @@ impl Services {
     /// # Panics
     /// Outside of a runtime.
     pub fn new(api: Arc<Api>, shutdown: Shutdown) -> Services {
-        let leader_loss = Arc::new(LeaderLoss::watch(Arc::clone(&api), shutdown));
+        let leader_loss = LeaderLoss::watch(Arc::clone(&api), shutdown);
         Services { api, leader_loss }
     }
 
@@ -130,7 +142,9 @@ impl Services {
     pub async fn receive<T>(&self, request: impl Future<Output = T>) -> Result<T, Status> {
         let time_max = self.api.config().limits.request_receive;
         let received = tokio::time::timeout(time_max, request).await;
-        received.inspect_err(|_| METRICS.refused("slow_senders")).map_err(|_| deadline_exceeded())
+        received
+            .inspect_err(|_| METRICS.refused("slow_senders"))
+            .map_err(|_| EtcdError::DeadlineExceeded.into())
     }
 
     /// Answers one request.
@@ -143,7 +157,9 @@ impl Services {
             return Either::Left(ready(refusal));
         }
         let (head, body) = request.into_parts();
-        let options = CallOptions::new(&head.headers);
+        // A malformed timeout was refused above.
+        let timeout = call_options::timeout(&head.headers).ok().flatten();
+        let content_type = call_options::content_type(&head.headers);
         let memory = caller.connection.memory.clone();
         let answer = match self.begin(&head, body, caller) {
             Ok(answer) => answer,
@@ -152,12 +168,12 @@ impl Services {
         // A copy, because the URI keeps a whole buffer of the connection in memory.
         let path: Box<str> = head.uri.path().into();
         Either::Right(async move {
-            let deadline = options.timeout.map(|timeout| Instant::now() + timeout);
+            let deadline = timeout.map(|timeout| Instant::now() + timeout);
             let answered = match deadline {
                 None => contain_panic(answer, &path).await,
                 Some(deadline) => Box::pin(timeout_at(deadline, contain_panic(answer, &path)))
                     .await
-                    .unwrap_or_else(|_| Err(deadline_exceeded())),
+                    .unwrap_or_else(|_| Err(EtcdError::DeadlineExceeded.into())),
             };
             let mut response = match answered {
                 Ok(mut body) => {
@@ -169,7 +185,7 @@ impl Services {
             if let Some(deadline) = deadline {
                 response.body_mut().end_at(deadline);
             }
-            if let Some(content_type) = options.content_type {
+            if let Some(content_type) = content_type {
                 response.headers_mut().insert(header::CONTENT_TYPE, content_type);
             }
             response
@@ -212,7 +228,9 @@ impl Services {
             _ => return Err(Status::unimplemented(format!("unknown service {service}"))),
         }
         .map(|answer| self.after_start(path, answer))
-        .ok_or_else(|| unknown_method(service, method))
+        .ok_or_else(|| {
+            Status::unimplemented(format!("unknown method {method} for service {service}"))
+        })
     }
 
     /// Delays a call that arrives while the member starts: its data may be old, or not checked yet.
@@ -287,9 +305,7 @@ impl<B: RequestBody> Call<B> {
                 chunked_list::body(response::range(reply), memory, unread_max)
             }),
             "RangeStream" => self.range_stream(),
-            "Put" => self.unary(async |api, caller, request| {
-                message(response::put(api.put(&caller, request).await?))
-            }),
+            "Put" => forward!(self, put(request) => response::put),
             "DeleteRange" => self.unary(async |api, caller, request| {
                 let reply = api.delete_range(&caller, request).await?;
                 // The keys are deleted, so the error for a lack of memory must not say that nothing was written.
@@ -303,16 +319,14 @@ impl<B: RequestBody> Call<B> {
                 };
                 chunked_list::message(&api, response::txn(reply), refusal).await
             }),
-            "Compact" => self.unary(async |api, caller, request| {
-                message(response::compact(api.compact(&caller, request).await?))
-            }),
+            "Compact" => forward!(self, compact(request) => response::only_header),
             _ => return None,
         })
     }
 
     fn watch(self, method: &str) -> Option<ResponseFuture> {
         (method == "Watch").then(|| {
-            let end = self.ends().draining;
+            let end = self.end_on_drain();
             let Call { services, caller, messages, .. } = self;
             Box::pin(async move {
                 services.api.prepare_watch(&caller).await?;
@@ -323,12 +337,8 @@ impl<B: RequestBody> Call<B> {
 
     fn lease(self, method: &str) -> Option<ResponseFuture> {
         Some(match method {
-            "LeaseGrant" => self.unary(async |api, caller, request| {
-                message(response::lease_grant(api.lease_grant(&caller, request).await?))
-            }),
-            "LeaseRevoke" => self.unary(async |api, caller, request| {
-                message(response::lease_revoke(api.lease_revoke(&caller, request).await?))
-            }),
+            "LeaseGrant" => forward!(self, lease_grant(request) => response::lease_grant),
+            "LeaseRevoke" => forward!(self, lease_revoke(request) => response::only_header),
             "LeaseKeepAlive" => self.lease_keep_alive(),
             "LeaseTimeToLive" => {
                 self.unary(async |api, caller, request: pb::LeaseTimeToLiveRequest| {
@@ -337,42 +347,25 @@ impl<B: RequestBody> Call<B> {
                     message(response::lease_time_to_live(id, lease))
                 })
             }
-            "LeaseLeases" => self.unary(async |api, caller, _: pb::LeaseLeasesRequest| {
-                message(response::leases(api.leases(&caller).await?))
-            }),
+            "LeaseLeases" => forward!(self, leases() => response::leases),
             _ => return None,
         })
     }
 
     fn cluster(self, method: &str) -> Option<ResponseFuture> {
         Some(match method {
-            "MemberAdd" => self.unary(async |api, caller, request| {
-                message(response::member_add(api.member_add(&caller, request).await?))
-            }),
-            "MemberRemove" => self.unary(async |api, caller, request| {
-                let reply = response::members(api.member_remove(&caller, request).await?);
-                message(pb::MemberRemoveResponse { header: reply.header, members: reply.members })
-            }),
-            "MemberUpdate" => self.unary(async |api, caller, request| {
-                let reply = response::members(api.member_update(&caller, request).await?);
-                message(pb::MemberUpdateResponse { header: reply.header, members: reply.members })
-            }),
-            "MemberList" => self.unary(async |api, caller, request| {
-                message(response::members(api.member_list(&caller, request).await?))
-            }),
-            "MemberPromote" => self.unary(async |api, caller, request| {
-                let reply = response::members(api.member_promote(&caller, request).await?);
-                message(pb::MemberPromoteResponse { header: reply.header, members: reply.members })
-            }),
+            "MemberAdd" => forward!(self, member_add(request) => response::member_add),
+            "MemberRemove" => forward!(self, member_remove(request) => response::members),
+            "MemberUpdate" => forward!(self, member_update(request) => response::members),
+            "MemberList" => forward!(self, member_list(request) => response::members),
+            "MemberPromote" => forward!(self, member_promote(request) => response::members),
             _ => return None,
         })
     }
 
     fn maintenance(self, method: &str) -> Option<ResponseFuture> {
         Some(match method {
-            "Alarm" => self.unary(async |api, caller, request| {
-                message(response::alarms(api.alarm(&caller, request).await?))
-            }),
+            "Alarm" => forward!(self, alarm(request) => response::alarms),
             "Status" => self.unary(async |api, caller, _: pb::StatusRequest| {
                 let quota = api.config().limits.quota_status();
                 message(response::status(api.status(&caller).await?, quota))
@@ -381,20 +374,14 @@ impl<B: RequestBody> Call<B> {
                 api.defragment(&caller).await?;
                 message(pb::DefragmentResponse { header: None })
             }),
-            "Hash" => self.unary(async |api, caller, _: pb::HashRequest| {
-                message(response::hash(api.hash(&caller).await?))
-            }),
-            "HashKV" => self.unary(async |api, caller, request| {
-                message(response::hash_kv(api.hash_kv(&caller, request).await?))
-            }),
+            "Hash" => forward!(self, hash() => response::hash),
+            "HashKV" => forward!(self, hash_kv(request) => response::hash_kv),
             "Snapshot" => self.snapshot(),
             "MoveLeader" => self.unary(async |api, caller, request| {
                 api.move_leader(&caller, request).await?;
                 message(pb::MoveLeaderResponse { header: None })
             }),
-            "Downgrade" => self.unary(async |api, caller, request| {
-                message(response::downgrade(api.downgrade(&caller, request).await?))
-            }),
+            "Downgrade" => forward!(self, downgrade(request) => response::downgrade),
             _ => return None,
         })
     }
@@ -404,7 +391,7 @@ impl<B: RequestBody> Call<B> {
             "Check" => self.unary(async |_, _, request| message(health::check(request)?)),
             "List" => self.unary(async |_, _, request| message(health::list(request))),
             "Watch" => {
-                let end = self.ends().draining;
+                let end = self.end_on_drain();
                 self.server_stream(async move |_, _, request: health_pb::HealthCheckRequest| {
                     let first = tokio_stream::once(Ok(frame(&health::watch(request))));
                     let stream = first.chain(tokio_stream::pending());
@@ -418,9 +405,14 @@ impl<B: RequestBody> Call<B> {
 
 /// How the methods take their requests.
 impl<B: RequestBody> Call<B> {
-    /// The events that end the streams of this call.
-    fn ends(&self) -> StreamEnds {
-        self.services.leader_loss.ends(self.needs_leader)
+    /// The end of a stream that has none of its own: it stops as soon as the member drains.
+    fn end_on_drain(&self) -> StreamEnd {
+        self.services.leader_loss.end(|shutdown| &shutdown.draining, self.needs_leader)
+    }
+
+    /// The end of a call that may finish within the grace period.
+    fn end_on_close(&self) -> StreamEnd {
+        self.services.leader_loss.end(|shutdown| &shutdown.closed, self.needs_leader)
     }
 
     fn unary<M, F, H>(self, handler: H) -> ResponseFuture
@@ -456,8 +448,7 @@ impl<B: RequestBody> Call<B> {
                 match poll!(received.as_mut()) {
                     Poll::Ready(request) => request,
                     Poll::Pending => services.receive(received).await?,
-                }
-                .map_err(|error| error.status(kind))?
+                }?
             };
             if request.len() > UNCOUNTED_REQUEST_BYTES
                 && field_count::exceeds::<M>(&request, services.api.request_fields_max(&caller))
@@ -465,7 +456,7 @@ impl<B: RequestBody> Call<B> {
                 METRICS.refused("txn_ops");
                 return Err(EtcdError::TooManyOps.into());
             }
-            let request = messages::decode(request).map_err(|error| error.status(kind))?;
+            let request = messages::decode(request, kind)?;
             let mut body = handler(services.api, caller, request).await?;
             body.hold(reservation);
             Ok(body)
@@ -473,7 +464,7 @@ impl<B: RequestBody> Call<B> {
     }
 
     fn range_stream(self) -> ResponseFuture {
-        let end = self.ends().closed;
+        let end = self.end_on_close();
         self.server_stream(async move |api, caller, request| {
             let messages = range_stream::messages(api.range_stream(&caller, request).await?);
             Ok(GrpcBody::stream(ShutdownStream::new(pausing_stream(messages, &api, &caller), end)))
@@ -481,7 +472,7 @@ impl<B: RequestBody> Call<B> {
     }
 
     fn snapshot(self) -> ResponseFuture {
-        let end = self.ends().closed;
+        let end = self.end_on_close();
         self.server_stream(async move |api, caller, _: pb::SnapshotRequest| {
             let snapshot = api.snapshot(&caller).await?;
             let parts = try_unfold(snapshot, async |mut snapshot| {
@@ -494,7 +485,7 @@ impl<B: RequestBody> Call<B> {
     }
 
     fn lease_keep_alive(self) -> ResponseFuture {
-        let end = self.ends().draining;
+        let end = self.end_on_drain();
         let answers = keep_alive::answers(self.services.api, self.caller, self.messages);
         let body = GrpcBody::stream(ShutdownStream::new(answers, end));
         Box::pin(ready(Ok(body)))

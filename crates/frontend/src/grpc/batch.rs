@@ -4,17 +4,13 @@ use api::{BatchOutcome, EtcdError, Reply};
 use metastore_proto::metastore::v1 as batch_pb;
 
 use super::response::{self, header};
-use super::{Call, RequestBody, ResponseFuture, chunked_list, message};
+use super::{Call, RequestBody, ResponseFuture, chunked_list};
 
 impl<B: RequestBody> Call<B> {
     pub(super) fn batch(self, method: &str) -> Option<ResponseFuture> {
         Some(match method {
-            "BatchPut" => self.unary(async |api, caller, request| {
-                message(changed(api.batch_put(&caller, request).await?))
-            }),
-            "BatchDelete" => self.unary(async |api, caller, request| {
-                message(changed(api.batch_delete(&caller, request).await?))
-            }),
+            "BatchPut" => forward!(self, batch_put(request) => changed),
+            "BatchDelete" => forward!(self, batch_delete(request) => changed),
             "BatchGet" => self.unary(async |api, caller, request| {
                 let reply = api.batch_get(&caller, request).await?;
                 let refusal = EtcdError::TooManyRequests;

@@ -26,8 +26,6 @@ use tokio::time::{Instant, Sleep};
 use tokio_stream::Stream;
 use tonic::Status;
 
-use super::status::deadline_exceeded;
-
 /// Bytes of a stream's messages that are not charged: an open stream takes as much memory anyway, and most events
 /// are smaller.
 pub(crate) const UNCHARGED_BYTES_MAX: usize = 512;
@@ -125,13 +123,6 @@ impl GrpcBody {
         }
     }
 
-    fn charge(&self, messages: Bytes) -> Result<Bytes, Status> {
-        match &self.memory {
-            Some(memory) => charge(memory, messages),
-            None => Ok(messages),
-        }
-    }
-
     fn poll_stream(&mut self, context: &mut Context<'_>) -> Poll<Result<Bytes, Status>> {
         let Content::Stream(stream) = &mut self.content else {
             return Poll::Ready(Err(Status::ok("")));
@@ -154,7 +145,7 @@ impl GrpcBody {
         }
         if let Some(Deadline { sleep, unsent_bytes: 0 }) = &mut self.deadline {
             ready!(sleep.as_mut().poll(context));
-            return Poll::Ready(Err(deadline_exceeded()));
+            return Poll::Ready(Err(EtcdError::DeadlineExceeded.into()));
         }
         Poll::Pending
     }
@@ -176,11 +167,15 @@ pub(super) fn charge(memory: &MemoryBudget, bytes: Bytes) -> Result<Bytes, Statu
 pub(super) fn frame(message: &impl Message) -> Bytes {
     let message_bytes = message.encoded_len();
     let mut framed = BytesMut::with_capacity(PREFIX_BYTES + message_bytes);
-    framed.put_u8(0);
-    // Lists that may be longer are not framed here.
-    framed.put_u32(u32::try_from(message_bytes).expect("a message of less than 4 GiB"));
+    framed.put_slice(&prefix(message_bytes));
     message.encode(&mut framed).expect("there is room for all of it");
     framed.freeze()
+}
+
+/// The prefix of a message of so many bytes. Lists that may be too long for it are refused before.
+pub(super) fn prefix(message_bytes: usize) -> [u8; PREFIX_BYTES] {
+    let [a, b, c, d] = u32::try_from(message_bytes).expect("less than 4 GiB").to_be_bytes();
+    [0, a, b, c, d]
 }
 
 impl http_body::Body for GrpcBody {
@@ -200,7 +195,12 @@ impl http_body::Body for GrpcBody {
             Content::Success => one_header(header_names::GRPC_STATUS.clone(), "0"),
             stream @ Content::Stream(_) => {
                 self.content = stream;
-                match ready!(self.poll_stream(context)).and_then(|messages| self.charge(messages)) {
+                let next = ready!(self.poll_stream(context));
+                let charged = match &self.memory {
+                    Some(memory) => next.and_then(|messages| charge(memory, messages)),
+                    None => next,
+                };
+                match charged {
                     Ok(messages) => return Poll::Ready(Some(Ok(Frame::data(messages)))),
                     Err(status) => trailers(&status),
                 }

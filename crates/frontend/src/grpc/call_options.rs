@@ -18,30 +18,13 @@ const TIMEOUT_CHARS_MAX: usize = 9;
 /// More than any server runs; what a timer can hold is less than what a client can write.
 const TIMEOUT_MAX: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
 
-/// The options of one call. Most have none.
-#[derive(Clone, Debug, Default)]
-pub(super) struct CallOptions {
-    /// How long the client waits.
-    pub(super) timeout: Option<Duration>,
-    /// The content type of the answer.
-    pub(super) content_type: Option<HeaderValue>,
-}
-
-impl CallOptions {
-    /// The options in headers that are known to be well formed.
-    pub(super) fn new(headers: &HeaderMap) -> CallOptions {
-        let timeout = timeout(headers).ok().flatten();
-        CallOptions { timeout, content_type: content_type(headers) }
-    }
-}
-
 /// How long the client waits; the error is what is wrong with the header.
 pub(super) fn timeout(headers: &HeaderMap) -> Result<Option<Duration>, String> {
     header_names::find(headers, &header_names::GRPC_TIMEOUT).map(timeout_of).transpose()
 }
 
 /// The same, of the header's value.
-pub(super) fn timeout_of(value: &HeaderValue) -> Result<Duration, String> {
+fn timeout_of(value: &HeaderValue) -> Result<Duration, String> {
     let text = String::from_utf8_lossy(value.as_bytes());
     let wrong = |what: &str| Err(format!("transport: timeout {what}: {text:?}"));
     let digits_count = match text.len() {
@@ -66,7 +49,7 @@ pub(super) fn timeout_of(value: &HeaderValue) -> Result<Duration, String> {
 }
 
 /// The content type of the answer, if it is not the usual one.
-fn content_type(headers: &HeaderMap) -> Option<HeaderValue> {
+pub(super) fn content_type(headers: &HeaderMap) -> Option<HeaderValue> {
     let asked = headers.get(header::CONTENT_TYPE)?.as_bytes();
     let subtype = asked.strip_prefix(b"application/grpc")?.get(1..)?;
     if subtype.is_empty() {

@@ -11,28 +11,23 @@
 //!
 //! To the client it is the same message: protobuf joins messages by joining their bytes.
 
-use std::pin::Pin;
-use std::task::{Context, Poll};
 use std::time::Duration;
-use std::vec::IntoIter;
 
 use admission::Reservation;
 use api::{Api, EtcdError, WHOLE_LIST_BYTES};
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use metastore_proto::server::etcdserverpb::RangeResponse;
 use prost::Message;
-use tokio_stream::Stream;
 use tonic::Status;
 
-use super::body::{GrpcBody, PREFIX_BYTES, frame};
+use super::body::{GrpcBody, frame, prefix};
 use super::fair_stream::{FairStream, STREAM_CHUNK_BYTES};
 use super::idle_timeout::IdleTimeoutStream;
 
 /// No client takes a larger message, and etcd sends none.
 const MESSAGE_BYTES_MAX: usize = i32::MAX as usize;
 
-/// The body with this list, whole if it is small. The memory of its values is held until they have been sent, or the client has
-/// not read for `unread_max`.
+/// The body with this list, whole if it is small.
 pub(super) fn body(
     list: RangeResponse,
     memory: Option<Reservation>,
@@ -42,8 +37,7 @@ pub(super) fn body(
         return Ok(GrpcBody::message(&list));
     }
     check_size(list.encoded_len())?;
-    let chunks = FairStream::new(Chunks::new(list, memory), None);
-    Ok(GrpcBody::stream(IdleTimeoutStream::new(chunks, unread_max)))
+    Ok(chunked(chunks(list), memory, unread_max))
 }
 
 /// Refuses a message that no client accepts.
@@ -71,62 +65,48 @@ pub(super) async fn message(
     let memory = api.hold_answer(bytes as u64).map_err(|_| refusal)?;
     let encoded = tokio::task::spawn_blocking(move || frame(&message)).await;
     let mut rest = encoded.map_err(|_| Status::internal("etcdserver: request handler failed"))?;
-    let chunks = std::iter::from_fn(move || {
-        let _held = &memory;
-        (!rest.is_empty()).then(|| Ok(rest.split_to(STREAM_CHUNK_BYTES.min(rest.len()))))
-    });
-    let chunks = FairStream::new(tokio_stream::iter(chunks), None);
-    Ok(GrpcBody::stream(IdleTimeoutStream::new(chunks, api.config().limits.unread_view)))
+    let next =
+        move || (!rest.is_empty()).then(|| rest.split_to(STREAM_CHUNK_BYTES.min(rest.len())));
+    Ok(chunked(std::iter::from_fn(next), Some(memory), api.config().limits.unread_view))
 }
 
 /// The bytes of one message.
-struct Chunks {
-    /// What comes before the keys and behind them.
-    head: BytesMut,
-    kvs: IntoIter<Bytes>,
-    tail: RangeResponse,
-    is_over: bool,
-    _memory: Option<Reservation>,
-}
-
-impl Chunks {
-    fn new(list: RangeResponse, memory: Option<Reservation>) -> Chunks {
-        let length = u32::try_from(list.encoded_len()).expect("at most MESSAGE_BYTES_MAX");
-        let RangeResponse { header, kvs, more, count } = list;
-        let head_message = RangeResponse { header, ..RangeResponse::default() };
-        let mut head = BytesMut::with_capacity(PREFIX_BYTES + head_message.encoded_len());
-        head.put_u8(0);
-        head.put_u32(length);
-        head_message.encode(&mut head).expect("it grows");
-        let tail = RangeResponse { more, count, ..RangeResponse::default() };
-        Chunks { head, kvs: kvs.into_iter(), tail, is_over: false, _memory: memory }
-    }
-
-    fn next_chunk(&mut self) -> Bytes {
-        let mut part = RangeResponse::default();
-        let mut bytes = 0;
-        while bytes < STREAM_CHUNK_BYTES {
-            let Some(kv) = self.kvs.next() else {
-                part = RangeResponse { kvs: part.kvs, ..std::mem::take(&mut self.tail) };
-                self.is_over = true;
-                break;
-            };
-            bytes += kv.len();
-            part.kvs.push(kv);
+fn chunks(list: RangeResponse) -> impl Iterator<Item = Bytes> {
+    let mut chunk = prefix(list.encoded_len()).to_vec();
+    let RangeResponse { mut header, kvs, more, count } = list;
+    let (mut kvs, mut is_over) = (kvs.into_iter(), false);
+    std::iter::from_fn(move || {
+        if is_over {
+            return None;
         }
-        let mut chunk = std::mem::take(&mut self.head);
-        chunk.reserve(part.encoded_len());
+        let mut part = RangeResponse { header: header.take(), ..RangeResponse::default() };
+        let mut bytes = 0;
+        while bytes < STREAM_CHUNK_BYTES && !is_over {
+            match kvs.next() {
+                Some(kv) => {
+                    bytes += kv.len();
+                    part.kvs.push(kv);
+                }
+                None => (part.more, part.count, is_over) = (more, count, true),
+            }
+        }
+        chunk.reserve_exact(part.encoded_len());
         part.encode(&mut chunk).expect("there is room for all of it");
-        chunk.freeze()
-    }
+        Some(std::mem::take(&mut chunk).into())
+    })
 }
 
-impl Stream for Chunks {
-    type Item = Result<Bytes, Status>;
-
-    fn poll_next(mut self: Pin<&mut Self>, _context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        Poll::Ready((!self.is_over).then(|| Ok(self.next_chunk())))
-    }
+/// A body that holds `memory` until its chunks have been sent, or the client has not read for `unread_max`.
+fn chunked(
+    chunks: impl Iterator<Item = Bytes> + Send + 'static,
+    memory: Option<Reservation>,
+    unread_max: Duration,
+) -> GrpcBody {
+    let chunks = futures_util::stream::iter(chunks.map(move |chunk| {
+        let _held = &memory;
+        Ok(chunk)
+    }));
+    GrpcBody::stream(IdleTimeoutStream::new(FairStream::new(chunks, None), unread_max))
 }
 
 #[cfg(test)]
@@ -158,10 +138,8 @@ mod tests {
             [(100, 0), (10, 3), (1000, 1000), (STREAM_CHUNK_BYTES, 5), (STREAM_CHUNK_BYTES + 1, 2)]
         {
             let list = list(kv_bytes, count);
-            let mut chunks = Chunks::new(list.clone(), None);
             let mut joined = Vec::new();
-            while !chunks.is_over {
-                let chunk = chunks.next_chunk();
+            for chunk in chunks(list.clone()) {
                 assert!(
                     chunk.len() < 2 * STREAM_CHUNK_BYTES + 100,
                     "a chunk of {} bytes",

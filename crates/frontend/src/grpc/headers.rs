@@ -11,13 +11,12 @@
 //! Responses are never compressed: a client that can read gzip can read plain messages too, and the
 //! network of a cluster is faster than a compressor.
 
-use api::header_names;
+use api::{EtcdError, header_names};
 use http::{HeaderMap, Method, Request, Response, StatusCode, header};
 use tonic::Status;
 
 use super::body::GrpcBody;
 use super::call_options;
-use super::status::deadline_exceeded;
 
 /// Whether these are the headers of a gRPC request. The content type may have a subtype, but
 /// `application/grpc-web` is another protocol.
@@ -53,7 +52,7 @@ pub(super) fn refusal<B>(request: &Request<B>) -> Option<Response<GrpcBody>> {
         return Some(with_http_status(Status::internal(text), StatusCode::METHOD_NOT_ALLOWED));
     }
     if timeout.is_some_and(|timeout| timeout.is_zero()) {
-        return Some(deadline_exceeded().into_http());
+        return Some(Status::from(EtcdError::DeadlineExceeded).into_http());
     }
     match encoding(request.headers()) {
         b"" | b"identity" | b"gzip" => None,

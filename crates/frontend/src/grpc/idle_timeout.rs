@@ -14,7 +14,7 @@
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use api::EtcdError;
@@ -25,7 +25,7 @@ use tonic::Status;
 
 /// Forwards the inner stream until its client has not read for too long.
 pub(crate) struct IdleTimeoutStream<S> {
-    held: Shared<S>,
+    held: Arc<Mutex<Held<S>>>,
     unread_max: Duration,
     watchdog: Option<AbortHandle>,
     ended: bool,
@@ -39,11 +39,12 @@ struct Held<S> {
     waker: Waker,
 }
 
-struct Shared<S>(Arc<Mutex<Held<S>>>);
-
-impl<S> Shared<S> {
-    fn with<T>(&self, look: impl FnOnce(&mut Held<S>) -> T) -> T {
-        look(&mut lock(&self.0))
+impl<S> IdleTimeoutStream<S> {
+    pub(crate) fn new(stream: S, unread_max: Duration) -> IdleTimeoutStream<S> {
+        let waker = Waker::noop().clone();
+        let held = Held { stream: Some(Box::pin(stream)), last_read: Instant::now(), waker };
+        let held = Arc::new(Mutex::new(held));
+        IdleTimeoutStream { held, unread_max, watchdog: None, ended: false }
     }
 }
 
@@ -52,77 +53,47 @@ fn lock<S>(held: &Mutex<Held<S>>) -> MutexGuard<'_, Held<S>> {
     held.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl<S: Send + 'static> IdleTimeoutStream<S> {
-    pub(crate) fn new(stream: S, unread_max: Duration) -> IdleTimeoutStream<S> {
-        let waker = Waker::noop().clone();
-        let held = Held { stream: Some(Box::pin(stream)), last_read: Instant::now(), waker };
-        let held = Shared(Arc::new(Mutex::new(held)));
-        IdleTimeoutStream { held, unread_max, watchdog: None, ended: false }
-    }
-
-    /// Starts with the first message: before it, the client is waiting for the server.
-    fn set_watchdog(&mut self) {
-        if self.watchdog.is_none() {
-            let watching = watch(Arc::downgrade(&self.held.0), self.unread_max);
-            self.watchdog = Some(tokio::spawn(watching).abort_handle());
-        }
-    }
-}
-
 async fn watch<S>(held: Weak<Mutex<Held<S>>>, unread_max: Duration) {
-    loop {
-        let Some(until) = take_if_unread(&held, unread_max) else { return };
+    while let Some(until) = held.upgrade().and_then(|held| lock(&held).drop_if_unread(unread_max)) {
         tokio::time::sleep_until(until).await;
     }
 }
 
-/// Returns when to check again; `None` once the stream is gone.
-fn take_if_unread<S>(held: &Weak<Mutex<Held<S>>>, unread_max: Duration) -> Option<Instant> {
-    let held = Shared(held.upgrade()?);
-    let taken = held.with(|held| {
-        let until = held.last_read + unread_max;
-        if held.stream.is_some() && Instant::now() < until {
-            return Err(until);
+impl<S> Held<S> {
+    /// Returns when to check again; `None` once the stream is gone.
+    fn drop_if_unread(&mut self, unread_max: Duration) -> Option<Instant> {
+        let until = self.last_read + unread_max;
+        if self.stream.take_if(|_| Instant::now() >= until).is_some() {
+            tracing::info!("dropped a stream whose client stopped reading it");
+            self.waker.wake_by_ref();
         }
-        held.waker.wake_by_ref();
-        Ok(held.stream.take())
-    });
-    match taken {
-        Err(until) => return Some(until),
-        Ok(None) => {}
-        Ok(Some(_)) => tracing::info!("dropped a stream whose client stopped reading it"),
+        self.stream.is_some().then_some(until)
     }
-    None
 }
 
-impl<S, T> Stream for IdleTimeoutStream<S>
-where
-    S: Stream<Item = Result<T, Status>> + Send + 'static,
-{
+impl<S: Stream<Item = Result<T, Status>> + Send + 'static, T> Stream for IdleTimeoutStream<S> {
     type Item = Result<T, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        if self.ended {
+        let this = &mut *self;
+        if this.ended {
             return Poll::Ready(None);
         }
-        let item = self.held.with(|held| {
-            held.last_read = Instant::now();
-            held.waker.clone_from(context.waker());
-            let Some(stream) = &mut held.stream else {
-                return Poll::Ready(Some(Err(EtcdError::Timeout.into())));
-            };
-            let item = stream.as_mut().poll_next(context);
-            if matches!(item, Poll::Ready(None | Some(Err(_)))) {
-                held.stream = None;
-            }
-            item
-        });
-        match &item {
-            Poll::Pending => {}
-            Poll::Ready(Some(Ok(_))) => self.set_watchdog(),
-            Poll::Ready(_) => self.ended = true,
+        let mut held = lock(&this.held);
+        held.last_read = Instant::now();
+        held.waker.clone_from(context.waker());
+        let item = match &mut held.stream {
+            Some(stream) => ready!(stream.as_mut().poll_next(context)),
+            None => Some(Err(EtcdError::Timeout.into())),
+        };
+        if !matches!(item, Some(Ok(_))) {
+            (held.stream, this.ended) = (None, true);
+        } else if this.watchdog.is_none() {
+            // Before the first message, the client is waiting for the server.
+            let watching = watch(Arc::downgrade(&this.held), this.unread_max);
+            this.watchdog = Some(tokio::spawn(watching).abort_handle());
         }
-        item
+        Poll::Ready(item)
     }
 }
 

@@ -17,7 +17,7 @@ use tokio_stream::Stream;
 use tonic::Status;
 
 use super::body::frame;
-use super::messages::{MessageReader, RpcKind};
+use super::messages::MessageReader;
 use super::{RequestBody, response};
 
 /// Keep-alives of one stream that are renewed together if they have arrived. The thread serves others after some 200 µs.
@@ -90,7 +90,7 @@ impl<B: RequestBody> KeepAlives<B> {
             self.end = Some(match self.requests.next::<LeaseKeepAliveRequest>().await {
                 Ok(Some(request)) => return Some(LeaseId(request.id)),
                 Ok(None) => Ok(()),
-                Err(error) => Err(error.status(RpcKind::BidirectionalStream)),
+                Err(status) => Err(status),
             });
         }
         None

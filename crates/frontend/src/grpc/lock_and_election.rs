@@ -8,14 +8,14 @@ use metastore_proto::v3lockpb as lock_pb;
 use tonic::{Code, Status};
 
 use super::body::{GrpcBody, frame};
-use super::response::header;
+use super::response::{header, only_header};
 use super::shutdown_stream::ShutdownStream;
 use super::stream_end::StreamEnd;
 use super::{Call, RequestBody, ResponseFuture, message};
 
 impl<B: RequestBody> Call<B> {
     pub(super) fn lock(self, method: &str) -> Option<ResponseFuture> {
-        let closed = self.ends().closed;
+        let closed = self.end_on_close();
         Some(match method {
             "Lock" => self.unary(async move |api, caller, request| {
                 let Reply { header: of, outcome: key } =
@@ -23,15 +23,14 @@ impl<B: RequestBody> Call<B> {
                 message(lock_pb::LockResponse { header: header(of), key })
             }),
             "Unlock" => self.unary(async |api, caller, request| {
-                let reply = api.unlock(&caller, request).await.map_err(status)?;
-                message(lock_pb::UnlockResponse { header: header(reply.header) })
+                message(only_header(api.unlock(&caller, request).await.map_err(status)?))
             }),
             _ => return None,
         })
     }
 
     pub(super) fn election(self, method: &str) -> Option<ResponseFuture> {
-        let closed = self.ends().closed;
+        let closed = self.end_on_close();
         Some(match method {
             "Campaign" => self.unary(async move |api, caller, request| {
                 let Reply { header: of, outcome } =
@@ -39,18 +38,16 @@ impl<B: RequestBody> Call<B> {
                 message(election_pb::CampaignResponse { header: header(of), leader: Some(outcome) })
             }),
             "Proclaim" => self.unary(async |api, caller, request| {
-                let reply = api.proclaim(&caller, request).await.map_err(status)?;
-                message(election_pb::ProclaimResponse { header: header(reply.header) })
+                message(only_header(api.proclaim(&caller, request).await.map_err(status)?))
             }),
             "Leader" => self.unary(async |api, caller, request: election_pb::LeaderRequest| {
                 message(leader(api.leader(&caller, &request).await.map_err(status)?))
             }),
             "Resign" => self.unary(async |api, caller, request| {
-                let reply = api.resign(&caller, request).await.map_err(status)?;
-                message(election_pb::ResignResponse { header: header(reply.header) })
+                message(only_header(api.resign(&caller, request).await.map_err(status)?))
             }),
             "Observe" => {
-                let end = self.ends().draining;
+                let end = self.end_on_drain();
                 self.server_stream(async move |api, caller, request| {
                     let observer = api.observe(caller, request).await.map_err(status)?;
                     let leaders = try_unfold(observer, async |mut observer| {

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Memory is taken for what has arrived and not for what is announced: a client that announces a megabyte and
-//! sends a byte costs a byte.
+//! sends a byte costs a byte. The error texts are those of grpc-go.
 
 use std::io::Read;
 use std::pin::Pin;
@@ -33,41 +33,11 @@ pub(super) enum RpcKind {
     BidirectionalStream,
 }
 
-/// Why a message cannot be read.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum MessageError {
-    /// The body ended before the first message.
-    Missing,
-    /// The body ended inside a message.
-    Truncated,
-    /// There is more than the one message that the method takes.
-    Several,
-    /// The compression flag is neither 0 nor 1.
-    UnknownFlag(u8),
-    /// It is compressed although the headers name no compression.
-    UnexpectedCompression,
-    /// It announces more bytes than a message may have.
-    TooLarge {
-        announced_bytes: usize,
-        bytes_max: usize,
-    },
-    /// It has more when it is unpacked.
-    TooLargeUnpacked {
-        bytes_max: usize,
-    },
-    Gzip(&'static str),
-    /// It is no message of the type that the method takes.
-    Malformed,
-    /// Its transactions are nested too deep.
-    TooDeep,
-    /// Too much is in flight.
-    TooManyRequests,
-}
-
 pub(super) struct MessageReader<B> {
     body: B,
     accepts_gzip: bool,
     bytes_max: usize,
+    kind: RpcKind,
     reservation: MemoryReservation,
     /// Bytes that have arrived and are not parsed yet.
     received: Bytes,
@@ -97,6 +67,7 @@ impl<B: RequestBody> MessageReader<B> {
             body,
             accepts_gzip,
             bytes_max,
+            kind: RpcKind::BidirectionalStream,
             reservation,
             received: Bytes::new(),
             partial: BytesMut::new(),
@@ -110,13 +81,17 @@ impl<B: RequestBody> MessageReader<B> {
     pub(super) async fn only(
         mut self,
         kind: RpcKind,
-    ) -> Result<(Bytes, MemoryReservation), MessageError> {
-        let message = self.next_bytes().await?.ok_or(MessageError::Missing)?;
+    ) -> Result<(Bytes, MemoryReservation), Status> {
+        self.kind = kind;
+        let message = self.next_bytes().await?.ok_or_else(|| match kind {
+            RpcKind::Unary => Status::unknown("EOF"),
+            _ => wrong_count("no request message from"),
+        })?;
         // A stream that is answered before its client has ended it is reset, which some clients take for a
         // failure.
         while !self.received.is_empty() || self.receive().await? {
             if kind != RpcKind::Unary {
-                return Err(MessageError::Several);
+                return Err(wrong_count("multiple request messages for"));
             }
             self.received = Bytes::new();
         }
@@ -124,50 +99,54 @@ impl<B: RequestBody> MessageReader<B> {
     }
 
     /// The next message; `None` when the client has ended its side. Cancel safe.
-    pub(super) async fn next<M: Message + Default>(&mut self) -> Result<Option<M>, MessageError> {
-        self.next_bytes().await?.map(decode).transpose()
+    pub(super) async fn next<M: Message + Default>(&mut self) -> Result<Option<M>, Status> {
+        self.next_bytes().await?.map(|bytes| decode(bytes, self.kind)).transpose()
     }
 
-    async fn next_bytes(&mut self) -> Result<Option<Bytes>, MessageError> {
+    async fn next_bytes(&mut self) -> Result<Option<Bytes>, Status> {
         // A message that has arrived in part stays charged.
         if std::mem::take(&mut self.has_returned) {
             self.reservation.message_handled();
         }
         let prefix = match self.prefix {
             Some(prefix) => prefix,
-            None => match self.take(PREFIX_BYTES).await {
-                Ok(Some(bytes)) => *self.prefix.insert(self.parse_prefix(bytes)?),
+            None => match self.take(PREFIX_BYTES).await? {
+                Some(bytes) => *self.prefix.insert(self.parse_prefix(bytes)?),
                 // Like etcd, treat a truncated prefix as the end of the body.
-                Ok(None) | Err(MessageError::Truncated) => return Ok(None),
-                Err(error) => return Err(error),
+                None => return Ok(None),
             },
         };
         if prefix.is_compressed && prefix.message_bytes == 0 {
             return Ok(None);
         }
-        let bytes = self.take(prefix.message_bytes).await?.ok_or(MessageError::Truncated)?;
+        let bytes = self.take(prefix.message_bytes).await?.ok_or_else(|| match self.kind {
+            RpcKind::Unary => Status::unknown("unexpected EOF"),
+            _ => Status::internal("unexpected EOF"),
+        })?;
         (self.prefix, self.has_returned) = (None, true);
         Ok(Some(if prefix.is_compressed { self.unpack(&bytes)? } else { bytes }))
     }
 
-    fn parse_prefix(&self, mut bytes: Bytes) -> Result<Prefix, MessageError> {
+    fn parse_prefix(&self, mut bytes: Bytes) -> Result<Prefix, Status> {
         let is_compressed = match bytes.get_u8() {
             0 => false,
             1 if self.accepts_gzip => true,
-            1 => return Err(MessageError::UnexpectedCompression),
-            flag => return Err(MessageError::UnknownFlag(flag)),
+            1 => return Err(internal("compressed flag set with identity or empty encoding")),
+            flag => return Err(internal(&format!("received unexpected payload format {flag}"))),
         };
         let announced_bytes = bytes.get_u32() as usize;
         if announced_bytes > self.bytes_max {
             METRICS.refused("request_bytes");
-            let bytes_max = self.bytes_max;
-            return Err(MessageError::TooLarge { announced_bytes, bytes_max });
+            return Err(too_large(&format!(
+                "larger than max ({announced_bytes} vs. {})",
+                self.bytes_max
+            )));
         }
         Ok(Prefix { is_compressed, message_bytes: announced_bytes })
     }
 
-    /// The next `count` bytes; `None` if the body has ended before the first of them.
-    async fn take(&mut self, count: usize) -> Result<Option<Bytes>, MessageError> {
+    /// The next `count` bytes; `None` if the body ends before the last of them.
+    async fn take(&mut self, count: usize) -> Result<Option<Bytes>, Status> {
         loop {
             // Most messages arrive in one piece. Without a copy, a few bytes would keep a whole buffer in memory.
             if self.partial.is_empty() && self.received.len() >= count {
@@ -182,14 +161,13 @@ impl<B: RequestBody> MessageReader<B> {
                 return Ok(Some(std::mem::take(&mut self.partial).freeze()));
             }
             if !self.receive().await? {
-                let is_empty = self.partial.is_empty();
-                return if is_empty { Ok(None) } else { Err(MessageError::Truncated) };
+                return Ok(None);
             }
         }
     }
 
     /// Waits for more bytes; `false` if there will be none.
-    async fn receive(&mut self) -> Result<bool, MessageError> {
+    async fn receive(&mut self) -> Result<bool, Status> {
         loop {
             let body = &mut self.body;
             let frame = std::future::poll_fn(|context| Pin::new(&mut *body).poll_frame(context));
@@ -199,90 +177,59 @@ impl<B: RequestBody> MessageReader<B> {
             if bytes.is_empty() {
                 continue;
             }
-            let charged = self.reservation.charge(bytes.len() as u64);
-            charged.map_err(|_| MessageError::TooManyRequests)?;
+            self.reservation.charge(bytes.len() as u64)?;
             METRICS.received_bytes.inc_by(bytes.len() as u64);
             self.received = bytes;
             return Ok(true);
         }
     }
 
-    fn unpack(&mut self, packed: &[u8]) -> Result<Bytes, MessageError> {
+    fn unpack(&mut self, packed: &[u8]) -> Result<Bytes, Status> {
         let mut unpacked = Vec::new();
         let limit = self.bytes_max as u64 + 1;
         let read = GzDecoder::new(packed).take(limit).read_to_end(&mut unpacked);
-        read.map_err(|error| match error.to_string().as_str() {
-            "unexpected end of file" => {
-                MessageError::Gzip("decompress the message: unexpected EOF")
-            }
-            "invalid gzip header" => {
-                MessageError::Gzip("decompress the message: gzip: invalid header")
-            }
-            "incomplete deflate stream" => {
-                MessageError::Gzip("read decompressed data: unexpected EOF")
-            }
-            _ => MessageError::Gzip("read decompressed data: gzip: invalid checksum"),
-        })?;
+        let failed = |error: std::io::Error| match error.to_string().as_str() {
+            "unexpected end of file" => "decompress the message: unexpected EOF",
+            "invalid gzip header" => "decompress the message: gzip: invalid header",
+            "incomplete deflate stream" => "read decompressed data: unexpected EOF",
+            _ => "read decompressed data: gzip: invalid checksum",
+        };
+        read.map_err(|error| internal(&format!("failed to {}", failed(error))))?;
         if unpacked.len() > self.bytes_max {
-            return Err(MessageError::TooLargeUnpacked { bytes_max: self.bytes_max });
+            return Err(too_large(&format!(
+                "after decompression larger than max {}",
+                self.bytes_max
+            )));
         }
-        let charged = self.reservation.charge(unpacked.len() as u64);
-        charged.map_err(|_| MessageError::TooManyRequests)?;
+        self.reservation.charge(unpacked.len() as u64)?;
         Ok(unpacked.into())
     }
 }
 
-pub(super) fn decode<M: Message + Default>(bytes: Bytes) -> Result<M, MessageError> {
+pub(super) fn decode<M: Message + Default>(bytes: Bytes, kind: RpcKind) -> Result<M, Status> {
     M::decode(bytes).map_err(|error| {
         // Nothing but transactions is nested.
-        let is_too_deep = error.to_string().ends_with("recursion limit reached");
-        if is_too_deep { MessageError::TooDeep } else { MessageError::Malformed }
+        if error.to_string().ends_with("recursion limit reached") {
+            return EtcdError::TooManyOps.into();
+        }
+        let failed = match kind {
+            RpcKind::Unary => "error unmarshalling request",
+            _ => "failed to unmarshal the received message",
+        };
+        internal(&format!("{failed}: proto: cannot parse invalid wire-format data"))
     })
 }
 
-impl MessageError {
-    /// The status, with the error texts of grpc-go.
-    pub(super) fn status(self, kind: RpcKind) -> Status {
-        let is_unary = kind == RpcKind::Unary;
-        match self {
-            MessageError::Missing if is_unary => Status::unknown("EOF"),
-            MessageError::Missing => Status::internal(
-                "cardinality violation: received no request message from non-client-streaming RPC",
-            ),
-            MessageError::Several => Status::internal(
-                "cardinality violation: received multiple request messages for \
-                 non-client-streaming RPC",
-            ),
-            MessageError::Truncated if is_unary => Status::unknown("unexpected EOF"),
-            MessageError::Truncated => Status::internal("unexpected EOF"),
-            MessageError::UnknownFlag(flag) => {
-                Status::internal(format!("grpc: received unexpected payload format {flag}"))
-            }
-            MessageError::UnexpectedCompression => {
-                Status::internal("grpc: compressed flag set with identity or empty encoding")
-            }
-            MessageError::TooLarge { announced_bytes, bytes_max } => {
-                Status::resource_exhausted(format!(
-                    "grpc: received message larger than max ({announced_bytes} vs. {bytes_max})"
-                ))
-            }
-            MessageError::TooLargeUnpacked { bytes_max } => Status::resource_exhausted(format!(
-                "grpc: received message after decompression larger than max {bytes_max}"
-            )),
-            MessageError::Gzip(what) => Status::internal(format!("grpc: failed to {what}")),
-            MessageError::Malformed => {
-                let failed = if is_unary {
-                    "error unmarshalling request"
-                } else {
-                    "failed to unmarshal the received message"
-                };
-                let why = "proto: cannot parse invalid wire-format data";
-                Status::internal(format!("grpc: {failed}: {why}"))
-            }
-            MessageError::TooDeep => EtcdError::TooManyOps.into(),
-            MessageError::TooManyRequests => EtcdError::TooManyRequests.into(),
-        }
-    }
+fn internal(text: &str) -> Status {
+    Status::internal(format!("grpc: {text}"))
+}
+
+fn too_large(how: &str) -> Status {
+    Status::resource_exhausted(format!("grpc: received message {how}"))
+}
+
+fn wrong_count(received: &str) -> Status {
+    Status::internal(format!("cardinality violation: received {received} non-client-streaming RPC"))
 }
 
 #[cfg(test)]
@@ -325,9 +272,9 @@ mod tests {
         sender.send(message.slice(90_000..)).expect("the reader waits");
         let whole = reader.next_bytes().await.expect("valid").expect("complete");
         assert!(whole.is_unique(), "the reader keeps its buffer");
-        assert_eq!(decode(whole), Ok(put));
+        assert_eq!(decode::<PutRequest>(whole, RpcKind::Unary).expect("valid"), put);
         drop(sender);
-        assert_eq!(reader.next::<PutRequest>().await, Ok(None));
+        assert_eq!(reader.next::<PutRequest>().await.expect("an end"), None);
         assert_eq!(memory.admission().requests.taken(), overhead);
     }
 }

@@ -8,6 +8,7 @@ use metastore_proto::server::etcdserverpb::{
     DeleteRangeResponse, PutResponse, RangeResponse, ResponseOp, TxnResponse, response_op::Response,
 };
 use node::messages::LeaseInfo;
+use prost::Message;
 use state::members::Member;
 use state::mvcc::hash::HashKv;
 use state::outcome::{
@@ -25,64 +26,46 @@ pub(super) fn header(header: Header) -> Option<ResponseHeader> {
     Some(ResponseHeader { cluster_id, member_id, revision, raft_term })
 }
 
-/// The header of a step inside a transaction: nothing but a revision.
-fn inner_header(revision: Revision) -> Option<ResponseHeader> {
-    Some(ResponseHeader { revision: revision.0, ..ResponseHeader::default() })
-}
-
 pub(super) fn range(reply: Reply<RangeOutcome>) -> RangeResponse {
-    range_of(header(reply.header), reply.outcome)
+    let RangeOutcome { kvs, more, count, .. } = reply.outcome;
+    RangeResponse { header: header(reply.header), kvs, more, count }
 }
 
 pub(super) fn put(reply: Reply<PutOutcome>) -> PutResponse {
-    put_of(header(reply.header), reply.outcome)
+    PutResponse { header: header(reply.header), prev_kv: reply.outcome.prev_kv.unwrap_or_default() }
 }
 
 pub(super) fn delete_range(reply: Reply<DeleteOutcome>) -> DeleteRangeResponse {
-    delete_range_of(header(reply.header), reply.outcome)
+    let DeleteOutcome { deleted, prev_kvs, .. } = reply.outcome;
+    DeleteRangeResponse { header: header(reply.header), deleted, prev_kvs }
 }
 
 pub(super) fn txn(reply: Reply<TxnOutcome>) -> TxnResponse {
-    txn_of(header(reply.header), reply.outcome)
-}
-
-fn range_of(header: Option<ResponseHeader>, outcome: RangeOutcome) -> RangeResponse {
-    RangeResponse { header, kvs: outcome.kvs, more: outcome.more, count: outcome.count }
-}
-
-fn put_of(header: Option<ResponseHeader>, outcome: PutOutcome) -> PutResponse {
-    PutResponse { header, prev_kv: outcome.prev_kv.unwrap_or_default() }
-}
-
-fn delete_range_of(header: Option<ResponseHeader>, outcome: DeleteOutcome) -> DeleteRangeResponse {
-    DeleteRangeResponse { header, deleted: outcome.deleted, prev_kvs: outcome.prev_kvs }
-}
-
-fn txn_of(header: Option<ResponseHeader>, outcome: TxnOutcome) -> TxnResponse {
-    let responses = outcome.responses.into_iter().map(step).collect();
-    TxnResponse { header, succeeded: outcome.succeeded, responses }
+    let TxnOutcome { succeeded, responses, .. } = reply.outcome;
+    let responses = responses.into_iter().map(step).collect();
+    TxnResponse { header: header(reply.header), succeeded, responses }
 }
 
 fn step(step: TxnStep) -> ResponseOp {
     let response = match step {
-        TxnStep::Range(outcome) => {
-            Response::ResponseRange(range_of(inner_header(outcome.revision), outcome))
+        TxnStep::Range(done) => Response::ResponseRange(range(inner(done.revision, done))),
+        TxnStep::Put(done) => Response::ResponsePut(put(inner(done.revision, done))),
+        TxnStep::DeleteRange(done) => {
+            Response::ResponseDeleteRange(delete_range(inner(done.revision, done)))
         }
-        TxnStep::Put(outcome) => {
-            Response::ResponsePut(put_of(inner_header(outcome.revision), outcome))
-        }
-        TxnStep::DeleteRange(outcome) => {
-            Response::ResponseDeleteRange(delete_range_of(inner_header(outcome.revision), outcome))
-        }
-        // Present but empty, as etcd leaves it.
-        TxnStep::Txn(outcome) => {
-            Response::ResponseTxn(txn_of(Some(ResponseHeader::default()), outcome))
-        }
+        // The header is present but empty, as etcd leaves it.
+        TxnStep::Txn(done) => Response::ResponseTxn(txn(inner(Revision(0), done))),
     };
     ResponseOp { response: Some(response) }
 }
 
-pub(super) fn compact(reply: Reply<()>) -> pb::CompactionResponse {
+/// The header of a step inside a transaction has nothing but a revision.
+fn inner<T>(revision: Revision, outcome: T) -> Reply<T> {
+    Reply { header: Header::default().at(revision), outcome }
+}
+
+/// All responses that consist of a header have the same encoding.
+pub(super) fn only_header(reply: Reply<()>) -> impl Message {
     pb::CompactionResponse { header: header(reply.header) }
 }
 
@@ -90,10 +73,6 @@ pub(super) fn lease_grant(reply: Reply<GrantedLease>) -> pb::LeaseGrantResponse 
     let GrantedLease { id, ttl_s } = reply.outcome;
     let header = header(reply.header);
     pb::LeaseGrantResponse { header, id: id.0, ttl: ttl_s, error: String::new() }
-}
-
-pub(super) fn lease_revoke(reply: Reply<()>) -> pb::LeaseRevokeResponse {
-    pb::LeaseRevokeResponse { header: header(reply.header) }
 }
 
 pub(super) fn lease_keep_alive(id: i64, reply: Reply<i64>) -> pb::LeaseKeepAliveResponse {
@@ -128,7 +107,7 @@ pub(super) fn member_add(reply: Reply<AddedMember>) -> pb::MemberAddResponse {
     }
 }
 
-/// The responses of all calls about members have these fields.
+/// The responses of all calls about members have the same encoding.
 pub(super) fn members(reply: Reply<Vec<Member>>) -> pb::MemberListResponse {
     let members = reply.outcome.into_iter().map(member).collect();
     pb::MemberListResponse { header: header(reply.header), members }
@@ -227,8 +206,9 @@ mod tests {
         else {
             panic!("other steps than taken: {steps:?}");
         };
-        assert_eq!(range.header, inner_header(Revision(5)));
-        assert_eq!(put.header, inner_header(Revision(6)));
+        let only = |revision| Some(ResponseHeader { revision, ..ResponseHeader::default() });
+        assert_eq!(range.header, only(5));
+        assert_eq!(put.header, only(6));
         assert_eq!(put.prev_kv, "kv");
         assert_eq!(inner.header, Some(ResponseHeader::default()));
     }

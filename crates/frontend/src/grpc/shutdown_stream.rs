@@ -30,24 +30,16 @@ impl<S> ShutdownStream<S> {
         let ended = [end.token.clone().cancelled_owned()].into_iter().collect();
         ShutdownStream { stream: Some(Box::pin(stream)), ended, end, is_idle: false }
     }
-}
 
-impl<S, T> ShutdownStream<S>
-where
-    S: Stream<Item = Result<T, Status>>,
-{
     /// The status, when the end has come.
-    fn poll_end(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<T, Status>>> {
+    fn poll_end<T>(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<T, Status>>> {
         std::task::ready!(Pin::new(&mut self.ended).poll_next(context));
         self.stream = None;
         Poll::Ready(Some(Err(self.end.reason().into())))
     }
 }
 
-impl<S, T> Stream for ShutdownStream<S>
-where
-    S: Stream<Item = Result<T, Status>>,
-{
+impl<S: Stream<Item = Result<T, Status>>, T> Stream for ShutdownStream<S> {
     type Item = Result<T, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
@@ -77,15 +69,13 @@ where
 
 #[cfg(test)]
 mod tests {
-    use telemetry::shutdown::Shutdown;
     use tokio_stream::StreamExt as _;
 
     use super::*;
-    use crate::grpc::stream_end::StreamEnds;
 
     #[tokio::test]
     async fn a_busy_stream_and_an_idle_one_end() {
-        let end = StreamEnds::new(&Shutdown::default()).draining;
+        let end = StreamEnd::default();
         let busy = tokio_stream::iter(std::iter::repeat_with(|| Ok(())));
         let idle = tokio_stream::pending::<Result<(), Status>>();
         let mut busy = ShutdownStream::new(busy, end.clone());

@@ -8,14 +8,14 @@
 
 use api::SnapshotPart;
 use api::memory_budget::MemoryBudget;
-use bytes::{BufMut as _, Bytes, BytesMut};
+use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use metastore_proto::etcdserverpb::SnapshotResponse;
 use prost::Message as _;
 use prost::encoding::{WireType, encode_key, encode_varint};
 use tonic::Status;
 
-use super::body::{GrpcBody, charge};
+use super::body::{GrpcBody, charge, prefix};
 
 /// The number of the field `blob`.
 const BLOB: u32 = 3;
@@ -41,11 +41,8 @@ fn pieces(part: SnapshotPart, version: &str) -> [Bytes; 3] {
     encode_varint(data.len() as u64, &mut before);
     let after = SnapshotResponse { version: version.to_owned(), ..Default::default() };
     let after = after.encode_to_vec();
-    let mut head = BytesMut::new();
-    head.put_u8(0);
-    head.put_u32(u32::try_from(before.len() + data.len() + after.len()).expect("a part is small"));
-    head.extend_from_slice(&before);
-    [head.freeze(), data, after.into()]
+    let head = [&prefix(before.len() + data.len() + after.len())[..], &before].concat();
+    [head.into(), data, after.into()]
 }
 
 #[test]

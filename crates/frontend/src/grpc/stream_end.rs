@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 const NO_LEADER_SAMPLES: u32 = 3;
 
 /// Ends streams when its token is cancelled.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct StreamEnd {
     pub(super) token: CancellationToken,
     /// Cancelled as well if the member stops.
@@ -32,62 +32,38 @@ impl StreamEnd {
     }
 }
 
-/// The ends of one call, for streams that have no end of their own and for others.
-#[derive(Clone, Debug)]
-pub(super) struct StreamEnds {
-    pub(super) draining: StreamEnd,
-    pub(super) closed: StreamEnd,
-}
-
-impl StreamEnds {
-    /// The ends of calls that need no leader.
-    pub(super) fn new(shutdown: &Shutdown) -> StreamEnds {
-        StreamEnds::with(shutdown, shutdown)
-    }
-
-    fn with(tokens: &Shutdown, shutdown: &Shutdown) -> StreamEnds {
-        let end = |token: &CancellationToken, stopping: &CancellationToken| StreamEnd {
-            token: token.clone(),
-            stopping: stopping.clone(),
-        };
-        StreamEnds {
-            draining: end(&tokens.draining, &shutdown.draining),
-            closed: end(&tokens.closed, &shutdown.closed),
-        }
-    }
-}
-
-/// Ends the streams that need a leader when there is none. Clones share everything.
-#[derive(Clone)]
+/// Ends the streams that need a leader when there is none.
 pub(super) struct LeaderLoss {
     shutdown: Shutdown,
     /// For the streams that are opened now.
-    tokens: Arc<Mutex<Shutdown>>,
+    tokens: Mutex<Shutdown>,
 }
 
 impl LeaderLoss {
     /// Begins to look for the leader. Called within a runtime.
-    pub(super) fn watch(api: Arc<Api>, shutdown: Shutdown) -> LeaderLoss {
-        let tokens = Arc::new(Mutex::new(children(&shutdown)));
-        let loss = LeaderLoss { shutdown, tokens };
-        let (watching, closed) = (loss.clone().run(api), loss.shutdown.closed.clone());
-        tokio::spawn(telemetry::supervised::vital(
-            "leader-loss",
-            closed.run_until_cancelled_owned(watching),
-        ));
+    pub(super) fn watch(api: Arc<Api>, shutdown: Shutdown) -> Arc<LeaderLoss> {
+        let loss = Arc::new(LeaderLoss { tokens: Mutex::new(children(&shutdown)), shutdown });
+        let closed = loss.shutdown.closed.clone();
+        let watching = closed.run_until_cancelled_owned(Arc::clone(&loss).run(api));
+        tokio::spawn(telemetry::supervised::vital("leader-loss", watching));
         loss
     }
 
-    /// The ends of a call.
-    pub(super) fn ends(&self, needs_leader: bool) -> StreamEnds {
-        if !needs_leader {
-            return StreamEnds::new(&self.shutdown);
-        }
-        let tokens = self.tokens.lock().unwrap_or_else(PoisonError::into_inner);
-        StreamEnds::with(&tokens, &self.shutdown)
+    /// The end of a stream that stops at this step of the shutdown.
+    pub(super) fn end(
+        &self,
+        step: fn(&Shutdown) -> &CancellationToken,
+        needs_leader: bool,
+    ) -> StreamEnd {
+        let stopping = step(&self.shutdown).clone();
+        let token = match needs_leader {
+            true => step(&self.tokens.lock().unwrap_or_else(PoisonError::into_inner)).clone(),
+            false => stopping.clone(),
+        };
+        StreamEnd { token, stopping }
     }
 
-    async fn run(self, api: Arc<Api>) {
+    async fn run(self: Arc<Self>, api: Arc<Api>) {
         let mut samples_without_leader: u32 = 0;
         loop {
             tokio::time::sleep(api.config().raft.election).await;

@@ -7,22 +7,16 @@ use tonic::Status;
 use super::response::header;
 use super::{Call, RequestBody, ResponseFuture, message};
 
+const NOT_FINALIZED: &str = "metastore: the upgrade cannot be finalized";
+
 impl<B: RequestBody> Call<B> {
     pub(super) fn upgrade(self, method: &str) -> Option<ResponseFuture> {
         Some(match method {
-            "UpgradeStatus" => self.unary(async |api, caller, _: own_pb::UpgradeStatusRequest| {
-                message(response(api.upgrade_status(&caller).await?))
+            "UpgradeStatus" => forward!(self, upgrade_status() => response),
+            "UpgradeFinalize" => self.unary(async |api, caller, ()| {
+                let refused = |why| Status::failed_precondition(format!("{NOT_FINALIZED}: {why}"));
+                message(response(api.upgrade_finalize(&caller).await?.map_err(refused)?))
             }),
-            "UpgradeFinalize" => {
-                self.unary(async |api, caller, _: own_pb::UpgradeFinalizeRequest| {
-                    let finalized = api.upgrade_finalize(&caller).await?;
-                    message(response(finalized.map_err(|obstacle| {
-                        Status::failed_precondition(format!(
-                            "metastore: the upgrade cannot be finalized: {obstacle}"
-                        ))
-                    })?))
-                })
-            }
             _ => return None,
         })
     }

@@ -25,7 +25,7 @@ use tonic::Status;
 
 use super::RequestBody;
 use super::body::GrpcBody;
-use super::messages::{MessageError, MessageReader, RpcKind};
+use super::messages::MessageReader;
 use super::shutdown_stream::ShutdownStream;
 use super::stream_end::StreamEnd;
 
@@ -135,25 +135,18 @@ impl<B: RequestBody> WatchResponses<B> {
             let Poll::Ready(request) = pin!(self.requests.next()).poll(context) else {
                 return done;
             };
-            self.request(request)?;
+            match request? {
+                Some(pb::WatchRequest { request_union: Some(request) }) => {
+                    self.watch.request(watch_request(request), &mut self.outbox)?;
+                }
+                // A request that only newer servers know has no effect.
+                Some(_) => {}
+                None => self.has_requests_ended = true,
+            }
             done = Poll::Ready(Ok(()));
         }
         self.must_yield = true;
         done
-    }
-
-    fn request(
-        &mut self,
-        request: Result<Option<pb::WatchRequest>, MessageError>,
-    ) -> Result<(), Status> {
-        let request = request.map_err(|error| error.status(RpcKind::BidirectionalStream))?;
-        let Some(request) = request else {
-            self.has_requests_ended = true;
-            return Ok(());
-        };
-        // A request that only newer servers know has no effect.
-        let Some(request) = request.request_union.map(watch_request) else { return Ok(()) };
-        Ok(self.watch.request(request, &mut self.outbox)?)
     }
 }
 
