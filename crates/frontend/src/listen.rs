@@ -39,15 +39,16 @@ pub mod authority;
 mod bind;
 mod coalescing;
 mod connection;
+mod frames;
 mod opening;
 mod pings;
 mod request_headers;
-pub mod requests;
+mod requests;
+mod socket;
 mod threads;
-mod throttle;
 mod useless_frames;
 
-pub use bind::{BindError, Bound, ListenAddress, SocketOptions};
+pub use bind::{BindError, Bound};
 pub use threads::Frontend;
 
 /// Requests on one connection of another member. Members send one.

@@ -10,9 +10,7 @@ use member::testing::TestMember;
 
 use crate::grpc::Services;
 use crate::http::{Origins, router};
-use crate::listen::{
-    Bound, Endpoint, Frontend, ListenAddress, ListenSettings, Routes, SocketOptions,
-};
+use crate::listen::{Bound, Endpoint, Frontend, ListenSettings, Routes};
 
 /// Dropping it stops the listener and the member.
 pub(crate) struct TestServer {
@@ -30,8 +28,8 @@ impl TestServer {
     pub(crate) async fn with(change: impl FnOnce(&mut Config)) -> TestServer {
         let member = TestMember::with(change).await;
         let config = member.handle.config();
-        let any = ListenAddress::Tcp(([127, 0, 0, 1], 0).into());
-        let bound = Bound::bind(&any, SocketOptions::default()).expect("a free port");
+        let any = config::BindAddress::Tcp(([127, 0, 0, 1], 0).into());
+        let bound = Bound::bind(&any, false).expect("a free port");
         let port = bound.port().expect("it has a port");
         let jwt = config.auth.jwt.clone().map(|jwt| JwtTokens::new(jwt).expect("a good key"));
         let api = Arc::new(Api::new(member.handle.clone(), jwt.map(Arc::new)).expect("threads"));

@@ -6,9 +6,7 @@ use std::path::Path;
 use api::memory_budget::MemoryBudget;
 use axum::Router;
 use config::{Config, Program};
-use frontend::listen::{
-    Bound, Endpoint, Frontend, ListenAddress, ListenSettings, Routes, SocketOptions,
-};
+use frontend::listen::{Bound, Endpoint, Frontend, ListenSettings, Routes};
 use http::HeaderMap;
 use telemetry::flight::{FlightRecorder, Progress};
 use telemetry::shutdown::Shutdown;
@@ -31,8 +29,8 @@ async fn a_request_that_panics_leaves_no_secret_in_the_log_and_the_flight_record
     let recorder =
         FlightRecorder::start(flight.clone(), 10, None, Progress::default).expect("started");
 
-    let any = ListenAddress::Tcp(([127, 0, 0, 1], 0).into());
-    let bound = Bound::bind(&any, SocketOptions::default()).expect("a free port");
+    let any = config::BindAddress::Tcp(([127, 0, 0, 1], 0).into());
+    let bound = Bound::bind(&any, false).expect("a free port");
     let port = bound.port().expect("it has a port");
     let http = Router::new().route("/kv/{*key}", axum::routing::any(defect));
     let routes = Routes { grpc: None, http };

@@ -14,18 +14,15 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use admission::connections::ConnectionLimits;
 use admission::memory;
 use anyhow::{Context as _, Result};
+use api::Api;
 use api::jwt::JwtTokens;
-use api::{Api, SettingsRequest};
 use backup::archive;
-use config::{AutoCompaction, BindAddress, Config, Loaded, Program, Url};
+use config::{AutoCompaction, Config, Loaded, Program, Url};
 use frontend::grpc::Services;
 use frontend::http::{self, HostNames, Origins};
-use frontend::listen::{
-    self, Bound, Endpoint, Frontend, ListenAddress, ListenSettings, Routes, SocketOptions,
-};
+use frontend::listen::{self, Bound, Endpoint, Frontend, ListenSettings, Routes};
 use member::core::StopReason;
 use member::messages::CoreInput;
 use member::open::{self, Running};
@@ -411,10 +408,10 @@ impl Socket {
 
 impl Sockets {
     fn bind(config: &Config) -> Result<Sockets> {
-        let options = SocketOptions { reuse_port: config.share_ports };
         let bind = |flag: &'static str, urls: &[Url]| -> Result<Vec<Socket>> {
             let bind = |url: &Url| -> Result<Socket> {
-                Ok(Socket { bound: Bound::bind(&address(url)?, options)?, is_tls: url.is_tls() })
+                let bound = Bound::bind(&url.bind_address()?, config.share_ports)?;
+                Ok(Socket { bound, is_tls: url.is_tls() })
             };
             urls.iter().map(|url| bind(url).context(flag)).collect()
         };
@@ -453,11 +450,4 @@ impl Sockets {
         });
         endpoints.collect()
     }
-}
-
-fn address(url: &Url) -> Result<ListenAddress> {
-    Ok(match url.bind_address()? {
-        BindAddress::Tcp(address) => ListenAddress::Tcp(address),
-        BindAddress::Unix(path) => ListenAddress::Unix(path),
-    })
 }

@@ -90,10 +90,7 @@ pub(super) async fn accept(
             }
         }
     };
-    tokio::select! {
-        () = draining.cancelled() => {}
-        () = accepting => {}
-    }
+    draining.run_until_cancelled(accepting).await;
     listener.leave();
 }
 
@@ -105,12 +102,8 @@ fn listen(bound: Bound) -> io::Result<Listener> {
 }
 
 fn is_of_the_client(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::ConnectionAborted
-            | io::ErrorKind::ConnectionReset
-            | io::ErrorKind::Interrupted
-    )
+    use io::ErrorKind::{ConnectionAborted, ConnectionReset, Interrupted};
+    matches!(error.kind(), ConnectionAborted | ConnectionReset | Interrupted)
 }
 
 impl Listener {

@@ -24,20 +24,9 @@
 //! it comes earlier it is left alone. Requests after the first refer to the table, until the client has to send
 //! the text again: the connection is followed for as long as its authority may need it.
 
-use std::io;
-use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use super::frames::{FrameHead, FrameSplitter, HEADERS, PADDED, Piece};
 
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-
-/// How every connection of HTTP/2 begins.
-pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-/// Length, type, flags, stream.
-pub(super) const FRAME_HEAD_BYTES: usize = 9;
-/// The type of the frame that begins a request.
-const HEADERS: u8 = 1;
-/// Flags of that frame: something comes before the headers.
-const PADDED: u8 = 0x08;
+/// A flag of the frame that begins a request: a priority comes before the headers.
 const PRIORITY: u8 = 0x20;
 
 /// The pseudo-headers before `:authority`: `:method`, `:scheme`, `:path`.
@@ -51,148 +40,43 @@ const LENGTH_BITS: u32 = 7;
 /// More bits than any number here needs.
 const SHIFT_MAX: u32 = 21;
 
-/// A socket whose requests have an authority that the library accepts.
-#[derive(Debug)]
-pub(super) struct AuthorityRewriter<S> {
-    socket: S,
-    /// `None` once the client is known to send `host:port`.
-    frames: Option<Frames>,
-}
-
-impl<S> AuthorityRewriter<S> {
-    pub(super) fn new(socket: S) -> AuthorityRewriter<S> {
-        AuthorityRewriter { socket, frames: Some(Frames::default()) }
-    }
-}
-
-impl<S: AsyncRead + Unpin> AsyncRead for AuthorityRewriter<S> {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        let before = buffer.filled().len();
-        ready!(Pin::new(&mut self.socket).poll_read(context, buffer))?;
-        if let Some(frames) = &mut self.frames
-            && !frames.rewrite(&mut buffer.filled_mut()[before..])
-        {
-            self.frames = None;
-        }
-        Poll::Ready(Ok(()))
-    }
-}
-
-impl<S: AsyncWrite + Unpin> AsyncWrite for AuthorityRewriter<S> {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffer: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.socket).poll_write(context, buffer)
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.socket).poll_flush(context)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.socket).poll_shutdown(context)
-    }
-}
-
 /// Follows the bytes of a client to the authority of each request.
 #[derive(Debug, Default)]
 pub struct Frames {
-    position: Position,
+    splitter: FrameSplitter,
+    /// `None` in a frame, or the rest of one, that needs no look.
+    headers: Option<Headers>,
     /// An authority began as only those do that the library may refuse.
     must_follow: bool,
 }
 
-/// Where in the connection the next byte is.
-#[derive(Debug)]
-enum Position {
-    Preface {
-        seen: usize,
-    },
-    FrameHead {
-        seen: usize,
-        head: [u8; FRAME_HEAD_BYTES],
-    },
-    /// In a frame, or the rest of one, that needs no look.
-    Skipped {
-        left: u32,
-    },
-    Headers {
-        left: u32,
-        headers: Headers,
-    },
-}
-
-impl Default for Position {
-    fn default() -> Position {
-        Position::Preface { seen: 0 }
-    }
-}
-
 impl Frames {
     /// Renames the authorities in these bytes, which follow those of the last call. `false`: no later ones need it.
-    pub fn rewrite(&mut self, mut bytes: &mut [u8]) -> bool {
-        while let Some(byte) = bytes.first_mut() {
-            let mut read_count = 1;
-            match &mut self.position {
-                Position::Preface { seen } => {
-                    if *byte != PREFACE[*seen] {
-                        return false;
-                    }
-                    *seen += 1;
-                    if *seen == PREFACE.len() {
-                        self.position = Position::NEXT_FRAME;
-                    }
+    pub fn rewrite(&mut self, mut rest: &mut [u8]) -> bool {
+        while let Some((piece, count)) = self.splitter.next(rest) {
+            let bytes;
+            (bytes, rest) = rest.split_at_mut(count);
+            match (piece, &mut self.headers) {
+                (Piece::Http1, _) => return false,
+                (Piece::Head(FrameHead { kind, flags, .. }), headers) => {
+                    let is_plain = kind == HEADERS && flags & (PADDED | PRIORITY) == 0;
+                    *headers = is_plain.then(Headers::default);
                 }
-                Position::FrameHead { seen, head } => {
-                    head[*seen] = *byte;
-                    *seen += 1;
-                    if *seen == FRAME_HEAD_BYTES {
-                        self.position = Position::after(*head);
-                    }
-                }
-                Position::Skipped { left } => {
-                    let (more, here) = (*left, bytes.len());
-                    read_count = usize::try_from(more).map_or(here, |more| more.min(here));
-                    *left -= u32::try_from(read_count).expect("no more than are left");
-                }
-                Position::Headers { left, headers } => {
-                    *left -= 1;
-                    let (left, progress) = (*left, headers.read(byte));
-                    if progress != Progress::Unfinished || left == 0 {
-                        self.must_follow |= progress == Progress::Authority { is_unusual: true };
+                (Piece::Payload { is_last }, Some(headers)) => {
+                    let mut steps = bytes.iter_mut().map(|byte| headers.read(byte));
+                    let end = steps.find(|progress| *progress != Progress::Unfinished);
+                    if end.is_some() || is_last {
+                        self.headers = None;
+                        self.must_follow |= end == Some(Progress::Authority { is_unusual: true });
                         if !self.must_follow {
                             return false;
                         }
-                        self.position = Position::Skipped { left };
                     }
                 }
+                (Piece::Payload { .. } | Piece::Incomplete, _) => {}
             }
-            if matches!(self.position, Position::Skipped { left: 0 }) {
-                self.position = Position::NEXT_FRAME;
-            }
-            bytes = &mut bytes[read_count..];
         }
         true
-    }
-}
-
-impl Position {
-    const NEXT_FRAME: Position = Position::FrameHead { seen: 0, head: [0; FRAME_HEAD_BYTES] };
-
-    fn after(head: [u8; FRAME_HEAD_BYTES]) -> Position {
-        let [a, b, c, kind, flags, ..] = head;
-        let left = u32::from_be_bytes([0, a, b, c]);
-        if kind == HEADERS && flags & (PADDED | PRIORITY) == 0 && left > 0 {
-            Position::Headers { left, headers: Headers::default() }
-        } else {
-            Position::Skipped { left }
-        }
     }
 }
 

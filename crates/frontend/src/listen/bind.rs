@@ -16,6 +16,7 @@ use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use config::BindAddress;
 use rustix::io::Errno;
 use rustix::net::{self, AddressFamily, SocketFlags, SocketType, ipproto, sockopt};
 
@@ -28,21 +29,6 @@ const BACKLOG: i32 = 4096;
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
 /// Questions without an answer after which a connection is closed.
 const KEEPALIVE_PROBES: u32 = 9;
-
-/// How sockets are opened.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct SocketOptions {
-    /// Several processes may listen on the port, and the kernel distributes the connections among them.
-    pub reuse_port: bool,
-}
-
-/// Where to listen.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ListenAddress {
-    Tcp(SocketAddr),
-    /// A socket in the file system.
-    Unix(PathBuf),
-}
 
 /// A socket that listens; nobody accepts from it yet.
 #[derive(Debug)]
@@ -63,15 +49,16 @@ pub enum BindError {
 }
 
 impl Bound {
+    /// With `reuse_port`, several processes may listen on the port, and the kernel distributes the connections among them.
     ///
     /// # Errors
     /// Another process uses the address, or this machine does not have it.
-    pub fn bind(address: &ListenAddress, options: SocketOptions) -> Result<Bound, BindError> {
+    pub fn bind(address: &BindAddress, reuse_port: bool) -> Result<Bound, BindError> {
         match address {
-            ListenAddress::Tcp(address) => bind_tcp(*address, options)
+            BindAddress::Tcp(address) => bind_tcp(*address, reuse_port)
                 .map(Bound::Tcp)
                 .map_err(|source| BindError::Tcp { address: *address, source: source.into() }),
-            ListenAddress::Unix(path) => bind_unix(path)
+            BindAddress::Unix(path) => bind_unix(path)
                 .map(|listener| Bound::Unix(listener, path.clone()))
                 .map_err(|source| BindError::Unix { path: path.clone(), source }),
         }
@@ -86,18 +73,18 @@ impl Bound {
     }
 }
 
-fn bind_tcp(address: SocketAddr, options: SocketOptions) -> Result<std::net::TcpListener, Errno> {
+fn bind_tcp(address: SocketAddr, reuse_port: bool) -> Result<std::net::TcpListener, Errno> {
     if address.ip().is_unspecified() {
         let every = SocketAddr::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED), address.port());
-        match listen(every, options) {
+        match listen(every, reuse_port) {
             Err(Errno::AFNOSUPPORT | Errno::ADDRNOTAVAIL) if address.is_ipv4() => {}
             done => return done,
         }
     }
-    listen(address, options)
+    listen(address, reuse_port)
 }
 
-fn listen(address: SocketAddr, options: SocketOptions) -> Result<std::net::TcpListener, Errno> {
+fn listen(address: SocketAddr, reuse_port: bool) -> Result<std::net::TcpListener, Errno> {
     let family = if address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
     let socket = net::socket_with(family, SocketType::STREAM, flags, Some(ipproto::TCP))?;
@@ -106,7 +93,7 @@ fn listen(address: SocketAddr, options: SocketOptions) -> Result<std::net::TcpLi
     }
     // A restart does not wait until the last connections of the run before are forgotten.
     sockopt::set_socket_reuseaddr(&socket, true)?;
-    if options.reuse_port {
+    if reuse_port {
         sockopt::set_socket_reuseport(&socket, true)?;
     }
     // Accepted connections inherit the rest. Responses are small, and somebody waits for them.

@@ -38,12 +38,11 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 use tower::ServiceExt;
 
-use super::authority::AuthorityRewriter;
 use super::coalescing::CoalescingWriter;
 use super::opening::OpenedSocket;
 use super::request_headers::{self, HeaderRefusal};
 use super::requests::{MeasuredBody, RequestMeasurement};
-use super::throttle::ThrottledSocket;
+use super::socket::ClientSocket;
 use super::{ListenSettings, Routes};
 use crate::grpc::body::GrpcBody;
 use crate::grpc::{Services, headers};
@@ -208,7 +207,7 @@ impl Server {
     async fn serve(self, opened: Opened, address: RemoteAddress, memory: MemoryBudget) {
         let Opened { socket, certificate, member } = opened;
         let Server { protocols, shutdown, grace, .. } = &self;
-        let socket = ThrottledSocket::new(socket, Arc::clone(memory.client()), &self.limits);
+        let socket = ClientSocket::new(socket, Arc::clone(memory.client()), &self.limits);
         let connection = Arc::new(Connection::new(address, certificate, memory));
         let routes = Arc::new(self.routes.clone());
         let next_protocol = NextProtocol::default();
@@ -222,7 +221,7 @@ impl Server {
             }
             handle(Arc::clone(&routes), Arc::clone(&connection), request, header_bytes_max)
         });
-        let mut socket = CoalescingWriter::new(AuthorityRewriter::new(socket));
+        let mut socket = CoalescingWriter::new(socket);
         let io = TokioIo::new(socket.clone());
         let connection = protocols.serve_connection_with_upgrades(io, service);
         tokio::pin!(connection);

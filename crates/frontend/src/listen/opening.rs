@@ -9,13 +9,11 @@
 //! [`admission::connections`]. What is no HTTP at all is left to the HTTP library, which refuses it at once.
 
 use std::io;
-use std::pin::Pin;
-use std::task::{Context, Poll};
 
-use bytes::{Buf, BytesMut};
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
+use bytes::BytesMut;
+use tokio::io::{AsyncRead, AsyncReadExt as _};
 
-use super::authority::{FRAME_HEAD_BYTES, PREFACE};
+use super::frames::{FRAME_HEAD_BYTES, FrameSplitter, PREFACE, Piece};
 
 /// Bytes of an HTTP/1 request after which its client has begun, even if there are more headers.
 const OPENING_BYTES_MAX: usize = 4 << 10;
@@ -28,8 +26,8 @@ const HEADERS_MAX: usize = 64;
 #[derive(Debug)]
 pub(super) struct OpenedSocket<S> {
     /// Read already, but not by the HTTP library.
-    first_bytes: BytesMut,
-    socket: S,
+    pub(super) first_bytes: BytesMut,
+    pub(super) socket: S,
 }
 
 impl<S: AsyncRead + Unpin> OpenedSocket<S> {
@@ -37,14 +35,11 @@ impl<S: AsyncRead + Unpin> OpenedSocket<S> {
     ///
     /// # Errors
     /// The connection has ended before.
-    pub(super) async fn open(mut socket: S) -> io::Result<OpenedSocket<S>> {
-        let mut first_bytes = BytesMut::with_capacity(OPENING_BYTES);
-        while !has_begun(&first_bytes) {
-            if socket.read_buf(&mut first_bytes).await? == 0 {
-                return Err(io::ErrorKind::UnexpectedEof.into());
-            }
-        }
-        Ok(OpenedSocket { first_bytes, socket })
+    pub(super) async fn open(socket: S) -> io::Result<OpenedSocket<S>> {
+        let first_bytes = BytesMut::with_capacity(OPENING_BYTES);
+        let mut opened = OpenedSocket { first_bytes, socket };
+        opened.read_until(has_begun).await?;
+        Ok(opened)
     }
 
     /// Waits until the client has sent a request although the server has said nothing. Cancel safe.
@@ -54,7 +49,11 @@ impl<S: AsyncRead + Unpin> OpenedSocket<S> {
     /// # Errors
     /// The connection has ended before.
     pub(super) async fn until_request(&mut self) -> io::Result<()> {
-        while !has_request(&self.first_bytes) {
+        self.read_until(has_request).await
+    }
+
+    async fn read_until(&mut self, is_enough: fn(&[u8]) -> bool) -> io::Result<()> {
+        while !is_enough(&self.first_bytes) {
             if self.socket.read_buf(&mut self.first_bytes).await? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
@@ -65,14 +64,13 @@ impl<S: AsyncRead + Unpin> OpenedSocket<S> {
 
 /// Whether a client that has begun speaks HTTP/1, or has sent a frame of a stream.
 fn has_request(bytes: &[u8]) -> bool {
-    let Some(mut frames) = bytes.strip_prefix(PREFACE) else { return true };
-    while let Some((head, rest)) = frames.split_first_chunk::<FRAME_HEAD_BYTES>() {
-        let [high, middle, low, _kind, _flags, stream @ ..] = *head;
-        if stream != [0; 4] {
-            return true;
+    let (mut splitter, mut rest) = (FrameSplitter::default(), bytes);
+    while let Some((piece, count)) = splitter.next(rest) {
+        match piece {
+            Piece::Http1 => return true,
+            Piece::Head(head) if head.stream != 0 => return true,
+            _ => rest = &rest[count..],
         }
-        let length = u32::from_be_bytes([0, high, middle, low]) as usize;
-        frames = rest.get(length..).unwrap_or_default();
     }
     bytes.len() >= OPENING_BYTES_MAX
 }
@@ -87,44 +85,6 @@ fn has_begun(bytes: &[u8]) -> bool {
     bytes.len() >= OPENING_BYTES_MAX || parsed != Ok(httparse::Status::Partial)
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for OpenedSocket<S> {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        if self.first_bytes.is_empty() {
-            return Pin::new(&mut self.socket).poll_read(context, buffer);
-        }
-        let taken = self.first_bytes.len().min(buffer.remaining());
-        buffer.put_slice(&self.first_bytes[..taken]);
-        self.first_bytes.advance(taken);
-        if self.first_bytes.is_empty() {
-            // Frees the memory.
-            self.first_bytes = BytesMut::new();
-        }
-        Poll::Ready(Ok(()))
-    }
-}
-
-impl<S: AsyncWrite + Unpin> AsyncWrite for OpenedSocket<S> {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffer: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.socket).poll_write(context, buffer)
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.socket).poll_flush(context)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.socket).poll_shutdown(context)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
@@ -133,6 +93,7 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
+    use crate::listen::socket::ClientSocket;
 
     const HTTP2: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00";
     const HTTP1: &[u8] = b"GET /health HTTP/1.1\r\nHost: a\r\n\r\n";
@@ -147,7 +108,10 @@ mod tests {
                 wait.await.expect_err("the client has not said enough");
                 far.write_all(&[*byte]).await.expect("there is room");
             }
-            let mut opened = opened.await.expect("it has begun");
+            let address = api::memory_budget::MemoryBudget::default().client().clone();
+            let limits = config::Config::from_flags(&[]).expect("valid").config.limits;
+            let mut opened =
+                ClientSocket::new(opened.await.expect("it has begun"), address, &limits);
             far.write_all(b"rest").await.expect("there is room");
             let mut read = vec![0; opening.len() + 4];
             opened.read_exact(&mut read).await.expect("all bytes are there");

@@ -4,7 +4,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::authority::FRAME_HEAD_BYTES;
+use super::frames::FRAME_HEAD_BYTES;
 
 /// Pings that may come too early before a connection is closed; the number of gRPC for Go.
 const EARLY_PINGS_MAX: u32 = 2;

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use api::memory_budget::MemoryReservation;
 use api::{Caller, header_names};
 use bytes::{Buf, Bytes};
-use http::{HeaderMap, Response, StatusCode};
+use http::{HeaderMap, Response};
 use http_body::{Body, Frame, SizeHint};
 use telemetry::metrics::{CallMetrics, METRICS};
 use telemetry::slow::{self, SlowCall};
@@ -24,21 +24,19 @@ use tonic::Code;
 
 /// The measurements of one request so far.
 #[derive(Debug)]
-pub struct RequestMeasurement {
-    pub caller: Caller,
-    pub path: Box<str>,
+pub(super) struct RequestMeasurement {
+    caller: Caller,
+    path: Box<str>,
     /// When its headers had arrived.
-    pub begun: Instant,
+    begun: Instant,
     /// How long it took until its answer began.
-    pub answered: Duration,
-    /// The status of the HTTP response.
-    pub http_status: StatusCode,
+    answered: Duration,
     /// The status of a gRPC call; `None` for plain HTTP, and for a stream that was given up.
-    pub grpc_status: Option<u16>,
+    grpc_status: Option<u16>,
     /// Bytes of the body that have been sent.
-    pub response_bytes: u64,
+    response_bytes: u64,
     /// For large headers, of which the request may keep copies.
-    pub header_memory: Option<MemoryReservation>,
+    pub(super) header_memory: Option<MemoryReservation>,
     /// The duration above which a unary call is logged as slow.
     slow: Duration,
     /// `None` for plain HTTP.
@@ -50,7 +48,7 @@ pub struct RequestMeasurement {
 
 impl RequestMeasurement {
     /// A request arrives. A unary call that takes longer than `slow` is logged.
-    pub fn begin(caller: Caller, path: &str, slow: Duration) -> Box<RequestMeasurement> {
+    pub(super) fn begin(caller: Caller, path: &str, slow: Duration) -> Box<RequestMeasurement> {
         let metrics = METRICS.call_started(path);
         let begun = Instant::now();
         let is_open_ended = is_open_ended(path);
@@ -66,7 +64,6 @@ impl RequestMeasurement {
             path: path.into(),
             begun,
             answered: Duration::ZERO,
-            http_status: StatusCode::OK,
             grpc_status: None,
             response_bytes: 0,
             header_memory: None,
@@ -78,14 +75,26 @@ impl RequestMeasurement {
     }
 
     /// Records the start of the response. The returned body completes the measurement when it is dropped.
-    pub fn answer<B>(mut self: Box<Self>, response: Response<B>) -> Response<MeasuredBody<B>> {
+    pub(super) fn answer<B>(
+        mut self: Box<Self>,
+        response: Response<B>,
+    ) -> Response<MeasuredBody<B>> {
         self.answered = self.begun.elapsed();
-        self.http_status = response.status();
         self.grpc_status = grpc_status(response.headers());
         response.map(|body| MeasuredBody { body, measurement: self })
     }
 
-    fn complete(&mut self) {
+    /// The stages of a request that ended at `sent`; none if nobody has noted them.
+    fn stages(&self, sent: Instant) -> Vec<StageTime> {
+        let answered = self.begun + self.answered;
+        let times = self.caller.notes.times();
+        times.map(|times| times.stages(self.begun, answered, sent)).unwrap_or_default()
+    }
+}
+
+/// The body was sent completely, or the client has cancelled the request, perhaps before its answer.
+impl Drop for RequestMeasurement {
+    fn drop(&mut self) {
         let sent = Instant::now();
         if let Some(metrics) = self.metrics {
             // A call without a status was given up by its client.
@@ -104,6 +113,7 @@ impl RequestMeasurement {
         }
         if self.answered > self.slow {
             let trace = self.caller.trace.as_ref().map(|trace| format!("{:032x}", trace.trace_id));
+            let range = self.caller.notes.range();
             slow::unary(&SlowCall {
                 stages: self.stages(sent),
                 begun: self.begun,
@@ -112,20 +122,9 @@ impl RequestMeasurement {
                 path: &self.path,
                 response_bytes: self.response_bytes,
                 trace,
-                request_content: self
-                    .caller
-                    .notes
-                    .range()
-                    .map(|range| slow::keys(&range.key, &range.range_end)),
+                request_content: range.map(|range| slow::keys(&range.key, &range.range_end)),
             });
         }
-    }
-
-    /// The stages of a request that ended at `sent`; none if nobody has noted them.
-    fn stages(&self, sent: Instant) -> Vec<StageTime> {
-        let answered = self.begun + self.answered;
-        let times = self.caller.notes.times();
-        times.map(|times| times.stages(self.begun, answered, sent)).unwrap_or_default()
     }
 }
 
@@ -156,7 +155,7 @@ fn grpc_status(headers: &HeaderMap) -> Option<u16> {
 
 /// The body of an answer, which completes the measurement of its request.
 #[derive(Debug)]
-pub struct MeasuredBody<B> {
+pub(super) struct MeasuredBody<B> {
     body: B,
     measurement: Box<RequestMeasurement>,
 }
@@ -186,13 +185,6 @@ impl<B: Body<Data = Bytes> + Unpin> Body for MeasuredBody<B> {
 
     fn size_hint(&self) -> SizeHint {
         self.body.size_hint()
-    }
-}
-
-/// The body was sent completely, or the client has cancelled the request, perhaps before its answer.
-impl Drop for RequestMeasurement {
-    fn drop(&mut self) {
-        self.complete();
     }
 }
 

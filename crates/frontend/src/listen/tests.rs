@@ -135,8 +135,8 @@ async fn a_stale_unix_socket_is_replaced_and_a_file_is_not() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("client.sock");
     drop(UnixListener::bind(&path).expect("an earlier run"));
-    let address = ListenAddress::Unix(path.clone());
-    let bound = Bound::bind(&address, SocketOptions::default()).expect("bound");
+    let address = config::BindAddress::Unix(path.clone());
+    let bound = Bound::bind(&address, false).expect("bound");
 
     let shutdown = Shutdown::default();
     let api = Arc::new(Api::new(member.handle.clone(), None).expect("threads"));
@@ -169,7 +169,7 @@ async fn a_stale_unix_socket_is_replaced_and_a_file_is_not() {
     assert!(!path.exists(), "the socket file stays behind");
 
     std::fs::write(&path, "precious").expect("written");
-    Bound::bind(&address, SocketOptions::default()).expect_err("a file is in the way");
+    Bound::bind(&address, false).expect_err("a file is in the way");
     assert_eq!(std::fs::read_to_string(&path).expect("still there"), "precious");
 }
 
@@ -221,7 +221,7 @@ async fn a_connection_that_idles_does_not_hold_back_the_end() {
 }
 
 fn bind(address: impl Into<std::net::SocketAddr>) -> Result<Bound, BindError> {
-    Bound::bind(&ListenAddress::Tcp(address.into()), SocketOptions::default())
+    Bound::bind(&config::BindAddress::Tcp(address.into()), false)
 }
 
 #[test]
@@ -256,10 +256,9 @@ fn every_address_means_both_families() {
 
 #[test]
 fn a_port_is_shared_only_by_those_who_ask_for_it() {
-    let shared = SocketOptions { reuse_port: true };
-    let address = |port| ListenAddress::Tcp(([127, 0, 0, 1], port).into());
-    let first = Bound::bind(&address(0), shared).expect("a free port");
+    let address = |port| config::BindAddress::Tcp(([127, 0, 0, 1], port).into());
+    let first = Bound::bind(&address(0), true).expect("a free port");
     let port = first.port().expect("a port");
-    Bound::bind(&address(port), shared).expect("shared");
-    Bound::bind(&address(port), SocketOptions::default()).expect_err("not shared");
+    Bound::bind(&address(port), true).expect("shared");
+    Bound::bind(&address(port), false).expect_err("not shared");
 }

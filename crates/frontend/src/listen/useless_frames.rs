@@ -9,13 +9,13 @@
 //! | a continuation of headers | one, and one for each KiB |
 //! | pings, settings, priorities and unknown frames | one, after the first few of a read |
 //!
-//! It reads only the heads of frames and the length of padding, and leaves all errors to the HTTP/2 library.
+//! It reads only the heads of frames and the length of padding.
 
 use std::time::{Duration, Instant};
 
 use api::memory_budget::USUAL_HEADER_BYTES;
 
-use super::authority::{FRAME_HEAD_BYTES, PREFACE};
+use super::frames::{FrameHead, FrameSplitter, HEADERS, PADDED, Piece};
 
 /// A request that is cancelled after this time may have reached its deadline.
 const RAPID_RESET_TIME: Duration = Duration::from_millis(50);
@@ -25,29 +25,20 @@ const CONTROL_FRAMES_PER_READ: u32 = 8;
 
 /// Types of frames.
 const DATA: u8 = 0;
-const HEADERS: u8 = 1;
 const RESET: u8 = 3;
 const PING: u8 = 6;
 const WINDOW_UPDATE: u8 = 8;
 const CONTINUATION: u8 = 9;
-/// Flags of `DATA`.
+/// A flag of `DATA`.
 const END_STREAM: u8 = 1;
-const PADDED: u8 = 8;
 /// A flag of `PING`.
 const ACK: u8 = 1;
 
 #[derive(Debug, Default)]
 pub(super) struct UselessFrames {
-    /// How much of the preface has arrived.
-    preface_bytes: usize,
-    is_http1: bool,
-    head: [u8; FRAME_HEAD_BYTES],
-    /// How much of `head` has arrived.
-    head_bytes: usize,
-    /// The rest of the last frame.
-    payload_bytes: usize,
-    /// The next byte is the length of the padding in a `DATA` frame that does not end its stream.
-    is_before_padding_length: bool,
+    splitter: FrameSplitter,
+    /// The length of a `DATA` frame that does not end its stream, if the next byte is the length of its padding.
+    padded_length: Option<u32>,
     pub(super) newest_stream: u32,
     /// Streams up to this one may have been answered, or are old enough for a deadline.
     cancellable_stream: u32,
@@ -65,30 +56,21 @@ pub(super) struct UselessFrames {
 
 impl UselessFrames {
     /// Counts the useless frames whose head ends in `bytes`, which follow those of the last call.
-    pub(super) fn count(&mut self, bytes: &[u8], now: Instant) -> u32 {
+    pub(super) fn count(&mut self, mut bytes: &[u8], now: Instant) -> u32 {
         if self.raised_at.take_if(|since| now >= *since + RAPID_RESET_TIME).is_some() {
             self.cancellable_stream = self.newest_stream;
         }
         self.raised_at.get_or_insert(now);
-        let missing = &PREFACE[self.preface_bytes..];
-        let (preface, mut bytes) = bytes.split_at(missing.len().min(bytes.len()));
-        self.preface_bytes += preface.len();
-        self.is_http1 |= !missing.starts_with(preface);
         (self.control_frames, self.pings) = (0, 0);
         let mut count = 0;
-        while !self.is_http1 && !bytes.is_empty() {
-            if std::mem::take(&mut self.is_before_padding_length) {
-                count += u32::from(usize::from(bytes[0]) + 1 >= self.payload_bytes);
+        while let Some((piece, length)) = self.splitter.next(bytes) {
+            if let Some(payload_bytes) = self.padded_length.take() {
+                count += u32::from(u32::from(bytes[0]) + 1 >= payload_bytes);
             }
-            let skipped = self.payload_bytes.min(bytes.len());
-            self.payload_bytes -= skipped;
-            let taken = (FRAME_HEAD_BYTES - self.head_bytes).min(bytes.len() - skipped);
-            self.head[self.head_bytes..][..taken].copy_from_slice(&bytes[skipped..][..taken]);
-            self.head_bytes += taken;
-            bytes = &bytes[skipped + taken..];
-            if self.head_bytes == FRAME_HEAD_BYTES {
-                count += self.begin_frame();
+            if let Piece::Head(head) = piece {
+                count += self.begin_frame(head);
             }
+            bytes = &bytes[length..];
         }
         count
     }
@@ -98,17 +80,12 @@ impl UselessFrames {
         self.window_updates_left += bytes as u64 / 4;
     }
 
-    /// Returns what the frame in `head` counts as.
-    fn begin_frame(&mut self) -> u32 {
-        let [high, middle, low, kind, flags, stream @ ..] = self.head;
-        let length = u32::from_be_bytes([0, high, middle, low]);
-        // The first bit is reserved.
-        let stream = u32::from_be_bytes(stream) & (u32::MAX >> 1);
-        (self.head_bytes, self.payload_bytes) = (0, length as usize);
+    /// Returns what the frame counts as.
+    fn begin_frame(&mut self, FrameHead { length, kind, flags, stream }: FrameHead) -> u32 {
         match kind {
             DATA if flags & END_STREAM != 0 => 0,
             DATA => {
-                self.is_before_padding_length = length > 0 && flags & PADDED != 0;
+                self.padded_length = (length > 0 && flags & PADDED != 0).then_some(length);
                 u32::from(length == 0)
             }
             HEADERS => {
@@ -139,6 +116,7 @@ fn take_one(left: &mut u64) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::listen::frames::PREFACE;
 
     fn frame(kind: u8, stream: u8, length: u16) -> Vec<u8> {
         let [middle, low] = length.to_be_bytes();

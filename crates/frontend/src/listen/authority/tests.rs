@@ -1,6 +1,7 @@
 //! What the library gets to read, from bytes as clients have sent them.
 
 use super::*;
+use crate::listen::frames::PREFACE;
 
 /// The headers of a request as far as the authority, and its first bytes: `endpoint status` of etcdctl 3.4 with
 /// `--endpoints http://127.0.0.1:24790`, `Put` of the Go client 3.5.0, `put` of etcdctl 3.4.

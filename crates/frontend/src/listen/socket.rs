@@ -1,7 +1,8 @@
-//! Slows down a client that sends HTTP/2 frames which cost processor time and serve no request.
+//! The socket of a client, as the HTTP library reads it. It slows down a client whose HTTP/2 frames cost CPU time and serve no request.
 //!
 //! ```text
-//! socket ─▶ UselessFrames counts ─▶ bucket of the address ── too many ─▶ the connection pauses before its next read
+//! first bytes, socket ─▶ UselessFrames counts ─▶ the authority is renamed ─▶ library
+//!                         └▶ bucket of the address ── too many ─▶ the connection pauses before its next read
 //! ```
 //!
 //! The connection stays open, because its client would open another one at once. Other connections of the address do not pause
@@ -15,11 +16,14 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use admission::Client;
+use bytes::{Buf as _, BytesMut};
 use config::Limits;
 use telemetry::metrics::METRICS;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 
+use super::authority::Frames;
+use super::opening::OpenedSocket;
 use super::pings::{self, Pings};
 use super::useless_frames::UselessFrames;
 
@@ -30,8 +34,12 @@ const THROTTLED_READ_BYTES: usize = 512;
 const FREE_USELESS_FRAMES: u32 = 16;
 
 #[derive(Debug)]
-pub(super) struct ThrottledSocket<S> {
+pub(super) struct ClientSocket<S> {
     socket: S,
+    /// Read already, but not by the HTTP library.
+    first_bytes: BytesMut,
+    /// `None` once the client is known to send `host:port`.
+    authorities: Option<Frames>,
     frames: UselessFrames,
     /// Useless frames that do not count. Each write of the server adds one.
     free_frames: u32,
@@ -44,11 +52,17 @@ pub(super) struct ThrottledSocket<S> {
     pause: Option<Pin<Box<Sleep>>>,
 }
 
-impl<S> ThrottledSocket<S> {
-    pub(super) fn new(socket: S, address: Arc<Client>, limits: &Limits) -> ThrottledSocket<S> {
+impl<S: AsyncRead + Unpin> ClientSocket<S> {
+    pub(super) fn new(
+        opened: OpenedSocket<S>,
+        address: Arc<Client>,
+        limits: &Limits,
+    ) -> ClientSocket<S> {
         let rate = limits.useless_frame_rate;
-        ThrottledSocket {
-            socket,
+        ClientSocket {
+            socket: opened.socket,
+            first_bytes: opened.first_bytes,
+            authorities: Some(Frames::default()),
             frames: UselessFrames::default(),
             free_frames: FREE_USELESS_FRAMES,
             pings: Pings::new(limits.ping_interval_min),
@@ -58,9 +72,27 @@ impl<S> ThrottledSocket<S> {
             pause: None,
         }
     }
+
+    fn poll_bytes(
+        &mut self,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if self.first_bytes.is_empty() {
+            return Pin::new(&mut self.socket).poll_read(context, buffer);
+        }
+        let taken = self.first_bytes.len().min(buffer.remaining());
+        buffer.put_slice(&self.first_bytes[..taken]);
+        self.first_bytes.advance(taken);
+        if self.first_bytes.is_empty() {
+            // Frees the memory.
+            self.first_bytes = BytesMut::new();
+        }
+        Poll::Ready(Ok(()))
+    }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for ThrottledSocket<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for ClientSocket<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -74,11 +106,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for ThrottledSocket<S> {
         if self.is_throttled {
             let part = buffer.initialize_unfilled_to(buffer.remaining().min(THROTTLED_READ_BYTES));
             let mut part = ReadBuf::new(part);
-            ready!(Pin::new(&mut self.socket).poll_read(context, &mut part))?;
+            ready!(self.poll_bytes(context, &mut part))?;
             let read_bytes = part.filled().len();
             buffer.advance(read_bytes);
         } else {
-            ready!(Pin::new(&mut self.socket).poll_read(context, buffer))?;
+            ready!(self.poll_bytes(context, buffer))?;
         }
         let now = Instant::now();
         let count = self.frames.count(&buffer.filled()[before..], now);
@@ -91,6 +123,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for ThrottledSocket<S> {
             let _ = Pin::new(&mut self.socket).poll_flush(context);
             buffer.set_filled(before);
             return Poll::Ready(Err(io::Error::other("too many pings")));
+        }
+        if let Some(authorities) = &mut self.authorities
+            && !authorities.rewrite(&mut buffer.filled_mut()[before..])
+        {
+            self.authorities = None;
         }
         let free = count.min(self.free_frames);
         self.free_frames -= free;
@@ -106,7 +143,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for ThrottledSocket<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for ThrottledSocket<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for ClientSocket<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -134,12 +171,11 @@ async fn a_flood_is_read_at_the_allowed_rate_and_other_connections_at_once() {
     let config = config::Config::from_flags(&["--max-useless-frames-per-second=1000"]);
     let limits = config.expect("valid").config.limits;
     let seconds_to_read = async |frame: &[u8], count: usize| {
-        let (begun, bytes) = (
-            tokio::time::Instant::now(),
-            [super::authority::PREFACE, &frame.repeat(count)].concat(),
-        );
+        let (begun, bytes) =
+            (tokio::time::Instant::now(), [super::frames::PREFACE, &frame.repeat(count)].concat());
         let socket = tokio::io::join(&bytes[..], tokio::io::sink());
-        let mut socket = ThrottledSocket::new(socket, Arc::clone(&address), &limits);
+        let opened = OpenedSocket { first_bytes: BytesMut::new(), socket };
+        let mut socket = ClientSocket::new(opened, Arc::clone(&address), &limits);
         let mut read = Vec::new();
         tokio::io::copy(&mut socket, &mut read).await.expect("memory");
         assert!(read == bytes);
