@@ -124,5 +124,6 @@ pub(crate) mod method {
     pub(crate) const USER_GRANT_ROLE: &str = "/etcdserverpb.Auth/UserGrantRole";
     pub(crate) const ROLE_ADD: &str = "/etcdserverpb.Auth/RoleAdd";
     pub(crate) const ROLE_GRANT_PERMISSION: &str = "/etcdserverpb.Auth/RoleGrantPermission";
+    pub(crate) const HEALTH_CHECK: &str = "/grpc.health.v1.Health/Check";
     pub(crate) const HASH_KV: &str = "/etcdserverpb.Maintenance/HashKV";
 }

@@ -5,12 +5,14 @@
 //! counting     the same keys    ─▶ counts now and in the past, pages at the start, middle and end
 //! stalled      the same keys    ─▶ memory for clients that stop reading, and the latency of others
 //! hostile      the same keys    ─▶ the latency of others beside floods, idle connections and half handshakes
+//! bounded      20 k keys        ─▶ the memory limit, health checks and keep-alives during the same floods
 //! compaction   100 k, 1 M keys  ─▶ the duration of compacting 10 k revisions
 //! ```
 //!
 //! Values that are compared are measured in the same run, most of them alternately, because the speed of a shared
 //! machine changes. [`crate::beside`] compares servers.
 
+mod bounded;
 mod compaction;
 mod counting;
 mod flood;
@@ -42,6 +44,8 @@ pub(crate) enum Group {
     Stalled,
     /// Clients that want to do harm.
     Hostile,
+    /// The same clients against a member with little memory.
+    Bounded,
     /// The duration of a compaction.
     Compaction,
 }
@@ -54,7 +58,7 @@ pub(crate) struct Options {
     /// Only these groups, separated by commas
     #[arg(long, value_delimiter = ',')]
     only: Vec<Group>,
-    /// Only these attacks of the group `hostile`, separated by commas
+    /// Only these attacks of the groups `hostile` and `bounded`, separated by commas
     #[arg(long, value_delimiter = ',')]
     attacks: Vec<hostile::Hostile>,
     /// Keys in the store
@@ -85,6 +89,11 @@ impl Options {
         self.only.is_empty() || self.only.contains(&group)
     }
 
+    fn attacks(&self) -> impl Iterator<Item = hostile::Hostile> {
+        let all = <hostile::Hostile as clap::ValueEnum>::value_variants().iter().copied();
+        all.filter(|kind| self.attacks.is_empty() || self.attacks.contains(kind))
+    }
+
     fn pace(&self) -> Pace {
         Pace { rate: self.rate, lasting: Duration::from_secs(self.seconds) }
     }
@@ -111,7 +120,7 @@ pub(crate) async fn run(options: &Options, out: &mut dyn Write) -> Result<()> {
         let data = Data::new(options.keys, 64, options.values());
         let tls_address = hostile::free_address();
         let server = match options.wants(Group::Hostile) {
-            true => hostile::with_tls(options.server.clone(), tls_address),
+            true => hostile::with_tls(hostile::for_one_address(&options.server), tls_address),
             false => options.server.clone(),
         };
         let loaded = Loaded::start(&server, options.folder()?, data).await?;
@@ -128,6 +137,9 @@ pub(crate) async fn run(options: &Options, out: &mut dyn Write) -> Result<()> {
         if options.wants(Group::Readers) {
             readers::measure(&loaded, options, &mut report).await.context("readers")?;
         }
+    }
+    if options.wants(Group::Bounded) {
+        bounded::measure(options, &mut report).await.context("floods with little memory")?;
     }
     if options.wants(Group::Compaction) {
         compaction::measure(options, &mut report).await.context("compaction")?;

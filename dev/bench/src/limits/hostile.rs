@@ -10,7 +10,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Result;
-use clap::ValueEnum as _;
+use metastore_proto::etcdserverpb::RangeRequest;
+use prost::Message as _;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use testkit::ports::free_ports;
 use tokio::io::AsyncWriteExt as _;
@@ -60,10 +61,14 @@ pub(super) fn free_address() -> SocketAddr {
     SocketAddr::from((Ipv4Addr::LOCALHOST, port))
 }
 
-/// The server with one more address, which has TLS and no gRPC. All clients may have the same address.
+/// The server for clients that all have the same address.
+pub(super) fn for_one_address(server: &Program) -> Program {
+    server.clone().with_flag(&format!("--max-connections-per-source={}", 2 * CONNECTIONS_MAX))
+}
+
+/// The server with one more address, which has TLS and no gRPC.
 pub(super) fn with_tls(server: Program, address: SocketAddr) -> Program {
     server
-        .with_flag(&format!("--max-connections-per-source={}", 2 * CONNECTIONS_MAX))
         .with_flag("--auto-tls")
         .with_flag("--tls-handshake-timeout=1m")
         .with_flag(&format!("--listen-client-http-urls=https://{address}"))
@@ -96,6 +101,8 @@ pub(super) enum Hostile {
     HalfSentRequests,
     CancelledRequests,
     LongHeaders,
+    /// Lists of all keys. Only in the group `bounded`, which has few.
+    UnreadLists,
 }
 
 pub(super) async fn measure(
@@ -104,22 +111,15 @@ pub(super) async fn measure(
     options: &Options,
     report: &mut Report<'_>,
 ) -> Result<()> {
-    let limit = getrlimit(Resource::Nofile).maximum;
-    setrlimit(Resource::Nofile, Rlimit { current: limit, maximum: limit })?;
     let pace = options.pace();
     // A first run to fill caches, which is not counted.
     alone_us(loaded, pace).await?;
-    let is_chosen = |kind: &Hostile| options.attacks.is_empty() || options.attacks.contains(kind);
-    for kind in Hostile::value_variants().iter().copied().filter(is_chosen) {
+    for kind in options.attacks().filter(|kind| *kind != Hostile::UnreadLists) {
         let (mut ratios, mut held_mib) = (Vec::new(), 0f64);
         let mut before_us = alone_us(loaded, pace).await?;
         for _ in 0..options.rounds {
             let before_mib = resident_mib(&loaded.server)?;
-            let address = match kind {
-                Hostile::NewHandshakes | Hostile::HalfHandshakes => tls_address,
-                _ => loaded.server.address,
-            };
-            let attack = Attack::start(kind, address).await?;
+            let attack = Attack::start(kind, loaded.server.address, tls_address).await?;
             match kind {
                 Hostile::NewHandshakes => {}
                 Hostile::HalfHandshakes => wait_until_idle(loaded).await?,
@@ -160,14 +160,24 @@ async fn wait_until_idle(loaded: &Loaded) -> Result<()> {
 }
 
 /// Clients on a thread of their own.
-struct Attack {
+pub(super) struct Attack {
     thread: std::thread::JoinHandle<Result<()>>,
     stop: Arc<AtomicBool>,
 }
 
 impl Attack {
     /// Returns when all their connections and streams are open.
-    async fn start(kind: Hostile, address: SocketAddr) -> Result<Attack> {
+    pub(super) async fn start(
+        kind: Hostile,
+        address: SocketAddr,
+        tls_address: SocketAddr,
+    ) -> Result<Attack> {
+        let limit = getrlimit(Resource::Nofile).maximum;
+        setrlimit(Resource::Nofile, Rlimit { current: limit, maximum: limit })?;
+        let address = match kind {
+            Hostile::NewHandshakes | Hostile::HalfHandshakes => tls_address,
+            _ => address,
+        };
         let stop = Arc::new(AtomicBool::new(false));
         let (is_ready, ready) = oneshot::channel();
         let is_stopped = Arc::clone(&stop);
@@ -183,14 +193,14 @@ impl Attack {
         Ok(Attack { thread, stop })
     }
 
-    fn stop(self) -> Result<()> {
+    pub(super) fn stop(self) -> Result<()> {
         self.stop.store(true, Ordering::Relaxed);
         self.thread.join().map_err(|_| anyhow::anyhow!("the hostile clients panicked"))?
     }
 }
 
 impl Hostile {
-    fn name(self) -> String {
+    pub(super) fn name(self) -> String {
         match self {
             Hostile::Nobody => "no attack".to_owned(),
             Hostile::IdleConnections => format!("{} idle connections", connection_count()),
@@ -204,6 +214,7 @@ impl Hostile {
             Hostile::HalfSentRequests => format!("{STREAMS} streams with half a request"),
             Hostile::CancelledRequests => "requests that are cancelled at once".to_owned(),
             Hostile::LongHeaders => format!("requests with headers of {HEADER_BYTES} bytes"),
+            Hostile::UnreadLists => format!("{STREAMS} lists that are not read"),
         }
     }
 
@@ -232,14 +243,25 @@ impl Hostile {
                 let _sockets = open_and_send(address, count, &client_hello()?).await?;
                 wait(stop, is_ready).await;
             }
-            Hostile::HalfSentRequests => {
+            Hostile::HalfSentRequests | Hostile::UnreadLists => {
+                let all =
+                    RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
+                let all = all.encode_to_vec();
                 let mut streams = Vec::new();
                 for _ in 0..STREAMS / STREAMS_PER_CONNECTION {
                     let connection = open().await?;
                     for _ in 0..STREAMS_PER_CONNECTION {
-                        let mut stream = connection.begin(method::PUT, &[]).await?;
-                        let whole = testkit::grpc::frame(1000, |frame| frame.resize(1005, b'x'));
-                        stream.send_frame(whole.slice(..500), false);
+                        let is_list = self == Hostile::UnreadLists;
+                        let method = if is_list { method::RANGE } else { method::PUT };
+                        let mut stream = connection.begin(method, &[]).await?;
+                        if is_list {
+                            stream.send(&all);
+                            stream.close();
+                        } else {
+                            let whole =
+                                testkit::grpc::frame(1000, |frame| frame.resize(1005, b'x'));
+                            stream.send_frame(whole.slice(..500), false);
+                        }
                         streams.push(stream);
                     }
                 }
