@@ -33,18 +33,17 @@ impl Program {
     }
 
     /// The output of `--version`. For `etcd` it has etcd's four lines; scripts read the first.
-    pub fn version_text(self) -> String {
-        let revision = option_env!("METASTORE_GIT_SHA").unwrap_or("not recorded");
+    pub fn version_text(self, commit: &str) -> String {
         let platform = format!("{}/{}", std::env::consts::OS, go_arch());
         match self {
             Program::Etcd => format!(
-                "etcd Version: {ETCD_VERSION}\nGit SHA: {revision}\n\
+                "etcd Version: {ETCD_VERSION}\nGit SHA: {commit}\n\
                  Go Version: none, MetaStore {METASTORE_VERSION} is written in Rust\n\
                  Go OS/Arch: {platform}\n"
             ),
             Program::Metastore => format!(
                 "metastore Version: {METASTORE_VERSION}\netcd API Version: {ETCD_VERSION}\n\
-                 Git SHA: {revision}\nOS/Arch: {platform}\n"
+                 Git SHA: {commit}\nOS/Arch: {platform}\n"
             ),
         }
     }

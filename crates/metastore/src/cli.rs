@@ -108,7 +108,7 @@ fn start(program: Program, words: &[String], variables: &[(String, String)]) -> 
         Ok(Request::Help) => {
             Outcome::Print { stdout: help::flag_list(), stderr: help::usage(program), code: 0 }
         }
-        Ok(Request::Version) => Outcome::success(program.version_text()),
+        Ok(Request::Version) => Outcome::success(program.version_text(env!("METASTORE_COMMIT"))),
         Ok(Request::Start(arguments)) => match Config::load(&arguments, variables) {
             Ok(loaded) => Outcome::Start(program, Box::new(loaded)),
             Err(error) => refuse(program, &error.into()),

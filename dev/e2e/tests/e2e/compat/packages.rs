@@ -110,9 +110,12 @@ fn build(folder: &Path) -> Option<PathBuf> {
     let programs = folder.join("programs");
     fs::create_dir(&programs).expect("make a folder");
     for name in ["metastore", "metastorectl"] {
-        // Without symbols there is less to pack.
+        // Without the tables of lines there is less to pack.
         let mut strip = Command::new("strip");
-        strip.arg("-o").arg(programs.join(name)).arg(subject.with_file_name(name));
+        strip
+            .args(["--strip-debug", "-o"])
+            .arg(programs.join(name))
+            .arg(subject.with_file_name(name));
         succeed(&mut strip);
     }
     let (components, packages) = (folder.join("components.json"), folder.join("packages"));

@@ -40,6 +40,13 @@ fn started_as_etcd_the_version_has_the_lines_of_etcd() {
     let labels: Vec<&str> =
         text.lines().map(|line| line.split(": ").next().expect("a label")).collect();
     assert_eq!(labels, ["etcd Version", "Git SHA", "Go Version", "Go OS/Arch"]);
+    let checkout = testkit::programs::checkout();
+    if checkout.join(".git").exists() {
+        let mut git = std::process::Command::new("git");
+        let head = run(git.args(["rev-parse", "--short=12", "HEAD"]).current_dir(checkout), b"");
+        let head = String::from_utf8(head.expect("git runs").stdout).expect("text");
+        assert!(text.contains(&format!("Git SHA: {head}")), "{text}");
+    }
 }
 
 #[test]
