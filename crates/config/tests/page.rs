@@ -61,16 +61,19 @@ fn tables() -> Vec<Table> {
     let groups = groups.chain([("Where settings come from", flags::CONTROL)]);
     let groups = groups.map(|(title, flags)| {
         let row = |flag: &Flag| {
-            let (default, support) = (code(flag.default), support(flag));
-            format!("| `--{}` | {default} | {} | {support} |\n", flag.name, flag.help)
+            let mark = match support(flag).as_str() {
+                "" => String::new(),
+                mark => format!(" *({mark})*"),
+            };
+            format!("| `--{}` | {} | {}{mark} |\n", flag.name, code(flag.default), flag.help)
         };
-        table(title, "| flag | default | what it does | |", flags.iter().map(row))
+        table(title, "| flag | default | what it does |", flags.iter().map(row))
     });
     let gates = GATES.iter().map(|gate| {
         let support = match gate.support {
             GateSupport::Works(effect) => format!("works: {effect}"),
             GateSupport::Met(how) => format!("accepted: {how}"),
-            GateSupport::Refused(why) => format!("refused if it is on, also by `AllAlpha`: {why}"),
+            GateSupport::Refused(why) => format!("rejected if it is on, also by `AllAlpha`: {why}"),
         };
         format!("| `{}` | `{}` | {support} |\n", gate.name, gate.stage == Stage::Beta)
     });
@@ -90,10 +93,10 @@ fn table(title: &'static str, head: &str, rows: impl Iterator<Item = String>) ->
 fn support(flag: &Flag) -> String {
     match flag.support {
         FlagSupport::Works if flag.is_reloaded => "reloaded".to_owned(),
-        FlagSupport::Works => "works".to_owned(),
+        FlagSupport::Works => String::new(),
         FlagSupport::Met => "accepted".to_owned(),
         FlagSupport::Warned(instead) => format!("warned: {instead}"),
-        FlagSupport::Refused(why) => format!("refused: {why}"),
+        FlagSupport::Refused(why) => format!("rejected: {why}"),
         FlagSupport::Renamed(name) => format!("warned: sets `--{name}`"),
         FlagSupport::BecameGate(gate) => format!("warned: sets `--feature-gates={gate}=…`"),
         FlagSupport::Implies(name, value) => format!("warned: sets `--{name}={value}`"),

@@ -79,6 +79,20 @@ fn the_cost_of_authentication_and_encryption_is_measured() {
     }
 }
 
+/// The only test here whose numbers count: they do not depend on the speed of the machine.
+#[test]
+fn a_member_with_little_memory_stays_below_its_limit_and_alive_during_floods() {
+    let server = format!("--server={}", metastore().display());
+    let floods = "--attacks=idle-connections,half-sent-requests,unread-lists";
+    let line =
+        ["bench", "limits", &server, "--only=bounded", floods, "--keys=10000", "--seconds=2"];
+    let mut table = Vec::new();
+    let result = bench::run(line.map(OsString::from), &mut table);
+    let table = String::from_utf8(table).expect("a table is text");
+    result.unwrap_or_else(|error| panic!("{error:#}\n{table}"));
+    assert_eq!(table.matches("| peak memory with ").count(), 3, "{table}");
+}
+
 /// The printed table, and the result of the command.
 fn beside(flags: &[&str]) -> (String, Result<(), String>) {
     let mut line = vec!["bench".to_owned(), "beside".to_owned()];
