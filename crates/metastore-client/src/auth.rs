@@ -29,14 +29,12 @@ pub struct Permission {
 /// Kinds of access.
 ///
 /// ```
-/// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, client = client_with_users => {
 /// use metastore_client::{Access, KeyRange, Permission};
 ///
 /// let permission = Permission::new(Access::ReadWrite, KeyRange::prefix("users/alice/"));
 /// client.auth().grant_permission("alice", permission).await?;
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.client_with_users().await).await);
+/// # });
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
@@ -73,14 +71,12 @@ impl Permission {
 /// Manages users and roles. See [`Client::auth`].
 ///
 /// ```
-/// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, client = client_with_users => {
 /// let auth = client.auth();
 /// for user in auth.users().await? {
 ///     println!("{user} has the roles {:?}", auth.roles_of(&user).await?);
 /// }
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.client_with_users().await).await);
+/// # });
 /// ```
 #[derive(Clone, Debug)]
 pub struct Auth(Client);
@@ -89,7 +85,7 @@ impl Client {
     /// Users, roles and permissions.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// use metastore_client::{Access, KeyRange, Permission};
     ///
     /// let auth = client.auth();
@@ -98,9 +94,7 @@ impl Client {
     /// auth.grant_permission("reader", permission).await?;
     /// auth.add_user("alice", "secret").await?;
     /// auth.grant_role("alice", "reader").await?;
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     #[must_use]
     pub fn auth(&self) -> Auth {
@@ -112,14 +106,12 @@ impl Auth {
     /// Requires a login from now on. The user `root` with the role `root` must exist.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// let auth = client.auth();
     /// auth.add_user("root", "secret").await?;
     /// auth.grant_role("root", "root").await?;
     /// auth.enable().await?;
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -153,13 +145,11 @@ impl Auth {
     /// Whether a login is required.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// if !client.auth().is_enabled().await? {
     ///     println!("everybody in this network can read the passwords");
     /// }
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -174,11 +164,9 @@ impl Auth {
     /// Adds a user.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// client.auth().add_user("bob", "correct horse battery staple").await?;
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -196,12 +184,10 @@ impl Auth {
     /// Adds a user who logs in with a certificate.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// // The common name in the certificate of the service.
     /// client.auth().add_user_without_password("payment.example").await?;
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -219,16 +205,14 @@ impl Auth {
     /// Deletes a user.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// use metastore_client::Reason;
     ///
     /// match client.auth().delete_user("former-employee").await {
     ///     Err(error) if error.reason() == Some(Reason::UserNotFound) => println!("already gone"),
     ///     result => result?,
     /// }
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -242,11 +226,9 @@ impl Auth {
     /// Changes a password. The logins of the user end.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client = client_with_users => {
     /// client.auth().change_password("backup", "a new secret").await?;
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client_with_users().await).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -264,12 +246,10 @@ impl Auth {
     /// All users.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client = client_with_users => {
     /// let users = client.auth().users().await?;
     /// println!("{} users, root exists: {}", users.len(), users.iter().any(|user| user == "root"));
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client_with_users().await).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -284,11 +264,9 @@ impl Auth {
     /// The roles of a user.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client = client_with_users => {
     /// let is_administrator = client.auth().roles_of("alice").await?.iter().any(|role| role == "root");
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client_with_users().await).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -303,13 +281,11 @@ impl Auth {
     /// Gives a user a role.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client = client_with_users => {
     /// for user in ["alice", "bob"] {
     ///     client.auth().grant_role(user, "support").await?;
     /// }
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client_with_users().await).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -323,12 +299,10 @@ impl Auth {
     /// Takes a role from a user.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client = client_with_users => {
     /// // From now on, alice can do what her other roles permit.
     /// client.auth().revoke_role("alice", "support").await?;
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client_with_users().await).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -343,15 +317,13 @@ impl Auth {
     /// Adds a role without permissions.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// use metastore_client::{Access, KeyRange, Permission};
     ///
     /// client.auth().add_role("monitoring").await?;
     /// let everything = Permission::new(Access::Read, KeyRange::all());
     /// client.auth().grant_permission("monitoring", everything).await?;
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -365,11 +337,9 @@ impl Auth {
     /// Deletes a role, and takes it from all users.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client = client_with_users => {
     /// client.auth().delete_role("trainee").await?;
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client_with_users().await).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -383,13 +353,11 @@ impl Auth {
     /// All roles.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client = client_with_users => {
     /// for role in client.auth().roles().await? {
     ///     println!("{role}");
     /// }
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client_with_users().await).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -404,14 +372,12 @@ impl Auth {
     /// The permissions of a role.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client = client_with_users => {
     /// use metastore_client::Access;
     ///
     /// let permissions = client.auth().permissions("monitoring").await?;
     /// let only_reads = permissions.iter().all(|permission| permission.access == Access::Read);
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client_with_users().await).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -426,14 +392,12 @@ impl Auth {
     /// Gives a role a permission.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client = client_with_users => {
     /// use metastore_client::{Access, KeyRange, Permission};
     ///
     /// let carts = Permission::new(Access::ReadWrite, KeyRange::prefix("carts/"));
     /// client.auth().grant_permission("shop", carts).await?;
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client_with_users().await).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -456,13 +420,11 @@ impl Auth {
     /// Takes the permission for exactly this key or range from a role.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client = client_with_users => {
     /// use metastore_client::KeyRange;
     ///
     /// client.auth().revoke_permission("shop", KeyRange::prefix("carts/")).await?;
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client_with_users().await).await);
+    /// # });
     /// ```
     ///
     /// # Errors

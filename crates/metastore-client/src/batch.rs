@@ -146,7 +146,7 @@ fn bytes_of<K: Into<Vec<u8>>>(keys: impl IntoIterator<Item = K>) -> Vec<Bytes> {
 /// The answer to a [`BatchPut`] or a [`BatchDelete`].
 ///
 /// ```
-/// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, client => {
 /// use metastore_client::{BatchPut, Put};
 ///
 /// let stock = (1..=1000).map(|number| Put::new(format!("stock/{number}"), "7"));
@@ -154,9 +154,7 @@ fn bytes_of<K: Into<Vec<u8>>>(keys: impl IntoIterator<Item = K>) -> Vec<Bytes> {
 /// for refused in answer.results.iter().filter_map(|result| result.as_ref().err()) {
 ///     println!("one of {} keys was not written: {refused}", answer.results.len());
 /// }
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.client()).await);
+/// # });
 /// ```
 #[derive(Debug, Default)]
 #[non_exhaustive]
@@ -185,7 +183,7 @@ impl Client {
     /// Writes up to 10,000 keys with one request.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// use metastore_client::{BatchPut, Put};
     ///
     /// let prices = [("tea", "3"), ("milk", "1")].map(|(name, price)| Put::new(name, price));
@@ -193,9 +191,7 @@ impl Client {
     /// for result in answer.results {
     ///     println!("written in revision {}", result?);
     /// }
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     ///
     /// etcd has no batches. There the client sends a transaction for an atomic batch, whose size etcd limits to 128 keys unless it is
@@ -216,15 +212,13 @@ impl Client {
     /// Deletes up to 10,000 keys with one request. With etcd it does the same as [`Client::batch_put`].
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// use metastore_client::BatchDelete;
     ///
     /// let expired = ["carts/17", "carts/23"];
     /// let answer = client.batch_delete(BatchDelete::new(expired)).await?;
     /// println!("{} of {} carts were still there", answer.changed, expired.len());
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -243,16 +237,14 @@ impl Client {
     /// request. From etcd, the client reads them in several transactions.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// use metastore_client::BatchGet;
     ///
     /// let cart = ["price/tea", "price/milk"];
     /// for kv in client.batch_get(BatchGet::new(cart)).await?.kvs {
     ///     println!("{} costs {}", kv.key_str(), kv.value_str());
     /// }
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     ///
     /// # Errors

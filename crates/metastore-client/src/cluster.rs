@@ -26,13 +26,11 @@ impl std::fmt::Display for MemberId {
 /// A member.
 ///
 /// ```
-/// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, client => {
 /// for member in client.cluster().members().await? {
 ///     println!("{} has the address {:?}", member.name, member.client_urls);
 /// }
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.client()).await);
+/// # });
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -60,14 +58,12 @@ impl Member {
 /// Lists and changes the members. See [`Client::cluster`].
 ///
 /// ```
-/// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, client => {
 /// let cluster = client.cluster();
 /// for member in cluster.members().await?.iter().filter(|member| member.is_learner) {
 ///     cluster.promote(member.id).await?;
 /// }
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.client()).await);
+/// # });
 /// ```
 #[derive(Clone, Debug)]
 pub struct Cluster(Client);
@@ -76,13 +72,11 @@ impl Client {
     /// The members of the cluster.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// for member in client.cluster().members().await? {
     ///     println!("{} {} {:?}", member.id, member.name, member.client_urls);
     /// }
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     #[must_use]
     pub fn cluster(&self) -> Cluster {
@@ -94,12 +88,10 @@ impl Cluster {
     /// All members.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// let members = client.cluster().members().await?;
     /// println!("{} members have a vote", members.iter().filter(|member| !member.is_learner).count());
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -115,14 +107,13 @@ impl Cluster {
     /// A program that runs for long calls it after members were replaced, or regularly.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run_until_it_waits, client => {
     /// let mut interval = tokio::time::interval(std::time::Duration::from_secs(300));
     /// loop {
     ///     interval.tick().await;
     ///     client.cluster().sync_endpoints().await?;
     /// }
-    /// # }
-    /// # testkit::examples::run_until_it_waits(async |given| example(given.client()).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -183,15 +174,13 @@ impl Cluster {
     /// Removes a member.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// let cluster = client.cluster();
     /// let members = cluster.members().await?;
     /// if let Some(broken) = members.iter().find(|member| member.name == "db3") {
     ///     cluster.remove(broken.id).await?;
     /// }
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -230,19 +219,14 @@ impl Cluster {
     /// Gives a learner a vote.
     ///
     /// ```
-    /// # async fn example(
-    /// #     client: metastore_client::Client,
-    /// #     learner: metastore_client::Member,
-    /// # ) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client, learner => {
     /// use metastore_client::Reason;
     ///
     /// match client.cluster().promote(learner.id).await {
     ///     Err(error) if error.reason() == Some(Reason::LearnerNotReady) => println!("not yet"),
     ///     result => result?,
     /// }
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client(), given.learner().await).await);
+    /// # });
     /// ```
     ///
     /// # Errors

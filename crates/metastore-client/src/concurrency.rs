@@ -14,16 +14,14 @@
 //! | [`PriorityQueue`] | `NAME/PRIORITY/NUMBER`, `__NAME/PRIORITY` |
 //!
 //! ```
-//! # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+//! # testkit::example!(run, client => {
 //! use metastore_client::concurrency::{Mutex, Session};
 //!
 //! let session = Session::start(&client).await?;
 //! let lock = Mutex::new(&session, "locks/report").lock().await?;
 //! println!("no other program writes the report now; fencing revision {}", lock.revision());
 //! lock.unlock().await?;
-//! # Ok(())
-//! # }
-//! # testkit::examples::run(async |given| example(given.client()).await);
+//! # });
 //! ```
 //!
 //! Locks and candidates belong to a [`Session`]. When its program ends or loses the cluster, its keys disappear after

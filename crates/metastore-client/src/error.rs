@@ -24,16 +24,14 @@ pub type Source = Box<dyn std::error::Error + Send + Sync>;
 /// Why a call failed.
 ///
 /// ```
-/// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, client = client_with_history => {
 /// use metastore_client::{Error, Get, Reason};
 ///
 /// match client.get(Get::key("a").revision(2)).await {
 ///     Err(Error::Refused { reason: Reason::Compacted, .. }) => println!("too old"),
 ///     result => println!("{:?}", result?.first()),
 /// }
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.client_with_history().await).await);
+/// # });
 /// ```
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -114,15 +112,13 @@ impl Error {
     /// Whether the request may have changed something. Then a caller reads the data before it sends the request again.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// match client.put("orders/7", "paid").await {
     ///     Err(error) if error.may_have_been_executed() => println!("read the order first: {error}"),
     ///     Err(error) => println!("the order is not paid: {error}"),
     ///     Ok(answer) => println!("paid in revision {}", answer.revision),
     /// }
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     #[must_use]
     pub fn may_have_been_executed(&self) -> bool {
@@ -143,14 +139,12 @@ impl Error {
     /// Whether the same call may succeed later: members or connections have failed, or a member is overloaded.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// let greeting = match client.get("greeting").await {
     ///     Err(error) if error.is_temporary() => "hello".to_owned(),
     ///     answer => answer?.first().map(|kv| kv.value_str().into_owned()).unwrap_or_default(),
     /// };
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     #[must_use]
     pub fn is_temporary(&self) -> bool {
@@ -164,16 +158,14 @@ impl Error {
     /// The reason if the cluster refused the request.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// use metastore_client::Reason;
     ///
     /// match client.auth().add_role("monitoring").await {
     ///     Err(error) if error.reason() == Some(Reason::RoleExists) => println!("nothing to do"),
     ///     result => result?,
     /// }
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     #[must_use]
     pub fn reason(&self) -> Option<Reason> {

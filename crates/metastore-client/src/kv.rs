@@ -24,7 +24,7 @@ impl Client {
     /// Reads a key, or all keys of a range.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// use metastore_client::{Get, KeyRange};
     ///
     /// let answer = client.get("greeting").await?;
@@ -33,9 +33,7 @@ impl Client {
     /// }
     /// let users = client.get(KeyRange::prefix("users/")).await?;
     /// let newest = client.get(Get::range(KeyRange::prefix("users/")).limit(10).keys_only()).await?;
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -52,12 +50,10 @@ impl Client {
     /// Writes a value and returns the new revision. [`Client::put_with`] has options.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// let answer = client.put("greeting", "hello").await?;
     /// println!("written in revision {}", answer.revision);
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -73,15 +69,13 @@ impl Client {
     /// Writes a value with a lease or other options.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// use metastore_client::Put;
     ///
     /// let put = Put::new("deployments/shop", "v42").return_previous();
     /// let replaced = client.put_with(put).await?.previous;
     /// println!("a rollback needs {:?}", replaced.map(|kv| kv.value));
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -96,15 +90,13 @@ impl Client {
     /// Deletes a key, or all keys of a range.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// use metastore_client::KeyRange;
     ///
     /// client.delete("greeting").await?;
     /// let answer = client.delete(KeyRange::prefix("users/")).await?;
     /// println!("{} users are gone", answer.deleted);
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -120,13 +112,11 @@ impl Client {
     /// Deletes the history before this revision. The current values remain.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client = client_with_history => {
     /// // Keeps the history of the last 1,000 revisions.
     /// let newest = client.get("settings").await?.revision;
     /// client.compact(newest - 1_000).await?;
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client_with_history().await).await);
+    /// # });
     /// ```
     ///
     /// # Errors

@@ -37,16 +37,14 @@ impl fmt::Display for LeaseId {
 /// A new lease.
 ///
 /// ```
-/// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, client => {
 /// use std::time::Duration;
 ///
 /// use metastore_client::Put;
 ///
 /// let lease = client.grant(Duration::from_secs(5)).await?;
 /// client.put_with(Put::new("online/alice", "").lease(lease.id)).await?;
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.client()).await);
+/// # });
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -60,15 +58,13 @@ pub struct Lease {
 /// The state of a lease.
 ///
 /// ```
-/// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, client => {
 /// for lease in client.leases().await? {
 ///     if let Some(status) = client.lease_status(lease).await? {
 ///         println!("{lease} has {} keys and {:?} left", status.keys.len(), status.remaining);
 ///     }
 /// }
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.client()).await);
+/// # });
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -85,7 +81,7 @@ impl Client {
     /// Creates a lease. It ends after `ttl`, which is rounded up to seconds, unless [`Client::keep_alive`] renews it.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// use std::time::Duration;
     ///
     /// use metastore_client::Put;
@@ -94,9 +90,7 @@ impl Client {
     /// let alive = client.keep_alive(lease.id).await?;
     /// client.put_with(Put::new("workers/1", "ready").lease(lease.id)).await?;
     /// // The key exists as long as `alive`, and disappears 10 seconds later.
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -121,15 +115,10 @@ impl Client {
     /// Ends a lease, and deletes its keys.
     ///
     /// ```
-    /// # async fn example(
-    /// #     client: metastore_client::Client,
-    /// #     lease: metastore_client::Lease,
-    /// # ) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client, lease => {
     /// // The instance stops: nobody should wait until the lease ends by itself.
     /// client.revoke(lease.id).await?;
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client(), given.lease().await).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -143,16 +132,11 @@ impl Client {
     /// Renews a lease once, and returns the time until it ends. [`Client::keep_alive`] renews it regularly.
     ///
     /// ```
-    /// # async fn example(
-    /// #     client: metastore_client::Client,
-    /// #     login: metastore_client::Lease,
-    /// # ) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client, login = lease => {
     /// // With each click of the user.
     /// let remaining = client.keep_alive_once(login.id).await?;
     /// println!("the login ends in {remaining:?}");
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client(), given.lease().await).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -187,7 +171,7 @@ impl Client {
     /// }
     /// # Ok(())
     /// # }
-    /// # testkit::examples::run(async |given| example(given.client(), given.lease().await.id).await);
+    /// # testkit::examples::run(async |given| example(given.client().await, given.lease().await.id).await);
     /// ```
     ///
     /// # Errors
@@ -206,11 +190,9 @@ impl Client {
     /// All leases.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// println!("{} leases exist", client.leases().await?.len());
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     ///
     /// # Errors

@@ -21,14 +21,12 @@ use crate::kv;
 /// The work of operators. See [`Client::maintenance`].
 ///
 /// ```
-/// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, client => {
 /// let maintenance = client.maintenance();
 /// for problem in maintenance.status().await?.errors {
 ///     println!("{problem}");
 /// }
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.client()).await);
+/// # });
 /// ```
 #[derive(Clone, Debug)]
 pub struct Maintenance(Client);
@@ -36,13 +34,11 @@ pub struct Maintenance(Client);
 /// The state of a member.
 ///
 /// ```
-/// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, client => {
 /// let status = client.maintenance().status().await?;
 /// let is_leader = status.leader == Some(status.member);
 /// println!("version {}, {} bytes, leads: {is_leader}", status.version, status.db_size_bytes);
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.client()).await);
+/// # });
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -74,13 +70,11 @@ pub struct Status {
 /// A problem that needs an operator.
 ///
 /// ```
-/// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, client => {
 /// for alarm in client.maintenance().alarms().await? {
 ///     println!("{:?} on member {}", alarm.kind, alarm.member);
 /// }
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.client()).await);
+/// # });
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -94,7 +88,7 @@ pub struct Alarm {
 /// The kinds of problems.
 ///
 /// ```
-/// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, client => {
 /// use metastore_client::AlarmKind;
 ///
 /// // After space was made: the members accept writes again.
@@ -102,9 +96,7 @@ pub struct Alarm {
 /// for alarm in maintenance.alarms().await?.into_iter().filter(|alarm| alarm.kind == AlarmKind::NoSpace) {
 ///     maintenance.disarm(alarm).await?;
 /// }
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.client()).await);
+/// # });
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -118,13 +110,11 @@ pub enum AlarmKind {
 /// A checksum of the keys and their history. Members have the same if both revisions are the same.
 ///
 /// ```
-/// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, client => {
 /// // Members with the same data have the same checksum of the same revision.
 /// let checksum = client.maintenance().hash_kv(0).await?;
 /// println!("{:08x} at revision {}", checksum.hash, checksum.hash_revision);
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.client()).await);
+/// # });
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -141,12 +131,10 @@ impl Client {
     /// Status, alarms, snapshots and other work of operators.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// let status = client.maintenance().status().await?;
     /// println!("version {}, revision {}", status.version, status.revision);
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     #[must_use]
     pub fn maintenance(&self) -> Maintenance {
@@ -158,13 +146,11 @@ impl Maintenance {
     /// The state of a member.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// let status = client.maintenance().status().await?;
     /// let unused_bytes = status.db_size_bytes - status.db_size_in_use_bytes;
     /// println!("a defragmentation frees {unused_bytes} bytes");
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -192,11 +178,9 @@ impl Maintenance {
     /// All alarms.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// let is_healthy = client.maintenance().alarms().await?.is_empty();
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -209,14 +193,12 @@ impl Maintenance {
     /// Ends an alarm, after its cause is gone.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// let maintenance = client.maintenance();
     /// for alarm in maintenance.alarms().await? {
     ///     maintenance.disarm(alarm).await?;
     /// }
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -266,16 +248,11 @@ impl Maintenance {
     /// A checksum of the data of a member up to a revision; 0 means the newest one.
     ///
     /// ```
-    /// # async fn example(
-    /// #     first: metastore_client::Client,
-    /// #     second: metastore_client::Client,
-    /// # ) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, first = client, second = client => {
     /// let expected = first.maintenance().hash_kv(0).await?;
     /// let actual = second.maintenance().hash_kv(expected.hash_revision).await?;
     /// println!("both members have the same data: {}", actual == expected);
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client(), given.client()).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -294,14 +271,12 @@ impl Maintenance {
     /// Prepares a downgrade to the version before, for example `3.6`. Returns the version of the cluster.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// use metastore_client::Downgrade;
     ///
     /// let version = client.maintenance().downgrade(Downgrade::Enable, "3.6").await?;
     /// println!("members of 3.6 can now replace those of {version}, one by one");
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -320,14 +295,12 @@ impl Maintenance {
     /// Transfers the leadership to another member. Only the leader can do it, so that all endpoints are tried.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// let members = client.cluster().members().await?;
     /// if let Some(successor) = members.iter().find(|member| member.name == "db2") {
     ///     client.maintenance().move_leader(successor.id).await?;
     /// }
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -349,13 +322,11 @@ impl Maintenance {
 /// What happens with the version of the cluster.
 ///
 /// ```
-/// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, client => {
 /// use metastore_client::Downgrade;
 ///
 /// client.maintenance().downgrade(Downgrade::Validate, "3.6.0").await?;
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.client()).await);
+/// # });
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Downgrade {

@@ -24,16 +24,14 @@ impl Client {
     /// The namespace of a client that has one is inside of it. Users, members and leases belong to the whole cluster.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// use metastore_client::KeyRange;
     ///
     /// let shop = client.namespace("shop/");
     /// shop.put("tea", "3").await?;
     /// assert_eq!(client.get("shop/tea").await?.count, 1);
     /// assert_eq!(shop.get(KeyRange::all()).await?.kvs[0].key_str(), "tea");
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     #[must_use]
     pub fn namespace(&self, prefix: impl Into<Vec<u8>>) -> Client {

@@ -16,7 +16,7 @@ use crate::namespace::Namespace;
 /// A transaction. Without comparisons it executes the requests of [`Txn::then`].
 ///
 /// ```
-/// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, client => {
 /// use metastore_client::{Compare, Get, Put, Txn};
 ///
 /// // Creates the key if it does not exist.
@@ -28,9 +28,7 @@ use crate::namespace::Namespace;
 /// if let Some(leader) = answer.get(0).and_then(|found| found.first()) {
 ///     println!("{} was faster", leader.value_str());
 /// }
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.client()).await);
+/// # });
 /// ```
 #[derive(Clone, Debug, Default, PartialEq)]
 #[must_use = "a request does nothing until it is sent"]
@@ -269,7 +267,7 @@ impl<V> Property<V> {
 /// The answer to a transaction.
 ///
 /// ```
-/// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, client => {
 /// use metastore_client::{Compare, Get, Put, Txn};
 ///
 /// let create = Txn::new()
@@ -280,9 +278,7 @@ impl<V> Property<V> {
 /// if let Some(owner) = answer.get(0).and_then(|found| found.first()) {
 ///     println!("it belongs to {}", owner.value_str());
 /// }
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.client()).await);
+/// # });
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -298,7 +294,7 @@ pub struct TxnResponse {
 /// The answer to one request of a transaction.
 ///
 /// ```
-/// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, client => {
 /// use metastore_client::{Delete, Txn, TxnAnswer};
 ///
 /// let answer = client.txn(Txn::new().then(Delete::key("a")).then(Delete::key("b"))).await?;
@@ -307,9 +303,7 @@ pub struct TxnResponse {
 ///     _ => 0,
 /// });
 /// println!("{} keys deleted", deleted.sum::<i64>());
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.client()).await);
+/// # });
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -328,15 +322,13 @@ impl TxnResponse {
     /// The answer at this index, if it belongs to a [`Get`].
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// use metastore_client::{Get, GetResponse, Txn};
     ///
     /// let both = Txn::new().then(Get::key("price/tea")).then(Get::key("price/milk"));
     /// let answer = client.txn(both).await?;
     /// println!("milk: {:?}", answer.get(1).and_then(GetResponse::first));
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     #[must_use]
     pub fn get(&self, index: usize) -> Option<&GetResponse> {
@@ -373,7 +365,7 @@ impl Client {
     /// Executes a transaction.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// use metastore_client::{Compare, Delete, Put, Txn};
     ///
     /// let finish = Txn::new()
@@ -383,9 +375,7 @@ impl Client {
     /// if !client.txn(finish).await?.succeeded {
     ///     println!("another worker has finished it");
     /// }
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     ///
     /// # Errors

@@ -84,14 +84,12 @@ impl Watch {
     /// Begins with the first event after this revision, for example after that of a [`GetResponse`](crate::GetResponse).
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// use metastore_client::Watch;
     ///
     /// let banner = client.get("website/banner").await?;
     /// let changes = client.watch(Watch::key("website/banner").after(banner.revision)).await?;
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     pub fn after(self, revision: i64) -> Watch {
         self.start_revision(revision.saturating_add(1))
@@ -162,7 +160,7 @@ impl Client {
     /// Watches a key or a range. All changes after this call has returned are seen.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run_until_it_waits, client => {
     /// use metastore_client::KeyRange;
     ///
     /// let mut watcher = client.watch(KeyRange::prefix("settings/")).await?;
@@ -171,8 +169,7 @@ impl Client {
     ///         println!("{:?} {} = {}", event.kind, event.kv.key_str(), event.kv.value_str());
     ///     }
     /// }
-    /// # }
-    /// # testkit::examples::run_until_it_waits(async |given| example(given.client()).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -197,15 +194,13 @@ impl Watcher {
     /// It can be used in `tokio::select!`: no event is lost when it is cancelled.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run_until_it_waits, client => {
     /// use metastore_client::EventKind;
     ///
     /// let mut watcher = client.watch("maintenance").await?;
     /// while watcher.next().await?.iter().all(|event| event.kind != EventKind::Delete) {}
     /// println!("the maintenance is over");
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run_until_it_waits(async |given| example(given.client()).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -247,15 +242,10 @@ impl Watcher {
     /// The last revision whose events were all returned. It grows without events, too.
     ///
     /// ```
-    /// # async fn example(
-    /// #     client: metastore_client::Client,
-    /// #     watcher: metastore_client::Watcher,
-    /// # ) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client, watcher => {
     /// // A later run of the program continues with `Watch::after`.
     /// client.put("indexer/position", watcher.revision().to_string()).await?;
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client(), given.watcher().await).await);
+    /// # });
     /// ```
     #[must_use]
     pub fn revision(&self) -> i64 {

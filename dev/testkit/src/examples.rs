@@ -1,9 +1,11 @@
 //! Runs an example of the documentation against a new member.
 //!
-//! The example is a hidden function. A hidden line calls it with the arguments that it needs:
+//! Two hidden lines enclose the example, and name the variables that it gets from [`Given`]:
 //!
 //! ```text
-//! testkit::examples::run(async |given| example(given.client(), given.lock().await).await);
+//! # testkit::example!(run, client = client_with_users, lock => {
+//! lock.unlock().await?;
+//! # });
 //! ```
 
 use std::process::{ExitCode, Termination};
@@ -23,6 +25,22 @@ use crate::Cluster;
 
 /// The time in which an example that waits for other programs reaches this wait.
 const WAIT: Duration = Duration::from_millis(500);
+
+/// Runs an example with [`run`] or [`run_until_it_waits`]. A variable comes from the method of [`Given`] with its name, or the
+/// one after `=`.
+#[macro_export]
+macro_rules! example {
+    ($run:ident, $($variable:ident $(= $method:ident)?),+ => $example:block) => {
+        $crate::examples::$run(async |given| {
+            $(let mut $variable = $crate::example!(@get given $($method)? $variable);)+
+            $example;
+            Ok::<(), metastore_client::Error>(())
+        })
+    };
+    (@get $given:ident $method:ident $($variable:ident)?) => {
+        $given.$method().await
+    };
+}
 
 /// Runs an example to its end.
 ///
@@ -61,7 +79,7 @@ pub struct Given {
 }
 
 impl Given {
-    pub fn client(&self) -> Client {
+    pub async fn client(&self) -> Client {
         self.client.clone()
     }
 
@@ -77,14 +95,14 @@ impl Given {
         auth.grant_role("alice", "support").await.expect("both exist");
         let carts = Permission::new(Access::Read, KeyRange::prefix("carts/"));
         auth.grant_permission("shop", carts).await.expect("the role exists");
-        self.client()
+        self.client.clone()
     }
 
     /// The member has more than a thousand revisions.
     pub async fn client_with_history(&self) -> Client {
         let puts = (0..1100).map(|number| Put::new(format!("users/{number}"), ""));
         self.client.batch_put(BatchPut::new(puts)).await.expect("written");
-        self.client()
+        self.client.clone()
     }
 
     /// A learner that does not run.

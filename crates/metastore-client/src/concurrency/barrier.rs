@@ -9,16 +9,14 @@ use crate::txn::{Compare, Txn};
 /// Programs wait at a barrier until it is released.
 ///
 /// ```
-/// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, client => {
 /// use metastore_client::concurrency::Barrier;
 ///
 /// let barrier = Barrier::new(&client, "migration");
 /// barrier.hold().await?;
 /// // Other programs call `barrier.wait()`, which returns after this:
 /// barrier.release().await?;
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.client()).await);
+/// # });
 /// ```
 #[derive(Clone, Debug)]
 pub struct Barrier {
@@ -34,7 +32,7 @@ impl Barrier {
     /// # use metastore_client::concurrency::Barrier;
     /// let barrier = Barrier::new(client, "schema-migration");
     /// # }
-    /// # testkit::examples::run(async |given| example(&given.client()));
+    /// # testkit::examples::run(async |given| example(&given.client().await));
     /// ```
     pub fn new(client: &Client, name: impl Into<String>) -> Barrier {
         Barrier { client: client.clone(), key: name.into() }
@@ -49,7 +47,7 @@ impl Barrier {
     /// }
     /// # Ok(())
     /// # }
-    /// # testkit::examples::run(async |given| example(metastore_client::concurrency::Barrier::new(&given.client(), "a")).await);
+    /// # testkit::examples::run(async |given| example(metastore_client::concurrency::Barrier::new(&given.client().await, "a")).await);
     /// ```
     ///
     /// # Errors
@@ -63,14 +61,12 @@ impl Barrier {
     /// Opens the barrier.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// use metastore_client::concurrency::Barrier;
     ///
     /// // After a program has failed that held the barrier.
     /// Barrier::new(&client, "schema-migration").release().await?;
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -82,14 +78,12 @@ impl Barrier {
     /// Waits until the barrier is open.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// use metastore_client::concurrency::Barrier;
     ///
     /// Barrier::new(&client, "schema-migration").wait().await?;
     /// println!("the tables have their new columns");
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     ///
     /// # Errors

@@ -10,7 +10,7 @@ use crate::kv::{Get, GetResponse, KeyRange, KeyValue, SortOrder, SortTarget};
 /// A fixed number of sessions enter together and leave together.
 ///
 /// ```
-/// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run_until_it_waits, client => {
 /// use metastore_client::concurrency::{DoubleBarrier, Session};
 ///
 /// let session = Session::start(&client).await?;
@@ -18,9 +18,7 @@ use crate::kv::{Get, GetResponse, KeyRange, KeyValue, SortOrder, SortTarget};
 /// println!("all three have begun");
 /// participant.leave().await?;
 /// println!("all three have finished");
-/// # Ok(())
-/// # }
-/// # testkit::examples::run_until_it_waits(async |given| example(given.client()).await);
+/// # });
 /// ```
 #[derive(Clone, Debug)]
 pub struct DoubleBarrier {
@@ -32,13 +30,11 @@ pub struct DoubleBarrier {
 /// A session that has entered a [`DoubleBarrier`]. Dropping it leaves without waiting for the others.
 ///
 /// ```
-/// # async fn example(participant: metastore_client::concurrency::Participant) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, participant => {
 /// println!("all have begun");
 /// participant.leave().await?;
 /// println!("all have finished");
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.participant().await).await);
+/// # });
 /// ```
 #[derive(Debug)]
 #[must_use = "a dropped participant has left"]
@@ -64,7 +60,7 @@ impl DoubleBarrier {
     /// Waits until all others enter.
     ///
     /// ```
-    /// # async fn example(session: metastore_client::concurrency::Session) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run_until_it_waits, session => {
     /// use metastore_client::Error;
     /// use metastore_client::concurrency::DoubleBarrier;
     ///
@@ -72,9 +68,7 @@ impl DoubleBarrier {
     ///     Err(Error::BarrierFull) => println!("the game has begun without you"),
     ///     player => player?.leave().await?,
     /// }
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run_until_it_waits(async |given| example(given.session().await).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -117,13 +111,11 @@ impl Participant {
     /// Waits until all others leave. If one of them fails, it counts as having left when its session ends.
     ///
     /// ```
-    /// # async fn example(participant: metastore_client::concurrency::Participant) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, participant => {
     /// println!("my part of the table is sorted");
     /// participant.leave().await?;
     /// println!("the whole table is sorted");
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.participant().await).await);
+    /// # });
     /// ```
     ///
     /// # Errors

@@ -13,7 +13,7 @@ use crate::txn::{Compare, Txn};
 ///
 /// ```
 /// # async fn work() {}
-/// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, client => {
 /// use metastore_client::concurrency::{Election, Session};
 ///
 /// let session = Session::start(&client).await?;
@@ -22,9 +22,7 @@ use crate::txn::{Compare, Txn};
 ///     () = work() => leadership.resign().await?,
 ///     () = leadership.lost() => println!("another program leads now"),
 /// }
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.client()).await);
+/// # });
 /// ```
 #[derive(Clone, Debug)]
 pub struct Election {
@@ -35,16 +33,14 @@ pub struct Election {
 /// The proof of a won election. Dropping it resigns in the background.
 ///
 /// ```
-/// # async fn example(client: metastore_client::Client, leadership: metastore_client::concurrency::Leadership) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, client, leadership => {
 /// use metastore_client::{Put, Txn};
 ///
 /// // It fails if another candidate leads in the meantime.
 /// let write = Txn::new().when(leadership.is_held()).then(Put::new("last-run", "today"));
 /// println!("written: {}", client.txn(write).await?.succeeded);
 /// leadership.resign().await?;
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.client(), given.leadership().await).await);
+/// # });
 /// ```
 #[derive(Debug)]
 #[must_use = "a dropped leadership is given up"]
@@ -68,14 +64,12 @@ impl Election {
     /// session is no candidate any more.
     ///
     /// ```
-    /// # async fn example(session: metastore_client::concurrency::Session) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, session => {
     /// use metastore_client::concurrency::Election;
     ///
     /// let leadership = Election::new(&session, "billing").campaign("worker-3").await?;
     /// println!("worker-3 sends the bills since revision {}", leadership.revision());
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.session().await).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -97,16 +91,14 @@ impl Election {
     /// The current leader. Everybody can ask, without a session.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// use metastore_client::concurrency::Election;
     ///
     /// match Election::leader(&client, "billing").await? {
     ///     Some(leader) => println!("ask {}", leader.value_str()),
     ///     None => println!("nobody sends bills"),
     /// }
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -118,15 +110,14 @@ impl Election {
     /// Follows the leaders and their values.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run_until_it_waits, client => {
     /// use metastore_client::concurrency::Election;
     ///
     /// let mut observer = Election::observe(&client, "scheduler");
     /// loop {
     ///     println!("the leader is {}", observer.next().await?.value_str());
     /// }
-    /// # }
-    /// # testkit::examples::run_until_it_waits(async |given| example(given.client()).await);
+    /// # });
     /// ```
     #[must_use]
     pub fn observe(client: &Client, name: &str) -> Observer {
@@ -145,15 +136,10 @@ impl Leadership {
     /// A number that is greater than that of all former leaders.
     ///
     /// ```
-    /// # async fn example(
-    /// #     client: metastore_client::Client,
-    /// #     leadership: metastore_client::concurrency::Leadership,
-    /// # ) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client, leadership => {
     /// // Readers ignore a plan with a lower number than one that they have seen.
     /// client.put("plan", format!("{}: 3 workers", leadership.revision())).await?;
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client(), given.leadership().await).await);
+    /// # });
     /// ```
     #[must_use]
     pub fn revision(&self) -> i64 {
@@ -176,19 +162,14 @@ impl Leadership {
     /// A condition for transactions that only the leader may execute.
     ///
     /// ```
-    /// # async fn example(
-    /// #     client: metastore_client::Client,
-    /// #     leadership: metastore_client::concurrency::Leadership,
-    /// # ) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client, leadership => {
     /// use metastore_client::{Delete, Txn};
     ///
     /// let assign = Txn::new().when(leadership.is_held()).then(Delete::key("jobs/waiting/7"));
     /// if !client.txn(assign).await?.succeeded {
     ///     println!("another leader assigns the jobs now");
     /// }
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client(), given.leadership().await).await);
+    /// # });
     /// ```
     #[must_use]
     pub fn is_held(&self) -> Compare {
@@ -198,12 +179,10 @@ impl Leadership {
     /// Changes the value that the others read.
     ///
     /// ```
-    /// # async fn example(leadership: metastore_client::concurrency::Leadership) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, leadership => {
     /// // The leader has moved to another port.
     /// leadership.proclaim("10.0.0.7:8081").await?;
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.leadership().await).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -231,12 +210,10 @@ impl Leadership {
     /// Lets another candidate lead, and waits until this is done.
     ///
     /// ```
-    /// # async fn example(leadership: metastore_client::concurrency::Leadership) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, leadership => {
     /// // Before an update, so that the others need not wait for the end of the session.
     /// leadership.resign().await?;
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.leadership().await).await);
+    /// # });
     /// ```
     ///
     /// # Errors

@@ -12,7 +12,7 @@ use crate::txn::{Compare, TxnResponse};
 /// A lock with a name, which one session can have at a time. Waiting sessions get it in the order of their calls.
 ///
 /// ```
-/// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, client => {
 /// use metastore_client::concurrency::{Mutex, Session};
 /// use metastore_client::{Put, Txn};
 ///
@@ -22,9 +22,7 @@ use crate::txn::{Compare, TxnResponse};
 /// let write = Txn::new().when(lock.is_held()).then(Put::new("report", "done"));
 /// assert!(client.txn(write).await?.succeeded);
 /// lock.unlock().await?;
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.client()).await);
+/// # });
 /// ```
 #[derive(Clone, Debug)]
 pub struct Mutex {
@@ -35,15 +33,13 @@ pub struct Mutex {
 /// A lock that is held. Dropping it releases it in the background.
 ///
 /// ```
-/// # async fn example(lock: metastore_client::concurrency::Lock) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, lock => {
 /// tokio::select! {
 ///     () = tokio::time::sleep(std::time::Duration::from_secs(1)) => println!("done"),
 ///     () = lock.lost() => println!("the session has ended, and another program has the lock"),
 /// }
 /// lock.unlock().await?;
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.lock().await).await);
+/// # });
 /// ```
 #[derive(Debug)]
 #[must_use = "a dropped lock is released"]
@@ -66,16 +62,14 @@ impl Mutex {
     /// Waits for the lock. If this is cancelled, the session leaves the queue.
     ///
     /// ```
-    /// # async fn example(session: metastore_client::concurrency::Session) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, session => {
     /// use metastore_client::concurrency::Mutex;
     ///
     /// let lock = Mutex::new(&session, "locks/printer").lock().await?;
     /// println!("page 1 of 2");
     /// println!("page 2 of 2");
     /// lock.unlock().await?;
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.session().await).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -91,7 +85,7 @@ impl Mutex {
     /// Gets the lock if it is free, and `None` otherwise.
     ///
     /// ```
-    /// # async fn example(session: metastore_client::concurrency::Session) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, session => {
     /// use metastore_client::concurrency::Mutex;
     ///
     /// // All instances start the job at midnight, and one of them does it.
@@ -99,9 +93,7 @@ impl Mutex {
     ///     println!("cleaning up");
     ///     lock.unlock().await?;
     /// }
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.session().await).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -118,7 +110,7 @@ impl Mutex {
     /// Waits for the lock, and returns `None` after the time limit.
     ///
     /// ```
-    /// # async fn example(session: metastore_client::concurrency::Session) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, session => {
     /// use std::time::Duration;
     ///
     /// use metastore_client::concurrency::Mutex;
@@ -128,9 +120,7 @@ impl Mutex {
     ///     Some(lock) => lock.unlock().await?,
     ///     None => println!("the printer is busy"),
     /// }
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.session().await).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -185,17 +175,12 @@ impl Lock {
     /// A condition for transactions that must only be executed while the lock is held.
     ///
     /// ```
-    /// # async fn example(
-    /// #     client: metastore_client::Client,
-    /// #     lock: metastore_client::concurrency::Lock,
-    /// # ) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client, lock => {
     /// use metastore_client::{Put, Txn};
     ///
     /// let save = Txn::new().when(lock.is_held()).then(Put::new("balance/alice", "70"));
     /// assert!(client.txn(save).await?.succeeded, "another program may change the balance now");
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client(), given.lock().await).await);
+    /// # });
     /// ```
     #[must_use]
     pub fn is_held(&self) -> Compare {
@@ -218,12 +203,10 @@ impl Lock {
     /// Releases the lock, and waits until this is done.
     ///
     /// ```
-    /// # async fn example(lock: metastore_client::concurrency::Lock) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, lock => {
     /// // In contrast to `drop(lock)`, the next owner has it when this returns.
     /// lock.unlock().await?;
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.lock().await).await);
+    /// # });
     /// ```
     ///
     /// # Errors

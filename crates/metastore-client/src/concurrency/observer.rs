@@ -10,15 +10,14 @@ use crate::watch::{EventKind, Watch, Watcher};
 /// Returns each leader, and each value that a leader proclaims. See [`Election::observe`](super::Election::observe).
 ///
 /// ```
-/// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run_until_it_waits, client => {
 /// use metastore_client::concurrency::Election;
 ///
 /// let mut observer = Election::observe(&client, "scheduler");
 /// loop {
 ///     println!("the leader is {}", observer.next().await?.value_str());
 /// }
-/// # }
-/// # testkit::examples::run_until_it_waits(async |given| example(given.client()).await);
+/// # });
 /// ```
 #[derive(Debug)]
 pub struct Observer {
@@ -40,16 +39,14 @@ impl Observer {
     /// time, only the last may be returned. Nothing is lost when it is cancelled.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run_until_it_waits, client => {
     /// use metastore_client::concurrency::Election;
     ///
     /// let mut observer = Election::observe(&client, "billing");
     /// let first = observer.next().await?;
     /// let second = observer.next().await?;
     /// println!("{} has replaced {}", second.value_str(), first.value_str());
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run_until_it_waits(async |given| example(given.client()).await);
+    /// # });
     /// ```
     ///
     /// # Errors

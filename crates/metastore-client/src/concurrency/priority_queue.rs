@@ -11,16 +11,14 @@ use crate::txn::{Compare, Txn};
 /// A queue that returns the value with the lowest number first, and of the same number the oldest.
 ///
 /// ```
-/// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, client => {
 /// use metastore_client::concurrency::PriorityQueue;
 ///
 /// let queue = PriorityQueue::new(&client, "emails");
 /// queue.enqueue("newsletter", 9).await?;
 /// queue.enqueue("password", 1).await?;
 /// assert_eq!(queue.dequeue().await?, "password");
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.client()).await);
+/// # });
 /// ```
 #[derive(Clone, Debug)]
 pub struct PriorityQueue {
@@ -36,7 +34,7 @@ impl PriorityQueue {
     /// # use metastore_client::concurrency::PriorityQueue;
     /// let tickets = PriorityQueue::new(client, "support-tickets");
     /// # }
-    /// # testkit::examples::run(async |given| example(&given.client()));
+    /// # testkit::examples::run(async |given| example(&given.client().await));
     /// ```
     pub fn new(client: &Client, name: impl Into<String>) -> PriorityQueue {
         PriorityQueue { client: client.clone(), name: name.into() }
@@ -50,7 +48,7 @@ impl PriorityQueue {
     /// tickets.enqueue("nobody can log in", 0).await?;
     /// # Ok(())
     /// # }
-    /// # testkit::examples::run(async |given| example(metastore_client::concurrency::PriorityQueue::new(&given.client(), "a")).await);
+    /// # testkit::examples::run(async |given| example(metastore_client::concurrency::PriorityQueue::new(&given.client().await, "a")).await);
     /// ```
     ///
     /// # Errors
@@ -89,7 +87,7 @@ impl PriorityQueue {
     ///     println!("{}", String::from_utf8_lossy(&most_urgent));
     /// }
     /// # }
-    /// # testkit::examples::run_until_it_waits(async |given| example(metastore_client::concurrency::PriorityQueue::new(&given.client(), "a")).await);
+    /// # testkit::examples::run_until_it_waits(async |given| example(metastore_client::concurrency::PriorityQueue::new(&given.client().await, "a")).await);
     /// ```
     ///
     /// # Errors

@@ -12,15 +12,13 @@ use crate::watch::{EventKind, Watch};
 /// A queue: each value goes to one program, the oldest first.
 ///
 /// ```
-/// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, client => {
 /// use metastore_client::concurrency::Queue;
 ///
 /// let queue = Queue::new(&client, "emails");
 /// queue.enqueue("welcome alice").await?;
 /// let email = queue.dequeue().await?;
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.client()).await);
+/// # });
 /// ```
 #[derive(Clone, Debug)]
 pub struct Queue {
@@ -36,7 +34,7 @@ impl Queue {
     /// # use metastore_client::concurrency::Queue;
     /// let uploads = Queue::new(client, "uploads");
     /// # }
-    /// # testkit::examples::run(async |given| example(&given.client()));
+    /// # testkit::examples::run(async |given| example(&given.client().await));
     /// ```
     pub fn new(client: &Client, name: impl Into<String>) -> Queue {
         Queue { client: client.clone(), name: name.into() }
@@ -51,7 +49,7 @@ impl Queue {
     /// }
     /// # Ok(())
     /// # }
-    /// # testkit::examples::run(async |given| example(metastore_client::concurrency::Queue::new(&given.client(), "a")).await);
+    /// # testkit::examples::run(async |given| example(metastore_client::concurrency::Queue::new(&given.client().await, "a")).await);
     /// ```
     ///
     /// # Errors
@@ -79,7 +77,7 @@ impl Queue {
     ///     println!("create a thumbnail of {}", String::from_utf8_lossy(&name));
     /// }
     /// # }
-    /// # testkit::examples::run_until_it_waits(async |given| example(metastore_client::concurrency::Queue::new(&given.client(), "a")).await);
+    /// # testkit::examples::run_until_it_waits(async |given| example(metastore_client::concurrency::Queue::new(&given.client().await, "a")).await);
     /// ```
     ///
     /// # Errors

@@ -9,7 +9,7 @@ use crate::error::Error;
 /// A lock that many readers can have at a time, or one writer. Nobody overtakes a waiting writer.
 ///
 /// ```
-/// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, client => {
 /// use metastore_client::concurrency::{RwMutex, Session};
 ///
 /// let session = Session::start(&client).await?;
@@ -18,9 +18,7 @@ use crate::error::Error;
 /// reading.unlock().await?;
 /// let writing = catalog.write().await?;
 /// writing.unlock().await?;
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.client()).await);
+/// # });
 /// ```
 #[derive(Clone, Debug)]
 pub struct RwMutex {

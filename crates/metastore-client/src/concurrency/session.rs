@@ -15,7 +15,7 @@ use crate::limits::SESSION_TTL;
 /// Tasks that compete for the same lock need one session each.
 ///
 /// ```
-/// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, client => {
 /// use metastore_client::Put;
 /// use metastore_client::concurrency::Session;
 ///
@@ -23,9 +23,7 @@ use crate::limits::SESSION_TTL;
 /// client.put_with(Put::new("online/alice", "").lease(session.lease())).await?;
 /// // The key and all locks of the session disappear.
 /// session.close().await?;
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.client()).await);
+/// # });
 /// ```
 #[derive(Clone, Debug)]
 pub struct Session(Arc<Shared>);
@@ -42,16 +40,14 @@ impl Session {
     /// Starts a session. If its program fails, its locks end after 60 seconds.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// use metastore_client::concurrency::{Mutex, Session};
     ///
     /// // A session can have any number of locks.
     /// let session = Session::start(&client).await?;
     /// let (first, second) = (Mutex::new(&session, "accounts/1"), Mutex::new(&session, "accounts/2"));
     /// let transfer = (first.lock().await?, second.lock().await?);
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -63,16 +59,14 @@ impl Session {
     /// Starts a session whose locks end after this time if its program fails.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// use std::time::Duration;
     ///
     /// use metastore_client::concurrency::Session;
     ///
     /// // If this program fails, another one takes over after 5 seconds.
     /// let session = Session::with_ttl(&client, Duration::from_secs(5)).await?;
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -96,7 +90,7 @@ impl Session {
     /// let leadership = Election::new(&session, "billing").campaign("version 2").await?;
     /// # Ok(())
     /// # }
-    /// # testkit::examples::run(async |given| example(given.client(), given.lease().await.id).await);
+    /// # testkit::examples::run(async |given| example(given.client().await, given.lease().await.id).await);
     /// ```
     ///
     /// # Errors
@@ -110,17 +104,12 @@ impl Session {
     /// The lease. Keys with it disappear with the session.
     ///
     /// ```
-    /// # async fn example(
-    /// #     client: metastore_client::Client,
-    /// #     session: metastore_client::concurrency::Session,
-    /// # ) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client, session => {
     /// use metastore_client::Put;
     ///
     /// let address = Put::new("services/payment/1", "10.0.0.7:80").lease(session.lease());
     /// client.put_with(address).await?;
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client(), given.session().await).await);
+    /// # });
     /// ```
     #[must_use]
     pub fn lease(&self) -> LeaseId {
@@ -130,12 +119,10 @@ impl Session {
     /// The client of this session.
     ///
     /// ```
-    /// # async fn example(session: metastore_client::concurrency::Session) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, session => {
     /// // A function that gets the session needs no client as well.
     /// session.client().put("last-start", "today").await?;
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.session().await).await);
+    /// # });
     /// ```
     #[must_use]
     pub fn client(&self) -> &Client {
@@ -171,12 +158,10 @@ impl Session {
     /// Ends the session, and releases all its locks.
     ///
     /// ```
-    /// # async fn example(session: metastore_client::concurrency::Session) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, session => {
     /// // At the end of the program, so that nobody waits for its locks.
     /// session.close().await?;
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.session().await).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -195,12 +180,10 @@ impl Session {
     /// are held. First waits until the locks that were dropped are released.
     ///
     /// ```
-    /// # async fn example(session: metastore_client::concurrency::Session) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, session => {
     /// let lease = session.orphan().await?;
     /// println!("start the new version with --lease={}", lease.0);
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.session().await).await);
+    /// # });
     /// ```
     ///
     /// # Errors

@@ -12,7 +12,7 @@ use crate::txn::{Compare, Txn, TxnAnswer, TxnResponse};
 /// What other programs may change while a transaction runs. The names are those of the Go client.
 ///
 /// ```
-/// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, client => {
 /// use metastore_client::concurrency::Isolation;
 ///
 /// // Nobody else has changed what this transaction has read.
@@ -20,9 +20,7 @@ use crate::txn::{Compare, Txn, TxnAnswer, TxnResponse};
 /// let count = stm.get("count").await?.unwrap_or_default().len();
 /// stm.put("count", "x".repeat(count + 1));
 /// println!("committed: {}", stm.commit().await?);
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.client()).await);
+/// # });
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Isolation {
@@ -47,7 +45,7 @@ impl Isolation {
 /// A running transaction. See [`Client::stm`].
 ///
 /// ```
-/// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, client => {
 /// use metastore_client::concurrency::{Isolation, Stm};
 ///
 /// async fn double(stm: &mut Stm, key: &str) -> Result<(), metastore_client::Error> {
@@ -59,9 +57,7 @@ impl Isolation {
 /// let mut stm = client.stm(Isolation::default());
 /// double(&mut stm, "pattern").await?;
 /// println!("committed: {}", stm.commit().await?);
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.client()).await);
+/// # });
 /// ```
 #[derive(Debug)]
 pub struct Stm {
@@ -86,7 +82,7 @@ impl Client {
     /// the meantime, and repeated otherwise:
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// use metastore_client::concurrency::Isolation;
     ///
     /// let mut stm = client.stm(Isolation::default());
@@ -98,9 +94,7 @@ impl Client {
     ///         break visits;
     ///     }
     /// };
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     #[must_use]
     pub fn stm(&self, isolation: Isolation) -> Stm {
@@ -118,7 +112,7 @@ impl Stm {
     /// let has_account = balance.is_some();
     /// # Ok(())
     /// # }
-    /// # testkit::examples::run(async |given| example(given.client().stm(Default::default())).await);
+    /// # testkit::examples::run(async |given| example(given.client().await.stm(Default::default())).await);
     /// ```
     ///
     /// # Errors
@@ -163,7 +157,7 @@ impl Stm {
     /// assert!(stm.get("greeting").await?.is_some(), "the transaction sees what it writes");
     /// # Ok(())
     /// # }
-    /// # testkit::examples::run(async |given| example(given.client().stm(Default::default())).await);
+    /// # testkit::examples::run(async |given| example(given.client().await.stm(Default::default())).await);
     /// ```
     pub fn put(&mut self, key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>) {
         self.put_with(Put::new(key, value));
@@ -181,7 +175,7 @@ impl Stm {
     /// stm.put_with(Put::new("seats/17", "reserved").lease(lease.id));
     /// # Ok(())
     /// # }
-    /// # testkit::examples::run(async |given| example(given.client().stm(Default::default()), given.lease().await).await);
+    /// # testkit::examples::run(async |given| example(given.client().await.stm(Default::default()), given.lease().await).await);
     /// ```
     pub fn put_with(&mut self, put: Put) {
         self.writes.insert(put.0.key.to_vec(), Some(put));
@@ -198,7 +192,7 @@ impl Stm {
     /// }
     /// # Ok(())
     /// # }
-    /// # testkit::examples::run(async |given| example(given.client().stm(Default::default())).await);
+    /// # testkit::examples::run(async |given| example(given.client().await.stm(Default::default())).await);
     /// ```
     pub fn delete(&mut self, key: impl Into<Vec<u8>>) {
         self.writes.insert(key.into(), None);
@@ -218,7 +212,7 @@ impl Stm {
     /// }
     /// # Ok(())
     /// # }
-    /// # testkit::examples::run(async |given| example(given.client().stm(Default::default())).await);
+    /// # testkit::examples::run(async |given| example(given.client().await.stm(Default::default())).await);
     /// ```
     ///
     /// # Errors

@@ -6,7 +6,7 @@ macro_rules! reasons {
         /// Why the cluster refused a request. The names are those of etcd.
         ///
         /// ```
-        /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+        /// # testkit::example!(run, client => {
         /// use metastore_client::Reason;
         ///
         /// if let Err(error) = client.put("reports/7", "done").await {
@@ -16,9 +16,7 @@ macro_rules! reasons {
         ///         _ => return Err(error),
         ///     }
         /// }
-        /// # Ok(())
-        /// # }
-        /// # testkit::examples::run(async |given| example(given.client()).await);
+        /// # });
         /// ```
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         #[non_exhaustive]

@@ -11,13 +11,11 @@ use crate::namespace::Namespace;
 /// A key with its value.
 ///
 /// ```
-/// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, client => {
 /// for kv in client.get("users/alice").await?.kvs {
 ///     println!("{} = {}, changed {} times", kv.key_str(), kv.value_str(), kv.version);
 /// }
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.client()).await);
+/// # });
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -40,15 +38,13 @@ impl KeyValue {
     /// The key as text. Invalid bytes are replaced.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client = client_with_history => {
     /// use metastore_client::KeyRange;
     ///
     /// for kv in client.get(KeyRange::prefix("services/")).await?.kvs {
     ///     println!("{}", kv.key_str().trim_start_matches("services/"));
     /// }
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client_with_history().await).await);
+    /// # });
     /// ```
     #[must_use]
     pub fn key_str(&self) -> Cow<'_, str> {
@@ -58,12 +54,10 @@ impl KeyValue {
     /// The value as text. Invalid bytes are replaced.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// let answer = client.get("settings/port").await?;
     /// let port: u16 = answer.first().and_then(|kv| kv.value_str().parse().ok()).unwrap_or(8080);
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     #[must_use]
     pub fn value_str(&self) -> Cow<'_, str> {
@@ -81,15 +75,13 @@ impl KeyValue {
 /// The answer to a [`Get`](crate::Get).
 ///
 /// ```
-/// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, client => {
 /// let answer = client.get("users/alice").await?;
 /// match answer.first() {
 ///     Some(kv) => println!("{} at revision {}", kv.value_str(), answer.revision),
 ///     None => println!("there is no such user"),
 /// }
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.client()).await);
+/// # });
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -108,11 +100,9 @@ impl GetResponse {
     /// The first key, which is the only one if a single key was asked for.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// let is_in_maintenance = client.get("maintenance").await?.first().is_some();
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     #[must_use]
     pub fn first(&self) -> Option<&KeyValue> {
@@ -129,14 +119,12 @@ impl GetResponse {
 /// The answer to a [`Put`](crate::Put).
 ///
 /// ```
-/// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, client => {
 /// use metastore_client::Put;
 ///
 /// let answer = client.put_with(Put::new("users/alice", "1").return_previous()).await?;
 /// println!("revision {} has replaced {:?}", answer.revision, answer.previous);
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.client()).await);
+/// # });
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -157,13 +145,11 @@ impl PutResponse {
 /// The answer to a [`Delete`](crate::Delete).
 ///
 /// ```
-/// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, client => {
 /// use metastore_client::KeyRange;
 ///
 /// println!("{} users deleted", client.delete(KeyRange::prefix("users/")).await?.deleted);
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.client()).await);
+/// # });
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]

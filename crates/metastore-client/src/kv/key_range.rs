@@ -84,13 +84,11 @@ impl KeyRange {
     /// All keys.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// use metastore_client::{Get, KeyRange};
     ///
     /// let key_count = client.get(Get::range(KeyRange::all()).count_only()).await?.count;
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     #[must_use]
     pub fn all() -> KeyRange {

@@ -35,16 +35,14 @@ impl Client {
     /// A [`Get`] reads the range at another revision, or without values. Its limit and its order are ignored.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client = client_with_history => {
     /// use metastore_client::KeyRange;
     ///
     /// let mut pages = client.pages(KeyRange::prefix("users/"));
     /// while let Some(users) = pages.next().await? {
     ///     println!("{} more", users.len());
     /// }
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client_with_history().await).await);
+    /// # });
     /// ```
     pub fn pages(&self, get: impl Into<Get>) -> Pages {
         let Get(request) = get.into();
@@ -63,7 +61,7 @@ impl Pages {
     /// The next keys; `None` at the end. It can be called again after an error.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// use metastore_client::KeyRange;
     ///
     /// let mut pages = client.pages(KeyRange::prefix("orders/"));
@@ -72,9 +70,7 @@ impl Pages {
     ///         println!("{},{}", order.key_str(), order.value_str());
     ///     }
     /// }
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -99,7 +95,7 @@ impl Pages {
     /// The revision of all parts; 0 before the first one.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client => {
     /// use metastore_client::{KeyRange, Watch};
     ///
     /// let mut pages = client.pages(KeyRange::prefix("routes/"));
@@ -107,9 +103,7 @@ impl Pages {
     /// // Sees everything that has changed since the pages were read.
     /// let watch = Watch::range(KeyRange::prefix("routes/")).after(pages.revision());
     /// let watcher = client.watch(watch).await?;
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client()).await);
+    /// # });
     /// ```
     #[must_use]
     pub fn revision(&self) -> i64 {

@@ -212,7 +212,7 @@ impl<R: Into<KeyRange>> From<R> for Get {
 /// Writes a key.
 ///
 /// ```
-/// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, client => {
 /// use std::time::Duration;
 ///
 /// use metastore_client::Put;
@@ -220,9 +220,7 @@ impl<R: Into<KeyRange>> From<R> for Get {
 /// let lease = client.grant(Duration::from_secs(10)).await?;
 /// let answer = client.put_with(Put::new("here", "yes").lease(lease.id).return_previous()).await?;
 /// println!("before: {:?}", answer.previous);
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.client()).await);
+/// # });
 /// ```
 #[derive(Clone, Debug, PartialEq)]
 #[must_use = "a request does nothing until it is sent"]

@@ -14,17 +14,12 @@ use crate::limits::{DURATION_MAX, RENEWALS_PER_TTL};
 /// Renews a lease until it is dropped. See [`Client::keep_alive`].
 ///
 /// ```
-/// # async fn example(
-/// #     client: metastore_client::Client,
-/// #     lease: metastore_client::Lease,
-/// # ) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, client, lease => {
 /// let alive = client.keep_alive(lease.id).await?;
 /// // The program works here, and the keys of the lease exist.
 /// drop(alive);
 /// // Now they disappear after the time to live.
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.client(), given.lease().await).await);
+/// # });
 /// ```
 #[derive(Debug)]
 pub struct KeepAlive {
@@ -37,7 +32,7 @@ impl Client {
     /// Renews a lease in the background as long as the returned value exists.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run_until_it_waits, client => {
     /// use std::time::Duration;
     ///
     /// use metastore_client::Put;
@@ -47,9 +42,7 @@ impl Client {
     /// client.put_with(Put::new("services/payment/1", "10.0.0.7:80").lease(lease.id)).await?;
     /// alive.ended().await;
     /// println!("the service must be registered again");
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run_until_it_waits(async |given| example(given.client()).await);
+    /// # });
     /// ```
     ///
     /// # Errors

@@ -16,14 +16,12 @@ const CHECKSUM_BYTES: usize = 32;
 /// A snapshot that is being received. See [`Maintenance::snapshot`].
 ///
 /// ```
-/// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, client => {
 /// let snapshot = client.maintenance().snapshot().await?;
 /// let mut file = Vec::new();
 /// snapshot.write_to(&mut file, |_| ()).await?;
 /// println!("the backup has {} bytes", file.len());
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.client()).await);
+/// # });
 /// ```
 #[derive(Debug)]
 pub struct Snapshot {
@@ -36,15 +34,13 @@ pub struct Snapshot {
 /// How much of a snapshot has been written.
 ///
 /// ```
-/// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, client => {
 /// let report = |progress: metastore_client::SnapshotProgress| {
 ///     println!("{} of {} bytes", progress.written_bytes, progress.total_bytes);
 /// };
 /// let mut file = Vec::new();
 /// client.maintenance().snapshot().await?.write_to(&mut file, report).await?;
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.client()).await);
+/// # });
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -98,7 +94,7 @@ impl Snapshot {
     /// }
     /// # Ok(())
     /// # }
-    /// # testkit::examples::run(async |given| example(given.client(), tokio::sync::mpsc::channel(1000).0).await);
+    /// # testkit::examples::run(async |given| example(given.client().await, tokio::sync::mpsc::channel(1000).0).await);
     /// ```
     ///
     /// # Errors

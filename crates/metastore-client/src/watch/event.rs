@@ -9,13 +9,11 @@ use crate::namespace::Namespace;
 /// A change of a key.
 ///
 /// ```
-/// # async fn example(mut watcher: metastore_client::Watcher) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, watcher => {
 /// for event in watcher.next().await? {
 ///     println!("revision {}: {:?} {}", event.kv.mod_revision, event.kind, event.kv.key_str());
 /// }
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.watcher().await).await);
+/// # });
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -31,15 +29,13 @@ pub struct Event {
 /// What happened to a key.
 ///
 /// ```
-/// # async fn example(mut watcher: metastore_client::Watcher) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, watcher => {
 /// use metastore_client::EventKind;
 ///
 /// let events = watcher.next().await?;
 /// let deleted = events.iter().filter(|event| event.kind == EventKind::Delete).count();
 /// println!("{deleted} keys were deleted");
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.watcher().await).await);
+/// # });
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EventKind {

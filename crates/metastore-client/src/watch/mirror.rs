@@ -19,7 +19,7 @@ use crate::kv::{KeyRange, KeyValue};
 ///     }
 /// }
 /// # }
-/// # testkit::examples::run_until_it_waits(async |given| example(given.client().mirror("a")).await);
+/// # testkit::examples::run_until_it_waits(async |given| example(given.client().await.mirror("a")).await);
 /// ```
 #[derive(Debug)]
 pub struct Mirror {
@@ -32,16 +32,14 @@ pub struct Mirror {
 /// What a copy of a range must do to be current.
 ///
 /// ```
-/// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, client => {
 /// use metastore_client::Update;
 ///
 /// match client.mirror("log-level").next().await? {
 ///     Update::State { kvs, .. } => println!("it is {:?}", kvs.first().map(|kv| kv.value_str())),
 ///     Update::Changes(events) => println!("it has changed {} times", events.len()),
 /// }
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.client()).await);
+/// # });
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Update {
@@ -61,7 +59,7 @@ impl Client {
     /// Returns the state of a range, and then all its changes. In contrast to a [`Watcher`], it continues after a compaction.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run_until_it_waits, client => {
     /// use std::collections::HashMap;
     ///
     /// use metastore_client::{EventKind, KeyRange, Update};
@@ -83,8 +81,7 @@ impl Client {
     ///         }
     ///     }
     /// }
-    /// # }
-    /// # testkit::examples::run_until_it_waits(async |given| example(given.client()).await);
+    /// # });
     /// ```
     pub fn mirror(&self, range: impl Into<KeyRange>) -> Mirror {
         Mirror { client: self.clone(), range: range.into(), watcher: None }
@@ -95,15 +92,14 @@ impl Mirror {
     /// Waits for the next update. If no member can be reached, it waits for one. Nothing is lost when it is cancelled.
     ///
     /// ```
-    /// # async fn example(client: metastore_client::Client) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run_until_it_waits, client => {
     /// // Each update is a reason to read the file again, whatever it contains.
     /// let mut mirror = client.mirror("settings/version");
     /// loop {
     ///     mirror.next().await?;
     ///     println!("reload the settings");
     /// }
-    /// # }
-    /// # testkit::examples::run_until_it_waits(async |given| example(given.client()).await);
+    /// # });
     /// ```
     ///
     /// # Errors

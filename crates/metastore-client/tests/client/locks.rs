@@ -13,16 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 async fn session(client: &Client) -> Session {
-    let start = async {
-        loop {
-            match Session::start(client).await {
-                // etcd rejects renewals whenever a busy machine delays its raft loop for three ticks.
-                Err(Error::Refused { message, .. }) if message == "not a primary lessor" => {}
-                started => return started,
-            }
-        }
-    };
-    in_time(start).await
+    in_time(Session::start(client)).await
 }
 
 /// Waits until this number of keys exists.
