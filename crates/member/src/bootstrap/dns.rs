@@ -14,12 +14,9 @@ use std::net::SocketAddr;
 use config::{DnsDiscovery, InitialCluster, Url};
 use hickory_resolver::TokioResolver;
 use hickory_resolver::net::NetError;
-use hickory_resolver::proto::rr::RData;
+use interop::srv;
 
 use super::IdentityError;
-
-/// The records of a service, and the scheme of the URLs that they stand for.
-const SERVICES: [(&str, &str); 2] = [("etcd-server-ssl", "https"), ("etcd-server", "http")];
 
 /// The initial cluster with the initial members of the domain.
 pub(super) async fn discover(
@@ -39,10 +36,8 @@ pub(super) async fn discover(
     }
     let mut initial_members: BTreeMap<String, Vec<Url>> = BTreeMap::new();
     let mut failed = None;
-    for (service, scheme) in SERVICES {
-        let suffix = dns.service_name.as_ref().map(|name| format!("-{name}")).unwrap_or_default();
-        let name = format!("_{service}{suffix}._tcp.{}.", dns.domain.trim_end_matches('.'));
-        let found = match servers(resolver, &name, scheme).await {
+    for scheme in ["https", "http"] {
+        let found = match servers(resolver, dns, scheme).await {
             Ok(found) => found,
             Err(error) => {
                 failed = Some(error);
@@ -89,17 +84,15 @@ struct Server {
 
 async fn servers(
     resolver: &TokioResolver,
-    name: &str,
+    dns: &DnsDiscovery,
     scheme: &str,
 ) -> Result<Vec<Server>, NetError> {
     let mut servers = Vec::new();
-    for record in resolver.srv_lookup(name).await?.answers() {
-        let RData::SRV(record) = &record.data else { continue };
-        let target = record.target.to_utf8();
+    let suffix = dns.service_name.as_deref();
+    for record in srv::look_up(resolver, "etcd-server", scheme, suffix, &dns.domain).await? {
         // A member that has no address now is still an initial member.
-        let addresses = addresses(resolver, &target, record.port).await.unwrap_or_default();
-        let text = format!("{scheme}://{}:{}", target.trim_end_matches('.'), record.port);
-        match Url::parse(&text) {
+        let addresses = addresses(resolver, &record.target, record.port).await.unwrap_or_default();
+        match Url::parse(&record.url) {
             Ok(url) => servers.push(Server { url, addresses }),
             Err(error) => tracing::warn!(%error, "an SRV record names no member"),
         }
@@ -131,7 +124,7 @@ mod tests {
     use hickory_resolver::net::runtime::TokioRuntimeProvider;
     use hickory_resolver::proto::op::{Message, ResponseCode};
     use hickory_resolver::proto::rr::rdata::{A, SRV};
-    use hickory_resolver::proto::rr::{Name, Record, RecordType};
+    use hickory_resolver::proto::rr::{Name, RData, Record, RecordType};
 
     use super::*;
 
