@@ -161,17 +161,12 @@ impl Client {
     /// The state of a lease with its keys; `None` if it has ended.
     ///
     /// ```
-    /// # async fn example(
-    /// #     client: metastore_client::Client,
-    /// #     lease: metastore_client::LeaseId,
-    /// # ) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client, lease = lease_id => {
     /// match client.lease_status(lease).await? {
     ///     Some(status) => println!("{:?} left", status.remaining),
     ///     None => println!("it has ended"),
     /// }
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client().await, given.lease().await.id).await);
+    /// # });
     /// ```
     ///
     /// # Errors

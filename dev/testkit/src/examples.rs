@@ -13,10 +13,12 @@ use std::time::Duration;
 
 use crate::PATIENCE;
 use metastore_client::concurrency::{
-    DoubleBarrier, Election, Leadership, Lock, Mutex, Participant, Session,
+    Barrier, DoubleBarrier, Election, Leadership, Lock, Mutex, Participant, PriorityQueue, Queue,
+    RwMutex, Session, Stm,
 };
 use metastore_client::{
-    Access, BatchPut, Client, KeepAlive, KeyRange, Lease, Member, Permission, Put, Watcher,
+    Access, BatchPut, Client, KeepAlive, KeyRange, Lease, LeaseId, Member, Mirror, Pages,
+    Permission, Put, Watcher,
 };
 use tokio::sync::OnceCell;
 use tokio::time::timeout;
@@ -141,6 +143,38 @@ impl Given {
         DoubleBarrier::new(self.kept_session().await, "barrier", 1).enter().await.expect("entered")
     }
 
+    pub async fn lease_id(&self) -> LeaseId {
+        self.lease().await.id
+    }
+
+    pub async fn pages(&self) -> Pages {
+        self.client_with_history().await.pages(KeyRange::all())
+    }
+
+    pub async fn mirror(&self) -> Mirror {
+        self.client.mirror("a")
+    }
+
+    pub async fn stm(&self) -> Stm {
+        self.client.stm(Default::default())
+    }
+
+    pub async fn barrier(&self) -> Barrier {
+        Barrier::new(&self.client, "a")
+    }
+
+    pub async fn queue(&self) -> Queue {
+        Queue::new(&self.client, "a")
+    }
+
+    pub async fn priority_queue(&self) -> PriorityQueue {
+        PriorityQueue::new(&self.client, "a")
+    }
+
+    pub async fn rw_mutex(&self) -> RwMutex {
+        RwMutex::new(self.kept_session().await, "a")
+    }
+
     /// A session that lasts as long as the example.
     pub async fn kept_session(&self) -> &Session {
         self.session.get_or_init(|| self.session()).await
@@ -149,6 +183,6 @@ impl Given {
 
 #[test]
 fn an_example_that_fails_is_found() {
-    let revoke = async |given: &Given| given.client.revoke(metastore_client::LeaseId(1)).await;
+    let revoke = async |given: &Given| given.client.revoke(LeaseId(1)).await;
     assert_eq!(run_for(PATIENCE, revoke), Some(ExitCode::FAILURE));
 }

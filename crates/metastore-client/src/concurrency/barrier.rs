@@ -28,11 +28,10 @@ impl Barrier {
     /// The barrier with this name.
     ///
     /// ```
-    /// # fn example(client: &metastore_client::Client) {
+    /// # testkit::example!(run, client => {
     /// # use metastore_client::concurrency::Barrier;
-    /// let barrier = Barrier::new(client, "schema-migration");
-    /// # }
-    /// # testkit::examples::run(async |given| example(&given.client().await));
+    /// let barrier = Barrier::new(&client, "schema-migration");
+    /// # });
     /// ```
     pub fn new(client: &Client, name: impl Into<String>) -> Barrier {
         Barrier { client: client.clone(), key: name.into() }
@@ -41,13 +40,11 @@ impl Barrier {
     /// Closes the barrier. Returns whether it was open. It stays closed if the program ends.
     ///
     /// ```
-    /// # async fn example(barrier: metastore_client::concurrency::Barrier) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, barrier => {
     /// if !barrier.hold().await? {
     ///     println!("another program migrates, or has failed while it did");
     /// }
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(metastore_client::concurrency::Barrier::new(&given.client().await, "a")).await);
+    /// # });
     /// ```
     ///
     /// # Errors

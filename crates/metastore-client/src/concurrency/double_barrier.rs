@@ -47,11 +47,10 @@ impl DoubleBarrier {
     /// The barrier with this name, for `count` sessions.
     ///
     /// ```
-    /// # fn example(session: &metastore_client::concurrency::Session) {
+    /// # testkit::example!(run, session => {
     /// # use metastore_client::concurrency::DoubleBarrier;
-    /// let players = DoubleBarrier::new(session, "games/7", 4);
-    /// # }
-    /// # testkit::examples::run(async |given| example(&given.session().await));
+    /// let players = DoubleBarrier::new(&session, "games/7", 4);
+    /// # });
     /// ```
     pub fn new(session: &Session, name: impl Into<String>, count: usize) -> DoubleBarrier {
         DoubleBarrier { session: session.clone(), name: name.into(), count }

@@ -50,11 +50,10 @@ impl Election {
     /// The election with this name.
     ///
     /// ```
-    /// # fn example(session: &metastore_client::concurrency::Session) {
+    /// # testkit::example!(run, session => {
     /// # use metastore_client::concurrency::Election;
-    /// let election = Election::new(session, "billing");
-    /// # }
-    /// # testkit::examples::run(async |given| example(&given.session().await));
+    /// let election = Election::new(&session, "billing");
+    /// # });
     /// ```
     pub fn new(session: &Session, name: impl Into<String>) -> Election {
         Election { session: session.clone(), name: name.into() }
@@ -149,10 +148,9 @@ impl Leadership {
     /// The key that represents the leadership.
     ///
     /// ```
-    /// # fn example(leadership: &metastore_client::concurrency::Leadership) {
+    /// # testkit::example!(run, leadership => {
     /// println!("to depose this leader: metastorectl del {}", leadership.key());
-    /// # }
-    /// # testkit::examples::run(async |given| example(&given.leadership().await));
+    /// # });
     /// ```
     #[must_use]
     pub fn key(&self) -> &str {
@@ -197,11 +195,10 @@ impl Leadership {
     /// Waits until the leadership may be lost, because the session has ended.
     ///
     /// ```
-    /// # async fn example(leadership: &metastore_client::concurrency::Leadership) {
+    /// # testkit::example!(run_until_it_waits, leadership => {
     /// leadership.lost().await;
     /// println!("stop: another program may lead");
-    /// # }
-    /// # testkit::examples::run_until_it_waits(async |given| example(&given.leadership().await).await);
+    /// # });
     /// ```
     pub async fn lost(&self) {
         self.0.session().ended().await;

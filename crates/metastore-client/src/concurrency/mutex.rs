@@ -49,11 +49,10 @@ impl Mutex {
     /// The lock with this name.
     ///
     /// ```
-    /// # fn example(session: &metastore_client::concurrency::Session) {
+    /// # testkit::example!(run, session => {
     /// # use metastore_client::concurrency::Mutex;
-    /// let printer = Mutex::new(session, "locks/printer");
-    /// # }
-    /// # testkit::examples::run(async |given| example(&given.session().await));
+    /// let printer = Mutex::new(&session, "locks/printer");
+    /// # });
     /// ```
     pub fn new(session: &Session, name: impl Into<String>) -> Mutex {
         Mutex { session: session.clone(), name: name.into() }
@@ -148,11 +147,10 @@ impl Lock {
     /// greatest one can refuse requests of a former owner.
     ///
     /// ```
-    /// # fn example(lock: &metastore_client::concurrency::Lock) {
+    /// # testkit::example!(run, lock => {
     /// // The file server refuses a number that is lower than the last one.
     /// let request = format!("PUT /report?fence={}", lock.revision());
-    /// # }
-    /// # testkit::examples::run(async |given| example(&given.lock().await));
+    /// # });
     /// ```
     #[must_use]
     pub fn revision(&self) -> i64 {
@@ -162,10 +160,9 @@ impl Lock {
     /// The key that represents the lock.
     ///
     /// ```
-    /// # fn example(lock: &metastore_client::concurrency::Lock) {
+    /// # testkit::example!(run, lock => {
     /// println!("this program has the lock with the key {}", lock.key());
-    /// # }
-    /// # testkit::examples::run(async |given| example(&given.lock().await));
+    /// # });
     /// ```
     #[must_use]
     pub fn key(&self) -> &str {
@@ -190,11 +187,10 @@ impl Lock {
     /// Waits until the lock may be lost, because the session has ended.
     ///
     /// ```
-    /// # async fn example(lock: &metastore_client::concurrency::Lock) {
+    /// # testkit::example!(run_until_it_waits, lock => {
     /// lock.lost().await;
     /// println!("close the file: another program may write to it");
-    /// # }
-    /// # testkit::examples::run_until_it_waits(async |given| example(&given.lock().await).await);
+    /// # });
     /// ```
     pub async fn lost(&self) {
         self.0.session().ended().await;

@@ -30,11 +30,10 @@ impl PriorityQueue {
     /// The queue with this name.
     ///
     /// ```
-    /// # fn example(client: &metastore_client::Client) {
+    /// # testkit::example!(run, client => {
     /// # use metastore_client::concurrency::PriorityQueue;
-    /// let tickets = PriorityQueue::new(client, "support-tickets");
-    /// # }
-    /// # testkit::examples::run(async |given| example(&given.client().await));
+    /// let tickets = PriorityQueue::new(&client, "support-tickets");
+    /// # });
     /// ```
     pub fn new(client: &Client, name: impl Into<String>) -> PriorityQueue {
         PriorityQueue { client: client.clone(), name: name.into() }
@@ -43,12 +42,10 @@ impl PriorityQueue {
     /// Adds a value.
     ///
     /// ```
-    /// # async fn example(tickets: metastore_client::concurrency::PriorityQueue) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, tickets = priority_queue => {
     /// tickets.enqueue("the logo has the wrong color", 50).await?;
     /// tickets.enqueue("nobody can log in", 0).await?;
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(metastore_client::concurrency::PriorityQueue::new(&given.client().await, "a")).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -81,13 +78,12 @@ impl PriorityQueue {
     /// Removes the first value, and waits for one if the queue is empty.
     ///
     /// ```
-    /// # async fn example(tickets: metastore_client::concurrency::PriorityQueue) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run_until_it_waits, tickets = priority_queue => {
     /// loop {
     ///     let most_urgent = tickets.dequeue().await?;
     ///     println!("{}", String::from_utf8_lossy(&most_urgent));
     /// }
-    /// # }
-    /// # testkit::examples::run_until_it_waits(async |given| example(metastore_client::concurrency::PriorityQueue::new(&given.client().await, "a")).await);
+    /// # });
     /// ```
     ///
     /// # Errors

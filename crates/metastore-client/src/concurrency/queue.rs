@@ -30,11 +30,10 @@ impl Queue {
     /// The queue with this name.
     ///
     /// ```
-    /// # fn example(client: &metastore_client::Client) {
+    /// # testkit::example!(run, client => {
     /// # use metastore_client::concurrency::Queue;
-    /// let uploads = Queue::new(client, "uploads");
-    /// # }
-    /// # testkit::examples::run(async |given| example(&given.client().await));
+    /// let uploads = Queue::new(&client, "uploads");
+    /// # });
     /// ```
     pub fn new(client: &Client, name: impl Into<String>) -> Queue {
         Queue { client: client.clone(), name: name.into() }
@@ -43,13 +42,11 @@ impl Queue {
     /// Adds a value.
     ///
     /// ```
-    /// # async fn example(uploads: metastore_client::concurrency::Queue) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, uploads = queue => {
     /// for name in ["beach.jpg", "dog.jpg"] {
     ///     uploads.enqueue(name).await?;
     /// }
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(metastore_client::concurrency::Queue::new(&given.client().await, "a")).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -70,14 +67,13 @@ impl Queue {
     /// Removes the oldest value, and waits for one if the queue is empty.
     ///
     /// ```
-    /// # async fn example(uploads: metastore_client::concurrency::Queue) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run_until_it_waits, uploads = queue => {
     /// // Several programs can do this: each file goes to one of them.
     /// loop {
     ///     let name = uploads.dequeue().await?;
     ///     println!("create a thumbnail of {}", String::from_utf8_lossy(&name));
     /// }
-    /// # }
-    /// # testkit::examples::run_until_it_waits(async |given| example(metastore_client::concurrency::Queue::new(&given.client().await, "a")).await);
+    /// # });
     /// ```
     ///
     /// # Errors

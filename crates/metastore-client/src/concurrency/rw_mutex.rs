@@ -30,11 +30,10 @@ impl RwMutex {
     /// The lock with this name.
     ///
     /// ```
-    /// # fn example(session: &metastore_client::concurrency::Session) {
+    /// # testkit::example!(run, session => {
     /// # use metastore_client::concurrency::RwMutex;
-    /// let index = RwMutex::new(session, "locks/search-index");
-    /// # }
-    /// # testkit::examples::run(async |given| example(&given.session().await));
+    /// let index = RwMutex::new(&session, "locks/search-index");
+    /// # });
     /// ```
     pub fn new(session: &Session, name: impl Into<String>) -> RwMutex {
         RwMutex { session: session.clone(), name: name.into() }
@@ -43,13 +42,11 @@ impl RwMutex {
     /// Waits until there is no older writer.
     ///
     /// ```
-    /// # async fn example(index: metastore_client::concurrency::RwMutex) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, index = rw_mutex => {
     /// let reading = index.read().await?;
     /// println!("others search as well, but nobody changes the index");
     /// reading.unlock().await?;
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(metastore_client::concurrency::RwMutex::new(given.kept_session().await, "a")).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -61,13 +58,11 @@ impl RwMutex {
     /// Waits until there is no older reader or writer.
     ///
     /// ```
-    /// # async fn example(index: metastore_client::concurrency::RwMutex) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, index = rw_mutex => {
     /// let writing = index.write().await?;
     /// println!("the index is built again, and searches wait");
     /// writing.unlock().await?;
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(metastore_client::concurrency::RwMutex::new(given.kept_session().await, "a")).await);
+    /// # });
     /// ```
     ///
     /// # Errors

@@ -79,18 +79,13 @@ impl Session {
     /// Continues a session with its lease, for example that of [`Session::orphan`]. The lease ends with the session.
     ///
     /// ```
-    /// # async fn example(
-    /// #     client: metastore_client::Client,
-    /// #     lease: metastore_client::LeaseId,
-    /// # ) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, client, lease = lease_id => {
     /// use metastore_client::concurrency::{Election, Session};
     ///
     /// // The new version of a program continues to lead with the lease of the old one.
     /// let session = Session::with_lease(&client, lease).await?;
     /// let leadership = Election::new(&session, "billing").campaign("version 2").await?;
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client().await, given.lease().await.id).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -132,10 +127,9 @@ impl Session {
     /// Whether the locks of this session are held for certain.
     ///
     /// ```
-    /// # fn example(session: &metastore_client::concurrency::Session) {
+    /// # testkit::example!(run, session => {
     /// let health = if session.is_alive() { "200 OK" } else { "503 Service Unavailable" };
-    /// # }
-    /// # testkit::examples::run(async |given| example(&given.session().await));
+    /// # });
     /// ```
     #[must_use]
     pub fn is_alive(&self) -> bool {
@@ -145,11 +139,10 @@ impl Session {
     /// Waits for the end of the session. Then other programs can get its locks.
     ///
     /// ```
-    /// # async fn example(session: &metastore_client::concurrency::Session) {
+    /// # testkit::example!(run_until_it_waits, session => {
     /// session.ended().await;
     /// println!("all locks are lost, and the program stops");
-    /// # }
-    /// # testkit::examples::run_until_it_waits(async |given| example(&given.session().await).await);
+    /// # });
     /// ```
     pub async fn ended(&self) {
         self.0.alive.ended().await;

@@ -107,12 +107,10 @@ impl Stm {
     /// The value of a key, as this transaction sees it.
     ///
     /// ```
-    /// # async fn example(mut stm: metastore_client::concurrency::Stm) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, stm => {
     /// let balance = stm.get("balance/alice").await?;
     /// let has_account = balance.is_some();
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client().await.stm(Default::default())).await);
+    /// # });
     /// ```
     ///
     /// # Errors
@@ -152,12 +150,10 @@ impl Stm {
     /// Writes a value when the transaction is committed.
     ///
     /// ```
-    /// # async fn example(mut stm: metastore_client::concurrency::Stm) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, stm => {
     /// stm.put("greeting", "hello");
     /// assert!(stm.get("greeting").await?.is_some(), "the transaction sees what it writes");
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client().await.stm(Default::default())).await);
+    /// # });
     /// ```
     pub fn put(&mut self, key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>) {
         self.put_with(Put::new(key, value));
@@ -166,16 +162,11 @@ impl Stm {
     /// The same with a lease or other options.
     ///
     /// ```
-    /// # async fn example(
-    /// #     mut stm: metastore_client::concurrency::Stm,
-    /// #     lease: metastore_client::Lease,
-    /// # ) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, stm, lease => {
     /// use metastore_client::Put;
     ///
     /// stm.put_with(Put::new("seats/17", "reserved").lease(lease.id));
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client().await.stm(Default::default()), given.lease().await).await);
+    /// # });
     /// ```
     pub fn put_with(&mut self, put: Put) {
         self.writes.insert(put.0.key.to_vec(), Some(put));
@@ -184,15 +175,13 @@ impl Stm {
     /// Deletes a key when the transaction is committed.
     ///
     /// ```
-    /// # async fn example(mut stm: metastore_client::concurrency::Stm) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, stm => {
     /// // Moves a value to another key.
     /// if let Some(seat) = stm.get("seats/alice").await? {
     ///     stm.delete("seats/alice");
     ///     stm.put("seats/bob", seat);
     /// }
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client().await.stm(Default::default())).await);
+    /// # });
     /// ```
     pub fn delete(&mut self, key: impl Into<Vec<u8>>) {
         self.writes.insert(key.into(), None);
@@ -202,7 +191,7 @@ impl Stm {
     /// transaction begins again: read the keys and write the new values.
     ///
     /// ```
-    /// # async fn example(mut stm: metastore_client::concurrency::Stm) -> Result<(), metastore_client::Error> {
+    /// # testkit::example!(run, stm => {
     /// loop {
     ///     let open = stm.get("orders/open").await?.unwrap_or_default();
     ///     stm.put("orders/open", [&open[..], b" 42"].concat());
@@ -210,9 +199,7 @@ impl Stm {
     ///         break;
     ///     }
     /// }
-    /// # Ok(())
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.client().await.stm(Default::default())).await);
+    /// # });
     /// ```
     ///
     /// # Errors

@@ -11,15 +11,13 @@ use crate::limits::PAGE_ENTRIES;
 /// Reads a range in parts, all of them in the same revision. See [`Client::pages`].
 ///
 /// ```
-/// # async fn example(mut pages: metastore_client::Pages) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run, pages => {
 /// let mut total_bytes = 0;
 /// while let Some(page) = pages.next().await? {
 ///     total_bytes += page.iter().map(|kv| kv.value.len()).sum::<usize>();
 /// }
 /// println!("the values have {total_bytes} bytes");
-/// # Ok(())
-/// # }
-/// # testkit::examples::run(async |given| example(given.client_with_history().await.pages(metastore_client::KeyRange::all())).await);
+/// # });
 /// ```
 #[derive(Debug)]
 pub struct Pages {

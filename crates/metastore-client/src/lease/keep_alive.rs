@@ -61,12 +61,11 @@ impl KeepAlive {
     /// cluster deletes the keys.
     ///
     /// ```
-    /// # fn example(alive: &metastore_client::KeepAlive) {
+    /// # testkit::example!(run, alive = keep_alive => {
     /// if alive.is_alive() {
     ///     println!("the other programs still see this one");
     /// }
-    /// # }
-    /// # testkit::examples::run(async |given| example(&given.keep_alive().await));
+    /// # });
     /// ```
     #[must_use]
     pub fn is_alive(&self) -> bool {
@@ -77,13 +76,12 @@ impl KeepAlive {
     ///
     /// ```
     /// # async fn work() {}
-    /// # async fn example(alive: metastore_client::KeepAlive) {
+    /// # testkit::example!(run, alive = keep_alive => {
     /// tokio::select! {
     ///     () = work() => println!("done"),
     ///     () = alive.ended() => println!("another program may do it now"),
     /// }
-    /// # }
-    /// # testkit::examples::run(async |given| example(given.keep_alive().await).await);
+    /// # });
     /// ```
     pub async fn ended(&self) {
         let mut valid_until = self.valid_until.clone();

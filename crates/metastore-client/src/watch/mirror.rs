@@ -9,7 +9,7 @@ use crate::kv::{KeyRange, KeyValue};
 /// Keeps a copy of a range current. See [`Client::mirror`].
 ///
 /// ```
-/// # async fn example(mut mirror: metastore_client::Mirror) -> Result<(), metastore_client::Error> {
+/// # testkit::example!(run_until_it_waits, mirror => {
 /// use metastore_client::Update;
 ///
 /// loop {
@@ -18,8 +18,7 @@ use crate::kv::{KeyRange, KeyValue};
 ///         Update::Changes(events) => println!("{} changes", events.len()),
 ///     }
 /// }
-/// # }
-/// # testkit::examples::run_until_it_waits(async |given| example(given.client().await.mirror("a")).await);
+/// # });
 /// ```
 #[derive(Debug)]
 pub struct Mirror {
