@@ -8,8 +8,16 @@ use std::time::Duration;
 
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
-use crate::limits::{CONNECT_TIMEOUT, PING_INTERVAL, PING_TIMEOUT, REQUEST_TIMEOUT};
 use any_certificate::AnyCertificate;
+
+/// The default time limit of a request, with all its attempts. A member itself gives up after 7 seconds.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// The default time limit of a connection attempt.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The interval of pings while requests are running. Members refuse more than one in 5 seconds.
+const PING_INTERVAL: Duration = Duration::from_secs(10);
+/// The time to answer a ping. Then the connection is closed.
+const PING_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The settings of a [`Client`](crate::Client).
 ///

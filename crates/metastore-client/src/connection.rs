@@ -31,7 +31,7 @@ use tonic::{Request, Response, Status};
 
 use crate::config::Config;
 use crate::error::Error;
-use crate::limits::{DURATION_MAX, LOGINS_MAX};
+use crate::limits::DURATION_MAX;
 pub(crate) use endpoints::ChosenEndpoint;
 use endpoints::Endpoints;
 use failure::Failure;
@@ -42,6 +42,9 @@ pub use rpc::Rpc;
 use rpc::request;
 pub(crate) use rpc::{Repeat, send};
 pub(crate) use task::Task;
+
+/// A login changes nothing if the user lacks a permission, so that more attempts are useless.
+const LOGINS_MAX: u32 = 3;
 
 /// The connections to the members. The last clone of the client closes them.
 #[derive(Debug)]

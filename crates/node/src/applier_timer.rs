@@ -12,7 +12,9 @@ use state::ClusterTime;
 use state::mutants::{self, Mutant};
 
 use crate::consensus::Clock;
-use crate::limits::APPLIER_TURN_INTERVAL_MS;
+
+/// The longest time between two turns of the applier, in milliseconds. A lease can expire this late.
+const APPLIER_TURN_INTERVAL_MS: u64 = 250;
 
 /// The clock and the next turn of an applier. Times in milliseconds are readings of the clock that the consensus gets.
 #[derive(Clone, Copy, Debug)]

@@ -31,7 +31,10 @@ use std::collections::VecDeque;
 
 use state::Revision;
 
-use crate::limits::{COMPACTION_INTERVAL_MS_MAX, COMPACTION_REVISIONS_INTERVAL_MS};
+/// Longest time between two automatic compactions of a policy by time, in milliseconds; etcd's.
+const COMPACTION_INTERVAL_MS_MAX: u64 = 60 * 60 * 1000;
+/// Time between two automatic compactions of a policy by revisions, in milliseconds; etcd's.
+const COMPACTION_REVISIONS_INTERVAL_MS: u64 = 5 * 60 * 1000;
 
 /// Which history is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -13,8 +13,11 @@ use state::State;
 use state::apply::{CommittedEntry, Payload};
 use state::state::SweepProgress;
 
-use crate::limits::REPLAY_PUBLISH_BYTES;
 use crate::messages::Fatal;
+
+/// Bytes of entries that a replay applies before it removes superseded versions: few compared with the
+/// data, enough to make publishing a state cheap.
+const REPLAY_PUBLISH_BYTES: usize = 4 << 20;
 
 /// A state that entries are replayed to.
 pub struct ReplayedState {

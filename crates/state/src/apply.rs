@@ -15,7 +15,6 @@ use crate::command::{
 };
 use crate::format_level::FormatLevel;
 use crate::lease::{self, LeaseRow};
-use crate::limits::LEASE_TTL_MAX_S;
 use crate::members::{self, Member, MembershipEntry};
 use crate::mutants::{self, Mutant};
 use crate::mvcc::write::Change;
@@ -23,6 +22,9 @@ use crate::outcome::{AlarmMember, AlarmType, CommandResult, Outcome, Refusal};
 use crate::schema::{Table, meta};
 use crate::state::{State, StateError};
 use crate::types::{LeaseId, LogIndex, MemberId, RequestId, Revision, Term};
+
+/// Longest lifetime of a lease in seconds, as in etcd.
+const LEASE_TTL_MAX_S: i64 = 9_000_000_000;
 
 /// The answer to one command of an entry.
 #[derive(Debug)]

@@ -28,13 +28,16 @@ use ring::hkdf::{HKDF_SHA256, Salt};
 use ring::hmac::{self, HMAC_SHA256};
 use ring::rand::{SecureRandom, SystemRandom};
 
-use crate::limits::{DATA_KEYS_MAX, RUN_KEYS_MAX};
+use crate::limits::DATA_KEYS_MAX;
 
 pub use master_keys::{MasterKeys, MasterKeysError};
 pub(crate) use master_keys::{Unwrapped, to_hex};
 pub(crate) use sealed_file::{
     SealedPieces, SealedReader, SealedWriter, content_bytes, sealed_bytes,
 };
+
+/// Keys of earlier runs that are kept in memory, 600 bytes each. Another one is derived within microseconds.
+const RUN_KEYS_MAX: usize = 1024;
 
 /// Bytes that follow the ciphertext of a unit.
 pub(crate) const SEAL_BYTES: usize = 44;

@@ -44,6 +44,10 @@ pub(crate) mod segment_files;
 mod shared;
 mod state;
 mod sync_pairing;
+
+/// Time between two attempts to allocate a segment on a full disk. An operator who frees space sees
+/// the member recover at once, and the attempts cost nothing.
+const LOG_SPACE_RETRY: Duration = Duration::from_secs(1);
 #[cfg(test)]
 mod tests;
 mod writer;
@@ -59,7 +63,7 @@ use node::messages::{LogWrite, SegmentId};
 use crate::encryption::DataKeys;
 use crate::files::FileError;
 use crate::folder::Folder;
-use crate::limits::{LOG_FILL_INTERVAL, LOG_FILL_STEP_BYTES, LOG_SPACE_RETRY};
+use crate::limits::{LOG_FILL_INTERVAL, LOG_FILL_STEP_BYTES};
 use sealed::LogSealer;
 use segment_files::{FileName, ListedFile, SegmentFiles, segment_name};
 use shared::{Shared, Timing};

@@ -58,6 +58,10 @@ mod layout;
 mod open;
 mod options;
 mod rows;
+
+/// Shortest time between two queries for the size of RocksDB's files. Each query takes RocksDB's
+/// lock, and an operator who waits for free space does not notice this delay.
+const ROCKS_SIZE_QUERY_MS: u64 = 100;
 #[cfg(test)]
 mod tests;
 mod values;
@@ -69,7 +73,6 @@ pub use open::{OpenError, Owner};
 pub use options::{Compression, RocksOptions};
 
 use crate::encryption::DataKeys;
-use crate::limits::ROCKS_SIZE_QUERY_MS;
 use folder::EngineFolder;
 use layout::{CHANGES, COUNTS, HISTORY, TABLES};
 use open::RowSizes;

@@ -7,8 +7,12 @@ use super::{BatchDelete, BatchGet, BatchPut, BatchResponse};
 use crate::client::Client;
 use crate::error::Error;
 use crate::kv::{Delete, Get, GetResponse, Put};
-use crate::limits::{BATCH_REQUESTS_MAX, TXN_REQUESTS_MAX};
 use crate::txn::{Txn, TxnAnswer};
+
+/// The requests in a transaction that etcd accepts by default.
+const TXN_REQUESTS_MAX: usize = 128;
+/// The requests that are sent at the same time for one batch, if the cluster has no batches. More would not be faster.
+const BATCH_REQUESTS_MAX: usize = 256;
 
 /// What a request has changed.
 struct Change {

@@ -7,7 +7,9 @@ use super::session_keys::SessionKeys;
 use crate::client::Client;
 use crate::error::{Error, Reason};
 use crate::lease::{KeepAlive, LeaseId};
-use crate::limits::SESSION_TTL;
+
+/// The time to live of the lease of a session, as in the Go client.
+const SESSION_TTL: Duration = Duration::from_secs(60);
 
 /// The owner of locks and candidates: a lease that is renewed as long as this value, its clones, or its locks exist. When the last
 /// of them is dropped, a last request in the background ends the session.

@@ -23,8 +23,11 @@ use crate::connection::{Pause, until_answered};
 use crate::error::Error;
 use crate::kv::Delete;
 use crate::lease::LeaseId;
-use crate::limits::LATE_REQUEST_MAX;
 use crate::txn::{Compare, Txn};
+
+/// The time in which a member may still execute a request whose connection was lost or whose call was cancelled. A member gives
+/// up after 7 seconds.
+const LATE_REQUEST_MAX: Duration = Duration::from_secs(8);
 
 #[derive(Debug)]
 pub(super) struct SessionKeys {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use tokio::sync::watch;
 use tonic::transport::Channel;
@@ -9,7 +10,11 @@ use tonic::transport::Channel;
 use super::socket_file::SocketFile;
 use crate::config::Config;
 use crate::error::{Error, Source};
-use crate::limits::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES, TCP_PROBE_INTERVAL};
+use crate::limits::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES};
+
+/// The interval of TCP's own probes, which find a dead connection while there are no requests, and keep it open in routers that
+/// forget idle ones.
+const TCP_PROBE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Each endpoint has a connection, which opens with the first request and again after it was lost.
 #[derive(Debug)]

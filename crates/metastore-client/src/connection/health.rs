@@ -1,6 +1,7 @@
 //! Health checks, which find members that neither answer nor close their connections.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use metastore_proto::grpc::health::v1::HealthCheckRequest;
 use metastore_proto::grpc::health::v1::health_client::HealthClient;
@@ -10,7 +11,13 @@ use tokio::time::{sleep, timeout};
 use super::endpoints::{ChosenEndpoint, Endpoints};
 use super::login::Token;
 use super::rpc::{Rpc, request};
-use crate::limits::{HEALTH_INTERVAL, HEALTH_INTERVAL_FAILING, HEALTH_TIMEOUT};
+
+/// The interval of health checks if there are several endpoints.
+const HEALTH_INTERVAL: Duration = Duration::from_secs(3);
+/// The interval of health checks while an endpoint fails.
+const HEALTH_INTERVAL_FAILING: Duration = Duration::from_millis(500);
+/// The time to answer a health check.
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Checks all endpoints in an interval, until the task is dropped.
 pub(crate) async fn check_forever(endpoints: Arc<Endpoints>) {

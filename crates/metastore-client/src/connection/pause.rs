@@ -5,7 +5,11 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use crate::error::Error;
-use crate::limits::{RETRY_PAUSE_MAX, RETRY_PAUSE_MIN};
+
+/// The pause before the second attempt. It doubles with each attempt.
+const RETRY_PAUSE_MIN: Duration = Duration::from_millis(25);
+/// The longest pause: a member that is back is used again within this time.
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Pauses that grow with each attempt.
 #[derive(Debug)]

@@ -6,7 +6,9 @@ use metastore_proto::etcdserverpb as pb;
 use super::{Get, KeyValue};
 use crate::client::Client;
 use crate::error::Error;
-use crate::limits::PAGE_ENTRIES;
+
+/// The entries that one request of [`Pages`](crate::Pages) reads.
+const PAGE_ENTRIES: i64 = 1000;
 
 /// Reads a range in parts, all of them in the same revision. See [`Client::pages`].
 ///

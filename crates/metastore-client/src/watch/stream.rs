@@ -1,5 +1,7 @@
 //! One stream of a watch: it ends with its connection.
 
+use std::time::Duration;
+
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::watch_client::WatchClient;
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
@@ -10,7 +12,11 @@ use tonic::{Response, Status, Streaming};
 
 use crate::connection::{ChosenEndpoint, Connection, Requests, Rpc};
 use crate::error::Error;
-use crate::limits::{WATCH_PROGRESS_INTERVAL, WATCH_REQUESTS_MAX};
+
+/// The interval in which an idle watch asks for the current revision, so that it can continue there after a compaction.
+const WATCH_PROGRESS_INTERVAL: Duration = Duration::from_secs(60);
+/// A watch sends one request to create it, and then asks for its progress.
+const WATCH_REQUESTS_MAX: usize = 4;
 
 pub(crate) struct WatchStream {
     endpoint: ChosenEndpoint,

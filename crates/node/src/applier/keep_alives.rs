@@ -10,8 +10,10 @@ use state::{ClusterTime, LeaseId, RequestId};
 
 use super::{Applier, ApplierOutputs};
 use crate::lessor::KeepAlive;
-use crate::limits::KEEP_ALIVES_PER_TURN;
 use crate::messages::{Query, QueryReply};
+
+/// Waiting keep-alives that one turn tries to answer: about 2 ms.
+const KEEP_ALIVES_PER_TURN: usize = 10_000;
 
 /// Waiting keep-alives, see the module.
 #[derive(Debug, Default)]

@@ -14,10 +14,14 @@ use state::outcome::Refusal;
 use state::{ClusterTime, RequestId, Term};
 
 use super::{Applier, ApplierOutputs};
-use crate::limits::{APPLIED_CHANGES_KEPT, CHANGE_ASKED_WITHIN_MS, QUERY_RETRY_MS};
+use crate::limits::{CHANGE_ASKED_WITHIN_MS, QUERY_RETRY_MS};
 use crate::messages::{
     ApplierOutput, ConsensusInput, MembershipChange, ProposalError, Query, QueryReply,
 };
+
+/// Changes of the membership that a leader remembers, so that it does not refuse them when they are asked for again. More
+/// than can be made while a client waits.
+const APPLIED_CHANGES_KEPT: usize = 64;
 
 /// A requested change.
 #[derive(Debug)]

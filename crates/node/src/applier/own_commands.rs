@@ -16,11 +16,15 @@ use state::outcome::AlarmType;
 use state::{ClusterTime, RequestId};
 
 use super::{Applier, ApplierOutputs};
-use crate::limits::{
-    LEASE_TIME_MARK_MS, LEASE_TIME_MARK_MS_MAX, LEASE_TIME_MARK_MS_MIN, LEASE_TIME_MARKS_PER_TERM,
-    OWN_COMMAND_PAUSE_MS, OWN_COMMAND_RETRY_MS,
-};
+use crate::limits::{LEASE_TIME_MARK_MS, OWN_COMMAND_PAUSE_MS, OWN_COMMAND_RETRY_MS};
 use crate::messages::{ApplierOutput, ConsensusInput};
+
+/// The same for the leader of several members.
+const LEASE_TIME_MARK_MS_MAX: u64 = 1000;
+/// The same right after its election.
+const LEASE_TIME_MARK_MS_MIN: u64 = 200;
+/// Between these two, the interval is the age of the term divided by this.
+const LEASE_TIME_MARKS_PER_TERM: u64 = 20;
 
 /// This member's alarm, proposed and not applied.
 #[derive(Clone, Copy, Debug)]

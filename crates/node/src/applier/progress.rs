@@ -8,7 +8,10 @@ use state::command::{Operation, Publish};
 use state::{ClusterTime, LogIndex, Revision};
 
 use super::{Applier, ApplierOutputs};
-use crate::limits::PROGRESS_INTERVAL_MS;
+
+/// How often a member tells the others how far it has applied the log, if keys have changed, in milliseconds. A copy of its data
+/// directory that is older than this is recognized by every member.
+const PROGRESS_INTERVAL_MS: u64 = 5000;
 
 /// What this member publishes, and what it has proposed last.
 #[derive(Debug)]

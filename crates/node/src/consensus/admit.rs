@@ -4,10 +4,11 @@
 
 use raft::{Raft, StateRole};
 
-use crate::limits::PEER_NUMBER_MAX;
-
 use super::raft_storage::RaftStorage;
 use super::wire::{self, Message, MessageType};
+
+/// Greater numbers in messages of peers are invalid. No sum of two smaller ones overflows.
+const PEER_NUMBER_MAX: u64 = 1 << 62;
 
 /// Why a message does not reach raft.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -11,12 +11,15 @@ use raft::SnapshotStatus;
 use state::MemberId;
 use state::mutants::{self, Mutant};
 
-use crate::limits::FETCH_BYTES_MAX;
 use crate::messages::{ConsensusOutput, EntryId, Fatal};
 use crate::wal::{self, LogRange};
 
 use super::raft_storage::OutgoingSnapshot;
 use super::{Consensus, Emit, wire};
+
+/// Bytes of old entries read from disk at once for a member that is behind: several messages, because one read is answered
+/// before the next begins.
+const FETCH_BYTES_MAX: u64 = 4 << 20;
 
 impl Consensus {
     /// Passes on what raft wants to read from disk, and whether it needs a snapshot.

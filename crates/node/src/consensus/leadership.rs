@@ -18,11 +18,19 @@ use std::collections::BTreeMap;
 use raft::StateRole;
 use state::MemberId;
 
-use crate::limits::{
-    RESPONSIVE_TICKS, SLOW_DISK_ELECTIONS, SLOW_DISK_MS, STALLED_APPLIER_ELECTIONS,
-};
+use crate::limits::RESPONSIVE_TICKS;
 
 use super::Consensus;
+
+/// Election timeouts during which a leader's disk must have been slower than a majority of the others before it transfers the
+/// leadership: a short load on its disk is no reason.
+const SLOW_DISK_ELECTIONS: usize = 5;
+/// Election timeouts in which the applier of a leader must complete an entry. A large entry takes long on every member, and
+/// must not cause an election.
+const STALLED_APPLIER_ELECTIONS: usize = 30;
+/// A disk that needs so much longer than those of a majority is slow, in milliseconds. Clients notice it, and disks that are
+/// equally good differ by less most of the time.
+const SLOW_DISK_MS: u64 = 20;
 
 /// The state of a leader's own disk, measured in ticks.
 #[derive(Debug, Default)]

@@ -20,12 +20,14 @@ use state::apply::Payload;
 use state::mutants::{self, Mutant};
 use state::{LogIndex, MemberId};
 
-use crate::limits::LEARNER_READY_PERCENT;
 use crate::messages::{ConsensusOutput, Fatal, MembershipChange, ProposalError};
 
 use super::raft_storage::RaftStorage;
 use super::wire::{self, ConfChange, ConfChangeType, ConfState, Entry, EntryType};
 use super::{Consensus, Emit};
+
+/// How much of the leader's log a learner must have before it can become a voter; etcd's number.
+const LEARNER_READY_PERCENT: u8 = 90;
 
 impl Consensus {
     pub(super) fn propose_membership(

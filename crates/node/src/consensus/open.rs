@@ -20,6 +20,28 @@ use crate::wal::{Entry, EntryKind, HardState, LogRecord, ReplayError, SnapshotMa
 use super::queues::QueueLimits;
 use super::wire::{self, ConfState, WireError};
 
+/// Log writes in flight. One is being synced while the next is being written;
+/// a third would only wait behind the second and make its batch smaller.
+const WRITES_IN_FLIGHT_MAX: usize = 2;
+/// Bytes of committed entries in one Ready.
+const COMMITTED_BYTES_PER_READY_MAX: u64 = 8 << 20;
+/// Bytes of entries in one message to a peer.
+const PEER_MESSAGE_BYTES_MAX: u64 = 1 << 20;
+/// Unanswered append messages per peer.
+const PEER_APPENDS_IN_FLIGHT_MAX: usize = 256;
+/// Ticks after which a command that has not reached the log is dropped: its client has been told that the request timed out.
+/// Etcd's request timeout is 5 seconds and two election timeouts; this is longer at usual settings.
+const PROPOSAL_ELECTIONS_MAX: usize = 8;
+/// Milliseconds between two ticks; etcd's number.
+const TICK_MS: u64 = 100;
+/// Bytes of applied entries kept in memory for followers that are a little behind.
+const CACHED_LOG_BYTES: u64 = 4 << 20;
+/// Bytes of log segments kept for other members: those that were away for longer get a snapshot.
+const FOLLOWER_LOG_BYTES_MAX: u64 = 1 << 30;
+/// Bytes of entries that a follower takes before they are durable and applied. Further ones are dropped as if they were lost,
+/// and the leader sends them again: its own limit counts messages, not what they need here.
+const BACKLOG_BYTES_MAX: u64 = 256 << 20;
+
 /// The settings of a member. [`crate::limits`] has the defaults and their reasons.
 #[derive(Clone, Debug)]
 pub struct Config {
@@ -63,19 +85,19 @@ impl Config {
             cluster,
             member,
             seed,
-            writes_in_flight_max: limits::WRITES_IN_FLIGHT_MAX,
+            writes_in_flight_max: WRITES_IN_FLIGHT_MAX,
             second_write_bytes_min: limits::SECOND_WRITE_BYTES_MIN,
-            tick_ms: limits::TICK_MS,
+            tick_ms: TICK_MS,
             heartbeat_ticks: limits::HEARTBEAT_TICKS,
             election_ticks: limits::ELECTION_TICKS,
             segment_bytes: limits::SEGMENT_BYTES,
             has_encrypted_log: false,
-            cached_log_bytes: limits::CACHED_LOG_BYTES,
-            follower_log_bytes_max: limits::FOLLOWER_LOG_BYTES_MAX,
+            cached_log_bytes: CACHED_LOG_BYTES,
+            follower_log_bytes_max: FOLLOWER_LOG_BYTES_MAX,
             kept_log_bytes: 0,
-            proposal_elections_max: limits::PROPOSAL_ELECTIONS_MAX,
+            proposal_elections_max: PROPOSAL_ELECTIONS_MAX,
             rewrite_bytes: limits::REWRITE_BYTES_MAX,
-            backlog_bytes_max: limits::BACKLOG_BYTES_MAX,
+            backlog_bytes_max: BACKLOG_BYTES_MAX,
             queues: QueueLimits::default(),
             pre_vote: true,
             early_election: false,
@@ -224,8 +246,8 @@ pub(super) fn raft_config(config: &Config, applied: u64) -> raft::Config {
         heartbeat_tick: config.heartbeat_ticks,
         applied,
         // Raft wants room for a whole message.
-        max_size_per_msg: limits::PEER_MESSAGE_BYTES_MAX.min(config.queues.uncommitted_bytes),
-        max_inflight_msgs: limits::PEER_APPENDS_IN_FLIGHT_MAX,
+        max_size_per_msg: PEER_MESSAGE_BYTES_MAX.min(config.queues.uncommitted_bytes),
+        max_inflight_msgs: PEER_APPENDS_IN_FLIGHT_MAX,
         check_quorum: true,
         pre_vote: config.pre_vote,
         max_uncommitted_size: if mutants::is(Mutant::UncommittedUnlimited) {
@@ -233,7 +255,7 @@ pub(super) fn raft_config(config: &Config, applied: u64) -> raft::Config {
         } else {
             config.queues.uncommitted_bytes
         },
-        max_committed_size_per_ready: limits::COMMITTED_BYTES_PER_READY_MAX,
+        max_committed_size_per_ready: COMMITTED_BYTES_PER_READY_MAX,
         ..raft::Config::default()
     }
 }

@@ -14,6 +14,17 @@ use crate::limits;
 
 use super::Consensus;
 
+/// Bytes of entries in the log that are not applied yet. Above it commands wait, so that a slow engine
+/// does not fill the memory.
+const UNAPPLIED_BYTES_MAX: u64 = 64 << 20;
+/// Bytes of entries proposed and not yet committed, as raft counts them: the data only.
+const UNCOMMITTED_BYTES_MAX: u64 = 64 << 20;
+/// ReadIndex rounds that wait for a confirmation of leadership.
+const READS_PENDING_MAX: usize = 1024;
+/// Bytes of a member's own commands that are not known to be committed: further ones are refused. More than can wait for the
+/// log and for a majority together.
+const UNCONFIRMED_BYTES_MAX: usize = 160 << 20;
+
 /// The limits of the queues of a member. [`crate::limits`] has the defaults and their reasons.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QueueLimits {
@@ -33,10 +44,10 @@ impl Default for QueueLimits {
     fn default() -> QueueLimits {
         QueueLimits {
             waiting_bytes: limits::WAITING_BYTES_MAX,
-            unconfirmed_bytes: limits::UNCONFIRMED_BYTES_MAX,
-            uncommitted_bytes: limits::UNCOMMITTED_BYTES_MAX,
-            unapplied_bytes: limits::UNAPPLIED_BYTES_MAX,
-            reads: limits::READS_PENDING_MAX,
+            unconfirmed_bytes: UNCONFIRMED_BYTES_MAX,
+            uncommitted_bytes: UNCOMMITTED_BYTES_MAX,
+            unapplied_bytes: UNAPPLIED_BYTES_MAX,
+            reads: READS_PENDING_MAX,
         }
     }
 }

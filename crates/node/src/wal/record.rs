@@ -27,8 +27,10 @@
 
 use bytes::{Buf, BufMut, Bytes};
 
-use crate::limits::RECORD_BYTES_MAX;
 use crate::messages::SegmentId;
+
+/// Bytes of one log record: a greater length is damage, not data.
+const RECORD_BYTES_MAX: u32 = 1 << 30;
 
 /// Bytes in front of the payload of a record.
 pub const FRAME_BYTES: usize = 20;

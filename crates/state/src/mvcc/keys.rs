@@ -4,11 +4,16 @@
 use std::ops::ControlFlow;
 
 use crate::engine::EngineError;
-use crate::limits::{RESOLVED_PER_STEP, SCAN_SLOTS_PER_STEP};
 use crate::mvcc::index::ScanEnd;
 use crate::mvcc::record::{Record, RecordKind};
 use crate::types::{KeyRange, Revision, Version};
 use crate::view::{ReadBudget, ReadView};
+
+/// Keys that one step of a short read visits, existing or not.
+const SCAN_SLOTS_PER_STEP: usize = 4096;
+/// Values that are read from the engine before checking whether the read was cancelled: enough that the
+/// engine finds values that were written together with one seek.
+const RESOLVED_PER_STEP: usize = 4096;
 
 /// The live keys at one revision.
 pub trait Keys {

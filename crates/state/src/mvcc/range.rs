@@ -18,13 +18,16 @@ use bytes::Bytes;
 
 use crate::command::Range;
 use crate::engine::EngineError;
-use crate::limits::CURSOR_SLOTS_PER_STEP;
 use crate::mvcc::index::{ScanEnd, ViewError};
 use crate::mvcc::keys::Keys;
 use crate::mvcc::record::Record;
 use crate::outcome::{RangeOutcome, Refusal};
 use crate::types::{KeyRange, Revision};
 use crate::view::{ReadView, Reader};
+
+/// Keys that one step of a cursor visits, existing or not: about 100 µs, so that a long list does not
+/// block a thread that serves others.
+const CURSOR_SLOTS_PER_STEP: usize = 1000;
 
 /// Values of [`Range::sort_order`].
 pub mod sort_order {

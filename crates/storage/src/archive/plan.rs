@@ -11,7 +11,9 @@ use std::fmt;
 use state::Revision;
 
 use super::name::BackupName;
-use crate::limits::CLOCK_DIFFERENCE_MS_MAX;
+
+/// The difference between clocks of members, in milliseconds, up to which the order of their backups is that of their times.
+const CLOCK_DIFFERENCE_MS_MAX: u64 = 60_000;
 
 /// What is to be restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

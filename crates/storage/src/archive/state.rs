@@ -24,8 +24,11 @@ use super::name::BackupName;
 use super::plan::Plan;
 use crate::encryption::MasterKeys;
 use crate::joined_view::{History, HistoryTotals, JoinedView, Visit, copy_rows, in_memory, put};
-use crate::limits::UNKNOWN_LEASE_TTL_S;
 use crate::restore::{Backup, BackupError, Digest};
+
+/// Lifetime in seconds of a restored lease whose own is unknown, because it began and ended between two backups: it was short,
+/// and the keys that are attached to it must end.
+const UNKNOWN_LEASE_TTL_S: i64 = 60;
 
 /// The files of the archive cannot be read as a state.
 #[derive(Debug, thiserror::Error)]

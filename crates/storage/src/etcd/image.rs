@@ -29,7 +29,13 @@ use super::{
     CONSISTENT_INDEX, FINISHED_COMPACTION, KEY, LEASE, MEMBERS, META, REMOVED_MEMBERS, ROLES,
     SCHEDULED_COMPACTION, STORAGE_VERSION, TERM, USERS, VERSION,
 };
-use crate::limits::{ETCD_IMAGE_CHUNK_BYTES, ETCD_IMAGE_ENTRY_BYTES, ETCD_IMAGE_MEASURING_BYTES};
+
+/// Bytes of etcd's database file that are produced at a time. Larger steps do not make it faster.
+const ETCD_IMAGE_CHUNK_BYTES: usize = 256 << 10;
+/// Bytes that are read in one step of measuring that file: less than a millisecond of work.
+const ETCD_IMAGE_MEASURING_BYTES: usize = 1 << 20;
+/// Counted for each entry on top of its bytes: to find it takes as long as to read these.
+const ETCD_IMAGE_ENTRY_BYTES: usize = 1 << 10;
 
 pub struct EtcdImage {
     source: Source,

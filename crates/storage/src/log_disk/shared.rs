@@ -14,7 +14,10 @@ use super::segment_files::{SegmentFiles, segment_name};
 use super::state::{DiskState, Spare, UnpairedSync};
 use super::{LogDir, LogError, LogEvent, LogOptions};
 use crate::files::FileError;
-use crate::limits::LOG_WRITES_IN_FLIGHT_MAX;
+
+/// Log writes that were appended and not yet reported. `append` blocks at this number until the
+/// disk catches up. A caller that puts all waiting commands into one write never reaches it.
+const LOG_WRITES_IN_FLIGHT_MAX: usize = 1024;
 
 pub(crate) struct Shared {
     pub(crate) files: Box<dyn SegmentFiles>,

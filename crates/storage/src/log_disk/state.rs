@@ -13,7 +13,10 @@ use node::messages::{LogWrite, SegmentId};
 
 use super::LogEvent;
 use super::sync_pairing::SyncPairing;
-use crate::limits::LOG_BATCH_WRITES_MAX;
+
+/// Log writes that one sync makes durable. The rest waits for the next writer thread: a batch
+/// without a limit would never be acknowledged.
+const LOG_BATCH_WRITES_MAX: usize = 64;
 
 #[derive(Default)]
 pub(crate) struct DiskState {

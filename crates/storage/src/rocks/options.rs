@@ -16,10 +16,17 @@ use rocksdb::{
 };
 
 use super::layout::{CHANGES, HISTORY, METADATA, TABLES};
-use crate::limits::{
-    ROCKS_LOG_FILE_BYTES, ROCKS_MANIFEST_BYTES, ROCKS_OPEN_FILES, ROCKS_SHARD_FILES_MIN,
-    ROCKS_SYNC_BYTES,
-};
+use crate::limits::ROCKS_SYNC_BYTES;
+
+/// Files of 64 MiB that RocksDB keeps open by default. With more files, each look-up opens one again.
+const ROCKS_OPEN_FILES: usize = 4096;
+/// Open files for each shard of RocksDB's table cache, at least. Each shard rounds its capacity up, so that many small ones
+/// exceed the limit on open files.
+const ROCKS_SHARD_FILES_MIN: usize = 64;
+/// Size at which RocksDB starts a new manifest. Opening the engine reads the whole manifest.
+const ROCKS_MANIFEST_BYTES: usize = 64 << 20;
+/// Size of RocksDB's text log. Two files of this size are kept.
+const ROCKS_LOG_FILE_BYTES: usize = 8 << 20;
 
 /// The options that an operator can set.
 #[derive(Clone, Debug, PartialEq, Eq)]

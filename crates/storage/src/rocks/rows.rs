@@ -18,7 +18,9 @@ use state::schema::Table;
 use super::layout::{TABLES, parse_row_key, row_key};
 use super::options::Compression;
 use crate::encryption::{DataKeys, NotAuthentic, SEAL_BYTES};
-use crate::limits::ROW_COMPRESSED_BYTES_MIN;
+
+/// Encrypted rows with more bytes are compressed. Smaller ones save little, and each costs the applier as much time.
+const ROW_COMPRESSED_BYTES_MIN: usize = 512;
 
 /// The last byte of an encrypted row.
 const PLAIN: u8 = 0;

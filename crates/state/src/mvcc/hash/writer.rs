@@ -14,9 +14,16 @@ use super::HashKv;
 use super::pass::{HashPass, HashRequest};
 use super::sums::HistorySums;
 use crate::engine::StoredChange;
-use crate::limits::{COMPACTION_HASHES_MAX, HASH_CHANGES_PER_STEP, SUMS_FREED_PER_STEP};
 use crate::outcome::Refusal;
 use crate::types::{Revision, Version};
+
+/// Compactions whose hash is remembered, as in etcd.
+const COMPACTION_HASHES_MAX: usize = 10;
+/// Checksums that one step of the hash of a compaction joins: tens of microseconds between two
+/// applies.
+const HASH_CHANGES_PER_STEP: usize = 1024;
+/// Tree nodes with checksums that one step frees, of each list: tens of microseconds as well.
+const SUMS_FREED_PER_STEP: usize = 64;
 
 /// The compacted revision of a store that was never compacted, as etcd counts.
 const NEVER: Revision = Revision(-1);
