@@ -151,6 +151,23 @@ impl Reservation {
     }
 }
 
+/// A budget for queued messages. One message of any size always fits, and small ones still fit when large ones have filled it:
+/// deletions, compactions, votes and heartbeats are small.
+#[derive(Debug)]
+pub struct QueueBudget {
+    pub all: Budget,
+    pub small: Budget,
+}
+
+impl QueueBudget {
+    const SMALL_BYTES_MAX: u64 = 4 << 10;
+
+    pub fn take(&self, bytes: u64) -> Option<Reservation> {
+        let is_small = bytes <= QueueBudget::SMALL_BYTES_MAX;
+        self.all.overdraw(bytes).or_else(|| is_small.then(|| self.small.take(bytes))?)
+    }
+}
+
 /// Bytes that keep a reservation until their last clone is dropped.
 pub fn hold(bytes: Bytes, reservation: impl Send + 'static) -> Bytes {
     Bytes::from_owner(Held { bytes, _reservation: reservation })
@@ -227,6 +244,14 @@ mod tests {
         assert_eq!(held.release(51), 51);
         assert!(root.take(1).is_some() && !held.grow(2));
         assert_eq!(held.release(1000), 49);
+    }
+
+    #[test]
+    fn a_full_queue_takes_a_bounded_number_of_small_messages() {
+        let queue = QueueBudget { all: Budget::new(1000), small: Budget::new(1 << 20) };
+        let _large = queue.take(1 << 30).expect("it is empty");
+        assert!(queue.take(5000).is_none());
+        assert_eq!((0..5000).map_while(|_| queue.take(1024)).collect::<Vec<_>>().len(), 1024);
     }
 
     #[test]

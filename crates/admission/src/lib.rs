@@ -6,7 +6,8 @@
 //! | the table of [`Clients`], each with one token bucket | requests, listed bytes, abusive frames and wrong passwords per second | a pause, or a rejection |
 //! | the [`DutyCycle`] | the CPU time of streams, snapshots and compactions | a pause while requests arrive |
 //!
-//! Work that would block a connection thread runs in a [`Pool`]. This crate only counts: its callers reject and pause.
+//! Work that would block a connection thread runs in a [`Pool`]. [`memory`] and [`open_files`] know what the process may use.
+//! The callers reject and pause; this crate tells them when.
 
 pub mod connections;
 pub mod memory;
@@ -21,7 +22,7 @@ mod shares;
 
 use std::sync::Arc;
 
-pub use budget::{Budget, Reservation, hold};
+pub use budget::{Budget, QueueBudget, Reservation, hold};
 pub use clients::{Client, Clients};
 pub use duty_cycle::{Busy, DutyCycle};
 pub use pool::{Pool, Running, Stopped};
@@ -38,7 +39,7 @@ pub struct Admission {
     pub liveness: Budget,
     pub streams: Budget,
     pub lists: Budget,
-    pub commands: Budget,
+    pub commands: QueueBudget,
     pub peers: Budget,
     pub clients: Clients,
     pub busy: Busy,
@@ -50,11 +51,11 @@ impl Admission {
             [shares.requests, shares.liveness, shares.streams].map(Budget::new);
         Admission {
             clients: Clients::new(requests.clone(), liveness.clone(), streams.clone()),
+            commands: QueueBudget { all: Budget::new(shares.commands), small: liveness.child() },
             requests,
             liveness,
             streams,
             lists: Budget::new(shares.lists),
-            commands: Budget::new(shares.commands),
             peers: Budget::new(shares.peers),
             busy: Busy::default(),
             shares,

@@ -27,13 +27,13 @@ pub struct Shares {
     pub requests: u64,
     /// The most that one connection gets of them.
     pub connection_requests: u64,
-    /// Health checks and keep-alives for which `requests` has no room.
+    /// What keeps a cluster alive when its own budget is full: health checks, keep-alives, small commands and heartbeats.
     pub liveness: u64,
     /// Messages of streams that clients have not read. Thousands of such streams are normal, and must not keep requests out.
     pub streams: u64,
     /// Large responses that clients have not read.
     pub lists: u64,
-    /// Commands that the log has not taken, also after their clients have gone.
+    /// Commands that are not committed, also after their clients have gone.
     pub commands: u64,
     /// Messages of other members that wait for the consensus or the applier.
     pub peers: u64,

@@ -179,7 +179,7 @@ impl Api {
         let Admission { requests, liveness, streams, lists, commands, .. } = &*self.admission;
         METRICS.data.set_memory("requests", requests.taken() + liveness.taken());
         METRICS.data.set_memory("unread_answers", streams.taken() + lists.taken());
-        METRICS.data.set_memory("commands", commands.taken());
+        METRICS.data.set_memory("commands", commands.all.taken());
         if self.store.keeps_values_resident() {
             METRICS.data.set_memory("data", self.store.published().size.total_bytes);
         }

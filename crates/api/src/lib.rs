@@ -154,7 +154,7 @@ impl Api {
             store: AuthorizedStore::new(handle),
             readers,
             scans: Pool::new("scan", SCAN_THREADS)?,
-            late_lock_memory: admission.commands.child(),
+            late_lock_memory: admission.liveness.child(),
             draining: CancellationToken::new(),
             ready: SetOnce::new_with(Some(())),
             passwords,

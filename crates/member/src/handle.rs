@@ -191,7 +191,7 @@ impl MemberHandle {
         let (reply, receiver) = ReplySender::new(timeout);
         let begun = reply.submitted();
         let command = command.encode_to_vec();
-        let memory = self.admission.commands.overdraw(command.len() as u64);
+        let memory = self.admission.commands.take(command.len() as u64);
         let sent = memory.ok_or(RequestError::TooManyRequests).map(|memory| {
             let command = admission::hold(command.into(), memory);
             submit(&self.core, CoreInput::Propose { request, command, reply, span });

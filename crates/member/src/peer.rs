@@ -128,7 +128,7 @@ impl Peers {
             runtime: handle,
             thread: Mutex::new(Some(thread.context(CONTEXT)?)),
             core: core.clone(),
-            inbox: PeerInbox::new(&admission.peers),
+            inbox: PeerInbox::new(admission),
             members: Mutex::default(),
             links: Mutex::default(),
             announced: Mutex::default(),

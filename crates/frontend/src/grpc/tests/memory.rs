@@ -80,6 +80,18 @@ async fn only_large_lists_are_rejected(member: TestServer) {
 }
 
 #[tokio::test]
+async fn a_deletion_is_served_while_large_commands_fill_their_budget() {
+    let member = TestServer::start().await;
+    let mut kv = KvClient::new(member.channel().await);
+    kv.put(put("a", "1")).await.expect("put");
+    let _waiting = member.handle.admission().commands.take(1 << 30).expect("nothing waits");
+    let rejected = kv.put(put("b", vec![b'x'; LARGE_BYTES])).await.expect_err("there is no room");
+    assert_eq!((rejected.code(), rejected.message()), EtcdError::TooManyRequests.row());
+    let delete = pb::DeleteRangeRequest { key: "a".into(), ..Default::default() };
+    assert_eq!(kv.delete_range(delete).await.expect("deleted").into_inner().deleted, 1);
+}
+
+#[tokio::test]
 async fn a_watch_stream_counts_as_memory_after_its_last_request() {
     let member = TestServer::start().await;
     let (_, services) = api(&member);
