@@ -26,6 +26,7 @@
 //! ```
 
 use bytes::{Buf, BufMut, Bytes};
+use prost::encoding::{decode_varint, encode_varint};
 
 use crate::messages::SegmentId;
 
@@ -203,24 +204,24 @@ fn put_payload(log_record: &LogRecord, out: &mut Vec<u8>) -> u8 {
     let mut flags = 0;
     if let Some(hard) = &log_record.hard {
         flags |= HARD;
-        put_varint(hard.term, out);
+        encode_varint(hard.term, out);
         out.put_u64_le(hard.vote);
-        put_varint(hard.commit, out);
+        encode_varint(hard.commit, out);
     }
     if let Some(commit) = log_record.commit {
         flags |= COMMIT;
-        put_varint(commit, out);
+        encode_varint(commit, out);
     }
     if let Some(snapshot) = &log_record.snapshot {
         flags |= SNAPSHOT;
-        put_varint(snapshot.index, out);
-        put_varint(snapshot.term, out);
+        encode_varint(snapshot.index, out);
+        encode_varint(snapshot.term, out);
         put_bytes(&snapshot.conf_state, out);
     }
     if !log_record.entries.is_empty() {
         flags |= ENTRIES;
-        put_varint(log_record.first_index, out);
-        put_varint(log_record.entries.len() as u64, out);
+        encode_varint(log_record.first_index, out);
+        encode_varint(log_record.entries.len() as u64, out);
         let mut term = 0;
         for entry in &log_record.entries {
             put_entry(entry, &mut term, out);
@@ -228,7 +229,7 @@ fn put_payload(log_record: &LogRecord, out: &mut Vec<u8>) -> u8 {
     }
     if let Some(oldest) = log_record.oldest {
         flags |= OLDEST;
-        put_varint(oldest.0, out);
+        encode_varint(oldest.0, out);
     }
     flags
 }
@@ -247,7 +248,7 @@ fn put_entry(entry: &Entry, term: &mut u64, out: &mut Vec<u8>) {
     }
     out.put_u8(tag);
     if entry.term != *term {
-        put_varint(entry.term, out);
+        encode_varint(entry.term, out);
         *term = entry.term;
     }
     if !entry.context.is_empty() {
@@ -356,32 +357,12 @@ fn get_entry(term: &mut u64, payload: &mut Bytes) -> Result<Entry, RecordError> 
     Ok(Entry { term: *term, kind, data, context })
 }
 
-fn put_varint(mut value: u64, out: &mut Vec<u8>) {
-    while value >= 0x80 {
-        out.push(value.to_le_bytes()[0] | 0x80);
-        value >>= 7;
-    }
-    out.push(value.to_le_bytes()[0]);
-}
-
 fn get_varint(payload: &mut Bytes) -> Result<u64, RecordError> {
-    let mut value = 0;
-    for shift in (0..64).step_by(7) {
-        let byte = payload.try_get_u8().map_err(|_| RecordError::Torn)?;
-        let bits = u64::from(byte & 0x7f);
-        if shift == 63 && bits > 1 {
-            return Err(RecordError::Torn);
-        }
-        value |= bits << shift;
-        if byte < 0x80 {
-            return Ok(value);
-        }
-    }
-    Err(RecordError::Torn)
+    decode_varint(payload).map_err(|_| RecordError::Torn)
 }
 
 fn put_bytes(bytes: &Bytes, out: &mut Vec<u8>) {
-    put_varint(bytes.len() as u64, out);
+    encode_varint(bytes.len() as u64, out);
     out.put_slice(bytes);
 }
 

@@ -13,11 +13,11 @@
 //!
 //! It only writes: the server's generated messages read requests.
 
-use crate::mvcc::record::Record;
-use crate::types::{ClusterId, MemberId, Revision, Term};
+use prost::encoding::{encode_varint, encoded_len_varint};
 
-const VARINT: u8 = 0;
-const LENGTH_DELIMITED: u8 = 2;
+use crate::mvcc::record::Record;
+use crate::mvcc::record::wire::{LENGTH_DELIMITED, VARINT, int_field};
+use crate::types::{ClusterId, MemberId, Revision, Term};
 
 /// The largest varint: 64 bits in groups of seven.
 const VARINT_BYTES_MAX: usize = 10;
@@ -117,7 +117,7 @@ pub(super) fn write_events_head(
 
 /// The size of what [`write_events_head`] writes.
 pub(super) fn events_head_bytes(header: &HeaderBytes, watch_id: i64, fragment: bool) -> usize {
-    let id = if watch_id == 0 { 0 } else { 1 + varint_bytes(watch_id.cast_unsigned()) };
+    let id = if watch_id == 0 { 0 } else { 1 + encoded_len_varint(watch_id.cast_unsigned()) };
     header.as_slice().len() + id + if fragment { 2 } else { 0 }
 }
 
@@ -138,7 +138,7 @@ pub(super) fn event(record: &Record, previous: Option<&Record>) -> Box<[u8]> {
 
     let mut out = Vec::with_capacity(field_bytes(body));
     out.push(11 << 3 | LENGTH_DELIMITED);
-    varint(&mut out, body as u64);
+    encode_varint(body as u64, &mut out);
     if !record.is_put() {
         int_field(&mut out, 1, 1);
     }
@@ -150,35 +150,15 @@ pub(super) fn event(record: &Record, previous: Option<&Record>) -> Box<[u8]> {
     out.into_boxed_slice()
 }
 
-fn varint(out: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        out.push(value.to_le_bytes()[0] | 0x80);
-        value >>= 7;
-    }
-    out.push(value.to_le_bytes()[0]);
-}
-
-fn varint_bytes(value: u64) -> usize {
-    let bits = 64 - (value | 1).leading_zeros() as usize;
-    bits.div_ceil(7)
-}
-
 /// The size of a length-delimited field, for field numbers below 16.
 fn field_bytes(len: usize) -> usize {
-    1 + varint_bytes(len as u64) + len
-}
-
-fn int_field(out: &mut Vec<u8>, number: u8, value: i64) {
-    if value != 0 {
-        out.push(number << 3 | VARINT);
-        varint(out, value.cast_unsigned());
-    }
+    1 + encoded_len_varint(len as u64) + len
 }
 
 /// Writes the field even if `value` is empty: an absent message is not an empty one.
 fn bytes_field(out: &mut Vec<u8>, number: u8, value: &[u8]) {
     out.push(number << 3 | LENGTH_DELIMITED);
-    varint(out, value.len() as u64);
+    encode_varint(value.len() as u64, out);
     out.extend_from_slice(value);
 }
 
@@ -190,8 +170,8 @@ mod tests {
     fn lengths_are_those_of_the_bytes_written() {
         for value in [0, 1, 127, 128, 16_383, 16_384, u64::from(u32::MAX), u64::MAX] {
             let mut out = Vec::new();
-            varint(&mut out, value);
-            assert_eq!(out.len(), varint_bytes(value), "{value}");
+            encode_varint(value, &mut out);
+            assert_eq!(out.len(), encoded_len_varint(value), "{value}");
         }
         let sender = Sender {
             cluster: ClusterId(u64::MAX),

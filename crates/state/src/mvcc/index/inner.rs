@@ -17,7 +17,7 @@ use arrayvec::ArrayVec;
 use triomphe::{Arc, ThinArc};
 
 use super::heads::{self, common_prefix, head};
-use super::leaf::{Leaf, ScanStop, Slot, Visibility};
+use super::leaf::{Leaf, ScanStop, Slot, Split, Visibility};
 use crate::mvcc::record::Record;
 use crate::types::RangeEnd;
 
@@ -66,29 +66,14 @@ fn to_separators(keys: Vec<Separator>) -> Separators {
     ThinArc::from_header_and_slice(SeparatorsHead { skip, keys }, &words)
 }
 
-/// The new right neighbour of a node that was full.
-pub(super) struct InnerSplit {
-    separator: Separator,
-    right: Arc<Inner>,
-    append: bool,
-}
-
 impl Inner {
     pub(super) fn empty() -> Inner {
-        let mut inner = Inner {
-            counts: ArrayVec::new(),
-            children: Children::Leaves(ArrayVec::new()),
-            separators: to_separators(Vec::new()),
-        };
-        if let Children::Leaves(leaves) = &mut inner.children {
-            leaves.push(Arc::new(Leaf::empty()));
-        }
-        inner.counts.push(0);
-        inner
+        let children = Children::Leaves([Arc::new(Leaf::empty())].into_iter().collect());
+        Inner { counts: [0].into_iter().collect(), children, separators: to_separators(Vec::new()) }
     }
 
     /// A root above two nodes.
-    pub(super) fn above(left: Arc<Inner>, split: InnerSplit) -> Inner {
+    pub(super) fn above(left: Arc<Inner>, split: Split<Inner>) -> Inner {
         let counts = [left.live_count(), split.right.live_count()].into_iter().collect();
         let children = Children::Inners([left, split.right].into_iter().collect());
         Inner { counts, children, separators: to_separators(vec![split.separator]) }
@@ -190,7 +175,7 @@ impl Inner {
     }
 
     /// Adds a slot whose key is not there yet.
-    pub(super) fn insert(this: &mut Arc<Inner>, slot: Slot, live: bool) -> Option<InnerSplit> {
+    pub(super) fn insert(this: &mut Arc<Inner>, slot: Slot, live: bool) -> Option<Split<Inner>> {
         let inner = Arc::make_mut(this);
         let i = inner.child(slot.key());
         let (separator, mut append) = match &mut inner.children {
@@ -220,7 +205,7 @@ impl Inner {
         append &= i + 2 == inner.len();
         // Ascending keys leave full nodes behind; otherwise both halves get room.
         let (separator, right) = inner.split_off(if append { CHILDREN_MAX } else { ROOM / 2 });
-        Some(InnerSplit { separator, right: Arc::new(right), append })
+        Some(Split { separator, right: Arc::new(right), append })
     }
 
     /// Removes the slot of `key`, which is not live. If that was the last slot of `this`, it has no

@@ -87,12 +87,12 @@ pub(super) enum ScanStop<B> {
     Visitor(B),
 }
 
-/// The new right neighbour of a leaf that was full.
-pub(super) struct LeafSplit {
-    /// Keys from this one on are in the right leaf.
+/// The new right neighbour of a node that was full.
+pub(super) struct Split<N> {
+    /// Keys from this one on are in the right node.
     pub(super) separator: ThinArc<(), u8>,
-    pub(super) right: Arc<Leaf>,
-    /// The right leaf holds only the new key.
+    pub(super) right: Arc<N>,
+    /// The right node holds only the new key.
     pub(super) append: bool,
 }
 
@@ -128,7 +128,7 @@ impl Leaf {
     }
 
     /// Adds `slot`, whose key is not there yet. A full leaf splits.
-    pub(super) fn insert(&mut self, slot: Slot, live: bool) -> Option<LeafSplit> {
+    pub(super) fn insert(&mut self, slot: Slot, live: bool) -> Option<Split<Leaf>> {
         let i = self.find(slot.key()).expect_err("a key has one slot");
         if self.len() < SLOTS_MAX {
             self.insert_at(i, slot, live);
@@ -144,7 +144,7 @@ impl Leaf {
             let mut right = Leaf { skip: self.skip, ..Leaf::empty() };
             right.skip = to_skip(common_prefix(last, slot.key()).min(self.skip()));
             right.insert_at(0, slot, live);
-            return Some(LeafSplit::new(&separator, right, true));
+            return Some(Split::new(&separator, right, true));
         }
         let mut right = self.split_off(SLOTS_MAX / 2);
         if i <= self.len() { &mut *self } else { &mut right }.insert(slot, live);
@@ -153,7 +153,7 @@ impl Leaf {
         let (left_last, right_first) = (self.slots[self.len() - 1].key(), right.slots[0].key());
         let shortest = common_prefix(left_last, right_first) + 1;
         let separator: Vec<u8> = right_first[..shortest].to_vec();
-        Some(LeafSplit::new(&separator, right, false))
+        Some(Split::new(&separator, right, false))
     }
 
     pub(super) fn remove(&mut self, i: usize) {
@@ -271,10 +271,10 @@ impl Leaf {
     }
 }
 
-impl LeafSplit {
-    fn new(separator: &[u8], right: Leaf, append: bool) -> LeafSplit {
+impl Split<Leaf> {
+    fn new(separator: &[u8], right: Leaf, append: bool) -> Split<Leaf> {
         let separator = ThinArc::from_header_and_slice((), separator);
-        LeafSplit { separator, right: Arc::new(right), append }
+        Split { separator, right: Arc::new(right), append }
     }
 }
 

@@ -10,6 +10,8 @@
 //!
 //! Source: <https://protobuf.dev/programming-guides/encoding/>.
 
+use prost::encoding::encode_varint;
+
 use super::PutFields;
 use crate::types::{LeaseId, Revision};
 
@@ -32,8 +34,8 @@ pub(super) enum Value<'a> {
     Length(u64),
 }
 
-const VARINT: u8 = 0;
-const LENGTH_DELIMITED: u8 = 2;
+pub(crate) const VARINT: u8 = 0;
+pub(crate) const LENGTH_DELIMITED: u8 = 2;
 
 /// A put in canonical form.
 pub(super) fn encode(key: &[u8], fields: PutFields, value: &Value<'_>) -> Vec<u8> {
@@ -99,24 +101,16 @@ pub(super) fn key(mut bytes: &[u8]) -> &[u8] {
 pub(super) fn bytes_field(out: &mut Vec<u8>, number: u8, value: &[u8]) {
     if !value.is_empty() {
         out.push(number << 3 | LENGTH_DELIMITED);
-        varint(out, value.len() as u64);
+        encode_varint(value.len() as u64, out);
         out.extend_from_slice(value);
     }
 }
 
-fn int_field(out: &mut Vec<u8>, number: u8, value: i64) {
+pub(crate) fn int_field(out: &mut Vec<u8>, number: u8, value: i64) {
     if value != 0 {
         out.push(number << 3 | VARINT);
-        varint(out, value.cast_unsigned());
+        encode_varint(value.cast_unsigned(), out);
     }
-}
-
-fn varint(out: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        out.push(value.to_le_bytes()[0] | 0x80);
-        value >>= 7;
-    }
-    out.push(value.to_le_bytes()[0]);
 }
 
 fn read_bytes<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
