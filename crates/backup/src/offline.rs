@@ -21,10 +21,8 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
 use config::Config;
-use member::{encryption_key, engines};
-use node::consensus::EngineState;
+use member::encryption_key;
 use node::wal::{CheckedLog, ReplayError};
-use state::State;
 use storage::data_dir::{DataDir, Stamp};
 use storage::log_disk::{LogDir, LogOptions};
 
@@ -106,10 +104,4 @@ impl StoppedMember {
         let Stamp { cluster, member, .. } = *self.stamp();
         CheckedLog::open(files, cluster, member)
     }
-}
-
-fn engine_state(state: &State) -> Result<EngineState> {
-    let conf_state = engines::conf_state(&*state.reader().engine_view())?;
-    let (index, term) = (state.applied(), state.applied_term());
-    Ok(EngineState { index, term, time: state.time(), conf_state })
 }

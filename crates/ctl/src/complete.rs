@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use clap_complete::CompleteEnv;
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate};
+use interop::prefix_end;
 use metastore_client::{Client, Get, KeyRange};
 use metastore_proto::etcdserverpb as pb;
 use tokio::time::timeout;
 
 use crate::cluster::{Cluster, Context};
 use crate::failure::Failure;
-use crate::key_range::prefix_end;
 use crate::options::Options;
 use crate::{cli, contexts, discovery, environment};
 

@@ -1,5 +1,7 @@
 //! Ranges of keys in the protocol.
 
+use interop::prefix_end;
+
 use crate::failure::Failure;
 
 /// The end of a range without an end.
@@ -47,21 +49,4 @@ impl KeyRange {
             )),
         }
     }
-}
-
-/// The first key after all keys with this prefix.
-pub(crate) fn prefix_end(prefix: &[u8]) -> Vec<u8> {
-    let Some(last) = prefix.iter().rposition(|byte| *byte < u8::MAX) else {
-        return OPEN_END.to_vec();
-    };
-    let mut end = prefix[..=last].to_vec();
-    end[last] += 1;
-    end
-}
-
-#[test]
-fn a_prefix_ends_before_the_next_one() {
-    assert_eq!(prefix_end(b"a/"), b"a0");
-    assert_eq!(prefix_end(b"a\xff\xff"), b"b");
-    assert_eq!(prefix_end(b"\xff"), OPEN_END);
 }

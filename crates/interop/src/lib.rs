@@ -3,11 +3,13 @@
 mod any_certificate;
 pub mod duration;
 pub mod pem;
+mod prefix;
 mod size;
 pub mod srv;
 mod table;
 
 pub use any_certificate::AnyCertificate;
+pub use prefix::prefix_end;
 pub use size::size;
 pub use table::Table;
 

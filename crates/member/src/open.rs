@@ -433,7 +433,11 @@ fn segment_of(error: &ReplayError) -> Option<SegmentId> {
     }
 }
 
-fn engine_state(state: &State) -> Result<EngineState> {
+/// What the log must know about the saved data.
+///
+/// # Errors
+/// The members cannot be read.
+pub fn engine_state(state: &State) -> Result<EngineState> {
     let (index, term) = (state.applied(), state.applied_term());
     let conf_state = engines::conf_state(&*state.reader().engine_view())?;
     Ok(EngineState { index, term, time: state.time(), conf_state })

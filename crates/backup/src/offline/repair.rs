@@ -13,6 +13,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result, bail};
 use config::Engine;
 use member::engines::{self, Installer, OpenEngine};
+use member::open::engine_state;
 use node::consensus::{self, Restart};
 use node::messages::EntryId;
 use node::replay::ReplayedState;
@@ -26,8 +27,8 @@ use state::engine::EngineView;
 use storage::data_dir::Stamp;
 use storage::etcd::EtcdImage;
 
+use super::StoppedMember;
 use super::log_files::{LogFiles, damaged_place};
-use super::{StoppedMember, engine_state};
 use crate::arguments::Arguments;
 
 pub(super) fn run(arguments: &Arguments) -> Result<String> {

@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 
 use clap::{Args, Subcommand};
+use interop::prefix_end;
 use metastore_proto::authpb::{Permission, permission::Type};
 use metastore_proto::etcdserverpb as pb;
 
@@ -11,7 +12,7 @@ use crate::cluster::Context;
 use crate::complete;
 use crate::failure::Failure;
 use crate::input::{bytes, exactly, text};
-use crate::key_range::{KeyRange, OPEN_END, prefix_end};
+use crate::key_range::{KeyRange, OPEN_END};
 use crate::output::{Output, Text, quoted};
 
 #[derive(Debug, Subcommand)]

@@ -10,6 +10,7 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use bytes::{Bytes, BytesMut};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, header};
 use http_body_util::BodyExt as _;
+use interop::prefix_end;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use metastore_proto::etcdserverpb::request_op::Request as Step;
@@ -56,25 +57,13 @@ pub(super) async fn answer(calls: Calls, request: Request) -> Answer {
 pub(super) fn range_end(key: &Bytes, parameters: &Parameters) -> Result<Bytes, Problem> {
     match (parameters.has("prefix")?, parameters.has("from")?) {
         (true, true) => Err(Problem::invalid("prefix and from exclude each other")),
-        (true, false) => Ok(prefix_end(key)),
+        (true, false) => Ok(prefix_end(key).into()),
         (false, true) => Ok(Bytes::from_static(b"\0")),
         (false, false) if key.is_empty() => {
             Err(Problem::invalid("the path has no key: add one, or ?prefix for all keys"))
         }
         (false, false) => Ok(Bytes::new()),
     }
-}
-
-/// The first key after all that begin with `prefix`.
-fn prefix_end(prefix: &[u8]) -> Bytes {
-    let mut end = prefix.to_vec();
-    while let Some(last) = end.pop() {
-        if last < 0xff {
-            end.push(last + 1);
-            return end.into();
-        }
-    }
-    Bytes::from_static(b"\0")
 }
 
 /// A range needs a first key.
@@ -295,7 +284,7 @@ async fn create_with(calls: &Calls, key: &Bytes, value: Bytes, lease: i64) -> An
         let name = Bytes::from([&prefix[..], format!("{next:020}").as_bytes()].concat());
         // A reader that continues after the last name that it has seen would miss a key that appears before that name.
         let is_last = pb::Compare {
-            range_end: prefix_end(&prefix),
+            range_end: prefix_end(&prefix).into(),
             target_union: Some(TargetUnion::CreateRevision(next)),
             ..compare_created(&name, CompareResult::Less)
         };
