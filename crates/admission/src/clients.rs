@@ -15,11 +15,12 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::num::{NonZeroU32, NonZeroU64};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use config::Limits;
+use parking_lot::RwLock;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
@@ -161,14 +162,13 @@ impl Clients {
     }
 
     fn find(&self, name: &Name<'_>, owned: impl FnOnce() -> Name<'static>) -> Arc<Client> {
-        // A poisoned lock guards a table that is whole: no operation on it can panic half-way.
-        let table = self.table.read().unwrap_or_else(PoisonError::into_inner);
+        let table = self.table.read();
         let clients: &HashMap<Name<'_>, _> = &table.clients;
         if let Some(client) = clients.get(name) {
             return Arc::clone(client);
         }
         drop(table);
-        let mut table = self.table.write().unwrap_or_else(PoisonError::into_inner);
+        let mut table = self.table.write();
         table.prune();
         Arc::clone(table.clients.entry(owned()).or_insert_with(|| {
             Arc::new(Client {
@@ -284,7 +284,7 @@ mod tests {
         for number in 2..50_000 {
             at(number).retry_pause(SECOND);
         }
-        assert!(clients.table.read().expect("no panic").clients.len() <= 2 * REMEMBERED_MAX);
+        assert!(clients.table.read().clients.len() <= 2 * REMEMBERED_MAX);
         assert!(Arc::ptr_eq(&connected, &at(0)));
     }
 }

@@ -9,9 +9,10 @@
 //! Another member may have issued a simple token a moment ago. So an unknown one is looked up again after a read barrier.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use state::ClusterTime;
 use state::auth::Auth;
 use state::command::auth::{self, AuthOperation, RenewTokens};
@@ -98,7 +99,7 @@ impl Api {
     /// tries again.
     fn renew_token(&self, digest: Bytes) {
         let renewals = Arc::clone(&self.renewals);
-        if !renewals.lock().unwrap_or_else(PoisonError::into_inner).insert(digest.clone()) {
+        if !renewals.lock().insert(digest.clone()) {
             return;
         }
         let renew = AuthOperation::RenewTokens(RenewTokens { digests: vec![digest.clone()] });
@@ -106,7 +107,7 @@ impl Api {
         let proposed = self.store.propose_as_member(renew);
         tokio::spawn(async move {
             let _ = proposed.await;
-            renewals.lock().unwrap_or_else(PoisonError::into_inner).remove(&digest);
+            renewals.lock().remove(&digest);
         });
     }
 }

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, Write as _};
-use std::sync::{Mutex, PoisonError};
 
 use metastore_client::{Client, Config, Rpc, Tls};
 use metastore_proto::etcdserverpb as pb;
+use parking_lot::Mutex;
 use prost::Message;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
@@ -295,13 +295,13 @@ impl Cluster {
             let answer = send(channel, request);
             async {
                 answer.await.inspect_err(|status| {
-                    *last.lock().unwrap_or_else(PoisonError::into_inner) = Some(status.clone());
+                    *last.lock() = Some(status.clone());
                 })
             }
         };
         let result = self.client.call(rpc, message, recorded).await;
         result.map_err(|error| {
-            let last = last.lock().unwrap_or_else(PoisonError::into_inner);
+            let last = last.lock();
             Failure::request(&error, last.as_ref())
         })
     }

@@ -16,7 +16,7 @@
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU64;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -26,6 +26,7 @@ use bytes::Bytes;
 use config::{Config, Url};
 use node::messages::{ConsensusInput, EntryId, PeerLane};
 use node::roster::Roster;
+use parking_lot::Mutex;
 use state::engine::EngineView;
 use state::members::Members;
 use state::view::Reader;
@@ -92,11 +93,6 @@ struct Shared {
     closed: CancellationToken,
 }
 
-/// Locks a table. No operation on one can panic half-way.
-fn lock<T>(table: &Mutex<T>) -> MutexGuard<'_, T> {
-    table.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Peers {
     /// Starts the thread for connections. None is opened before [`Peers::set_members`].
     ///
@@ -147,14 +143,14 @@ impl Peers {
 
     /// Keeps connections to these members, and to those that this one has not learned of.
     pub fn set_members(&self, members: &Members) {
-        let before = std::mem::replace(&mut *lock(&self.0.members), members.clone());
+        let before = std::mem::replace(&mut *self.0.members.lock(), members.clone());
         // A member that has named its old URLs has left them now.
         let urls = |members: &Members, id| members.get(id).map(|member| parse(&member.peer_urls));
-        lock(&self.0.announced).retain(|id, named| {
+        self.0.announced.lock().retain(|id, named| {
             let old = urls(&before, *id);
             old.as_ref() != Some(named) || old == urls(members, *id)
         });
-        let mut links = lock(&self.0.links);
+        let mut links = self.0.links.lock();
         links.retain(|id, link| match members.get(*id) {
             Some(member) => link.has_urls(&member.peer_urls),
             None => !members.was_removed(*id),
@@ -168,17 +164,17 @@ impl Peers {
     /// A member has connected. If this one has not learned of it yet, it connects to the URLs that the other has named:
     /// without an answer, a leader sends nothing from which it could learn.
     fn learn_urls(&self, from: MemberId, urls: &[String]) {
-        let members = lock(&self.0.members);
+        let members = self.0.members.lock();
         let is_known = members.get(from).is_some() || members.was_removed(from);
         let parsed = parse(urls);
         if parsed.is_empty() {
             return;
         }
-        lock(&self.0.announced).insert(from, parsed);
+        self.0.announced.lock().insert(from, parsed);
         if is_known {
             return;
         }
-        let mut links = lock(&self.0.links);
+        let mut links = self.0.links.lock();
         if !links.get(&from).is_some_and(|link| link.has_urls(urls)) {
             links.insert(from, Link::start(self, from, urls));
         }
@@ -186,13 +182,13 @@ impl Peers {
 
     /// The URLs at which other members reach this one.
     fn own_urls(&self) -> Vec<String> {
-        let members = lock(&self.0.members);
+        let members = self.0.members.lock();
         members.get(self.0.member).map(|member| member.peer_urls.clone()).unwrap_or_default()
     }
 
     /// Sends a message if there is a connection and room in its queue.
     pub fn send(&self, to: MemberId, lane: PeerLane, message: Bytes) {
-        let is_sent = lock(&self.0.links).get(&to).is_some_and(|link| link.send(lane, message));
+        let is_sent = self.0.links.lock().get(&to).is_some_and(|link| link.send(lane, message));
         if !is_sent {
             tracing::trace!(%to, ?lane, "dropped a message to another member");
         }
@@ -200,44 +196,44 @@ impl Peers {
 
     /// Sends a message to all members to which there is a connection.
     pub fn send_to_all(&self, lane: PeerLane, message: &Bytes) {
-        for link in lock(&self.0.links).values() {
+        for link in self.0.links.lock().values() {
             link.send(lane, message.clone());
         }
     }
 
     /// Since when the member can be reached; `None` if it cannot.
     pub fn connected_since(&self, member: MemberId) -> Option<Instant> {
-        lock(&self.0.links).get(&member)?.connected_since()
+        self.0.links.lock().get(&member)?.connected_since()
     }
 
     /// Tells a removed member that nobody needs it, now or when it connects.
     pub fn expel(&self, member: MemberId) {
-        if lock(&self.0.roster).expel(member) {
-            std::mem::take(&mut *lock(&self.0.expelling)).cancel();
+        if self.0.roster.lock().expel(member) {
+            std::mem::take(&mut *self.0.expelling.lock()).cancel();
         }
     }
 
     /// See [`Roster::note_acknowledged`].
     pub fn note_acknowledged(&self, entries: impl Iterator<Item = (MemberId, LogIndex)>) {
-        lock(&self.0.roster).note_acknowledged(entries);
+        self.0.roster.lock().note_acknowledged(entries);
     }
 
     /// Keeps a state for members that are far behind, until [`Peers::drop_snapshot`].
     pub fn offer_snapshot(&self, entry: EntryId, view: Arc<dyn EngineView>) {
-        *lock(&self.0.outgoing_snapshot) = Some(OutgoingSnapshot::new(entry, view));
+        *self.0.outgoing_snapshot.lock() = Some(OutgoingSnapshot::new(entry, view));
     }
 
     /// Nobody needs the state any more. Transfers under way keep it to their end.
     pub fn drop_snapshot(&self) {
-        *lock(&self.0.outgoing_snapshot) = None;
+        *self.0.outgoing_snapshot.lock() = None;
     }
 
     /// Sends the state at `entry` to a member, and `message` after it. A member that cannot read its state stops: another
     /// one can lead and send its own.
     pub fn send_snapshot(&self, to: MemberId, entry: EntryId, message: Bytes) {
         let snapshot =
-            lock(&self.0.outgoing_snapshot).clone().filter(|snapshot| snapshot.entry == entry);
-        let link = lock(&self.0.links).get(&to).map(Link::urls);
+            self.0.outgoing_snapshot.lock().clone().filter(|snapshot| snapshot.entry == entry);
+        let link = self.0.links.lock().get(&to).map(Link::urls);
         let peers = self.clone();
         self.0.runtime.spawn(async move {
             let is_complete = match (snapshot, link) {
@@ -265,8 +261,8 @@ impl Peers {
     /// Ends all connections, and waits until their tasks are dropped: they keep the engine open.
     pub fn close(&self) {
         self.0.closed.cancel();
-        lock(&self.0.links).clear();
-        if let Some(thread) = lock(&self.0.thread).take() {
+        self.0.links.lock().clear();
+        if let Some(thread) = self.0.thread.lock().take() {
             // A panic was logged when it happened.
             let _ = thread.join();
         }

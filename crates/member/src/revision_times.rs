@@ -8,9 +8,10 @@
 //! It is in memory only: after a restart, a member knows no earlier time. Nothing depends on it.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use state::Revision;
 
 use crate::handle::MemberHandle;
@@ -33,7 +34,7 @@ struct Sample {
 
 impl RevisionTimes {
     fn note(&self, time: Instant, revision: Revision) {
-        let mut samples = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut samples = self.0.lock();
         if samples.back().is_some_and(|last| last.revision == revision) {
             return;
         }
@@ -45,14 +46,14 @@ impl RevisionTimes {
 
     /// The newest revision at this time; `None` if it is not known any more.
     pub fn at(&self, time: Instant) -> Option<Revision> {
-        let samples = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let samples = self.0.lock();
         let later = samples.partition_point(|sample| sample.time <= time);
         Some(samples.get(later.checked_sub(1)?)?.revision)
     }
 
     /// How far back the times are known.
     pub fn reach(&self) -> Duration {
-        let samples = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let samples = self.0.lock();
         samples.front().map_or(Duration::ZERO, |first| first.time.elapsed())
     }
 }

@@ -1,10 +1,10 @@
 //! The status of a member in its cluster, for handlers.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 use node::messages::RaftStatus;
+use parking_lot::Mutex;
 use state::ClusterTime;
 use telemetry::flight;
 use telemetry::metrics::METRICS;
@@ -93,7 +93,7 @@ impl SharedStatus {
                 }
             }
             let last = Some(Instant::now());
-            let mut changes = self.leader_changes.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut changes = self.leader_changes.lock();
             let elected = if status.is_leader { last } else { changes.elected };
             *changes = LeaderChanges { last, elected };
         }
@@ -114,6 +114,6 @@ impl SharedStatus {
     }
 
     pub fn leader_changes(&self) -> LeaderChanges {
-        *self.leader_changes.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.leader_changes.lock()
     }
 }

@@ -13,12 +13,13 @@
 //! each counted once (`HeldEvents`).
 
 use std::collections::{HashMap, HashSet, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use admission::Shares;
 use config::{Config, WATCH_QUEUE_BYTES_SHORT, WATCH_QUEUES_BYTES_MIN};
+use parking_lot::{Mutex, MutexGuard};
 use state::Revision;
 use state::watch::{EventBatch, HubInput, StreamId, StreamInput};
 use telemetry::metrics::METRICS;
@@ -83,7 +84,7 @@ impl WatchQueue {
 
     /// Adds an input; `false` if the queue is full. An empty queue takes events of any size.
     fn push(&self, queued: Queued, events_bytes_max: usize, batcher: &mut ReplyBatcher) -> bool {
-        let mut waiting = self.waiting();
+        let mut waiting = self.waiting.lock();
         let events_bytes = waiting.events_bytes + queued.events_bytes;
         let is_too_large = queued.events_bytes > 0 && events_bytes > events_bytes_max;
         if waiting.inputs.len() >= WATCH_QUEUE_INPUTS_MAX
@@ -99,7 +100,7 @@ impl WatchQueue {
 
     /// Empties the queue, and tells the stream to read the history.
     fn mark_lagging(&self, mut input: StreamInput, batcher: &mut ReplyBatcher) {
-        let mut waiting = self.waiting();
+        let mut waiting = self.waiting.lock();
         if let StreamInput::Lagged { through } = &mut input
             && !waiting.inputs.is_empty()
         {
@@ -123,7 +124,7 @@ impl WatchQueue {
 
     /// The next item. If there is none, the task is woken when one arrives.
     pub fn poll_pop(&self, context: &mut Context<'_>) -> Poll<QueueItem> {
-        let mut waiting = self.waiting();
+        let mut waiting = self.waiting.lock();
         if let Some(Queued { input, events_bytes, timed_since }) = waiting.inputs.pop_front() {
             waiting.events_bytes -= events_bytes;
             drop(waiting);
@@ -144,12 +145,7 @@ impl WatchQueue {
 
     /// Whether [`WatchQueue::poll_pop`] would find nothing.
     pub fn is_empty(&self) -> bool {
-        self.waiting().inputs.is_empty()
-    }
-
-    fn waiting(&self) -> MutexGuard<'_, Waiting> {
-        // A poisoned lock guards a queue that is whole: no operation on it can panic half-way.
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock().inputs.is_empty()
     }
 }
 
@@ -225,7 +221,7 @@ impl WatchQueues {
     /// Wakes all streams, so that they end the watchers that are no longer permitted.
     pub fn permissions_changed(&self, batcher: &mut ReplyBatcher) {
         for queue in self.queues.values() {
-            let mut waiting = queue.waiting();
+            let mut waiting = queue.waiting.lock();
             waiting.permissions_changed = true;
             queue.wake(waiting, batcher);
         }

@@ -39,11 +39,11 @@ mod manifest;
 mod outdated;
 
 use std::fs::{self, File, OpenOptions, TryLockError};
-
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use state::format_level::LevelTooHigh;
 use state::{ClusterId, FormatLevel, LogIndex, MemberId};
 
@@ -224,7 +224,7 @@ impl DataDir {
     pub fn rotate(&self, master: &MasterKeys) -> Result<bool, DataDirError> {
         let path = self.path.clone();
         let keys = self.keys.as_ref().ok_or(DataDirError::NotEncrypted { path })?;
-        let _change = self.manifest_change.lock().unwrap_or_else(PoisonError::into_inner);
+        let _change = self.manifest_change.lock();
         keys.rotate(&self.path, &self.stamp, master)
     }
 
@@ -233,7 +233,7 @@ impl DataDir {
     /// # Errors
     /// The manifest cannot be read or written.
     pub fn raise_level(&self, level: FormatLevel) -> Result<(), DataDirError> {
-        let _change = self.manifest_change.lock().unwrap_or_else(PoisonError::into_inner);
+        let _change = self.manifest_change.lock();
         match manifest::read(&self.path)? {
             Some(manifest) if manifest.level < level => {
                 Ok(manifest::write(&self.path, &Manifest { level, ..manifest })?)

@@ -15,11 +15,12 @@ pub(super) mod threads;
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use time::OffsetDateTime;
 
 use super::metrics::METRICS;
@@ -82,7 +83,7 @@ pub struct FlightRecorder {
 
 /// Takes note of something that the member has decided.
 pub fn decided(decision: String) {
-    record().decide(OffsetDateTime::now_utc(), decision);
+    RECORD.lock().decide(OffsetDateTime::now_utc(), decision);
 }
 
 /// The core thread takes a turn.
@@ -105,13 +106,8 @@ pub fn text() -> String {
 
 fn text_for(now: OffsetDateTime, reason: &str) -> String {
     // The core thread must not wait until the text is written.
-    let record = record().clone();
+    let record = RECORD.lock().clone();
     record.to_text(now, reason) + &threads::text()
-}
-
-fn record() -> MutexGuard<'static, Record> {
-    // Each change of the record is complete before anything can panic.
-    RECORD.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl FlightRecorder {
@@ -183,7 +179,7 @@ impl Thread {
     }
 
     fn sample(&mut self, progress: &Progress) {
-        record().sample(OffsetDateTime::now_utc(), &METRICS, progress);
+        RECORD.lock().sample(OffsetDateTime::now_utc(), &METRICS, progress);
         let turns = CORE_TURNS.load(Ordering::Relaxed);
         let commands = METRICS.raft.proposals_pending.get();
         let look =

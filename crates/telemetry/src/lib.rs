@@ -42,9 +42,10 @@ pub mod traces;
 use std::backtrace::Backtrace;
 use std::io::{self, Write};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use config::{LogFormat, LogLevels, Logging, Notice, Program};
+use parking_lot::Mutex;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::{Layer, Registry, reload};
@@ -145,7 +146,7 @@ pub fn warnings(events: impl FnOnce()) -> String {
         .with_writer(move || writer.clone())
         .with_filter(LevelFilter::WARN);
     tracing::subscriber::with_default(tracing_subscriber::registry().with(layer), events);
-    let text = lines.0.lock().unwrap_or_else(PoisonError::into_inner);
+    let text = lines.0.lock();
     let text = String::from_utf8_lossy(&text);
     let without_time =
         |line: &str| line.split_once("Z ").map(|(_, rest)| format!("{}\n", rest.trim_start()));
@@ -158,7 +159,7 @@ struct Lines(Arc<Mutex<Vec<u8>>>);
 
 impl Write for Lines {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).write(bytes)
+        self.0.lock().write(bytes)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -183,7 +184,7 @@ mod tests {
 
     impl Lines {
         fn lines(&self) -> Vec<String> {
-            let bytes = self.0.lock().expect("no panic").clone();
+            let bytes = self.0.lock().clone();
             String::from_utf8(bytes).expect("text").lines().map(str::to_owned).collect()
         }
     }

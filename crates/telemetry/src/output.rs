@@ -14,10 +14,11 @@
 use std::io::{self, IsTerminal, Write};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Instant;
 
 use config::{LogFormat, LogOutput, Rotation};
+use parking_lot::Mutex;
 use tracing::Metadata;
 use tracing_appender::non_blocking::{ErrorCounter, NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::fmt::writer::{BoxMakeWriter, MakeWriterExt};
@@ -127,7 +128,7 @@ impl RepeatedLines {
     fn write_due(&self) -> bool {
         let Some(writer) = self.0.upgrade() else { return false };
         // The thread of the output does the same when it has written its lines.
-        if let Ok(mut writer) = writer.try_lock() {
+        if let Some(mut writer) = writer.try_lock() {
             // Missing lines are counted.
             let _ = writer.flush();
         }
@@ -172,11 +173,11 @@ impl SharedWriter {
 
 impl Write for SharedWriter {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).write(line)
+        self.0.lock().write(line)
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).flush()
+        self.0.lock().flush()
     }
 }
 

@@ -10,9 +10,8 @@
 //! takes the row with the lowest number, and continues from that. So a number never decreases, and a prefix with many requests
 //! keeps its row.
 
-use std::sync::{Mutex, PoisonError};
-
 use config::PREFIXES_MAX;
+use parking_lot::Mutex;
 
 /// One request in so many is looked at for the prefixes with the most requests: looking at each would cost a lock.
 const PREFIX_SAMPLING: u64 = 64;
@@ -45,7 +44,7 @@ impl Prefixes {
 
     fn add(&self, key: &[u8], requests: u64) {
         let Some(prefix) = prefix(key) else { return };
-        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.0.lock();
         if let Some(count) = counts.iter_mut().find(|count| count.prefix == prefix) {
             count.requests += requests;
         } else if counts.len() < PREFIXES_MAX {
@@ -57,7 +56,7 @@ impl Prefixes {
 
     /// The `count` prefixes with the most requests, highest first.
     pub fn highest(&self, count: usize) -> Vec<PrefixCount> {
-        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut counts = self.0.lock().clone();
         counts.sort_by(|a, b| b.requests.cmp(&a.requests).then_with(|| a.prefix.cmp(&b.prefix)));
         counts.truncate(count);
         counts
@@ -102,7 +101,7 @@ mod tests {
         for number in 0..10 * PREFIXES_MAX {
             prefixes.add(b"often/a", 2);
             prefixes.add(format!("seldom{}/a", number % (2 * PREFIXES_MAX)).as_bytes(), 1);
-            for PrefixCount { prefix, requests } in prefixes.0.lock().expect("no panic").iter() {
+            for PrefixCount { prefix, requests } in prefixes.0.lock().iter() {
                 let before = seen.insert(prefix.clone(), *requests);
                 assert!(before.is_none_or(|before| before <= *requests), "{before:?} {requests}");
             }
@@ -110,6 +109,6 @@ mod tests {
         let highest = prefixes.highest(7);
         let often = PrefixCount { prefix: b"often/".to_vec(), requests: 20 * PREFIXES_MAX as u64 };
         assert_eq!((highest.len(), &highest[0]), (7, &often));
-        assert_eq!(prefixes.0.lock().expect("no panic").len(), PREFIXES_MAX);
+        assert_eq!(prefixes.0.lock().len(), PREFIXES_MAX);
     }
 }

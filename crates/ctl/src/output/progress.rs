@@ -1,8 +1,9 @@
 //! How far a long command is, on a terminal only.
 
 use std::io::{IsTerminal as _, Write as _};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use super::size;
 
@@ -36,7 +37,7 @@ impl Progress {
     }
 
     pub(crate) fn add(&self, steps: u64) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         state.done += steps;
         if !self.is_seen || state.shown.elapsed() < INTERVAL {
             return;

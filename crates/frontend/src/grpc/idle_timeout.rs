@@ -13,11 +13,12 @@
 //! A client that reads slowly keeps its view: the time starts again with each message.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use api::EtcdError;
+use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 use tokio_stream::Stream;
@@ -48,13 +49,8 @@ impl<S> IdleTimeoutStream<S> {
     }
 }
 
-/// A panic of the stream fails its request only, so the lock stays usable.
-fn lock<S>(held: &Mutex<Held<S>>) -> MutexGuard<'_, Held<S>> {
-    held.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 async fn watch<S>(held: Weak<Mutex<Held<S>>>, unread_max: Duration) {
-    while let Some(until) = held.upgrade().and_then(|held| lock(&held).drop_if_unread(unread_max)) {
+    while let Some(until) = held.upgrade().and_then(|held| held.lock().drop_if_unread(unread_max)) {
         tokio::time::sleep_until(until).await;
     }
 }
@@ -79,7 +75,7 @@ impl<S: Stream<Item = Result<T, Status>> + Send + 'static, T> Stream for IdleTim
         if this.ended {
             return Poll::Ready(None);
         }
-        let mut held = lock(&this.held);
+        let mut held = this.held.lock();
         held.last_read = Instant::now();
         held.waker.clone_from(context.waker());
         let item = match &mut held.stream {

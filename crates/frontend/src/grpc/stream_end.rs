@@ -8,9 +8,10 @@
 //!
 //! Clients that send this header go on with another member. Others wait for the next leader.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use api::{Api, EtcdError};
+use parking_lot::Mutex;
 use telemetry::shutdown::Shutdown;
 use tokio_util::sync::CancellationToken;
 
@@ -57,7 +58,7 @@ impl LeaderLoss {
     ) -> StreamEnd {
         let stopping = step(&self.shutdown).clone();
         let token = match needs_leader {
-            true => step(&self.tokens.lock().unwrap_or_else(PoisonError::into_inner)).clone(),
+            true => step(&self.tokens.lock()).clone(),
             false => stopping.clone(),
         };
         StreamEnd { token, stopping }
@@ -74,7 +75,7 @@ impl LeaderLoss {
             samples_without_leader = samples_without_leader.saturating_add(1);
             if samples_without_leader == NO_LEADER_SAMPLES {
                 let new = children(&self.shutdown);
-                let mut tokens = self.tokens.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut tokens = self.tokens.lock();
                 let lost = std::mem::replace(&mut *tokens, new);
                 drop(tokens);
                 lost.draining.cancel();

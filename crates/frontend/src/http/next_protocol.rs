@@ -7,7 +7,9 @@
 //! So it counts as a connection, has its limits, and ends when the member stops.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 type Conversation = Pin<Box<dyn Future<Output = ()> + Send>>;
 
@@ -18,11 +20,11 @@ pub struct NextProtocol(Arc<Mutex<Option<Conversation>>>);
 impl NextProtocol {
     /// Continues with this after the answer to the request.
     pub(super) fn set(&self, conversation: impl Future<Output = ()> + Send + 'static) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Box::pin(conversation));
+        *self.0.lock() = Some(Box::pin(conversation));
     }
 
     /// How the connection continues, if it does.
     pub fn take(&self) -> Option<Conversation> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.0.lock().take()
     }
 }

@@ -17,9 +17,10 @@ use std::cell::Cell;
 use std::future::poll_fn;
 use std::io;
 use std::pin::{Pin, pin};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// Bytes that are sent together. A larger buffer saves no time: the kernel copies them in pieces anyway.
@@ -62,7 +63,7 @@ impl<S> CoalescingWriter<S> {
 
     /// Only the task of the connection locks it, so that it never waits.
     fn lock(&self) -> MutexGuard<'_, Buffered<S>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -32,7 +32,7 @@ use tls::MemberCertificate;
 
 use super::frames::FrameReader;
 use super::headers::{CLUSTER, FROM, PEER_URLS, REMOVAL, TO};
-use super::{PATH, Peers, hashes, lock, parse, reports};
+use super::{PATH, Peers, hashes, parse, reports};
 use crate::messages::CoreInput;
 
 /// The routes for other members.
@@ -59,7 +59,7 @@ async fn check_certificate(
         let from = sender(&peers, request.headers())?;
         let is_owner =
             |member: &Member| parse(&member.peer_urls).iter().any(|url| certificate.is_for(url));
-        let members = lock(&peers.0.members);
+        let members = peers.0.members.lock();
         if members.get(from).is_some_and(|named| !is_owner(named)) && members.iter().any(is_owner) {
             tracing::warn!(%from, "refused a connection with the certificate of another member");
             return Err((
@@ -81,7 +81,7 @@ fn sender(peers: &Peers, headers: &HeaderMap) -> Result<MemberId, Refusal> {
             .ok_or_else(|| (StatusCode::BAD_REQUEST, format!("no valid {name}\n")))
     };
     let (cluster, to, from) = (ClusterId(id(CLUSTER)?), MemberId(id(TO)?), MemberId(id(FROM)?));
-    let admitted = lock(&peers.0.roster).admit(Envelope { cluster, from, to });
+    let admitted = peers.0.roster.lock().admit(Envelope { cluster, from, to });
     admitted.map_err(|rejection| {
         if let ConnectionRejected::OtherMember(_) = rejection
             && let Some(handshake) =
@@ -123,7 +123,7 @@ async fn stream(
     let received = METRICS.peers.received_bytes.with_label_values(&[&label(from)]);
     peers.report(ConsensusInput::Connected { from, handshake: reports::read_handshake(&headers) });
     loop {
-        let expelling = lock(&peers.0.expelling).clone();
+        let expelling = peers.0.expelling.lock().clone();
         // It may have been expelled before the cancellation token was cloned.
         sender(&peers, &headers)?;
         let frame = tokio::select! {

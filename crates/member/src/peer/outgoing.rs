@@ -30,7 +30,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::headers::{CLUSTER, FROM, PEER_URLS, REMOVAL, TO};
 use super::reports::{MEMBERS_PATH, encode_handshake, read_report};
-use super::{PATH, Peers, frames, lock, parse};
+use super::{PATH, Peers, frames, parse};
 
 /// Bytes of messages that wait on one connection to another member. Beyond, messages are dropped: raft sends them again.
 const PEER_QUEUE_BYTES_MAX: usize = 64 << 20;
@@ -66,7 +66,7 @@ struct Lane {
 #[derive(Debug, Default)]
 struct LaneState {
     queued_bytes: AtomicUsize,
-    connected_since: std::sync::Mutex<Option<Instant>>,
+    connected_since: parking_lot::Mutex<Option<Instant>>,
 }
 
 /// Why a stream of messages ended.
@@ -131,7 +131,7 @@ impl Link {
         let lane = if lane == PeerLane::Control { &self.control } else { &self.log };
         let bytes = message.len();
         let state = &lane.state;
-        if lock(&state.connected_since).is_none() {
+        if state.connected_since.lock().is_none() {
             return false;
         }
         // Counted before it is queued: the task subtracts what it takes, maybe at once.
@@ -147,7 +147,7 @@ impl Link {
     }
 
     pub(super) fn connected_since(&self) -> Option<Instant> {
-        *lock(&self.control.state.connected_since)
+        *self.control.state.connected_since.lock()
     }
 }
 
@@ -183,7 +183,7 @@ impl LaneTask {
             if was_connected && is_down {
                 self.peers.report(ConsensusInput::Stopped(to));
             }
-            was_connected = lock(&self.state.connected_since).take().is_some();
+            was_connected = self.state.connected_since.lock().take().is_some();
             // What is still queued is lost.
             while let Ok(message) = self.messages.try_recv() {
                 self.state.queued_bytes.fetch_sub(message.len(), Ordering::Relaxed);
@@ -218,7 +218,7 @@ impl LaneTask {
 
     /// The URLs of the member take turns with those that it has named itself.
     fn url(&self, attempt: usize) -> Option<Url> {
-        let announced = lock(&self.peers.0.announced);
+        let announced = self.peers.0.announced.lock();
         let needs_tls = self.urls.iter().all(Url::is_tls);
         let announced = announced.get(&self.to).into_iter().flatten();
         let urls: Vec<&Url> =
@@ -245,7 +245,7 @@ impl LaneTask {
         tokio::pin!(answer);
         // An empty part makes the request begin.
         let _ = body.send(Ok(Frame::data(Bytes::new()))).await;
-        *lock(&self.state.connected_since) = Some(Instant::now());
+        *self.state.connected_since.lock() = Some(Instant::now());
         let _ends_with_this_stream =
             measured.map(|sender| self.spawn_round_trips(url.clone(), sender));
         loop {

@@ -124,7 +124,7 @@ impl ReceivedReport {
 impl Peers {
     /// What this member tells the others.
     pub fn own_report(&self) -> ClusterReport {
-        self.0.reader.inspect(|published| super::lock(&self.0.roster).report(&published.tables))
+        self.0.reader.inspect(|published| self.0.roster.lock().report(&published.tables))
     }
 
     /// Asks another member for its report; `None` if it does not respond.

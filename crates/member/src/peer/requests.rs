@@ -10,8 +10,8 @@ use hyper::body::Incoming;
 use state::MemberId;
 use tokio::time::timeout;
 
+use super::Peers;
 use super::outgoing::{Link, connect, request};
-use super::{Peers, lock};
 
 impl Peers {
     /// Tries each URL of a member for `patience`, until `read` accepts a response.
@@ -22,7 +22,7 @@ impl Peers {
         patience: Duration,
         read: impl Fn(Response<Incoming>) -> F,
     ) -> Result<T> {
-        let urls = lock(&self.0.links).get(&member).map(Link::urls).unwrap_or_default();
+        let urls = self.0.links.lock().get(&member).map(Link::urls).unwrap_or_default();
         let mut failed = anyhow!("the member has no valid URL");
         for url in urls {
             let attempt = async {

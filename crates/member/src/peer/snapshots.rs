@@ -26,7 +26,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 
 use super::outgoing::{ConnectError, connect, request};
-use super::{PATH, Peers, lock};
+use super::{PATH, Peers};
 
 pub(super) mod leftovers;
 
@@ -62,7 +62,7 @@ pub(super) struct Receiving {
     /// Locked while bytes arrive.
     received: tokio::sync::Mutex<Reception<ReceivingSnapshot>>,
     /// Ends the transfer under way. This member may notice later than the sender that their connection is broken.
-    transfer: std::sync::Mutex<CancellationToken>,
+    transfer: parking_lot::Mutex<CancellationToken>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -216,7 +216,7 @@ impl Receiving {
 
     /// How much of a snapshot has arrived. The sender asks before it sends the rest on another connection.
     pub(super) async fn progress(&self, transfer: TransferId) -> String {
-        lock(&self.transfer).cancel();
+        self.transfer.lock().cancel();
         let received = self.received.lock().await;
         // Whoever has sent it: the data is that of the entry. If the directory cannot be listed, the transfer says why.
         if self.files.has_received(transfer.entry.into()).unwrap_or(false) {
@@ -238,7 +238,7 @@ impl Receiving {
     {
         let mut received = self.received.lock().await;
         let ended = CancellationToken::new();
-        *lock(&self.transfer) = ended.clone();
+        *self.transfer.lock() = ended.clone();
         let mut snapshot = match received.resume(transfer, offset)? {
             Some(snapshot) => snapshot,
             None => self.files.receive(transfer.entry.into()).map_err(ReceiveError::from)?,

@@ -11,8 +11,9 @@ use std::collections::BTreeSet;
 use std::io;
 use std::ops::ControlFlow;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use prost::Message as _;
 use state::checkpoint::CheckpointHeader;
 use state::engine::{Engine, EngineError, EngineView, Write};
@@ -136,7 +137,7 @@ impl ArchivedState {
 
 impl Pieces {
     fn piece(&self, position: usize) -> Result<Arc<dyn EngineView>, EngineError> {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.open.lock();
         if let Some((opened, view)) = &*open
             && *opened == position
         {

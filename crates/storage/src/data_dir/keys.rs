@@ -6,7 +6,9 @@
 //! ```
 
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::manifest::{self, Manifest};
 use super::{DataDirError, Stamp};
@@ -55,7 +57,7 @@ impl DirectoryKeys {
     }
 
     pub(super) fn master(&self) -> MasterKeys {
-        self.master.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.master.lock().clone()
     }
 
     /// Returns whether the master key is another one than before.
@@ -66,7 +68,7 @@ impl DirectoryKeys {
         master: &MasterKeys,
     ) -> Result<bool, DataDirError> {
         // Held while the manifest is written, so that two rotations cannot mix.
-        let mut current = self.master.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.master.lock();
         let is_new = !master.encrypts_like(&current);
         if is_new {
             self.write(path, stamp, master)?;

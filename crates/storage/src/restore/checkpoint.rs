@@ -9,8 +9,8 @@
 
 use std::collections::VecDeque;
 use std::io::{self, Read};
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use state::Version;
 use state::checkpoint::{CheckpointError, CheckpointReader};
 use state::engine::{Engine, EngineBatch, EngineError, Write};
@@ -102,7 +102,7 @@ impl CheckpointFile {
 
 impl History for CheckpointFile {
     fn visit(&self, from: Version, until: Version, visit: Visit<'_>) -> Result<(), EngineError> {
-        let mut pass = self.pass.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pass = self.pass.lock();
         if pass.last.is_some_and(|last| from <= last) {
             *pass = self.content.begin().map_err(|source| EngineError::Storage {
                 operation: "read the checkpoint again",

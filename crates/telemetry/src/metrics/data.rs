@@ -3,8 +3,9 @@
 //! Those that are no counters are published by the thread that owns the data, a few times a second. Those of the engine are measured at
 //! each scrape: while RocksDB takes no writes, that thread waits for it.
 
-use std::sync::{Mutex, PoisonError, Weak};
+use std::sync::Weak;
 
+use parking_lot::Mutex;
 use prometheus::{Histogram, IntCounter, IntGauge, IntGaugeVec};
 
 use super::table::{Buckets, Builder, DISK_SECONDS, metrics};
@@ -73,12 +74,12 @@ impl DataMetrics {
 impl EngineMetrics {
     /// From now on, the metrics are those of this engine.
     pub fn set_engine(&self, engine: Weak<dyn MeasuredEngine>) {
-        *self.engine.lock().unwrap_or_else(PoisonError::into_inner) = Some(engine);
+        *self.engine.lock() = Some(engine);
     }
 
     /// Updates the metrics, if an engine has any.
     pub fn measure(&self) {
-        let engine = self.engine.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let engine = self.engine.lock().clone();
         if let Some(engine) = engine.as_ref().and_then(Weak::upgrade) {
             engine.measure();
         }
