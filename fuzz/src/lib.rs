@@ -11,7 +11,7 @@
 //! | `log` | `node::wal::replay`, then `Consensus::open` | segments with correct checksums |
 //! | `snapshot` | `state::checkpoint::restore`, then `State::open` | a stream with correct checksums |
 //! | `commands` | `state::command::decode_batch`, then `State::apply_entry` | batches |
-//! | `requests` | `server`'s checks and conversions, then `State::apply_entry` | protobuf messages |
+//! | `requests` | `api`'s checks and conversions, then `State::apply_entry` | protobuf messages |
 //! | `authority` | `frontend::listen::authority` | frames of HTTP/2 |
 //! | `planted` | the fuzzer itself | a panic that it has to find |
 //!

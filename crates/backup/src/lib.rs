@@ -1,4 +1,4 @@
-//! The commands about backups, which need no running member: `metastore snapshot` and `metastore import`.
+//! Backups: the scheduled ones of a running member ([`archive`]), the commands for the files of a stopped one ([`offline`]), and these:
 //!
 //! ```text
 //! metastore snapshot status  FILE                     what is in it

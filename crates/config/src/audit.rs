@@ -10,7 +10,7 @@ use super::settings::Settings;
 /// A smaller file would be renamed after a few records.
 const FILE_BYTES: Bounds = Bounds { min: 64 << 10, max: 1 << 40 };
 
-/// See [`api::audit_log`].
+/// See `api::audit_log`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuditSettings {
     pub path: PathBuf,

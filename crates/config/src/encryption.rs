@@ -7,7 +7,7 @@ use super::error::InvalidConfig;
 use super::numbers::nonzero;
 use super::settings::Settings;
 
-/// The source of the encryption key. [`member::encryption_key`] reads it.
+/// The source of the encryption key. `member::encryption_key` reads it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeySource {
     File(PathBuf),

@@ -78,7 +78,7 @@ pub const CONTROL: &[Flag] = &[
         "strict-flags",
         Kind::Bool,
         "false",
-        "Refuse flags that etcd 3.7 has removed instead of accepting them with a warning.",
+        "Reject flags that etcd 3.7 has removed instead of accepting them with a warning.",
     ),
 ];
 

@@ -19,7 +19,7 @@
 //! # Ok::<(), config::ConfigError>(())
 //! ```
 //!
-//! This module opens no socket and, beside the configuration file, no file.
+//! This crate opens no socket and, beside the configuration file, no file.
 
 mod arguments;
 mod audit;

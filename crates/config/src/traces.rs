@@ -2,7 +2,7 @@
 
 use super::settings::Settings;
 
-/// See [`telemetry::traces`].
+/// See `telemetry::traces`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TraceSettings {
     /// The collector, as `host:port`.

@@ -1,7 +1,6 @@
-//! The running member: the core thread, the applier, the requests that wait for them, and the
-//! queues of watch streams.
+//! Runs the two machines of `node`, and carries out their outputs. [`open`] starts a member, [`core`] is its loop, [`handle`] is what
+//! requests use, and [`peer`] connects it to the others. What decides about data or membership is in `node`, not here.
 
-// In reading order.
 pub mod bootstrap;
 pub mod directory;
 pub mod encryption_key;

@@ -18,7 +18,7 @@ use crate::messages::{CoreInput, CoreSender};
 use crate::replies::ReplyRoute;
 
 /// A connection thread sends this many requests to the core thread even if more tasks are ready, so that the log starts early.
-/// Measured: with 16, a put takes more processor time than with 64 or 256.
+/// Smaller messages cost more wake-ups.
 const REQUESTS_PER_MESSAGE: usize = 128;
 
 /// Requests that have not been sent yet.

@@ -1,4 +1,4 @@
-//! How members agree on the data: raft, its log, and applying committed entries.
+//! How members agree on the data: two pure machines, [`consensus`] for the order of commands and [`applier`] for their effect.
 
 // In reading order.
 pub mod messages;

@@ -1,7 +1,7 @@
-//! The log: one line per event, for people or for programs. [`metrics`] has the counters for Prometheus, [`slow`] the
-//! warnings about slow requests, and [`flight`] the record of the last minute.
+//! What a member tells about itself: the log, [`metrics`], [`traces`], warnings about [`slow`] requests and the [`flight`] record.
+//! [`supervised`] reports panics, and decides what follows them.
 //!
-//! Code logs with `tracing`'s macros; this module decides what becomes of an event:
+//! Code logs with `tracing`'s macros, and this file decides what becomes of an event:
 //!
 //! ```text
 //!   event ─▶ filter by --log-level ─▶ format ─▶ queue ─▶ output      for each of --log-outputs

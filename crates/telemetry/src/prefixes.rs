@@ -6,7 +6,7 @@
 //! | `config/colour` | `config/` |
 //! | `greeting` | none |
 //!
-//! One request in [`PREFIX_SAMPLING`] is looked at, and counts for as many. The table has [`PREFIXES_MAX`] rows: a new prefix
+//! One request in `PREFIX_SAMPLING` is looked at, and counts for as many. The table has [`PREFIXES_MAX`] rows: a new prefix
 //! takes the row with the lowest number, and continues from that. So a number never decreases, and a prefix with many requests
 //! keeps its row.
 

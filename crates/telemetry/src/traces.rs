@@ -9,7 +9,7 @@
 //! A request is traced if its client traces it. Of the others, `--distributed-tracing-sampling-rate` in a million are, each in a trace of
 //! its own. The spans of the stages are made when the request has ended, from the times that [`stages`](super::stages) has taken
 //! anyway, so that a request that is not traced costs nothing. The member that got a traced request tells the others the
-//! [`SpanId`]; see [`traced_commands`](member::traced_commands).
+//! [`SpanId`]; see `member::traced_commands`.
 //!
 //! Streams are not traced: they take as long as their clients want.
 

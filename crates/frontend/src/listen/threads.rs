@@ -18,7 +18,7 @@ use super::{Endpoint, ListenSettings};
 
 /// Tasks that a thread runs before it looks at its sockets and at answers of other threads again. The
 /// library's number, 61, is for short tasks: behind a few long lists a put would wait for milliseconds to be
-/// seen. Looking after every eighth costs a get a sixth more processor time.
+/// seen. Each look is a system call.
 const TASKS_PER_IO_POLL: u32 = 16;
 
 /// Threads that serve. They end when the shutdown says so and the connections have ended.

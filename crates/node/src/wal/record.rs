@@ -147,7 +147,7 @@ pub struct Frame {
 ///
 /// # Panics
 /// If `synced_through` is not below `number`, or the record is larger than
-/// [`RECORD_BYTES_MAX`]: the limits on proposals are far below it.
+/// `RECORD_BYTES_MAX`: the limits on proposals are far below it.
 pub fn encode(
     log_record: &LogRecord,
     number: u64,
