@@ -52,7 +52,6 @@ pub struct Clients {
     table: RwLock<Table>,
     /// The parents of the accounts of each client.
     requests: Budget,
-    liveness: Budget,
     streams: Budget,
     /// For the requests of all clients together.
     all: Bucket,
@@ -83,7 +82,6 @@ enum Name<'a> {
 #[derive(Debug)]
 pub struct Client {
     pub requests: Budget,
-    pub liveness: Budget,
     pub streams: Budget,
     pub(crate) connections: Budget,
     /// Half of the threads that check passwords, so that addresses take turns.
@@ -92,12 +90,11 @@ pub struct Client {
 }
 
 impl Clients {
-    pub(crate) fn new(requests: Budget, liveness: Budget, streams: Budget) -> Clients {
+    pub(crate) fn new(requests: Budget, streams: Budget) -> Clients {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Clients {
             table: RwLock::default(),
             requests,
-            liveness,
             streams,
             all: Bucket::default(),
             last_user: 0.into(),
@@ -173,7 +170,6 @@ impl Clients {
         Arc::clone(table.clients.entry(owned()).or_insert_with(|| {
             Arc::new(Client {
                 requests: self.requests.child(),
-                liveness: self.liveness.child(),
                 streams: self.streams.child(),
                 connections: Budget::new(u64::MAX),
                 logins: Arc::new(Semaphore::new(self.password_threads.div_ceil(2))),
@@ -220,7 +216,7 @@ mod tests {
     use super::*;
 
     fn clients() -> Clients {
-        Clients::new(Budget::new(0), Budget::new(0), Budget::new(0))
+        Clients::new(Budget::new(0), Budget::new(0))
     }
 
     fn limits(flags: &[&str]) -> Limits {

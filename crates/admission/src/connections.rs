@@ -177,7 +177,7 @@ mod tests {
     #[tokio::test]
     async fn an_address_has_its_share_and_gets_it_back() {
         let (limits, slots) = endpoint(4);
-        let clients = Clients::new(Budget::new(0), Budget::new(0), Budget::new(0));
+        let clients = Clients::new(Budget::new(0), Budget::new(0));
         let slot = slots.take().await;
         let count = |last| slot.count_for(&slot.client(&clients, Some([10, 0, 0, last].into())));
         let held = [7, 7, 8].map(count);

@@ -28,7 +28,7 @@ pub use duty_cycle::{Busy, DutyCycle};
 pub use pool::{Pool, Running, Stopped};
 pub use shares::Shares;
 
-/// While memory is scarce, the budgets for requests and streams are divided by this. Then they fit into the reserve.
+/// While memory is scarce, the budgets of clients are divided by this. Then they fit into the reserve.
 const SCARCE_DIVISOR: u64 = 4;
 
 /// The budgets and clients of a member. [`Shares`] describes each budget.
@@ -50,7 +50,7 @@ impl Admission {
         let [requests, liveness, streams] =
             [shares.requests, shares.liveness, shares.streams].map(Budget::new);
         Admission {
-            clients: Clients::new(requests.clone(), liveness.clone(), streams.clone()),
+            clients: Clients::new(requests.clone(), streams.clone()),
             commands: QueueBudget { all: Budget::new(shares.commands), small: liveness.child() },
             requests,
             liveness,
@@ -62,14 +62,37 @@ impl Admission {
         }
     }
 
-    /// Shrinks the budgets while the process is near its limit: the data may have taken their memory.
+    /// Resizes the budgets to what the data and the traffic leave of the memory, again and again.
     pub async fn watch_memory(self: Arc<Self>) {
         let Some(limit) = self.shares.limit else { return };
-        memory::watch(limit, self.shares.reserve, |is_scarce| {
-            let divisor = if is_scarce { SCARCE_DIVISOR } else { 1 };
-            self.requests.set_max(self.shares.requests / divisor);
-            self.streams.set_max(self.shares.streams / divisor);
-        })
-        .await;
+        memory::watch(limit, self.shares.reserve, |free| self.resize(free)).await;
     }
+
+    /// `free` is the memory beyond the reserve; `None` while it is scarce.
+    fn resize(&self, free: Option<u64>) {
+        let Shares { requests, streams, lists, unread_max, .. } = self.shares;
+        let divisor = if free.is_some() { 1 } else { SCARCE_DIVISOR };
+        self.requests.set_max(requests / divisor);
+        // One event for hundreds of streams, or a few large lists, exceed a small share for a moment.
+        for (budget, share) in [(&self.streams, streams), (&self.lists, lists)] {
+            let spare = free.map_or(0, |free| (free + budget.taken()) / 2).min(unread_max);
+            budget.set_max(spare.max(share / divisor));
+        }
+    }
+}
+
+#[test]
+fn unread_responses_get_half_of_the_free_memory_and_little_when_it_is_scarce() {
+    let config =
+        config::Config::from_flags(&["--max-memory-bytes=536870912"]).expect("valid").config;
+    let admission = Admission::new(Shares::new(&config.limits));
+    let sizes_mib = |free_mib: Option<u64>| {
+        admission.resize(free_mib.map(|mib| mib << 20));
+        [&admission.requests, &admission.streams, &admission.lists]
+            .map(|budget| (0..).take_while(|mib| budget.take(mib << 20).is_some()).last())
+            .map(|mib| mib.expect("nothing always fits"))
+    };
+    assert_eq!(sizes_mib(Some(400)), [128, 200, 200]);
+    assert_eq!(sizes_mib(Some(10)), [128, 64, 32]);
+    assert_eq!(sizes_mib(None), [32, 16, 8]);
 }

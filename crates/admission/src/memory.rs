@@ -32,13 +32,14 @@ pub fn is_scarce() -> bool {
     IS_SCARCE.load(Ordering::Relaxed)
 }
 
-/// Compares the memory of the process with its limit again and again, and tells `sampled` whether it is scarce.
-pub(crate) async fn watch(limit: u64, reserve: u64, sampled: impl Fn(bool)) {
+/// Compares the memory of the process with its limit again and again, and tells `sampled` how much is free beyond the reserve:
+/// `None` while it is scarce.
+pub(crate) async fn watch(limit: u64, reserve: u64, sampled: impl Fn(Option<u64>)) {
     while let Some(used) = used() {
         let was_scarce = is_scarce();
         let is_scarce = is_above(used, limit, reserve, was_scarce);
         IS_SCARCE.store(is_scarce, Ordering::Relaxed);
-        sampled(is_scarce);
+        sampled((!is_scarce).then(|| limit - reserve - used));
         match (was_scarce, is_scarce) {
             (false, true) => tracing::warn!(
                 used,

@@ -1,6 +1,6 @@
 //! The size of each budget: a part of the memory that the process may use.
 //!
-//! The parts are fixed, so that a flood of one kind takes nothing from the others. Together they leave the reserve free. The data
+//! Each part is guaranteed, so that a flood of one kind takes nothing from the others. Together they leave the reserve free. The data
 //! has no part: it may use all that the traffic does not use, until [`memory`](crate::memory) becomes scarce.
 
 use std::num::{NonZeroU64, NonZeroUsize};
@@ -27,12 +27,14 @@ pub struct Shares {
     pub requests: u64,
     /// The most that one connection gets of them.
     pub connection_requests: u64,
-    /// What keeps a cluster alive when its own budget is full: health checks, keep-alives, small commands and heartbeats.
+    /// What keeps a cluster alive when its own budget is full: small commands and heartbeats.
     pub liveness: u64,
     /// Messages of streams that clients have not read. Thousands of such streams are normal, and must not keep requests out.
     pub streams: u64,
     /// Large responses that clients have not read.
     pub lists: u64,
+    /// Each of the last two may grow to this size while memory is free.
+    pub unread_max: u64,
     /// Commands that are not committed, also after their clients have gone.
     pub commands: u64,
     /// Messages of other members that wait for the consensus or the applier.
@@ -72,6 +74,7 @@ impl Shares {
             liveness: part(1, 64),
             streams: or(flags.unread, part(4, 512)),
             lists: or(flags.unread, part(2, 512)),
+            unread_max: or(flags.unread, 512 << 20),
             commands: part(3, 256),
             peers: part(3, 512),
             watch_events: or(flags.watch_events, part(1, 64)).max(WATCH_QUEUES_BYTES_MIN),

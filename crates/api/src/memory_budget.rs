@@ -18,9 +18,12 @@ pub const USUAL_HEADER_BYTES: u32 = 10 << 10;
 /// Charged for each request on top of its own bytes: about what its stream, its task and its answer take.
 const REQUEST_OVERHEAD_BYTES: u64 = 4 << 10;
 
-/// Each connection may use so much for health checks and for renewing leases when its other requests are refused: eight streams, and the headers with a long
-/// token. That is about as much as its HTTP/2 buffers take anyway.
-const LIVENESS_BYTES_MAX: u64 = 8 * REQUEST_OVERHEAD_BYTES + USUAL_HEADER_BYTES as u64;
+/// Each connection may use so much for health checks and keep-alives when its other requests are rejected, whatever others do: four
+/// streams, and the headers with a long token.
+const LIVENESS_BYTES_MAX: u64 = 4 * REQUEST_OVERHEAD_BYTES + USUAL_HEADER_BYTES as u64;
+
+/// A response of up to so many bytes is sent even above the budget.
+const SMALL_RESPONSE_BYTES_MAX: u64 = 16 << 10;
 
 /// The accounts of one connection. Clones share them.
 #[derive(Clone, Debug)]
@@ -76,7 +79,7 @@ impl MemoryBudget {
         MemoryBudget(Arc::new(Accounts {
             admission: Arc::clone(admission),
             requests: client.requests.child_up_to(admission.shares.connection_requests),
-            liveness: client.liveness.child_up_to(LIVENESS_BYTES_MAX),
+            liveness: Budget::new(LIVENESS_BYTES_MAX),
             client,
         }))
     }
@@ -131,9 +134,16 @@ impl MemoryReservation {
         fits.then_some(()).ok_or_else(no_memory)
     }
 
-    /// Charges the bytes of a response. It cannot fail: above the budget, later requests are rejected.
-    pub fn charge_answer(&mut self, bytes: u64) {
+    /// Charges the bytes of a response. Thousands of small requests may be admitted before their large responses exist.
+    ///
+    /// # Errors
+    /// [`EtcdError::Timeout`], because the request may have changed data.
+    pub fn charge_answer(&mut self, bytes: u64) -> Result<()> {
+        if bytes > SMALL_RESPONSE_BYTES_MAX {
+            return self.charge(bytes).map_err(|_| EtcdError::Timeout);
+        }
         self.requests.force(bytes);
+        Ok(())
     }
 
     /// Releases the bytes of the last message, and keeps the fixed overhead.
@@ -178,6 +188,14 @@ mod tests {
     }
 
     #[test]
+    fn only_small_responses_are_sent_above_the_budget() {
+        let memory = budget(6 * REQUEST_OVERHEAD_BYTES);
+        let mut request = memory.take().expect("room");
+        assert_eq!(request.charge_answer(400 << 10), Err(EtcdError::Timeout));
+        assert_eq!(request.charge_answer(SMALL_RESPONSE_BYTES_MAX), Ok(()));
+    }
+
+    #[test]
     fn each_connection_keeps_its_leases_alive_although_its_address_has_no_memory_left() {
         let first = budget(1 << 20);
         let connection = || MemoryBudget::new(first.admission(), Arc::clone(first.client()));
@@ -193,7 +211,6 @@ mod tests {
                 streams[0].message_handled();
             }
         }
-        assert_eq!(first.admission().liveness.taken(), 0);
     }
 
     #[test]

@@ -457,9 +457,7 @@ impl<B: RequestBody> Call<B> {
                 return Err(EtcdError::TooManyOps.into());
             }
             let request = messages::decode(request, kind)?;
-            let mut body = handler(services.api, caller, request).await?;
-            body.hold(reservation);
-            Ok(body)
+            handler(services.api, caller, request).await?.hold(reservation)
         })
     }
 

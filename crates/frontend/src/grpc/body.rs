@@ -99,13 +99,14 @@ impl GrpcBody {
     }
 
     /// Keeps the reservation of the request until the body has been sent, with the bytes of the answer.
-    pub(super) fn hold(&mut self, mut reservation: MemoryReservation) {
+    pub(super) fn hold(mut self, mut reservation: MemoryReservation) -> Result<GrpcBody, Status> {
         if let Content::Message(message) = &mut self.content {
-            reservation.charge_answer(message.len() as u64);
+            reservation.charge_answer(message.len() as u64)?;
             *message = hold(std::mem::take(message), reservation);
         } else {
             self.reservation = Some(reservation);
         }
+        Ok(self)
     }
 
     /// Charges the messages of a stream to the connection until they have been sent.

@@ -54,6 +54,6 @@ fn plain(value: Value) -> Value {
 
 /// An estimate of the memory that [`read`] needs for many small values, which take far more than their text.
 pub(super) fn memory_bytes(json: &[u8]) -> u64 {
-    let values = json.iter().filter(|byte| matches!(byte, b'{' | b',')).count() as u64;
+    let values = json.iter().filter(|byte| matches!(byte, b'{' | b'[' | b',')).count() as u64;
     values.saturating_sub(UNCHARGED_VALUES) * VALUE_BYTES
 }

@@ -109,6 +109,6 @@ fn changed<'a>(
     }
     let text = format!("{body}\n");
     // Keys have changed, so the answer must not be refused for its size.
-    reservation.charge_answer(text.len() as u64);
+    reservation.charge_answer(text.len() as u64).map_err(tonic::Status::from)?;
     Ok(([(header::CONTENT_TYPE, JSON)], hold(text.into(), reservation)).into_response())
 }

@@ -124,4 +124,5 @@ fn only_requests_with_very_many_values_are_charged_for_them() {
     let txn = |count| r#"{"request_put":{"key":"YQ==","value":"YQ==","lease":7}},"#.repeat(count);
     assert_eq!(from_json::memory_bytes(txn(2 * 128).as_bytes()), 0);
     assert!(from_json::memory_bytes(txn(50_000).as_bytes()) > 50_000 * 2 * 700);
+    assert!(from_json::memory_bytes(&[b'['; 50_000]) > 40_000 * 700);
 }
