@@ -136,44 +136,31 @@ impl<T> PendingReply<T> {
     }
 }
 
-/// A reply of any kind.
-#[derive(Debug)]
-pub enum AnyReply {
-    /// To a proposal.
-    Command(PendingReply<ProposalReply>),
-    /// To a read barrier.
-    Read(PendingReply<()>),
-    /// To a query.
-    Query(PendingReply<QueryReply>),
-}
-
-impl AnyReply {
-    fn send(self) {
-        match self {
-            AnyReply::Command(reply) => reply.send(),
-            AnyReply::Read(reply) => reply.send(),
-            AnyReply::Query(reply) => reply.send(),
+/// Defines [`AnyReply`], which carries a reply of any kind to its thread without an allocation.
+macro_rules! any_reply {
+    ($($kind:ident($reply:ty)),*) => {
+        #[derive(Debug)]
+        pub enum AnyReply {
+            $($kind(PendingReply<$reply>)),*
         }
-    }
+
+        impl AnyReply {
+            fn send(self) {
+                match self {
+                    $(AnyReply::$kind(reply) => reply.send()),*
+                }
+            }
+        }
+
+        $(impl From<PendingReply<$reply>> for AnyReply {
+            fn from(reply: PendingReply<$reply>) -> AnyReply {
+                AnyReply::$kind(reply)
+            }
+        })*
+    };
 }
 
-impl From<PendingReply<ProposalReply>> for AnyReply {
-    fn from(reply: PendingReply<ProposalReply>) -> AnyReply {
-        AnyReply::Command(reply)
-    }
-}
-
-impl From<PendingReply<()>> for AnyReply {
-    fn from(reply: PendingReply<()>) -> AnyReply {
-        AnyReply::Read(reply)
-    }
-}
-
-impl From<PendingReply<QueryReply>> for AnyReply {
-    fn from(reply: PendingReply<QueryReply>) -> AnyReply {
-        AnyReply::Query(reply)
-    }
-}
+any_reply!(Command(ProposalReply), Read(()), Query(QueryReply));
 
 /// Replies and wake-ups that have not been sent yet, by thread.
 #[derive(Debug, Default)]

@@ -34,7 +34,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
 use sha1::{Digest as _, Sha1};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, ReadBuf, ReadHalf};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_tungstenite::WebSocketStream;
@@ -125,7 +125,8 @@ async fn converse(call: Call, upgraded: OnUpgrade) -> Result<(), Error> {
         .write_buffer_size(BUFFER_BYTES)
         .max_message_size(Some(bytes_max))
         .max_frame_size(Some(bytes_max));
-    let socket = ChargedSocket { socket, reservation };
+    let (socket, writer) = tokio::io::split(socket);
+    let socket = tokio::io::join(ChargedReader { socket, reservation }, writer);
     let mut socket = WebSocketStream::from_raw_socket(socket, Role::Server, Some(config)).await;
 
     let takes_several = call.route.has_several_requests;
@@ -147,13 +148,13 @@ async fn converse(call: Call, upgraded: OnUpgrade) -> Result<(), Error> {
                 }
                 // The library answers pings. They may come between the parts of a text, which stay charged.
                 Some(Message::Ping(data) | Message::Pong(data)) => {
-                    socket.get_mut().reservation.release(PING_HEADER_BYTES + data.len() as u64);
+                    socket.get_mut().reader_mut().reservation.release(PING_HEADER_BYTES + data.len() as u64);
                 }
                 Some(Message::Frame(_)) => {}
                 Some(Message::Close(_)) | None => break,
             },
             () = pass_on(&mut requests, &mut waiting), if waiting.is_some() => {
-                socket.get_mut().reservation.message_handled();
+                socket.get_mut().reader_mut().reservation.message_handled();
                 if !takes_several {
                     requests = None;
                 }
@@ -208,12 +209,12 @@ fn refused(error: EtcdError) -> io::Error {
 }
 
 /// Charges the bytes of a text as they arrive, before it is complete.
-struct ChargedSocket {
-    socket: TokioIo<Upgraded>,
+struct ChargedReader {
+    socket: ReadHalf<TokioIo<Upgraded>>,
     reservation: MemoryReservation,
 }
 
-impl AsyncRead for ChargedSocket {
+impl AsyncRead for ChargedReader {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -223,24 +224,6 @@ impl AsyncRead for ChargedSocket {
         ready!(Pin::new(&mut self.socket).poll_read(context, buffer))?;
         let read = buffer.filled().len() - before;
         Poll::Ready(self.reservation.charge(read as u64).map_err(refused))
-    }
-}
-
-impl AsyncWrite for ChargedSocket {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.socket).poll_write(context, bytes)
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.socket).poll_flush(context)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.socket).poll_shutdown(context)
     }
 }
 

@@ -333,12 +333,16 @@ fn compares(key: &Bytes, headers: &HeaderMap) -> Result<Vec<pb::Compare>, Proble
     let mut compares = Vec::new();
     match condition(headers, &header::IF_MATCH)? {
         Some(Version::Any) => compares.push(compare_created(key, CompareResult::NotEqual)),
-        Some(Version::Revision(revision)) => compares.push(compare_changed(key, revision, true)),
+        Some(Version::Revision(revision)) => {
+            compares.push(compare_changed(key, revision, CompareResult::Equal))
+        }
         None => {}
     }
     match condition(headers, &header::IF_NONE_MATCH)? {
         Some(Version::Any) => compares.push(compare_created(key, CompareResult::Equal)),
-        Some(Version::Revision(revision)) => compares.push(compare_changed(key, revision, false)),
+        Some(Version::Revision(revision)) => {
+            compares.push(compare_changed(key, revision, CompareResult::NotEqual))
+        }
         None => {}
     }
     Ok(compares)
@@ -355,15 +359,9 @@ fn compare_created(key: &Bytes, result: CompareResult) -> pb::Compare {
     }
 }
 
-fn compare_changed(key: &Bytes, revision: i64, is_same: bool) -> pb::Compare {
-    let result = if is_same { CompareResult::Equal } else { CompareResult::NotEqual };
-    pb::Compare {
-        result: result.into(),
-        target: CompareTarget::Mod.into(),
-        key: key.clone(),
-        target_union: Some(TargetUnion::ModRevision(revision)),
-        ..pb::Compare::default()
-    }
+fn compare_changed(key: &Bytes, revision: i64, result: CompareResult) -> pb::Compare {
+    let target_union = Some(TargetUnion::ModRevision(revision));
+    pb::Compare { target: CompareTarget::Mod.into(), target_union, ..compare_created(key, result) }
 }
 
 /// The body of a request, and the memory that it takes.
