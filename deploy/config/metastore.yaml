@@ -47,8 +47,8 @@
 # memory. Freed memory then stays with the process.
 #memory-mlock: false
 
-# Size of the data above which writes are refused (alarm NOSPACE). 0 means 2 GiB, a negative value no
-# limit.
+# Size of the data above which writes are rejected (alarm NOSPACE). 0 means 2 GiB, a negative value
+# no limit.
 #quota-backend-bytes: 0
 
 # Maximum number of operations in a transaction.
@@ -67,7 +67,7 @@
 # Idle time after which a client is pinged. 0s disables pings.
 #grpc-keepalive-interval: "2h0m0s"
 
-# Time to wait for the answer to a ping before the connection is closed. 0s disables pings.
+# Time to wait for the response to a ping before the connection is closed. 0s disables pings.
 #grpc-keepalive-timeout: "20s"
 
 # Let several processes listen on one port.
@@ -76,15 +76,15 @@
 # Time in which another member must accept a connection, in addition to an election timeout.
 #peer-dial-timeout: "1s"
 
-# Time for which a member that joins a cluster waits for the answer of another member.
+# Time for which a member that joins a cluster waits for the response of another member.
 #join-timeout: "10s"
 
 # Time for which a stop waits for the disk after the last request. After that, the next start
 # recovers as after a crash. systemd and Kubernetes have limits of their own, which must be longer.
 #stop-timeout: "30s"
 
-# Threads that serve the connections of clients. 0 means one for each processor, and at most one for
-# 32 open files.
+# Threads that serve the connections of clients. 0 means one for each core, and at most one for 32
+# open files.
 #client-threads: 0
 
 # Serve JSON under /v3/.
@@ -173,7 +173,7 @@
 # Longest time for which compacted revisions stay in the data until they are in a backup.
 #backup-compaction-delay: "10m0s"
 
-# Longest time until S3 answers a request, and between two parts of its answer.
+# Longest time until S3 responds to a request, and between two parts of its response.
 #backup-request-timeout: "1m0s"
 
 # Time for which a failed request to S3 is repeated, at most ten times. Then the backup has failed.
@@ -240,8 +240,8 @@
 # The most that one connection gets of that budget. 0 means a third.
 #max-in-flight-bytes-per-connection: 0
 
-# Size of each of the two budgets for what clients have not read. 0 means 1/8 of --max-memory-bytes
-# for streams and 1/16 for large responses, each at most 512 MiB.
+# Size of each of the two budgets for what clients have not read. 0 means half of the free memory, at
+# most 512 MiB, and at least 1/8 of --max-memory-bytes for streams and 1/16 for large responses.
 #max-unread-bytes: 0
 
 # Size of the budget for events that wait for watch streams. Above half of it, slow streams continue
@@ -274,7 +274,7 @@
 # address of the user.
 #login-delay-max: "2s"
 
-# Time for which a login waits for a thread that checks its password. Then it is refused.
+# Time for which a login waits for a thread that checks its password. Then it is rejected.
 #login-queue-timeout: "2s"
 
 # Threads for reads that take long or wait for the disk.
@@ -318,7 +318,7 @@
 # Time between two pings to the discovery service.
 #discovery-keepalive-time: "2s"
 
-# Time to wait for the answer to such a ping.
+# Time to wait for the response to such a ping.
 #discovery-keepalive-timeout: "6s"
 
 # Connect to the discovery service without TLS.
@@ -348,7 +348,7 @@
 # Suffix of the service name of those records: x for _etcd-server-x.
 #discovery-srv-name: ""
 
-# Refuse membership changes that would lose the quorum.
+# Reject membership changes that would lose the quorum.
 #strict-reconfig-check: true
 
 # Run a pre-vote before an election, so that a member that rejoins does not interrupt the leader.
@@ -503,7 +503,7 @@
 #log-outputs: ["default"]
 
 # Lowest level to log: debug, info, warn, error, panic or fatal. info,server::peer=debug logs more of
-# one module.
+# one module; names begin with server::, node or storage.
 #log-level: "info"
 
 # json or console. The default is json if started as etcd, otherwise console.
