@@ -240,7 +240,7 @@
 # The most that one connection gets of that budget. 0 means a third.
 #max-in-flight-bytes-per-connection: 0
 
-# Size of each of the two budgets for what clients have not read. 0 means half of the free memory, at
+# Size of each of the two budgets for what clients have not read. 0 means some of the free memory, at
 # most 512 MiB, and at least 1/8 of --max-memory-bytes for streams and 1/16 for large responses.
 #max-unread-bytes: 0
 

@@ -73,16 +73,17 @@ impl Admission {
         let Shares { requests, streams, lists, unread_max, .. } = self.shares;
         let divisor = if free.is_some() { 1 } else { SCARCE_DIVISOR };
         self.requests.set_max(requests / divisor);
-        // One event for hundreds of streams, or a few large lists, exceed a small share for a moment.
-        for (budget, share) in [(&self.streams, streams), (&self.lists, lists)] {
-            let spare = free.map_or(0, |free| (free + budget.taken()) / 2).min(unread_max);
+        // One event for hundreds of streams, or a few large lists, exceed a small share for a moment. One address gets half of
+        // the first, and a growing list may have allocated twice its bytes, so a flood leaves a quarter of the memory free.
+        for (budget, share, parts) in [(&self.streams, streams, 2), (&self.lists, lists, 4)] {
+            let spare = free.map_or(0, |free| (free + budget.taken()) / parts).min(unread_max);
             budget.set_max(spare.max(share / divisor));
         }
     }
 }
 
 #[test]
-fn unread_responses_get_half_of_the_free_memory_and_little_when_it_is_scarce() {
+fn unread_responses_get_a_part_of_the_free_memory_and_little_when_it_is_scarce() {
     let config =
         config::Config::from_flags(&["--max-memory-bytes=536870912"]).expect("valid").config;
     let admission = Admission::new(Shares::new(&config.limits));
@@ -92,7 +93,7 @@ fn unread_responses_get_half_of_the_free_memory_and_little_when_it_is_scarce() {
             .map(|budget| (0..).take_while(|mib| budget.take(mib << 20).is_some()).last())
             .map(|mib| mib.expect("nothing always fits"))
     };
-    assert_eq!(sizes_mib(Some(400)), [128, 200, 200]);
+    assert_eq!(sizes_mib(Some(400)), [128, 200, 100]);
     assert_eq!(sizes_mib(Some(10)), [128, 64, 32]);
     assert_eq!(sizes_mib(None), [32, 16, 8]);
 }

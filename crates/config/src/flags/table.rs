@@ -122,7 +122,7 @@ const LIMIT_OVERRIDES: &[Flag] = &[
     works("memory-reserve-bytes", Uint, "0", "Free memory below which new data is rejected, until twice as much is free. 0 means 1/8 of --max-memory-bytes; more than a third counts as a third."),
     works("max-in-flight-bytes", Uint, "0", "Size of the budget for requests and responses in progress. 0 means 1/4 of --max-memory-bytes, at most 528 MiB."),
     works("max-in-flight-bytes-per-connection", Uint, "0", "The most that one connection gets of that budget. 0 means a third."),
-    works("max-unread-bytes", Uint, "0", "Size of each of the two budgets for what clients have not read. 0 means half of the free memory, at most 512 MiB, and at least 1/8 of --max-memory-bytes for streams and 1/16 for large responses."),
+    works("max-unread-bytes", Uint, "0", "Size of each of the two budgets for what clients have not read. 0 means some of the free memory, at most 512 MiB, and at least 1/8 of --max-memory-bytes for streams and 1/16 for large responses."),
     works("max-watch-queue-bytes", Uint, "0", "Size of the budget for events that wait for watch streams. Above half of it, slow streams continue from the history. 0 means 1/32 of --max-memory-bytes, from 8 to 64 MiB."),
     works("max-watch-queue-bytes-per-stream", Uint, "8388608", "The most that one watch stream gets of that budget. Above, it continues from the history."),
     reloaded("max-watches-per-stream", Uint, "1000000", "The most that one stream gets of --max-watches."),
