@@ -55,7 +55,7 @@ pub(crate) fn succeeds(mut command: Command) -> anyhow::Result<bool> {
 }
 
 /// The tests and lints run with RocksDB. Other features would compile the libraries again.
-pub(crate) const EVERY_ENGINE: &str = "metastore/rocksdb";
+pub(crate) const EVERY_ENGINE: &str = "rocksdb";
 
 /// Selects the tests of `dev/e2e`. Cargo builds the server only for a test of its own package, so one of these is selected too.
 pub(crate) const END_TO_END: &[&str] = &["--test", "e2e", "--test", "in_process"];

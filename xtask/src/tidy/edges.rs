@@ -24,7 +24,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("api", &["member"], &["testkit"]),
     ("frontend", &["api"], &["testkit"]),
     ("backup", &["api"], &[]),
-    ("metastore", &["backup", "ctl", "frontend"], &["e2e", "testkit"]),
+    ("metastore", &["backup", "ctl", "frontend"], &["testkit"]),
     // For development.
     ("state-model", &["state"], &[]),
     ("sim", &["node"], &[]),
@@ -96,6 +96,8 @@ pub(crate) fn check_development(tree: &Tree) -> Vec<Violation> {
             let is_development = tree.text(&format!("dev/{name}/Cargo.toml")).is_some();
             let what = if path.starts_with("crates/") && is_development && !is_for_tests {
                 format!("the product depends on dev/{name}")
+            } else if is_development && text.contains(&format!("\"{name}/")) && is_for_tests {
+                format!("a feature names {name}, which `cargo install` does not have")
             } else if path.starts_with("dev/") && SERVER.contains(&name.as_str()) {
                 format!("e2e would link {name}, a crate of the server")
             } else {
@@ -166,11 +168,16 @@ fn a_dependency_between_the_product_and_its_tools_is_found() {
     let files = [
         ("crates/api/Cargo.toml", "[dependencies]\ntestkit.workspace = true\n"),
         ("crates/tls/Cargo.toml", "[dev-dependencies]\ntestkit.workspace = true\n"),
+        ("crates/x/Cargo.toml", "[features]\na = [\"e2e/a\"]\n[dev-dependencies]\ne2e = \"1\"\n"),
         ("dev/e2e/Cargo.toml", "[dev-dependencies]\nnode.workspace = true\ntls.workspace = true\n"),
         ("dev/testkit/Cargo.toml", "[dependencies]\nconfig.workspace = true\n"),
     ];
-    let expected =
-        [("crates/api/Cargo.toml", 2), ("dev/e2e/Cargo.toml", 3), ("dev/testkit/Cargo.toml", 2)];
+    let expected = [
+        ("crates/api/Cargo.toml", 2),
+        ("crates/x/Cargo.toml", 4),
+        ("dev/e2e/Cargo.toml", 3),
+        ("dev/testkit/Cargo.toml", 2),
+    ];
     assert_eq!(
         super::found(check_development, &files),
         expected.map(|(path, line)| (path.to_owned(), line))

@@ -16,7 +16,7 @@
 //! With `--workspace`, cargo builds the programs first:
 //!
 //! ```sh
-//! cargo nextest run --workspace --features metastore/rocksdb -E 'package(e2e) & test(/^crash::/)'
+//! cargo nextest run --workspace --features rocksdb -E 'package(e2e) & test(/^crash::/)'
 //! ```
 
 mod binaries;
