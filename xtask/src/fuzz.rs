@@ -17,7 +17,7 @@ use anyhow::{Context, bail, ensure};
 use crate::steps::{build, cargo, compile_with, say};
 
 /// Those of the tests, for the same libraries.
-const FEATURES: &str = "metastore/rocksdb,fuzz/targets";
+const FEATURES: &str = "rocksdb,fuzz/targets";
 /// The default of `--seconds`.
 const SECONDS: u32 = 60;
 /// Larger inputs are slower and do not cover more code.
