@@ -5,8 +5,8 @@
 //! memory of the process, every 50 ms ────────────────┴▶ is_scarce ─▶ new data and large lists: "too many requests"
 //! ```
 //!
-//! What frees memory is always served: deletions and compactions. So is everything small, such as reads of single keys,
-//! renewals of leases and health checks.
+//! What frees memory is still served: deletions and compactions. So are small reads, within smaller budgets, and renewals of
+//! leases and health checks.
 //!
 //! A member applies what the leader has committed, whatever it takes. So all members should have the same limit.
 

@@ -1,7 +1,8 @@
 //! The size of each budget: a part of the memory that the process may use.
 //!
-//! Each part is guaranteed, so that a flood of one kind takes nothing from the others. Together they leave the reserve free. The data
-//! has no part: it may use all that the traffic does not use, until [`memory`](crate::memory) becomes scarce.
+//! Each kind of traffic has its own part, so that a flood of one kind takes nothing from the others. Together they leave the reserve
+//! free. The data has no part: it may use all that the traffic does not use. When [`memory`](crate::memory) becomes scarce, the
+//! parts of clients shrink.
 
 use std::num::{NonZeroU64, NonZeroUsize};
 
