@@ -24,7 +24,7 @@ use node::messages::{
 use state::outcome::{AlarmMember, AlarmType};
 use state::view::Tables;
 use state::watch::{StreamId, StreamInput};
-use state::{ClusterTime, LogIndex, MemberId};
+use state::{ClusterTime, KeyspaceId, LogIndex, MemberId};
 use telemetry::metrics::applied::ApplyTimes;
 use telemetry::metrics::data::signed;
 use telemetry::metrics::{Counted, METRICS};
@@ -127,7 +127,7 @@ impl ApplierLoop {
                 applied: state.applied(),
                 times: TurnTimes::default(),
                 apply_times: ApplyTimes::default(),
-                leases: LeaseCounts::new(state.leases().len()),
+                leases: LeaseCounts::new(state.lease_count()),
                 to_consensus: VecDeque::new(),
             },
             installer,
@@ -181,7 +181,7 @@ impl ApplierLoop {
             METRICS.data.put_bytes.set(signed(self.applier.state().totals().put_bytes));
         }
         self.outputs.times.end();
-        let leases = self.applier.state().leases().len();
+        let leases = self.applier.state().lease_count();
         if std::mem::take(&mut self.is_installing) {
             self.status.has_replaced_data.store(true, Ordering::Release);
             self.outputs.leases = LeaseCounts::new(leases);
@@ -194,21 +194,29 @@ impl ApplierLoop {
         let applied = self.outputs.applied;
         self.outputs.pending.release_reads(applied);
         self.outputs.pending.send_replies();
-        let tables = self.applier.state().tables();
-        if !Arc::ptr_eq(tables, &self.tables) {
-            let old = std::mem::replace(&mut self.tables, Arc::clone(tables));
-            table_changes::log(&old, &self.tables);
-            self.publish_members();
-            if old.format_level != self.tables.format_level {
-                self.installer.record_level(self.tables.format_level);
-            }
-            let auth = &self.tables.auth;
-            if (old.auth.is_enabled, old.auth.revision) != (auth.is_enabled, auth.revision) {
-                self.outputs.streams.permissions_changed(self.outputs.pending.batcher());
-                self.outputs.pending.send_replies();
-            }
+        if !Arc::ptr_eq(self.applier.state().tables(), &self.tables) {
+            self.tables_changed();
         }
         Ok(())
+    }
+
+    fn tables_changed(&mut self) {
+        let old = std::mem::replace(&mut self.tables, Arc::clone(self.applier.state().tables()));
+        table_changes::log(&old, &self.tables);
+        self.publish_members();
+        if old.format_level != self.tables.format_level {
+            self.installer.record_level(self.tables.format_level);
+        }
+        let Outputs { streams, pending, .. } = &mut self.outputs;
+        let auth = &self.tables.auth;
+        if !Arc::ptr_eq(&old.catalog, &self.tables.catalog) {
+            // A stream may no longer be led to its keyspace. After a snapshot, the users of any tenant may differ, too.
+            self.status.catalog_changes.send_replace(());
+            streams.permissions_changed(None, pending.batcher());
+        } else if (old.auth.is_enabled, old.auth.revision) != (auth.is_enabled, auth.revision) {
+            streams.permissions_changed(Some(KeyspaceId::DEFAULT), pending.batcher());
+        }
+        pending.send_replies();
     }
 
     /// Moves the inputs for the consensus into `inputs`; returns whether there were any.
@@ -242,10 +250,12 @@ impl ApplierLoop {
             ApplierMessage::ReadsConfirmed { index, replies } => {
                 outputs.pending.add_reads(index, replies);
             }
-            ApplierMessage::OpenWatch { stream, queue } => outputs.streams.open(stream, queue),
-            ApplierMessage::Watch(input) => {
+            ApplierMessage::OpenWatch { keyspace, stream, queue } => {
+                outputs.streams.open_in(keyspace, stream, queue)
+            }
+            ApplierMessage::Watch(keyspace, input) => {
                 outputs.streams.on_hub_input(&input);
-                self.inbox.push_back(ApplierInput::Watch(input));
+                self.inbox.push_back(ApplierInput::Watch(keyspace, input));
             }
             ApplierMessage::StateSaved(saved) => {
                 let saved = outputs.state_saver.finished(saved);
@@ -410,6 +420,13 @@ impl ApplierOutputs for Outputs {
             }
             ApplierOutput::QueryReply(request, reply) => self.pending.answered(request, reply),
             ApplierOutput::Send { to, message } => self.peers.send(to, PeerLane::Control, message),
+            ApplierOutput::PermissionsChanged(keyspace) => {
+                self.streams.permissions_changed(Some(keyspace), self.pending.batcher());
+            }
+            ApplierOutput::Discard(tenants) => {
+                // Without a thread they are dropped here.
+                let _ = telemetry::low_priority::spawn("discard", move || drop(tenants));
+            }
             ApplierOutput::Consensus(input) => {
                 if let ConsensusInput::Applied { index } = input {
                     self.applied = index;

@@ -3,14 +3,16 @@
 //!
 //! They go through the log like those of clients.
 
+use std::collections::BTreeMap;
 use std::future::pending;
 use std::time::{Duration, Instant};
 
 use config::AutoCompaction;
+use futures_util::future::join_all;
 use node::compactor::{Compactor, Policy};
-use state::Revision;
 use state::command::{Compact, Operation};
 use state::outcome::Refusal;
+use state::{KeyspaceId, Revision};
 use tokio::sync::watch;
 
 use crate::handle::MemberHandle;
@@ -42,36 +44,56 @@ fn policy(setting: &AutoCompaction) -> Option<Policy> {
     }
 }
 
-/// Compacts whenever it is due.
+/// Compacts each keyspace whenever it is due. All have the ticks of `default`.
 async fn compact_by(policy: Option<Policy>, handle: &MemberHandle) {
     let Some(policy) = policy else { return pending().await };
     let begun = Instant::now();
     let now_ms = || u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX);
-    let mut compactor = Compactor::new(policy, 0);
-    compactor.begin(0, handle.reader().revision());
+    let new = |handle: &MemberHandle| {
+        let mut compactor = Compactor::new(policy, now_ms());
+        compactor.begin(now_ms(), handle.reader().revision());
+        compactor
+    };
+    let mut compactors: BTreeMap<KeyspaceId, Compactor> =
+        handle.keyspaces().iter().map(|it| (it.keyspace(), new(it))).collect();
+    loop {
+        let wait_ms = compactors[&KeyspaceId::DEFAULT].next_tick_ms().saturating_sub(now_ms());
+        tokio::time::sleep(Duration::from_millis(wait_ms)).await;
+        let ticks = handle.keyspaces().into_iter().map(|keyspace| {
+            let mut compactor =
+                compactors.remove(&keyspace.keyspace()).unwrap_or_else(|| new(&keyspace));
+            async move {
+                let target =
+                    compactor.tick(now_ms(), keyspace.reader().revision(), keyspace.leads());
+                if let Some(target) = target
+                    && compact_and_log(&keyspace, policy, target).await
+                {
+                    compactor.finished(target, now_ms());
+                }
+                (keyspace.keyspace(), compactor)
+            }
+        });
+        compactors = join_all(ticks).await.into_iter().collect();
+    }
+}
+
+/// Returns whether it has succeeded.
+async fn compact_and_log(handle: &MemberHandle, policy: Policy, target: Revision) -> bool {
     let mode = match policy {
         Policy::Periodic { .. } => "periodic",
         Policy::Revisions { .. } => "revision",
     };
-    loop {
-        let wait_ms = compactor.next_tick_ms().saturating_sub(now_ms());
-        tokio::time::sleep(Duration::from_millis(wait_ms)).await;
-        let leads = handle.leads();
-        let Some(target) = compactor.tick(now_ms(), handle.reader().revision(), leads) else {
-            continue;
-        };
-        let revision = target.0;
-        tracing::info!(revision, "starting auto {mode} compaction");
-        let started = Instant::now();
-        match compact(handle, target).await {
-            Ok(()) => {
-                compactor.finished(target, now_ms());
-                let took = format!("{:?}", started.elapsed());
-                tracing::info!(revision, took, "completed auto {mode} compaction");
-            }
-            Err(error) => tracing::warn!(revision, error, "failed auto {mode} compaction"),
-        }
+    let (revision, started) = (target.0, Instant::now());
+    let definition = handle.inspect(|published| published.definition.clone());
+    let keyspace = definition.as_ref().map(|definition| definition.name.as_str());
+    tracing::info!(revision, keyspace, "starting auto {mode} compaction");
+    let compacted = compact(handle, target).await;
+    let took = format!("{:?}", started.elapsed());
+    match &compacted {
+        Ok(()) => tracing::info!(revision, keyspace, took, "completed auto {mode} compaction"),
+        Err(error) => tracing::warn!(revision, keyspace, error, "failed auto {mode} compaction"),
     }
+    compacted.is_ok()
 }
 
 async fn compact(handle: &MemberHandle, target: Revision) -> Result<(), String> {

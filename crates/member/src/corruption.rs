@@ -15,10 +15,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail};
 use futures_util::future::join_all;
 use node::comparison::{Responses, Verdict, has_overtaken, judge};
-use state::MemberId;
 use state::command::{Alarm, Operation};
 use state::digest::Digest;
 use state::outcome::{AlarmMember, AlarmType};
+use state::{LogIndex, MemberId, Revision};
 
 use crate::handle::MemberHandle;
 use crate::peer::{HashError, digest_up_to};
@@ -41,6 +41,37 @@ const NOBODY: MemberId = MemberId(0);
 /// # Errors
 /// This member cannot hash its data.
 pub(super) async fn compare(handle: &MemberHandle) -> Result<Verdict, HashError> {
+    compare_since(handle, LogIndex(0)).await
+}
+
+/// Compares `default`, and then the tenants that have had a command after an entry, until members differ.
+async fn compare_since(handle: &MemberHandle, since: LogIndex) -> Result<Verdict, HashError> {
+    let mut verdict = compare_keyspace(handle, COMPARISON_ATTEMPTS).await?;
+    for tenant in handle.keyspaces().iter().filter(|it| !it.keyspace().is_default()) {
+        if !matches!(verdict, Verdict::Same | Verdict::Incomplete) {
+            break;
+        }
+        if tenant.reader().revision() == Revision::FIRST || tenant.published().applied <= since {
+            continue;
+        }
+        // Pauses for thousands of busy tenants would take hours: a difference lasts until the next comparison.
+        match compare_keyspace(tenant, 1).await? {
+            Verdict::Same => {}
+            Verdict::Incomplete => verdict = Verdict::Incomplete,
+            Verdict::Minority(_) | Verdict::Unclear { .. } => {
+                verdict = compare_keyspace(tenant, COMPARISON_ATTEMPTS).await?;
+                tracing::warn!(
+                    keyspace = tenant.keyspace().0,
+                    ?verdict,
+                    "compared a keyspace a second time"
+                );
+            }
+        }
+    }
+    Ok(verdict)
+}
+
+async fn compare_keyspace(handle: &MemberHandle, attempts: usize) -> Result<Verdict, HashError> {
     let mut attempt = 1;
     loop {
         let own = digest_up_to(handle.reader(), i64::MAX).await?;
@@ -52,7 +83,7 @@ pub(super) async fn compare(handle: &MemberHandle) -> Result<Verdict, HashError>
             Verdict::Incomplete => has_overtaken(&own, &responses),
             Verdict::Same | Verdict::Minority(_) => false,
         };
-        if !may_change || attempt == COMPARISON_ATTEMPTS {
+        if !may_change || attempt == attempts {
             return Ok(verdict);
         }
         attempt += 1;
@@ -64,9 +95,13 @@ async fn ask_all(handle: &MemberHandle, own: Digest) -> Responses {
     let members = handle.members().into_iter().map(|member| member.member_id());
     let responses = members.map(async |member| match member == handle.member_id() {
         true => (member, Some(own.into())),
-        false => {
-            (member, handle.peers.digest_of(member, own.applied, own.history.hash_revision).await)
-        }
+        false => (
+            member,
+            handle
+                .peers
+                .digest_of(member, handle.keyspace(), own.applied, own.history.hash_revision)
+                .await,
+        ),
     });
     join_all(responses).await.into_iter().collect()
 }
@@ -102,7 +137,8 @@ pub async fn check_at_start(handle: &MemberHandle) -> Result<()> {
 /// Compares again and again.
 pub async fn run(handle: MemberHandle) {
     let pause = handle.config().raft.election;
-    let mut monitor = Monitor { handle, last: Instant::now(), has_judged_alarm: false };
+    let mut monitor =
+        Monitor { handle, last: Instant::now(), same_until: LogIndex(0), has_judged_alarm: false };
     loop {
         tokio::time::sleep(pause).await;
         if let Err(error) = monitor.tick().await {
@@ -116,6 +152,8 @@ struct Monitor {
     handle: MemberHandle,
     /// When this member has compared last.
     last: Instant,
+    /// All members have had the same tenants after this entry.
+    same_until: LogIndex,
     /// Whether an alarm named this member then, and enough members answered to know whether it is right.
     has_judged_alarm: bool,
 }
@@ -130,7 +168,12 @@ impl Monitor {
         let is_due = interval.is_some_and(|interval| self.last.elapsed() >= interval);
         if handle.members().len() > 1 && (is_news || is_due && handle.leads()) {
             self.last = Instant::now();
-            let verdict = compare(handle).await?;
+            let applied = handle.published().applied;
+            let verdict =
+                compare_since(handle, if is_news { LogIndex(0) } else { self.same_until }).await?;
+            if verdict == Verdict::Same {
+                self.same_until = applied;
+            }
             self.has_judged_alarm = has_corrupt_alarm && verdict.is_final();
             // Without the gate, nobody waits for it, and a line each minute would hide the others.
             if handle.config().gates.is_on("CompactHashCheck") {

@@ -2,7 +2,10 @@
 //!
 //! A [`MemberHandle`] holds no lock and no part of the state machine. Commands and queries go to the core thread,
 //! and the reply returns through a channel. Reads open a view and run on the thread of the caller.
+//!
+//! A handle belongs to one keyspace: its commands, queries and views reach no other. Only that of `default` leads to the others.
 
+use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,15 +20,16 @@ use node::request_ids::RequestIds;
 use node::roster::ClusterReport;
 use prost::Message;
 use state::alarms::Quota;
+use state::catalog::Catalog;
 use state::command::{Alarm, Command, Operation, Principal};
 use state::members::{Member, MemberChange};
 use state::outcome::{AlarmMember, AlarmType, CommandResult, Outcome};
 use state::view::{Published, Reader};
-use state::{ClusterId, ClusterTime, MemberId, RequestId, Revision};
+use state::{ClusterId, ClusterTime, KeyspaceId, MemberId, RequestId, Revision};
 use telemetry::metrics::{Counted, METRICS};
 use telemetry::stages::CommandTimes;
 use telemetry::traces::SpanId;
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 
 use crate::inbox::CoreSender;
 use crate::messages::{ApplierMessage, CoreInput};
@@ -89,18 +93,21 @@ pub type CurrentConfig = Guard<Arc<Config>>;
 pub struct MemberHandle(Arc<MemberInfo>);
 
 /// The part of a [`MemberHandle`] that neither shows nor changes keys and leases. The API uses it without a permission.
+#[derive(Clone)]
 pub struct MemberInfo {
     core: Arc<CoreSender>,
+    keyspace: KeyspaceId,
     reader: Reader,
     pub(crate) status: Arc<SharedStatus>,
     pub(crate) peers: Peers,
-    config: ArcSwap<Config>,
+    config: Arc<ArcSwap<Config>>,
+    /// As the clients of the keyspace see it.
     cluster: ClusterId,
     member: MemberId,
     request_ids: RequestIds,
     /// The number of requests since the start.
-    requests: AtomicU64,
-    next_lease: AtomicU64,
+    requests: Arc<AtomicU64>,
+    next_lease: Arc<AtomicU64>,
     admission: Arc<Admission>,
 }
 
@@ -136,17 +143,42 @@ impl MemberHandle {
         let first_lease = member_bits | (parts.started_ms & 0xff_ffff_ffff) << 8;
         MemberHandle(Arc::new(MemberInfo {
             core: Arc::new(parts.core),
+            keyspace: KeyspaceId::DEFAULT,
             reader: parts.reader,
             status: parts.status,
             peers: parts.peers,
-            config: ArcSwap::from_pointee(parts.config),
+            config: Arc::new(ArcSwap::from_pointee(parts.config)),
             cluster: parts.cluster,
             member: parts.member,
             request_ids: RequestIds::new(parts.member, parts.started_ms),
-            requests: AtomicU64::new(0),
-            next_lease: AtomicU64::new(first_lease + 1),
+            requests: Arc::default(),
+            next_lease: Arc::new(AtomicU64::new(first_lease + 1)),
             admission: parts.admission,
         }))
+    }
+
+    /// The handle of a keyspace, if it exists and this is the handle of `default` or of that keyspace.
+    pub fn in_keyspace(&self, keyspace: KeyspaceId) -> Option<MemberHandle> {
+        if keyspace == self.keyspace {
+            return Some(self.clone());
+        }
+        let (reader, cluster) =
+            (self.reader.keyspace(keyspace)?, self.cluster.of_keyspace(keyspace));
+        Some(MemberHandle(Arc::new(MemberInfo {
+            keyspace,
+            reader,
+            cluster,
+            ..MemberInfo::clone(self)
+        })))
+    }
+
+    /// The handles of `default` and of all tenants that serve clients, if this is that of `default`.
+    pub fn keyspaces(&self) -> Vec<MemberHandle> {
+        let catalog = self.catalog();
+        let tenants = catalog.tenants().filter(|tenant| !tenant.is_restoring);
+        let ids =
+            [KeyspaceId::DEFAULT].into_iter().chain(tenants.map(|tenant| tenant.keyspace_id()));
+        ids.filter_map(|id| self.in_keyspace(id)).collect()
     }
 
     pub fn reader(&self) -> &Reader {
@@ -182,7 +214,7 @@ impl MemberHandle {
         operation: Operation,
     ) -> impl Future<Output = Result<AppliedCommand, RequestError>> {
         let Proposer { principal, client_info, span, timeout } = proposer;
-        let request = self.next_request_id();
+        let (request, operation) = (self.next_request_id(), operation.in_keyspace(self.keyspace));
         let command = match principal {
             Principal::Member => Command::of_member(request, operation),
             Principal::Client(user) => {
@@ -263,24 +295,27 @@ impl MemberHandle {
             matches!(query, Query::AwaitSweep) && self.config().compaction_batches.is_some();
         let timeout = if is_paced { NO_DEADLINE } else { self.config().raft.request_timeout() };
         let (reply, receiver) = ReplySender::new(timeout);
+        let query = query.in_keyspace(self.keyspace);
         let query = ApplierMessage::Query { request, principal, query, reply };
         submit(&self.core, CoreInput::Applier(query));
         wait(receiver).await
     }
 
-    /// Raises this member's NOSPACE alarm and waits until it is active.
+    /// Raises this member's NOSPACE alarm, which concerns all keyspaces, and waits until it is active.
     ///
     /// # Errors
     /// See [`RequestError`].
     pub async fn raise_nospace(&self) -> Result<(), RequestError> {
         let alarm = AlarmType::NO_SPACE.number();
         let alarm = Alarm { action: 1, member: self.member.0, alarm, is_disk: false };
-        self.propose(Operation::Alarm(alarm)).await.map(|_| ())
+        // Only for this command: it would read the wrong keyspace.
+        let default = MemberInfo { keyspace: KeyspaceId::DEFAULT, ..MemberInfo::clone(self) };
+        MemberHandle(Arc::new(default)).propose(Operation::Alarm(alarm)).await.map(|_| ())
     }
 
     /// The members as applied here, in order of their ids.
     pub fn members(&self) -> Vec<Member> {
-        self.reader.published().tables.members.iter().cloned().collect()
+        self.inspect_cluster(|cluster| cluster.tables.members.iter().cloned().collect())
     }
 
     /// Transfers the leadership to another member, if there is one.
@@ -292,7 +327,7 @@ impl MemberHandle {
     /// Whether a CORRUPT alarm names this member.
     pub fn has_corrupt_alarm(&self) -> bool {
         let alarm = AlarmMember { member: self.member, alarm: AlarmType::CORRUPT };
-        self.published().tables.alarms.contains(alarm)
+        self.inspect_cluster(|cluster| cluster.tables.alarms.contains(alarm))
     }
 
     /// Refuses all requests of clients for the data until the member starts again. Returns `false` if it already did.
@@ -332,7 +367,7 @@ impl MemberInfo {
 
     /// The header of a response with this revision and the current term.
     pub fn header_of_read(&self, revision: Revision) -> Header {
-        self.header_at(revision, self.reader.inspect(|published| published.term).0)
+        self.header_at(revision, self.inspect_cluster(|cluster| cluster.term).0)
     }
 
     /// The header of a response with this revision.
@@ -347,6 +382,20 @@ impl MemberInfo {
 
     pub fn member_id(&self) -> MemberId {
         self.member
+    }
+
+    pub fn keyspace(&self) -> KeyspaceId {
+        self.keyspace
+    }
+
+    /// The keyspaces of the cluster.
+    pub fn catalog(&self) -> Arc<Catalog> {
+        self.inspect_cluster(|cluster| Arc::clone(&cluster.tables.catalog))
+    }
+
+    /// Tells of each change of the [`catalog`](MemberInfo::catalog).
+    pub fn catalog_changes(&self) -> watch::Receiver<()> {
+        self.status.catalog_changes.subscribe()
     }
 
     pub fn config(&self) -> CurrentConfig {
@@ -383,24 +432,36 @@ impl MemberInfo {
         self.reader.inspect(look)
     }
 
-    /// The status of this member, as the core thread and the applier have published it.
-    pub fn status(&self) -> NodeStatus {
-        let published = self.reader.published();
-        let status = &self.status;
-        NodeStatus {
-            leader: status.leader.load(Ordering::Acquire),
-            committed: status.committed.load(Ordering::Acquire).max(published.applied.0),
-            applied: published.applied.0,
-            term: published.term.0,
-            db_size: published.size.total_bytes,
-            db_size_in_use: published.size.in_use_bytes,
-            cluster_version: published.tables.cluster_version.clone(),
-            downgrade_target: published.tables.downgrade_target.clone(),
-        }
+    /// The same for the state of `default`, which has the members, the keyspaces and the last entry.
+    pub fn inspect_cluster<T>(&self, look: impl FnOnce(&Published) -> T) -> T {
+        self.reader.inspect_cluster(look)
     }
 
+    /// The status of this member, as the core thread and the applier have published it, with the size of the keyspace.
+    pub fn status(&self) -> NodeStatus {
+        let (status, size) = (&self.status, self.inspect(|published| published.size));
+        self.inspect_cluster(|cluster| NodeStatus {
+            leader: status.leader.load(Ordering::Acquire),
+            committed: status.committed.load(Ordering::Acquire).max(cluster.applied.0),
+            applied: cluster.applied.0,
+            term: cluster.term.0,
+            db_size: size.total_bytes,
+            db_size_in_use: size.in_use_bytes,
+            cluster_version: cluster.tables.cluster_version.clone(),
+            downgrade_target: cluster.tables.downgrade_target.clone(),
+        })
+    }
+
+    /// Those of the keyspace. A tenant also has those of the cluster that refuse its writes.
     pub fn alarms(&self) -> Vec<AlarmMember> {
-        self.reader.published().tables.alarms.iter().collect()
+        let mut alarms: BTreeSet<AlarmMember> =
+            self.inspect(|published| published.tables.alarms.iter().collect());
+        let is_shared =
+            |it: &AlarmMember| [AlarmType::NO_SPACE, AlarmType::CORRUPT].contains(&it.alarm);
+        self.inspect_cluster(|cluster| {
+            alarms.extend(cluster.tables.alarms.iter().filter(is_shared))
+        });
+        alarms.into_iter().collect()
     }
 
     /// Whether this member has no vote.
@@ -432,7 +493,7 @@ impl MemberInfo {
         let leader = Some(MemberId(self.status.leader.load(Ordering::Acquire)));
         let leader = leader.filter(|leader| leader.0 != 0);
         let is_connected = if leader == Some(self.member) {
-            let members = &self.published().tables.members;
+            let members = &self.inspect_cluster(|cluster| Arc::clone(&cluster.tables)).members;
             let connected = members.iter().filter(|member| is_connected(member.member_id()));
             connected.count() > members.iter().count() / 2
         } else {
@@ -475,9 +536,9 @@ impl MemberInfo {
         id.cast_signed()
     }
 
-    /// Whether an operation of this cost still fits under the quota.
+    /// Whether an operation of this cost still fits under the quota of the member.
     pub fn quota_available(&self, cost: u64) -> bool {
-        let size = self.inspect(|published| published.size);
+        let size = self.inspect_cluster(|cluster| cluster.size);
         Quota(self.config().limits.quota_bytes).admits(size.total_bytes, cost)
     }
 }

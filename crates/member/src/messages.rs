@@ -17,7 +17,7 @@ use state::apply::{CommittedEntry, Payload};
 use state::command::Principal;
 use state::members::MemberChange;
 use state::watch::{HubInput, StreamId};
-use state::{LogIndex, MemberId, RequestId};
+use state::{KeyspaceId, LogIndex, MemberId, RequestId};
 use storage::log_disk::LogEvent;
 use telemetry::stages::LogTimes;
 use telemetry::traces::SpanId;
@@ -98,10 +98,11 @@ pub enum ApplierMessage {
     },
     /// A watch stream has been opened.
     OpenWatch {
+        keyspace: KeyspaceId,
         stream: StreamId,
         queue: Arc<WatchQueue>,
     },
-    Watch(HubInput),
+    Watch(KeyspaceId, HubInput),
     /// The state was saved, or could not be.
     StateSaved(Result<SavedState, String>),
     /// Free disk space now, without waiting for more garbage. The reply says whether that has succeeded.

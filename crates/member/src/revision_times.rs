@@ -7,12 +7,12 @@
 //!
 //! It is in memory only: after a restart, a member knows no earlier time. Nothing depends on it.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use state::Revision;
+use state::{KeyspaceId, Revision};
 
 use crate::handle::MemberHandle;
 
@@ -22,8 +22,11 @@ const REVISION_TIMES_INTERVAL: Duration = Duration::from_secs(1);
 /// Noted revisions, of 24 bytes each: more than a day with changes in every second.
 const REVISION_TIMES_MAX: usize = 100_000;
 
+/// The same for each tenant: more than an hour.
+const REVISION_TIMES_OF_TENANT_MAX: usize = 4000;
+
 #[derive(Debug, Default)]
-pub struct RevisionTimes(Mutex<VecDeque<Sample>>);
+pub struct RevisionTimes(Mutex<BTreeMap<KeyspaceId, VecDeque<Sample>>>);
 
 /// The newest revision at a time.
 #[derive(Clone, Copy, Debug)]
@@ -33,35 +36,49 @@ struct Sample {
 }
 
 impl RevisionTimes {
-    fn note(&self, time: Instant, revision: Revision) {
-        let mut samples = self.0.lock();
+    fn note(&self, keyspace: KeyspaceId, time: Instant, revision: Revision) {
+        let mut keyspaces = self.0.lock();
+        let samples = keyspaces.entry(keyspace).or_default();
         if samples.back().is_some_and(|last| last.revision == revision) {
             return;
         }
-        if samples.len() >= REVISION_TIMES_MAX {
+        if samples.len()
+            >= if keyspace.is_default() { REVISION_TIMES_MAX } else { REVISION_TIMES_OF_TENANT_MAX }
+        {
             samples.pop_front();
         }
         samples.push_back(Sample { time, revision });
     }
 
     /// The newest revision at this time; `None` if it is not known any more.
-    pub fn at(&self, time: Instant) -> Option<Revision> {
-        let samples = self.0.lock();
+    pub fn at(&self, keyspace: KeyspaceId, time: Instant) -> Option<Revision> {
+        let keyspaces = self.0.lock();
+        let samples = keyspaces.get(&keyspace)?;
         let later = samples.partition_point(|sample| sample.time <= time);
         Some(samples.get(later.checked_sub(1)?)?.revision)
     }
 
     /// How far back the times are known.
-    pub fn reach(&self) -> Duration {
-        let samples = self.0.lock();
-        samples.front().map_or(Duration::ZERO, |first| first.time.elapsed())
+    pub fn reach(&self, keyspace: KeyspaceId) -> Duration {
+        self.0
+            .lock()
+            .get(&keyspace)
+            .and_then(VecDeque::front)
+            .map_or(Duration::ZERO, |first| first.time.elapsed())
     }
 }
 
-/// Looks at the revision every second.
+/// Looks at the revisions every second, unless nothing was applied.
 pub async fn run(times: Arc<RevisionTimes>, handle: MemberHandle) {
+    let mut last = None;
     loop {
-        times.note(Instant::now(), handle.reader().revision());
+        let applied = Some(handle.inspect(|published| published.applied));
+        if std::mem::replace(&mut last, applied) != applied {
+            let (now, tenants) = (Instant::now(), handle.reader().tenants());
+            times.note(KeyspaceId::DEFAULT, now, handle.reader().revision());
+            tenants.iter().for_each(|(id, reader)| times.note(*id, now, reader.revision()));
+            times.0.lock().retain(|id, _| id.is_default() || tenants.contains_key(id));
+        }
         tokio::time::sleep(REVISION_TIMES_INTERVAL).await;
     }
 }
@@ -71,14 +88,19 @@ fn the_last_revision_before_a_time_is_found() {
     let times = RevisionTimes::default();
     let begin = Instant::now();
     let second = |count| begin + Duration::from_secs(count);
-    assert_eq!(times.at(begin), None);
+    assert_eq!(times.at(KeyspaceId::DEFAULT, begin), None);
     for (time, revision) in [(1, 17), (2, 17), (4, 23)] {
-        times.note(second(time), Revision(revision));
+        times.note(KeyspaceId::DEFAULT, second(time), Revision(revision));
     }
-    let found = [0, 1, 3, 4, 9].map(|time| times.at(second(time)).map(|revision| revision.0));
+    let found = [0, 1, 3, 4, 9]
+        .map(|time| times.at(KeyspaceId::DEFAULT, second(time)).map(|revision| revision.0));
     assert_eq!(found, [None, Some(17), Some(17), Some(23), Some(23)]);
     for revision in 0..REVISION_TIMES_MAX {
-        times.note(second(10), Revision(100 + i64::try_from(revision).expect("few")));
+        times.note(
+            KeyspaceId::DEFAULT,
+            second(10),
+            Revision(100 + i64::try_from(revision).expect("few")),
+        );
     }
-    assert_eq!(times.at(second(9)), None, "the oldest are forgotten");
+    assert_eq!(times.at(KeyspaceId::DEFAULT, second(9)), None, "the oldest are forgotten");
 }

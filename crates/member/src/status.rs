@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use state::ClusterTime;
 use telemetry::flight;
 use telemetry::metrics::METRICS;
+use tokio::sync::watch;
 
 use crate::coarse_clock;
 
@@ -66,6 +67,8 @@ pub struct SharedStatus {
     pub has_replaced_data: AtomicBool,
     /// The member was removed from its cluster, and stops.
     pub is_removed: AtomicBool,
+    /// Sends after each change of the catalog of keyspaces.
+    pub catalog_changes: watch::Sender<()>,
     /// The member has stopped for good.
     pub stopped: AtomicBool,
     leader_changes: Mutex<LeaderChanges>,

@@ -1,5 +1,8 @@
-//! Logs changes of the members, the version, the format level and the alarms of the cluster. Every member logs them.
+//! Logs changes of the members, the version, the format level, the alarms and the keyspaces of the cluster. Every member logs them.
 
+use std::sync::Arc;
+
+use state::catalog::Catalog;
 use state::view::Tables;
 
 /// Logs the differences.
@@ -43,5 +46,24 @@ pub(super) fn log(old: &Tables, new: &Tables) {
     }
     for alarm in old.alarms.iter().filter(|alarm| !new.alarms.contains(*alarm)) {
         tracing::info!(member = %alarm.member, alarm = %alarm.alarm, "alarm cleared");
+    }
+    if !Arc::ptr_eq(&old.catalog, &new.catalog) {
+        log_keyspaces(&old.catalog, &new.catalog);
+    }
+}
+
+fn log_keyspaces(old: &Catalog, new: &Catalog) {
+    for tenant in old.tenants().filter(|tenant| new.get(tenant.keyspace_id()).is_none()) {
+        tracing::info!(keyspace = tenant.name, id = tenant.id, "deleted keyspace");
+    }
+    for tenant in new.tenants() {
+        let verb = match old.get(tenant.keyspace_id()) {
+            Some(before) if before == *tenant => continue,
+            Some(before) if before.is_restoring => "restored",
+            Some(_) => "updated",
+            None if tenant.is_restoring => "began to restore",
+            None => "created",
+        };
+        tracing::info!(keyspace = tenant.name, id = tenant.id, "{verb} keyspace");
     }
 }

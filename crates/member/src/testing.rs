@@ -168,7 +168,7 @@ impl Relayed {
                 CoreInput::Applier(ApplierMessage::OpenWatch { stream, .. }) => {
                     streams.insert(*stream);
                 }
-                CoreInput::Applier(ApplierMessage::Watch(HubInput::Leave { stream })) => {
+                CoreInput::Applier(ApplierMessage::Watch(_, HubInput::Leave { stream })) => {
                     streams.remove(stream);
                 }
                 _ => {}

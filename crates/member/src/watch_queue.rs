@@ -20,8 +20,8 @@ use std::time::{Duration, Instant};
 use admission::Shares;
 use config::{Config, WATCH_QUEUE_BYTES_SHORT, WATCH_QUEUES_BYTES_MIN};
 use parking_lot::{Mutex, MutexGuard};
-use state::Revision;
 use state::watch::{EventBatch, HubInput, StreamId, StreamInput};
+use state::{KeyspaceId, Revision};
 use telemetry::metrics::METRICS;
 use telemetry::metrics::data::signed;
 
@@ -153,7 +153,7 @@ impl WatchQueue {
 #[derive(Debug)]
 pub enum QueueItem {
     Input(StreamInput),
-    /// Users or roles have changed.
+    /// Users, roles or keyspaces have changed.
     PermissionsChanged,
 }
 
@@ -162,6 +162,8 @@ pub enum QueueItem {
 pub struct WatchQueues {
     limits: WatchQueueLimits,
     queues: HashMap<StreamId, Arc<WatchQueue>>,
+    /// The keyspace of each stream that is not one of `default`.
+    keyspaces: HashMap<StreamId, KeyspaceId>,
     held: HeldEvents,
     /// Streams whose queue was full, and which have not rejoined.
     lagging: HashSet<StreamId>,
@@ -194,9 +196,15 @@ impl WatchQueues {
         WatchQueues { limits, ..WatchQueues::default() }
     }
 
-    /// Adds the queue of a new stream.
-    pub fn open(&mut self, stream: StreamId, queue: Arc<WatchQueue>) {
+    /// Adds the queue of a new stream of `default`.
+    fn open(&mut self, stream: StreamId, queue: Arc<WatchQueue>) {
         self.queues.insert(stream, queue);
+    }
+
+    /// The same for a stream of any keyspace.
+    pub fn open_in(&mut self, keyspace: KeyspaceId, stream: StreamId, queue: Arc<WatchQueue>) {
+        self.keyspaces.extend((!keyspace.is_default()).then_some((stream, keyspace)));
+        self.open(stream, queue);
     }
 
     /// Removes the queue of a stream that leaves the hub, and notes one that keeps up again.
@@ -204,6 +212,7 @@ impl WatchQueues {
         match input {
             HubInput::Leave { stream } => {
                 self.queues.remove(stream);
+                self.keyspaces.remove(stream);
                 self.lagging.remove(stream);
             }
             HubInput::Rejoin { stream, .. } => {
@@ -218,9 +227,14 @@ impl WatchQueues {
         self.timed.turn = now;
     }
 
-    /// Wakes all streams, so that they end the watchers that are no longer permitted.
-    pub fn permissions_changed(&self, batcher: &mut ReplyBatcher) {
-        for queue in self.queues.values() {
+    /// Wakes the streams of a keyspace, or all, so that they end the watchers that are no longer permitted.
+    pub fn permissions_changed(&self, keyspace: Option<KeyspaceId>, batcher: &mut ReplyBatcher) {
+        let keyspace_of = |stream| self.keyspaces.get(stream).copied().unwrap_or_default();
+        let queues = self
+            .queues
+            .iter()
+            .filter(|(stream, _)| keyspace.is_none_or(|id| id == keyspace_of(*stream)));
+        for (_, queue) in queues {
             let mut waiting = queue.waiting.lock();
             waiting.permissions_changed = true;
             queue.wake(waiting, batcher);

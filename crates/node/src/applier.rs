@@ -15,6 +15,7 @@ mod membership;
 mod own_commands;
 mod progress;
 mod queries;
+mod tenants;
 #[cfg(test)]
 mod tests;
 
@@ -25,18 +26,22 @@ use state::alarms::Quota;
 use state::apply::{CommandReply, CommittedEntry};
 use state::command::Principal;
 use state::engine::Engine;
+use state::keyspace::Keyspace;
 use state::mutants::{self, Mutant};
 use state::outcome::{Event, Outcome};
 use state::state::SweepProgress;
 use state::view::Tables;
 use state::watch::{HubInput, StreamId, StreamInput, WatchHub};
-use state::{ClusterTime, EntryId, LogIndex, MemberId, RequestId, Revision, State};
+use state::{
+    Changes, ClusterTime, EntryId, KeyspaceId, LogIndex, MemberId, RequestId, Revision, State,
+};
 
 use forwarding::ForwardedQueries;
 use keep_alives::WaitingKeepAlives;
 use membership::PendingChange;
 use own_commands::PendingAlarm;
 use progress::ProgressPublisher;
+use tenants::Tenants;
 
 use crate::lessor::Lessor;
 use crate::messages::{
@@ -61,8 +66,10 @@ pub trait ApplierOutputs {
 /// The machine that owns the data, see the module.
 pub struct Applier {
     state: State,
+    /// Those of `default`.
     hub: WatchHub,
     lessor: Lessor,
+    tenants: Tenants,
     /// When a command was last proposed only to log the time.
     time_proposed: ClusterTime,
     member: MemberId,
@@ -80,7 +87,7 @@ pub struct Applier {
     applied_changes: VecDeque<RequestId>,
     learners_max: usize,
     forwarded: ForwardedQueries,
-    waiting_for_sweep: Vec<RequestId>,
+    waiting_for_sweep: Vec<(KeyspaceId, RequestId)>,
     garbage: Garbage,
     progress: Option<ProgressPublisher>,
     /// The tables that the consensus has got last.
@@ -113,6 +120,7 @@ impl Applier {
             state,
             hub,
             lessor: Lessor::default(),
+            tenants: Tenants::default(),
             time_proposed: ClusterTime::default(),
             member,
             status: RaftStatus::default(),
@@ -173,7 +181,7 @@ impl Applier {
                 ApplierInput::Query { request, principal, query } => {
                     queries.push((request, principal, query));
                 }
-                ApplierInput::Watch(input) => hub_inputs.push(input),
+                ApplierInput::Watch(keyspace, input) => hub_inputs.push((keyspace, input)),
                 ApplierInput::Refused(request) => self.refused(request, now),
                 ApplierInput::MembershipRefused { request, why } => {
                     self.change_refused(request, why, now, outputs);
@@ -234,7 +242,7 @@ impl Applier {
         }
         self.look_for_garbage();
         if self.state.is_resized() {
-            self.publish_again();
+            self.publish_again(outputs);
         }
     }
 
@@ -247,12 +255,26 @@ impl Applier {
     }
 
     /// Tells the hub which ranges the watch streams need.
-    fn change_watchers(&mut self, inputs: Vec<HubInput>, outputs: &mut dyn ApplierOutputs) {
-        for input in inputs {
-            if let Some((stream, answer)) = self.hub.handle(input)
+    fn change_watchers(
+        &mut self,
+        inputs: Vec<(KeyspaceId, HubInput)>,
+        outputs: &mut dyn ApplierOutputs,
+    ) {
+        for (id, input) in inputs {
+            let hub = match self.state.keyspace(id) {
+                Some(_) if id.is_default() => &mut self.hub,
+                Some(keyspace) => self.tenants.hub(id, keyspace.revision()),
+                // The stream may have been opened just after the others were told of the deletion.
+                None if matches!(input, HubInput::Watch { .. }) => {
+                    outputs.emit(ApplierOutput::PermissionsChanged(id));
+                    continue;
+                }
+                None => continue,
+            };
+            if let Some((stream, answer)) = hub.handle(input)
                 && !outputs.deliver(stream, answer)
             {
-                outputs.mark_lagging(stream, self.hub.mark_lagging(stream));
+                outputs.mark_lagging(stream, hub.mark_lagging(stream));
             }
         }
     }
@@ -263,7 +285,11 @@ impl Applier {
         let is_leader = self.status.is_leader && self.state.applied_term() == self.status.term;
         // The last entry of the old leader may be of the same millisecond.
         let since = ClusterTime(now.0.saturating_add(1));
-        self.lessor.set_leadership(is_leader.then_some(self.status.term), since);
+        let term = is_leader.then_some(self.status.term);
+        if self.lessor.term() != term {
+            self.tenants.restart_duties(&self.state);
+        }
+        self.lessor.set_leadership(term, since);
         self.lessor.set_has_peers(self.state.tables().members.iter().count() > 1);
     }
 
@@ -278,6 +304,7 @@ impl Applier {
         for (stream, input) in self.hub.replaced(self.state.revision()) {
             outputs.mark_lagging(stream, input);
         }
+        self.tenants.replaced(&self.state, outputs);
         (self.garbage, self.lacks_snapshot) = (Garbage::None, false);
         Ok(self.state.applied())
     }
@@ -290,8 +317,9 @@ impl Applier {
     }
 
     /// Publishes changes that no command has made.
-    fn publish_again(&mut self) {
-        let events = self.state.publish();
+    fn publish_again(&mut self, outputs: &mut dyn ApplierOutputs) {
+        let Changes { events, tenants, deleted } = self.state.publish();
+        self.tenants.publish(tenants, deleted, outputs);
         assert!(events.is_empty(), "{} events although nothing was applied", events.len());
     }
 
@@ -313,24 +341,6 @@ impl Applier {
         Ok(())
     }
 
-    fn inform_watchers(&mut self, events: Vec<Event>, outputs: &mut dyn ApplierOutputs) {
-        let mut full = Vec::new();
-        if let Some(deliveries) = self.hub.publish(self.state.revision(), events) {
-            for &stream in deliveries.streams {
-                let batch = StreamInput::Events(Arc::clone(&deliveries.batch));
-                if !outputs.deliver(stream, batch) {
-                    full.push(stream);
-                }
-            }
-        }
-        if mutants::is(Mutant::SlowStreamLosesEvents) {
-            return;
-        }
-        for stream in full {
-            outputs.mark_lagging(stream, self.hub.mark_lagging(stream));
-        }
-    }
-
     /// Publishes the applied entries to readers, then sends their events to watchers, then the replies to clients.
     fn publish_and_reply(
         &mut self,
@@ -338,8 +348,9 @@ impl Applier {
         replies: Vec<CommandReply>,
         outputs: &mut dyn ApplierOutputs,
     ) {
-        let events = self.state.publish();
-        self.inform_watchers(events, outputs);
+        let Changes { events, tenants, deleted } = self.state.publish();
+        inform_watchers(&mut self.hub, self.state.revision(), events, outputs);
+        self.tenants.publish(tenants, deleted, outputs);
         for reply in replies {
             if matches!(reply.result, Ok(Outcome::Members(_))) {
                 self.change_applied(reply.request);
@@ -377,12 +388,15 @@ impl Applier {
         };
         if !was_swept && progress != SweepProgress::Blocked {
             // The size falls and the memory is freed with the next publish.
-            self.publish_again();
+            self.publish_again(outputs);
         }
-        if progress == SweepProgress::Done {
-            for request in std::mem::take(&mut self.waiting_for_sweep) {
-                self.reply(request, QueryReply::SweepFinished, outputs);
-            }
+        // `default` waits for all keyspaces, because its size is that of all. A tenant waits for nobody else.
+        let is_swept = |(id, _): &mut (KeyspaceId, RequestId)| match id.is_default() {
+            true => progress == SweepProgress::Done,
+            false => self.state.keyspace(*id).is_none_or(Keyspace::is_swept),
+        };
+        for (_, request) in self.waiting_for_sweep.extract_if(.., is_swept).collect::<Vec<_>>() {
+            self.reply(request, QueryReply::SweepFinished, outputs);
         }
         Ok(())
     }
@@ -390,5 +404,29 @@ impl Applier {
     /// The newest revision, published or not.
     pub fn revision(&self) -> Revision {
         self.state.revision()
+    }
+}
+
+/// Gives the events of a turn, which has ended at `revision`, to the streams of a hub.
+fn inform_watchers(
+    hub: &mut WatchHub,
+    revision: Revision,
+    events: Vec<Event>,
+    outputs: &mut dyn ApplierOutputs,
+) {
+    let mut full = Vec::new();
+    if let Some(deliveries) = hub.publish(revision, events) {
+        for &stream in deliveries.streams {
+            let batch = StreamInput::Events(Arc::clone(&deliveries.batch));
+            if !outputs.deliver(stream, batch) {
+                full.push(stream);
+            }
+        }
+    }
+    if mutants::is(Mutant::SlowStreamLosesEvents) {
+        return;
+    }
+    for stream in full {
+        outputs.mark_lagging(stream, hub.mark_lagging(stream));
     }
 }

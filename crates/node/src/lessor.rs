@@ -111,7 +111,7 @@ pub enum KeepAlive {
 impl Lessor {
     /// Begins to lead in `term`, or ends it. What was logged before `since` may be of another leader.
     pub fn set_leadership(&mut self, term: Option<Term>, since: ClusterTime) {
-        if self.leadership.as_ref().map(|leadership| leadership.term) != term {
+        if self.term() != term {
             self.leadership = term.map(|term| Leadership {
                 term,
                 since,
@@ -132,6 +132,11 @@ impl Lessor {
         if let Some(leadership) = &mut self.leadership {
             leadership.has_peers = has_peers;
         }
+    }
+
+    /// The term in which this member renews and expires leases.
+    pub fn term(&self) -> Option<Term> {
+        self.leadership.as_ref().map(|leadership| leadership.term)
     }
 
     /// Whether this member renews and expires leases.
@@ -200,6 +205,21 @@ impl Lessor {
             Some(leadership) => leadership.ends(id, lease),
             None => lease.deadline,
         }
+    }
+
+    /// Follows the leadership of `other`. All lessors of a member lead since the same time, however seldom they are asked.
+    pub fn lead_like(&mut self, other: &Lessor) {
+        let leadership = other.leadership.as_ref();
+        let since = leadership.map(|leadership| leadership.since).unwrap_or_default();
+        self.set_leadership(leadership.map(|leadership| leadership.term), since);
+        self.set_has_peers(leadership.is_some_and(|leadership| leadership.has_peers));
+    }
+
+    /// Until then [`Lessor::due`] has nothing to do, unless a lease is granted, a keep-alive comes or a command is refused.
+    pub fn next_due(&self, leases: &Leases) -> Option<ClusterTime> {
+        let leadership = self.leadership.as_ref()?;
+        let renewals = (!leadership.unlogged.is_empty()).then_some(leadership.paused_until);
+        leases.by_deadline().next().map(|(deadline, _)| deadline).into_iter().chain(renewals).min()
     }
 
     /// The commands that are due now.

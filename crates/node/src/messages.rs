@@ -20,9 +20,10 @@ use state::engine::Engine;
 use state::members::MemberChange;
 use state::outcome::Refusal;
 use state::state::StateError;
+use state::tenant::Tenant;
 use state::view::Tables;
 use state::watch::HubInput;
-use state::{LeaseId, LogIndex, MemberId, RequestId, Term};
+use state::{KeyspaceId, LeaseId, LogIndex, MemberId, RequestId, Term};
 
 use crate::identity::Outdated;
 use crate::peer::{ToApplier, ToConsensus};
@@ -209,8 +210,8 @@ pub enum ApplierInput {
         principal: Principal,
         query: Query,
     },
-    /// A watch stream begins or ends its interest in keys.
-    Watch(HubInput),
+    /// A watch stream begins or ends its interest in keys of its keyspace.
+    Watch(KeyspaceId, HubInput),
     /// One of the member's own commands did not enter the log.
     Refused(RequestId),
     /// See [`ConsensusOutput::MembershipRefused`].
@@ -257,6 +258,23 @@ pub enum Query {
     AwaitSweep,
     /// Check this change of the membership and put it into the log. Its reply is a [`CommandReply`].
     ChangeMember(MemberChange),
+    /// A query for another keyspace than `default`.
+    InKeyspace(KeyspaceId, Box<Query>),
+}
+
+impl Query {
+    /// The same for a keyspace. Queries of `default` are not wrapped.
+    pub fn in_keyspace(self, keyspace: KeyspaceId) -> Query {
+        if keyspace.is_default() { self } else { Query::InKeyspace(keyspace, Box::new(self)) }
+    }
+
+    /// Its keyspace, and the query without the wrapper.
+    pub fn unwrapped(&self) -> (KeyspaceId, &Query) {
+        match self {
+            Query::InKeyspace(keyspace, query) => (*keyspace, query),
+            query => (KeyspaceId::DEFAULT, query),
+        }
+    }
 }
 
 /// The answer to a [`Query`].
@@ -301,6 +319,18 @@ pub enum ApplierOutput {
         to: MemberId,
         message: Bytes,
     },
+    /// Users or roles of a tenant have changed: its watch streams must check their permissions.
+    PermissionsChanged(KeyspaceId),
+    /// Drop these on a thread that may take long.
+    Discard(DeletedTenants),
+}
+
+pub struct DeletedTenants(pub Vec<Tenant>);
+
+impl std::fmt::Debug for DeletedTenants {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_list().entries(self.0.iter().map(Tenant::id)).finish()
+    }
 }
 
 /// The status of a member in its cluster.

@@ -13,7 +13,7 @@ use state::mutants::{self, Mutant};
 use state::{MemberId, RequestId};
 
 const OWN: u64 = 1 << 63;
-const MEMBER_SHIFT: u32 = 47;
+const MEMBER_SHIFT: u32 = RequestId::MEMBER_SHIFT;
 const NUMBER_BITS: u32 = 12;
 
 /// The ids of one run of a member.

@@ -8,7 +8,9 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use prost::Message as _;
 
+use crate::command::keyspace::KeyspaceOperation;
 use crate::command::{Operation, Txn, TxnOp, TxnOperation};
 use crate::limits::{LEASE_OVERHEAD_BYTES, PUT_OVERHEAD_BYTES};
 use crate::members::{Member, Members};
@@ -112,7 +114,7 @@ impl Alarms {
 
 /// Whether an operation is refused while the data is corrupt. There is no default case, so that each new operation is
 /// decided here.
-fn changes_data(operation: &Operation) -> bool {
+pub(crate) fn changes_data(operation: &Operation) -> bool {
     match operation {
         Operation::Put(_)
         | Operation::DeleteRange(_)
@@ -121,7 +123,11 @@ fn changes_data(operation: &Operation) -> bool {
         | Operation::Compact(_)
         | Operation::LeaseGrant(_)
         | Operation::LeaseRevoke(_)
-        | Operation::LeaseExpire(_) => true,
+        | Operation::LeaseExpire(_)
+        | Operation::DeleteInSteps(_)
+        | Operation::DeleteStep(_)
+        | Operation::Keyspace(_) => true,
+        Operation::InKeyspace(wrapped) => wrapped.operation.as_ref().is_some_and(changes_data),
         Operation::Range(_)
         | Operation::LeaseRenew(_)
         | Operation::Alarm(_)
@@ -185,7 +191,14 @@ pub fn cost(operation: &Operation) -> u64 {
         Operation::Txn(txn) => txn_cost(txn),
         Operation::Replay(replay) => replay.txn.as_ref().map_or(0, txn_cost),
         Operation::LeaseGrant(_) => LEASE_OVERHEAD_BYTES,
+        Operation::InKeyspace(wrapped) => wrapped.operation.as_ref().map_or(0, cost),
+        Operation::Keyspace(change) => match &change.operation {
+            Some(KeyspaceOperation::RestorePart(part)) => part.encoded_len() as u64,
+            _ => 0,
+        },
         Operation::DeleteRange(_)
+        | Operation::DeleteInSteps(_)
+        | Operation::DeleteStep(_)
         | Operation::Compact(_)
         | Operation::LeaseRevoke(_)
         | Operation::LeaseExpire(_)

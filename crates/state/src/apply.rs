@@ -1,30 +1,21 @@
 //! Applies committed entries: the only way in which the data changes.
 //!
-//! Each command has the same result on every member, except for the quota, which each member has for
+//! Each command has the same result on every member, except for the quota that each member has for
 //! itself: a command that reaches it is applied and answered with [`Refusal::NoSpace`], as in etcd, and
 //! the member then raises its alarm through the log.
 
 use bytes::Bytes;
-use prost::Message;
 
 use crate::alarms;
-use crate::auth::needs;
-use crate::command::{
-    self, Alarm, Command, Compact, Downgrade, LeaseExpire, LeaseGrant, LeaseRenew, MemberUpdate,
-    Operation, Publish,
-};
-use crate::format_level::FormatLevel;
-use crate::lease::{self, LeaseRow};
-use crate::members::{self, Member, MembershipEntry};
-use crate::mutants::{self, Mutant};
-use crate::mvcc::write::Change;
-use crate::outcome::{AlarmMember, AlarmType, CommandResult, Outcome, Refusal};
-use crate::schema::{Table, meta};
+use crate::command::keyspace::InKeyspace;
+use crate::command::{self, Command, Operation};
+use crate::engine::EngineError;
+use crate::members::MembershipEntry;
+use crate::outcome::{CommandResult, Refusal};
+use crate::schema::meta;
 use crate::state::{State, StateError};
-use crate::types::{LeaseId, LogIndex, MemberId, RequestId, Revision, Term};
-
-/// Longest lifetime of a lease in seconds, as in etcd.
-const LEASE_TTL_MAX_S: i64 = 9_000_000_000;
+use crate::tenant::{Applied, Request};
+use crate::types::{EntryId, KeyspaceId, LogIndex, RequestId, Revision, Term};
 
 /// The answer to one command of an entry.
 #[derive(Debug)]
@@ -33,7 +24,7 @@ pub struct CommandReply {
     pub request: RequestId,
     /// The term of the entry.
     pub term: Term,
-    /// The revision of the store right after the command.
+    /// The revision of its keyspace right after the command.
     pub revision: Revision,
     /// What the command did, or why it was refused.
     pub result: CommandResult,
@@ -73,19 +64,26 @@ impl State {
     /// The engine failed or the entry cannot be read: the member must stop.
     pub fn apply_entry(&mut self, entry: CommittedEntry) -> Result<Vec<CommandReply>, StateError> {
         let CommittedEntry { index, term, payload } = entry;
+        let default = &mut self.default;
+        assert!(
+            index.0 == default.entry.index.0 + 1,
+            "applied {index} after {}",
+            default.entry.index
+        );
+        default.entry = EntryId { index, term };
         let mut replies = Vec::new();
         match payload {
             Payload::Empty => {}
             Payload::Membership { context, conf_state } => {
                 let entry = MembershipEntry::read(context);
                 let entry = entry.map_err(|source| StateError::Batch { index, source })?;
-                self.apply_membership(&entry, conf_state);
+                default.apply_membership(&entry, conf_state);
                 if entry.request != 0 {
                     replies.push(CommandReply {
                         request: RequestId(entry.request),
                         term,
-                        revision: self.revision,
-                        result: Ok(self.members_outcome()),
+                        revision: default.revision,
+                        result: Ok(default.members_outcome()),
                         over_quota: false,
                     });
                 }
@@ -94,267 +92,56 @@ impl State {
                 let decoded = command::decode_batch(bytes);
                 let (time, commands) =
                     decoded.map_err(|source| StateError::Batch { index, source })?;
-                self.time = self.time.max(time);
-                self.set_number(meta::CLUSTER_TIME, self.time.0);
-                self.remove_ended_tokens();
+                default.time = default.time.max(time);
+                default.set_number(meta::CLUSTER_TIME, default.time.0);
+                default.remove_ended_tokens();
                 replies.reserve(commands.len());
                 for command in commands {
-                    replies.push(self.apply_command(term, command)?);
+                    replies.extend(self.apply_command(command)?);
                 }
             }
         }
-        self.commit_entry(index, term)?;
+        self.commit_entry()?;
         Ok(replies)
     }
 
-    fn apply_command(&mut self, term: Term, command: Command) -> Result<CommandReply, StateError> {
-        let (request, principal) = (command.request_id(), command.principal());
+    /// Returns no reply if a later entry brings it.
+    fn apply_command(&mut self, command: Command) -> Result<Option<CommandReply>, EngineError> {
+        let request = Request { id: command.request_id(), principal: command.principal() };
         let operation = command.operation.expect("decoding refuses a command without operation");
         let fits = self.quota.admits(self.engine.size().total_bytes, alarms::cost(&operation));
-        let admitted = self.tables.alarms.admit(&operation, &self.tables.members);
-        let rights = self.tables.auth.rights(&principal);
-        let admitted = admitted.and_then(|()| self.admit_while_following(&operation));
-        let permitted = || needs::permit(&rights, &self.leases, &operation);
-        let result = match admitted.and_then(|()| permitted()) {
-            Err(refusal) => Err(refusal),
-            Ok(()) => self.apply_operation(term, operation)?,
+        let applied = match operation {
+            Operation::InKeyspace(wrapped) => {
+                let InKeyspace { keyspace, operation } = *wrapped;
+                let operation = operation.expect("decoding refuses an empty wrapper");
+                self.tenants.apply(KeyspaceId(keyspace), &self.default, &request, operation)?
+            }
+            operation => {
+                let result = self.apply_in_default(&request, operation)?;
+                Some(Applied { request: request.id, revision: self.default.revision, result })
+            }
         };
-        let over_quota = result.is_ok() && !fits;
-        let result = if over_quota { Err(Refusal::NoSpace) } else { result };
-        Ok(CommandReply { request, term, revision: self.revision, result, over_quota })
+        Ok(applied.map(|Applied { request, revision, result }| {
+            let over_quota = result.is_ok() && !fits;
+            let result = if over_quota { Err(Refusal::NoSpace) } else { result };
+            CommandReply { request, term: self.default.entry.term, revision, result, over_quota }
+        }))
     }
 
-    fn apply_operation(
+    fn apply_in_default(
         &mut self,
-        term: Term,
+        request: &Request,
         operation: Operation,
-    ) -> Result<CommandResult, StateError> {
-        Ok(match operation {
-            Operation::Put(put) => match self.check_put(&put) {
-                Err(refusal) => Err(refusal),
-                Ok(()) => {
-                    let outcome = self.change(|state, change| Ok(state.put(change, &put)?))?;
-                    Ok(Outcome::Put(outcome))
-                }
-            },
-            Operation::DeleteRange(delete) => {
-                let outcome =
-                    self.change(|state, change| Ok(state.delete_range(change, &delete)?))?;
-                Ok(Outcome::DeleteRange(outcome))
+    ) -> Result<CommandResult, EngineError> {
+        if let Err(refusal) = self.default.admit(&request.principal, &operation) {
+            return Ok(Err(refusal));
+        }
+        match operation {
+            Operation::Keyspace(change) => {
+                let operation = change.operation.expect("decoding refuses an empty change");
+                self.tenants.manage(&mut self.default, &*self.engine, operation)
             }
-            Operation::Txn(txn) => {
-                self.change(|state, change| state.txn(change, &txn))?.map(Outcome::Txn)
-            }
-            Operation::Replay(replay) => match self.check_replayed(replay.revision) {
-                Err(refusal) => Err(refusal),
-                Ok(()) => {
-                    let txn = replay.txn.expect("decoding refuses a replay without a change");
-                    self.change(|state, change| state.txn(change, &txn))?.map(Outcome::Txn)
-                }
-            },
-            Operation::Range(_) => Ok(Outcome::Done),
-            Operation::Compact(compact) => self.apply_compact(&compact),
-            Operation::LeaseGrant(grant) => self.apply_grant(&grant),
-            Operation::LeaseRevoke(revoke) => self.apply_revoke(LeaseId(revoke.id))?,
-            Operation::LeaseExpire(expire) => self.apply_expire(term, &expire)?,
-            Operation::LeaseRenew(renew) => self.apply_renew(&renew),
-            Operation::Alarm(alarm) => self.apply_alarm(&alarm),
-            Operation::Publish(publish) => self.apply_publish(publish),
-            Operation::MemberUpdate(update) => self.apply_member_update(update),
-            Operation::Downgrade(downgrade) => Ok(self.apply_downgrade(downgrade)),
-            Operation::Auth(command) => self.apply_auth(command),
-            Operation::RaiseLevel(raise) => Ok(self.raise_level(FormatLevel(raise.level))),
-            Operation::ClusterVersion(decided) => {
-                let version = Bytes::from(decided.version.clone());
-                self.set_row(Table::Meta, Bytes::from_static(meta::CLUSTER_VERSION), version);
-                std::sync::Arc::make_mut(&mut self.tables).cluster_version = Some(decided.version);
-                Ok(Outcome::Done)
-            }
-        })
-    }
-
-    /// Runs one operation that may change keys, all at the next revision.
-    fn change<T>(
-        &mut self,
-        run: impl FnOnce(&mut State, &mut Change) -> Result<T, StateError>,
-    ) -> Result<T, StateError> {
-        let mut change = Change { main: self.revision.next(), events: Vec::new() };
-        let outcome = run(self, &mut change)?;
-        if !change.events.is_empty() {
-            self.revision = change.main;
-            if mutants::is(Mutant::EventsTwice) {
-                self.events.extend(change.events.iter().cloned());
-            }
-            self.events.append(&mut change.events);
+            operation => self.default.apply_operation(self.default.entry.term, operation),
         }
-        Ok(outcome)
-    }
-
-    fn apply_compact(&mut self, compact: &Compact) -> CommandResult {
-        // Before the first compaction 0 is accepted once, as in etcd, where the mark starts at -1.
-        if compact.revision <= self.compacted.map_or(-1, |compacted| compacted.0) {
-            return Err(Refusal::Compacted);
-        }
-        if compact.revision > self.revision.0 {
-            return Err(Refusal::FutureRevision);
-        }
-        self.compact(Revision(compact.revision));
-        Ok(Outcome::Compact)
-    }
-
-    fn apply_grant(&mut self, grant: &LeaseGrant) -> CommandResult {
-        if grant.ttl_s > LEASE_TTL_MAX_S {
-            return Err(Refusal::LeaseTtlTooLarge);
-        }
-        let id = LeaseId(grant.id);
-        if self.leases.contains(id) {
-            return Err(Refusal::LeaseExists);
-        }
-        let ttl_s = grant.ttl_s.max(grant.ttl_min_s);
-        self.leases.insert(id, ttl_s, lease::deadline(self.time, ttl_s));
-        self.last_changes.leases = self.applying();
-        self.write_lease(id);
-        Ok(Outcome::LeaseGrant { id, ttl_s })
-    }
-
-    fn write_lease(&mut self, id: LeaseId) {
-        let lease = self.leases.get(id).expect("the caller has just changed it");
-        let row = LeaseRow { ttl_s: lease.ttl_s, deadline_ms: lease.deadline.0 };
-        self.set_row(Table::Lease, lease::row_key(id), Bytes::from(row.encode_to_vec()));
-    }
-
-    fn apply_revoke(&mut self, id: LeaseId) -> Result<CommandResult, StateError> {
-        let Some(lease) = self.leases.remove(id) else { return Ok(Err(Refusal::LeaseNotFound)) };
-        self.last_changes.leases = self.applying();
-        self.delete_row(Table::Lease, lease::row_key(id));
-        self.change(|state, change| {
-            state.delete_keys(change, lease.keys.into_iter());
-            Ok(())
-        })?;
-        Ok(Ok(Outcome::LeaseRevoke))
-    }
-
-    /// An expiry of a former leader is refused: the present one may have renewed the lease.
-    fn apply_expire(
-        &mut self,
-        term: Term,
-        expire: &LeaseExpire,
-    ) -> Result<CommandResult, StateError> {
-        if expire.term != term.0 && !mutants::is(Mutant::ExpiryWithoutTerm) {
-            return Ok(Err(Refusal::StaleTerm));
-        }
-        for id in expire.ids.iter().copied().map(LeaseId) {
-            if self.leases.get(id).is_some_and(|lease| lease.deadline <= self.time) {
-                // Revoking fails only if there is no such lease.
-                let _ = self.apply_revoke(id)?;
-            }
-        }
-        Ok(Ok(Outcome::Done))
-    }
-
-    fn apply_renew(&mut self, renew: &LeaseRenew) -> CommandResult {
-        for (id, at_ms) in renew.ids.iter().zip(&renew.at_ms) {
-            let id = LeaseId(*id);
-            if self.leases.renew(id, crate::types::ClusterTime(*at_ms)).is_some() {
-                self.write_lease(id);
-            }
-        }
-        Ok(Outcome::Done)
-    }
-
-    /// Gives a lease its whole lifetime from now on.
-    pub(crate) fn renew_now(&mut self, id: LeaseId) {
-        if self.leases.renew(id, self.time).is_some() {
-            self.write_lease(id);
-        }
-    }
-
-    fn apply_alarm(&mut self, request: &Alarm) -> CommandResult {
-        const LIST: i32 = 0;
-        const RAISE: i32 = 1;
-        const CLEAR: i32 = 2;
-        let kind = AlarmType::from_number(request.alarm);
-        if request.action == LIST {
-            let matches = |active: &AlarmMember| request.alarm == 0 || Some(active.alarm) == kind;
-            return Ok(Outcome::Alarm(self.tables.alarms.iter().filter(matches).collect()));
-        }
-        if request.action != RAISE && request.action != CLEAR {
-            return Err(Refusal::UnknownAlarmAction);
-        }
-        let Some(kind) = kind else { return Ok(Outcome::Alarm(Vec::new())) };
-        let alarm = AlarmMember { member: MemberId(request.member), alarm: kind };
-        let tables = std::sync::Arc::make_mut(&mut self.tables);
-        if request.action == RAISE {
-            if tables.alarms.insert(alarm, request.is_disk) {
-                let row = if request.is_disk { alarms::DISK_ROW } else { b"" };
-                self.set_row(Table::Alarm, alarms::row_key(alarm), Bytes::from_static(row));
-            }
-            return Ok(Outcome::Alarm(vec![alarm]));
-        }
-        let was_following = tables.alarms.is_following();
-        if !tables.alarms.remove(alarm) {
-            return Ok(Outcome::Alarm(Vec::new()));
-        }
-        let is_following = tables.alarms.is_following();
-        self.delete_row(Table::Alarm, alarms::row_key(alarm));
-        if was_following && !is_following {
-            self.stop_following();
-        }
-        Ok(Outcome::Alarm(vec![alarm]))
-    }
-
-    fn apply_publish(&mut self, publish: Publish) -> CommandResult {
-        // A member that has been removed meanwhile stays removed.
-        if let Some(member) = self.tables.members.get(MemberId(publish.member)) {
-            let (name, client_urls) = (publish.name, publish.client_urls);
-            let applied = publish.applied.max(member.applied);
-            self.set_member(Member { name, client_urls, applied, ..member.clone() });
-        }
-        Ok(Outcome::Done)
-    }
-
-    fn apply_member_update(&mut self, update: MemberUpdate) -> CommandResult {
-        let id = MemberId(update.member);
-        let members = &self.tables.members;
-        let member = members.get(id).cloned().ok_or(Refusal::MemberNotFound)?;
-        members.check_urls(id, &update.peer_urls)?;
-        self.set_member(Member { peer_urls: update.peer_urls, ..member });
-        Ok(self.members_outcome())
-    }
-
-    fn apply_downgrade(&mut self, downgrade: Downgrade) -> Outcome {
-        let key = Bytes::from_static(meta::DOWNGRADE_TARGET);
-        let target = Some(downgrade.target_version).filter(|version| !version.is_empty());
-        match &target {
-            Some(version) => self.set_row(Table::Meta, key, Bytes::from(version.clone())),
-            None => self.delete_row(Table::Meta, key),
-        }
-        std::sync::Arc::make_mut(&mut self.tables).downgrade_target = target;
-        Outcome::Done
-    }
-
-    fn raise_level(&mut self, level: FormatLevel) -> Outcome {
-        if level > self.tables.format_level {
-            self.set_number(meta::FORMAT_LEVEL, level.0);
-            std::sync::Arc::make_mut(&mut self.tables).format_level = level;
-        }
-        Outcome::Done
-    }
-
-    fn apply_membership(&mut self, entry: &MembershipEntry, conf_state: Bytes) {
-        self.set_member(self.tables.members.changed_row(entry));
-        if !mutants::is(Mutant::MembershipNotSaved) {
-            self.set_row(Table::Meta, Bytes::from_static(meta::CONF_STATE), conf_state);
-        }
-    }
-
-    fn set_member(&mut self, member: Member) {
-        let key = members::row_key(member.member_id());
-        self.set_row(Table::Member, key, Bytes::from(member.encode_to_vec()));
-        std::sync::Arc::make_mut(&mut self.tables).members.insert(member);
-    }
-
-    fn members_outcome(&self) -> Outcome {
-        Outcome::Members(self.tables.members.iter().cloned().collect())
     }
 }

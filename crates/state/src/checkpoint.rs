@@ -7,13 +7,18 @@
 //! ```text
 //! stream    METACKPT  version=1   chunk chunk chunk …                    length ≡ 0 mod 512
 //! chunk     section  length  payload  crc      1 + 4 + length + 4 bytes, length ≤ 131,072
-//! sections  H ─▶ a c l m r t u (tables by prefix) ─▶ V (history) ─▶ E (end)
+//! sections  H ─▶ a c l m r s t u (tables by prefix) ─▶ V (history) ─▶ E (end)
+//!                ▲                                     │
+//!                └──────── K (next tenant) ◀───────────┘
 //!
 //! H  cluster  applied index  applied term  revision  compacted (0: never)         5 × 8 bytes
 //! a… key length, value length (4 bytes each), key, value           rows in ascending order
 //! V  main (8)  '_'  sub (8)  'p' or 't'  length (4)  record       ascending, 't': tombstone
+//! K  id (4)                                                        ascending
 //! E  rows (8)  records (8)  zeros up to the next multiple of 512
 //! ```
+//!
+//! Only version 2 has the sections `s` and `K`. A state that has never had a tenant is written as version 1.
 //!
 //! Numbers are big-endian. The bytes of a section are split into chunks of 128 KiB, also inside entries;
 //! only the last chunk is shorter, and an empty section has no chunk. Every chunk ends with the CRC-32C of
@@ -55,8 +60,10 @@ pub use writer::CheckpointWriter;
 
 /// The first bytes of a stream.
 const MAGIC: [u8; 8] = *b"METACKPT";
-/// The version of the format that is written, and the newest one that can be read.
+/// The version of the format without keyspaces.
 const FORMAT_VERSION: u32 = 1;
+/// The version with keyspaces, and the newest one that can be read.
+const KEYSPACES_VERSION: u32 = 2;
 /// Magic and version.
 const PREAMBLE_BYTES: usize = 12;
 /// Section and length.
@@ -77,6 +84,7 @@ const RECORD_HEAD_BYTES: usize = 22;
 
 const SECTION_HEADER: u8 = b'H';
 const SECTION_HISTORY: u8 = b'V';
+const SECTION_KEYSPACE: u8 = b'K';
 const SECTION_END: u8 = b'E';
 
 const FLAG_PUT: u8 = b'p';

@@ -22,10 +22,11 @@ use prost::Message;
 
 use crate::format_level::{FormatLevel, LevelTooHigh};
 use crate::mutants::{self, Mutant};
-use crate::types::{ClusterTime, KeyRange, LeaseId, RequestId};
+use crate::types::{ClusterTime, KeyRange, KeyspaceId, LeaseId, RequestId};
 
 pub mod auth;
 pub mod client_info;
+pub mod keyspace;
 
 /// The version of the batch encoding that this program writes.
 pub const BATCH_FORMAT: u8 = 1;
@@ -53,7 +54,7 @@ pub struct Command {
     /// What to do.
     #[prost(
         oneof = "Operation",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30"
     )]
     pub operation: Option<Operation>,
 }
@@ -78,13 +79,7 @@ impl Command {
         let command = Command::decode(bytes)?;
         // The decoder skips unknown fields and operations, at any depth. Without them the encoding is shorter.
         let is_whole = command.encoded_len() == length || mutants::is(Mutant::UnknownFieldDropped);
-        let is_known = match &command.operation {
-            None => false,
-            Some(Operation::Txn(txn)) => knows_all_steps(txn),
-            Some(Operation::Replay(replay)) => replay.txn.as_ref().is_some_and(knows_all_steps),
-            Some(Operation::Auth(change)) => change.operation.is_some(),
-            Some(operation) => operation.level().readable_by(FormatLevel::HIGHEST).map(|_| true)?,
-        };
+        let is_known = is_known(command.operation.as_ref())?;
         if is_whole && is_known {
             Ok(command)
         } else {
@@ -166,9 +161,57 @@ pub enum Operation {
     Replay(Replay),
     #[prost(message, tag = "26")]
     RaiseLevel(RaiseLevel),
+    /// An operation for another keyspace than `default`.
+    #[prost(message, tag = "27")]
+    InKeyspace(Box<keyspace::InKeyspace>),
+    /// Create, change, restore or delete a keyspace.
+    #[prost(message, tag = "28")]
+    Keyspace(Box<keyspace::KeyspaceChange>),
+    /// Begin a [`Deletion`](crate::tenant::Deletion). It is answered after its last step.
+    #[prost(message, tag = "29")]
+    DeleteInSteps(keyspace::DeleteInSteps),
+    /// Continue the deletion that has begun at this log index.
+    #[prost(uint64, tag = "30")]
+    DeleteStep(u64),
 }
 
 impl Operation {
+    /// The same for a keyspace. Operations of `default` are not wrapped.
+    pub fn in_keyspace(self, keyspace: KeyspaceId) -> Operation {
+        if keyspace.is_default() {
+            return self;
+        }
+        let wrapped = keyspace::InKeyspace { keyspace: keyspace.0, operation: Some(self) };
+        Operation::InKeyspace(Box::new(wrapped))
+    }
+
+    /// Whether it concerns the whole cluster, so that only `default` may execute it.
+    pub fn is_for_cluster(&self) -> bool {
+        match self {
+            Operation::Publish(_)
+            | Operation::ClusterVersion(_)
+            | Operation::MemberUpdate(_)
+            | Operation::Downgrade(_)
+            | Operation::RaiseLevel(_)
+            | Operation::InKeyspace(_)
+            | Operation::Keyspace(_) => true,
+            Operation::Put(_)
+            | Operation::DeleteRange(_)
+            | Operation::Txn(_)
+            | Operation::Compact(_)
+            | Operation::LeaseGrant(_)
+            | Operation::LeaseRevoke(_)
+            | Operation::LeaseExpire(_)
+            | Operation::LeaseRenew(_)
+            | Operation::Alarm(_)
+            | Operation::Range(_)
+            | Operation::Auth(_)
+            | Operation::Replay(_)
+            | Operation::DeleteInSteps(_)
+            | Operation::DeleteStep(_) => false,
+        }
+    }
+
     /// The format level that a member must read to apply it.
     pub fn level(&self) -> FormatLevel {
         match self {
@@ -189,6 +232,10 @@ impl Operation {
             | Operation::Auth(_)
             | Operation::Replay(_) => FormatLevel::FIRST,
             Operation::RaiseLevel(raise) => FormatLevel(raise.level.max(2)),
+            Operation::InKeyspace(_)
+            | Operation::Keyspace(_)
+            | Operation::DeleteInSteps(_)
+            | Operation::DeleteStep(_) => FormatLevel::KEYSPACES,
         }
     }
 }
@@ -531,6 +578,19 @@ pub fn decode_batch(mut batch: Bytes) -> Result<(ClusterTime, Vec<Command>), Com
         commands.push(Command::read(batch.split_to(len))?);
     }
     Ok((time, commands))
+}
+
+/// Whether this program knows an operation and all its parts.
+fn is_known(operation: Option<&Operation>) -> Result<bool, LevelTooHigh> {
+    Ok(match operation {
+        None => false,
+        Some(Operation::Txn(txn)) => knows_all_steps(txn),
+        Some(Operation::Replay(replay)) => replay.txn.as_ref().is_some_and(knows_all_steps),
+        Some(Operation::Auth(change)) => change.operation.is_some(),
+        Some(Operation::InKeyspace(wrapped)) => is_known(wrapped.operation.as_ref())?,
+        Some(Operation::Keyspace(change)) => change.operation.is_some(),
+        Some(operation) => operation.level().readable_by(FormatLevel::HIGHEST).map(|_| true)?,
+    })
 }
 
 /// Whether this program knows the type of every step of a transaction, nested ones included. The depth

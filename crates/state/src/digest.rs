@@ -60,7 +60,7 @@ pub(crate) struct DigestInputs {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LastChanges {
     compaction: LogIndex,
-    users_and_roles: LogIndex,
+    pub(crate) users_and_roles: LogIndex,
     pub(crate) leases: LogIndex,
 }
 
@@ -85,12 +85,14 @@ impl LastChanges {
 /// The digests of the newest state. The history is hashed up to `revision` if the state has that revision, and otherwise up to
 /// the newest one. Takes as long as [`hash_kv`](crate::mvcc::hash::hash_kv).
 pub fn digest(reader: &Reader, revision: i64) -> Digest {
+    // First: a tenant is published before the cluster, so it has all its changes up to this entry.
+    let cluster_applied = reader.inspect_cluster(|cluster| cluster.applied);
     // Copies, not to hold the engine's view meanwhile.
     let (applied, hashes, tables, inputs) = reader.inspect(|published| {
         (published.applied, published.hashes.clone(), published.tables.clone(), published.digests)
     });
     let history = history(hashes, revision, inputs.compacted);
-    Digest { applied, history, parts: parts(&tables, inputs) }
+    Digest { applied: applied.max(cluster_applied), history, parts: parts(&tables, inputs) }
 }
 
 fn history(hashes: HashView, revision: i64, compacted: Option<Revision>) -> HashKv {

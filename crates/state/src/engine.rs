@@ -11,6 +11,8 @@
 //!  (one writer)            memory | rocksdb               readers, snapshots, hashes
 //! ```
 //!
+//! Each keyspace has its own history and tables. A write or a view is that of `default`, unless it names another one.
+//!
 //! An engine knows nothing about keys, leases or revisions except their order.
 
 use std::ops::ControlFlow;
@@ -21,8 +23,9 @@ use bytes::Bytes;
 use crate::mvcc::hash::change_crc;
 use crate::mvcc::record::{BadRecord, Record};
 use crate::schema::Table;
-use crate::types::{LogIndex, Version};
+use crate::types::{KeyspaceId, LogIndex, Version};
 
+pub mod by_keyspace;
 pub mod cow_tree;
 pub mod memory;
 
@@ -36,6 +39,8 @@ pub enum Write {
     Put(Table, Bytes, Bytes),
     /// Remove a row, if it exists.
     Delete(Table, Bytes),
+    /// Writes to another keyspace than `default`. They are not nested.
+    In(KeyspaceId, Vec<Write>),
 }
 
 /// Describes a change that is to be removed, so that no engine has to look it up.
@@ -100,7 +105,7 @@ pub trait Engine: Send {
     /// Whether records have their values in memory, so that reading a value needs no look-up.
     fn keeps_values_resident(&self) -> bool;
 
-    /// The size of the data.
+    /// The size of the data of all keyspaces.
     fn size(&self) -> EngineSize;
 }
 
@@ -182,11 +187,17 @@ pub trait EngineView: Send + Sync {
         visit: &mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>,
     ) -> Result<(), EngineError>;
 
-    /// The exact size of the contents, without reading them.
+    /// The exact size of the contents, without reading them, and without other keyspaces.
     fn content_size(&self) -> ContentSize;
 
     /// The newest change in the history; an engine may also name one that it has forgotten since.
     fn newest(&self) -> Version;
+
+    /// The other keyspaces that have any contents, in ascending order.
+    fn keyspaces(&self) -> Vec<KeyspaceId>;
+
+    /// The view of another keyspace alone. It is empty if that has no contents.
+    fn keyspace(&self, id: KeyspaceId) -> Arc<dyn EngineView>;
 }
 
 impl dyn EngineView + '_ {
@@ -234,9 +245,14 @@ impl ContentSize {
     /// The bytes of all records and rows with their keys, plus a base of five pages: the same in every
     /// engine and on every member.
     pub fn data_bytes(&self) -> u64 {
+        BASE_BYTES + self.entry_bytes()
+    }
+
+    /// The same without the base, which an engine counts once for all keyspaces.
+    pub fn entry_bytes(&self) -> u64 {
         let rows: u64 =
             self.tables.iter().map(|table| table.bytes + table.entries * PREFIX_BYTES).sum();
-        BASE_BYTES + rows + self.history.bytes + self.history.entries * HISTORY_KEY_BYTES
+        rows + self.history.bytes + self.history.entries * HISTORY_KEY_BYTES
     }
 }
 
@@ -245,7 +261,7 @@ impl ContentSize {
 const BASE_BYTES: u64 = 5 * 4096;
 
 /// Bytes of a history key; see `docs/design/storage.md`.
-const HISTORY_KEY_BYTES: u64 = 17;
+pub(crate) const HISTORY_KEY_BYTES: u64 = 17;
 
 /// Bytes of the table's prefix in front of a row's key.
 const PREFIX_BYTES: u64 = 1;

@@ -9,11 +9,11 @@
 //! holds on all members. Only a restore can raise it: a store that serves clients never begins to follow.
 
 use crate::command::Operation;
+use crate::keyspace::Keyspace;
 use crate::outcome::Refusal;
-use crate::state::State;
 use crate::types::{LeaseId, Revision};
 
-impl State {
+impl Keyspace {
     /// Refuses what would use up a revision of the other store.
     pub(crate) fn admit_while_following(&self, operation: &Operation) -> Result<(), Refusal> {
         if !self.tables().alarms.is_following() {
@@ -23,7 +23,9 @@ impl State {
             Operation::Put(_)
             | Operation::DeleteRange(_)
             | Operation::Txn(_)
-            | Operation::LeaseExpire(_) => true,
+            | Operation::LeaseExpire(_)
+            | Operation::DeleteInSteps(_)
+            | Operation::DeleteStep(_) => true,
             Operation::LeaseRevoke(revoke) => {
                 self.leases().get(LeaseId(revoke.id)).is_some_and(|lease| !lease.keys.is_empty())
             }
@@ -38,6 +40,8 @@ impl State {
             | Operation::Downgrade(_)
             | Operation::RaiseLevel(_)
             | Operation::Auth(_)
+            | Operation::InKeyspace(_)
+            | Operation::Keyspace(_)
             | Operation::ClusterVersion(_) => false,
         };
         if is_own_change { Err(Refusal::Following) } else { Ok(()) }
@@ -49,8 +53,8 @@ impl State {
         if Revision(revision) == next { Ok(()) } else { Err(Refusal::OtherRevision) }
     }
 
-    /// Lets all leases begin anew: their owners have renewed them in the other store.
-    pub(crate) fn stop_following(&mut self) {
+    /// Lets all leases begin anew, because their owners have renewed them in another store.
+    pub(crate) fn renew_all_leases(&mut self) {
         let leases: Vec<LeaseId> = self.leases().by_deadline().map(|(_, id)| id).collect();
         for id in leases {
             self.renew_now(id);
@@ -70,6 +74,7 @@ mod tests {
     use crate::engine::{Engine as _, EngineBatch, Write};
     use crate::outcome::{AlarmMember, AlarmType};
     use crate::schema::Table;
+    use crate::state::State;
     use crate::types::{ClusterTime, LogIndex, MemberId, RequestId, Term};
     use prost::Message as _;
 

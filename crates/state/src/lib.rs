@@ -13,13 +13,17 @@ pub mod outcome;
 pub mod alarms;
 pub mod apply;
 pub mod auth;
+pub mod catalog;
 pub mod digest;
 mod following;
 pub mod format_level;
+pub mod keyspace;
 pub mod lease;
 pub mod members;
 pub mod mvcc;
 pub mod state;
+pub mod tenant;
+mod tenants;
 pub mod txn;
 
 pub mod view;
@@ -34,9 +38,9 @@ pub mod schema;
 pub mod testing;
 
 pub use format_level::FormatLevel;
-pub use state::{State, Totals};
+pub use state::{Changes, State, Totals};
 
 pub use types::{
-    ClusterId, ClusterTime, EntryId, KeyRange, LeaseId, LogIndex, MemberId, RangeEnd, RequestId,
-    Revision, Term, Version,
+    ClusterId, ClusterTime, EntryId, KeyRange, KeyspaceId, LeaseId, LogIndex, MemberId, RangeEnd,
+    RequestId, Revision, Term, Version,
 };

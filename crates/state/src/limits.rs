@@ -11,3 +11,6 @@ pub const LEASE_OVERHEAD_BYTES: u64 = 64;
 
 /// Leases in one expiry command.
 pub const EXPIRIES_PER_COMMAND: usize = 500;
+
+/// Longest lifetime of a lease in seconds, as in etcd.
+pub const LEASE_TTL_MAX_S: i64 = 9_000_000_000;

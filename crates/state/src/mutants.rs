@@ -43,7 +43,12 @@ mutants! {
     ExpiryWithoutTerm: "A deposed leader expires renewed leases",
     MembershipNotSaved: "Saved data lacks the membership",
     SnapshotNotChecked: "Snapshot checksums are ignored",
+    KeyspaceIdReused: "A new keyspace gets a deleted one's id",
+    TenantsNotReplaced: "Snapshots leave readers of tenants behind",
+    PartialDeletionVisible: "A restart publishes half of a deletion",
+    QuotaCountsGarbage: "A tenant's quota depends on the sweep",
     // The applier.
+    RenewalInWrongKeyspace: "Forwarded keep-alives reach `default`",
     PublishedLate: "Replies precede the change's visibility",
     InheritedLeaseEndsEarly: "New leaders ignore unlogged renewals",
     RenewalNotLogged: "Keep-alive responses precede the log",

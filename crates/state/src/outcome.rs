@@ -1,9 +1,11 @@
 //! The answers to commands and reads.
 
 use std::fmt;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::catalog::Definition;
 use crate::members::Member;
 use crate::mvcc::record::Record;
 use crate::types::{LeaseId, MemberId, Revision};
@@ -29,6 +31,8 @@ pub enum Outcome {
     Alarm(Vec<AlarmMember>),
     /// All members, after one of them was changed.
     Members(Vec<Member>),
+    /// A keyspace after its change, or before its deletion.
+    Keyspace(Arc<Definition>),
     /// One of the members' own commands was applied.
     Done,
 }
@@ -143,7 +147,7 @@ pub enum Refusal {
     /// The revision does not exist yet.
     #[error("required revision is a future revision")]
     FutureRevision,
-    /// The quota is used up. The command that reached it *has* taken effect, as in etcd.
+    /// The quota is used up. The command that reached the quota of the member *has* taken effect, as in etcd.
     #[error("database space exceeded")]
     NoSpace,
     /// A CORRUPT alarm is active.
@@ -220,6 +224,23 @@ pub enum Refusal {
     /// The action of an alarm request does not exist.
     #[error("unknown alarm action")]
     UnknownAlarmAction,
+    #[error("keyspace not found")]
+    KeyspaceNotFound,
+    #[error("keyspace already exists")]
+    KeyspaceExists,
+    #[error("another keyspace has this port offset, server name or common name")]
+    RouteTaken,
+    #[error("too many keyspaces")]
+    TooManyKeyspaces,
+    /// The keyspace has as many as its settings allow.
+    #[error("too many leases")]
+    TooManyLeases,
+    /// A part of a restore is missing, out of order or malformed.
+    #[error("invalid part of a restore")]
+    BadRestore,
+    /// A [`Deletion`](crate::tenant::Deletion) is under way. The command may be proposed again after it.
+    #[error("a deletion is under way")]
+    Deleting,
 }
 
 /// One change that a command made, for watchers.

@@ -9,6 +9,9 @@
 //! | `User` | name | [`UserRow`](crate::auth::UserRow) | `ada` → hash of the password, roles |
 //! | `Role` | name | [`RoleRow`](crate::auth::RoleRow) | `reader` → read `a` to `b` |
 //! | `Token` | SHA-256 of the token | [`Token`](crate::auth::Token) | → `ada`, deadline |
+//! | `Keyspace` | see [`catalog`](crate::catalog) | | `i`, 7 → `shop`, quota, port offset |
+//!
+//! Each keyspace has its own history and tables. Only `default` has members and keyspaces.
 //!
 //! Each table has a one-byte prefix, so that an engine with one ordered key space can hold them all.
 //! The prefix of a removed table is never used again: `k` was reserved once.
@@ -26,16 +29,18 @@ pub enum Table {
     Role = b'r',
     /// Tokens of clients by their hashes.
     Token = b't',
+    Keyspace = b's',
 }
 
 impl Table {
     /// All tables, in the order of their prefixes.
-    pub const ALL: [Table; 7] = [
+    pub const ALL: [Table; 8] = [
         Table::Alarm,
         Table::Member,
         Table::Lease,
         Table::Meta,
         Table::Role,
+        Table::Keyspace,
         Table::Token,
         Table::User,
     ];
@@ -80,6 +85,10 @@ pub mod meta {
     pub const CONF_STATE: &[u8] = b"conf-state";
     /// Whether authentication is on, and the revision of users and roles: 9 bytes.
     pub const AUTH: &[u8] = b"auth";
+    /// The [`Deletion`](crate::tenant::Deletion) that is under way in a tenant, if any.
+    pub const DELETION: &[u8] = b"deletion";
+    /// How far the restore of a tenant is; absent before its first part and after its end.
+    pub const RESTORE: &[u8] = b"restore";
 
     /// The row at [`APPLIED`].
     pub fn encode_applied(index: LogIndex, term: Term) -> [u8; 16] {

@@ -13,13 +13,13 @@ use std::ops::ControlFlow;
 
 use crate::command::{Compare, Put, Range, Txn, TxnOp, TxnOperation};
 use crate::engine::EngineError;
+use crate::keyspace::Keyspace;
 use crate::mutants::{self, Mutant};
 use crate::mvcc::keys::Keys;
 use crate::mvcc::range::{ReadError, range_of};
 use crate::mvcc::record::Record;
 use crate::mvcc::write::Change;
 use crate::outcome::{Refusal, TxnOutcome, TxnResponse};
-use crate::state::{State, StateError};
 use crate::types::{KeyRange, LeaseId, Revision};
 use crate::view::{ReadView, Reader};
 
@@ -191,13 +191,13 @@ fn check_revision(
     Ok(())
 }
 
-impl State {
+impl Keyspace {
     /// Executes a transaction.
     pub(crate) fn txn(
         &mut self,
         change: &mut Change,
         txn: &Txn,
-    ) -> Result<Result<TxnOutcome, Refusal>, StateError> {
+    ) -> Result<Result<TxnOutcome, Refusal>, EngineError> {
         let path = if mutants::is(Mutant::TxnComparesPublished) {
             choose(&self.reader.latest(), txn)?
         } else {
@@ -249,7 +249,7 @@ impl State {
         change: &mut Change,
         txn: &Txn,
         path: &Path,
-    ) -> Result<TxnOutcome, StateError> {
+    ) -> Result<TxnOutcome, EngineError> {
         let ops = chosen(txn, path.succeeded);
         let mut nested = path.nested.iter();
         let mut responses = Vec::with_capacity(ops.len());

@@ -99,6 +99,10 @@ number!(
     ClusterId(u64), "cluster {:x}"
 );
 number!(
+    /// A keyspace of the cluster. Ids are never reused.
+    KeyspaceId(u32), "keyspace {}"
+);
+number!(
     /// One client request in the log, unique among the members of a cluster.
     RequestId(u64), "request {:x}"
 );
@@ -113,6 +117,33 @@ impl MemberId {
     pub fn in_requests(self) -> u16 {
         let [low, high, ..] = self.0.to_le_bytes();
         u16::from_le_bytes([low, high])
+    }
+}
+
+impl RequestId {
+    /// The lowest of the bits that contain [`MemberId::in_requests`].
+    pub const MEMBER_SHIFT: u32 = 47;
+
+    /// Whether this member has received the request.
+    pub fn is_of(self, member: MemberId) -> bool {
+        self.0 >> RequestId::MEMBER_SHIFT & 0xffff == u64::from(member.in_requests())
+    }
+}
+
+impl KeyspaceId {
+    /// The keyspace that every cluster has. Its tables are also those of the cluster.
+    pub const DEFAULT: KeyspaceId = KeyspaceId(0);
+
+    pub fn is_default(self) -> bool {
+        self == KeyspaceId::DEFAULT
+    }
+}
+
+impl ClusterId {
+    /// The cluster id that the clients of a keyspace see. It also names the backups of the keyspace, so it must never change.
+    pub fn of_keyspace(self, keyspace: KeyspaceId) -> ClusterId {
+        // An odd factor: different keyspaces get different ids, and `default` keeps that of the cluster.
+        ClusterId(self.0 ^ u64::from(keyspace.0).wrapping_mul(0x9E37_79B9_7F4A_7C15))
     }
 }
 

@@ -3,7 +3,11 @@
 //! Views are opened through a [`Reader`], of which every thread can have a clone. [`Reader::latest`]
 //! combines the view of the index with a view of the engine that is at least as new, so that the history
 //! contains every version in the index.
+//!
+//! Each keyspace has its own reader, and all use the engine's view that `default` has published last. If an idle tenant had a
+//! view of its own, it would keep everything that the others have removed since.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -11,6 +15,7 @@ pub use budget::ReadBudget;
 
 use crate::alarms::Alarms;
 use crate::auth::Auth;
+use crate::catalog::{Catalog, Definition};
 use crate::digest::DigestInputs;
 use crate::engine::{EngineError, EngineSize, EngineView};
 use crate::format_level::FormatLevel;
@@ -18,7 +23,7 @@ use crate::members::Members;
 use crate::mvcc::hash::HashView;
 use crate::mvcc::index::{HistoryHold, IndexReader, IndexView, ViewError};
 use crate::mvcc::pages::PageCounts;
-use crate::types::{ClusterTime, LogIndex, Revision, Term};
+use crate::types::{ClusterTime, KeyspaceId, LogIndex, Revision, Term};
 
 mod budget;
 
@@ -30,50 +35,61 @@ pub struct Reader {
     budget: Option<Arc<ReadBudget>>,
 }
 
-/// One state machine, as readers see it.
+/// One keyspace, as readers see it.
 struct Source {
+    id: KeyspaceId,
     index: IndexReader,
     pages: Arc<PageCounts>,
     published: Arc<ArcSwap<Published>>,
+    /// What `default` has published.
+    cluster: Arc<ArcSwap<Published>>,
+    /// Empty unless this is `default`.
+    tenants: ArcSwap<BTreeMap<KeyspaceId, Reader>>,
     keeps_values_resident: bool,
 }
 
-/// The published state, except the index.
+/// The published state of a keyspace, except the index.
+#[derive(Clone, Default)]
 pub struct Published {
-    engine: Arc<dyn EngineView>,
-    /// The last entry applied.
+    /// `None` for a tenant, until it is deleted.
+    pub(crate) engine: Option<Arc<dyn EngineView>>,
+    /// The last entry applied. A tenant has that of its last command.
     pub applied: LogIndex,
-    /// Its term, for response headers.
+    /// Its term.
     pub term: Term,
     /// Its cluster time.
     pub time: ClusterTime,
-    /// The size of the data.
+    /// What the quota is compared with: for `default` the data of all keyspaces.
     pub size: EngineSize,
     /// The number of leases.
     pub leases: usize,
+    /// The number of leases of all tenants; 0 for a tenant.
+    pub tenant_leases: usize,
     /// Members, alarms, users and cluster version.
     pub tables: Arc<Tables>,
+    /// `None` for `default`.
+    pub definition: Option<Arc<Definition>>,
+    /// A [`Deletion`](crate::tenant::Deletion) is under way.
+    pub is_deleting: bool,
+    /// The keyspace no longer exists. Readers see its last state.
+    pub is_deleted: bool,
     pub(crate) hashes: HashView,
     pub(crate) digests: DigestInputs,
 }
 
-impl Published {
-    pub(crate) fn new(engine: Arc<dyn EngineView>, tables: Arc<Tables>) -> Published {
-        Published {
-            engine,
-            applied: LogIndex::default(),
-            term: Term::default(),
-            time: ClusterTime::default(),
-            size: EngineSize::default(),
-            leases: 0,
-            tables,
-            hashes: HashView::default(),
-            digests: DigestInputs::default(),
+impl Source {
+    fn engine_view(&self) -> Arc<dyn EngineView> {
+        let cluster = self.cluster.load();
+        let engine = cluster.engine.as_ref().expect("`default` publishes a view");
+        if self.id.is_default() {
+            return Arc::clone(engine);
         }
+        // In this order: a deleted keyspace gets a view of its own before its data is removed.
+        self.published.load().engine.clone().unwrap_or_else(|| engine.keyspace(self.id))
     }
 }
 
-/// The small tables. Replaced as a whole when one changes, which is rare.
+/// The small tables. Replaced as a whole when one changes, which is rare. A tenant has only alarms and users.
 #[derive(Clone, Debug, Default)]
 pub struct Tables {
     /// The active alarms.
@@ -88,6 +104,7 @@ pub struct Tables {
     pub format_level: FormatLevel,
     /// Users, roles and tokens.
     pub auth: Auth,
+    pub catalog: Arc<Catalog>,
 }
 
 /// The state at one revision.
@@ -103,12 +120,31 @@ pub struct ReadView {
 
 impl Reader {
     pub(crate) fn new(
+        id: KeyspaceId,
         index: IndexReader,
         published: Arc<ArcSwap<Published>>,
+        cluster: Arc<ArcSwap<Published>>,
         keeps_values_resident: bool,
     ) -> Reader {
-        let source = Source { index, pages: Arc::default(), published, keeps_values_resident };
+        let (pages, tenants) = Default::default();
+        let source =
+            Source { id, index, pages, published, cluster, tenants, keeps_values_resident };
         Reader { source: Arc::new(ArcSwap::from_pointee(source)), budget: None }
+    }
+
+    /// The reader of a keyspace, if this one reads `default` or that keyspace. Keyspaces that are being restored have one, too.
+    pub fn keyspace(&self, id: KeyspaceId) -> Option<Reader> {
+        let source = self.source.load();
+        if id == source.id { Some(self.clone()) } else { source.tenants.load().get(&id).cloned() }
+    }
+
+    /// The readers of all other keyspaces, if this one reads `default`.
+    pub fn tenants(&self) -> Arc<BTreeMap<KeyspaceId, Reader>> {
+        self.source.load().tenants.load_full()
+    }
+
+    pub(crate) fn set_tenants(&self, tenants: BTreeMap<KeyspaceId, Reader>) {
+        self.source.load().tenants.store(Arc::new(tenants));
     }
 
     /// Lets this reader and all its clones read what `other` reads. Open views stay as they are.
@@ -149,7 +185,7 @@ impl Reader {
         ReadView {
             index,
             pages: Arc::clone(&source.pages),
-            engine: Arc::clone(&source.published.load().engine),
+            engine: source.engine_view(),
             store_revision,
             keeps_values_resident: source.keeps_values_resident,
             budget: self.budget.clone(),
@@ -158,7 +194,7 @@ impl Reader {
 
     /// The history and tables as of the last publish.
     pub fn engine_view(&self) -> Arc<dyn EngineView> {
-        Arc::clone(&self.source.load().published.load().engine)
+        self.source.load().engine_view()
     }
 
     /// See [`IndexReader::hold_after`].
@@ -170,7 +206,7 @@ impl Reader {
     /// its state from another one since.
     pub fn held_view(&self, hold: &HistoryHold) -> Option<Arc<dyn EngineView>> {
         let source = self.source.load();
-        source.index.owns(hold).then(|| Arc::clone(&source.published.load().engine))
+        source.index.owns(hold).then(|| source.engine_view())
     }
 
     /// The published state, except the keys.
@@ -181,6 +217,11 @@ impl Reader {
     /// Looks at the published state without counting a reference, which all threads would change.
     pub fn inspect<T>(&self, look: impl FnOnce(&Published) -> T) -> T {
         look(&self.source.load().published.load())
+    }
+
+    /// The same for what `default` has published, which includes the tables of the cluster.
+    pub fn inspect_cluster<T>(&self, look: impl FnOnce(&Published) -> T) -> T {
+        look(&self.source.load().cluster.load())
     }
 
     /// The index alone.

@@ -5,17 +5,18 @@
 //! get, scan ────────────▶ rows        usually in memory
 //! ```
 
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use state::Version;
 use state::engine::memory::MemoryEngine;
 use state::engine::{
     ContentSize, Engine, EngineBatch, EngineError, EngineView, SectionSize, Write,
 };
 use state::mvcc::record::Record;
 use state::schema::Table;
+use state::{KeyspaceId, Version};
 
 /// See the module.
 pub struct JoinedView<H> {
@@ -23,6 +24,21 @@ pub struct JoinedView<H> {
     pub(crate) totals: HistoryTotals,
     /// Its history is ignored.
     pub(crate) rows: Arc<dyn EngineView>,
+    /// The other keyspaces.
+    pub(crate) tenants: Tenants,
+}
+
+pub(crate) type Tenants = BTreeMap<KeyspaceId, Arc<dyn EngineView>>;
+
+impl<H> JoinedView<H> {
+    /// A state without other keyspaces.
+    pub(crate) fn join(
+        history: H,
+        totals: HistoryTotals,
+        rows: Arc<dyn EngineView>,
+    ) -> JoinedView<H> {
+        JoinedView { history, totals, rows, tenants: Tenants::new() }
+    }
 }
 
 /// Changes that can be read in order.
@@ -96,6 +112,14 @@ impl<H: History> EngineView for JoinedView<H> {
 
     fn newest(&self) -> Version {
         self.totals.newest
+    }
+
+    fn keyspaces(&self) -> Vec<KeyspaceId> {
+        self.tenants.keys().copied().collect()
+    }
+
+    fn keyspace(&self, id: KeyspaceId) -> Arc<dyn EngineView> {
+        self.tenants.get(&id).cloned().unwrap_or_else(|| MemoryEngine::new().view())
     }
 }
 

@@ -34,6 +34,7 @@ pub mod log_start;
 pub mod restore;
 #[cfg(feature = "rocksdb")]
 pub mod rocks;
+pub mod single_keyspace;
 pub mod snapshots;
 
 #[cfg(test)]

@@ -43,15 +43,14 @@ use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use rocksdb::{DB, WriteBatch, WriteOptions};
-use state::engine::{
-    ContentSize, Engine, EngineBatch, EngineError, EngineSize, EngineView, Forgotten, Write,
-};
+use state::engine::{Engine, EngineBatch, EngineError, EngineSize, EngineView, Forgotten, Write};
 use state::mvcc::history_key::HistoryKey;
 use state::mvcc::record::{Record, RecordKind};
 use state::schema::{Table, meta};
-use state::{LogIndex, Version};
+use state::{KeyspaceId, LogIndex};
 
 mod activity;
+mod contents;
 mod flusher;
 mod folder;
 mod layout;
@@ -73,8 +72,9 @@ pub use open::{OpenError, Owner};
 pub use options::{Compression, RocksOptions};
 
 use crate::encryption::DataKeys;
+use contents::{Content, Contents};
 use folder::EngineFolder;
-use layout::{CHANGES, COUNTS, HISTORY, TABLES};
+use layout::{CHANGES, COUNTS, FORMAT, HISTORY, Scope, TABLES};
 use open::RowSizes;
 use rows::{Rows, TableRow};
 use values::Values;
@@ -82,14 +82,24 @@ use view::RocksView;
 
 pub struct RocksEngine {
     shared: Arc<Shared>,
-    content: ContentSize,
-    /// The size of every row, so that `content` stays correct without reading rows that are
+    contents: Contents,
+    /// The size of every row, so that `contents` stays correct without reading rows that are
     /// replaced.
     rows: RowSizes,
-    newest: Version,
+    /// Whether the stored format is that with keyspaces.
+    has_keyspaces: bool,
     options: WriteOptions,
     /// A view of the present state, created on demand.
     view: OnceLock<Arc<RocksView>>,
+}
+
+/// A batch on its way to RocksDB.
+#[derive(Default)]
+struct Commit {
+    writes: WriteBatch,
+    applied: Option<LogIndex>,
+    /// The puts, for the cache.
+    cached: Vec<(KeyspaceId, Record)>,
 }
 
 /// What the engine shares with its views and its flusher.
@@ -158,9 +168,9 @@ impl RocksEngine {
                 forgotten_flushed: AtomicU64::new(0),
                 forgotten_bytes_flushed: AtomicU64::new(0),
             }),
-            content: opened.content,
+            contents: opened.contents,
             rows: opened.rows,
-            newest: opened.newest,
+            has_keyspaces: opened.has_keyspaces,
             options: open::without_log(),
             view: OnceLock::new(),
         };
@@ -173,101 +183,156 @@ impl RocksEngine {
         Flusher::new(Arc::clone(&self.shared))
     }
 
-    fn append(&mut self, batch: &mut WriteBatch, record: &Record) {
+    /// Adds the writes of one keyspace to a commit.
+    fn write(
+        &mut self,
+        commit: &mut Commit,
+        scope: Scope,
+        writes: Vec<Write>,
+    ) -> Result<(), EngineError> {
+        let mut content = self.contents.get(scope.0);
+        let history = content.size.history;
+        for write in writes {
+            match write {
+                Write::Append(record) => {
+                    self.append(&mut commit.writes, scope, &mut content, &record);
+                    if record.is_put() {
+                        commit.cached.push((scope.0, record));
+                    }
+                }
+                Write::Forget(forgotten) => {
+                    self.forget(&mut commit.writes, scope, &mut content, forgotten);
+                    // `cached` is empty in practice: a sweep commits nothing but removals.
+                    commit.cached.retain(|(id, record)| {
+                        (*id, record.version()) != (scope.0, forgotten.version)
+                    });
+                }
+                Write::Put(table, key, value) => {
+                    if table == Table::Meta && key == meta::APPLIED && scope.0.is_default() {
+                        let row = meta::decode_applied(&value);
+                        commit.applied = Some(row.ok_or(EngineError::Row { table })?.index);
+                    } else if table == Table::Keyspace {
+                        self.raise_format(&mut commit.writes);
+                    }
+                    let row = TableRow { key: key[..].into(), value: value[..].into() };
+                    self.put(&mut commit.writes, scope, &mut content, table, &row);
+                }
+                Write::Delete(table, key) => {
+                    self.delete(&mut commit.writes, scope, &mut content, table, &key)
+                }
+                Write::In(id, writes) => {
+                    self.raise_format(&mut commit.writes);
+                    self.write(commit, Scope(id), writes)?;
+                }
+            }
+        }
+        // In the same batch as the changes that it counts, so that both survive a crash or neither.
+        match content.size.history {
+            counts if counts == history => {}
+            counts if counts.entries == 0 => commit.writes.delete(scope.key(COUNTS)),
+            counts => commit.writes.put(scope.key(COUNTS), layout::encode_counts(&counts)),
+        }
+        self.contents.set(scope.0, content);
+        Ok(())
+    }
+
+    fn raise_format(&mut self, batch: &mut WriteBatch) {
+        if !std::mem::replace(&mut self.has_keyspaces, true) {
+            batch.put(FORMAT, open::KEYSPACES_FORMAT.to_be_bytes());
+        }
+    }
+
+    fn append(&self, batch: &mut WriteBatch, scope: Scope, content: &mut Content, record: &Record) {
         let version = record.version();
         assert!(record.kind() != RecordKind::Stored, "the record of {version:?} has no value");
-        assert!(version > self.newest, "{version:?} follows {:?}", self.newest);
-        self.newest = version;
+        assert!(version > content.newest, "{version:?} follows {:?}", content.newest);
+        content.newest = version;
         let key = HistoryKey::of(record);
+        let key = scope.key(&key);
         let Shared { rows, .. } = &*self.shared;
         let history = rows.seal(HISTORY, &key, record.bytes());
         batch.put_cf(self.shared.family(HISTORY), &*key, history);
         let change = layout::change_row(record);
         let change = rows.seal(CHANGES, &key, &change);
         batch.put_cf(self.shared.family(CHANGES), &*key, change);
-        self.content.history.add(record.wire_bytes());
+        content.size.history.add(record.wire_bytes());
     }
 
-    fn forget(&mut self, batch: &mut WriteBatch, forgotten: Forgotten) {
+    fn forget(
+        &self,
+        batch: &mut WriteBatch,
+        scope: Scope,
+        content: &mut Content,
+        forgotten: Forgotten,
+    ) {
         let key = HistoryKey::new(forgotten.version, !forgotten.is_put);
+        let key = scope.key(&key);
         // A single deletion requires that each key is put once and deleted once, which is true for
         // versions. It disappears together with its put. A normal deletion would stay until it
         // reaches the last level.
         batch.single_delete_cf(self.shared.family(HISTORY), &*key);
         batch.single_delete_cf(self.shared.family(CHANGES), &*key);
-        self.content.history.take(forgotten.wire_bytes);
+        content.size.history.take(forgotten.wire_bytes);
         self.shared.forgotten.fetch_add(1, Ordering::Release);
         self.shared.forgotten_bytes.fetch_add(forgotten.wire_bytes, Ordering::Release);
+        self.shared.values.remove(scope.0, forgotten.version);
     }
 
-    fn put(&mut self, batch: &mut WriteBatch, table: Table, key: &[u8], value: &[u8]) {
-        let bytes = (key.len() + value.len()) as u64;
-        let row = self.shared.rows.table_key(table, key);
-        let stored = TableRow { key: key.into(), value: value.into() };
-        let stored = self.shared.rows.seal_table(table, &row, &stored);
-        batch.put_cf(self.shared.family(TABLES), &row, stored);
-        let size = &mut self.content.tables[table.position()];
+    fn put(
+        &mut self,
+        batch: &mut WriteBatch,
+        scope: Scope,
+        content: &mut Content,
+        table: Table,
+        row: &TableRow<'_>,
+    ) {
+        let bytes = (row.key.len() + row.value.len()) as u64;
+        let key = self.shared.rows.table_key(scope, table, &row.key);
+        let stored = self.shared.rows.seal_table(table, &key, row);
+        batch.put_cf(self.shared.family(TABLES), &key, stored);
+        let size = &mut content.size.tables[table.position()];
         size.add(bytes);
-        if let Some(old) = self.rows.insert(row, bytes) {
+        if let Some(old) = self.rows.insert(key, bytes) {
             size.take(old);
         }
     }
 
-    fn delete(&mut self, batch: &mut WriteBatch, table: Table, key: &[u8]) {
-        let row = self.shared.rows.table_key(table, key);
+    fn delete(
+        &mut self,
+        batch: &mut WriteBatch,
+        scope: Scope,
+        content: &mut Content,
+        table: Table,
+        key: &[u8],
+    ) {
+        let row = self.shared.rows.table_key(scope, table, key);
         if let Some(old) = self.rows.remove(&row) {
             batch.delete_cf(self.shared.family(TABLES), &row);
-            self.content.tables[table.position()].take(old);
+            content.size.tables[table.position()].take(old);
         }
     }
 }
 
 impl Engine for RocksEngine {
     fn commit(&mut self, batch: EngineBatch) -> Result<(), EngineError> {
-        let mut applied = None;
-        let mut cached = Vec::new();
-        let mut writes = WriteBatch::default();
-        for write in batch.writes {
-            match write {
-                Write::Append(record) => {
-                    self.append(&mut writes, &record);
-                    if record.is_put() {
-                        cached.push(record);
-                    }
-                }
-                Write::Forget(forgotten) => {
-                    self.forget(&mut writes, forgotten);
-                    self.shared.values.remove(forgotten.version);
-                    // `cached` is empty in practice: a sweep commits nothing but removals.
-                    cached.retain(|record: &Record| record.version() != forgotten.version);
-                }
-                Write::Put(table, key, value) => {
-                    if table == Table::Meta && key == meta::APPLIED {
-                        let row = meta::decode_applied(&value);
-                        applied = Some(row.ok_or(EngineError::Row { table })?.index);
-                    }
-                    self.put(&mut writes, table, &key, &value);
-                }
-                Write::Delete(table, key) => self.delete(&mut writes, table, &key),
-            }
-        }
-        // In the same batch as the changes that it counts, so that both survive a crash or neither.
-        writes.put(COUNTS, layout::encode_counts(&self.content.history));
+        let mut commit = Commit::default();
+        self.write(&mut commit, Scope::default(), batch.writes)?;
+        let Commit { writes, applied, cached } = commit;
         let written = self.shared.db.write_opt(writes, &self.options);
         written.map_err(|error| engine_error("commit", error))?;
         self.view = OnceLock::new();
         if let Some(applied) = applied {
             self.shared.applied.store(applied.0, Ordering::Release);
         }
-        for record in cached {
-            self.shared.values.insert(record);
+        for (keyspace, record) in cached {
+            self.shared.values.insert(keyspace, record);
         }
         Ok(())
     }
 
     fn view(&self) -> Arc<dyn EngineView> {
         let view = self.view.get_or_init(|| {
-            Arc::new(RocksView::new(Arc::clone(&self.shared), self.newest, self.content))
+            Arc::new(RocksView::new(Arc::clone(&self.shared), self.contents.clone()))
         });
         Arc::clone(view) as Arc<dyn EngineView>
     }
@@ -284,7 +349,7 @@ impl Engine for RocksEngine {
     /// contain garbage that RocksDB has not compacted yet.
     fn size(&self) -> EngineSize {
         self.shared.query_file_bytes_if_due();
-        let in_use_bytes = self.content.data_bytes();
+        let in_use_bytes = self.contents.data_bytes();
         let file_bytes = self.shared.file_bytes.load(Ordering::Relaxed);
         EngineSize { total_bytes: in_use_bytes.max(file_bytes), in_use_bytes }
     }

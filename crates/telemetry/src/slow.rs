@@ -168,7 +168,11 @@ fn describe_batches(batches: &[Bytes]) -> (String, usize) {
 
 /// A command without its values.
 pub fn describe(command: &Command) -> String {
-    let operation: &dyn Display = match &command.operation {
+    format!("header:<ID:{} > {}", command.request, describe_operation(command.operation.as_ref()))
+}
+
+fn describe_operation(operation: Option<&Operation>) -> String {
+    let operation: &dyn Display = match operation {
         None => &"",
         Some(Operation::Put(put)) => {
             &format!("put:<{} value_size:{} >", keys(&put.key, b""), put.value.len())
@@ -210,8 +214,18 @@ pub fn describe(command: &Command) -> String {
         Some(Operation::Range(range)) => {
             &format!("range:<{} >", keys(&range.key, &range.range_end))
         }
+        Some(Operation::InKeyspace(wrapped)) => &format!(
+            "keyspace:<id:{} > {}",
+            wrapped.keyspace,
+            describe_operation(wrapped.operation.as_ref())
+        ),
+        Some(Operation::Keyspace(_)) => &"keyspace_change:<>",
+        Some(Operation::DeleteInSteps(delete)) => {
+            &format!("delete_range:<{} >", keys(&delete.key, &delete.range_end))
+        }
+        Some(Operation::DeleteStep(_)) => &"delete_step:<>",
     };
-    format!("header:<ID:{} > {operation}", command.request)
+    operation.to_string()
 }
 
 /// The beginning of a key or of both ends of a range.

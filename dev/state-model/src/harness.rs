@@ -83,7 +83,7 @@ impl Harness {
     }
 
     pub fn publish(&mut self) {
-        let events = self.state.publish();
+        let events = self.state.publish().events;
         self.events.extend(events);
     }
 

@@ -208,8 +208,12 @@ impl Model {
                 self.downgrade_target = (!version.is_empty()).then_some(version);
                 Ok(Outcome::Done)
             }
-            // Members and levels have tests of their own.
+            // Members, levels and keyspaces have tests of their own.
             Operation::Range(_)
+            | Operation::InKeyspace(_)
+            | Operation::Keyspace(_)
+            | Operation::DeleteInSteps(_)
+            | Operation::DeleteStep(_)
             | Operation::RaiseLevel(_)
             | Operation::Publish(_)
             | Operation::MemberUpdate(_)

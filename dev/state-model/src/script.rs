@@ -436,7 +436,7 @@ fn show(outcome: &Outcome, revision: i64) -> String {
             if out.is_empty() { "no alarm\n".to_owned() } else { out }
         }
         Outcome::Members(members) => format!("{} members\n", members.len()),
-        Outcome::Compact | Outcome::LeaseRevoke | Outcome::Done => {
+        Outcome::Compact | Outcome::LeaseRevoke | Outcome::Done | Outcome::Keyspace(_) => {
             format!("ok, revision {revision}\n")
         }
     }

@@ -1,7 +1,7 @@
 //! Digests of the data, which members compare.
 //!
 //! ```text
-//! GET …/hash/APPLIED/REVISION
+//! GET …/hash/APPLIED/REVISION[/KEYSPACE]
 //! {"hash":3721402,"compact_revision":-1,"revision":17,"parts":{"compaction":{"value":0,"since":3},"users_and_roles":…,"leases":…}}
 //! ```
 //!
@@ -22,7 +22,7 @@ use node::comparison::{HistoryHash, MemberDigest};
 use serde::{Deserialize, Serialize};
 use state::digest::{Digest, Part, Parts, digest};
 use state::view::Reader;
-use state::{LogIndex, MemberId};
+use state::{KeyspaceId, LogIndex, MemberId};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::sleep;
 
@@ -67,6 +67,8 @@ struct PartJson {
 pub enum HashError {
     #[error("this member has not applied the log as far as the one that asks")]
     Behind,
+    #[error("the keyspace has been deleted")]
+    Deleted,
     #[error("start a thread")]
     Thread(#[from] io::Error),
     #[error("the thread panicked")]
@@ -91,6 +93,7 @@ pub async fn digest_up_to(reader: &Reader, revision: i64) -> Result<Digest, Hash
 /// The JSON for another member.
 pub(super) async fn answer(
     reader: &Reader,
+    keyspace: KeyspaceId,
     applied: LogIndex,
     revision: i64,
 ) -> Result<String, HashError> {
@@ -101,7 +104,8 @@ pub(super) async fn answer(
         }
         sleep(HASH_POLL).await;
     }
-    let MemberDigest { history, parts } = digest_up_to(reader, revision).await?.into();
+    let reader = reader.keyspace(keyspace).ok_or(HashError::Deleted)?;
+    let MemberDigest { history, parts } = digest_up_to(&reader, revision).await?.into();
     let HistoryHash { hash, compact_revision, revision } = history;
     let json = |part: Part| PartJson { value: part.value, since: part.since.0 };
     let parts = parts.map(|parts| PartsJson {
@@ -119,10 +123,12 @@ impl Peers {
     pub(crate) async fn digest_of(
         &self,
         member: MemberId,
+        keyspace: KeyspaceId,
         applied: LogIndex,
         revision: i64,
     ) -> Option<MemberDigest> {
-        let path = format!("{PATH}/hash/{}/{revision}", applied.0);
+        let tenant = if keyspace.is_default() { String::new() } else { format!("/{}", keyspace.0) };
+        let path = format!("{PATH}/hash/{}/{revision}{tenant}", applied.0);
         let digest = self.get(member, &path, HASH_ANSWER_MAX, read_digest).await;
         digest
             .inspect_err(|error| tracing::debug!(%member, "no hash of another member: {error:#}"))

@@ -4,7 +4,7 @@
 //! POST …/stream/control, …/stream/log      messages without end
 //! GET  …/snapshot/INDEX-TERM/VIEW          how much of it has arrived: a number of bytes, or "complete"
 //! POST …/snapshot/INDEX-TERM/VIEW/OFFSET   the rest of it
-//! GET  …/hash/APPLIED/REVISION             a hash of the data
+//! GET  …/hash/APPLIED/REVISION[/KEYSPACE]  a hash of the data
 //! ```
 //!
 //! Each request names cluster, sender and receiver. One of another cluster, or for another member, is refused with 412, and
@@ -26,7 +26,7 @@ use node::peer::PeerMessage;
 use node::roster::{ConnectionRejected, Envelope};
 use node::snapshots::TransferId;
 use state::members::Member;
-use state::{ClusterId, EntryId, LogIndex, MemberId};
+use state::{ClusterId, EntryId, KeyspaceId, LogIndex, MemberId};
 use storage::snapshots::SnapshotName;
 use telemetry::metrics::METRICS;
 use telemetry::metrics::peers::label;
@@ -44,6 +44,7 @@ pub fn router(peers: Peers) -> Router {
         .route(&format!("{PATH}/snapshot/{{name}}/{{view}}"), get(snapshot_progress))
         .route(&format!("{PATH}/snapshot/{{name}}/{{view}}/{{offset}}"), post(snapshot))
         .route(&format!("{PATH}/hash/{{applied}}/{{revision}}"), get(hash))
+        .route(&format!("{PATH}/hash/{{applied}}/{{revision}}/{{keyspace}}"), get(hash))
         .route_layer(map_request_with_state(peers.clone(), check_certificate))
         .route_layer(map_response_with_state(peers.clone(), explain_refusal))
         .with_state(peers)
@@ -234,13 +235,22 @@ async fn snapshot_progress(
     progress.await.map_err(|error| (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")))
 }
 
+#[derive(serde::Deserialize)]
+struct HashPath {
+    applied: u64,
+    revision: i64,
+    #[serde(default)]
+    keyspace: u32,
+}
+
 async fn hash(
     State(peers): State<Peers>,
-    Path((applied, revision)): Path<(u64, i64)>,
+    Path(HashPath { applied, revision, keyspace }): Path<HashPath>,
     headers: HeaderMap,
 ) -> Result<String, Refusal> {
     sender(&peers, &headers)?;
-    let json = hashes::answer(&peers.0.reader, LogIndex(applied), revision).await;
+    let json =
+        hashes::answer(&peers.0.reader, KeyspaceId(keyspace), LogIndex(applied), revision).await;
     let json = json.map_err(anyhow::Error::new);
     json.map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, format!("{error:#}\n")))
 }

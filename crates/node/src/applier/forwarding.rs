@@ -45,7 +45,7 @@ impl ForwardedQueries {
         query: &Query,
     ) -> bool {
         let is_repeated = self.origins.insert(request, origin).is_some();
-        !is_repeated || !matches!(query, Query::KeepAlive(_))
+        !is_repeated || !matches!(query.unwrapped().1, Query::KeepAlive(_))
     }
 
     /// Whether another member waits for the reply.

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use state::{ClusterTime, LeaseId, RequestId};
+use state::{ClusterTime, KeyspaceId, LeaseId, RequestId};
 
 use super::{Applier, ApplierOutputs};
 use crate::lessor::KeepAlive;
@@ -26,6 +26,7 @@ pub(super) struct WaitingKeepAlives {
 #[derive(Clone, Copy, Debug)]
 struct WaitingKeepAlive {
     request: RequestId,
+    keyspace: KeyspaceId,
     lease: LeaseId,
     /// When it came, if it waits for its renewal to be logged.
     logging_since: Option<ClusterTime>,
@@ -53,17 +54,21 @@ impl Applier {
     pub(super) fn keep_alive(
         &mut self,
         request: RequestId,
+        keyspace: KeyspaceId,
         lease: LeaseId,
         now: ClusterTime,
         outputs: &mut dyn ApplierOutputs,
     ) {
-        let result = self.lessor.keep_alive(self.state.leases(), lease, now);
-        self.answer_keep_alive(request, lease, now, result, outputs);
+        let result = self
+            .lessor_of(keyspace)
+            .map_or(KeepAlive::Unknown, |(lessor, leases)| lessor.keep_alive(leases, lease, now));
+        self.answer_keep_alive(request, keyspace, lease, now, result, outputs);
     }
 
     fn answer_keep_alive(
         &mut self,
         request: RequestId,
+        keyspace: KeyspaceId,
         lease: LeaseId,
         asked: ClusterTime,
         result: KeepAlive,
@@ -79,10 +84,15 @@ impl Applier {
                 return self.reply(request, QueryReply::KeepAlive(None), outputs);
             }
             KeepAlive::NotLeader => {
-                return self.ask_leader(request, Query::KeepAlive(lease), asked, outputs);
+                return self.ask_leader(
+                    request,
+                    Query::KeepAlive(lease).in_keyspace(keyspace),
+                    asked,
+                    outputs,
+                );
             }
         };
-        let waiting = WaitingKeepAlive { request, lease, logging_since };
+        let waiting = WaitingKeepAlive { request, keyspace, lease, logging_since };
         self.keep_alives.waiting.push_back(waiting);
     }
 
@@ -96,12 +106,15 @@ impl Applier {
         self.keep_alives.unchecked -= count;
         for _ in 0..count {
             let Some(keep_alive) = self.keep_alives.waiting.pop_front() else { return };
-            let WaitingKeepAlive { request, lease, logging_since } = keep_alive;
+            let WaitingKeepAlive { request, keyspace, lease, logging_since } = keep_alive;
             match logging_since {
-                None => self.keep_alive(request, lease, now, outputs),
+                None => self.keep_alive(request, keyspace, lease, now, outputs),
                 Some(asked) => {
-                    let result = self.lessor.logged(self.state.leases(), lease, asked, now);
-                    self.answer_keep_alive(request, lease, asked, result, outputs);
+                    let result =
+                        self.lessor_of(keyspace).map_or(KeepAlive::Unknown, |(lessor, leases)| {
+                            lessor.logged(leases, lease, asked, now)
+                        });
+                    self.answer_keep_alive(request, keyspace, lease, asked, result, outputs);
                 }
             }
         }

@@ -61,6 +61,7 @@ impl Applier {
             _ => {
                 self.time_proposed = now;
                 self.lessor.refused(now);
+                self.tenants.refused();
             }
         }
     }
@@ -71,6 +72,7 @@ impl Applier {
         }
         let mut due = Vec::new();
         self.lessor.due(self.state.leases(), now, |operation| due.push(operation));
+        self.due_in_tenants(now, &mut due);
         if due.is_empty() && self.is_time_due(now) {
             self.time_proposed = now;
             due.push(Operation::LeaseRenew(LeaseRenew::default()));
@@ -94,9 +96,7 @@ impl Applier {
         };
         let newest = self.state.time().max(self.time_proposed);
         let late = now.0 >= newest.0.saturating_add(interval_ms);
-        let has_deadlines =
-            !self.state.leases().is_empty() || !self.state.tables().auth.tokens.is_empty();
-        late && has_deadlines
+        late && self.state.has_deadlines()
     }
 
     pub(super) fn propose(

@@ -25,6 +25,8 @@ pub(super) struct ProgressPublisher {
 struct Proposed {
     applied: LogIndex,
     revision: Revision,
+    /// Of all keyspaces: it shows that keys of tenants have changed.
+    put_bytes: u64,
     member_count: usize,
     time: ClusterTime,
 }
@@ -44,14 +46,17 @@ impl Applier {
         let is_pointless = member_count < 2 || self.status.leader.is_none();
         let Some(own) = members.get(self.member).filter(|_| !is_pointless) else { return };
         let (applied, revision) = (self.state.applied(), self.state.revision());
+        let put_bytes = self.state.totals().put_bytes;
         let is_due = progress.last.is_none_or(|last| {
             let is_lost = own.applied < last.applied.0;
             // The clock of a new leader may be set back.
             let is_time = now.0.abs_diff(last.time.0) >= PROGRESS_INTERVAL_MS;
-            last.member_count != member_count || is_time && (is_lost || last.revision != revision)
+            last.member_count != member_count
+                || is_time && (is_lost || (last.revision, last.put_bytes) != (revision, put_bytes))
         });
         if is_due {
-            progress.last = Some(Proposed { applied, revision, member_count, time: now });
+            progress.last =
+                Some(Proposed { applied, revision, put_bytes, member_count, time: now });
             let publish = Publish { applied: applied.0, ..progress.publish.clone() };
             self.propose(Operation::Publish(publish), outputs);
         }

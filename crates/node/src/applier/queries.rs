@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use state::auth::{Access, needs};
 use state::command::Principal;
 use state::outcome::Refusal;
-use state::{ClusterTime, LeaseId, RequestId};
+use state::{ClusterTime, KeyspaceId, LeaseId, RequestId};
 
 use super::{Applier, ApplierOutputs};
 use crate::messages::{LeaseInfo, Query, QueryReply};
@@ -37,7 +37,14 @@ impl Applier {
 
     /// Checks whether a client of this member may ask this. The table of leases is not published, so the server cannot.
     fn permit(&self, principal: &Principal, query: &Query) -> Result<(), Refusal> {
-        let (rights, leases) = (self.state.tables().auth.rights(principal), self.state.leases());
+        let (id, query) = query.unwrapped();
+        let keyspace = match (self.state.keyspace(id), principal) {
+            (Some(keyspace), _) => keyspace,
+            // The other member may be ahead of this one. It is told that the lease does not exist, and asks again.
+            (None, Principal::Member) => return Ok(()),
+            (None, Principal::Client(_)) => return Err(Refusal::KeyspaceNotFound),
+        };
+        let (rights, leases) = (keyspace.tables().auth.rights(principal), keyspace.leases());
         rights.any_user()?;
         match query {
             Query::KeepAlive(id) => needs::permit_lease(&rights, leases, *id, Access::Write),
@@ -49,7 +56,9 @@ impl Applier {
             Query::Leases => leases
                 .by_deadline()
                 .try_for_each(|(_, id)| needs::permit_lease(&rights, leases, id, Access::Read)),
-            Query::AwaitSweep | Query::ChangeMember(_) => rights.root(),
+            Query::AwaitSweep => rights.root(),
+            Query::ChangeMember(_) if id.is_default() => rights.root(),
+            Query::ChangeMember(_) | Query::InKeyspace(..) => Err(Refusal::PermissionDenied),
         }
     }
 
@@ -60,27 +69,42 @@ impl Applier {
         query: Query,
         outputs: &mut dyn ApplierOutputs,
     ) {
-        let answer = match query {
-            Query::KeepAlive(id) => return self.keep_alive(request, id, now, outputs),
+        let (keyspace, unwrapped) = query.unwrapped();
+        let answer = match *unwrapped {
+            Query::KeepAlive(id) => return self.keep_alive(request, keyspace, id, now, outputs),
             Query::TimeToLive { .. } | Query::ChangeMember(_) if !self.lessor.is_leader() => {
                 return self.ask_leader(request, query, now, outputs);
             }
             Query::TimeToLive { lease, with_keys } => {
-                QueryReply::TimeToLive(self.lease_info(lease, with_keys, now))
+                QueryReply::TimeToLive(self.lease_info(keyspace, lease, with_keys, now))
             }
             Query::Leases => {
-                let leases = self.state.leases();
-                QueryReply::Leases(leases.by_deadline().map(|(_, id)| id).collect())
+                let leases = self
+                    .state
+                    .keyspace(keyspace)
+                    .into_iter()
+                    .flat_map(|it| it.leases().by_deadline());
+                QueryReply::Leases(leases.map(|(_, id)| id).collect())
             }
-            Query::AwaitSweep => return self.waiting_for_sweep.push(request),
-            Query::ChangeMember(change) => return self.add_change(request, change, now),
+            Query::AwaitSweep => return self.waiting_for_sweep.push((keyspace, request)),
+            Query::ChangeMember(ref change) => {
+                return self.add_change(request, change.clone(), now);
+            }
+            Query::InKeyspace(..) => panic!("{query:?} was permitted"),
         };
         self.reply(request, answer, outputs);
     }
 
-    fn lease_info(&self, id: LeaseId, keys: bool, now: ClusterTime) -> Option<LeaseInfo> {
-        let lease = self.state.leases().get(id)?;
-        let ends = self.lessor.ends(id, lease).0.cast_signed();
+    fn lease_info(
+        &mut self,
+        keyspace: KeyspaceId,
+        id: LeaseId,
+        keys: bool,
+        now: ClusterTime,
+    ) -> Option<LeaseInfo> {
+        let (lessor, leases) = self.lessor_of(keyspace)?;
+        let lease = leases.get(id)?;
+        let ends = lessor.ends(id, lease).0.cast_signed();
         // Rounded down as by etcd: a lease that was just granted has one whole second less.
         let remaining_ms = ends.saturating_sub(now.0.cast_signed()).saturating_sub(1);
         let keys = if keys { lease.keys.iter().cloned().collect() } else { Vec::new() };
@@ -92,6 +116,6 @@ impl Applier {
         self.forwarded.withdraw(requests);
         self.keep_alives.withdraw(requests);
         self.withdraw_changes(|pending| requests.contains(&pending.request()));
-        self.waiting_for_sweep.retain(|request| !requests.contains(request));
+        self.waiting_for_sweep.retain(|(_, request)| !requests.contains(request));
     }
 }

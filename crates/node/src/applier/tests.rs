@@ -78,6 +78,7 @@ impl ApplierOutputs for RecordedOutputs {
             }
             ApplierOutput::Consensus(ConsensusInput::Tables(_)) => {}
             ApplierOutput::Consensus(input) => panic!("the applier has sent {input:?}"),
+            ApplierOutput::PermissionsChanged(_) | ApplierOutput::Discard(_) => {}
             ApplierOutput::Send { to, message } => {
                 let message = PeerMessage::decode(&message).expect("it was just encoded");
                 let PeerMessage::Applier(message) = message else { panic!("{message:?}") };
@@ -225,7 +226,7 @@ impl World {
     fn watch(&mut self) {
         let range = KeyRange::from_request(Bytes::from_static(b"a"), Bytes::new());
         let watch = HubInput::Watch { stream: STREAM, range, request_id: HubRequestId(1) };
-        self.inbox.push_back(ApplierInput::Watch(watch));
+        self.inbox.push_back(ApplierInput::Watch(KeyspaceId::DEFAULT, watch));
         self.turn();
         self.outputs.said.clear();
     }
@@ -281,7 +282,7 @@ fn a_stream_whose_queue_is_full_finds_word_and_is_left_alone() {
         world.outputs.said
     );
     let rejoin = HubInput::Rejoin { stream: STREAM, request_id: HubRequestId(2) };
-    world.inbox.push_back(ApplierInput::Watch(rejoin));
+    world.inbox.push_back(ApplierInput::Watch(KeyspaceId::DEFAULT, rejoin));
     world.apply(&[(3, put(1))]);
     assert!(
         world.outputs.said.iter().any(|(what, _)| what == "reached"),

@@ -5,7 +5,7 @@ use prost::Message;
 use state::members::{Member, MemberChange};
 use state::mutants::{self, Mutant};
 use state::outcome::Refusal;
-use state::{LeaseId, MemberId, RequestId};
+use state::{KeyspaceId, LeaseId, MemberId, RequestId};
 
 use crate::messages::{LeaseInfo, ProposalError, Query, QueryReply};
 
@@ -76,6 +76,9 @@ pub(super) struct QueryRow {
     pub(super) request: u64,
     #[prost(oneof = "QueryKind", tags = "2, 3, 4, 5, 6")]
     kind: Option<QueryKind>,
+    /// From format level 3 on. A member rejects a query with a field that it does not know.
+    #[prost(uint32, tag = "7")]
+    keyspace: u32,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Oneof)]
@@ -104,6 +107,8 @@ impl QueryRow {
     /// # Panics
     /// If it is a query that no member forwards.
     pub(super) fn new(request: RequestId, query: &Query) -> QueryRow {
+        let (keyspace, query) = query.unwrapped();
+        let keyspace = if mutants::is(Mutant::RenewalInWrongKeyspace) { 0 } else { keyspace.0 };
         let kind = match query {
             Query::KeepAlive(lease) => QueryKind::KeepAlive(lease.0),
             Query::TimeToLive { lease, with_keys } => {
@@ -113,12 +118,13 @@ impl QueryRow {
             Query::ChangeMember(MemberChange::Remove(id)) => QueryKind::RemoveMember(id.0),
             Query::ChangeMember(MemberChange::Promote(id)) => QueryKind::PromoteMember(id.0),
             Query::Leases | Query::AwaitSweep => panic!("each member answers {query:?} itself"),
+            Query::InKeyspace(..) => panic!("{query:?} is wrapped twice"),
         };
-        QueryRow { request: request.0, kind: Some(kind) }
+        QueryRow { request: request.0, kind: Some(kind), keyspace }
     }
 
     pub(super) fn query(self) -> Option<Query> {
-        Some(match self.kind? {
+        let query = match self.kind? {
             QueryKind::KeepAlive(lease) => Query::KeepAlive(LeaseId(lease)),
             QueryKind::TimeToLive(row) => {
                 Query::TimeToLive { lease: LeaseId(row.lease), with_keys: row.keys }
@@ -128,7 +134,9 @@ impl QueryRow {
             QueryKind::PromoteMember(id) => {
                 Query::ChangeMember(MemberChange::Promote(MemberId(id)))
             }
-        })
+        };
+        let is_valid = self.keyspace == 0 || !matches!(query, Query::ChangeMember(_));
+        is_valid.then(|| query.in_keyspace(KeyspaceId(self.keyspace)))
     }
 }
 

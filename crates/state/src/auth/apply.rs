@@ -10,9 +10,9 @@ use crate::command::auth::{
     self, AddUser, AuthOperation, ChangePassword, GrantPermission, IssueToken, Permission,
     RevokePermission, UserRole,
 };
+use crate::keyspace::Keyspace;
 use crate::outcome::{CommandResult, Outcome, Refusal};
 use crate::schema::{Table, meta};
-use crate::state::State;
 use crate::types::KeyRange;
 
 /// What a change did to the users and roles.
@@ -24,7 +24,7 @@ enum Changed {
     No,
 }
 
-impl State {
+impl Keyspace {
     pub(crate) fn apply_auth(&mut self, command: auth::Auth) -> CommandResult {
         let operation = command.operation.expect("decoding refuses an empty change");
         let changed = match operation {
@@ -56,11 +56,11 @@ impl State {
         }
     }
 
-    fn auth_mut(&mut self) -> &mut Auth {
+    pub(crate) fn auth_mut(&mut self) -> &mut Auth {
         &mut Arc::make_mut(&mut self.tables).auth
     }
 
-    fn write_auth(&mut self) {
+    pub(crate) fn write_auth(&mut self) {
         let auth = &self.tables.auth;
         let row = Bytes::copy_from_slice(&meta::encode_auth(auth.is_enabled, auth.revision));
         self.set_row(Table::Meta, Bytes::from_static(meta::AUTH), row);

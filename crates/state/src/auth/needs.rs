@@ -20,11 +20,14 @@ pub fn permit(rights: &Rights, leases: &Leases, operation: &Operation) -> Result
     match operation {
         Operation::Put(put) => permit_put(rights, leases, put),
         Operation::DeleteRange(delete) => permit_delete(rights, delete),
+        Operation::DeleteInSteps(delete) => rights.keys(&delete.keys(), Access::Write),
         Operation::Txn(txn) => permit_txn(rights, leases, txn),
         Operation::Replay(replay) => {
             replay.txn.iter().try_for_each(|txn| permit_txn(rights, leases, txn))
         }
         Operation::Range(range) => permit_range(rights, range),
+        // It is unwrapped before, and checked with the users of its keyspace.
+        Operation::InKeyspace(_) => Err(Refusal::PermissionDenied),
         Operation::LeaseGrant(_) => rights.any_user(),
         Operation::LeaseRevoke(revoke) => {
             rights.any_user()?;
@@ -37,7 +40,9 @@ pub fn permit(rights: &Rights, leases: &Leases, operation: &Operation) -> Result
         | Operation::Downgrade(_)
 | Operation::RaiseLevel(_)
         | Operation::Auth(_)
+        | Operation::Keyspace(_)
         // Only members propose these.
+        | Operation::DeleteStep(_)
         | Operation::LeaseExpire(_)
         | Operation::LeaseRenew(_)
         | Operation::Publish(_)

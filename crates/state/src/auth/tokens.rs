@@ -121,6 +121,11 @@ impl TokenDeadlines {
         self.0.remove(&(token.deadline_ms, digest.clone()));
     }
 
+    /// When the last token ends.
+    pub(crate) fn last(&self) -> ClusterTime {
+        ClusterTime(self.0.last().map_or(0, |(deadline_ms, _)| *deadline_ms))
+    }
+
     /// The token that ended first, if one has ended by now.
     pub(super) fn first_ended(&self, now: ClusterTime) -> Option<Bytes> {
         let (deadline_ms, digest) = self.0.first()?;

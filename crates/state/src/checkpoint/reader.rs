@@ -15,14 +15,15 @@ use bytes::Bytes;
 use super::writer::padding;
 use super::{
     CHUNK_CRC_BYTES, CHUNK_HEAD_BYTES, CheckpointError, CheckpointHeader, END_BYTES, FLAG_PUT,
-    FLAG_TOMBSTONE, FORMAT_VERSION, MAGIC, PAYLOAD_BYTES_MAX, PREAMBLE_BYTES, RECORD_HEAD_BYTES,
-    ROW_HEAD_BYTES, SECTION_END, SECTION_HEADER, SECTION_HISTORY,
+    FLAG_TOMBSTONE, FORMAT_VERSION, KEYSPACES_VERSION, MAGIC, PAYLOAD_BYTES_MAX, PREAMBLE_BYTES,
+    RECORD_HEAD_BYTES, ROW_HEAD_BYTES, SECTION_END, SECTION_HEADER, SECTION_HISTORY,
+    SECTION_KEYSPACE,
 };
 use crate::engine::{EngineBatch, Write};
 use crate::mutants::{self, Mutant};
 use crate::mvcc::record::Record;
 use crate::schema::{Table, meta};
-use crate::types::{Revision, Version};
+use crate::types::{KeyspaceId, Revision, Version};
 
 /// The most bytes in rows of [`meta`]: a real state has a few hundred.
 const META_BYTES_MAX: usize = 1024 * 1024;
@@ -55,8 +56,13 @@ pub struct CheckpointReader {
     header: Option<CheckpointHeader>,
     /// The beginning of an entry that continues in the next chunk.
     pending: Vec<u8>,
+    has_keyspaces: bool,
+    /// The keyspace whose sections are being read.
+    keyspace: KeyspaceId,
     last_key: Option<Bytes>,
     last_version: Option<Version>,
+    /// The revision of the last change of `default`.
+    newest: Revision,
     meta: Vec<Write>,
     meta_bytes: usize,
     rows: u64,
@@ -172,8 +178,13 @@ impl CheckpointReader {
         let is_full = payload.len() == PAYLOAD_BYTES_MAX;
         let goes_on = section == last && was_full;
         if !goes_on {
-            if rank(section).is_none_or(|rank_now| Some(rank_now) <= rank(last))
+            // The sections of a tenant begin anew.
+            let rank_before =
+                if last == SECTION_KEYSPACE { rank(SECTION_HEADER) } else { rank(last) };
+            let is_of_keyspaces = [SECTION_KEYSPACE, Table::Keyspace.prefix()].contains(&section);
+            if rank(section).is_none_or(|rank_now| Some(rank_now) <= rank_before)
                 || (self.header.is_none() && section != SECTION_HEADER)
+                || (is_of_keyspaces && !self.has_keyspaces)
             {
                 return Err(CheckpointError::Section { offset, section });
             }
@@ -183,14 +194,31 @@ impl CheckpointReader {
             self.last_key = None;
         }
         self.stage = Stage::Chunks { section, was_full: is_full };
+        let mut writes = Vec::new();
         match (section, Table::from_prefix(section)) {
             (SECTION_HEADER, _) => self.take_header(payload),
+            (SECTION_KEYSPACE, _) => self.take_keyspace(payload),
             (SECTION_END, _) => self.take_end(payload),
-            (_, Some(table)) => {
-                self.take_entries(payload, |reader, bytes| reader.take_rows(table, bytes, batch))
+            (_, Some(table)) => self
+                .take_entries(payload, |reader, bytes| reader.take_rows(table, bytes, &mut writes)),
+            _ => {
+                self.take_entries(payload, |reader, bytes| reader.take_records(bytes, &mut writes))
             }
-            _ => self.take_entries(payload, |reader, bytes| reader.take_records(bytes, batch)),
+        }?;
+        if self.keyspace.is_default() {
+            batch.writes.append(&mut writes);
+        } else if !writes.is_empty() {
+            batch.writes.push(Write::In(self.keyspace, writes));
         }
+        Ok(())
+    }
+
+    fn take_keyspace(&mut self, payload: &[u8]) -> Result<(), CheckpointError> {
+        let id = payload.try_into().ok().map(u32::from_be_bytes).map(KeyspaceId);
+        let error = CheckpointError::Section { offset: self.offset, section: SECTION_KEYSPACE };
+        self.keyspace = id.filter(|id| *id > self.keyspace).ok_or(error)?;
+        self.last_version = None;
+        Ok(())
     }
 
     fn take_preamble(&mut self, bytes: &[u8]) -> Result<(), CheckpointError> {
@@ -205,8 +233,9 @@ impl CheckpointReader {
         }
         match u32::from_be_bytes([a, b, c, d]) {
             FORMAT_VERSION => {}
+            KEYSPACES_VERSION => self.has_keyspaces = true,
             0 => return Err(CheckpointError::Version { version: 0 }),
-            version => return Err(CheckpointError::Newer { version, newest: FORMAT_VERSION }),
+            version => return Err(CheckpointError::Newer { version, newest: KEYSPACES_VERSION }),
         }
         self.crc = crc32c::crc32c(bytes);
         // Section 0 does not exist and ranks below all others.
@@ -244,7 +273,7 @@ impl CheckpointReader {
         &mut self,
         table: Table,
         bytes: &[u8],
-        batch: &mut EngineBatch,
+        writes: &mut Vec<Write>,
     ) -> Result<usize, CheckpointError> {
         let offset = self.offset;
         let mut rest = bytes;
@@ -258,11 +287,11 @@ impl CheckpointReader {
             self.rows += 1;
             let size = key.len() + value.len();
             let row = Write::Put(table, key, Bytes::copy_from_slice(value));
-            if table == Table::Meta {
+            if table == Table::Meta && self.keyspace.is_default() {
                 self.meta_bytes += size;
                 self.meta.push(row);
             } else {
-                batch.writes.push(row);
+                writes.push(row);
             }
         }
         if table == Table::Meta && self.meta_bytes + rest.len() > META_BYTES_MAX {
@@ -274,10 +303,13 @@ impl CheckpointReader {
     fn take_records(
         &mut self,
         bytes: &[u8],
-        batch: &mut EngineBatch,
+        writes: &mut Vec<Write>,
     ) -> Result<usize, CheckpointError> {
         let offset = self.offset;
-        let newest = self.header.map_or(Revision(0), |header| header.revision);
+        let newest = match self.keyspace.is_default() {
+            true => self.header.map_or(Revision(0), |header| header.revision),
+            false => Revision(Revision::MAX.0 - 1),
+        };
         let mut rest = bytes;
         while let Some((head, wire, after)) = split_record(rest) {
             let (version, tombstone) =
@@ -289,8 +321,11 @@ impl CheckpointReader {
                 .map_err(|source| CheckpointError::Record { offset, source })?;
             rest = after;
             self.last_version = Some(version);
+            if self.keyspace.is_default() {
+                self.newest = version.main;
+            }
             self.records += 1;
-            batch.writes.push(Write::Append(record));
+            writes.push(Write::Append(record));
         }
         Ok(bytes.len() - rest.len())
     }
@@ -326,8 +361,7 @@ impl CheckpointReader {
         };
         let rows = [row(meta::APPLIED), row(meta::REVISION), row(meta::COMPACTED)];
         let mut expected = CheckpointHeader::of_rows(header.cluster, rows)?;
-        let newest = self.last_version.map_or(Revision(0), |version| version.main);
-        expected.revision = expected.revision.max(newest);
+        expected.revision = expected.revision.max(self.newest);
         (expected == header).then_some(())
     }
 }
@@ -337,7 +371,8 @@ fn rank(section: u8) -> Option<usize> {
     match section {
         SECTION_HEADER => Some(0),
         SECTION_HISTORY => Some(Table::ALL.len() + 1),
-        SECTION_END => Some(Table::ALL.len() + 2),
+        SECTION_KEYSPACE => Some(Table::ALL.len() + 2),
+        SECTION_END => Some(Table::ALL.len() + 3),
         _ => Some(Table::from_prefix(section)?.position() + 1),
     }
 }

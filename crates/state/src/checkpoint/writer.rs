@@ -7,6 +7,7 @@
 //!
 //! It has no thread and no queue: between two calls it only holds the view and the rest of an entry.
 
+use std::collections::VecDeque;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -14,19 +15,25 @@ use bytes::Bytes;
 
 use super::{
     ALIGNMENT, CHUNK_CRC_BYTES, CHUNK_HEAD_BYTES, CheckpointHeader, END_BYTES, FLAG_PUT,
-    FLAG_TOMBSTONE, FORMAT_VERSION, HEADER_BYTES, MAGIC, PAYLOAD_BYTES_MAX, PREAMBLE_BYTES,
-    RECORD_HEAD_BYTES, ROW_HEAD_BYTES, SECTION_END, SECTION_HEADER, SECTION_HISTORY,
+    FLAG_TOMBSTONE, FORMAT_VERSION, HEADER_BYTES, KEYSPACES_VERSION, MAGIC, PAYLOAD_BYTES_MAX,
+    PREAMBLE_BYTES, RECORD_HEAD_BYTES, ROW_HEAD_BYTES, SECTION_END, SECTION_HEADER,
+    SECTION_HISTORY, SECTION_KEYSPACE,
 };
+use crate::catalog::Catalog;
 use crate::engine::{ContentSize, EngineError, EngineView, SectionSize};
 use crate::mvcc::record::Record;
 use crate::schema::{Table, meta};
-use crate::types::{ClusterId, Version};
+use crate::types::{ClusterId, KeyspaceId, Version};
 
 /// Converts a view into the bytes of a checkpoint; see the [module](super) for the format.
 ///
 /// Holds the view, one chunk and the largest entry.
 pub struct CheckpointWriter {
+    /// The keyspace that is being written.
     view: Arc<dyn EngineView>,
+    /// Those that follow it.
+    tenants: VecDeque<(KeyspaceId, Arc<dyn EngineView>)>,
+    version: u32,
     header: CheckpointHeader,
     next: Next,
     /// Bytes of the current section that did not fit into the previous chunk.
@@ -50,6 +57,7 @@ enum Next {
     History {
         from: Version,
     },
+    /// Of a keyspace.
     End,
     Nothing,
 }
@@ -64,8 +72,19 @@ impl CheckpointWriter {
         cluster: ClusterId,
     ) -> Result<CheckpointWriter, EngineError> {
         let header = CheckpointHeader::of(&*view, cluster)?;
+        // Deleted tenants are left out: each member removes them at its own pace.
+        let catalog = Catalog::read(&*view)?;
+        let ids = catalog.tenants().map(|definition| definition.keyspace_id());
+        let tenants: VecDeque<_> = ids.map(|id| (id, view.keyspace(id))).collect();
+        let content = view.content_size();
+        let has_catalog = content.tables[Table::Keyspace.position()].entries > 0;
         Ok(CheckpointWriter {
-            total_bytes: stream_bytes(&view.content_size()),
+            total_bytes: stream_bytes(
+                &content,
+                tenants.iter().map(|(_, view)| view.content_size()),
+            ),
+            version: if has_catalog { KEYSPACES_VERSION } else { FORMAT_VERSION },
+            tenants,
             view,
             header,
             next: Next::Header,
@@ -112,7 +131,14 @@ impl CheckpointWriter {
                     (table.prefix(), self.fill_rows(table, position, from)?)
                 }
                 Next::History { from } => (SECTION_HISTORY, self.fill_history(from)?),
-                Next::End => (SECTION_END, self.end()),
+                Next::End => match self.tenants.pop_front() {
+                    Some((id, view)) => {
+                        (self.view, self.next) =
+                            (view, Next::Rows { position: 0, from: Vec::new() });
+                        (SECTION_KEYSPACE, self.chunk_of(&id.0.to_be_bytes()))
+                    }
+                    None => (SECTION_END, self.end()),
+                },
             };
             // Empty if the section has no entries, or if they exactly filled the chunks before.
             if payload.len() > CHUNK_HEAD_BYTES {
@@ -216,7 +242,7 @@ impl CheckpointWriter {
         chunk[0] = section;
         chunk[1..CHUNK_HEAD_BYTES].copy_from_slice(&length.to_be_bytes());
         if self.written_bytes == 0 {
-            chunk.splice(0..0, MAGIC.into_iter().chain(FORMAT_VERSION.to_be_bytes()));
+            chunk.splice(0..0, MAGIC.into_iter().chain(self.version.to_be_bytes()));
         }
         self.crc = crc32c::crc32c_append(self.crc, &chunk);
         chunk.extend_from_slice(&self.crc.to_be_bytes());
@@ -268,15 +294,20 @@ impl CheckpointHeader {
 }
 
 /// The length of the stream for a state of this size.
-fn stream_bytes(content: &ContentSize) -> u64 {
+fn stream_bytes(default: &ContentSize, tenants: impl Iterator<Item = ContentSize>) -> u64 {
     const OVERHEAD: u64 = (CHUNK_HEAD_BYTES + CHUNK_CRC_BYTES) as u64;
     let section = |size: &SectionSize, head_bytes: usize| {
         let bytes = size.bytes + size.entries * head_bytes as u64;
         bytes + bytes.div_ceil(PAYLOAD_BYTES_MAX as u64) * OVERHEAD
     };
-    let tables: u64 = content.tables.iter().map(|size| section(size, ROW_HEAD_BYTES)).sum();
+    let keyspace = |content: &ContentSize| {
+        let tables: u64 = content.tables.iter().map(|size| section(size, ROW_HEAD_BYTES)).sum();
+        tables + section(&content.history, RECORD_HEAD_BYTES)
+    };
+    let tenants: u64 =
+        tenants.map(|content| OVERHEAD + size_of::<u32>() as u64 + keyspace(&content)).sum();
     let start = (PREAMBLE_BYTES + HEADER_BYTES) as u64 + OVERHEAD;
-    let before_end = start + tables + section(&content.history, RECORD_HEAD_BYTES);
+    let before_end = start + keyspace(default) + tenants;
     before_end + OVERHEAD + END_BYTES as u64 + padding(before_end) as u64
 }
 

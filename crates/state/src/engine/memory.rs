@@ -1,7 +1,7 @@
 //! The memory engine: history and tables in copy-on-write trees.
 //!
 //! ```text
-//! MemoryEngine ── Arc<MemoryView> { history: CowTree<Record>, tables: [CowTree<Row>; 7], bytes }
+//! MemoryEngine ── Arc<MemoryView> { history: CowTree<Record>, tables: [CowTree<Row>; 8], keyspaces }
 //!                      └── view() hands out the same Arc; the next commit copies what it changes
 //! ```
 //!
@@ -33,13 +33,14 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use crate::engine::by_keyspace::ByKeyspace;
 use crate::engine::cow_tree::{CowTree, Row};
 use crate::engine::{
     ContentSize, Engine, EngineBatch, EngineError, EngineSize, EngineView, Forgotten, Write,
 };
 use crate::mvcc::record::{Record, RecordKind};
 use crate::schema::Table;
-use crate::types::{LogIndex, Version};
+use crate::types::{KeyspaceId, LogIndex, Version};
 
 /// Keeps everything in memory. A clone is a second engine in the same state, and cheap.
 #[derive(Clone, Default)]
@@ -54,6 +55,9 @@ struct MemoryView {
     /// By position in [`Table::ALL`].
     tables: [CowTree<Row>; Table::ALL.len()],
     content: ContentSize,
+    /// The other keyspaces, and the sum of their bytes.
+    keyspaces: ByKeyspace<MemoryView>,
+    keyspaces_bytes: u64,
 }
 
 impl MemoryEngine {
@@ -89,7 +93,7 @@ impl Engine for MemoryEngine {
     /// Exact, not rounded to pages, so that removed changes count at once. Nodes and allocator overhead are
     /// not counted: the same data must have the same size on every member.
     fn size(&self) -> EngineSize {
-        let bytes = self.now.content.data_bytes();
+        let bytes = self.now.content.data_bytes() + self.now.keyspaces_bytes;
         EngineSize { total_bytes: bytes, in_use_bytes: bytes }
     }
 }
@@ -116,6 +120,17 @@ impl MemoryView {
                 if let Some(old) = self.tables[at].remove(&key) {
                     self.content.tables[at].take((old.key.len() + old.value.len()) as u64);
                 }
+            }
+            Write::In(id, writes) => {
+                let mut view = self
+                    .keyspaces
+                    .get(id)
+                    .map_or_else(Default::default, |view| MemoryView::clone(view));
+                self.keyspaces_bytes -= view.content.entry_bytes();
+                writes.into_iter().for_each(|write| view.apply(write));
+                let bytes = view.content.entry_bytes();
+                self.keyspaces_bytes += bytes;
+                self.keyspaces.set(id, (bytes > 0).then_some(view));
             }
         }
     }
@@ -173,6 +188,15 @@ impl EngineView for MemoryView {
 
     fn newest(&self) -> Version {
         self.history.last().map_or_else(Version::default, Record::version)
+    }
+
+    fn keyspaces(&self) -> Vec<KeyspaceId> {
+        self.keyspaces.ids()
+    }
+
+    fn keyspace(&self, id: KeyspaceId) -> Arc<dyn EngineView> {
+        let view: Arc<MemoryView> = self.keyspaces.get(id).cloned().unwrap_or_default();
+        view
     }
 }
 

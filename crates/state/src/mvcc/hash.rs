@@ -78,7 +78,8 @@ pub fn hash_all(view: &dyn EngineView, budget: &ReadBudget) -> Result<u32, ReadE
         crc = append(crc, record);
         next()
     })?;
-    for table in Table::ALL {
+    // Releases without keyspaces must get the same hash.
+    for table in Table::ALL.into_iter().filter(|table| *table != Table::Keyspace) {
         crc = crc32c::crc32c_append(crc, &[table.prefix()]);
         view.scan(table, b"", &mut |key, value| {
             if !(table == Table::Meta && key == meta::APPLIED) {

@@ -56,7 +56,9 @@ mod view;
 
 use garbage::Garbage;
 use leaf::{Slot, Visibility};
-use published::{LIVENESS_CHANGES_MAX, LivenessChange, PublishedTrees};
+use published::{
+    LIVENESS_CHANGES_MAX, LivenessChange, PublishedTrees, RING_REVISIONS, RING_REVISIONS_SMALL,
+};
 use tree::Tree;
 pub use view::{HistoryHold, IndexReader, IndexView, ScanEnd, ViewError};
 
@@ -92,9 +94,18 @@ impl KeyIndex {
     /// An empty index of a store at `revision`, compacted at `compacted` (`None`: never). To load
     /// it, add all changes up to `revision`, then publish that.
     pub fn new(revision: Revision, compacted: Option<Revision>) -> KeyIndex {
+        KeyIndex::with_ring(revision, compacted, RING_REVISIONS)
+    }
+
+    /// The same for one of many: it keeps less memory for the readers of recent revisions.
+    pub fn small(revision: Revision, compacted: Option<Revision>) -> KeyIndex {
+        KeyIndex::with_ring(revision, compacted, RING_REVISIONS_SMALL)
+    }
+
+    fn with_ring(revision: Revision, compacted: Option<Revision>, ring_revisions: u16) -> KeyIndex {
         let tree = Tree::new();
         KeyIndex {
-            published: PublishedTrees::new(revision, compacted, tree.clone()),
+            published: PublishedTrees::new(revision, compacted, tree.clone(), ring_revisions),
             tree,
             garbage: Garbage::default(),
             liveness_changes: Vec::new(),

@@ -7,9 +7,9 @@ use bytes::Bytes;
 
 use crate::command::{DeleteRange, Put};
 use crate::engine::{EngineError, StoredChange};
+use crate::keyspace::Keyspace;
 use crate::mvcc::record::{PutFields, Record};
 use crate::outcome::{DeleteOutcome, Event, PutOutcome};
-use crate::state::State;
 use crate::types::{KeyRange, LeaseId, Revision, Version};
 
 use std::ops::ControlFlow;
@@ -18,7 +18,9 @@ use std::ops::ControlFlow;
 pub(crate) struct Change {
     /// The revision of its changes, if there are any.
     pub(crate) main: Revision,
-    /// The events in order. Their count is the sub-revision of the next change.
+    /// The changes that earlier steps of a [`Deletion`](crate::tenant::Deletion) have made at this revision.
+    pub(crate) earlier: u32,
+    /// The events in order. With the earlier changes, their count is the sub-revision of the next one.
     pub(crate) events: Vec<Event>,
 }
 
@@ -29,13 +31,15 @@ impl Change {
     }
 
     fn next(&self) -> Version {
-        let sub = u32::try_from(self.events.len()).expect("fewer than 2^32 changes at once");
+        let sub =
+            u32::try_from(self.events.len()).ok().and_then(|count| count.checked_add(self.earlier));
+        let sub = sub.expect("fewer than 2^32 changes at once");
         Version { main: self.main, sub }
     }
 }
 
-impl State {
-    /// Sets a key. The caller has called [`State::check_put`].
+impl Keyspace {
+    /// Sets a key. The caller has called [`Keyspace::check_put`].
     pub(crate) fn put(
         &mut self,
         change: &mut Change,
@@ -112,13 +116,13 @@ impl State {
         records
     }
 
-    fn delete(&mut self, change: &mut Change, victim: Record) {
+    pub(crate) fn delete(&mut self, change: &mut Change, victim: Record) {
         let tombstone = Record::tombstone(change.next(), victim.key());
         self.move_lease(victim.key(), victim.fields().lease, LeaseId::NONE);
         self.add_version(change, tombstone, Some(victim));
     }
 
-    fn move_lease(&mut self, key: &[u8], from: LeaseId, to: LeaseId) {
+    pub(crate) fn move_lease(&mut self, key: &[u8], from: LeaseId, to: LeaseId) {
         if from != to {
             if from != LeaseId::NONE {
                 self.leases.detach(from, key);
@@ -131,6 +135,9 @@ impl State {
 
     /// Adds the new version of a key to the index, the history, the hashes and the events.
     fn add_version(&mut self, change: &mut Change, record: Record, before: Option<Record>) {
+        if let Some(usage) = &mut self.usage {
+            usage.add(&record, before.as_ref());
+        }
         let previous = match before {
             // Changed twice in one transaction: watchers get the version before the transaction.
             Some(before) if before.revision() == change.main => {
@@ -140,8 +147,7 @@ impl State {
         };
         let superseded = if record.is_put() {
             self.totals.put_bytes += (record.key().len() + record.value().len()) as u64;
-            let kept = self.engine.keeps_values_resident();
-            self.index.put(if kept { record.clone() } else { record.without_value() })
+            self.index.put(if self.is_resident { record.clone() } else { record.without_value() })
         } else {
             self.index.delete(record.clone())
         };

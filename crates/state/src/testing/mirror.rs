@@ -30,7 +30,7 @@ use crate::engine::{
 };
 use crate::mvcc::record::Record;
 use crate::schema::Table;
-use crate::types::{LogIndex, Version};
+use crate::types::{KeyspaceId, LogIndex, Version};
 
 /// Runs two engines as one and compares what they show.
 #[derive(Clone)]
@@ -182,6 +182,16 @@ impl EngineView for MirrorView {
     /// That of the first: one of them may name a change that is forgotten.
     fn newest(&self) -> Version {
         self.first.newest()
+    }
+
+    fn keyspaces(&self) -> Vec<KeyspaceId> {
+        let ids = self.first.keyspaces();
+        agree("keyspaces", &(), &ids, &self.second.keyspaces());
+        ids
+    }
+
+    fn keyspace(&self, id: KeyspaceId) -> Arc<dyn EngineView> {
+        Arc::new(MirrorView { first: self.first.keyspace(id), second: self.second.keyspace(id) })
     }
 }
 

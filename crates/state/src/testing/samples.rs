@@ -3,11 +3,13 @@
 use std::ops::ControlFlow;
 
 use proptest::prelude::*;
+use prost::Message as _;
 
+use crate::catalog::{self, Definition};
 use crate::engine::{EngineBatch, EngineView, Forgotten, Write};
 use crate::mvcc::record::{PutFields, Record};
 use crate::schema::{Table, meta};
-use crate::types::{LeaseId, LogIndex, Revision, Term, Version};
+use crate::types::{KeyspaceId, LeaseId, LogIndex, Revision, Term, Version};
 
 /// The row with the applied index.
 pub fn applied(index: u64, term: u64) -> Write {
@@ -58,15 +60,40 @@ pub fn dump(view: &dyn EngineView) -> Vec<String> {
         ControlFlow::Continue(())
     })
     .expect("memory");
+    for id in view.keyspaces() {
+        lines.extend(dump(&*view.keyspace(id)).into_iter().map(|line| format!("{id}: {line}")));
+    }
     lines
 }
 
 /// Batches that a state machine may commit: each has up to four changes at its own revision, may remove old
 /// changes, and changes rows.
+///
+/// Some of them also write to two other keyspaces, which have the same versions and row keys.
 pub fn batches() -> impl Strategy<Value = Vec<EngineBatch>> {
+    let others = prop::collection::vec(batches_of_one_keyspace(), 0..3);
+    (batches_of_one_keyspace(), others).prop_map(|(mut batches, others)| {
+        for (id, other) in (1..).map(KeyspaceId).zip(others) {
+            for (batch, EngineBatch { writes }) in batches.iter_mut().zip(other) {
+                batch.writes.extend([Write::In(id, writes), definition(id)]);
+            }
+        }
+        batches
+    })
+}
+
+/// The row of the catalog for a keyspace.
+pub fn definition(id: KeyspaceId) -> Write {
+    let definition = Definition { id: id.0, name: format!("k{}", id.0), ..Definition::default() };
+    Write::Put(Table::Keyspace, catalog::row_key(id), definition.encode_to_vec().into())
+}
+
+fn batches_of_one_keyspace() -> impl Strategy<Value = Vec<EngineBatch>> {
     let change =
         (prop::bool::weighted(0.2), "[a-d]{1,3}", prop::collection::vec(any::<u8>(), 0..40));
-    let row = (0..Table::ALL.len(), "[a-c]{1,2}", prop::option::of("[x-z]{0,5}"));
+    let tables: Vec<Table> =
+        Table::ALL.into_iter().filter(|table| *table != Table::Keyspace).collect();
+    let row = (prop::sample::select(tables), "[a-c]{1,2}", prop::option::of("[x-z]{0,5}"));
     let turn = (
         prop::collection::vec(change, 0..4),
         prop::collection::vec(row, 0..3),
@@ -94,8 +121,8 @@ pub fn batches() -> impl Strategy<Value = Vec<EngineBatch>> {
             }
             for (table, key, value) in rows {
                 writes.push(match value {
-                    Some(value) => Write::Put(Table::ALL[table], key.into(), value.into()),
-                    None => Write::Delete(Table::ALL[table], key.into()),
+                    Some(value) => Write::Put(table, key.into(), value.into()),
+                    None => Write::Delete(table, key.into()),
                 });
             }
             writes.extend([applied(index, 1 + index / 20), revision(main)]);

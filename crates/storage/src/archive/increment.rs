@@ -38,7 +38,7 @@ impl Increment {
             ControlFlow::Continue(())
         })?;
         let (totals, rows) = (HistoryTotals { size, newest: view.newest() }, Arc::clone(&view));
-        Ok(JoinedView { history: LaterChanges { view, after, revision }, totals, rows })
+        Ok(JoinedView::join(LaterChanges { view, after, revision }, totals, rows))
     }
 
     pub fn name(&self, time_ms: u64) -> BackupName {

@@ -131,7 +131,7 @@ impl ArchivedState {
         }
         writes.extend(revisions(plan, &*tables)?);
         let history = Pieces { pieces, master: master.cloned(), open: Mutex::default() };
-        Ok(JoinedView { history, totals, rows: in_memory(writes)?.view() })
+        Ok(JoinedView::join(history, totals, in_memory(writes)?.view()))
     }
 }
 

@@ -86,7 +86,8 @@ impl EtcdDatabase {
         let mut file = EtcdFile { database, history, applied, bumped: None };
         let mut totals = HistoryTotals::default();
         let revision = file.check_history(&mut totals, report)?;
-        Ok(JoinedView { rows: file.read_rows(revision)?.view(), history: file, totals })
+        let rows = file.read_rows(revision)?.view();
+        Ok(JoinedView::join(file, totals, rows))
     }
 
     pub(super) fn database(&self) -> &Database {

@@ -96,7 +96,7 @@ impl CheckpointFile {
         pass.reader.finish(&mut batch)?;
         batch.writes.into_iter().for_each(keep);
         let history = CheckpointFile { pass: Mutex::new(content.begin()?), content };
-        Ok(JoinedView { history, totals, rows: in_memory(rows)?.view() })
+        Ok(JoinedView::join(history, totals, in_memory(rows)?.view()))
     }
 }
 

@@ -49,7 +49,7 @@ impl Engine for LayeredEngine {
         totals.size.entries += later.size.entries;
         totals.size.bytes += later.size.bytes;
         totals.newest = totals.newest.max(later.newest);
-        Arc::new(JoinedView { rows: Arc::clone(&added), history: Layers { backup, added }, totals })
+        Arc::new(JoinedView::join(Layers { backup, added: Arc::clone(&added) }, totals, added))
     }
 
     fn durable_index(&self) -> LogIndex {

@@ -95,7 +95,7 @@ impl RestoredState {
 
     pub fn view(&self) -> Arc<dyn EngineView> {
         let (history, rows) = (Arc::clone(&self.history), Arc::clone(&self.rows));
-        Arc::new(JoinedView { totals: HistoryTotals::of(&*history), history, rows })
+        Arc::new(JoinedView::join(history, HistoryTotals::of(&*self.history), rows))
     }
 }
 
@@ -117,7 +117,7 @@ fn kept_rows(backup: &dyn EngineView) -> Result<Vec<Write>, EngineError> {
 fn stays(table: Table, key: &[u8], row: &[u8]) -> bool {
     match table {
         Table::User | Table::Role => true,
-        Table::Lease | Table::Member | Table::Token => false,
+        Table::Lease | Table::Member | Table::Token | Table::Keyspace => false,
         Table::Meta => {
             [meta::AUTH, meta::BUMPED, meta::CLUSTER_TIME, meta::COMPACTED].contains(&key)
         }

@@ -7,8 +7,13 @@
 //! | `tables` | the table's prefix · key of the row | the row |
 //! | `default` | a name | format, owner, counts |
 //!
+//! The keys of another keyspace than `default` begin with a [`Scope`], and so follow all those of `default`.
+//!
 //! `state` defines what a record and a row contain.
 
+use std::borrow::Cow;
+
+use state::KeyspaceId;
 use state::engine::SectionSize;
 use state::mvcc::hash::change_crc;
 use state::mvcc::record::Record;
@@ -29,12 +34,38 @@ pub(super) const FAMILIES: [&str; 4] = [METADATA, HISTORY, CHANGES, TABLES];
 pub(super) const FORMAT: &[u8] = b"format";
 /// Cluster and member; 16 bytes.
 pub(super) const OWNER: &[u8] = b"owner";
-/// The number of changes in the history, and their bytes; 16 bytes.
+/// The number of changes in the history, and their bytes; 16 bytes. Each keyspace that has changes has one.
 pub(super) const COUNTS: &[u8] = b"counts";
 
 /// The first byte of a row of [`CHANGES`]. Rows of format 1 have no CRC and begin with the tag of the
 /// record's key, which is another byte.
 const WITH_CRC: u8 = b'=';
+
+/// The first byte of a [`Scope`]. No revision, table or name of metadata begins with it.
+pub(super) const SCOPED: u8 = 0xff;
+
+/// What precedes the keys of a keyspace: nothing for `default`, and otherwise [`SCOPED`] and its id in 4 bytes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Scope(pub(super) KeyspaceId);
+
+impl Scope {
+    pub(super) fn key(self, key: &[u8]) -> Cow<'_, [u8]> {
+        match self.0.is_default() {
+            true => key.into(),
+            false => [&[SCOPED][..], &self.0.0.to_be_bytes(), key].concat().into(),
+        }
+    }
+
+    /// The scope of a key in RocksDB, and the rest of it.
+    pub(super) fn split(key: &[u8]) -> (Scope, &[u8]) {
+        match key.split_first_chunk::<5>() {
+            Some((&[SCOPED, a, b, c, d], rest)) => {
+                (Scope(KeyspaceId(u32::from_be_bytes([a, b, c, d]))), rest)
+            }
+            _ => (Scope::default(), key),
+        }
+    }
+}
 
 /// The contents of a row of [`CHANGES`].
 pub(super) struct ChangeRow<'a> {
@@ -63,16 +94,13 @@ pub(super) fn parse_change_row(row: &[u8]) -> ChangeRow<'_> {
     }
 }
 
-pub(super) fn row_key(table: Table, key: &[u8]) -> Vec<u8> {
-    let mut row = Vec::with_capacity(1 + key.len());
-    row.push(table.prefix());
-    row.extend_from_slice(key);
-    row
+pub(super) fn row_key(scope: Scope, table: Table, key: &[u8]) -> Vec<u8> {
+    [&scope.key(&[table.prefix()]), key].concat()
 }
 
 /// The table and the key within it. Returns `None` if the engine does not write such a key.
 pub(super) fn parse_row_key(row: &[u8]) -> Option<(Table, &[u8])> {
-    let (&prefix, key) = row.split_first()?;
+    let (&prefix, key) = Scope::split(row).1.split_first()?;
     Some((Table::from_prefix(prefix)?, key))
 }
 

@@ -4,22 +4,25 @@
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
-use rocksdb::{Cache, DB, ErrorKind, IteratorMode, WriteBatch, WriteOptions};
-use state::engine::{ContentSize, EngineError, SectionSize};
+use rocksdb::{Cache, DB, Direction, ErrorKind, IteratorMode, WriteBatch, WriteOptions};
+use state::engine::EngineError;
 use state::mvcc::history_key::HistoryKey;
 use state::schema::{Table, meta};
-use state::{ClusterId, LogIndex, MemberId, Version};
+use state::{ClusterId, KeyspaceId, LogIndex, MemberId, Version};
 
-use super::layout::{self, CHANGES, COUNTS, FORMAT, OWNER, TABLES, row_key};
+use super::contents::{Content, Contents};
+use super::layout::{self, CHANGES, COUNTS, FORMAT, OWNER, SCOPED, Scope, TABLES, row_key};
 use super::options::RocksOptions;
 use super::rows::{Rows, TableRow};
 use crate::files::{FileError, create_dir, names_in};
 
-/// The format that this version writes, and the newest one that it can read.
+/// The format of an engine that has never had another keyspace than `default`.
 ///
 /// Format 1 has no CRC in the rows of [`CHANGES`]. Its rows are not rewritten; their CRCs are computed
 /// from the history each time the engine is opened.
 const FORMAT_VERSION: u32 = 2;
+/// The format with keyspaces, and the newest one that this version can read.
+pub(super) const KEYSPACES_FORMAT: u32 = 3;
 
 /// The member that the data belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +48,7 @@ pub enum OpenError {
     #[error("{} contains a RocksDB database of another program: {reason}", path.display())]
     Foreign { path: PathBuf, reason: &'static str },
     #[error(
-        "{} has format {found}, and this version reads formats up to {FORMAT_VERSION}: \
+        "{} has format {found}, and this version reads formats up to {KEYSPACES_FORMAT}: \
          use the version that wrote it or a newer one",
         path.display()
     )]
@@ -67,9 +70,9 @@ pub(super) type RowSizes = HashMap<Vec<u8>, u64>;
 pub(super) struct Opened {
     pub(super) db: DB,
     pub(super) applied: LogIndex,
-    pub(super) content: ContentSize,
+    pub(super) contents: Contents,
     pub(super) rows: RowSizes,
-    pub(super) newest: Version,
+    pub(super) has_keyspaces: bool,
 }
 
 pub(super) fn open(
@@ -95,12 +98,13 @@ pub(super) fn open(
         }
     })?;
     let metadata = Metadata { path, db: &db, rows };
-    metadata.check_or_create(owner)?;
+    let has_keyspaces = metadata.check_or_create(owner)? == KEYSPACES_FORMAT;
     let applied = metadata.applied()?;
-    let mut content = ContentSize { history: metadata.counts()?, ..ContentSize::default() };
-    let rows = metadata.rows(&mut content.tables)?;
-    let newest = metadata.newest()?;
-    Ok(Opened { applied, content, rows, newest, db })
+    let mut found = metadata.histories()?;
+    let rows = metadata.rows(&mut found)?;
+    let mut contents = Contents::default();
+    found.into_iter().for_each(|(id, content)| contents.set(id, content));
+    Ok(Opened { applied, contents, rows, has_keyspaces, db })
 }
 
 /// Without this check, RocksDB would create a new database next to the files of the old one.
@@ -128,14 +132,14 @@ struct Metadata<'a> {
 }
 
 impl Metadata<'_> {
-    /// Checks format and owner, or writes them into a new database.
-    fn check_or_create(&self, owner: Owner) -> Result<(), OpenError> {
+    /// Checks format and owner, or writes them into a new database. Returns the format.
+    fn check_or_create(&self, owner: Owner) -> Result<u32, OpenError> {
         let Some(format) = self.db.get(FORMAT).map_err(|error| self.rocks(error))? else {
-            return self.create(owner);
+            return self.create(owner).map(|()| FORMAT_VERSION);
         };
         let format = format[..].try_into().map_err(|_| foreign(self.path, "format"))?;
         let format = u32::from_be_bytes(format);
-        if format > FORMAT_VERSION {
+        if format > KEYSPACES_FORMAT {
             return Err(OpenError::Newer { path: self.path.to_path_buf(), found: format });
         }
         let row = self.db.get(OWNER).map_err(|error| self.rocks(error))?;
@@ -149,7 +153,7 @@ impl Metadata<'_> {
             let written = self.db.put_opt(FORMAT, FORMAT_VERSION.to_be_bytes(), &without_log());
             written.map_err(|error| self.rocks(error))?;
         }
-        Ok(())
+        Ok(format.max(FORMAT_VERSION))
     }
 
     /// Writes format and owner. A crash before the first flush loses them together with all data.
@@ -167,7 +171,7 @@ impl Metadata<'_> {
     }
 
     fn applied(&self) -> Result<LogIndex, OpenError> {
-        let key = row_key(Table::Meta, meta::APPLIED);
+        let key = row_key(Scope::default(), Table::Meta, meta::APPLIED);
         let row = self.db.get_cf(self.family(TABLES), &key).map_err(|error| self.rocks(error))?;
         let Some(row) = row else { return Ok(LogIndex(0)) };
         let row = self.rows.open(TABLES, &key, &row).map_err(|error| self.unreadable(error))?;
@@ -175,7 +179,7 @@ impl Metadata<'_> {
     }
 
     /// Reads the sizes of all rows, and adds them to the sizes of their tables.
-    fn rows(&self, tables: &mut [SectionSize]) -> Result<RowSizes, OpenError> {
+    fn rows(&self, contents: &mut HashMap<KeyspaceId, Content>) -> Result<RowSizes, OpenError> {
         let mut rows = RowSizes::new();
         for row in self.db.iterator_cf(self.family(TABLES), IteratorMode::Start) {
             let (row, value) = row.map_err(|error| self.rocks(error))?;
@@ -183,25 +187,38 @@ impl Metadata<'_> {
             let opened = self.rows.open_table(&row, &value);
             let TableRow { key, value } = opened.map_err(|error| self.unreadable(error))?;
             let bytes = (key.len() + value.len()) as u64;
-            tables[table.position()].add(bytes);
+            let content = contents.entry(Scope::split(&row).0.0).or_default();
+            content.size.tables[table.position()].add(bytes);
             rows.insert(row.into_vec(), bytes);
         }
         Ok(rows)
     }
 
-    fn counts(&self) -> Result<SectionSize, OpenError> {
-        match self.db.get(COUNTS).map_err(|error| self.rocks(error))? {
-            None => Ok(SectionSize::default()),
-            Some(row) => layout::decode_counts(&row).ok_or(self.damaged("counts")),
+    /// Describes the history of each keyspace that has one.
+    fn histories(&self) -> Result<HashMap<KeyspaceId, Content>, OpenError> {
+        let mut contents = HashMap::<KeyspaceId, Content>::new();
+        for row in self.db.iterator(IteratorMode::Start) {
+            let (key, row) = row.map_err(|error| self.rocks(error))?;
+            if let (scope, COUNTS) = Scope::split(&key) {
+                let history = layout::decode_counts(&row).ok_or(self.damaged("counts"))?;
+                let content = contents.entry(scope.0).or_default();
+                (content.size.history, content.newest) = (history, self.newest(scope)?);
+            }
         }
+        Ok(contents)
     }
 
-    fn newest(&self) -> Result<Version, OpenError> {
-        let last = self.db.iterator_cf(self.family(CHANGES), IteratorMode::End).next();
-        let Some(last) = last else { return Ok(Version::default()) };
-        let (key, _) = last.map_err(|error| self.rocks(error))?;
-        let id = HistoryKey::parse(&key).ok_or(self.damaged("key of the history"))?;
-        Ok(id.version)
+    fn newest(&self, scope: Scope) -> Result<Version, OpenError> {
+        let end = scope.key(&[SCOPED]);
+        let mut changes =
+            self.db.iterator_cf(self.family(CHANGES), IteratorMode::From(&end, Direction::Reverse));
+        let last = changes.next().transpose().map_err(|error| self.rocks(error))?;
+        match last.as_ref().map(|(key, _)| Scope::split(key)) {
+            Some((found, key)) if found == scope => {
+                Ok(HistoryKey::parse(key).ok_or(self.damaged("key of the history"))?.version)
+            }
+            _ => Ok(Version::default()),
+        }
     }
 
     fn family(&self, name: &str) -> &rocksdb::ColumnFamily {

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use state::engine::EngineError;
 use state::schema::Table;
 
-use super::layout::{TABLES, parse_row_key, row_key};
+use super::layout::{Scope, TABLES, parse_row_key, row_key};
 use super::options::Compression;
 use crate::encryption::{DataKeys, NotAuthentic, SEAL_BYTES};
 
@@ -71,12 +71,12 @@ impl Rows {
     }
 
     /// The key in RocksDB of a row of a table.
-    pub(super) fn table_key(&self, table: Table, key: &[u8]) -> Vec<u8> {
+    pub(super) fn table_key(&self, scope: Scope, table: Table, key: &[u8]) -> Vec<u8> {
         match &self.encryption {
             Some(encryption) if has_names(table) => {
-                row_key(table, &encryption.keys.digest(table.prefix(), key))
+                row_key(scope, table, &encryption.keys.digest(table.prefix(), key))
             }
-            _ => row_key(table, key),
+            _ => row_key(scope, table, key),
         }
     }
 
@@ -160,7 +160,7 @@ impl RowEncryption {
 /// Whether clients choose the keys of a table, so that they are as secret as its rows.
 fn has_names(table: Table) -> bool {
     match table {
-        Table::User | Table::Role => true,
+        Table::User | Table::Role | Table::Keyspace => true,
         Table::Meta | Table::Lease | Table::Member | Table::Alarm | Table::Token => false,
     }
 }

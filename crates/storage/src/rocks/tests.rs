@@ -3,6 +3,7 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use proptest::prelude::*;
+use state::Version;
 use state::checkpoint::{CheckpointWriter, restore};
 use state::engine::StoredChange;
 use state::engine::memory::MemoryEngine;

@@ -9,8 +9,8 @@
 
 use quick_cache::sync::{Cache, DefaultLifecycle};
 use quick_cache::{DefaultHashBuilder, OptionsBuilder, Weighter};
-use state::Version;
 use state::mvcc::record::Record;
+use state::{KeyspaceId, Version};
 
 /// Memory of an entry besides the bytes of its record.
 const ENTRY_BYTES: u64 = 120;
@@ -22,13 +22,13 @@ const RECORD_BYTES_MEAN: u64 = 1024;
 /// next read is often of a record that was just written.
 const HOT_PART: f64 = 0.5;
 
-pub(super) struct Values(Cache<Version, Record, ByBytes>);
+pub(super) struct Values(Cache<(KeyspaceId, Version), Record, ByBytes>);
 
 #[derive(Clone)]
 struct ByBytes;
 
-impl Weighter<Version, Record> for ByBytes {
-    fn weight(&self, _version: &Version, record: &Record) -> u64 {
+impl Weighter<(KeyspaceId, Version), Record> for ByBytes {
+    fn weight(&self, _key: &(KeyspaceId, Version), record: &Record) -> u64 {
         ENTRY_BYTES + record.bytes().len() as u64
     }
 }
@@ -48,16 +48,16 @@ impl Values {
         self.0.weight()
     }
 
-    pub(super) fn get(&self, version: Version) -> Option<Record> {
-        self.0.get(&version)
+    pub(super) fn get(&self, keyspace: KeyspaceId, version: Version) -> Option<Record> {
+        self.0.get(&(keyspace, version))
     }
 
-    pub(super) fn insert(&self, record: Record) {
-        self.0.insert(record.version(), record);
+    pub(super) fn insert(&self, keyspace: KeyspaceId, record: Record) {
+        self.0.insert((keyspace, record.version()), record);
     }
 
-    pub(super) fn remove(&self, version: Version) {
-        self.0.remove(&version);
+    pub(super) fn remove(&self, keyspace: KeyspaceId, version: Version) {
+        self.0.remove(&(keyspace, version));
     }
 }
 
@@ -74,11 +74,11 @@ mod tests {
     }
 
     fn insert(values: &Values, main: i64) {
-        values.insert(put(main, 0, "k", &"v".repeat(1000)));
+        values.insert(KeyspaceId::DEFAULT, put(main, 0, "k", &"v".repeat(1000)));
     }
 
     fn has(values: &Values, main: i64) -> bool {
-        values.get(Version::first_of(Revision(main))).is_some()
+        values.get(KeyspaceId::DEFAULT, Version::first_of(Revision(main))).is_some()
     }
 
     #[test]

@@ -7,14 +7,15 @@ use std::sync::{Arc, mpsc};
 
 use bytes::Bytes;
 use rocksdb::{DB, ErrorKind, ReadOptions, ReadTier, Snapshot};
-use state::Version;
 use state::engine::{ContentSize, EngineError, EngineView, StoredChange};
 use state::mvcc::hash::change_crc;
 use state::mvcc::history_key::{ChangeId, HistoryKey};
 use state::mvcc::record::Record;
 use state::schema::Table;
+use state::{KeyspaceId, Version};
 
-use super::layout::{CHANGES, HISTORY, TABLES, parse_change_row, row_key};
+use super::contents::{Content, Contents};
+use super::layout::{CHANGES, HISTORY, Scope, TABLES, parse_change_row, row_key};
 use super::rows::TableRow;
 use super::{Shared, engine_error};
 
@@ -31,9 +32,13 @@ type VisitEntry<'a> = dyn FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>, EngineE
 type VisitChange<'a> = dyn FnMut(ChangeId, &[u8]) -> Result<ControlFlow<()>, EngineError> + 'a;
 
 pub(super) struct RocksView {
-    snapshot: OwnedSnapshot,
+    /// Shared by the views of all keyspaces.
+    snapshot: Arc<OwnedSnapshot>,
+    scope: Scope,
     newest: Version,
     content: ContentSize,
+    /// Empty unless this is the view of `default`.
+    contents: Contents,
     /// `Shared::forgotten` when the view was taken.
     forgotten: u64,
 }
@@ -63,9 +68,11 @@ impl OwnedSnapshot {
 }
 
 impl RocksView {
-    pub(super) fn new(shared: Arc<Shared>, newest: Version, content: ContentSize) -> RocksView {
+    pub(super) fn new(shared: Arc<Shared>, contents: Contents) -> RocksView {
         let forgotten = shared.forgotten.load(Ordering::Acquire);
-        RocksView { snapshot: OwnedSnapshot::new(shared), newest, content, forgotten }
+        let (snapshot, scope) = (Arc::new(OwnedSnapshot::new(shared)), Scope::default());
+        let Content { size: content, newest } = contents.get(scope.0);
+        RocksView { snapshot, scope, newest, content, contents, forgotten }
     }
 
     fn shared(&self) -> &Shared {
@@ -78,7 +85,7 @@ impl RocksView {
         options
     }
 
-    /// Visits the entries of `family` from `from` up to `until`, which is excluded.
+    /// Visits the entries of `family` from `from` up to `until`, which is excluded. The bounds are without the scope, the visited keys with it.
     fn scan_family(
         &self,
         family: &'static str,
@@ -87,7 +94,7 @@ impl RocksView {
         visit: &mut VisitEntry<'_>,
     ) -> Result<(), EngineError> {
         let mut options = self.read_options();
-        options.set_iterate_upper_bound(until);
+        options.set_iterate_upper_bound(self.scope.key(until));
         // A long scan must not evict the blocks that point reads need.
         options.fill_cache(false);
         // Files that only this scan still needed are removed by a thread of RocksDB, not by the
@@ -95,7 +102,7 @@ impl RocksView {
         options.set_background_purge_on_iterator_cleanup(true);
         let shared = self.shared();
         let mut iterator = shared.db.raw_iterator_cf_opt(shared.family(family), options);
-        iterator.seek(from);
+        iterator.seek(self.scope.key(from));
         while let Some((key, value)) = iterator.item() {
             if visit(key, value)?.is_break() {
                 return Ok(());
@@ -119,7 +126,7 @@ impl RocksView {
         let until = HistoryKey::new(versions.end, false);
         let rows = &self.shared().rows;
         self.scan_family(family, &from, &until, &mut |key, stored| {
-            let id = HistoryKey::parse(key).ok_or_else(|| invalid_key(key))?;
+            let id = HistoryKey::parse(Scope::split(key).1).ok_or_else(|| invalid_key(key))?;
             visit(id, &rows.open(family, key, stored)?)
         })
     }
@@ -131,7 +138,7 @@ impl EngineView for RocksView {
             return Ok(None);
         }
         let shared = self.shared();
-        if let Some(record) = shared.values.get(version) {
+        if let Some(record) = shared.values.get(self.scope.0, version) {
             return Ok(Some(record));
         }
         let found = self.look_up(version, &self.read_options())?;
@@ -141,7 +148,7 @@ impl EngineView for RocksView {
         {
             // If history was removed since the view was taken, this record may be among it. Then
             // the cache would keep it, because its removal has already happened.
-            shared.values.insert(record.clone());
+            shared.values.insert(self.scope.0, record.clone());
         }
         Ok(found)
     }
@@ -150,7 +157,7 @@ impl EngineView for RocksView {
         if version > self.newest {
             return Ok(None);
         }
-        if let Some(record) = self.shared().values.get(version) {
+        if let Some(record) = self.shared().values.get(self.scope.0, version) {
             return Ok(Some(record));
         }
         let mut options = self.read_options();
@@ -167,7 +174,7 @@ impl EngineView for RocksView {
         }
         let values = &self.shared().values;
         let cached = |version: &Version| {
-            if *version <= self.newest { values.get(*version) } else { None }
+            if *version <= self.newest { values.get(self.scope.0, *version) } else { None }
         };
         let mut found: Vec<_> = versions.iter().map(cached).collect();
         let mut missing: Vec<Missing> = (0..found.len())
@@ -217,7 +224,7 @@ impl EngineView for RocksView {
 
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         let shared = self.shared();
-        let key = shared.rows.table_key(table, key);
+        let key = shared.rows.table_key(self.scope, table, key);
         let row = shared.db.get_pinned_cf_opt(shared.family(TABLES), &key, &self.read_options());
         let row = row.map_err(|error| engine_error("read a row", error))?;
         let Some(row) = row else { return Ok(None) };
@@ -235,10 +242,15 @@ impl EngineView for RocksView {
         if rows.hides_keys(table) {
             return self.scan_hidden_keys(table, from, visit);
         }
-        self.scan_family(TABLES, &row_key(table, from), &until, &mut |key, stored| {
-            let TableRow { key, value } = rows.open_table(key, stored)?;
-            Ok(visit(&key, &value))
-        })
+        self.scan_family(
+            TABLES,
+            &row_key(Scope::default(), table, from),
+            &until,
+            &mut |key, stored| {
+                let TableRow { key, value } = rows.open_table(key, stored)?;
+                Ok(visit(&key, &value))
+            },
+        )
     }
 
     fn content_size(&self) -> ContentSize {
@@ -247,6 +259,24 @@ impl EngineView for RocksView {
 
     fn newest(&self) -> Version {
         self.newest
+    }
+
+    fn keyspaces(&self) -> Vec<KeyspaceId> {
+        self.contents.tenants()
+    }
+
+    fn keyspace(&self, id: KeyspaceId) -> Arc<dyn EngineView> {
+        assert!(self.scope.0.is_default() && !id.is_default(), "{id} in {}", self.scope.0);
+        let Content { size: content, newest } = self.contents.get(id);
+        let (snapshot, contents) = (Arc::clone(&self.snapshot), Contents::default());
+        Arc::new(RocksView {
+            snapshot,
+            scope: Scope(id),
+            newest,
+            content,
+            contents,
+            forgotten: self.forgotten,
+        })
     }
 }
 
@@ -320,6 +350,7 @@ impl RocksView {
         let mut before: Option<Version> = None;
         for &Missing { version, position } in versions {
             let wanted = HistoryKey::new(version, false);
+            let wanted = self.scope.key(&wanted);
             let is_near = |before: Version| version.main.0 - before.main.0 <= STEPS_MAX;
             // Between distant versions there may be many deletions. A single step visits all of
             // them, a seek none.
@@ -355,6 +386,7 @@ impl RocksView {
         // Puts first: readers almost never ask for a deletion.
         for is_deletion in [false, true] {
             let key = HistoryKey::new(version, is_deletion);
+            let key = self.scope.key(&key);
             let found = shared.db.get_pinned_cf_opt(shared.family(HISTORY), &*key, options);
             let found = found.map_err(|error| match error.kind() {
                 ErrorKind::Incomplete => EngineError::Interrupted,

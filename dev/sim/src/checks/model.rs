@@ -128,6 +128,10 @@ impl Model {
             | Operation::MemberUpdate(_)
             | Operation::Downgrade(_)
             | Operation::RaiseLevel(_)
+            | Operation::InKeyspace(_)
+            | Operation::Keyspace(_)
+            | Operation::DeleteInSteps(_)
+            | Operation::DeleteStep(_)
             | Operation::Auth(_)
             | Operation::ClusterVersion(_) => {}
         }

@@ -128,7 +128,11 @@ impl Cluster {
         let Some(mut open) = watcher.connection.take() else { return };
         if let Some(running) = &mut self.member(open.run.member).running {
             running.outputs.queues.remove(&open.stream);
-            let to_hub = open.watch.close().into_iter().map(ApplierInput::Watch);
+            let to_hub = open
+                .watch
+                .close()
+                .into_iter()
+                .map(|input| ApplierInput::Watch(state::KeyspaceId::DEFAULT, input));
             running.applier_inbox.extend(to_hub);
         }
     }
@@ -204,7 +208,11 @@ impl Cluster {
             }
             let to_hub = open.watch.take_hub_inputs();
             if !to_hub.is_empty() {
-                running.applier_inbox.extend(to_hub.into_iter().map(ApplierInput::Watch));
+                running.applier_inbox.extend(
+                    to_hub
+                        .into_iter()
+                        .map(|input| ApplierInput::Watch(state::KeyspaceId::DEFAULT, input)),
+                );
                 self.schedule_applier(run);
             }
             if is_done {

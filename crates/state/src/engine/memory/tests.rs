@@ -79,6 +79,7 @@ fn history_in_descending_order_is_refused() {
 struct Model {
     history: BTreeMap<Version, Record>,
     rows: BTreeMap<(Table, Vec<u8>), Vec<u8>>,
+    keyspaces: BTreeMap<KeyspaceId, Model>,
 }
 
 impl Model {
@@ -90,6 +91,11 @@ impl Model {
                 drop(self.rows.insert((table, key.to_vec()), value.to_vec()));
             }
             Write::Delete(table, key) => drop(self.rows.remove(&(table, key.to_vec()))),
+            Write::In(id, writes) => {
+                writes
+                    .into_iter()
+                    .for_each(|write| self.keyspaces.entry(id).or_default().apply(write));
+            }
         }
     }
 
@@ -105,13 +111,17 @@ impl Model {
             let Version { main, sub } = record.version();
             format!("{}.{sub} {:?} {:?}", main.0, record.kind(), record.bytes())
         });
-        rows.into_iter().map(|(_, _, line)| line).chain(history).collect()
+        let others = self.keyspaces.iter().flat_map(|(id, model)| {
+            model.dump().into_iter().map(move |line| format!("{id}: {line}"))
+        });
+        rows.into_iter().map(|(_, _, line)| line).chain(history).chain(others).collect()
     }
 
     fn bytes(&self) -> u64 {
         let rows = self.rows.iter().map(|((_, key), value)| 1 + key.len() + value.len());
         let history = self.history.values().map(|record| 17 + record.bytes().len());
-        20_480 + rows.chain(history).sum::<usize>() as u64
+        let others: u64 = self.keyspaces.values().map(|model| model.bytes() - 20_480).sum();
+        20_480 + rows.chain(history).sum::<usize>() as u64 + others
     }
 }
 

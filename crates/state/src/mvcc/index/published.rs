@@ -36,10 +36,9 @@ use super::tree::Tree;
 use crate::types::Revision;
 
 /// Revisions back from the newest whose readers need not register.
-const RING_REVISIONS: i64 = 1000;
-/// Trees in the ring: more than its revisions, because each tree in it covers at least one.
-const RING_TREES: usize = 1024;
-const _: () = assert!(RING_TREES as i64 > RING_REVISIONS + 1);
+pub(super) const RING_REVISIONS: u16 = 1000;
+/// The same for one of many indexes. Each tree keeps the nodes that were replaced since, also while its index is idle.
+pub(super) const RING_REVISIONS_SMALL: u16 = 30;
 /// Liveness changes that a published tree remembers. With more, counting the keys of a revision that it
 /// covers would be slower than visiting them.
 pub(super) const LIVENESS_CHANGES_MAX: usize = 16 * 1024;
@@ -111,7 +110,7 @@ impl Shared {
         revision: Revision,
         current: &PublishedTree,
     ) -> Option<Arc<PublishedTree>> {
-        let mut low = current.number.saturating_sub(RING_TREES as u64 - 1);
+        let mut low = current.number.saturating_sub(self.ring.len() as u64 - 1);
         let mut high = current.number;
         while low < high {
             let middle = low.midpoint(high);
@@ -125,7 +124,7 @@ impl Shared {
 
     fn cell(&self, number: u64) -> &ArcSwapOption<PublishedTree> {
         let index =
-            usize::try_from(number % RING_TREES as u64).expect("below the size of the ring");
+            usize::try_from(number % self.ring.len() as u64).expect("below the size of the ring");
         &self.ring[index]
     }
 
@@ -173,6 +172,7 @@ pub(super) struct PublishedTrees {
     shared: Arc<Shared>,
     /// The trees in the ring, oldest first; the last one is also `current`.
     ring: VecDeque<WeakTree>,
+    ring_revisions: i64,
     /// Trees that have left the ring and are still read. Weak, so that the last reader and not the
     /// writer frees what only they kept: all nodes replaced since.
     still_read: Vec<WeakTree>,
@@ -194,7 +194,10 @@ impl PublishedTrees {
         revision: Revision,
         compacted: Option<Revision>,
         tree: Tree,
+        ring_revisions: u16,
     ) -> PublishedTrees {
+        // More than its revisions, because each tree in it covers at least one.
+        let ring_trees = (usize::from(ring_revisions) + 2).next_power_of_two();
         let published = Arc::new(PublishedTree {
             number: 0,
             first: revision,
@@ -205,7 +208,7 @@ impl PublishedTrees {
         });
         let shared = Shared {
             current: ArcSwap::new(Arc::clone(&published)),
-            ring: (0..RING_TREES).map(|_| ArcSwapOption::empty()).collect(),
+            ring: (0..ring_trees).map(|_| ArcSwapOption::empty()).collect(),
             compacted: AtomicI64::new(compacted.map_or(NEVER, |revision| revision.0)),
             registered: Mutex::default(),
         };
@@ -213,6 +216,7 @@ impl PublishedTrees {
         PublishedTrees {
             shared: Arc::new(shared),
             ring: VecDeque::from([WeakTree::of(&published)]),
+            ring_revisions: ring_revisions.into(),
             still_read: Vec::new(),
             unused: VecDeque::new(),
         }
@@ -253,8 +257,11 @@ impl PublishedTrees {
             let number = newest.number + 1;
             let published = PublishedTree { number, first, last, tree, liveness_changes, edits };
             let published = Arc::new(published);
-            while self.ring.len() >= RING_TREES
-                || self.ring.front().is_some_and(|oldest| oldest.last.0 < last.0 - RING_REVISIONS)
+            while self.ring.len() >= self.shared.ring.len()
+                || self
+                    .ring
+                    .front()
+                    .is_some_and(|oldest| oldest.last.0 < last.0 - self.ring_revisions)
             {
                 self.retire_oldest();
             }

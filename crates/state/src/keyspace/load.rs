@@ -1,0 +1,202 @@
+//! Loads a keyspace from the engine: first the tables, then the history, then the keys of the leases.
+
+use std::ops::{ControlFlow, Range};
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use bytes::Bytes;
+use prost::Message;
+
+use super::{Keyspace, Totals};
+use crate::alarms;
+use crate::auth::{Auth, RoleRow, Token, UserRow};
+use crate::catalog::Catalog;
+use crate::digest::LastChanges;
+use crate::engine::{EngineError, EngineView, StoredChange};
+use crate::format_level::FormatLevel;
+use crate::lease::{LeaseRow, Leases};
+use crate::members::Member;
+use crate::mutants::{self, Mutant};
+use crate::mvcc::hash::HashWriter;
+use crate::mvcc::index::KeyIndex;
+use crate::mvcc::record::RecordKind;
+use crate::schema::{Table, meta};
+use crate::tenant::Usage;
+use crate::types::{ClusterTime, EntryId, KeyRange, KeyspaceId, LeaseId, Revision, Version};
+use crate::view::{Published, Reader, Tables};
+
+/// What all keyspaces of a state begin with.
+pub(crate) struct Opening {
+    pub(crate) entry: EntryId,
+    pub(crate) time: ClusterTime,
+    pub(crate) is_resident: bool,
+    /// Where `default` publishes.
+    pub(crate) cluster: Arc<ArcSwap<Published>>,
+}
+
+impl Keyspace {
+    /// Reads the tables. The caller continues with [`Keyspace::load_history`] and [`Keyspace::attach_keys`].
+    pub(crate) fn open(
+        id: KeyspaceId,
+        view: &dyn EngineView,
+        opening: &Opening,
+    ) -> Result<Keyspace, EngineError> {
+        let Opening { entry, time, is_resident, ref cluster } = *opening;
+        let tables = Arc::new(read_tables(view)?);
+        let compacted = view.meta(meta::COMPACTED, meta::decode_revision)?;
+        // The newest change may be a tombstone that a compaction has removed.
+        let revision = view.meta(meta::REVISION, meta::decode_revision)?.max(compacted);
+        let (index, published) = match id.is_default() {
+            true => (KeyIndex::new(Revision::FIRST, compacted), Arc::clone(cluster)),
+            false => (KeyIndex::small(Revision::FIRST, compacted), Arc::default()),
+        };
+        let cluster = Arc::clone(cluster);
+        Ok(Keyspace {
+            reader: Reader::new(id, index.reader(), Arc::clone(&published), cluster, is_resident),
+            index,
+            hashes: HashWriter::default(),
+            published,
+            is_resident,
+            writes: Vec::new(),
+            appended: Vec::new(),
+            revision: revision.unwrap_or_default().max(Revision::FIRST),
+            compacted,
+            compact_at_publish: None,
+            swept: false,
+            entry,
+            time,
+            leases: read_leases(view)?,
+            token_deadlines: tables.auth.tokens.deadlines(),
+            tables,
+            usage: (!id.is_default()).then(Usage::default),
+            last_changes: LastChanges::all_at(entry.index),
+            events: Vec::new(),
+            totals: Totals::default(),
+        })
+    }
+
+    /// Adds the changes of these revisions, and returns the newest revision among them.
+    pub(crate) fn load_history(
+        &mut self,
+        view: &dyn EngineView,
+        revisions: Range<Revision>,
+    ) -> Result<Revision, EngineError> {
+        let mut newest = Revision::FIRST;
+        let bumped = view.meta(meta::BUMPED, meta::decode_revision)?;
+        let mut bumped = bumped.filter(|bumped| revisions.contains(bumped));
+        let (from, until) = (Version::first_of(revisions.start), Version::first_of(revisions.end));
+        view.scan_changes(from, until, &mut |change| {
+            let record = change.record;
+            if let Some(bumped) = bumped.take_if(|bumped| *bumped < record.revision()) {
+                self.hashes.add_bump(bumped);
+            }
+            if record.is_put() || !mutants::is(Mutant::RevisionInferred) {
+                newest = record.revision();
+            }
+            self.load_change(change);
+            ControlFlow::Continue(())
+        })?;
+        if let Some(bumped) = bumped {
+            self.hashes.add_bump(bumped);
+        }
+        self.free_compacted_usage();
+        Ok(newest)
+    }
+
+    /// Adds a stored change to the index, the hashes and the usage.
+    pub(crate) fn load_change(&mut self, change: StoredChange<'_>) {
+        let record = change.record;
+        if let Some(usage) = &mut self.usage {
+            usage.add(record, self.index.newest(record.key()).as_ref());
+        }
+        let superseded = if !record.is_put() {
+            // A copy: a record belongs to one index, and an older state on the same engine may still have
+            // this one.
+            self.index.delete(record.without_value())
+        } else if self.is_resident || record.kind() == RecordKind::Stored {
+            self.index.put(record.clone())
+        } else {
+            self.index.put(record.without_value())
+        };
+        self.hashes.add(change, superseded);
+    }
+
+    /// Loaded changes may be compacted, and not swept yet.
+    pub(crate) fn free_compacted_usage(&mut self) {
+        if let (Some(usage), Some(compacted)) = (&mut self.usage, self.compacted)
+            && !mutants::is(Mutant::QuotaCountsGarbage)
+        {
+            usage.compact(compacted);
+        }
+    }
+
+    /// Attachments are not stored: the newest version of a key contains its lease.
+    pub(crate) fn attach_keys(&mut self) {
+        if self.leases.is_empty() {
+            return;
+        }
+        self.index.scan_at(&KeyRange::all(), Revision::MAX, &mut |record| {
+            let lease = record.fields().lease;
+            if lease != LeaseId::NONE {
+                self.leases.attach(lease, record.key());
+            }
+            ControlFlow::Continue(())
+        });
+    }
+}
+
+pub(crate) fn read_tables(view: &dyn EngineView) -> Result<Tables, EngineError> {
+    // First, because a newer program may have written the other rows differently.
+    let mut tables = Tables { format_level: read_format_level(view)?, ..Tables::default() };
+    for member in view.rows(Table::Member, |_, value| Member::decode(value).ok())? {
+        tables.members.insert(member);
+    }
+    let read =
+        |key: &[u8], row: &[u8]| Some((alarms::from_row_key(key)?, Bytes::copy_from_slice(row)));
+    for (alarm, row) in view.rows(Table::Alarm, read)? {
+        tables.alarms.insert_row(alarm, &row);
+    }
+    tables.cluster_version = view.meta(meta::CLUSTER_VERSION, text)?;
+    tables.downgrade_target = view.meta(meta::DOWNGRADE_TARGET, text)?;
+    tables.auth = read_auth(view)?;
+    tables.catalog = Arc::new(Catalog::read(view)?);
+    Ok(tables)
+}
+
+/// The active format level of a state.
+///
+/// # Errors
+/// The engine failed, or this program cannot read that level.
+pub fn read_format_level(view: &dyn EngineView) -> Result<FormatLevel, EngineError> {
+    let level =
+        view.meta(meta::FORMAT_LEVEL, meta::decode_number)?.map_or(FormatLevel::FIRST, FormatLevel);
+    Ok(level.readable_by(FormatLevel::HIGHEST)?)
+}
+
+fn read_auth(view: &dyn EngineView) -> Result<Auth, EngineError> {
+    let users = view.rows(Table::User, |key, row| text(key).zip(UserRow::decode(row).ok()))?;
+    let roles = view.rows(Table::Role, |key, row| text(key).zip(RoleRow::decode(row).ok()))?;
+    let tokens = view.rows(Table::Token, |key, row| {
+        Some((Bytes::copy_from_slice(key), Token::decode(row).ok()?))
+    })?;
+    let mut auth = Auth::from_rows(users, roles, tokens);
+    if let Some(switch) = view.meta(meta::AUTH, meta::decode_auth)? {
+        (auth.is_enabled, auth.revision) = switch;
+    }
+    Ok(auth)
+}
+
+fn text(bytes: &[u8]) -> Option<String> {
+    String::from_utf8(bytes.to_vec()).ok()
+}
+
+fn read_leases(view: &dyn EngineView) -> Result<Leases, EngineError> {
+    let mut leases = Leases::default();
+    let rows = view.rows(Table::Lease, |key, value| {
+        Some((i64::from_be_bytes(key.try_into().ok()?), LeaseRow::decode(value).ok()?))
+    })?;
+    for (id, row) in rows {
+        leases.insert(LeaseId(id), row.ttl_s, ClusterTime(row.deadline_ms));
+    }
+    Ok(leases)
+}

@@ -1,0 +1,49 @@
+//! What the engine knows about its keyspaces without reading them. Each view has a copy.
+
+use state::engine::ContentSize;
+use state::engine::by_keyspace::ByKeyspace;
+use state::{KeyspaceId, Version};
+
+/// Describes one keyspace.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Content {
+    pub(super) size: ContentSize,
+    pub(super) newest: Version,
+}
+
+#[derive(Clone, Default)]
+pub(super) struct Contents {
+    default: Content,
+    /// The others that are not empty, and the sum of their bytes.
+    tenants: ByKeyspace<Content>,
+    tenants_bytes: u64,
+}
+
+impl Contents {
+    pub(super) fn get(&self, id: KeyspaceId) -> Content {
+        if id.is_default() {
+            self.default
+        } else {
+            self.tenants.get(id).map(|it| **it).unwrap_or_default()
+        }
+    }
+
+    pub(super) fn set(&mut self, id: KeyspaceId, content: Content) {
+        if id.is_default() {
+            self.default = content;
+            return;
+        }
+        let bytes = content.size.entry_bytes();
+        self.tenants_bytes = self.tenants_bytes - self.get(id).size.entry_bytes() + bytes;
+        self.tenants.set(id, (bytes > 0).then_some(content));
+    }
+
+    pub(super) fn tenants(&self) -> Vec<KeyspaceId> {
+        self.tenants.ids()
+    }
+
+    /// See [`ContentSize::data_bytes`].
+    pub(super) fn data_bytes(&self) -> u64 {
+        self.default.size.data_bytes() + self.tenants_bytes
+    }
+}
