@@ -6,6 +6,7 @@
 //! |---|---|---|---|
 //! | user | a request | 1 s | the request is rejected |
 //! | user | the bytes of a list, while another user is active | 50 ms | the list pauses |
+//! | [tenant](TenantAccount) | the same two, for all its clients together | the same | the same |
 //! | address | an abusive HTTP/2 frame | 100 s | its connection pauses |
 //! | address | a login after a wrong password | 100 s | the login pauses, or is rejected |
 //!
@@ -24,8 +25,8 @@ use parking_lot::RwLock;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use crate::Budget;
 use crate::bucket::Bucket;
+use crate::{Budget, TenantAccount};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -70,12 +71,10 @@ struct Table {
 
 #[derive(Debug, PartialEq, Eq, Hash)]
 enum Name<'a> {
-    User(Cow<'a, str>),
+    /// With the id of its keyspace.
+    User(u32, Cow<'a, str>),
     /// A flood at one endpoint does not keep its machine from another one. Unix sockets have no network.
-    Address {
-        endpoint: usize,
-        network: Option<IpAddr>,
-    },
+    Address { endpoint: usize, network: Option<IpAddr> },
 }
 
 /// What one client has used. It stays in the table while somebody holds it.
@@ -126,18 +125,43 @@ impl Clients {
     /// Charges a request. Returns `false` if it exceeds the rate of its user, or of all clients.
     pub fn admit_request(&self, user: Option<&str>, limits: &Limits) -> bool {
         let now = Instant::now();
-        let admits = |bucket: &Bucket, rate: Option<NonZeroU32>| {
-            rate.is_none_or(|rate| bucket.try_charge(now, SECOND / rate.get(), SECOND).is_some())
-        };
         // A user that exceeds its own rate does not use up that of all.
-        user.is_none_or(|name| admits(&self.user(name, now).bucket, limits.user_request_rate))
-            && admits(&self.all, limits.request_rate)
+        user.is_none_or(|name| admits(&self.user(name, now).bucket, now, limits.user_request_rate))
+            && admits(&self.all, now, limits.request_rate)
+    }
+
+    /// The same in a tenant, which may have a `rate` of its own.
+    pub fn admit_request_in(
+        &self,
+        tenant: &TenantAccount,
+        rate: Option<NonZeroU32>,
+        user: Option<&str>,
+        limits: &Limits,
+    ) -> bool {
+        let now = Instant::now();
+        tenant.requests.fetch_add(1, Ordering::Relaxed);
+        self.note_active(&tenant.client, now);
+        let user = user.filter(|_| limits.user_request_rate.is_some());
+        user.is_none_or(|name| {
+            admits(&self.find_user(tenant.keyspace, name).bucket, now, limits.user_request_rate)
+        }) && admits(&tenant.client.bucket, now, rate)
+            && admits(&self.all, now, limits.request_rate)
     }
 
     /// Charges a part of a list, and returns the pause before the next one. A user who is alone lists at full speed.
     pub fn list_pause(&self, user: &str, bytes: u64, bytes_per_second: NonZeroU64) -> Duration {
+        self.list_pause_of(&self.find_user(0, user), bytes, bytes_per_second)
+    }
+
+    /// The same for a user or a tenant.
+    pub fn list_pause_of(
+        &self,
+        user: &Arc<Client>,
+        bytes: u64,
+        bytes_per_second: NonZeroU64,
+    ) -> Duration {
         let now = Instant::now();
-        let user = self.user(user, now);
+        self.note_active(user, now);
         if self.alternations.debt(now).is_zero() {
             return Duration::ZERO;
         }
@@ -145,17 +169,27 @@ impl Clients {
         user.bucket.charge(now, cost, LIST_DEBT_MAX).saturating_sub(LIST_BURST).min(LIST_PAUSE_MAX)
     }
 
-    /// Finds a user, and notes that it is active.
+    /// Finds a user of `default`, and notes that it is active.
     fn user(&self, name: &str, now: Instant) -> Arc<Client> {
-        let user = self.find(&Name::User(name.into()), || Name::User(name.to_owned().into()));
-        let id = Arc::as_ptr(&user).addr();
+        let user = self.find_user(0, name);
+        self.note_active(&user, now);
+        user
+    }
+
+    fn find_user(&self, keyspace: u32, name: &str) -> Arc<Client> {
+        self.find(&Name::User(keyspace, name.into()), || {
+            Name::User(keyspace, name.to_owned().into())
+        })
+    }
+
+    fn note_active(&self, user: &Arc<Client>, now: Instant) {
+        let id = Arc::as_ptr(user).addr();
         // The threads share this memory, so the requests of a single user only read it.
         if self.last_user.load(Ordering::Relaxed) != id
             && self.last_user.swap(id, Ordering::Relaxed) != 0
         {
             self.alternations.charge(now, USERS_ACTIVE, USERS_ACTIVE);
         }
-        user
     }
 
     fn find(&self, name: &Name<'_>, owned: impl FnOnce() -> Name<'static>) -> Arc<Client> {
@@ -167,16 +201,22 @@ impl Clients {
         drop(table);
         let mut table = self.table.write();
         table.prune();
-        Arc::clone(table.clients.entry(owned()).or_insert_with(|| {
-            Arc::new(Client {
-                requests: self.requests.child(),
-                streams: self.streams.child(),
-                connections: Budget::new(u64::MAX),
-                logins: Arc::new(Semaphore::new(self.password_threads.div_ceil(2))),
-                bucket: Bucket::default(),
-            })
-        }))
+        Arc::clone(table.clients.entry(owned()).or_insert_with(|| self.new_client()))
     }
+
+    pub(crate) fn new_client(&self) -> Arc<Client> {
+        Arc::new(Client {
+            requests: self.requests.child(),
+            streams: self.streams.child(),
+            connections: Budget::new(u64::MAX),
+            logins: Arc::new(Semaphore::new(self.password_threads.div_ceil(2))),
+            bucket: Bucket::default(),
+        })
+    }
+}
+
+fn admits(bucket: &Bucket, now: Instant, rate: Option<NonZeroU32>) -> bool {
+    rate.is_none_or(|rate| bucket.try_charge(now, SECOND / rate.get(), SECOND).is_some())
 }
 
 impl Table {

@@ -1,7 +1,10 @@
 //! Records requests in the audit log, and describes commands for it.
 
+use std::sync::Arc;
+
 use config::AuditLevel;
 use state::command::auth::AuthOperation;
+use state::command::keyspace::KeyspaceOperation;
 use state::command::{Operation, Principal, Range, Txn, TxnOperation};
 
 use super::{Api, Caller, EtcdError, Result};
@@ -28,6 +31,10 @@ impl Api {
         PendingRecord { api: self, caller, principal, action: Some(action) }
     }
 
+    fn tenant_name(&self) -> Option<Arc<str>> {
+        self.tenancy.as_ref().map(|tenancy| Arc::clone(&tenancy.name))
+    }
+
     /// Records a request and its result: the revision of the store, or an error.
     pub(super) fn audit_request(
         &self,
@@ -37,7 +44,13 @@ impl Api {
         result: Result<i64>,
     ) {
         if let Some(audit) = &self.audit {
-            record(audit, action(), caller, principal, result.map_err(EtcdError::text));
+            record(
+                audit,
+                action().in_keyspace(self.tenant_name()),
+                caller,
+                principal,
+                result.map_err(EtcdError::text),
+            );
         }
     }
 }
@@ -85,6 +98,7 @@ impl Drop for PendingRecord<'_> {
         let (Some(action), Some(audit)) = (self.action.take(), &self.api.audit) else { return };
         if audit.wants(action.level) {
             let left = "the client has left before the answer; the change may have been made";
+            let action = action.in_keyspace(self.api.tenant_name());
             record(audit, action, self.caller, self.principal.as_ref(), Err(left));
         }
     }
@@ -116,7 +130,17 @@ pub(super) fn operation_action(operation: &Operation) -> Action {
         Operation::RaiseLevel(raise) => admin("RaiseLevel").on([raise.level.to_string()]),
         Operation::Auth(change) => change.operation.as_ref().map_or(admin("Auth"), auth_action),
         Operation::Range(range) => range_action(range),
+        Operation::DeleteInSteps(delete) => {
+            write("DeleteRange").with(Access::Delete, &delete.key, &delete.range_end)
+        }
+        Operation::InKeyspace(wrapped) => {
+            wrapped.operation.as_ref().map_or(admin("member"), operation_action)
+        }
+        Operation::Keyspace(change) => {
+            change.operation.as_ref().map_or(admin("Keyspaces"), keyspace_action)
+        }
         Operation::LeaseExpire(_)
+        | Operation::DeleteStep(_)
         | Operation::LeaseRenew(_)
         | Operation::Publish(_)
         | Operation::ClusterVersion(_) => admin("member"),
@@ -125,6 +149,23 @@ pub(super) fn operation_action(operation: &Operation) -> Action {
 
 pub(super) fn range_action(range: &Range) -> Action {
     Action::new(AuditLevel::All, "Range").with(Access::Read, &range.key, &range.range_end)
+}
+
+fn keyspace_action(operation: &KeyspaceOperation) -> Action {
+    let on = |name, subject: &str| Action::new(AuditLevel::Admin, name).on([subject]);
+    match operation {
+        KeyspaceOperation::Create(configure) => on("KeyspaceCreate", &configure.name),
+        KeyspaceOperation::Update(configure) => on("KeyspaceUpdate", &configure.name),
+        KeyspaceOperation::Delete(name) => on("KeyspaceDelete", name),
+        KeyspaceOperation::CancelRestore(name) => on("KeyspaceRestoreCancel", name),
+        KeyspaceOperation::BeginRestore(begin) => on("KeyspaceRestoreBegin", &begin.configure.name),
+        KeyspaceOperation::RestorePart(part) => {
+            Action::new(AuditLevel::Write, "KeyspaceRestorePart").on([part.keyspace.to_string()])
+        }
+        KeyspaceOperation::FinishRestore(finish) => {
+            on("KeyspaceRestoreFinish", &finish.keyspace.to_string())
+        }
+    }
 }
 
 fn auth_action(operation: &AuthOperation) -> Action {

@@ -67,16 +67,19 @@ impl Api {
         let pb::AuthenticateRequest { name, password } = request;
         loop {
             self.store.read_barrier().await?;
+            self.check_route(caller)?;
             let published = self.store.published();
             let auth = &published.tables.auth;
             if !auth.is_enabled {
                 return Err(EtcdError::AuthNotEnabled);
             }
             let user = auth.user(&name).map(|user| &user.row);
-            self.passwords.check(&caller.connection, &name, user, &password).await?;
+            // Wrong passwords for the `root` of one keyspace must not delay that of another.
+            let account = format!("{}/{name}", self.keyspace().0);
+            self.passwords.check(&caller.connection, &account, user, &password).await?;
             if let Some(jwt) = &self.jwt {
                 let user = User { name, auth_revision: auth.revision };
-                let token = jwt.issue(user).ok_or(EtcdError::VerifyOnlyKey)?;
+                let token = jwt.issue(self.keyspace(), user).ok_or(EtcdError::VerifyOnlyKey)?;
                 return Ok(self.reply(token));
             }
             let token = new_token()?;

@@ -11,6 +11,9 @@
 //! with changes of permissions matters, and because only the state machine knows the keys of a lease
 //! ([`state::auth::needs`]). Commands are checked here as well, so that a forbidden one does not take space in the log.
 
+use std::num::NonZeroU32;
+
+use state::KeyspaceId;
 use state::auth::needs;
 use state::command::{Operation, Principal};
 use state::lease::Leases;
@@ -24,6 +27,8 @@ use super::{Api, AuthState, Caller, EtcdError, Result};
 /// state machine check the permission.
 pub(super) struct Authorized<T> {
     request: T,
+    /// The keyspace whose user the principal is.
+    keyspace: KeyspaceId,
     principal: Principal,
     /// Equal states give everybody the same permissions.
     checked_with: AuthState,
@@ -36,6 +41,7 @@ impl Api {
         caller: &Caller,
         request: T,
     ) -> Result<Authorized<T>> {
+        self.check_route(caller)?;
         self.check_audit(|| request.action())?;
         let principal = match self.identify(caller).await {
             // A caller that is already identified was counted for the rate limit before its wait.
@@ -59,16 +65,24 @@ impl Api {
             self.audit_request(caller, Some(&principal), || request.action(), result);
         }
         let checked_with = checked?;
-        Ok(Authorized { request, principal, checked_with })
+        Ok(Authorized { request, keyspace: self.keyspace(), principal, checked_with })
     }
 
-    /// Charges a request to its user, and to all clients together.
+    /// Charges a request to its user, its tenant, and to all clients together.
     pub(super) fn check_rate(&self, principal: &Principal) -> Result<()> {
         let user = match principal {
             Principal::Client(Some(user)) => Some(user.name.as_str()),
             _ => None,
         };
-        if self.admission.clients.admit_request(user, &self.config().limits) {
+        let (clients, limits) = (&self.admission.clients, &self.config().limits);
+        let is_admitted = match &self.tenancy {
+            None => clients.admit_request(user, limits),
+            Some(tenancy) => {
+                let rate = self.setting(|it| it.requests_per_second_max).and_then(NonZeroU32::new);
+                clients.admit_request_in(&tenancy.account, rate, user, limits)
+            }
+        };
+        if is_admitted {
             return Ok(());
         }
         METRICS.refused("requests");
@@ -113,7 +127,7 @@ impl Api {
         request: T,
     ) -> Result<Authorized<T>> {
         let checked_with = self.check_permission(&request, &principal, None)?;
-        Ok(Authorized { request, principal, checked_with })
+        Ok(Authorized { request, keyspace: self.keyspace(), principal, checked_with })
     }
 
     /// Checks the permission again, with the newest users and roles. A read calls it after it has read the data:
@@ -122,7 +136,7 @@ impl Api {
         &self,
         authorized: &Authorized<T>,
     ) -> Result<()> {
-        let Authorized { request, principal, checked_with } = authorized;
+        let Authorized { request, principal, checked_with, .. } = authorized;
         self.check_permission(request, principal, Some(*checked_with)).map(drop)
     }
 
@@ -136,7 +150,13 @@ impl Api {
         if self.is_fenced() && request.shows_data() {
             return Err(EtcdError::Corrupt);
         }
+        if self.tenancy.is_some() && request.is_for_cluster() {
+            return Err(EtcdError::PermissionDenied);
+        }
         self.store.inspect(|published| {
+            if published.is_deleted {
+                return Err(EtcdError::KeyspaceChanged);
+            }
             let auth = &published.tables.auth;
             let state = AuthState::of(auth);
             if checked_with != Some(state) {
@@ -150,6 +170,10 @@ impl Api {
 impl<T> Authorized<T> {
     pub(super) fn request(&self) -> &T {
         &self.request
+    }
+
+    pub(super) fn keyspace(&self) -> KeyspaceId {
+        self.keyspace
     }
 
     pub(super) fn principal(&self) -> &Principal {

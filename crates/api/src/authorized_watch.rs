@@ -83,6 +83,7 @@ impl AuthorizedWatch {
     pub fn request(&mut self, request: WatchRequest, outbox: &mut Outbox) -> Result<()> {
         let begun = Instant::now();
         self.check_fence()?;
+        self.api.check_route(&self.caller)?;
         self.check_permissions(outbox);
         let mut rights = self.api.watch_rights(&self.caller);
         let mut memory = None;
@@ -110,11 +111,11 @@ impl AuthorizedWatch {
         outbox: &mut Outbox,
     ) -> Poll<Result<()>> {
         self.check_fence()?;
-        if !self.has_work()
-            && self.poll_tick(context).is_pending()
-            && let QueueItem::Input(input) = ready!(self.queue.poll_pop(context))
-        {
-            self.stream.receive(input);
+        if !self.has_work() && self.poll_tick(context).is_pending() {
+            match ready!(self.queue.poll_pop(context)) {
+                QueueItem::Input(input) => self.stream.receive(input),
+                QueueItem::PermissionsChanged => self.api.check_route(&self.caller)?,
+            }
         }
         Poll::Ready(self.step(outbox))
     }
@@ -133,7 +134,7 @@ impl AuthorizedWatch {
     fn reserve(&self, create: &WatchCreate) -> Result<Option<MemoryReservation>> {
         self.subscription.check_limits()?;
         let bytes = create.key.len() + create.range_end.len();
-        let memory = &self.caller.connection.memory;
+        let memory = self.caller.memory();
         (bytes > UNCHARGED_KEY_BYTES_MAX).then(|| memory.hold(bytes as u64)).transpose()
     }
 
@@ -151,6 +152,13 @@ impl AuthorizedWatch {
             // The step may have read changes that were made after a permission was revoked.
             outbox.take();
             return Err(EtcdError::PermissionsChanged);
+        }
+        if self.api.tenancy.is_some()
+            && let Err(error) = self.api.check_route(&self.caller)
+        {
+            // The same for a name that the tenant has lost.
+            outbox.take();
+            return Err(error);
         }
         self.count_events(outbox.events_count() - events, begun);
         self.tell_hub()

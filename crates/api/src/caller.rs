@@ -5,6 +5,7 @@
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -26,6 +27,10 @@ use crate::header_names;
 pub struct Caller {
     /// Where the request comes from.
     pub connection: Arc<Connection>,
+    /// The header `x-metastore-keyspace`.
+    pub keyspace: Option<Arc<String>>,
+    /// The accounts of its tenant, once [`Api::route`](crate::Api::route) has found one.
+    pub tenant_memory: Option<MemoryBudget>,
     /// The token of a user, if the request has one. `api/identity.rs` verifies it.
     pub token: Option<Arc<Token>>,
     /// The certificate of the connection does not tell who has sent it: the JSON gateway of another server passes it on, or a
@@ -39,7 +44,7 @@ pub struct Caller {
     pub notes: RequestNotes,
     /// The user, if it was identified before a long wait. The token may expire during the wait.
     pub identified: Option<Box<Principal>>,
-    /// Whether its commands wait for their outcome beyond the request timeout, because the member may have to undo them.
+    /// Whether its commands wait for their outcome beyond the request timeout, because they take long or may have to be undone.
     pub awaits_late_outcome: bool,
 }
 
@@ -55,6 +60,8 @@ struct Notes {
     times: OnceLock<RequestTimes>,
     /// Empty if the request is not traced.
     span: OnceLock<SpanId>,
+    /// The name of its keyspace; empty for `default`.
+    tenant: OnceLock<Arc<str>>,
 }
 
 /// As in the request.
@@ -92,6 +99,15 @@ impl RequestNotes {
         let _ = self.0.span.set(span);
     }
 
+    /// Later calls have no effect.
+    pub(super) fn set_tenant(&self, name: &Arc<str>) {
+        self.0.tenant.get_or_init(|| Arc::clone(name));
+    }
+
+    pub fn tenant(&self) -> Option<&str> {
+        self.0.tenant.get().map(|name| &**name)
+    }
+
     pub fn span(&self) -> Option<SpanId> {
         self.0.span.get().copied()
     }
@@ -104,13 +120,27 @@ pub struct Connection {
     /// The common name in the certificate of the client, which `--client-cert-auth` has verified. Without this flag it is
     /// `None`.
     pub certificate: Option<String>,
-    /// Limits the memory of its requests and answers.
+    pub way_in: WayIn,
+    /// The member has known all keyspaces that existed when the connection was opened.
+    pub(super) is_route_confirmed: AtomicBool,
+    /// Limits the memory of its requests and answers, except those of tenants.
     pub memory: MemoryBudget,
     /// Limits the logins of this connection that need bcrypt.
     pub logins: ConnectionLogins,
     first_token: FirstToken,
     /// The encoded [`ClientInfo`] of commands without a trace.
     client_info: Bytes,
+}
+
+/// What a connection says about its keyspace.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct WayIn {
+    /// The difference between its port and the port for clients.
+    pub port_offset: u16,
+    /// Of its TLS handshake.
+    pub server_name: Option<String>,
+    /// Of its verified certificate, even if that proves no user.
+    pub common_name: Option<String>,
 }
 
 /// The other end of a connection.
@@ -132,11 +162,17 @@ impl Connection {
         Connection {
             remote_address,
             certificate,
+            way_in: WayIn::default(),
+            is_route_confirmed: false.into(),
             memory,
             logins: ConnectionLogins::default(),
             first_token: FirstToken::default(),
             client_info,
         }
+    }
+
+    pub fn with_way_in(self, way_in: WayIn) -> Connection {
+        Connection { way_in, ..self }
     }
 }
 
@@ -154,6 +190,9 @@ impl Caller {
             .and_then(|value| value.to_str().ok());
         Caller {
             connection,
+            keyspace: header_names::find(headers, &header_names::KEYSPACE)
+                .map(|_| keyspace_name(headers).into()),
+            tenant_memory: None,
             token,
             ignores_certificate,
             replay_revision: revision.and_then(|revision| revision.parse().ok()),
@@ -162,6 +201,11 @@ impl Caller {
             identified: None,
             awaits_late_outcome: false,
         }
+    }
+
+    /// The accounts that its memory is charged to.
+    pub fn memory(&self) -> &MemoryBudget {
+        self.tenant_memory.as_ref().unwrap_or(&self.connection.memory)
     }
 
     /// The encoded [`ClientInfo`] of its commands.
@@ -182,6 +226,14 @@ fn encode_client_info(
     trace_id: Option<u128>,
 ) -> Bytes {
     ClientInfo::new(remote_address.tcp(), certificate, trace_id).encode_to_vec().into()
+}
+
+/// Different names in several headers are joined, so that they name no keyspace.
+fn keyspace_name(headers: &HeaderMap) -> String {
+    let values = headers.get_all(&header_names::KEYSPACE).into_iter();
+    let mut names: Vec<_> = values.map(|value| String::from_utf8_lossy(value.as_bytes())).collect();
+    names.dedup();
+    names.join(",")
 }
 
 /// The token in a header, which may begin with `Bearer `.

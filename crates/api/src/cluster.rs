@@ -23,6 +23,7 @@ use telemetry::metrics::METRICS;
 
 use super::authorize::Authorized;
 use super::permissions::AnyUser;
+use super::routing::tenant_url;
 use super::{Api, Caller, EtcdError, Reply, Result, mismatched};
 
 /// A member counts as healthy after it has been connected for this time; etcd's number.
@@ -35,7 +36,7 @@ pub struct AddedMember {
 }
 
 impl Api {
-    /// Lists the members, in order of their ids.
+    /// Lists the members, in order of their ids, with the URLs that lead to this keyspace.
     pub async fn member_list(
         &self,
         caller: &Caller,
@@ -45,7 +46,15 @@ impl Api {
             self.store.read_barrier().await?;
         }
         let permission = self.authorize(caller, AnyUser("MemberList")).await?;
-        Ok(self.members_reply(self.store.members(&permission)))
+        let mut members = self.store.members(&permission);
+        if let Some(tenant) = &self.store.published().definition {
+            let own_url =
+                |url: &String| tenant_url(url, &tenant.settings, &caller.connection.way_in);
+            for member in &mut members {
+                member.client_urls = member.client_urls.iter().filter_map(own_url).collect();
+            }
+        }
+        Ok(self.members_reply(members))
     }
 
     /// Adds a member, which has not been started yet.

@@ -126,6 +126,17 @@ errors! {
     Following = Unavailable, "etcdserver: the cluster follows another one until the cut-over";
     OtherRevision = FailedPrecondition, "etcdserver: the change would get another revision";
     NotFollowing = FailedPrecondition, "etcdserver: the cluster follows no other one";
+    // Errors about keyspaces, which etcd does not have.
+    KeyspaceNotFound = NotFound, "etcdserver: keyspace not found";
+    KeyspaceExists = AlreadyExists, "etcdserver: keyspace already exists";
+    KeyspaceConflict = PermissionDenied, "etcdserver: the request names more than one keyspace";
+    // Nothing was changed. The client tries again, and reaches the right keyspace or gets one of the errors above.
+    KeyspaceChanged = Unavailable, "etcdserver: the keyspace has been replaced or deleted";
+    KeyspacesInactive = FailedPrecondition, "etcdserver: keyspaces need format level 3: run `metastorectl upgrade finalize`";
+    RouteTaken = InvalidArgument, "etcdserver: another keyspace has this port offset, server name or common name";
+    TooManyKeyspaces = ResourceExhausted, "etcdserver: too many keyspaces";
+    BadRestore = InvalidArgument, "etcdserver: a part of the restore is missing, out of order or damaged";
+    Deleting = Unavailable, "etcdserver: a large deletion is under way";
     StreamSortOrder = Unimplemented, "RangeStream does not support custom sort orders";
     StreamFilter = Unimplemented, "RangeStream does not support revision filters";
     // etcd crashes instead, so the text is ours.
@@ -172,6 +183,13 @@ impl From<Refusal> for EtcdError {
             Refusal::LeaseTtlTooLarge => EtcdError::LeaseTtlTooLarge,
             Refusal::StaleTerm => EtcdError::LeaderChanged,
             Refusal::UnknownAlarmAction => EtcdError::UnknownAlarmAction,
+            Refusal::KeyspaceNotFound => EtcdError::KeyspaceNotFound,
+            Refusal::KeyspaceExists => EtcdError::KeyspaceExists,
+            Refusal::RouteTaken => EtcdError::RouteTaken,
+            Refusal::TooManyKeyspaces => EtcdError::TooManyKeyspaces,
+            Refusal::TooManyLeases => EtcdError::TooManyLeases,
+            Refusal::BadRestore => EtcdError::BadRestore,
+            Refusal::Deleting => EtcdError::Deleting,
             Refusal::UserEmpty => EtcdError::UserEmpty,
             Refusal::AuthOldRevision => EtcdError::AuthOldRevision,
             Refusal::PermissionDenied => EtcdError::PermissionDenied,

@@ -8,6 +8,7 @@ pub static GRPC_ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 pub static GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 pub static GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 pub static HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
+pub static KEYSPACE: HeaderName = HeaderName::from_static("x-metastore-keyspace");
 pub(crate) static REVISION: HeaderName = HeaderName::from_static("metastore-revision");
 pub(crate) static TOKEN: HeaderName = HeaderName::from_static("token");
 pub(crate) static TRACE_PARENT: HeaderName = HeaderName::from_static("traceparent");

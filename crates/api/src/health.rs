@@ -1,7 +1,8 @@
 //! The calls of health checks. They reveal no data, so they need no permission.
 
+use std::sync::Arc;
+
 use state::outcome::AlarmMember;
-use tokio::sync::SetOnce;
 use tokio::time::timeout;
 
 use super::{Api, EtcdError, Result};
@@ -9,7 +10,7 @@ use super::{Api, EtcdError, Result};
 impl Api {
     /// The same for a member that starts: it is not ready before [`Api::set_ready`].
     pub fn starting(self) -> Api {
-        Api { ready: SetOnce::new(), ..self }
+        Api { ready: Arc::default(), ..self }
     }
 
     /// Releases the requests that wait for startup.

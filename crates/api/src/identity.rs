@@ -6,6 +6,9 @@
 //! no token, --client-cert-auth ─▶ common name of the certificate ─▶ user
 //! ```
 //!
+//! Each of them proves a user only in its own keyspace. A certificate belongs to the tenant that has its common name, or else to
+//! `default`.
+//!
 //! Another member may have issued a simple token a moment ago. So an unknown one is looked up again after a read barrier.
 
 use std::collections::BTreeSet;
@@ -55,7 +58,8 @@ impl Api {
         }
         let name = match (&caller.token, &self.jwt) {
             (Some(token), Some(jwt)) => {
-                let user = jwt.verify(token.text()).ok_or(EtcdError::InvalidAuthToken)?;
+                let user =
+                    jwt.verify(self.keyspace(), token.text()).ok_or(EtcdError::InvalidAuthToken)?;
                 let is_outdated = user.auth_revision < auth.revision;
                 let principal = Principal::Client(Some(user));
                 if is_outdated {
@@ -69,7 +73,12 @@ impl Api {
                 Some(self.user_of_token(auth, token, now)?)
             }
             (None, _) if caller.ignores_certificate => None,
-            (None, _) => caller.connection.certificate.clone(),
+            (None, _) => caller.connection.certificate.clone().filter(|name| {
+                published
+                    .definition
+                    .as_ref()
+                    .is_none_or(|it| it.settings.common_names.contains(name))
+            }),
         };
         Ok(Principal::Client(name.map(|name| User { name, auth_revision: auth.revision })))
     }

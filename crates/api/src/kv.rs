@@ -8,7 +8,8 @@ use metastore_proto::etcdserverpb::{
 };
 use node::messages::Query;
 use prost::Message;
-use state::command::{Compact, Operation, Principal, Replay};
+use state::command::keyspace::DeleteInSteps;
+use state::command::{Compact, DeleteRange, Operation, Principal, Replay};
 use state::outcome::{DeleteOutcome, Outcome, PutOutcome, RangeOutcome, TxnOutcome, TxnResponse};
 use telemetry::metrics::METRICS;
 
@@ -16,6 +17,9 @@ use super::caller::RequestNotes;
 use super::list_pace::{ListCost, has_scan};
 use super::validate::{self, TXN_OPS_FACTOR, TxnKind, TxnOpsMax};
 use super::{Api, Caller, EtcdError, List, Reply, Result, mismatched};
+
+/// A tenant deletes more keys in steps of this many, which take a few milliseconds each.
+const DELETED_KEYS_PER_STEP: u32 = 4096;
 
 /// Counts a transaction and its steps, as etcd does.
 fn count(outcome: &TxnOutcome) {
@@ -85,11 +89,34 @@ impl Api {
     ) -> Result<Reply<DeleteOutcome>> {
         caller.notes.set_range(&request.key, &request.range_end);
         let request_bytes = request.encoded_len();
-        let delete = Operation::DeleteRange(validate::delete_range(request)?);
-        let Reply { header, outcome } = self.propose(caller, delete, request_bytes).await?;
+        let delete = validate::delete_range(request)?;
+        let Reply { header, outcome } = match self.is_deleted_in_steps(&delete) {
+            true => Box::pin(self.delete_in_steps(caller, delete, request_bytes)).await?,
+            false => self.propose(caller, Operation::DeleteRange(delete), request_bytes).await?,
+        };
         let Outcome::DeleteRange(outcome) = outcome else { mismatched(&outcome) };
         METRICS.requests.deletes.inc();
         Ok(Reply { header: header.at(outcome.revision), outcome })
+    }
+
+    /// The steps keep no previous values.
+    fn is_deleted_in_steps(&self, delete: &DeleteRange) -> bool {
+        self.tenancy.is_some()
+            && !delete.prev_kv
+            && self.store.count_keys(&delete.keys()) > DELETED_KEYS_PER_STEP.into()
+    }
+
+    /// Only the client limits how long this takes.
+    async fn delete_in_steps(
+        &self,
+        caller: &Caller,
+        delete: DeleteRange,
+        request_bytes: usize,
+    ) -> Result<Reply<Outcome>> {
+        let DeleteRange { key, range_end, .. } = delete;
+        let delete = DeleteInSteps { key, range_end, keys_per_step: DELETED_KEYS_PER_STEP };
+        let caller = Caller { awaits_late_outcome: true, ..caller.clone() };
+        self.propose(&caller, Operation::DeleteInSteps(delete), request_bytes).await
     }
 
     /// Evaluates the conditions, then executes one of two lists of operations.
@@ -134,7 +161,7 @@ impl Api {
     ) -> Result<Reply<TxnOutcome>> {
         note_first_range(&request, &caller.notes);
         let request_bytes = request.encoded_len();
-        let _memory = caller.connection.memory.hold(validate::txn_memory_bytes(&request) as u64)?;
+        let _memory = caller.memory().hold(validate::txn_memory_bytes(&request) as u64)?;
         let operation = || validate::txn(request.clone(), ops_max).map(Operation::Txn);
         self.check_quota(caller, validate::txn_cost(&request), operation).await?;
         let txn = validate::txn(request, ops_max).inspect_err(|error| {

@@ -1,5 +1,6 @@
 //! Leases, which delete their keys if they are not renewed in time.
 
+use admission::TenantAccount;
 use member::handle::LEADER_POLL;
 use metastore_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest,
@@ -31,7 +32,7 @@ impl Api {
     ) -> Result<Reply<GrantedLease>> {
         let operation = || Ok(Operation::LeaseGrant(LeaseGrant::default()));
         self.check_quota(caller, LEASE_OVERHEAD_BYTES, operation).await?;
-        if self.store.inspect(|published| published.leases) >= self.config().limits.leases {
+        if !self.has_room_for_lease() {
             METRICS.refused("leases");
             return Err(EtcdError::TooManyLeases);
         }
@@ -45,6 +46,16 @@ impl Api {
             self.propose(caller, Operation::LeaseGrant(grant), request_bytes).await?;
         let Outcome::LeaseGrant { id, ttl_s } = outcome else { mismatched(&outcome) };
         Ok(Reply { header, outcome: GrantedLease { id, ttl_s } })
+    }
+
+    fn has_room_for_lease(&self) -> bool {
+        let all = self.store.inspect_cluster(|cluster| cluster.leases + cluster.tenant_leases);
+        let free = self.config().limits.leases.saturating_sub(all);
+        let own = self.store.inspect(|published| published.leases);
+        free > 0
+            && self
+                .setting(|it| it.leases_max)
+                .is_none_or(|own_max| TenantAccount::has_room(own, own_max, free))
     }
 
     /// Ends a lease and deletes its keys.

@@ -30,6 +30,9 @@ pub mod header_names;
 mod health;
 mod identity;
 pub mod jwt;
+mod keyspace_gauges;
+mod keyspace_settings;
+mod keyspaces;
 mod kv;
 mod lease;
 mod list;
@@ -43,6 +46,7 @@ mod passwords;
 mod permissions;
 mod range_changes;
 mod read;
+mod routing;
 mod settings;
 mod size;
 mod snapshot;
@@ -68,6 +72,8 @@ pub use cluster::AddedMember;
 pub use election::LeaderObserver;
 pub use error::{EtcdError, Result};
 pub use gauges::{Gauge, GaugeValue};
+pub use keyspace_settings::PortCheck;
+pub use keyspaces::KeyspaceError;
 pub use lease::GrantedLease;
 pub use list::{List, WHOLE_LIST_BYTES};
 pub use maintenance::MemberStatus;
@@ -87,14 +93,19 @@ use authorize::Authorized;
 use identity::TokenRenewals;
 use passwords::Passwords;
 use permissions::{OverQuota, RequiresPermission as _};
+use routing::{Tenancy, TenantApis};
 use store::AuthorizedStore;
 
 /// Threads for snapshots and hashes: one that waits for its client takes none, see `snapshot`.
 const SCAN_THREADS: usize = 4;
 
-/// All calls of a member. Adapters share one.
+/// All calls of a member in one keyspace. Adapters share that of `default`, which leads to the others with [`Api::route`].
 pub struct Api {
     store: AuthorizedStore,
+    /// `None` for `default`.
+    tenancy: Option<Tenancy>,
+    /// Empty for a tenant.
+    tenants: TenantApis,
     admission: Arc<Admission>,
     /// Reads that take long, and those that wait for a disk.
     readers: Pool,
@@ -105,17 +116,17 @@ pub struct Api {
     /// Ends the wait for locks: the member stops.
     draining: CancellationToken,
     /// Set when the member has joined its cluster and checked its data. Until then it serves only probes.
-    ready: SetOnce<()>,
-    passwords: Passwords,
-    audit: Option<AuditLog>,
+    ready: Arc<SetOnce<()>>,
+    passwords: Arc<Passwords>,
+    audit: Option<Arc<AuditLog>>,
     /// `None` if tokens are simple ones.
     jwt: Option<Arc<JwtTokens>>,
     renewals: TokenRenewals,
     /// `None` if the settings cannot change.
     settings: Option<mpsc::Sender<SettingsRequest>>,
     /// The id of the watch stream that was opened last.
-    last_stream: AtomicU64,
-    /// How many watchers all streams have.
+    last_stream: Arc<AtomicU64>,
+    /// How many watchers the streams of all keyspaces have.
     watches: Arc<AtomicUsize>,
     /// When revisions were written. As the revision itself, this needs no permission.
     pub revision_times: Arc<RevisionTimes>,
@@ -152,21 +163,46 @@ impl Api {
         let readers = Pool::new("reader", handle.config().threads.readers)?;
         Ok(Api {
             store: AuthorizedStore::new(handle),
+            tenancy: None,
+            tenants: TenantApis::default(),
             readers,
             scans: Pool::new("scan", SCAN_THREADS)?,
             late_lock_memory: admission.liveness.child(),
             draining: CancellationToken::new(),
-            ready: SetOnce::new_with(Some(())),
-            passwords,
-            audit,
+            ready: Arc::new(SetOnce::new_with(Some(()))),
+            passwords: Arc::new(passwords),
+            audit: audit.map(Arc::new),
             jwt,
             renewals: TokenRenewals::default(),
             admission,
             settings: None,
-            last_stream: AtomicU64::default(),
+            last_stream: Arc::default(),
             watches: Arc::default(),
             revision_times: Arc::default(),
         })
+    }
+
+    /// The calls in a tenant. It shares the threads and the logs of this one.
+    fn for_tenant(&self, store: AuthorizedStore, tenancy: Tenancy) -> Api {
+        Api {
+            store,
+            tenancy: Some(tenancy),
+            tenants: TenantApis::default(),
+            admission: Arc::clone(&self.admission),
+            readers: self.readers.clone(),
+            scans: self.scans.clone(),
+            late_lock_memory: self.late_lock_memory.child(),
+            draining: self.draining.clone(),
+            ready: Arc::clone(&self.ready),
+            passwords: Arc::clone(&self.passwords),
+            audit: self.audit.clone(),
+            jwt: self.jwt.clone(),
+            renewals: TokenRenewals::default(),
+            settings: None,
+            last_stream: Arc::clone(&self.last_stream),
+            watches: Arc::clone(&self.watches),
+            revision_times: Arc::clone(&self.revision_times),
+        }
     }
 
     /// A header with the current revision.
@@ -230,7 +266,7 @@ impl Api {
         let request = self.authorize(caller, OverQuota(operation)).await?;
         if self.store.alarms().is_empty() {
             tracing::warn!(
-                size = self.store.status().db_size,
+                size = self.store.inspect_cluster(|cluster| cluster.size.total_bytes),
                 quota = self.config().limits.quota_bytes,
                 "the quota is used up: writes are refused until data was compacted or deleted and the \
                  alarm NOSPACE was cleared"
@@ -247,6 +283,9 @@ impl Api {
         operation: Operation,
         request_bytes: usize,
     ) -> Result<Reply<Outcome>> {
+        if self.must_confirm_route(caller) {
+            Box::pin(self.confirm_route(caller)).await?;
+        }
         let operation = self.authorize(caller, operation).await?;
         let logged_bytes = size::logged_bytes(request_bytes, self.store.member_id());
         if logged_bytes > self.config().limits.request_bytes {

@@ -70,7 +70,9 @@ impl Api {
     /// # Errors
     /// Other clients read their answers too slowly.
     pub fn hold_answer(&self, bytes: u64) -> Result<Reservation> {
-        self.admission.lists.overdraw(bytes).ok_or_else(no_memory)
+        let lists =
+            self.tenancy.as_ref().map_or(&self.admission.lists, |tenancy| &tenancy.account.lists);
+        lists.overdraw(bytes).ok_or_else(no_memory)
     }
 
     /// Begins a list.

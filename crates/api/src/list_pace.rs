@@ -1,7 +1,7 @@
-//! Charges lists to their user, and pauses them while other users send requests.
+//! Charges lists to their user or tenant, and pauses them while other users send requests.
 //!
 //! A list costs as much CPU time as thousands of gets, so the limits on request rates do not protect against it. Without
-//! authentication, lists never pause.
+//! authentication, lists of `default` never pause.
 
 use std::num::NonZeroU64;
 
@@ -24,7 +24,8 @@ const UNPACED_SCAN_KEYS: u64 = 10_000;
 
 /// The pace of one user.
 pub(super) struct ListPace {
-    user: String,
+    /// `None` for a tenant, which is the client of `memory`.
+    user: Option<String>,
     bytes_per_second: NonZeroU64,
     memory: MemoryBudget,
     /// Whether a list takes memory during a pause: the engine does not keep all values in memory anyway.
@@ -43,11 +44,15 @@ pub(super) struct ListCost {
 impl Api {
     /// `None` if the lists of this principal never pause.
     pub(super) fn list_pace(&self, caller: &Caller, principal: &Principal) -> Option<ListPace> {
-        let Principal::Client(Some(user)) = principal else { return None };
+        let user = match principal {
+            _ if self.tenancy.is_some() => None,
+            Principal::Client(Some(user)) => Some(user.name.clone()),
+            _ => return None,
+        };
         Some(ListPace {
             bytes_per_second: self.config().limits.user_list_rate?,
-            user: user.name.clone(),
-            memory: caller.connection.memory.clone(),
+            user,
+            memory: caller.memory().clone(),
             holds_values: !self.store.keeps_values_resident(),
         })
     }
@@ -76,7 +81,14 @@ impl ListPace {
             return Ok(());
         }
         let clients = &self.memory.admission().clients;
-        let pause = clients.list_pause(&self.user, cost.charged_bytes(), self.bytes_per_second);
+        let pause = match &self.user {
+            Some(user) => clients.list_pause(user, cost.charged_bytes(), self.bytes_per_second),
+            None => clients.list_pause_of(
+                self.memory.client(),
+                cost.charged_bytes(),
+                self.bytes_per_second,
+            ),
+        };
         if !pause.is_zero() {
             let _held =
                 self.holds_values.then(|| self.memory.hold_stream(cost.bytes)).transpose()?;
@@ -143,7 +155,7 @@ mod tests {
         let bytes_per_second = NonZeroU64::new(100_000).expect("not zero");
         admission.clients.list_pause("bob", 0, bytes_per_second);
         let list =
-            ListPace { user: "ada".to_owned(), bytes_per_second, memory, holds_values: true };
+            ListPace { user: Some("ada".to_owned()), bytes_per_second, memory, holds_values: true };
         let begun = tokio::time::Instant::now();
         let paused = tokio::join!(biased; list.pause_after(LIST), list.pause_after(LIST));
         assert_eq!(paused, (Ok(()), Err(EtcdError::TooManyRequests)));

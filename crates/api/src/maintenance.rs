@@ -1,14 +1,18 @@
 //! Calls for operators, which are about a single member.
 
+use config::SnapshotFormat;
 use member::handle::LEADER_POLL;
 use member::status::NodeStatus;
+use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
 use metastore_proto::etcdserverpb::{AlarmRequest, HashKvRequest, MoveLeaderRequest};
 use node::messages::Query;
 use prost::Message;
+use state::catalog::Catalog;
 use state::command::{Alarm, Operation};
 use state::mvcc::hash::{HashKv, hash_all, hash_kv};
 use state::outcome::{AlarmMember, Outcome};
 use state::{ClusterId, MemberId, Revision};
+use storage::single_keyspace::single_keyspace;
 use telemetry::metrics::{Counted, METRICS};
 use tokio::time::Instant;
 
@@ -48,7 +52,12 @@ impl Api {
         let AlarmRequest { action, member_id: member, alarm } = request;
         let alarm = Operation::Alarm(Alarm { action, member, alarm, is_disk: false });
         let Reply { header, outcome } = self.propose(caller, alarm, request_bytes).await?;
-        let Outcome::Alarm(outcome) = outcome else { mismatched(&outcome) };
+        let Outcome::Alarm(mut outcome) = outcome else { mismatched(&outcome) };
+        if self.tenancy.is_some() && action == AlarmAction::Get as i32 {
+            // Those of the cluster refuse its writes as well.
+            outcome = self.store.alarms();
+            outcome.retain(|active| [0, active.alarm.number()].contains(&request.alarm));
+        }
         Ok(Reply { header, outcome })
     }
 
@@ -64,6 +73,12 @@ impl Api {
         Ok(self.reply(MemberStatus { node, errors, is_learner: self.store.is_learner() }))
     }
 
+    /// The quota that `Status` shows: that of the tenant if it has one, and otherwise that of the member.
+    pub fn quota_status(&self) -> i64 {
+        let own = self.setting(|it| i64::try_from(it.quota_bytes).unwrap_or(i64::MAX));
+        own.filter(|bytes| *bytes != 0).unwrap_or_else(|| self.config().limits.quota_status())
+    }
+
     /// Returns free space to the disk.
     ///
     /// Compacted data is removed continuously, so there is nothing to rewrite. The call waits for the removal that is under
@@ -77,6 +92,10 @@ impl Api {
             // A view may be open for longer than the request timeout. The data that it shows is removed later.
             Ok(_) | Err(EtcdError::Timeout) => {}
             Err(error) => return Err(error),
+        }
+        if self.tenancy.is_some() {
+            // The files belong to all keyspaces.
+            return Ok(());
         }
         self.store.free_space(&permission).await?;
         tracing::info!("finished defragment");
@@ -102,11 +121,18 @@ impl Api {
         Ok(Reply { header: self.header().at(Revision(hash.store_revision)), outcome: hash })
     }
 
-    /// Begins to copy everything that the member holds.
+    /// Begins to copy the keyspace of the request. One that names none copies the whole cluster.
     pub async fn snapshot(&self, caller: &Caller) -> Result<SnapshotReader> {
         let permission = self.authorize(caller, Maintenance::SNAPSHOT).await?;
         let view = self.store.engine_view(&permission);
-        let format = self.config().snapshot_format;
+        let (view, format) = match self.tenancy.is_some() || caller.keyspace.is_some() {
+            true => (self.scans.run(|_| single_keyspace(view)).await??, SnapshotFormat::Etcd),
+            // A file of etcd has no place for tenants.
+            false if Catalog::read(&*view)?.tenants().next().is_some() => {
+                (view, SnapshotFormat::MetaStore)
+            }
+            false => (view, self.config().snapshot_format),
+        };
         let (threads, duty_cycle) = (self.scans.clone(), self.admission.busy.duty_cycle());
         SnapshotReader::open(view, ClusterId(self.header().cluster_id), format, threads, duty_cycle)
             .await

@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use admission::{Admission, Budget, Client, Reservation, Shares};
+use admission::{Admission, Budget, Client, Reservation, Shares, TenantAccount};
 use telemetry::metrics::METRICS;
 
 use super::error::{EtcdError, Result};
@@ -81,6 +81,16 @@ impl MemoryBudget {
             requests: client.requests.child_up_to(admission.shares.connection_requests),
             liveness: Budget::new(LIVENESS_BYTES_MAX),
             client,
+        }))
+    }
+
+    /// The accounts that all connections of a tenant share.
+    pub fn of_tenant(admission: &Arc<Admission>, tenant: &TenantAccount) -> MemoryBudget {
+        MemoryBudget(Arc::new(Accounts {
+            admission: Arc::clone(admission),
+            requests: tenant.client.requests.clone(),
+            liveness: admission.liveness.child(),
+            client: Arc::clone(&tenant.client),
         }))
     }
 

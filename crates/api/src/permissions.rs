@@ -28,6 +28,11 @@ pub(super) trait RequiresPermission {
         false
     }
 
+    /// Whether it concerns the whole cluster, so that no user of a tenant may make it.
+    fn is_for_cluster(&self) -> bool {
+        false
+    }
+
     fn check(&self, rights: &Rights) -> Result<(), Refusal>;
 
     /// Its description for the audit log.
@@ -43,6 +48,10 @@ impl ReadsKeys for Maintenance {}
 /// A command of the log. It is checked before it is proposed, and when it is applied.
 impl RequiresPermission for Operation {
     const IS_AUDITED_LATER: bool = true;
+
+    fn is_for_cluster(&self) -> bool {
+        Operation::is_for_cluster(self)
+    }
 
     fn shows_data(&self) -> bool {
         // A range in the log has no answer.
@@ -96,6 +105,7 @@ impl RequiresPermission for Query {
             Query::Leases => Action::new(All, "LeaseLeases"),
             Query::AwaitSweep => Action::new(All, "Compact"),
             Query::ChangeMember(change) => change.action(),
+            Query::InKeyspace(_, query) => query.action(),
         }
     }
 }
@@ -166,9 +176,14 @@ impl Maintenance {
     pub(super) const SHOW_STACKS: Self = Maintenance(All, "ShowStacks");
     pub(super) const RELOAD: Self = Maintenance(Admin, "Reload");
     pub(super) const SET_LOG_LEVELS: Self = Maintenance(Admin, "SetLogLevels");
+    pub(super) const KEYSPACES: Self = Maintenance(All, "Keyspaces");
 }
 
 impl RequiresPermission for Maintenance {
+    fn is_for_cluster(&self) -> bool {
+        ![Maintenance::DEFRAGMENT, Maintenance::HASH, Maintenance::SNAPSHOT].contains(self)
+    }
+
     fn shows_data(&self) -> bool {
         *self == Maintenance::SNAPSHOT
     }
@@ -197,6 +212,10 @@ impl RequiresPermission for AnyUser {
 
 /// To add, remove or promote a member.
 impl RequiresPermission for MemberChange {
+    fn is_for_cluster(&self) -> bool {
+        true
+    }
+
     fn check(&self, rights: &Rights) -> Result<(), Refusal> {
         rights.root()
     }

@@ -7,17 +7,19 @@
 use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use admission::TenantAccount;
 use futures_util::FutureExt as _;
-use member::handle::{MemberHandle, MemberInfo, Proposer};
+use futures_util::future::Either;
+use member::handle::{LEADER_POLL, MemberHandle, MemberInfo, Proposer};
 use member::messages::{ApplierMessage, CoreInput};
 use member::upgrade;
 use member::watch_queue::WatchQueue;
 use node::messages::{ConsensusInput, Query, QueryReply};
 use node::upgrade::Levels;
 use state::auth::Auth;
-use state::command::{Operation, Range};
+use state::command::{Operation, Principal, Range};
 use state::engine::EngineView;
 use state::members::{Member, MemberChange};
 use state::mvcc::range::{ReadError, range};
@@ -25,7 +27,7 @@ use state::outcome::Outcome;
 use state::schema::Table;
 use state::view::Reader;
 use state::watch::StreamId;
-use state::{KeyRange, LeaseId, MemberId, Revision};
+use state::{KeyRange, KeyspaceId, LeaseId, MemberId, Revision};
 use telemetry::stages::RequestTimes;
 
 use super::authorize::Authorized;
@@ -51,6 +53,18 @@ impl Deref for AuthorizedStore {
 impl AuthorizedStore {
     pub(super) fn new(member: MemberHandle) -> AuthorizedStore {
         AuthorizedStore { member }
+    }
+
+    /// The store of another keyspace, if this is that of `default`. It accepts only what was authorized for that keyspace.
+    pub(super) fn in_keyspace(&self, id: KeyspaceId) -> Option<AuthorizedStore> {
+        self.member.in_keyspace(id).map(AuthorizedStore::new)
+    }
+
+    /// The member, for a request that was authorized in its keyspace.
+    fn member_for<T>(&self, request: &Authorized<T>) -> &MemberHandle {
+        let (own, authorized) = (self.member.keyspace(), request.keyspace());
+        assert!(own == authorized, "a request of {authorized} has reached {own}");
+        &self.member
     }
 
     /// Whether this cluster copies the changes of another one, and refuses those of its own clients.
@@ -84,11 +98,53 @@ impl AuthorizedStore {
         operation: Authorized<Operation>,
         caller: &Caller,
     ) -> impl Future<Output = Result<Reply<Outcome>>> {
+        let is_default = self.member_for(&operation).keyspace().is_default();
         let (operation, principal) = operation.into_parts();
-        let timeout = match caller.awaits_late_outcome {
+        match is_default {
+            true => Either::Left(self.propose_once(operation, principal, caller)),
+            false => Either::Right(Box::pin(self.propose_in_tenant(operation, principal, caller))),
+        }
+    }
+
+    /// Proposes a command again after a deletion in steps has refused it.
+    async fn propose_in_tenant(
+        &self,
+        operation: Operation,
+        principal: Principal,
+        caller: &Caller,
+    ) -> Result<Reply<Outcome>> {
+        let mut deadline = None;
+        loop {
+            match self.propose_once(operation.clone(), principal.clone(), caller).await {
+                Err(EtcdError::Deleting) => {}
+                Err(EtcdError::KeyspaceNotFound) => return Err(EtcdError::KeyspaceChanged),
+                reply => return reply,
+            }
+            let deadline =
+                *deadline.get_or_insert_with(|| Instant::now() + self.timeout_of(caller));
+            while self.inspect(|published| published.is_deleting && !published.is_deleted) {
+                if Instant::now() >= deadline {
+                    return Err(EtcdError::Deleting);
+                }
+                tokio::time::sleep(LEADER_POLL).await;
+            }
+        }
+    }
+
+    fn timeout_of(&self, caller: &Caller) -> Duration {
+        match caller.awaits_late_outcome {
             true => LATE_OUTCOME_MAX,
             false => self.config().raft.request_timeout(),
-        };
+        }
+    }
+
+    fn propose_once(
+        &self,
+        operation: Operation,
+        principal: Principal,
+        caller: &Caller,
+    ) -> impl Future<Output = Result<Reply<Outcome>>> {
+        let timeout = self.timeout_of(caller);
         let notes = &caller.notes;
         let proposer =
             Proposer { principal, client_info: caller.client_info(), span: notes.span(), timeout };
@@ -115,31 +171,33 @@ impl AuthorizedStore {
 
     /// Sends a query to the applier, and waits for its reply.
     pub(super) async fn query(&self, query: Authorized<Query>) -> Result<QueryReply> {
+        let member = self.member_for(&query);
         let (query, principal) = query.into_parts();
-        match self.member.query(principal, query).await? {
+        match member.query(principal, query).await? {
             QueryReply::Refused(refusal) => Err(refusal.into()),
             reply => Ok(reply),
         }
     }
 
     /// Whether this member has such a lease.
-    pub(super) fn has_lease(&self, _request: &Authorized<Query>, id: LeaseId) -> Result<bool> {
-        let row = self.member.reader().engine_view().get(Table::Lease, &id.0.to_be_bytes());
+    pub(super) fn has_lease(&self, request: &Authorized<Query>, id: LeaseId) -> Result<bool> {
+        let row =
+            self.member_for(request).reader().engine_view().get(Table::Lease, &id.0.to_be_bytes());
         Ok(row.map_err(ReadError::from)?.is_some())
     }
 
     /// Opens views for a request that reads.
-    pub(super) fn reader<T: ReadsKeys>(&self, _request: &Authorized<T>) -> &Reader {
-        self.member.reader()
+    pub(super) fn reader<T: ReadsKeys>(&self, request: &Authorized<T>) -> &Reader {
+        self.member_for(request).reader()
     }
 
-    pub(super) fn users_and_roles(&self, _request: &Authorized<AuthRead<'_>>) -> Auth {
-        self.inspect(|published| published.tables.auth.clone())
+    pub(super) fn users_and_roles(&self, request: &Authorized<AuthRead<'_>>) -> Auth {
+        self.member_for(request).inspect(|published| published.tables.auth.clone())
     }
 
-    /// A view of all data, including leases, users and members.
-    pub(super) fn engine_view(&self, _request: &Authorized<Maintenance>) -> Arc<dyn EngineView> {
-        self.member.reader().engine_view()
+    /// A view of all data, including leases, users and members. That of `default` leads to all tenants.
+    pub(super) fn engine_view(&self, request: &Authorized<Maintenance>) -> Arc<dyn EngineView> {
+        self.member_for(request).reader().engine_view()
     }
 
     /// Reads the first key, for health checks, and does not return it.
@@ -201,9 +259,10 @@ impl AuthorizedStore {
         stream: StreamId,
         queue: Arc<WatchQueue>,
         all_watches: Arc<AtomicUsize>,
+        tenant: Option<Arc<TenantAccount>>,
     ) -> Result<HubSubscription> {
-        let open = ApplierMessage::OpenWatch { stream, queue };
+        let open = ApplierMessage::OpenWatch { keyspace: self.keyspace(), stream, queue };
         self.member.send(CoreInput::Applier(open))?;
-        Ok(HubSubscription::new(self.member.clone(), stream, all_watches))
+        Ok(HubSubscription::new(self.member.clone(), stream, all_watches, tenant))
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use admission::TenantAccount;
 use member::handle::MemberHandle;
 use member::messages::{ApplierMessage, CoreInput};
 use member::watch_queue::WatchQueue;
@@ -22,7 +23,8 @@ impl Api {
     /// The member is stopping.
     pub(super) fn open_watch(&self, queue: Arc<WatchQueue>) -> Result<HubSubscription> {
         let stream = StreamId(self.last_stream.fetch_add(1, Ordering::Relaxed) + 1);
-        self.store.subscribe(stream, queue, Arc::clone(&self.watches))
+        let tenant = self.tenancy.as_ref().map(|tenancy| Arc::clone(&tenancy.account));
+        self.store.subscribe(stream, queue, Arc::clone(&self.watches), tenant)
     }
 
     /// Waits until this member knows the token of `caller`, which another member may have issued a moment ago. An invalid
@@ -50,8 +52,10 @@ impl Api {
 
     /// The term for the headers of watch responses, and the state of authentication on which they depend.
     pub(super) fn watch_context(&self) -> WatchContext {
+        let cluster_term =
+            self.tenancy.as_ref().map(|_| self.store.inspect_cluster(|cluster| cluster.term));
         self.store.inspect(|published| WatchContext {
-            term: published.term,
+            term: cluster_term.unwrap_or(published.term),
             auth: AuthState::of(&published.tables.auth),
         })
     }
@@ -107,6 +111,7 @@ pub(super) struct HubSubscription {
     /// How many watchers the stream has, and how many all streams have.
     watches: usize,
     all_watches: Arc<AtomicUsize>,
+    tenant: Option<Arc<TenantAccount>>,
 }
 
 impl HubSubscription {
@@ -114,8 +119,9 @@ impl HubSubscription {
         member: MemberHandle,
         stream: StreamId,
         all_watches: Arc<AtomicUsize>,
+        tenant: Option<Arc<TenantAccount>>,
     ) -> HubSubscription {
-        HubSubscription { member, stream, watches: 0, all_watches }
+        HubSubscription { member, stream, watches: 0, all_watches, tenant }
     }
 
     /// Whether there may be one more watcher.
@@ -124,8 +130,16 @@ impl HubSubscription {
     /// [`EtcdError::TooManyWatches`]
     pub(super) fn check_limits(&self) -> Result<()> {
         let limits = self.member.config().limits;
+        let free = limits.watches.saturating_sub(self.all_watches.load(Ordering::Relaxed));
+        let has_room = |tenant: &Arc<TenantAccount>| {
+            let own_max = self
+                .member
+                .inspect(|it| it.definition.as_ref().map_or(0, |it| it.settings.watches_max));
+            TenantAccount::has_room(tenant.watches.load(Ordering::Relaxed), own_max, free)
+        };
         if self.watches < limits.stream_watches
-            && self.all_watches.load(Ordering::Relaxed) < limits.watches
+            && free > 0
+            && self.tenant.as_ref().is_none_or(has_room)
         {
             return Ok(());
         }
@@ -137,7 +151,11 @@ impl HubSubscription {
     pub(super) fn set_watches(&mut self, count: usize) {
         if count != self.watches {
             // Wraps around for a smaller number, and so subtracts.
-            self.all_watches.fetch_add(count.wrapping_sub(self.watches), Ordering::Relaxed);
+            for watches in
+                self.tenant.iter().map(|tenant| &tenant.watches).chain([&*self.all_watches])
+            {
+                watches.fetch_add(count.wrapping_sub(self.watches), Ordering::Relaxed);
+            }
             self.watches = count;
         }
     }
@@ -151,7 +169,9 @@ impl HubSubscription {
     /// # Errors
     /// The member is stopping.
     pub(super) fn send(&self, input: HubInput) -> Result<()> {
-        Ok(self.member.send(CoreInput::Applier(ApplierMessage::Watch(input)))?)
+        Ok(self
+            .member
+            .send(CoreInput::Applier(ApplierMessage::Watch(self.member.keyspace(), input)))?)
     }
 
     /// Opens views of the history.

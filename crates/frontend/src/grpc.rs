@@ -64,6 +64,7 @@ pub mod headers;
 mod health;
 mod idle_timeout;
 mod keep_alive;
+mod keyspaces;
 mod lock_and_election;
 mod messages;
 mod range_stream;
@@ -95,6 +96,7 @@ impl<B: http_body::Body<Data = Bytes> + Send + Unpin + 'static> RequestBody for 
 
 /// One call on its way to its method.
 struct Call<B> {
+    /// With the calls of its keyspace.
     services: Services,
     caller: Caller,
     messages: MessageReader<B>,
@@ -121,7 +123,8 @@ impl Services {
         Services { api, leader_loss }
     }
 
-    pub fn api(&self) -> &Api {
+    /// That of `default`.
+    pub fn api(&self) -> &Arc<Api> {
         &self.api
     }
 
@@ -151,7 +154,7 @@ impl Services {
     pub fn call<B: RequestBody>(
         &self,
         request: Request<B>,
-        caller: Caller,
+        mut caller: Caller,
     ) -> impl Future<Output = Response<GrpcBody>> + use<B> {
         if let Some(refusal) = headers::refusal(&request) {
             return Either::Left(ready(refusal));
@@ -160,9 +163,14 @@ impl Services {
         // A malformed timeout was refused above.
         let timeout = call_options::timeout(&head.headers).ok().flatten();
         let content_type = call_options::content_type(&head.headers);
-        let memory = caller.connection.memory.clone();
+        let api = self.api.route(&mut caller);
+        let memory = caller.memory().clone();
         let metrics = METRICS.call(head.uri.path());
-        let answer = match self.begin(&head, body, caller, metrics) {
+        let begun = match api {
+            Ok(api) => self.begin(api, &head, body, caller, metrics),
+            Err(_) => Ok(self.begin_when_known(head.clone(), body, caller, metrics)),
+        };
+        let answer = match begun {
             Ok(answer) => answer,
             Err(status) => return Either::Left(ready(status.into_http())),
         };
@@ -194,9 +202,25 @@ impl Services {
         })
     }
 
+    /// Begins a call whose keyspace this member does not know, or not yet.
+    fn begin_when_known<B: RequestBody>(
+        &self,
+        head: Parts,
+        body: B,
+        mut caller: Caller,
+        metrics: Option<&'static CallMetrics>,
+    ) -> ResponseFuture {
+        let services = self.clone();
+        Box::pin(async move {
+            let api = services.api.route_when_known(&mut caller).await?;
+            services.begin(api, &head, body, caller, metrics)?.await
+        })
+    }
+
     /// Checks the headers in etcd's order, takes a reservation, and returns the future of the response.
     fn begin<B: RequestBody>(
         &self,
+        api: Arc<Api>,
         head: &Parts,
         body: B,
         caller: Caller,
@@ -213,9 +237,10 @@ impl Services {
         };
         let accepts_gzip = headers::accepts_gzip(&head.headers);
         let bytes_max = self.request_bytes_max();
-        let reservation = caller.connection.memory.take_with(MemoryPriority::of_path(path))?;
+        let reservation = caller.memory().take_with(MemoryPriority::of_path(path))?;
         let messages = MessageReader::new(body, accepts_gzip, bytes_max, reservation, metrics);
-        let call = Call { services: self.clone(), caller, messages, needs_leader };
+        let services = Services { api, leader_loss: Arc::clone(&self.leader_loss) };
+        let call = Call { services, caller, messages, needs_leader };
         match service {
             "etcdserverpb.KV" => call.kv(method),
             "etcdserverpb.Watch" => call.watch(method),
@@ -227,6 +252,7 @@ impl Services {
             "v3lockpb.Lock" => call.lock(method),
             "v3electionpb.Election" => call.election(method),
             "metastore.v1.Batch" => call.batch(method),
+            "metastore.v1.Keyspaces" => call.keyspaces(method),
             "metastore.v1.Upgrade" => call.upgrade(method),
             _ => return Err(Status::unimplemented(format!("unknown service {service}"))),
         }
@@ -370,7 +396,7 @@ impl<B: RequestBody> Call<B> {
         Some(match method {
             "Alarm" => forward!(self, alarm(request) => response::alarms),
             "Status" => self.unary(async |api, caller, _: pb::StatusRequest| {
-                let quota = api.config().limits.quota_status();
+                let quota = api.quota_status();
                 message(response::status(api.status(&caller).await?, quota))
             }),
             "Defragment" => self.unary(async |api, caller, _: pb::DefragmentRequest| {
@@ -480,7 +506,7 @@ impl<B: RequestBody> Call<B> {
                 Ok::<_, Status>(snapshot.next().await?.map(|part| (part, snapshot)))
             });
             let parts = ShutdownStream::new(pausing_stream(parts, &api, &caller), end);
-            let memory = caller.connection.memory.clone();
+            let memory = caller.memory().clone();
             Ok(snapshot_message::body(parts, api.storage_version(), memory))
         })
     }
@@ -500,7 +526,7 @@ fn pausing_stream<T: Send + 'static>(
     api: &Api,
     caller: &Caller,
 ) -> impl Stream<Item = Result<T, Status>> + Send + 'static {
-    let duty_cycle = caller.connection.memory.admission().busy.duty_cycle();
+    let duty_cycle = caller.memory().admission().busy.duty_cycle();
     let messages = FairStream::new(Box::pin(messages), Some(duty_cycle));
     IdleTimeoutStream::new(messages, api.config().limits.unread_view)
 }

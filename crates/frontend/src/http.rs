@@ -40,10 +40,12 @@ use member::status::MEMBER_VERSION;
 
 use crate::grpc::Services;
 use gateway::websocket;
+use keyspace_api::KeyspaceApi;
 
 mod answer;
 mod gateway;
 mod health;
+mod keyspace_api;
 mod members;
 mod metrics;
 pub mod next_protocol;
@@ -304,13 +306,13 @@ fn is_own_page(request: &Request) -> bool {
 }
 
 /// The newest revision this many seconds ago, or how far back this member knows it.
-async fn revision(State(api): State<Arc<Api>>, Path(seconds): Path<u32>) -> Response {
+async fn revision(KeyspaceApi(api): KeyspaceApi, Path(seconds): Path<u32>) -> Response {
     let times = &api.revision_times;
     let time = Instant::now().checked_sub(Duration::from_secs(seconds.into()));
-    match time.and_then(|time| times.at(time)) {
+    match time.and_then(|time| times.at(api.keyspace(), time)) {
         Some(revision) => ([(header::CONTENT_TYPE, TEXT)], revision.0.to_string()).into_response(),
         None => {
-            let reach = times.reach().as_secs();
+            let reach = times.reach(api.keyspace()).as_secs();
             error(
                 StatusCode::NOT_FOUND,
                 format!("this member knows only the last {reach} seconds\n"),

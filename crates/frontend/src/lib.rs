@@ -13,6 +13,7 @@ pub mod listen;
 pub mod http;
 
 pub mod grpc;
+mod ports;
 
 #[cfg(test)]
 mod test_server;

@@ -27,6 +27,7 @@ use std::time::Duration;
 use admission::Admission;
 use admission::connections::PARTS_MIN;
 use admission::open_files::{FileShares, PEER_CONNECTIONS_MAX, connection_threads};
+use api::Api;
 use axum::Router;
 use config::{Config, Keepalive, Limits};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -45,6 +46,7 @@ mod pings;
 mod request_headers;
 mod requests;
 mod socket;
+mod tenant_ports;
 mod threads;
 mod useless_frames;
 
@@ -63,6 +65,8 @@ pub struct Endpoint {
     pub tls: Option<ServerTls>,
     /// The services of connections without TLS, if an endpoint with TLS accepts those as well.
     pub plain_routes: Option<Routes>,
+    /// With it, the endpoint also listens on its port plus the offset of each tenant.
+    pub tenants: Option<Arc<Api>>,
 }
 
 /// The services that connections can use.

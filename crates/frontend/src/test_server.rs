@@ -39,7 +39,8 @@ impl TestServer {
             threads: 2,
             ..ListenSettings::new(&config, member.handle.admission())
         };
-        let endpoints = vec![Endpoint { bound, routes, tls: None, plain_routes: None }];
+        let endpoints =
+            vec![Endpoint { bound, routes, tls: None, plain_routes: None, tenants: None }];
         let frontend = Frontend::start(endpoints, &member.shutdown, &settings);
         TestServer { port, frontend: Some(frontend.expect("threads can be started")), member }
     }

@@ -39,7 +39,7 @@ async fn a_request_that_panics_leaves_no_secret_in_the_log_and_the_flight_record
         ..ListenSettings::new(&config, MemoryBudget::default().admission())
     };
     let shutdown = Shutdown::default();
-    let endpoints = vec![Endpoint { bound, routes, tls: None, plain_routes: None }];
+    let endpoints = vec![Endpoint { bound, routes, tls: None, plain_routes: None, tenants: None }];
     let frontend = Frontend::start(endpoints, &shutdown, &settings).expect("started");
     let [key, parameter, token, value] = SECRETS;
     let (line, headers) =

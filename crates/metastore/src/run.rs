@@ -297,7 +297,7 @@ fn start_serving(
 fn spawn_tasks(
     config: &Config,
     member: &Running,
-    api: &Api,
+    api: &Arc<Api>,
     compaction: watch::Receiver<AutoCompaction>,
     stop: &CancellationToken,
 ) {
@@ -306,6 +306,7 @@ fn spawn_tasks(
         compactor::run(settings, handle)
     });
     spawn("comparison", stop, handle.clone(), corruption::run);
+    spawn("tenants", stop, Arc::clone(api), Api::forget_deleted_tenants);
     spawn("version", stop, handle.clone(), cluster_version::run);
     let times = (Arc::clone(&api.revision_times), handle.clone());
     spawn("revision-times", stop, times, |(times, handle)| revision_times::run(times, handle));

@@ -96,6 +96,8 @@ pub struct SlowCall<'a> {
     pub answered: Duration,
     /// The address of the client.
     pub remote: &'a dyn Display,
+    /// `None` for `default`.
+    pub keyspace: Option<&'a str>,
     pub path: &'a str,
     pub response_bytes: u64,
     /// The id of the client's trace.
@@ -117,6 +119,7 @@ pub fn unary(call: &SlowCall<'_>) {
         "start time" = start,
         "time spent" = %go(call.answered),
         remote = %call.remote,
+        keyspace = call.keyspace,
         "response type" = call.path,
         "response size" = call.response_bytes,
         "request content" = call.request_content,

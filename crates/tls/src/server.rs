@@ -37,6 +37,10 @@ pub struct Accepted<S> {
     pub stream: TlsStream<S>,
     /// The common name in the certificate of the client, if certificates prove who the clients are.
     pub user: Option<String>,
+    /// The common name of any verified certificate.
+    pub common_name: Option<String>,
+    /// The name that the client has asked for, in lowercase.
+    pub server_name: Option<String>,
     /// `None` for clients, and if the names in the certificates of members are not verified.
     pub member: Option<MemberCertificate>,
 }
@@ -81,17 +85,29 @@ impl ServerTls {
         let current = self.0.current.load_full();
         let stream = current.acceptor.accept(socket).await.map_err(explain)?;
         let shown = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
+        let server_name = stream
+            .get_ref()
+            .1
+            .server_name()
+            .map(|name| name.trim_end_matches('.').to_ascii_lowercase());
         let Some(certificate) = shown.first() else {
-            return Ok(Accepted { stream, user: None, member: None });
+            return Ok(Accepted {
+                stream,
+                user: None,
+                common_name: None,
+                server_name,
+                member: None,
+            });
         };
         current.accepted.check(&shown)?;
         if let (true, Some(from)) = (self.0.config.verify_client_address, from) {
             address::check(certificate, from).await?;
         }
-        let user = common_name(certificate).filter(|_| self.0.config.client_cert_auth);
+        let common_name = common_name(certificate);
+        let user = common_name.clone().filter(|_| self.0.config.client_cert_auth);
         let member =
             self.0.config.verify_client_address.then(|| MemberCertificate(certificate.clone()));
-        Ok(Accepted { stream, user, member })
+        Ok(Accepted { stream, user, common_name, server_name, member })
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use config::AuditLevel;
 use serde::{Deserialize, Serialize};
@@ -21,6 +22,8 @@ pub struct Action {
     pub name: &'static str,
     /// See [`Record::succeeded`].
     pub succeeded: Option<bool>,
+    /// See [`Record::keyspace`].
+    keyspace: Option<Arc<str>>,
     /// The first keys that it reads and writes.
     keys: Vec<String>,
     further: BTreeMap<Access, FurtherKeys>,
@@ -47,7 +50,18 @@ pub enum Access {
 
 impl Action {
     pub fn new(level: AuditLevel, name: &'static str) -> Action {
-        Action { level, name, succeeded: None, keys: Vec::new(), further: BTreeMap::new() }
+        Action {
+            level,
+            name,
+            succeeded: None,
+            keyspace: None,
+            keys: Vec::new(),
+            further: BTreeMap::new(),
+        }
+    }
+
+    pub fn in_keyspace(self, keyspace: Option<Arc<str>>) -> Action {
+        Action { keyspace, ..self }
     }
 
     /// Only the name, for a caller that could not be identified.
@@ -115,6 +129,9 @@ fn range_text(key: &[u8], range_end: &[u8]) -> String {
 pub struct Record {
     pub time: String,
     pub action: String,
+    /// The name of the keyspace; none for `default`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keyspace: Option<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keys: Vec<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -142,6 +159,7 @@ impl Record {
             time: line::timestamp(OffsetDateTime::now_utc()),
             action: action.name.to_owned(),
             succeeded: action.succeeded,
+            keyspace: action.keyspace.as_deref().map(str::to_owned),
             keys: action.into_keys(),
             user: user.map(str::to_owned),
             from: from.map(|from| from.to_string()),

@@ -6,15 +6,21 @@
 use std::any::TypeId;
 
 use metastore_proto::etcdserverpb::TxnRequest;
+use metastore_proto::metastore::v1::KeyspaceRestorePartRequest;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 
 /// The fields of `TxnRequest` with operations, and the field of an operation that is a transaction.
 const BRANCHES: [u32; 2] = [2, 3];
 const NESTED_TXN: u32 = 4;
 
+/// The fields of a part of a restore, whatever the limits on transactions are.
+const RESTORE_FIELDS_MAX: usize = 4096;
+
 /// Whether an encoded `M` has more than `fields_max` fields, including those of nested transactions.
 pub(super) fn exceeds<M: 'static>(message: &[u8], fields_max: usize) -> bool {
     let is_txn = TypeId::of::<M>() == TypeId::of::<TxnRequest>();
+    let is_restore = TypeId::of::<M>() == TypeId::of::<KeyspaceRestorePartRequest>();
+    let fields_max = if is_restore { RESTORE_FIELDS_MAX } else { fields_max };
     let (mut messages, mut count) = (vec![message], 0);
     while let Some(message) = messages.pop() {
         for field in fields(message) {

@@ -63,7 +63,7 @@ impl AnswerMessages {
         (*request.method_mut(), *request.uri_mut()) = (Method::POST, method);
         *request.headers_mut() = metadata;
 
-        let memory = caller.connection.memory.clone();
+        let memory = caller.memory().clone();
         let mut call = InnerCall::begin(request.uri().path());
         let response = services.call(request, caller).await;
         let status = Status::from_header_map(response.headers());

@@ -20,8 +20,9 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use admission::hold;
-use api::Caller;
 use api::caller::{Connection, RequestNotes};
+use api::memory_budget::MemoryBudget;
+use api::{Caller, header_names};
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
@@ -43,6 +44,8 @@ struct Call {
     services: Services,
     route: &'static Route,
     connection: Arc<Connection>,
+    /// That of the connection, or of its tenant.
+    memory: MemoryBudget,
     /// For the log of slow requests.
     notes: RequestNotes,
     /// The headers of the gRPC request.
@@ -55,14 +58,20 @@ pub(super) async fn answer(services: Services, mut request: Request) -> Response
     let Some(Caller { connection, notes, .. }) = caller else {
         return failure(&Status::internal("the connection of the request is unknown"));
     };
-    if services.api().is_auth_enabled() && connection.certificate.is_some() {
+    let metadata = metadata(request.headers());
+    let mut caller = Caller::new(Arc::clone(&connection), &metadata);
+    let api = match services.api().route_when_known(&mut caller).await {
+        Ok(api) => api,
+        Err(error) => return failure(&error.into()),
+    };
+    if api.is_auth_enabled() && connection.certificate.is_some() {
         return (StatusCode::BAD_REQUEST, CERTIFICATE_IGNORED).into_response();
     }
     let Some(route) = routes::find(request.uri().path()) else {
         return failure(&Status::not_found("Not Found"));
     };
-    let metadata = metadata(request.headers());
-    let call = Call { services, route, connection, notes, metadata };
+    let call =
+        Call { services, route, connection, memory: caller.memory().clone(), notes, metadata };
     if websocket::is_wanted(request.headers()) {
         return websocket::accept(call, request);
     }
@@ -83,7 +92,7 @@ impl Call {
     /// # Errors
     /// The request is no JSON of this call, or too large.
     async fn receive(&self, body: Body) -> Result<Requests, Status> {
-        let reservation = self.connection.memory.take()?;
+        let reservation = self.memory.take()?;
         let bytes_max = self.services.request_bytes_max();
         self.services
             .receive(Requests::new(self.route, body, bytes_max, reservation).prepare())
@@ -92,7 +101,7 @@ impl Call {
 
     /// Sends the requests, and returns the messages of the answer.
     async fn send(self, requests: Requests) -> Messages {
-        let Call { services, route, connection, notes, metadata } = self;
+        let Call { services, route, connection, notes, metadata, .. } = self;
         // The token may be in the metadata.
         let caller = Caller { notes, ..Caller::new(connection, &metadata) };
         let answer =
@@ -151,10 +160,15 @@ fn metadata(headers: &HeaderMap) -> HeaderMap {
         let name = match name.as_str().strip_prefix("grpc-metadata-") {
             Some(name) => name.parse().ok(),
             None if name == header::AUTHORIZATION || name == "grpc-timeout" => Some(name.clone()),
-            None => None,
+            None => (name == header_names::KEYSPACE).then(|| name.clone()),
         };
-        if let Some(name) = name {
-            metadata.insert(name, value.clone());
+        match name {
+            // All of them, so that none overrides another.
+            Some(name) if name == header_names::KEYSPACE => {
+                metadata.append(name, value.clone());
+            }
+            Some(name) => drop(metadata.insert(name, value.clone())),
+            None => {}
         }
     }
     metadata

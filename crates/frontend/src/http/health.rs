@@ -15,13 +15,14 @@ use std::sync::Arc;
 
 use api::{Api, EtcdError};
 use axum::Router;
-use axum::extract::{RawQuery, State};
+use axum::extract::RawQuery;
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use http::header::CONTENT_TYPE;
 use state::outcome::{AlarmMember, AlarmType};
 use telemetry::metrics::METRICS;
 
+use super::keyspace_api::KeyspaceApi;
 use super::{TEXT, error, get};
 
 /// One check of `/livez` or `/readyz`.
@@ -42,7 +43,7 @@ pub(super) fn routes() -> Router<Arc<Api>> {
     for (probe, checks) in [("livez", &LIVE[..]), ("readyz", &READY[..])] {
         router = router.route(
             &format!("/{probe}"),
-            get(move |State(api): State<Arc<Api>>, RawQuery(query): RawQuery| async move {
+            get(move |KeyspaceApi(api): KeyspaceApi, RawQuery(query): RawQuery| async move {
                 let query = Query(query.unwrap_or_default());
                 let excluded = query.values("exclude");
                 let wanted = checks
@@ -56,7 +57,7 @@ pub(super) fn routes() -> Router<Arc<Api>> {
             let path = format!("/{probe}/{}", check.name());
             router = router.route(
                 &path,
-                get(move |State(api): State<Arc<Api>>, RawQuery(query): RawQuery| async move {
+                get(move |KeyspaceApi(api): KeyspaceApi, RawQuery(query): RawQuery| async move {
                     let verbose = Query(query.unwrap_or_default()).has("verbose");
                     report(&api, probe, &[*check], verbose).await
                 }),
@@ -131,7 +132,7 @@ impl Check {
     }
 }
 
-async fn health(State(api): State<Arc<Api>>, RawQuery(query): RawQuery) -> Response {
+async fn health(KeyspaceApi(api): KeyspaceApi, RawQuery(query): RawQuery) -> Response {
     let query = Query(query.unwrap_or_default());
     let serializable = query.is_serializable();
     let reason = unhealthy_reason(&api, &query.values("exclude"), serializable).await;

@@ -5,7 +5,6 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 use api::{Api, Caller, Gauge, GaugeValue};
-use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Router};
 use http::{HeaderValue, header};
@@ -13,6 +12,7 @@ use prometheus::TextEncoder;
 use telemetry::flight;
 use telemetry::metrics::{Counted, METRICS};
 
+use super::keyspace_api::{DefaultApi, KeyspaceApi};
 use super::{get, process};
 
 const PROMETHEUS: HeaderValue =
@@ -27,10 +27,12 @@ pub(super) enum Listener {
 }
 
 pub(super) fn routes(listener: Listener) -> Router<Arc<Api>> {
-    let metrics = async move |State(api): State<Arc<Api>>, Extension(caller): Extension<Caller>| {
+    let metrics = async move |KeyspaceApi(api): KeyspaceApi,
+                              Extension(caller): Extension<Caller>| {
         metrics(&api, &caller, listener)
     };
-    let flight_record = async || ([(header::CONTENT_TYPE, super::TEXT)], flight::text());
+    let flight_record =
+        async |_: DefaultApi| ([(header::CONTENT_TYPE, super::TEXT)], flight::text());
     Router::new()
         .route("/metrics", get(metrics))
         .route("/debug/flight-recorder", get(flight_record))
@@ -38,6 +40,10 @@ pub(super) fn routes(listener: Listener) -> Router<Arc<Api>> {
 
 fn metrics(api: &Api, caller: &Caller, listener: Listener) -> Response {
     let _running = Counted::new(&METRICS.probes.scrapes_running);
+    let of_keyspaces = keyspace_metrics(api);
+    if !api.keyspace().is_default() {
+        return ([(header::CONTENT_TYPE, PROMETHEUS)], of_keyspaces).into_response();
+    }
     api.measure_memory();
     METRICS.data.engine.measure();
     let counters = TextEncoder::new().encode_to_string(&METRICS.registry.gather());
@@ -48,6 +54,7 @@ fn metrics(api: &Api, caller: &Caller, listener: Listener) -> Response {
     for counter in process::network_counters().into_iter().chain([client_requests()]) {
         write(&counter, "counter", &mut text);
     }
+    text.push_str(&of_keyspaces);
     let is_stranger =
         listener == Listener::Monitoring && api.config().client_tls.requires_certificates();
     if !is_stranger {
@@ -64,6 +71,15 @@ fn metrics(api: &Api, caller: &Caller, listener: Listener) -> Response {
     }
     METRICS.probes.scrapes.inc();
     ([(header::CONTENT_TYPE, PROMETHEUS)], text).into_response()
+}
+
+fn keyspace_metrics(api: &Api) -> String {
+    let ((gauges, requests), mut text) = (api.keyspace_gauges(), String::new());
+    let metrics = gauges.iter().map(|gauge| (gauge, "gauge")).chain([(&requests, "counter")]);
+    for (metric, kind) in metrics.filter(|(metric, _)| !metric.values.is_empty()) {
+        write(metric, kind, &mut text);
+    }
+    text
 }
 
 /// Sums up the counters of the methods, so that requests need no further counter. Those do not record the version of the client.

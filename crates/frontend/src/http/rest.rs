@@ -15,6 +15,7 @@ mod batch;
 mod calls;
 mod items;
 mod keys;
+mod keyspaces;
 mod leases;
 mod locks;
 mod members;
@@ -32,6 +33,7 @@ use axum::routing::{any, get, post};
 use config::{Config, RestAccess};
 use http::{StatusCode, header};
 use metastore_proto::etcdserverpb as pb;
+use tonic::Status;
 
 use super::JSON;
 use crate::grpc::Services;
@@ -79,6 +81,14 @@ pub(super) fn routes(services: &Services, config: &Config) -> Router<Arc<Api>> {
         )
         .route("/locks/{*name}", post(to!(locks::lock)).delete(to!(locks::unlock)))
         .route("/batch/{operation}", post(to!(batch::answer)))
+        .route("/keyspaces", get(to!(keyspaces::list)))
+        .route(
+            "/keyspaces/{name}",
+            get(to!(keyspaces::show))
+                .post(to!(keyspaces::create))
+                .put(to!(keyspaces::update))
+                .delete(to!(keyspaces::delete)),
+        )
         .route("/members", get(to!(members::list)))
         .route("/status", get(to!(members::status)))
         .route("/openapi.json", get(async |State(_): State<Arc<Api>>| description()))
@@ -101,11 +111,10 @@ async fn open(
     mut request: Request,
 ) -> Result<(Calls, Request), Problem> {
     let caller: Option<Caller> = request.extensions_mut().remove();
-    let caller =
+    let mut caller =
         caller.ok_or_else(|| Problem::internal("the connection of the request is unknown"))?;
-    if access == Access::Refused
-        || (access == Access::WithoutUsers && services.api().is_auth_enabled())
-    {
+    let api = services.api().route_when_known(&mut caller).await.map_err(Status::from)?;
+    if access == Access::Refused || (access == Access::WithoutUsers && api.is_auth_enabled()) {
         return Err(Problem::forbidden(
             "this member is secured: start it with --enable-rest=on to allow these requests",
         ));

@@ -10,7 +10,6 @@ use std::sync::Arc;
 
 use api::{Api, Caller, EtcdError, ReloadError};
 use axum::body::{Body, to_bytes};
-use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{post, put};
 use axum::{Extension, Router};
@@ -18,6 +17,7 @@ use config::LogLevels;
 use http::{StatusCode, header};
 
 use super::gateway::http_status;
+use super::keyspace_api::KeyspaceApi;
 use super::{JSON, TEXT, error, get};
 
 /// Bytes of the levels in a request to change them: some hundred modules.
@@ -30,14 +30,14 @@ pub(super) fn routes() -> Router<Arc<Api>> {
         .route("/config/log-level", put(set_log_levels))
 }
 
-async fn show(State(api): State<Arc<Api>>, Extension(caller): Extension<Caller>) -> Response {
+async fn show(KeyspaceApi(api): KeyspaceApi, Extension(caller): Extension<Caller>) -> Response {
     match api.show_settings(&caller).await {
         Ok(settings) => ([(header::CONTENT_TYPE, TEXT)], settings).into_response(),
         Err(error) => refuse(error),
     }
 }
 
-async fn reload(State(api): State<Arc<Api>>, Extension(caller): Extension<Caller>) -> Response {
+async fn reload(KeyspaceApi(api): KeyspaceApi, Extension(caller): Extension<Caller>) -> Response {
     match api.reload(&caller).await {
         Ok(changes) => {
             let json = serde_json::to_string(&changes).expect("all keys are text");
@@ -49,7 +49,7 @@ async fn reload(State(api): State<Arc<Api>>, Extension(caller): Extension<Caller
 }
 
 async fn set_log_levels(
-    State(api): State<Arc<Api>>,
+    KeyspaceApi(api): KeyspaceApi,
     Extension(caller): Extension<Caller>,
     body: Body,
 ) -> Response {

@@ -8,11 +8,11 @@
 use std::sync::Arc;
 
 use api::{Api, Caller};
-use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Router};
 use http::{StatusCode, Uri, header};
 
+use super::keyspace_api::KeyspaceApi;
 use super::settings::refuse;
 use super::{TEXT, error, get};
 
@@ -27,7 +27,7 @@ pub(super) fn routes(is_enabled: bool) -> Router<Arc<Api>> {
 }
 
 async fn stacks(
-    State(api): State<Arc<Api>>,
+    KeyspaceApi(api): KeyspaceApi,
     Extension(caller): Extension<Caller>,
     uri: Uri,
 ) -> Response {

@@ -2,20 +2,17 @@
 //!
 //! It has no `memstats`, which describe the heap of Go.
 
-use std::sync::Arc;
-
-use api::Api;
-use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use config::flags;
 use http::{HeaderValue, header};
 use serde_json::json;
 
+use super::keyspace_api::DefaultApi;
 use super::process;
 
 const JSON_UTF8: HeaderValue = HeaderValue::from_static("application/json; charset=utf-8");
 
-pub(super) async fn show(State(api): State<Arc<Api>>) -> Response {
+pub(super) async fn show(DefaultApi(api): DefaultApi) -> Response {
     // With users, only root may read the settings, and a member that starts may not know yet that it has users.
     let is_public = api.is_ready() && !api.is_auth_enabled();
     let words = std::env::args_os().map(|word| word.to_string_lossy().into_owned());

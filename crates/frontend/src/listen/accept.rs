@@ -27,6 +27,7 @@ pub(super) struct AcceptedConnection {
     pub(super) peer: RemoteAddress,
     /// The index of its endpoint.
     pub(super) endpoint: usize,
+    pub(super) port_offset: u16,
     pub(super) slot: ConnectionSlot,
 }
 
@@ -59,14 +60,27 @@ enum Listener {
     Unix(UnixListener, PathBuf),
 }
 
+/// Accepts the connections of one port.
+#[derive(Clone)]
+pub(super) struct Acceptor {
+    /// The index of its endpoint.
+    pub(super) endpoint: usize,
+    /// Not 0 for the port of a tenant.
+    pub(super) port_offset: u16,
+    pub(super) slots: Arc<EndpointSlots>,
+    pub(super) dispatcher: Dispatcher,
+    pub(super) stop: CancellationToken,
+}
+
+impl Acceptor {
+    pub(super) fn spawn(self, bound: Bound) {
+        tokio::spawn(telemetry::supervised::vital("accept", accept(bound, self)));
+    }
+}
+
 /// Accepts from one socket until told to stop; then the address is free again.
-pub(super) async fn accept(
-    bound: Bound,
-    endpoint: usize,
-    slots: Arc<EndpointSlots>,
-    dispatcher: Dispatcher,
-    draining: CancellationToken,
-) {
+async fn accept(bound: Bound, acceptor: Acceptor) {
+    let Acceptor { endpoint, port_offset, slots, dispatcher, stop } = acceptor;
     let listener = match listen(bound) {
         Ok(listener) => listener,
         Err(error) => {
@@ -79,7 +93,13 @@ pub(super) async fn accept(
             match listener.accept().await {
                 Ok((socket, peer)) => {
                     let slot = slots.take().await;
-                    dispatcher.dispatch(AcceptedConnection { socket, peer, endpoint, slot });
+                    dispatcher.dispatch(AcceptedConnection {
+                        socket,
+                        peer,
+                        endpoint,
+                        port_offset,
+                        slot,
+                    });
                 }
                 // The client has gone already.
                 Err(error) if is_of_the_client(&error) => {}
@@ -90,7 +110,7 @@ pub(super) async fn accept(
             }
         }
     };
-    draining.run_until_cancelled(accepting).await;
+    stop.run_until_cancelled(accepting).await;
     listener.leave();
 }
 

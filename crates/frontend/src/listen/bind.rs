@@ -66,8 +66,12 @@ impl Bound {
 
     /// The port that was given out, for an address that asked for any.
     pub fn port(&self) -> Option<u16> {
+        self.address().map(|address| address.port())
+    }
+
+    pub(super) fn address(&self) -> Option<SocketAddr> {
         match self {
-            Bound::Tcp(listener) => listener.local_addr().ok().map(|address| address.port()),
+            Bound::Tcp(listener) => listener.local_addr().ok(),
             Bound::Unix(..) => None,
         }
     }

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use admission::connections::ConnectionSlot;
 use admission::{Admission, Pool};
-use api::caller::{Caller, Connection, RemoteAddress};
+use api::caller::{Caller, Connection, RemoteAddress, WayIn};
 use api::memory_budget::MemoryBudget;
 use bytes::Bytes;
 use config::Limits;
@@ -82,6 +82,7 @@ struct Opened {
     socket: OpenedSocket<Socket>,
     /// The name in the certificate of the client.
     certificate: Option<String>,
+    way_in: WayIn,
     member: Option<MemberCertificate>,
 }
 
@@ -152,6 +153,7 @@ impl Server {
         self,
         socket: PlainSocket,
         address: RemoteAddress,
+        port_offset: u16,
         slot: &Arc<ConnectionSlot>,
     ) {
         let client = slot.client(&self.admission.clients, address.ip());
@@ -170,6 +172,7 @@ impl Server {
         // An established connection does not need the memory of the handshake.
         let opening = Box::pin(async {
             let mut opened = self.open(socket, address, Arc::clone(slot)).await?;
+            opened.way_in.port_offset = port_offset;
             self.hold_while_starting(&mut opened.socket).await.ok()?;
             Some(opened)
         });
@@ -192,7 +195,12 @@ impl Server {
         let is_plain = self.plain_routes.is_some() && first_byte(&socket).await? != TLS_HANDSHAKE;
         let Some(acceptor) = self.tls.clone().filter(|_| !is_plain) else {
             let socket = OpenedSocket::open(Either::Left(socket)).await.ok()?;
-            return Some(Opened { socket, certificate: None, member: None });
+            return Some(Opened {
+                socket,
+                certificate: None,
+                way_in: WayIn::default(),
+                member: None,
+            });
         };
         let handshake = self.handshakes.drive(async move {
             // The slot must outlive the socket, and a cancelled handshake closes that only when its turn in the pool has come.
@@ -201,9 +209,10 @@ impl Server {
         });
         let handshake = tokio::time::timeout(self.limits.tls_handshake, handshake);
         match handshake.await.unwrap_or_else(|late| Ok(Err(late.into()))).ok()? {
-            Ok(Accepted { stream, user, member }) => {
+            Ok(Accepted { stream, user, common_name, server_name, member }) => {
                 let socket = OpenedSocket::open(Either::Right(Box::new(stream))).await.ok()?;
-                Some(Opened { socket, certificate: user, member })
+                let way_in = WayIn { port_offset: 0, server_name, common_name };
+                Some(Opened { socket, certificate: user, way_in, member })
             }
             // Probes connect and send nothing.
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => {
@@ -232,12 +241,13 @@ impl Server {
     }
 
     async fn serve(self, opened: Opened, address: RemoteAddress, memory: MemoryBudget) {
-        let Opened { socket, certificate, member } = opened;
+        let Opened { socket, certificate, way_in, member } = opened;
         let Server { protocols, shutdown, grace, .. } = &self;
         let is_plain = matches!(socket.socket, Either::Left(_));
         let routes = self.plain_routes.as_ref().filter(|_| is_plain).unwrap_or(&self.routes);
         let socket = ClientSocket::new(socket, Arc::clone(memory.client()), &self.limits);
-        let connection = Arc::new(Connection::new(address, certificate, memory));
+        let connection =
+            Arc::new(Connection::new(address, certificate, memory).with_way_in(way_in));
         let routes = Arc::new(routes.clone());
         let next_protocol = NextProtocol::default();
         let (next, header_bytes_max) = (next_protocol.clone(), self.limits.header_bytes);

@@ -77,10 +77,14 @@ impl RequestMeasurement {
     /// Records the start of the response. The returned body completes the measurement when it is dropped.
     pub(super) fn answer<B>(
         mut self: Box<Self>,
-        response: Response<B>,
+        mut response: Response<B>,
     ) -> Response<MeasuredBody<B>> {
         self.answered = self.begun.elapsed();
         self.grpc_status = grpc_status(response.headers());
+        // By this a client knows that the header was not ignored, as etcd and older releases do.
+        if let Some(name) = self.caller.keyspace.as_ref().and_then(|name| name.parse().ok()) {
+            response.headers_mut().insert(&header_names::KEYSPACE, name);
+        }
         response.map(|body| MeasuredBody { body, measurement: self })
     }
 
@@ -104,7 +108,11 @@ impl Drop for RequestMeasurement {
         if self.is_open_ended {
             return;
         }
-        METRICS.prefixes.count(|| self.caller.notes.range().map(|range| &*range.key));
+        // The users of `default` see the prefixes, so those of tenants are not counted.
+        let notes = &self.caller.notes;
+        METRICS
+            .prefixes
+            .count(|| notes.range().filter(|_| notes.tenant().is_none()).map(|range| &*range.key));
         if let Some(RequestTimes::Write(times)) = self.caller.notes.times() {
             METRICS.stages.observe(Stage::Send, sent.saturating_duration_since(times.applied));
         }
@@ -119,6 +127,7 @@ impl Drop for RequestMeasurement {
                 begun: self.begun,
                 answered: self.answered,
                 remote: &self.caller.connection.remote_address,
+                keyspace: self.caller.notes.tenant(),
                 path: &self.path,
                 response_bytes: self.response_bytes,
                 trace,

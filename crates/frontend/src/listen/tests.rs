@@ -148,7 +148,7 @@ async fn a_stale_unix_socket_is_replaced_and_a_file_is_not() {
         ..ListenSettings::new(&member.handle.config(), member.handle.admission())
     };
     let frontend = Frontend::start(
-        vec![Endpoint { bound, routes, tls: None, plain_routes: None }],
+        vec![Endpoint { bound, routes, tls: None, plain_routes: None, tenants: None }],
         &shutdown,
         &settings,
     );
@@ -192,7 +192,7 @@ async fn a_panic_fails_its_own_http_request_only() {
     let bound = bind(([127, 0, 0, 1], 0)).expect("a free port");
     let port = bound.port().expect("a port");
     let (shutdown, routes) = (Shutdown::default(), Routes { grpc: None, http });
-    let endpoints = vec![Endpoint { bound, routes, tls: None, plain_routes: None }];
+    let endpoints = vec![Endpoint { bound, routes, tls: None, plain_routes: None, tenants: None }];
     let frontend = Frontend::start(endpoints, &shutdown, &settings).expect("started");
     // Both requests are on one connection.
     let requests = "GET /defect HTTP/1.1\r\nHost: a\r\n\r\n\

@@ -16,9 +16,9 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::mpsc;
 use tokio_util::either::Either;
 
-use super::accept::{AcceptedConnection, Dispatcher, Socket, accept};
+use super::accept::{AcceptedConnection, Acceptor, Dispatcher, Socket};
 use super::connection::{PlainSocket, Server};
-use super::{Endpoint, ListenSettings};
+use super::{Endpoint, ListenSettings, tenant_ports};
 
 /// Tasks that a thread runs before it looks at its sockets and at answers of other threads again. The
 /// library's number, 61, is for short tasks: behind a few long lists a put would wait for milliseconds to be
@@ -89,7 +89,7 @@ impl Frontend {
         let (listeners, servers): (Vec<_>, Vec<_>) = endpoints
             .into_iter()
             .zip(limits.0.iter())
-            .map(|(Endpoint { bound, routes, tls, plain_routes }, slots)| {
+            .map(|(Endpoint { bound, routes, tls, plain_routes, tenants }, slots)| {
                 let server = Server::new(
                     routes,
                     tls,
@@ -98,7 +98,7 @@ impl Frontend {
                     shutdown.clone(),
                     settings,
                 );
-                ((bound, Arc::clone(slots)), server)
+                ((bound, Arc::clone(slots), tenants), server)
             })
             .unzip();
         let servers: Arc<[Server]> = servers.into();
@@ -112,10 +112,15 @@ impl Frontend {
             let draining = shutdown.draining.clone();
             Box::pin(async move {
                 if let Some((listeners, dispatcher)) = accepting {
-                    for (endpoint, (bound, slots)) in listeners.into_iter().enumerate() {
-                        let accepting =
-                            accept(bound, endpoint, slots, dispatcher.clone(), draining.clone());
-                        tokio::spawn(telemetry::supervised::vital("accept", accepting));
+                    for (endpoint, (bound, slots, tenants)) in listeners.into_iter().enumerate() {
+                        let (dispatcher, stop) = (dispatcher.clone(), draining.clone());
+                        let acceptor =
+                            Acceptor { endpoint, port_offset: 0, slots, dispatcher, stop };
+                        if let Some((api, base)) = tenants.zip(bound.address()) {
+                            let listening = tenant_ports::listen(api, base, acceptor.clone());
+                            tokio::spawn(telemetry::supervised::vital("tenant-ports", listening));
+                        }
+                        acceptor.spawn(bound);
                     }
                 }
                 serve(&servers, connections).await;
@@ -162,12 +167,14 @@ fn run_thread(runtime: Runtime, serving: Serving) {
 async fn serve(servers: &[Server], mut connections: mpsc::UnboundedReceiver<AcceptedConnection>) {
     // Every connection holds a sender: when all are gone, the receiver says so.
     let (running, mut all_ended) = mpsc::channel::<()>(1);
-    while let Some(AcceptedConnection { socket, peer, endpoint, slot }) = connections.recv().await {
+    while let Some(AcceptedConnection { socket, peer, endpoint, port_offset, slot }) =
+        connections.recv().await
+    {
         let (server, running) = (servers[endpoint].clone(), running.clone());
         let slot = Arc::new(slot);
         tokio::spawn(async move {
             match register(socket) {
-                Ok(socket) => server.accept(socket, peer, &slot).await,
+                Ok(socket) => server.accept(socket, peer, port_offset, &slot).await,
                 Err(error) => tracing::warn!(%error, "failed to register a connection"),
             }
             drop((slot, running));

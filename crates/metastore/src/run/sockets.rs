@@ -66,7 +66,7 @@ impl Socket {
             Schemes::Tls => (routes, tls.clone(), None),
             Schemes::Both => (routes, tls.clone(), Some(plain.clone())),
         };
-        Endpoint { bound: self.bound, routes: routes.clone(), tls, plain_routes }
+        Endpoint { bound: self.bound, routes: routes.clone(), tls, plain_routes, tenants: None }
     }
 }
 
@@ -99,14 +99,17 @@ impl Sockets {
         let beside_grpc = if self.http.is_empty() { full.clone() } else { http::nothing() };
         let clients = Routes { grpc: Some(services), http: beside_grpc };
         let kinds = [
-            (self.clients, clients, &tls.clients),
-            (self.http, plain(full), &tls.clients),
-            (self.monitoring, plain(http::monitoring(Arc::clone(api))), &tls.clients),
+            (self.clients, clients, Some(api)),
+            (self.http, plain(full), Some(api)),
+            (self.monitoring, plain(http::monitoring(Arc::clone(api))), None),
         ];
         let names = HostNames(api.config().host_names.clone().into());
-        let endpoints = kinds.into_iter().flat_map(|(sockets, routes, tls)| {
+        let endpoints = kinds.into_iter().flat_map(|(sockets, routes, tenants)| {
             let unprotected = Routes { http: names.protect(routes.http.clone()), ..routes.clone() };
-            sockets.into_iter().map(move |socket| socket.endpoint(&routes, &unprotected, tls))
+            sockets.into_iter().map(move |socket| Endpoint {
+                tenants: tenants.cloned(),
+                ..socket.endpoint(&routes, &unprotected, &tls.clients)
+            })
         });
         endpoints.collect()
     }

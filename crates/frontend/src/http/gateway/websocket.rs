@@ -117,7 +117,7 @@ fn token_in_cookies(headers: &HeaderMap) -> Option<&str> {
 
 /// Makes the call with the texts of the client as its requests.
 async fn converse(call: Call, upgraded: OnUpgrade) -> Result<(), Error> {
-    let reservation = call.connection.memory.take().map_err(refused)?;
+    let reservation = call.memory.take().map_err(refused)?;
     let socket = TokioIo::new(upgraded.await.map_err(io::Error::other)?);
     let bytes_max = JSON_FACTOR * call.services.request_bytes_max();
     let config = WebSocketConfig::default()

@@ -34,13 +34,14 @@ impl Calls {
     }
 
     /// Identifies the user once for all further calls, during which the token may expire.
-    pub(super) async fn with_principal(self) -> Result<Calls, Status> {
-        Ok(Calls { caller: self.services.api().with_principal(self.caller).await?, ..self })
+    pub(super) async fn with_principal(mut self) -> Result<Calls, Status> {
+        let api = self.services.api().route(&mut self.caller)?;
+        Ok(Calls { caller: api.with_principal(self.caller).await?, ..self })
     }
 
     /// For memory that this request needs beside those that it makes.
     pub(super) fn reservation(&self) -> Result<MemoryReservation, Status> {
-        Ok(self.caller.connection.memory.take()?)
+        Ok(self.caller.memory().take()?)
     }
 
     /// The most bytes of a value, or nearly so.
