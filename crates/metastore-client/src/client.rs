@@ -42,7 +42,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// If the configuration is invalid, no member answers in time, or the login fails.
+    /// If the configuration is invalid, no member answers in time, the keyspace is unknown, or the login fails.
     pub async fn connect(config: impl Into<Config>) -> Result<Client, Error> {
         let connection = Arc::new(Connection::open(config.into()).await?);
         Ok(Client { connection, namespace: Namespace::default() })

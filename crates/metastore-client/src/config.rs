@@ -1,4 +1,4 @@
-//! The settings of a client: endpoints, user, TLS, time limits.
+//! The settings of a client: endpoints, keyspace, user, TLS, time limits.
 
 use std::fmt;
 use std::sync::Arc;
@@ -34,6 +34,7 @@ const PING_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug)]
 pub struct Config {
     pub(crate) endpoints: Vec<String>,
+    pub(crate) keyspace: Option<String>,
     pub(crate) credentials: Option<Credentials>,
     pub(crate) token: Option<Token>,
     pub(crate) tls: Option<Tls>,
@@ -54,6 +55,7 @@ impl Config {
     pub fn new<E: Into<String>>(endpoints: impl IntoIterator<Item = E>) -> Config {
         Config {
             endpoints: endpoints.into_iter().map(Into::into).collect(),
+            keyspace: None,
             credentials: None,
             token: None,
             tls: None,
@@ -62,6 +64,21 @@ impl Config {
             ping_interval: PING_INTERVAL,
             ping_timeout: PING_TIMEOUT,
         }
+    }
+
+    /// Sends all requests to this keyspace, also the login. The port, server name or certificate of a keyspace needs no such setting.
+    ///
+    /// etcd and releases without keyspaces get no request: the client fails with
+    /// [`Reason::KeyspacesNotSupported`](crate::Reason::KeyspacesNotSupported).
+    ///
+    /// ```
+    /// # use metastore_client::Config;
+    /// let config = Config::from("db.example:2379").keyspace("shop");
+    /// ```
+    #[must_use]
+    pub fn keyspace(mut self, name: impl Into<String>) -> Config {
+        self.keyspace = Some(name.into());
+        self
     }
 
     /// Logs in as this user. The client logs in again when the login has expired.

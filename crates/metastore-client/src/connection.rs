@@ -12,6 +12,7 @@
 mod endpoints;
 mod failure;
 mod health;
+mod keyspace;
 mod login;
 mod pause;
 mod requests;
@@ -31,7 +32,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 use crate::config::Config;
-use crate::error::Error;
+use crate::error::{Error, Reason};
 use crate::limits::DURATION_MAX;
 pub(crate) use endpoints::ChosenEndpoint;
 use endpoints::Endpoints;
@@ -117,6 +118,15 @@ impl Connection {
         let (rpc, message, send) =
             (Rpc::local("Check"), HealthCheckRequest::default(), send!(HealthClient.check));
         match self.attempts(rpc, &message, &Token::none(), deadline, &send).await {
+            Err(
+                error @ Error::Refused {
+                    reason:
+                        Reason::KeyspaceNotFound
+                        | Reason::KeyspaceConflict
+                        | Reason::KeyspacesNotSupported,
+                    ..
+                },
+            ) => Err(error),
             Ok(_) | Err(Error::Refused { .. }) => Ok(None),
             Err(error) => Err(error),
         }
@@ -176,9 +186,12 @@ impl Connection {
         loop {
             let endpoints = self.endpoints();
             let endpoint = endpoints.choose(last.as_ref());
-            let request = request(message.clone(), rpc, token);
+            let attempt = async {
+                keyspace::check_support(&endpoint).await?;
+                send(endpoint.channel(), request(message.clone(), rpc, token, &endpoint)).await
+            };
             let answer = tokio::select! {
-                answer = timeout_at(deadline, send(endpoint.channel(), request)) => answer,
+                answer = timeout_at(deadline, attempt) => answer,
                 () = endpoint.lost(), if rpc.repeat == Repeat::Harmless => {
                     last = Some(endpoint);
                     continue;

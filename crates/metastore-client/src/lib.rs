@@ -24,6 +24,7 @@
 //! | use a part of the keys as if it were all | [`Client::namespace`] |
 //! | keys that disappear with their owner | [`Client::grant`], [`Client::keep_alive`] |
 //! | locks, elections, queues | [`concurrency`] |
+//! | isolated stores on one cluster | [`Config::keyspace`], [`Client::keyspaces`] |
 //! | members, backups, users | [`Client::cluster`], [`Client::maintenance`], [`Client::auth`] |
 //!
 //! With several endpoints, requests go to the members in turn, and avoid those that fail. A request is sent again only if
@@ -42,6 +43,7 @@ pub mod concurrency;
 mod config;
 mod connection;
 mod error;
+mod keyspaces;
 mod kv;
 mod lease;
 mod limits;
@@ -58,6 +60,7 @@ pub use config::{Config, Tls};
 #[doc(hidden)]
 pub use connection::Rpc;
 pub use error::{Error, Reason, Source};
+pub use keyspaces::{Keyspace, KeyspaceSettings, Keyspaces};
 pub use kv::{
     Delete, DeleteResponse, Get, GetResponse, KeyRange, KeyValue, Pages, Put, PutResponse,
     SortOrder, SortTarget,

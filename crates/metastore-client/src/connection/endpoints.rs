@@ -1,14 +1,16 @@
 //! The endpoints, and which of them work.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use hyper_util::client::legacy::connect::HttpConnector;
 use rustls::pki_types::ServerName;
 use tokio::sync::watch;
+use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
 
+use super::keyspace;
 use super::socket_file::SocketFile;
 use super::tls_connector::TlsConnector;
 use crate::config::Config;
@@ -27,12 +29,15 @@ pub(crate) struct Endpoints {
     health: watch::Sender<Vec<bool>>,
     /// The requests go to the endpoints in turn.
     turn: AtomicUsize,
+    keyspace: Option<MetadataValue<Ascii>>,
 }
 
 #[derive(Debug)]
 struct Endpoint {
     address: String,
     channel: Channel,
+    /// It has echoed the header of the keyspace since its last failure.
+    supports_keyspaces: AtomicBool,
 }
 
 /// The endpoint that was chosen for a request.
@@ -52,7 +57,7 @@ impl Endpoints {
         }
         let turn = AtomicUsize::new(fastrand::usize(..all.len()));
         let health = watch::Sender::new(vec![true; all.len()]);
-        Ok(Endpoints { all, health, turn })
+        Ok(Endpoints { all, health, turn, keyspace: keyspace::header_value(config)? })
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -93,8 +98,24 @@ impl ChosenEndpoint {
         &self.endpoints.all[self.index].address
     }
 
+    pub(super) fn keyspace(&self) -> Option<&MetadataValue<Ascii>> {
+        self.endpoints.keyspace.as_ref()
+    }
+
+    pub(super) fn supports_keyspaces(&self) -> bool {
+        self.endpoints.all[self.index].supports_keyspaces.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn confirm_keyspaces(&self) {
+        self.endpoints.all[self.index].supports_keyspaces.store(true, Ordering::Relaxed);
+    }
+
     /// Remembers whether the endpoint works.
     pub(crate) fn report(&self, works: bool) {
+        if !works {
+            // Another program may listen at the address next.
+            self.endpoints.all[self.index].supports_keyspaces.store(false, Ordering::Relaxed);
+        }
         let health = &self.endpoints.health;
         if health.borrow()[self.index] == works {
             return;
@@ -161,7 +182,11 @@ impl Endpoint {
             Some(file) => endpoint.connect_with_connector_lazy(file),
             None => endpoint.connect_lazy(),
         };
-        Ok(Endpoint { address: address.to_owned(), channel })
+        Ok(Endpoint {
+            address: address.to_owned(),
+            channel,
+            supports_keyspaces: AtomicBool::new(false),
+        })
     }
 }
 
@@ -217,7 +242,8 @@ mod tests {
     #[tokio::test]
     async fn invalid_addresses_are_refused() {
         let insecure = Config::from("http://a:1").tls(Tls::new());
-        for config in [Config::from(""), Config::from("a b:1"), insecure] {
+        let [unnamed, two_lines] = ["", "a\nb"].map(|name| Config::from("a:1").keyspace(name));
+        for config in [Config::from(""), Config::from("a b:1"), insecure, unnamed, two_lines] {
             let error = Endpoints::new(&config).expect_err("it is invalid");
             assert!(matches!(error, Error::Configuration { .. }), "{error:?}");
         }

@@ -9,6 +9,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::endpoints::{ChosenEndpoint, Endpoints};
+use super::keyspace;
 use super::login::Token;
 use super::rpc::{Rpc, request};
 
@@ -49,7 +50,11 @@ pub(super) async fn first_that_works(endpoints: &Arc<Endpoints>) -> Option<Chose
 /// A member that has no leader refuses the request, and so does a learner.
 async fn works(endpoint: &ChosenEndpoint) -> bool {
     let rpc = Rpc::repeatable("Check");
-    let request = request(HealthCheckRequest::default(), rpc, &Token::none());
+    let request = request(HealthCheckRequest::default(), rpc, &Token::none(), endpoint);
     let mut client = HealthClient::new(endpoint.channel());
-    timeout(HEALTH_TIMEOUT, client.check(request)).await.is_ok_and(|answer| answer.is_ok())
+    let check = async {
+        keyspace::check_support(endpoint).await?;
+        client.check(request).await
+    };
+    timeout(HEALTH_TIMEOUT, check).await.is_ok_and(|answer| answer.is_ok())
 }

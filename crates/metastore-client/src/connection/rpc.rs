@@ -3,6 +3,8 @@
 use tonic::Request;
 use tonic::metadata::MetadataValue;
 
+use super::endpoints::ChosenEndpoint;
+use super::keyspace;
 use super::login::Token;
 
 /// Sends a request with a method of a generated client, for [`Client::call`](crate::Client::call). The default limit of the gRPC library, 4 MiB,
@@ -59,8 +61,16 @@ impl Rpc {
 }
 
 /// Adds the metadata.
-pub(super) fn request<M>(message: M, rpc: Rpc, token: &Token) -> Request<M> {
+pub(super) fn request<M>(
+    message: M,
+    rpc: Rpc,
+    token: &Token,
+    endpoint: &ChosenEndpoint,
+) -> Request<M> {
     let mut request = Request::new(message);
+    if let Some(name) = endpoint.keyspace() {
+        request.metadata_mut().insert(keyspace::HEADER, name.clone());
+    }
     if let Some(token) = &token.value {
         request.metadata_mut().insert("token", token.clone());
     }

@@ -84,6 +84,10 @@ reasons! {
     InvalidDowngradeTargetVersion = "etcdserver: invalid downgrade target version",
     DowngradeInProcess = "etcdserver: cluster has a downgrade job in progress",
     WatchRangeEmpty = "mvcc: watcher range is empty",
+    KeyspaceNotFound = "etcdserver: keyspace not found",
+    KeyspaceExists = "etcdserver: keyspace already exists",
+    KeyspaceConflict = "etcdserver: the request names more than one keyspace",
+    KeyspacesNotSupported = "the member does not support keyspaces: it is etcd, or an older release of MetaStore",
 }
 
 impl Reason {
@@ -91,5 +95,10 @@ impl Reason {
     pub(crate) fn of(message: &str) -> Reason {
         let found = TEXTS.iter().find(|(_, text)| message == *text);
         found.map_or(Reason::Other, |(reason, _)| *reason)
+    }
+
+    /// The text, which is empty for [`Reason::Other`].
+    pub(crate) fn text(self) -> &'static str {
+        TEXTS.iter().find(|(reason, _)| *reason == self).map_or("", |(_, text)| text)
     }
 }

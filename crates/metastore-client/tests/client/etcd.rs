@@ -17,8 +17,8 @@ fn the_client_works_with_etcd() {
     command
         .args(["--skip=examples::", "--skip=go::", "--skip=public_api::", "--test-threads=2"])
         .env(SUBJECT, etcd);
-    // etcd has no such limit.
-    command.arg("--skip=rate_limit");
+    // etcd has no such limit, and no keyspaces.
+    command.args(["--skip=rate_limit", "--skip=keyspaces::"]);
     let output = command.output().expect("the tests run");
     let _ = std::io::stderr().write_all(&output.stderr);
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));

@@ -13,6 +13,7 @@ mod election;
 mod etcd;
 mod examples;
 mod go;
+mod keyspaces;
 mod kv;
 mod lease;
 mod locks;
