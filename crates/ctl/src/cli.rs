@@ -138,9 +138,15 @@ pub(crate) fn called<'a>(
     arguments: &[OsString],
 ) -> Vec<&'a clap::Command> {
     let mut commands = vec![definition];
-    for argument in arguments.iter().skip(1).filter_map(|argument| argument.to_str()) {
+    let mut words = arguments.iter().skip(1).map(|argument| argument.to_string_lossy());
+    while let Some(word) = words.next() {
         let last = commands.last().expect("the program is the first one");
-        commands.extend(subcommand(last, argument));
+        commands.extend(subcommand(last, &word));
+        // The value of an option may look like a command: `--keyspace test`, `--user k`.
+        let is_whole_flag = word.starts_with("--") && !word.contains('=');
+        if is_whole_flag && flag(definition, &word).is_some_and(takes_next_word) {
+            words.next();
+        }
     }
     commands
 }
@@ -159,6 +165,13 @@ fn switches_may_have_a_value() {
         ["x", "get", "--prefix=true", "--keys-only=false", "--rev=1", "--", "--hex=true"];
     let normal = normalise(&definition("x"), &arguments.map(OsString::from));
     assert_eq!(normal, ["x", "get", "--prefix", "--rev=1", "--", "--hex=true"]);
+}
+
+#[test]
+fn the_value_of_an_option_is_no_command() {
+    let arguments = ["x", "--keyspace", "bench", "--user", "k", "get", "--prefix=true"];
+    let normal = normalise(&definition("x"), &arguments.map(OsString::from));
+    assert_eq!(normal, ["x", "--keyspace", "bench", "--user", "k", "get", "--prefix"]);
 }
 
 #[test]

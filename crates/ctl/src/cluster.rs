@@ -131,13 +131,31 @@ impl Context {
         if !self.asks() {
             return Ok(());
         }
-        let endpoints = self.options.endpoints.join(",");
+        let place = self.describe(&self.options.endpoints);
         // The answer is read from the terminal in any case.
-        let _ = write!(std::io::stderr(), "{what}. The cluster is {endpoints}. Go on? [y/N] ");
+        let _ = write!(std::io::stderr(), "{what}. The cluster is {place}. Go on? [y/N] ");
         match input::read_word()?.to_lowercase().as_str() {
             "y" | "yes" => Ok(()),
             _ => Err(Failure::error("nothing was changed")),
         }
+    }
+
+    /// These members with the keyspace of the options, for a question.
+    pub(crate) fn describe(&self, endpoints: &[String]) -> String {
+        let endpoints = endpoints.join(",");
+        match &self.options.keyspace {
+            Some(keyspace) => format!("{endpoints} (keyspace {keyspace})"),
+            None => endpoints,
+        }
+    }
+
+    /// The same options with another login: `NAME`, `NAME:PASSWORD`, or an empty text for none.
+    pub(crate) fn with_login(&self, user: &str) -> Context {
+        let mut context = self.clone();
+        user.clone_into(&mut context.options.user);
+        context.options.password.clear();
+        context.options.auth_jwt_token.clear();
+        context
     }
 
     /// The settings of the options, for these members. Asks for the password if there is none.
@@ -155,6 +173,9 @@ impl Context {
             .connect_timeout(options.dial_timeout)
             .request_timeout(options.command_timeout)
             .pings(options.keepalive_time, options.keepalive_timeout);
+        if let Some(keyspace) = &options.keyspace {
+            config = config.keyspace(keyspace);
+        }
         if let Some(mut tls) = self.tls_files().read(endpoints)? {
             // Members that were found in DNS have certificates for the domain.
             if let (Some(domain), false) = (&options.discovery_srv, options.insecure_discovery) {

@@ -9,6 +9,7 @@ mod diff;
 mod endpoint;
 mod explain;
 mod history;
+mod keyspace;
 mod kv;
 mod lease;
 mod load;
@@ -34,6 +35,7 @@ use crate::cluster::Context;
 use crate::failure::Failure;
 use crate::options::Options;
 use crate::{cli, complete, contexts};
+pub(crate) use keyspace::DEFAULT as DEFAULT_KEYSPACE;
 
 /// Reads and writes keys, and looks after a cluster of MetaStore or etcd.
 #[derive(Debug, Parser)]
@@ -87,6 +89,9 @@ pub(crate) enum Command {
     /// Roles and their permissions.
     #[command(subcommand, infer_subcommands = true)]
     Role(role::Role),
+    /// Keyspaces: isolated stores on one cluster.
+    #[command(subcommand, infer_subcommands = true)]
+    Keyspace(keyspace::Keyspace),
     MakeMirror(mirror::MakeMirror),
     Migrate(migrate::Migrate),
     Shadow(shadow::Shadow),
@@ -153,6 +158,7 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<(), Failu
         Command::Auth(command) => command.run(context).await,
         Command::User(command) => command.run(context).await,
         Command::Role(command) => command.run(context).await,
+        Command::Keyspace(command) => command.run(context).await,
         Command::MakeMirror(command) => command.run(context).await,
         Command::Migrate(command) => command.run(context).await,
         Command::Shadow(command) => command.run(context).await,

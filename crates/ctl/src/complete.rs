@@ -66,6 +66,15 @@ pub(crate) fn roles() -> ArgValueCompleter {
     })
 }
 
+pub(crate) fn keyspaces() -> ArgValueCompleter {
+    ArgValueCompleter::new(|current: &OsStr| {
+        ask(current, async |cluster| {
+            let keyspaces = cluster.client.keyspaces().list().await?;
+            Ok(keyspaces.into_iter().map(|keyspace| keyspace.name).collect())
+        })
+    })
+}
+
 /// The names of saved options.
 pub(crate) fn contexts() -> ArgValueCompleter {
     ArgValueCompleter::new(|current: &OsStr| candidates(current, contexts::names()))

@@ -99,6 +99,14 @@ impl Failure {
         Failure { advice: Some(advice.into()), ..self }
     }
 
+    /// Replaces advice about the limits of members.
+    pub(crate) fn in_keyspace(self) -> Failure {
+        match advice::in_keyspace(&self.message) {
+            Some(advice) => self.advise(advice),
+            None => self,
+        }
+    }
+
     pub(crate) fn without_advice(self) -> Failure {
         Failure { advice: None, ..self }
     }

@@ -26,7 +26,8 @@ pub(crate) async fn fetch(
     endpoint: &str,
     path: &str,
 ) -> Result<String, Failure> {
-    request(context, endpoint, Page { path, token: None }).await
+    let keyspace = context.options.keyspace.as_deref();
+    request(context, endpoint, Page { path, keyspace, token: None }).await
 }
 
 /// The same for a page that not every user may read.
@@ -42,19 +43,24 @@ pub(crate) async fn fetch_as_user(
         Ok(Response::new(token.map(str::to_owned)))
     };
     let token = cluster.open(Rpc::local("token"), (), read).await?;
-    request(context, endpoint, Page { path, token: token.as_deref() }).await
+    let keyspace = context.options.keyspace.as_deref();
+    request(context, endpoint, Page { path, keyspace, token: token.as_deref() }).await
 }
 
 #[derive(Clone, Copy)]
 struct Page<'a> {
     path: &'a str,
+    keyspace: Option<&'a str>,
     /// That of the user, if the page needs one.
     token: Option<&'a str>,
 }
 
 impl Page<'_> {
     fn request(self) -> http::request::Builder {
-        let request = http::Request::get(self.path);
+        let mut request = http::Request::get(self.path);
+        if let Some(keyspace) = self.keyspace {
+            request = request.header("x-metastore-keyspace", keyspace);
+        }
         match self.token {
             Some(token) => request.header(http::header::AUTHORIZATION, token),
             None => request,

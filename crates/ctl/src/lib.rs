@@ -79,7 +79,10 @@ fn execute(arguments: &[OsString]) -> Result<(), Failure> {
             // The command runs even if standard error is closed.
             let _ = write!(std::io::stderr(), "{}", options.describe());
         }
-        command::run(&Context { program, options, given }, cli.command).await
+        let has_keyspace =
+            options.keyspace.as_deref().is_some_and(|name| name != command::DEFAULT_KEYSPACE);
+        let result = command::run(&Context { program, options, given }, cli.command).await;
+        if has_keyspace { result.map_err(Failure::in_keyspace) } else { result }
     });
     // A thread that waits for standard input would hold up the end.
     runtime.shutdown_background();

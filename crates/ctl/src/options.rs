@@ -14,6 +14,9 @@ pub(crate) struct Options {
     /// Addresses of members, with commas in between.
     #[arg(long, value_delimiter = ',', default_value = "127.0.0.1:2379")]
     pub(crate) endpoints: Vec<String>,
+    /// The keyspace, unless the port or the certificate selects it.
+    #[arg(long, value_name = "NAME")]
+    pub(crate) keyspace: Option<String>,
     /// The format of the output: simple, json, fields, protobuf or table.
     #[arg(short = 'w', long, default_value = "simple")]
     pub(crate) write_out: String,
@@ -109,7 +112,12 @@ impl Options {
             ("KEY", file(&self.private_key)),
             ("USER", self.user.split(':').next().unwrap_or_default().to_owned()),
         ];
-        variables.map(|(name, value)| format!("ETCDCTL_{name}={value}\n")).concat()
+        let variables =
+            variables.into_iter().chain(self.keyspace.clone().map(|name| ("KEYSPACE", name)));
+        variables
+            .map(|(name, value)| format!("ETCDCTL_{name}={value}\n"))
+            .collect::<Vec<_>>()
+            .concat()
     }
 }
 

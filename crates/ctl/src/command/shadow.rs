@@ -63,6 +63,11 @@ pub(crate) struct Shadow {
 
 impl Shadow {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
+        // The relay adds no header, so the clients would use another keyspace than the comparison.
+        if context.options.keyspace.is_some() {
+            let failure = Failure::arguments("shadow does not support --keyspace");
+            return Err(failure.advise("Use the port of a keyspace in --primary or --secondary."));
+        }
         let (copies, parts) = mpsc::channel();
         let connector = Connector::new(context, &self.primary, &self.certificates)?;
         let listen = self.listen.clone();

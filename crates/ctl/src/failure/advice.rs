@@ -80,6 +80,11 @@ const ADVICE: &[(&str, &str)] = &[
         "requested lease not found",
         "It has expired, or was revoked. `lease list` prints the others.",
     ),
+    ("keyspace not found", "`keyspace list`, without `--keyspace`, prints the names."),
+    (
+        "more than one keyspace",
+        "The port, the server name or the certificate selects a keyspace already. Omit `--keyspace`, or change them.",
+    ),
     ("user name not found", "`user list` prints the names."),
     ("role name not found", "`role list` prints the names."),
     (
@@ -96,6 +101,20 @@ const ADVICE: &[(&str, &str)] = &[
     ),
 ];
 
+const KEYSPACE_LIMIT: &str = "The keyspace or the member has reached a limit. `keyspace get` and `keyspace update` show and change those of the keyspace.";
+
+/// Parts of error texts, and what to do in a keyspace.
+const KEYSPACE_ADVICE: &[(&str, &str)] = &[
+    (
+        "database space exceeded",
+        "The keyspace has reached its quota, or the cluster is full. Delete keys and run `compaction`, or raise the quota with \
+         `keyspace update`. Then run `alarm disarm`.",
+    ),
+    ("too many requests per second", KEYSPACE_LIMIT),
+    ("too many watches", KEYSPACE_LIMIT),
+    ("too many leases", KEYSPACE_LIMIT),
+];
+
 /// Parts of the errors of a connection, and what to do.
 const CONNECTION_ADVICE: &[(&str, &str)] = &[
     (
@@ -110,6 +129,11 @@ const CONNECTION_ADVICE: &[(&str, &str)] = &[
 /// What to do after an error with this text.
 pub(crate) fn of(error: &str) -> Option<&'static str> {
     ADVICE.iter().find(|(part, _)| error.contains(part)).map(|(_, advice)| *advice)
+}
+
+/// What to do instead if the request was for a keyspace, which has limits of its own.
+pub(crate) fn in_keyspace(error: &str) -> Option<&'static str> {
+    KEYSPACE_ADVICE.iter().find(|(part, _)| error.contains(part)).map(|(_, advice)| *advice)
 }
 
 /// What to do if a connection fails with this text.

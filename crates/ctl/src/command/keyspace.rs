@@ -1,0 +1,156 @@
+//! `keyspace …`: the isolated stores of a cluster. Only root of the keyspace `default` manages them.
+
+mod etcd_file;
+mod report;
+mod restore;
+mod settings;
+
+use clap::Subcommand;
+use metastore_client::{Client, Error, Reason, Rpc};
+use metastore_proto::metastore::v1 as own_pb;
+use metastore_proto::metastore::v1::keyspaces_client::KeyspacesClient;
+
+use crate::calls::send;
+use crate::cluster::Context;
+use crate::complete;
+use crate::failure::Failure;
+use crate::output::Format;
+pub(super) use etcd_file::{Digest, EtcdFile};
+pub(super) use restore::UnfinishedRestore;
+use settings::Settings;
+
+/// The keyspace of clients that name none.
+pub(crate) const DEFAULT: &str = "default";
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Keyspace {
+    /// Creates an empty keyspace.
+    Create {
+        /// Up to 63 lowercase letters, digits, `-`, `_` and `.`.
+        name: String,
+        #[command(flatten)]
+        settings: Settings,
+    },
+    /// Prints name, state, revision, keys, size, quota and client URLs of each keyspace.
+    List,
+    /// Prints the state and the settings of a keyspace.
+    Get {
+        #[arg(add = complete::keyspaces())]
+        name: String,
+    },
+    /// Changes the given settings. 0 or an empty value removes one.
+    Update {
+        #[arg(add = complete::keyspaces())]
+        name: String,
+        #[command(flatten)]
+        settings: Settings,
+    },
+    /// Deletes a keyspace with all its data.
+    Delete {
+        #[arg(add = complete::keyspaces())]
+        name: String,
+        /// Delete only what an interrupted restore has left.
+        #[arg(long)]
+        unfinished_restore: bool,
+    },
+    Restore(restore::Restore),
+}
+
+impl Keyspace {
+    pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
+        let output = context.output()?;
+        if !matches!(output.format, Format::Simple | Format::Table | Format::Json) {
+            return Err(output.unsupported());
+        }
+        let connect = async || context.connect().await.map(|cluster| cluster.client);
+        match self {
+            Keyspace::Create { name, settings } => {
+                let request =
+                    own_pb::KeyspaceCreateRequest { name, settings: Some(settings.into()) };
+                let send = send!(KeyspacesClient.keyspace_create);
+                let response = connect().await?.call(Rpc::once("Create"), request, send).await;
+                report::changed(output, &keyspace_of(response)?, "created")
+            }
+            Keyspace::List => report::all(output, &list(&connect().await?).await?),
+            Keyspace::Get { name } => {
+                let request = own_pb::KeyspaceGetRequest { name };
+                let send = send!(KeyspacesClient.keyspace_get);
+                let response = connect().await?.call(Rpc::repeatable("Get"), request, send).await;
+                report::one(output, &keyspace_of(response)?)
+            }
+            Keyspace::Update { name, settings } => {
+                let settings = own_pb::KeyspaceSettings::from(settings);
+                if settings == own_pb::KeyspaceSettings::default() {
+                    return Err(Failure::arguments("keyspace update needs a setting to change"));
+                }
+                let request = own_pb::KeyspaceUpdateRequest { name, settings: Some(settings) };
+                let send = send!(KeyspacesClient.keyspace_update);
+                let response = connect().await?.call(Rpc::once("Update"), request, send).await;
+                report::changed(output, &keyspace_of(response)?, "updated")
+            }
+            Keyspace::Delete { name, unfinished_restore } => {
+                context.confirm(&match unfinished_restore {
+                    true => format!("This deletes the unfinished restore of the keyspace {name}"),
+                    false => format!("This deletes the keyspace {name} with all its data"),
+                })?;
+                let response = delete(&connect().await?, &name, unfinished_restore).await;
+                let deleted = response.map_err(rejected)?.keyspace;
+                let deleted = own_pb::Keyspace { name, ..deleted.unwrap_or_default() };
+                let done =
+                    if unfinished_restore { "has no unfinished restore now" } else { "deleted" };
+                report::changed(output, &deleted, done)
+            }
+            Keyspace::Restore(restore) => {
+                let restored = restore.run(context).await?;
+                let done = format!("restored at revision {}", restored.revision);
+                report::changed(output, &restored, &done)
+            }
+        }
+    }
+}
+
+/// The keyspace of this name that serves clients, if there is one.
+pub(super) async fn find(client: &Client, name: &str) -> Result<Option<own_pb::Keyspace>, Failure> {
+    let mut all = list(client).await?.into_iter();
+    Ok(all.find(|keyspace| keyspace.name == name && !keyspace.is_restoring))
+}
+
+async fn list(client: &Client) -> Result<Vec<own_pb::Keyspace>, Failure> {
+    let (rpc, send) = (Rpc::repeatable("List"), send!(KeyspacesClient.keyspace_list));
+    let response = client.call(rpc, own_pb::KeyspaceListRequest {}, send).await;
+    Ok(response.map_err(rejected)?.keyspaces)
+}
+
+async fn delete(
+    client: &Client,
+    name: &str,
+    only_restore: bool,
+) -> Result<own_pb::KeyspaceResponse, Error> {
+    let request = own_pb::KeyspaceDeleteRequest { name: name.to_owned(), only_restore };
+    client.call(Rpc::once("Delete"), request, send!(KeyspacesClient.keyspace_delete)).await
+}
+
+fn keyspace_of(
+    response: Result<own_pb::KeyspaceResponse, Error>,
+) -> Result<own_pb::Keyspace, Failure> {
+    let keyspace = response.map_err(rejected)?.keyspace;
+    keyspace.ok_or_else(|| Error::Protocol { what: "no keyspace" }.into())
+}
+
+/// etcdctl does not have these calls, so their errors need not have its wording.
+fn rejected(error: Error) -> Failure {
+    match &error {
+        Error::Refused { message, .. } if message.starts_with("unknown service") => {
+            Failure::error("the member does not support keyspaces")
+                .advise("It is etcd, or an older release of MetaStore.")
+        }
+        Error::Refused { reason: Reason::Other, message } => Failure::error(message),
+        Error::Refused { reason: Reason::PermissionDenied, .. } => Failure::from(error).advise(
+            "Only root of the keyspace `default` manages keyspaces. Check `--user`, `--keyspace` and the port.",
+        ),
+        Error::Refused { reason: Reason::NoSpace, .. } => Failure::from(error).advise(
+            "Raise `--quota` of the keyspace. If `alarm list` shows NOSPACE, the cluster is full: docs/operations/out-of-space.md",
+        ),
+        _ => error.into(),
+    }
+}
