@@ -3,8 +3,11 @@
 //! ```text
 //! Status, /metrics of each member ──▶ Sample ─┬─ now ──▶ a row of the table
 //!                                             └─ before
+//! /metrics of all members ──▶ the busiest keyspaces
 //! watch on all keys ──▶ Changes ──▶ the prefixes that change the most
 //! ```
+
+mod keyspaces;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -29,10 +32,12 @@ use crate::output::{Table, Text, shown, size};
 /// Moves to the first line of a terminal, and clears it.
 const CLEAR: &str = "\x1b[H\x1b[2J";
 
+const HANDLED: &str = "grpc_server_handled_total";
+
 /// Codes of answers that are no errors of a member or its limits.
 const GOOD_CODES: [&str; 2] = ["OK", "Canceled"];
 
-/// Shows requests, latency and size of the members, and the keys that change the most.
+/// Shows requests, latency and size of the members, the busiest keyspaces, and the keys that change the most.
 ///
 /// All changes are sent to this program. If there are many with large values, name a prefix, or leave the keys out.
 #[derive(Args, Debug)]
@@ -59,6 +64,14 @@ pub(crate) struct Top {
 
 impl Top {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
+        if context.options.keyspace.is_some() {
+            // With a wrong keyspace, all members would seem to be down.
+            if let Err(failure) = context.connect().await
+                && !failure.is_temporary()
+            {
+                return Err(failure);
+            }
+        }
         let endpoints = context.endpoints(self.cluster).await?;
         let mut changes = match self.no_keys {
             true => None,
@@ -81,6 +94,9 @@ impl Top {
             }
             let rows = now.iter().zip(&before).map(|(now, before)| now.row(before)).collect();
             text.line(Table { columns: COLUMNS.into(), rows }.framed().trim_end());
+            if let Some(table) = keyspaces::table(&now, &before) {
+                text.line(table.framed().trim_end());
+            }
             if let Some(changes) = &mut changes {
                 changes.add(&mut text, self.interval);
             }
@@ -172,7 +188,7 @@ impl Sample {
         let recent = self.metrics.since(&before.metrics);
         let seconds = (self.at - before.at).as_secs_f64();
         let rate = |is_counted: &dyn Fn(&str) -> bool| {
-            let handled = recent.series("grpc_server_handled_total");
+            let handled = recent.series(HANDLED);
             let counted = handled.filter(|(labels, _)| {
                 labels.contains(SINGLE_CALLS) && label(labels, "grpc_code").is_some_and(is_counted)
             });
@@ -183,12 +199,17 @@ impl Sample {
             Some(seconds) => format!("{:.1} ms", seconds * 1000.0),
             None => "-".to_owned(),
         };
+        let (requests, errors) = match (recent.value(HANDLED), recent.value(keyspaces::REQUESTS)) {
+            // Inside a keyspace, a member shows only the metrics of that keyspace.
+            (None, Some(count)) => (format!("{:.0}", count / seconds), "-".to_owned()),
+            _ => (rate(&|_| true), rate(&|code| !GOOD_CODES.contains(&code))),
+        };
         vec![
             self.endpoint.clone(),
             role.to_owned(),
             header.revision.to_string(),
-            rate(&|_| true),
-            rate(&|code| !GOOD_CODES.contains(&code)),
+            requests,
+            errors,
             latency(CALLS, SINGLE_CALLS),
             latency(SYNCS, ""),
             size(u64::try_from(status.db_size).unwrap_or(0)),
