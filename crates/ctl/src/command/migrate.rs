@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! --data-dir: source ── snapshot ──▶ the directory of the target
+//! --to-keyspace: source ── snapshot ──▶ a keyspace of the running target
 //! source ── watch ──▶ one transaction for each revision ──▶ target, which was restored from a snapshot of the source
 //!                                                           the same revisions, leases, users and hashes
 //! --cutover: caught up ─▶ the source refuses writes ─▶ last revisions ─▶ leases, hashes, users ─▶ the target takes writes
@@ -21,12 +22,13 @@ mod migration;
 mod seed;
 mod snapshot;
 mod target;
+mod to_keyspace;
 mod user_copy;
 mod user_steps;
 mod users;
 
 use clap::Args;
-use metastore_client::{Client, Get};
+use metastore_client::{Client, Config, Get};
 use metastore_proto::etcdserverpb::AlarmType;
 
 use crate::cluster::Context;
@@ -37,10 +39,11 @@ pub(super) use change::{request_of, revision_of};
 pub(super) use changes::Changes;
 pub(super) use comparison::compare;
 use comparison::{Keys, check_origin, compare_hashes};
-use ends::{check_ends, check_snapshot_source};
+use ends::{check_ends, check_no_other_keyspaces, check_snapshot_source};
 use migration::Migration;
 use seed::Seed;
 pub(super) use target::Target;
+use to_keyspace::{Fill, ToKeyspace};
 
 /// A part of the error of a failed login.
 const WRONG_PASSWORD: &str = "authentication failed";
@@ -67,23 +70,30 @@ pub(crate) struct Migrate {
     #[arg(long = "dry-run")]
     is_dry_run: bool,
     #[command(flatten)]
+    to_keyspace: ToKeyspace,
+    #[command(flatten)]
     seed: Seed,
 }
 
 impl Migrate {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
-        self.migrate(context).await.map_err(|failure| match failure.message().contains(WRONG_PASSWORD) {
-            true => failure.advise("If the password has changed, pass the new one with --user, and the old one with --to-user."),
-            false => failure,
+        self.migrate(context).await.map_err(|failure| {
+            let message = failure.message();
+            if message.contains(WRONG_PASSWORD) && !message.starts_with(to_keyspace::ADMIN_FAILED) {
+                return failure.advise("If the password has changed, pass the new one with --user, and the old one with --to-user.");
+            }
+            if self.to_keyspace.name.is_some() { failure.in_keyspace() } else { failure }
         })
     }
 
     async fn migrate(&self, context: &Context) -> Result<(), Failure> {
+        let mut of_target = context.clone();
+        of_target.options.keyspace.clone_from(&self.to_keyspace.name);
         // The question comes first: later, waiting for the answer would delay the renewals of the leases in the target.
         if self.cutover && !self.is_dry_run {
             let mut of_source = context.clone();
             of_source.options.endpoints.clone_from(&self.from);
-            let to = self.to.join(",");
+            let to = of_target.describe(&self.to);
             of_source
                 .confirm(&format!("This stops all writes, and lets {to} take them instead"))?;
         }
@@ -91,17 +101,25 @@ impl Migrate {
         if self.seed.missing_dir().is_some() {
             check_snapshot_source(&source.client).await?;
         }
-        if self.is_dry_run {
-            return self.dry_run(context, &source.client).await;
+        if self.keeps_leases && !self.cutover && !self.is_dry_run {
+            return self.keep_leases(&of_target, &source.client).await;
         }
-        if self.keeps_leases && !self.cutover {
-            return self.keep_leases(context, &source.client).await;
+        check_no_other_keyspaces(&source.client).await?;
+        let first_login = self.to_user.as_deref().map(|user| of_target.with_login(user));
+        let config = first_login.as_ref().unwrap_or(&of_target).config(&self.to)?;
+        let fill = self.to_keyspace.plan(context, &config, &source.client, &self.to).await?;
+        if self.is_dry_run {
+            return self.dry_run(context, config, &source.client, fill).await;
         }
         // Before the snapshot, so that the source may compact while the new member is created.
         let changes = Changes::from_now(&source.client).await?;
-        let target = self.seed.start(&self.first_login(context), &source, &self.to).await?;
+        let snapshot_dir = self.seed.snapshot_dir()?;
+        if let Some(fill) = fill {
+            fill.run(&source.client, &self.to, &snapshot_dir).await?;
+        }
+        let target = self.seed.start(context, config, &source, &self.to).await?;
         check_ends(&source.client, &target).await?;
-        let (target, snapshot_dir) = (Target::open(target).await?, self.seed.snapshot_dir()?);
+        let target = Target::open(target).await?;
         let mut migration = Migration::start(source.client, target, changes, snapshot_dir).await?;
         if self.to_user.is_some() {
             match migration.copy_users().await {
@@ -109,7 +127,7 @@ impl Migrate {
                 Err(failure) if failure.message().contains(WRONG_PASSWORD) => {}
                 copied => copied?,
             }
-            migration.reconnect(context.connect_to(&self.to).await?.client).await?;
+            migration.reconnect(of_target.connect_to(&self.to).await?.client).await?;
         }
         migration.copy_users().await?;
         match self.cutover {
@@ -118,20 +136,9 @@ impl Migrate {
         }
     }
 
-    /// The options for the first connection to the target.
-    fn first_login(&self, context: &Context) -> Context {
-        let mut context = context.clone();
-        if let Some(user) = &self.to_user {
-            context.options.user.clone_from(user);
-            context.options.password.clear();
-            context.options.auth_jwt_token.clear();
-        }
-        context
-    }
-
     /// Continues after the cut-over of an earlier run.
-    async fn keep_leases(&self, context: &Context, source: &Client) -> Result<(), Failure> {
-        let target = context.connect_to(&self.to).await?.client;
+    async fn keep_leases(&self, of_target: &Context, source: &Client) -> Result<(), Failure> {
+        let target = of_target.connect_to(&self.to).await?.client;
         if !has_alarm(source, AlarmType::Corrupt.into()).await?
             || has_alarm(&target, FOLLOWING).await?
         {
@@ -143,14 +150,26 @@ impl Migrate {
     }
 
     /// Makes the checks that change nothing, and prints what a real run would do.
-    async fn dry_run(&self, context: &Context, source: &Client) -> Result<(), Failure> {
+    async fn dry_run(
+        &self,
+        context: &Context,
+        target: Config,
+        source: &Client,
+        fill: Option<Fill<'_>>,
+    ) -> Result<(), Failure> {
         if let Some(data_dir) = self.seed.missing_dir() {
             let (data_dir, newest) = (data_dir.display(), newest_revision(source).await?);
             print_line(format_args!(
                 "would create {data_dir} from a snapshot at revision {newest}"
             ))?;
+        } else if let Some(Fill { name, exists, .. }) = fill {
+            let (verb, newest) =
+                (if exists { "fill" } else { "create" }, newest_revision(source).await?);
+            print_line(format_args!(
+                "would {verb} the keyspace {name} from a snapshot at revision {newest}"
+            ))?;
         } else {
-            let target = self.first_login(context).connect_to(&self.to).await?.client;
+            let target = context.open(target).await?.client;
             let copied = check_ends(source, &target).await?;
             match compare_hashes(source, &target, copied).await? {
                 Keys::Equal { hash } => print_line(format_args!("both have the hash {hash}"))?,

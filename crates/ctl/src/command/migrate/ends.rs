@@ -42,6 +42,40 @@ pub(super) async fn check_ends(source: &Client, target: &Client) -> Result<i64, 
     Ok(copied)
 }
 
+/// Refuses the keyspace `default` of a cluster with other keyspaces. Its alarms are those of the whole cluster.
+pub(super) async fn check_no_other_keyspaces(source: &Client) -> Result<(), Failure> {
+    match source.keyspaces().list().await {
+        Ok(keyspaces) if keyspaces.len() > 1 => Err(Failure::error(
+            "the source is the keyspace `default` of a cluster with other keyspaces: a cut-over would stop them all",
+        )
+        .advise("Select another keyspace with --keyspace, or move and delete the others first.")),
+        Err(error) if error.is_temporary() => Err(error.into()),
+        // etcd lacks the call, and the other keyspaces may not use it.
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
+/// Refuses to fill a keyspace from itself, or from `default` of its own cluster. `admin` is connected to that `default`, and
+/// `target_id` is the cluster id of the keyspace, if it exists.
+pub(super) async fn check_other_cluster(
+    source: &Client,
+    admin: &Client,
+    target_id: Option<u64>,
+) -> Result<(), Failure> {
+    let (source, default) = (Identity::of(source).await?, Identity::of(admin).await?);
+    if source == default {
+        let message = "the source is the keyspace `default` of the new cluster: a cut-over would stop all its keyspaces";
+        return Err(Failure::error(message).advise("Use `snapshot save` and `keyspace restore`."));
+    }
+    // The client URLs differ between the keyspaces of a cluster.
+    let peers = |identity: Identity| identity.members.into_iter().map(|member| member.peer_ur_ls);
+    if Some(source.cluster_id) == target_id && peers(source).eq(peers(default)) {
+        let failure = Failure::error("the source and the target are the same keyspace");
+        return Err(failure.advise("Check --keyspace and --to-keyspace."));
+    }
+    Ok(())
+}
+
 /// Refuses a source whose snapshot [`check_ends`] would refuse later.
 pub(super) async fn check_snapshot_source(source: &Client) -> Result<(), Failure> {
     for alarm in [AlarmType::Corrupt.into(), AlarmType::Nospace.into(), FOLLOWING] {

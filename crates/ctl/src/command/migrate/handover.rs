@@ -103,12 +103,15 @@ async fn keep(source: &Client, target: &Client, id: LeaseId) -> Result<LeaseId, 
     }
 }
 
-/// Returns when no member has accepted a connection for a while. One that is only slow, has no leader, or restarts may renew
-/// leases again, and so may members that `--from` does not name.
+/// Returns when the keyspace is deleted, or no member has accepted a connection for a while. One that is only slow, has no leader,
+/// or restarts may renew leases again, and so may members that `--from` does not name.
 async fn until_stopped(source: &Client) {
     let (mut urls, mut last_seen) = (Vec::new(), Instant::now());
     while last_seen.elapsed() < RESTART_TIME_MAX {
         let listed = pb::MemberListRequest { linearizable: false }.send_to(source).await;
+        if listed.as_ref().is_err_and(|error| error.reason() == Some(Reason::KeyspaceNotFound)) {
+            return;
+        }
         let is_unreachable = matches!(listed, Err(Error::Unreachable { .. }));
         if let Ok(listed) = listed {
             urls = listed.members.into_iter().flat_map(|member| member.client_ur_ls).collect();

@@ -15,7 +15,7 @@ use super::changes::{Changes, WatchEnd};
 use super::comparison::{
     Keys, check_origin, compact, compact_and_compare, compare_contents, is_compacted,
 };
-use super::ends::is_current_metastore;
+use super::ends::{check_no_other_keyspaces, is_current_metastore};
 use super::gap::Gap;
 use super::handover::{STOP_THE_SOURCE, keep_leases, stop_renewals};
 use super::snapshot::{History, Snapshot};
@@ -154,6 +154,8 @@ impl Migration {
         if newest_revision(&self.source).await? - copied <= CUTOVER_LAG_MAX
             && !is_compacted(&self.source, copied + 1).await?
         {
+            // One may have been created since the command has begun.
+            check_no_other_keyspaces(&self.source).await?;
             return Ok(true);
         }
         self.step().await.map(|()| false)

@@ -10,7 +10,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use metastore_client::Client;
+use metastore_client::{Client, Config};
 use tokio::process::Command;
 use tokio::time::{Duration, sleep};
 
@@ -57,11 +57,12 @@ impl Seed {
     pub(super) async fn start(
         &self,
         context: &Context,
+        config: Config,
         source: &Cluster,
         to: &[String],
     ) -> Result<Client, Failure> {
         let Some(data_dir) = &self.data_dir else {
-            return Ok(context.connect_to(to).await?.client);
+            return Ok(context.open(config).await?.client);
         };
         let file = snapshot_path(data_dir)?;
         let restored = match self.missing_dir() {
@@ -72,7 +73,7 @@ impl Seed {
         let removed = if file.exists() { tokio::fs::remove_file(&file).await } else { Ok(()) };
         restored?;
         removed.map_err(|error| Failure::io(&format!("remove {}", file.display()), &error))?;
-        wait_for_member(context, to, data_dir).await
+        wait_for_member(context, &config, to, data_dir).await
     }
 
     async fn create(&self, source: &Cluster, file: &Path, data_dir: &Path) -> Result<(), Failure> {
@@ -129,12 +130,12 @@ fn metastore() -> PathBuf {
 
 async fn wait_for_member(
     context: &Context,
+    config: &Config,
     to: &[String],
     data_dir: &Path,
 ) -> Result<Client, Failure> {
     let (endpoints, data_dir) = (to.join(","), data_dir.display());
     print_line(format_args!("waiting for a member with --data-dir {data_dir} at {endpoints}"))?;
-    let config = context.config(to)?;
     let mut reported = None;
     loop {
         let answered = async {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
+use std::fs::File;
 use std::path::Path;
 
 use bbolt::Database;
@@ -15,6 +16,10 @@ use crate::failure::Failure;
 
 /// The key of a change is its revision, `_`, and its position in the revision. That of a deletion has one more byte.
 const CHANGE_KEY_BYTES: usize = 17;
+
+/// What to do if a snapshot cannot be read.
+pub(super) const ETCD_FORMAT: &str =
+    "Members of MetaStore need `--snapshot-format=etcd` during a migration.";
 
 type ReadResult<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
@@ -44,25 +49,29 @@ pub(super) struct AuthTables {
     pub(super) roles: Vec<authpb::Role>,
 }
 
+/// Saves a snapshot. The file has no name, so that its secrets end with the process.
+pub(super) async fn download(client: &Client, directory: &Path) -> Result<File, Failure> {
+    let failed = |error| {
+        Failure::io(&format!("save a snapshot in {}", directory.display()), &error)
+            .advise("It needs room beside --data-dir, or without that flag in TMPDIR.")
+    };
+    let path = directory.join(format!("metastore-migrate-{:x}", fastrand::u64(..)));
+    let mut options = tokio::fs::OpenOptions::new();
+    options.read(true).write(true).create_new(true).mode(0o600);
+    let mut file = options.open(&path).await.map_err(failed)?;
+    tokio::fs::remove_file(&path).await.map_err(failed)?;
+    match client.maintenance().snapshot().await?.write_to(&mut file, |_| ()).await {
+        Err(metastore_client::Error::Write(error)) => return Err(failed(error)),
+        written => written?,
+    }
+    Ok(file.into_std().await)
+}
+
 impl Snapshot {
-    /// The file has no name, so that its secrets end with the process.
     pub(super) async fn download(client: &Client, directory: &Path) -> Result<Snapshot, Failure> {
-        let failed = |error| {
-            Failure::io(&format!("save a snapshot in {}", directory.display()), &error)
-                .advise("It needs room beside --data-dir, or without that flag in TMPDIR.")
-        };
-        let path = directory.join(format!("metastore-migrate-{:x}", fastrand::u64(..)));
-        let mut options = tokio::fs::OpenOptions::new();
-        options.read(true).write(true).create_new(true).mode(0o600);
-        let mut file = options.open(&path).await.map_err(failed)?;
-        tokio::fs::remove_file(&path).await.map_err(failed)?;
-        match client.maintenance().snapshot().await?.write_to(&mut file, |_| ()).await {
-            Err(metastore_client::Error::Write(error)) => return Err(failed(error)),
-            written => written?,
-        }
-        Database::open(file.into_std().await).map(Snapshot).map_err(|error| {
-            Failure::error(format!("read a snapshot: {error}"))
-                .advise("Members of MetaStore need `--snapshot-format=etcd` during a migration.")
+        let database = Database::open(download(client, directory).await?);
+        database.map(Snapshot).map_err(|error| {
+            Failure::error(format!("read a snapshot: {error}")).advise(ETCD_FORMAT)
         })
     }
 

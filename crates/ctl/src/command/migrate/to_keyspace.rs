@@ -1,0 +1,152 @@
+//! A keyspace as the target. Its first data is a snapshot of the source, which is restored into the running cluster.
+//!
+//! ```text
+//! the keyspace follows, or was written ─▶ nothing to do, and no login to `default`
+//! it is missing, or unused ─────────────▶ source ─▶ snapshot ─▶ restore with `follow`, as root of `default`
+//! ```
+
+use std::path::Path;
+
+use clap::Args;
+use futures_util::future::join_all;
+use metastore_client::{Client, Config, Error, Reason};
+use metastore_proto::metastore::v1 as own_pb;
+
+use super::alarm::{FOLLOWING, has_alarm};
+use super::ends::{check_other_cluster, check_snapshot_source};
+use super::{newest_revision, snapshot};
+use crate::cluster::Context;
+use crate::command::keyspace::{self, DEFAULT, Digest, EtcdFile, UnfinishedRestore};
+use crate::failure::Failure;
+use crate::input;
+use crate::output::print_line;
+
+/// The beginning of the error if the keyspace `default` rejects the login.
+pub(super) const ADMIN_FAILED: &str = "fill --to-keyspace";
+
+/// The revision of a store without writes.
+const FIRST_REVISION: i64 = 1;
+
+#[derive(Args, Debug)]
+pub(super) struct ToKeyspace {
+    /// The keyspace of the new cluster. If it is missing or unused, it is filled from a snapshot. --keyspace names that of the source.
+    #[arg(long = "to-keyspace", id = "to_keyspace", value_name = "NAME")]
+    #[arg(conflicts_with = "data_dir")]
+    pub(super) name: Option<String>,
+    /// The login as root of the new cluster's keyspace `default`, to fill --to-keyspace.
+    #[arg(long = "to-admin", value_name = "NAME[:PASSWORD]", requires = "to_keyspace")]
+    admin: Option<String>,
+}
+
+/// A keyspace that needs a snapshot of the source.
+pub(super) struct Fill<'a> {
+    pub(super) name: &'a str,
+    /// It exists, and keeps its settings.
+    pub(super) exists: bool,
+    /// The options of `admin`, with its password.
+    context: Context,
+    admin: Client,
+}
+
+impl ToKeyspace {
+    /// Makes the checks that change nothing. `config` is that of the target. `None` if there is nothing to fill.
+    pub(super) async fn plan(
+        &self,
+        context: &Context,
+        config: &Config,
+        source: &Client,
+        to: &[String],
+    ) -> Result<Option<Fill<'_>>, Failure> {
+        let Some(name) = &self.name else { return Ok(None) };
+        match Client::connect(config.clone()).await {
+            Ok(target) => {
+                if has_alarm(&target, FOLLOWING).await?
+                    || newest_revision(&target).await? > FIRST_REVISION
+                {
+                    return Ok(None);
+                }
+            }
+            Err(Error::Refused { reason: Reason::KeyspaceNotFound, .. }) => {}
+            Err(error) => return Err(error.into()),
+        }
+        let context = self.admin_context(context)?;
+        let look_up = async {
+            let admin = context.connect_to(to).await?.client;
+            keyspace::find(&admin, name).await.map(|found| (admin, found))
+        };
+        let (admin, found) = look_up.await.map_err(as_admin)?;
+        if found.as_ref().is_some_and(|found| !is_unused(found)) {
+            return Ok(None);
+        }
+        check_other_cluster(source, &admin, found.as_ref().map(|found| found.cluster_id)).await?;
+        check_snapshot_source(source).await?;
+        Ok(Some(Fill { name, exists: found.is_some(), context, admin }))
+    }
+
+    /// The login of the source must not reach `default`.
+    fn admin_context(&self, context: &Context) -> Result<Context, Failure> {
+        let mut context = context.with_login(self.admin.as_deref().unwrap_or_default());
+        context.options.keyspace = Some(DEFAULT.to_owned());
+        if self.admin.as_ref().is_some_and(|admin| !admin.contains(':')) {
+            context.options.password = input::password("Password of --to-admin: ")?;
+        }
+        Ok(context)
+    }
+}
+
+impl Fill<'_> {
+    /// An interrupted run leaves an unfinished restore, which the next one discards.
+    pub(super) async fn run(
+        self,
+        source: &Client,
+        to: &[String],
+        snapshot_dir: &Path,
+    ) -> Result<(), Failure> {
+        let file = snapshot::download(source, snapshot_dir).await?;
+        let file = EtcdFile::check(file, "the snapshot of the source".to_owned(), Digest::Required);
+        let file = file.await.map_err(|failure| failure.advise(snapshot::ETCD_FORMAT))?;
+        let (name, settings) = (self.name, own_pb::KeyspaceSettings::default());
+        let mut restore =
+            UnfinishedRestore::begin(&self.admin, name, settings, self.exists).await?;
+        let sent = async {
+            restore.send(file).await?;
+            // The old keyspace has served its clients meanwhile.
+            match keyspace::find(&self.admin, name).await? {
+                Some(old) if !is_unused(&old) => {
+                    Err(Failure::error(format!("a client has written to the keyspace {name}")))
+                }
+                _ => Ok(()),
+            }
+        };
+        let sent = sent.await;
+        let revision = restore.end(sent, true).await?.revision;
+        // A member that is behind does not know the new keyspace. One that is down gets no requests.
+        let catch_up =
+            async |endpoint: &String| self.context.connect_one(endpoint).await?.check_read().await;
+        join_all(to.iter().map(catch_up)).await;
+        print_line(format_args!(
+            "filled the keyspace {name} from a snapshot at revision {revision}"
+        ))
+    }
+}
+
+/// Whether replacing it loses nothing. The size includes leases, users and roles.
+fn is_unused(keyspace: &own_pb::Keyspace) -> bool {
+    keyspace.name != DEFAULT
+        && keyspace.revision <= FIRST_REVISION
+        && keyspace.size_bytes == 0
+        && keyspace.alarms.is_empty()
+}
+
+fn as_admin(failure: Failure) -> Failure {
+    let message = failure.message();
+    let is_of_login = ["user name is empty", "permission denied", "authentication failed"]
+        .iter()
+        .any(|part| message.contains(part));
+    if is_of_login || message.contains("more than one keyspace") {
+        return failure.map_message(|why| format!("{ADMIN_FAILED}: {why}")).advise(
+            "That needs root of the new cluster's keyspace `default`: its login in --to-admin, and its addresses in --to.",
+        );
+    }
+    failure
+}
