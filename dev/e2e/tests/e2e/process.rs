@@ -25,6 +25,7 @@ mod group;
 mod guesses;
 mod handover;
 mod http;
+mod keyspaces;
 mod leftovers;
 mod listeners;
 mod locks;

@@ -8,6 +8,7 @@
 //! A method without requests in [`requests`] fails the test, so that nobody forgets the permissions of a new one.
 
 mod callers;
+mod keyspaces;
 mod requests;
 
 use bytes::Bytes;
@@ -67,7 +68,8 @@ async fn check(port: u16, caller: &'static Caller, token: Option<Bytes>) -> usiz
 }
 
 /// MetaStore's own services, which the descriptors do not contain.
-const OWN_SERVICES: [(&str, &str); 2] = [
+const OWN_SERVICES: [(&str, &str); 3] = [
+    ("Keyspaces", include_str!("../../../../../crates/metastore-proto/proto/keyspaces.proto")),
     ("Batch", include_str!("../../../../../crates/metastore-proto/proto/batch.proto")),
     ("Upgrade", include_str!("../../../../../crates/metastore-proto/proto/upgrade.proto")),
 ];

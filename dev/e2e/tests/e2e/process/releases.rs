@@ -117,7 +117,7 @@ fn the_move_to_the_new_layout_survives_a_kill_at_any_step() {
 }
 
 /// Packs or unpacks the data directory of a member in this folder.
-fn tar(action: &[&str], archive: &Path, folder: &Path) {
+pub(super) fn tar(action: &[&str], archive: &Path, folder: &Path) {
     let mut tar = Command::new("tar");
     tar.args(action).arg(archive).arg("--directory").arg(folder).arg("data");
     let finished = run(&mut tar, b"").expect("tar is installed");

@@ -132,6 +132,7 @@ pub(super) fn requests(path: &str) -> Option<Vec<Case>> {
         "v3lockpb.Lock" => locks(method),
         "v3electionpb.Election" => elections(method),
         "metastore.v1.Batch" => batches(method),
+        "metastore.v1.Keyspaces" => keyspaces(method),
         "metastore.v1.Upgrade" => upgrades(method),
         // Probes have no token.
         "grpc.health.v1.Health" => Some(Vec::new()),
@@ -322,6 +323,11 @@ fn auth(method: &str) -> Option<Vec<Case>> {
 }
 
 /// Each with one key that many callers may read or write, and another one.
+/// An empty request names no keyspace, so it changes nothing.
+fn keyspaces(method: &str) -> Option<Vec<Case>> {
+    method.starts_with("Keyspace").then(|| vec![harmless((), [Need::Root])])
+}
+
 fn upgrades(method: &str) -> Option<Vec<Case>> {
     Some(match method {
         "UpgradeStatus" => vec![harmless(UpgradeStatusRequest {}, [Need::User])],
