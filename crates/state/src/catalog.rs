@@ -302,7 +302,7 @@ impl Catalog {
     fn add_route(&mut self, route: Route<'_>, owner: Owner) {
         match (route, owner) {
             (Route::PortOffset(offset), Owner::Keyspace(id)) => {
-                drop(self.port_offsets.insert(offset, id))
+                self.port_offsets.insert(offset, id);
             }
             (Route::PortOffset(_), _) => {}
             (Route::CommonName(name), _) => drop(self.common_names.insert(name.to_owned(), owner)),

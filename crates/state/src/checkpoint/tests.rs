@@ -301,7 +301,7 @@ fn the_error_for_a_newer_format_says_so() {
         bytes[8..12].copy_from_slice(&version.to_be_bytes());
         refusal(&bytes).expect("it is refused")
     };
-    assert_eq!(with_version(2), CheckpointError::Newer { version: 2, newest: 1 });
+    assert_eq!(with_version(3), CheckpointError::Newer { version: 3, newest: 2 });
     assert_eq!(with_version(0), CheckpointError::Version { version: 0 });
     assert_eq!(refusal(b"SQLite format 3\0"), Some(CheckpointError::Magic));
     assert_eq!(refusal(b""), Some(CheckpointError::Truncated { offset: 0 }));

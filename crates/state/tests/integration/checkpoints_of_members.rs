@@ -19,7 +19,7 @@ fn write(member: &mut Harness) {
     assert!(member.apply(compact).result.is_ok());
 }
 
-fn checkpoint(member: &Harness) -> Vec<u8> {
+pub(crate) fn checkpoint(member: &Harness) -> Vec<u8> {
     let view = member.state.reader().engine_view();
     let mut writer = CheckpointWriter::new(view, ClusterId(7)).expect("a state");
     let mut bytes = Vec::new();
@@ -30,7 +30,7 @@ fn checkpoint(member: &Harness) -> Vec<u8> {
 }
 
 /// A member that begins with this checkpoint.
-fn restored(checkpoint: Vec<u8>) -> Harness {
+pub(crate) fn restored(checkpoint: Vec<u8>) -> Harness {
     let (mut chunk, mut engine) = (Some(Bytes::from(checkpoint)), MemoryEngine::new());
     restore(&mut || Ok::<_, std::io::Error>(chunk.take()), &mut engine).expect("it is whole");
     Harness::new(Box::new(engine))

@@ -7,6 +7,7 @@ mod index_concurrent;
 mod index_model;
 mod model;
 mod permissions;
+mod tenants;
 mod watch_golden;
 mod watch_model;
 mod watch_world;
