@@ -199,6 +199,13 @@ impl Lessor {
         }
     }
 
+    /// The state may have refused the expiry that is on its way: it is due again.
+    pub fn repeat_expiry(&mut self, now: ClusterTime) {
+        if let Some(expiry) = self.leadership.as_mut().and_then(|it| it.expiry.as_mut()) {
+            expiry.retry_at = expiry.retry_at.min(now);
+        }
+    }
+
     /// When the lease ends unless it is renewed.
     pub fn ends(&self, id: LeaseId, lease: &Lease) -> ClusterTime {
         match &self.leadership {

@@ -59,9 +59,10 @@ impl Applier {
         now: ClusterTime,
         outputs: &mut dyn ApplierOutputs,
     ) {
-        let result = self
-            .lessor_of(keyspace)
-            .map_or(KeepAlive::Unknown, |(lessor, leases)| lessor.keep_alive(leases, lease, now));
+        let result = match self.lessor_of(keyspace) {
+            Some((lessor, leases)) => lessor.keep_alive(leases, lease, now),
+            None => self.keep_alive_without_keyspace(),
+        };
         self.answer_keep_alive(request, keyspace, lease, now, result, outputs);
     }
 

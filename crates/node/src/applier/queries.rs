@@ -40,7 +40,7 @@ impl Applier {
         let (id, query) = query.unwrapped();
         let keyspace = match (self.state.keyspace(id), principal) {
             (Some(keyspace), _) => keyspace,
-            // The other member may be ahead of this one. It is told that the lease does not exist, and asks again.
+            // The other member may be ahead of this one. Then this one does not lead, and tells it so.
             (None, Principal::Member) => return Ok(()),
             (None, Principal::Client(_)) => return Err(Refusal::KeyspaceNotFound),
         };

@@ -12,7 +12,7 @@ use state::watch::WatchHub;
 use state::{ClusterTime, KeyspaceId, LogIndex, Revision, State};
 
 use super::{Applier, ApplierOutputs, inform_watchers};
-use crate::lessor::Lessor;
+use crate::lessor::{KeepAlive, Lessor};
 use crate::limits::{OWN_COMMAND_PAUSE_MS, OWN_COMMAND_RETRY_MS};
 use crate::messages::{ApplierOutput, DeletedTenants};
 
@@ -158,6 +158,11 @@ impl Tenants {
 impl Duties {
     fn visit(&mut self, tenant: &Tenant, now: ClusterTime, mut propose: impl FnMut(Operation)) {
         let leases = tenant.keyspace().leases();
+        if self.step.is_some_and(|step| Some(step.begun) != tenant.deletion().map(Deletion::begun))
+        {
+            // A deletion has ended, during which expiries were refused.
+            self.lessor.repeat_expiry(now);
+        }
         self.lessor.due(leases, now, &mut propose);
         self.step = tenant.deletion().map(|deletion| self.next_step(deletion, now, propose));
         let due =
@@ -198,6 +203,11 @@ impl Applier {
     /// Appends the commands of tenants that are due.
     pub(super) fn due_in_tenants(&mut self, now: ClusterTime, commands: &mut Vec<Operation>) {
         self.tenants.visit(&self.state, &self.lessor, now, commands);
+    }
+
+    /// The answer to a keep-alive for a keyspace that this member does not have. Only a leader knows that it is not behind.
+    pub(super) fn keep_alive_without_keyspace(&self) -> KeepAlive {
+        if self.lessor.is_leader() { KeepAlive::Unknown } else { KeepAlive::NotLeader }
     }
 
     /// The lessor and the leases of a keyspace, if it serves clients.

@@ -28,6 +28,7 @@ use crate::peer::PeerMessage;
 mod alarms;
 mod leases;
 mod membership;
+mod tenants;
 
 const ME: MemberId = MemberId(1);
 const OTHER: MemberId = MemberId(2);
