@@ -7,6 +7,8 @@
 //! | [`leaders`] | one leader in a term |
 //! | [`hashes`] | members have the same data at the same revision |
 //! | [`model`] | the state machine does what a naive one does |
+//! | [`keyspaces`] | members have the keyspaces of the model, with the same revisions and sizes |
+//! | [`isolation`] | no value crosses from one keyspace to another |
 //! | [`history`] | operations of clients are strictly serializable |
 //! | [`search`] | the same, found in another way, for short histories |
 //! | [`watches`] | a watcher gets each change once, in order, whole revisions, from its start on |
@@ -19,6 +21,8 @@ pub mod committed;
 pub mod durability;
 pub mod hashes;
 pub mod history;
+pub mod isolation;
+pub mod keyspaces;
 pub mod leaders;
 pub mod leases;
 pub mod model;

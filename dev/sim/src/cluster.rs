@@ -13,6 +13,7 @@ mod clocks;
 mod connections;
 mod faults;
 mod impostor;
+mod keyspaces;
 mod lease_holders;
 mod member;
 mod membership;
@@ -37,17 +38,16 @@ use node::messages::{ConsensusInput, LogWrite};
 use node::wal::LogRange;
 use prost::Message as _;
 use state::members::Member as MemberRow;
-use state::{ClusterId, LeaseId, MemberId, RequestId};
+use state::{ClusterId, KeyspaceId, MemberId, RequestId};
 
+use crate::checks::Violation;
 use crate::checks::committed::CommittedLog;
 use crate::checks::durability::Durability;
-use crate::checks::hashes::Hashes;
 use crate::checks::leaders::Leaders;
-use crate::checks::leases::LeasePromises;
-use crate::checks::{Violation, history};
 
 use clients::Client;
 use impostor::Impostor;
+use keyspaces::Observed;
 use lease_holders::{LeaseHolder, LeaseRequest};
 use member::{Member, Replayed};
 use network::Network;
@@ -123,6 +123,8 @@ enum Event {
     LinksHeal,
     DiskHasRoom(MemberId),
     Admin,
+    /// The operator looks after the keyspaces.
+    Keyspaces,
     /// A member whose log is damaged is replaced, step by step.
     Replace,
 }
@@ -143,7 +145,11 @@ struct Cluster {
     watchers: Vec<Watcher>,
     lease_holders: Vec<LeaseHolder>,
     requests: BTreeMap<(MemberId, RequestId), Waiting>,
-    operations: Vec<history::Operation>,
+    observed: BTreeMap<KeyspaceId, Observed>,
+    /// Clients begin no request after this time.
+    clients_end_ms: u64,
+    /// When the last leader was elected.
+    elected_ms: u64,
     next_number: u64,
     is_healed: bool,
     /// A member that has to be replaced.
@@ -163,9 +169,7 @@ struct Cluster {
     broken: Option<Violation>,
     committed: CommittedLog,
     durability: Durability,
-    hashes: Hashes,
     leaders: Leaders,
-    leases: LeasePromises,
     report: Report,
 }
 
@@ -198,10 +202,12 @@ impl Cluster {
             members: BTreeMap::new(),
             network: Network::default(),
             clients: (0..settings.clients).map(|_| Client::default()).collect(),
-            watchers: (0..settings.watchers).map(|_| Watcher::default()).collect(),
+            watchers: (0..settings.watchers).map(|at| Watcher::new(&settings, at)).collect(),
             lease_holders: (0..settings.leases).map(|_| LeaseHolder::default()).collect(),
             requests: BTreeMap::new(),
-            operations: Vec::new(),
+            observed: BTreeMap::new(),
+            clients_end_ms: u64::MAX,
+            elected_ms: 0,
             next_number: 0,
             is_healed: false,
             damaged: None,
@@ -214,9 +220,7 @@ impl Cluster {
             broken: None,
             committed: CommittedLog::default(),
             durability: Durability::default(),
-            hashes: Hashes::default(),
             leaders: Leaders::default(),
-            leases: LeasePromises::default(),
             report: Report::default(),
             settings,
             rng,
@@ -229,20 +233,21 @@ impl Cluster {
                 cluster.copy_directory(id)?;
             }
         }
-        for at in 0..cluster.clients.len() {
-            cluster.after(at as u64, Event::Client(at));
-        }
-        for at in 0..cluster.watchers.len() {
-            cluster.after(at as u64, Event::Watcher(at));
-        }
-        for at in 0..cluster.lease_holders.len() {
-            cluster.after(at as u64, Event::LeaseHolder(at));
-        }
-        cluster.after(1_000, Event::Fault);
-        if cluster.settings.changes_membership {
-            cluster.after(cluster.settings.admin_ms.min(3_000), Event::Admin);
-        }
+        cluster.start_actors();
         Ok(cluster)
+    }
+
+    fn start_actors(&mut self) {
+        (0..self.clients.len()).for_each(|at| self.after(at as u64, Event::Client(at)));
+        (0..self.watchers.len()).for_each(|at| self.after(at as u64, Event::Watcher(at)));
+        (0..self.lease_holders.len()).for_each(|at| self.after(at as u64, Event::LeaseHolder(at)));
+        self.after(1_000, Event::Fault);
+        if self.settings.changes_membership {
+            self.after(self.settings.admin_ms.min(3_000), Event::Admin);
+        }
+        if self.settings.has_keyspaces {
+            self.after(1, Event::Keyspaces);
+        }
     }
 
     fn after(&mut self, delay_ms: u64, event: Event) {
@@ -321,6 +326,7 @@ impl Cluster {
                 Ok(())
             }
             Event::Admin => self.admin(),
+            Event::Keyspaces => self.operate_keyspaces(),
             Event::Replace => self.replace(),
         }
     }
@@ -445,10 +451,15 @@ impl Cluster {
 
     /// What follows from newly committed entries.
     fn after_commit(&mut self) -> Result<(), Violation> {
-        let expired: Vec<LeaseId> = self.committed.model_mut().take_expired();
-        for lease in expired {
+        let (now_ms, elected_ms) = (self.now_ms, self.elected_ms);
+        for (keyspace, lease) in self.committed.keyspaces_mut().take_expired() {
             self.report.rare.add(Rare::LeaseExpired);
-            self.leases.expired(lease, self.now_ms)?;
+            let leases = &mut self.observed.entry(keyspace).or_default().leases;
+            leases.elected(elected_ms);
+            if self.is_healed {
+                leases.nothing_fails_from(self.settings.faulty_ms);
+            }
+            leases.expired(lease, now_ms).map_err(|what| format!("{keyspace}: {what}"))?;
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use state::MemberId;
 use state::apply::{CommittedEntry, Payload};
 
 use super::Violation;
-use super::model::Model;
+use super::keyspaces::Keyspaces;
 
 /// All entries that any member has sent to its applier, and the state that follows from them.
 #[derive(Debug, Default)]
@@ -15,7 +15,7 @@ pub struct CommittedLog {
     entries: Vec<Entry>,
     /// The last entry that each member has sent to its applier in its present run.
     last_sent: BTreeMap<MemberId, u64>,
-    model: Model,
+    keyspaces: Keyspaces,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,12 +30,12 @@ impl CommittedLog {
         self.entries.len() as u64
     }
 
-    pub fn model_mut(&mut self) -> &mut Model {
-        &mut self.model
+    pub fn keyspaces_mut(&mut self) -> &mut Keyspaces {
+        &mut self.keyspaces
     }
 
-    pub fn model(&self) -> &Model {
-        &self.model
+    pub fn keyspaces(&self) -> &Keyspaces {
+        &self.keyspaces
     }
 
     /// A member goes on after this entry: it starts, or installs a snapshot.
@@ -76,7 +76,7 @@ impl CommittedLog {
                 }
                 None if at == self.entries.len() => {
                     any_new = true;
-                    self.model.apply(new.term, &entry.payload)?;
+                    self.keyspaces.apply(new.term, &entry.payload)?;
                     self.entries.push(new);
                 }
                 None => {

@@ -6,17 +6,19 @@ use bytes::Bytes;
 use node::messages::{ConsensusInput, QueryReply, ReadRound};
 use prost::Message as _;
 use state::apply::CommandReply;
+use state::command::keyspace::DeleteInSteps;
 use state::command::{
     Command, Compact, Compare, DeleteRange, Operation, Put, Range, Replay, Txn, TxnOp, TxnOperation,
 };
 use state::mvcc::range::range;
-use state::outcome::Outcome as Reply;
-use state::{LogIndex, MemberId, RequestId};
+use state::outcome::{DeleteOutcome, Outcome as Reply, Refusal};
+use state::{KeyspaceId, LogIndex, MemberId, RequestId};
 
 use super::report::Rare;
 use super::{Cluster, Event, Run, Waiting};
-use crate::checks::Violation;
 use crate::checks::history::{Action, Operation as Recorded, Outcome};
+use crate::checks::model::KeyValue;
+use crate::checks::{Violation, isolation};
 
 /// How long a client waits for an answer, in milliseconds.
 const PATIENCE_MS: u64 = 3_000;
@@ -34,6 +36,8 @@ struct SeenRevision {
 pub(super) struct Client {
     /// The member that it talks to.
     member: Option<MemberId>,
+    /// The keyspace that it uses. `seen` and `newest` are about that one.
+    keyspace: KeyspaceId,
     pending: Option<Pending>,
     /// The revision of the last change of each key, as it was last seen.
     seen: BTreeMap<Bytes, i64>,
@@ -72,8 +76,7 @@ impl Cluster {
             }
             self.finish(at, Outcome::Unknown);
         }
-        // After the faults they go on for a moment, so that the healed cluster has something to do.
-        if self.is_healed && self.now_ms > self.settings.faulty_ms + 5_000 {
+        if self.now_ms > self.clients_end_ms {
             return Ok(());
         }
         self.after(think_ms, Event::Client(at));
@@ -86,10 +89,15 @@ impl Cluster {
         let any = running[self.rng.usize(..running.len())];
         let member = home.filter(|_| stays).unwrap_or(any);
         self.clients[at].member = Some(member);
-        if self.settings.compacts && self.rng.u8(..50) == 0 {
+        if self.rng.u8(..5) == 0 {
+            self.change_keyspace(at, member);
+        }
+        let keyspace = self.clients[at].keyspace;
+        if self.settings.compacts && self.rng.u8(..30) == 0 {
             let kept = if self.rng.bool() { KEPT_REVISIONS } else { self.rng.i64(..3) };
-            let revision = self.committed.model().revision() - kept;
-            return self.propose(member, Operation::Compact(Compact { revision }), None);
+            let revision = self.committed.keyspaces().model(keyspace).revision() - kept;
+            let compact = Operation::Compact(Compact { revision });
+            return self.propose(member, compact.in_keyspace(keyspace), None);
         }
         let action = self.choose_action(at);
         let called_ms = self.now_ms;
@@ -100,28 +108,48 @@ impl Cluster {
                 Ok(())
             }
             Action::Read { .. } => self.begin_read(at, member),
+            write => {
+                let operation = self.choose_operation(keyspace, &write).in_keyspace(keyspace);
+                self.propose(member, operation, Some(Waiting::Client(at)))
+            }
+        }
+    }
+
+    fn change_keyspace(&mut self, at: usize, member: MemberId) {
+        let keyspace = self.choose_keyspace(member);
+        if keyspace != self.clients[at].keyspace {
+            self.clients[at] = Client { member: Some(member), keyspace, ..Client::default() };
+        }
+    }
+
+    /// One of the ways to do a write.
+    fn choose_operation(&mut self, keyspace: KeyspaceId, write: &Action) -> Operation {
+        let model = self.committed.keyspaces().model(keyspace);
+        let in_steps = self.settings.deletes_in_steps && !keyspace.is_default();
+        match write {
             Action::Put { key, value } if self.settings.compacts && self.rng.u8(..4) == 0 => {
                 // The put has an effect only if that revision can still be read.
-                let model = self.committed.model();
-                let revision = self.rng.i64(model.compacted().max(1)..=model.revision());
-                let operation = read_and_put(revision, &key, &value);
-                self.propose(member, operation, Some(Waiting::Client(at)))
+                read_and_put(self.rng.i64(model.compacted().max(1)..=model.revision()), key, value)
             }
             Action::Put { key, value } if self.rng.u8(..20) == 0 => {
                 // The put has an effect only if it gets this revision.
-                let revision = self.committed.model().revision() + 1;
-                let txn = Some(only_put(&key, &value));
-                let operation = Operation::Replay(Replay { revision, txn });
-                self.propose(member, operation, Some(Waiting::Client(at)))
+                let txn = Some(only_put(key, value));
+                Operation::Replay(Replay { revision: model.revision() + 1, txn })
             }
-            write => self.propose(member, operation(&write), Some(Waiting::Client(at))),
+            Action::Delete { key } if in_steps && self.rng.bool() => {
+                // All later keys as well, with those of leases.
+                let (key, range_end) = (key.clone(), vec![0].into());
+                let keys_per_step = self.rng.u32(1..=2);
+                Operation::DeleteInSteps(DeleteInSteps { key, range_end, keys_per_step })
+            }
+            write => operation(write),
         }
     }
 
     fn choose_action(&mut self, at: usize) -> Action {
         let number = self.next_number();
         let key = Bytes::from(format!("key-{}", self.rng.u64(..self.settings.keys)));
-        let value = Bytes::from(format!("{number}"));
+        let value = isolation::value(self.clients[at].keyspace, number);
         match self.rng.u8(..20) {
             0..=7 => Action::Put { key, value },
             8 | 9 => Action::Delete { key },
@@ -143,6 +171,11 @@ impl Cluster {
     ) -> Result<(), Violation> {
         let running = self.member(id).running.as_mut().expect("the client has chosen it");
         let request = running.next_request();
+        let keyspace = match &operation {
+            Operation::InKeyspace(wrapped) => KeyspaceId(wrapped.keyspace),
+            _ => KeyspaceId::DEFAULT,
+        };
+        running.outputs.requests.insert(request, keyspace);
         let command = Bytes::from(Command::new(request, operation).encode_to_vec());
         if let Some(waiting) = waiting {
             self.requests.insert((id, request), waiting);
@@ -207,10 +240,18 @@ impl Cluster {
         if self.is_paused(member) {
             return self.finish(at, Outcome::Unknown);
         }
-        let running = self.members[&member].running.as_ref().expect("it runs");
+        let keyspace = self.clients[at].keyspace;
+        let running = self.member(member).running.as_mut().expect("it runs");
+        let is_serving = running.applier.state().keyspace(keyspace).is_some();
+        let Some(reader) = running.outputs.reader(keyspace).filter(|_| is_serving) else {
+            return self.finish(at, Outcome::Refused);
+        };
         let all = Range { key: vec![0].into(), range_end: vec![0].into(), ..Range::default() };
-        let found = range(running.applier.state().reader(), &all).expect("the newest state");
-        let keys: Vec<_> = found.kvs.iter().map(KeyValue::read).collect();
+        let found = range(&reader, &all).expect("the newest state");
+        let keys: Vec<_> = found.kvs.iter().map(read_key).collect();
+        if let Err(what) = isolation::check(keyspace, keys.iter().map(|(_, value, _)| value)) {
+            self.broken.get_or_insert(what);
+        }
         let seen = keys.iter().map(|(key, _, revision)| (key.clone(), *revision)).collect();
         self.clients[at].seen = seen;
         self.finish(at, Outcome::Read { revision: found.revision.0, keys });
@@ -225,12 +266,13 @@ impl Cluster {
                     Ok(Reply::Put(put)) => {
                         Outcome::Written { revision: put.revision.0, has_changed: true }
                     }
-                    Ok(Reply::DeleteRange(deleted)) => Outcome::Written {
-                        revision: deleted.revision.0,
-                        has_changed: deleted.deleted > 0,
-                    },
+                    Ok(Reply::DeleteRange(deleted)) => self.deleted(at, &deleted),
                     Ok(Reply::Txn(txn)) => {
                         Outcome::Written { revision: txn.revision.0, has_changed: txn.succeeded }
+                    }
+                    Err(Refusal::Deleting) => {
+                        self.report.rare.add(Rare::RefusedWhileDeleting);
+                        Outcome::Refused
                     }
                     _ => Outcome::Refused,
                 };
@@ -240,6 +282,29 @@ impl Cluster {
             Waiting::Lease(request) if reply.result.is_ok() => self.lease_confirmed(request),
             Waiting::Lease(_) | Waiting::Admin => {}
         }
+    }
+
+    /// Compares a deletion with the model. The history knows single keys, so it gets the first one that was deleted.
+    fn deleted(&mut self, at: usize, outcome: &DeleteOutcome) -> Outcome {
+        let (revision, has_changed) = (outcome.revision.0, outcome.deleted > 0);
+        let client = &mut self.clients[at];
+        if let Some(Pending { action: Action::Delete { key }, .. }) = &mut client.pending
+            && has_changed
+        {
+            let changes = self.committed.keyspaces().model(client.keyspace).changes().iter();
+            let changes: Vec<_> = changes.filter(|change| change.revision == revision).collect();
+            let is_meant =
+                changes.iter().all(|change| change.value.is_none() && change.key >= *key);
+            if is_meant && i64::try_from(changes.len()) == Ok(outcome.deleted) {
+                *key = changes[0].key.clone();
+            } else {
+                self.broken.get_or_insert(format!("{outcome:?} from {key:?} is not {changes:?}"));
+            }
+        }
+        if outcome.deleted > 2 {
+            self.report.rare.add(Rare::DeletedInSteps);
+        }
+        Outcome::Written { revision, has_changed }
     }
 
     pub(super) fn answered(&mut self, member: MemberId, request: RequestId, reply: QueryReply) {
@@ -290,8 +355,8 @@ impl Cluster {
         {
             self.clients[at].seen.insert(key.clone(), *revision);
         }
-        let returned = self.now_ms;
-        self.operations.push(Recorded { called: called_ms, returned, action, outcome });
+        let recorded = Recorded { called: called_ms, returned: self.now_ms, action, outcome };
+        self.observed(self.clients[at].keyspace).operations.push(recorded);
     }
 
     /// A client that stays at a member never sees the revision fall, also with serializable reads.
@@ -350,20 +415,8 @@ fn operation(action: &Action) -> Operation {
     }
 }
 
-/// The fields of etcd's `KeyValue` that the checks need.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(super) struct KeyValue {
-    #[prost(bytes = "bytes", tag = "1")]
-    pub(super) key: Bytes,
-    #[prost(int64, tag = "3")]
-    pub(super) mod_revision: i64,
-    #[prost(bytes = "bytes", tag = "5")]
-    pub(super) value: Bytes,
-}
-
-impl KeyValue {
-    fn read(bytes: &Bytes) -> (Bytes, Bytes, i64) {
-        let row = KeyValue::decode(bytes.clone()).expect("the store has encoded it");
-        (row.key, row.value, row.mod_revision)
-    }
+/// The key, the value and the mod revision.
+fn read_key(bytes: &Bytes) -> (Bytes, Bytes, i64) {
+    let row = KeyValue::decode(bytes.clone()).expect("the store has encoded it");
+    (row.key, row.value, row.mod_revision)
 }

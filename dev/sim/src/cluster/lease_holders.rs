@@ -1,12 +1,14 @@
 //! Clients that hold a lease with a key, renew it for a while, and then let it end.
+//!
+//! Leases of different keyspaces often have the same id at the same time.
 
 use node::messages::Query;
-use state::LeaseId;
 use state::command::{LeaseGrant, Operation, Put};
+use state::{KeyspaceId, LeaseId, MemberId};
 
 use super::{Cluster, Event, Waiting};
-use crate::checks::Violation;
 use crate::checks::leases::Promise;
+use crate::checks::{Violation, isolation};
 
 #[derive(Debug, Default)]
 pub(super) struct LeaseHolder {
@@ -17,6 +19,7 @@ pub(super) struct LeaseHolder {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct LeaseRequest {
     holder: usize,
+    keyspace: KeyspaceId,
     lease: LeaseId,
     ttl_ms: u64,
     called_ms: u64,
@@ -24,6 +27,7 @@ pub(super) struct LeaseRequest {
 
 #[derive(Clone, Copy, Debug)]
 struct HeldLease {
+    keyspace: KeyspaceId,
     id: LeaseId,
     ttl_s: i64,
     is_granted: bool,
@@ -50,12 +54,21 @@ impl Cluster {
         match &mut holder.lease {
             Some(lease) if lease.is_granted && lease.renewals > 0 => {
                 lease.renewals -= 1;
-                let (id, ttl_ms) = (lease.id, lease.ttl_ms());
-                let request =
-                    LeaseRequest { holder: at, lease: id, ttl_ms, called_ms: self.now_ms };
+                let (keyspace, id, ttl_ms) = (lease.keyspace, lease.id, lease.ttl_ms());
+                let request = LeaseRequest {
+                    holder: at,
+                    keyspace,
+                    lease: id,
+                    ttl_ms,
+                    called_ms: self.now_ms,
+                };
                 let pause = self.rng.u64(50..=ttl_ms / 2);
                 self.after(pause, Event::LeaseHolder(at));
-                self.query(member, Query::KeepAlive(id), Waiting::Lease(request));
+                self.query(
+                    member,
+                    Query::KeepAlive(id).in_keyspace(keyspace),
+                    Waiting::Lease(request),
+                );
                 Ok(())
             }
             Some(lease) => {
@@ -68,39 +81,40 @@ impl Cluster {
             // What is granted now would have to end before the run can.
             None if self.is_healed => Ok(()),
             None => {
-                let id = self.next_number().cast_signed();
-                let ttl_s = self.rng.i64(1..8);
-                let renewals = self.rng.u32(..10);
-                let lease = HeldLease { id: LeaseId(id), ttl_s, is_granted: false, renewals };
-                self.lease_holders[at].lease = Some(lease);
                 self.after(1_000 + delay, Event::LeaseHolder(at));
-                let grant = LeaseGrant { id, ttl_s, ttl_min_s: 1 };
-                let request = LeaseRequest {
-                    holder: at,
-                    lease: lease.id,
-                    ttl_ms: lease.ttl_ms(),
-                    called_ms: self.now_ms,
-                };
-                let waiting = Some(Waiting::Lease(request));
-                self.propose(member, Operation::LeaseGrant(grant), waiting)?;
-                if self.members[&member].running.is_none() {
-                    return Ok(());
-                }
-                let (key, value) = (format!("lease-{id}").into(), format!("of lease {id}").into());
-                let put = Put { key, value, lease: id, ..Put::default() };
-                self.propose(member, Operation::Put(put), None)
+                self.grant_lease(at, member)
             }
         }
     }
 
+    fn grant_lease(&mut self, at: usize, member: MemberId) -> Result<(), Violation> {
+        let keyspace = self.choose_keyspace(member);
+        let newest = self.observed.values().map(|observed| observed.last_lease).max().unwrap_or(0);
+        let id = newest.max(self.observed(keyspace).last_lease + 1);
+        self.observed(keyspace).last_lease = id;
+        let (ttl_s, renewals) = (self.rng.i64(1..8), self.rng.u32(..10));
+        let lease = HeldLease { keyspace, id: LeaseId(id), ttl_s, is_granted: false, renewals };
+        self.lease_holders[at].lease = Some(lease);
+        let (ttl_ms, called_ms) = (lease.ttl_ms(), self.now_ms);
+        let request = LeaseRequest { holder: at, keyspace, lease: lease.id, ttl_ms, called_ms };
+        let grant = Operation::LeaseGrant(LeaseGrant { id, ttl_s, ttl_min_s: 1 });
+        self.propose(member, grant.in_keyspace(keyspace), Some(Waiting::Lease(request)))?;
+        if self.members[&member].running.is_none() {
+            return Ok(());
+        }
+        let value = isolation::value(keyspace, format!("of lease {id}"));
+        let put = Put { key: format!("lease-{id}").into(), value, lease: id, ..Put::default() };
+        self.propose(member, Operation::Put(put).in_keyspace(keyspace), None)
+    }
+
     /// A lease was granted or renewed. The answer may come when its holder has given it up.
     pub(super) fn lease_confirmed(&mut self, request: LeaseRequest) {
-        let LeaseRequest { holder, lease, ttl_ms, called_ms } = request;
+        let LeaseRequest { holder, keyspace, lease, ttl_ms, called_ms } = request;
         let drift_ms = ttl_ms * self.settings.clock_drift / 1_000;
         let promise = Promise { called_ms, answered_ms: self.now_ms, ttl_ms, drift_ms };
-        self.leases.promised(lease, promise);
+        self.observed(keyspace).leases.promised(lease, promise);
         let held = self.lease_holders[holder].lease.as_mut();
-        if let Some(held) = held.filter(|held| held.id == lease) {
+        if let Some(held) = held.filter(|held| (held.keyspace, held.id) == (keyspace, lease)) {
             held.is_granted = true;
         }
     }

@@ -23,7 +23,7 @@ use state::command::Publish;
 use state::engine::{Engine, EngineBatch, EngineError, EngineSize, EngineView};
 use state::schema::{Table, meta};
 use state::testing::forgetful::{ForgetfulEngine, Values};
-use state::{ClusterId, FormatLevel, LogIndex, MemberId, RequestId, State};
+use state::{ClusterId, FormatLevel, KeyspaceId, LogIndex, MemberId, RequestId, State};
 
 use super::clocks::MachineClock;
 use super::faults::Pauses;
@@ -83,8 +83,8 @@ pub(super) struct Running {
     pub(super) status: RaftStatus,
     request_ids: RequestIds,
     pub(super) limits: Limits,
-    /// The last revision that was hashed.
-    pub(super) hashed: i64,
+    /// The last revision that was hashed in each keyspace.
+    pub(super) hashed: BTreeMap<KeyspaceId, i64>,
     pub(super) roster: Roster,
     /// Requests of clients since the start.
     request_count: u64,
@@ -213,6 +213,9 @@ impl Member {
         let engine = SharedEngine(Arc::new(Mutex::new(self.saved.engine.clone())));
         let state = State::open(Box::new(engine.clone()), Quota(None));
         let state = state.map_err(|error| self.refused(&error))?;
+        if has_partial_deletion(&state) {
+            rare.add(Rare::LoadedWhileDeleting);
+        }
         let limits = Limits::of(&config);
         let missing_entry = missing.as_ref().map(SnapshotMark::entry);
         let after = missing_entry.unwrap_or(self.saved.entry).index;
@@ -243,7 +246,7 @@ impl Member {
             status: RaftStatus::default(),
             request_ids,
             limits,
-            hashed: 0,
+            hashed: BTreeMap::new(),
             roster: Roster::new(self.cluster, self.id, self.highest_level),
             request_count: 0,
             saved_index: self.saved.entry.index,
@@ -362,6 +365,11 @@ impl Running {
         self.outgoing_snapshot = Some(OutgoingSnapshot { id: TransferId { entry, view_id }, view });
         ConsensusInput::SnapshotReady { entry, conf_state: saved.conf_state }
     }
+}
+
+fn has_partial_deletion(state: &State) -> bool {
+    let tenants = state.tables().catalog.tenants();
+    tenants.filter_map(|it| state.tenant(it.keyspace_id())?.deletion()).any(|it| it.deleted() > 0)
 }
 
 fn engine_state(state: &State) -> EngineState {

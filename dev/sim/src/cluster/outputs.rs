@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, VecDeque};
 
 use node::applier::ApplierOutputs;
 use node::messages::ApplierOutput;
-use state::Revision;
 use state::view::Reader;
 use state::watch::{StreamId, StreamInput};
+use state::{KeyspaceId, RequestId, Revision};
 
 use crate::checks::Violation;
 
@@ -18,17 +18,33 @@ const QUEUE_MAX: usize = 8;
 /// Outputs of the applier, in order, and the queues of the watch streams.
 pub(super) struct Outputs {
     pub(super) emitted: Vec<ApplierOutput>,
-    pub(super) queues: BTreeMap<StreamId, VecDeque<StreamInput>>,
+    pub(super) queues: BTreeMap<StreamId, Queue>,
+    /// The keyspaces of the commands of this member's clients.
+    pub(super) requests: BTreeMap<RequestId, KeyspaceId>,
     /// How often a queue has overflowed since this was looked at.
     pub(super) overflows: u64,
     reader: Reader,
+    /// Like the connections of a server, clients keep the reader that they have got first.
+    readers: BTreeMap<KeyspaceId, Reader>,
     broken: Option<Violation>,
+}
+
+/// The inputs that wait for a watch stream.
+pub(super) struct Queue {
+    pub(super) keyspace: KeyspaceId,
+    pub(super) inputs: VecDeque<StreamInput>,
 }
 
 impl Outputs {
     pub(super) fn new(reader: Reader) -> Outputs {
-        let (emitted, queues) = (Vec::new(), BTreeMap::new());
-        Outputs { emitted, queues, overflows: 0, reader, broken: None }
+        let (emitted, queues, requests, readers) = Default::default();
+        Outputs { emitted, queues, requests, overflows: 0, reader, readers, broken: None }
+    }
+
+    /// The reader of a keyspace; `None` if the member does not have it.
+    pub(super) fn reader(&mut self, keyspace: KeyspaceId) -> Option<Reader> {
+        let reader = self.readers.entry(keyspace).or_insert(self.reader.keyspace(keyspace)?);
+        Some(reader.clone())
     }
 
     /// # Errors
@@ -37,27 +53,32 @@ impl Outputs {
         self.broken.take().map_or(Ok(()), Err)
     }
 
-    fn needs_visible(&mut self, what: &str, revision: Revision) {
-        let visible = self.reader.revision();
+    fn needs_visible(&mut self, what: &str, keyspace: KeyspaceId, revision: Revision) {
+        let Some(visible) = self.reader(keyspace).map(|reader| reader.revision()) else { return };
         if revision > visible {
-            self.broken = Some(format!("{what} of {revision} comes while readers see {visible}"));
+            self.broken =
+                Some(format!("{what} of {revision} comes while {keyspace} shows {visible}"));
         }
     }
 }
 
 impl ApplierOutputs for Outputs {
     fn emit(&mut self, output: ApplierOutput) {
-        if let ApplierOutput::CommandReply(reply) = &output {
-            self.needs_visible("a reply", reply.revision);
+        if let ApplierOutput::CommandReply(reply) = &output
+            && let Some(keyspace) = self.requests.remove(&reply.request)
+        {
+            self.needs_visible("a reply", keyspace, reply.revision);
         }
         self.emitted.push(output);
     }
 
     fn deliver(&mut self, stream: StreamId, input: StreamInput) -> bool {
-        if let StreamInput::Events(batch) = &input {
-            self.needs_visible("an event", batch.last());
+        if let StreamInput::Events(batch) = &input
+            && let Some(queue) = self.queues.get(&stream)
+        {
+            self.needs_visible("an event", queue.keyspace, batch.last());
         }
-        let Some(queue) = self.queues.get_mut(&stream) else { return true };
+        let Some(Queue { inputs: queue, .. }) = self.queues.get_mut(&stream) else { return true };
         if queue.len() >= QUEUE_MAX {
             self.overflows += 1;
             return false;
@@ -67,7 +88,7 @@ impl ApplierOutputs for Outputs {
     }
 
     fn mark_lagging(&mut self, stream: StreamId, mut input: StreamInput) {
-        if let Some(queue) = self.queues.get_mut(&stream) {
+        if let Some(Queue { inputs: queue, .. }) = self.queues.get_mut(&stream) {
             if let StreamInput::Lagged { through } = &mut input
                 && !queue.is_empty()
             {

@@ -1,7 +1,7 @@
 //! The end of a run: all faults end, and the cluster must recover by itself.
 //!
 //! It must find a leader, take writes at each member, respond to its clients, and bring all members to the same state. If the membership has changed during
-//! the run, it must also take another member.
+//! the run, it must also take another member. If it lacks its keyspaces, it must take the upgrade and create them.
 
 use state::command::{Operation, Range};
 use state::{FormatLevel, MemberId};
@@ -9,16 +9,20 @@ use state::{FormatLevel, MemberId};
 use super::clients::Client;
 use super::network::Network;
 use super::watchers::Watcher;
-use super::{Cluster, Member, Waiting};
+use super::{Cluster, Event, Member, Waiting};
 use crate::checks::Violation;
 
 /// How long a healed cluster may take until all is well, in milliseconds.
 const RECOVERY_MS_MAX: u64 = 60_000;
+/// Clients continue for so long after the faults, so that the healed cluster has something to do.
+const HEALED_WORK_MS: u64 = 5_000;
+/// The same in keyspaces that were created after the recovery.
+const LATE_WORK_MS: u64 = 1_000;
 
 impl Cluster {
     pub(super) fn recover(&mut self) -> Result<(), Violation> {
         self.is_healed = true;
-        self.leases.nothing_fails_from(self.now_ms);
+        self.clients_end_ms = self.now_ms + HEALED_WORK_MS;
         self.network = Network::default();
         for member in self.members.values_mut() {
             member.disk.full = false;
@@ -34,7 +38,33 @@ impl Cluster {
             self.new_voter();
             self.wait_until_calm("the cluster with another member")?;
         }
+        if self.settings.has_keyspaces && !self.has_all_keyspaces() {
+            self.create_keyspaces()?;
+        }
         Ok(())
+    }
+
+    fn create_keyspaces(&mut self) -> Result<(), Violation> {
+        let begun_ms = self.now_ms;
+        self.settings.upgrade_ms = begun_ms;
+        while !self.has_all_keyspaces() {
+            if self.now_ms > begun_ms + RECOVERY_MS_MAX {
+                return Err(format!("the keyspaces are not created: {}", self.describe()));
+            }
+            self.run_until(self.now_ms + 500)?;
+        }
+        self.clients_end_ms = self.now_ms + LATE_WORK_MS;
+        (0..self.clients.len()).for_each(|at| self.after(0, Event::Client(at)));
+        self.run_until(self.clients_end_ms)?;
+        self.wait_until_calm("the cluster with keyspaces")
+    }
+
+    /// The number of promised leases that have not ended.
+    fn open_leases(&self) -> usize {
+        let open = self.committed.keyspaces().serving().filter_map(|(id, model)| {
+            Some(self.observed.get(&id)?.leases.open().filter(|it| model.has_lease(*it)).count())
+        });
+        open.sum()
     }
 
     /// Each member must take a write, whatever it has been told before.
@@ -99,12 +129,12 @@ impl Cluster {
         let states: Vec<String> = states.collect();
         let pending = self.clients.iter().filter(|client| !client.is_idle()).count();
         let next: Vec<i64> = self.watchers.iter().map(Watcher::next).collect();
-        let model = self.committed.model();
-        let leases = self.leases.open().filter(|lease| model.has_lease(*lease)).count();
+        let keyspaces = self.committed.keyspaces().serving();
+        let revisions: Vec<_> = keyspaces.map(|(id, model)| (id.0, model.revision())).collect();
+        let leases = self.open_leases();
         format!(
-            "{} entries, revision {}, {pending} clients wait, watchers at {next:?}, {leases} leases, {:?} to be replaced: {}",
+            "{} entries, revisions {revisions:?}, {pending} clients wait, watchers at {next:?}, {leases} leases, {:?} to be replaced: {}",
             self.committed.last(),
-            model.revision(),
             self.damaged,
             states.join("; ")
         )
@@ -128,16 +158,16 @@ impl Cluster {
             running.is_some_and(|running| running.applier.state().applied().0 == last)
         });
         let is_present = |id: MemberId| members.clone().any(|member| member.id == id);
-        let model = self.committed.model();
+        let keyspaces = self.committed.keyspaces();
         let are_answered = self.clients.iter().all(Client::is_idle);
-        let have_seen = self.watchers.iter().all(|watcher| watcher.next() > model.revision());
-        let no_lease_is_late = self.leases.open().all(|lease| !model.has_lease(lease));
+        let have_seen = self.watchers.iter().all(|watcher| watcher.has_seen_all(keyspaces));
         have_applied
             && self.damaged.is_none()
             && self.impostor.is_none()
             && self.newcomer.is_none_or(is_present)
             && are_answered
             && have_seen
-            && no_lease_is_late
+            && self.open_leases() == 0
+            && keyspaces.serving().all(|(_, model)| !model.is_deleting())
     }
 }

@@ -11,7 +11,7 @@ use prost::Message as _;
 use prost::encoding::{fixed64, uint64};
 use state::apply::{CommittedEntry, Payload};
 use state::command::{Command, Operation, Put, decode_batch};
-use state::{FormatLevel, MemberId};
+use state::{FormatLevel, KeyspaceId, MemberId};
 
 use super::member::Member;
 use super::report::{Fault, Rare};
@@ -61,6 +61,22 @@ impl Cluster {
         }
         self.after(1, Event::Start(id));
         Ok(())
+    }
+
+    /// Upgrades a member or asks it to finalize, once it is time for that.
+    pub(super) fn continue_upgrade(&mut self, id: MemberId) -> Result<(), Violation> {
+        let is_mixed = self.settings.faults.contains(&Fault::MixedReleases);
+        if is_mixed && self.now_ms < self.settings.upgrade_ms {
+            return Ok(());
+        }
+        for stopped in self.members.values_mut().filter(|member| member.running.is_none()) {
+            stopped.highest_level = FormatLevel::HIGHEST;
+        }
+        let is_older = |id: &MemberId| self.members[id].highest_level < FormatLevel::HIGHEST;
+        match self.running().into_iter().find(is_older) {
+            Some(older) => self.change_release(older),
+            None => self.finalize(id),
+        }
     }
 
     fn finalize(&mut self, id: MemberId) -> Result<(), Violation> {
@@ -122,7 +138,14 @@ impl Cluster {
     }
 
     pub(super) fn check_newer_commands(&self) -> Result<(), Violation> {
-        if self.committed.model().changes().iter().any(|change| change.key == NEWER_KEY) {
+        if self
+            .committed
+            .keyspaces()
+            .model(KeyspaceId::DEFAULT)
+            .changes()
+            .iter()
+            .any(|change| change.key == NEWER_KEY)
+        {
             return Err("a put was applied without its unknown field".to_owned());
         }
         Ok(())

@@ -81,6 +81,12 @@ kinds! {
         WatcherCompacted: "a watcher needs changes that a compaction has removed",
         StreamLagged: "the queue of a watcher overflows",
         HashesCompared: "two members have hashed the same revision",
+        KeyspaceFull: "a keyspace reaches its quota",
+        KeyspaceRestored: "a keyspace is restored",
+        WatchedKeyspaceDeleted: "a watcher continues in the successor of a deleted keyspace",
+        DeletedInSteps: "a deletion takes several steps",
+        RefusedWhileDeleting: "a write is refused during a deletion in steps",
+        LoadedWhileDeleting: "a member loads a state with half of a deletion",
     }
 }
 

@@ -20,7 +20,7 @@ use crate::checks::queues::{self, Backlog, LeaderLoad};
 /// A member asks the others for their reports once in so many ticks.
 const REPORT_TICKS: u32 = 20;
 /// All members hash their data at the multiples of this revision.
-const HASHED_REVISIONS: i64 = 8;
+const HASHED_REVISIONS: i64 = 4;
 
 impl Cluster {
     /// Gives an input to the consensus of a member, if it runs.
@@ -109,7 +109,7 @@ impl Cluster {
                 self.leaders.reported(id, &status)?;
                 self.schedule_applier(run);
                 if is_elected {
-                    self.leases.elected(self.now_ms);
+                    self.elected_ms = self.now_ms;
                     self.cut_off_leader(id);
                     self.crash_soon(run);
                 }
@@ -250,7 +250,8 @@ impl Cluster {
         let turn = running.applier.turn(now, &mut running.applier_inbox, &mut running.outputs);
         turn.and_then(|()| running.applier.sweep(&mut running.outputs))
             .map_err(|error| format!("{} stops: {error}", run.member))?;
-        running.outputs.check().map_err(|error| format!("{}: {error}", run.member))?;
+        let published = self.committed.keyspaces().check(running.applier.state().reader());
+        running.outputs.check().and(published).map_err(|what| format!("{}: {what}", run.member))?;
         if std::mem::take(&mut running.outputs.overflows) > 0 {
             self.report.rare.add(Rare::StreamLagged);
         }
@@ -273,16 +274,21 @@ impl Cluster {
     fn hash(&mut self, id: MemberId) -> Result<(), Violation> {
         let member = self.members.get_mut(&id).expect("it exists");
         let Some(running) = &mut member.running else { return Ok(()) };
-        let reader = running.applier.state().reader();
-        let revision = reader.revision().0 / HASHED_REVISIONS * HASHED_REVISIONS;
-        if revision <= running.hashed {
-            return Ok(());
-        }
-        running.hashed = revision;
-        // It may be compacted.
-        let Ok(hash) = hash_kv(reader, revision) else { return Ok(()) };
-        if self.hashes.reported(id, &hash)? {
-            self.report.rare.add(Rare::HashesCompared);
+        for (keyspace, _) in self.committed.keyspaces().serving() {
+            let is_serving = running.applier.state().keyspace(keyspace).is_some();
+            let Some(reader) = running.outputs.reader(keyspace).filter(|_| is_serving) else {
+                continue;
+            };
+            let revision = reader.revision().0 / HASHED_REVISIONS * HASHED_REVISIONS;
+            if revision <= running.hashed.insert(keyspace, revision).unwrap_or(0) {
+                continue;
+            }
+            // It may be compacted.
+            let Ok(hash) = hash_kv(&reader, revision) else { continue };
+            let hashes = &mut self.observed.entry(keyspace).or_default().hashes;
+            if hashes.reported(id, &hash).map_err(|what| format!("{keyspace}: {what}"))? {
+                self.report.rare.add(Rare::HashesCompared);
+            }
         }
         Ok(())
     }

@@ -57,6 +57,14 @@ pub struct Settings {
     pub promotes: bool,
     /// Whether old revisions are removed.
     pub compacts: bool,
+    /// Whether the operator creates other keyspaces than `default`.
+    pub has_keyspaces: bool,
+    /// When the operator begins to upgrade all members, if their releases are mixed. It does so after the recovery at the latest.
+    pub upgrade_ms: u64,
+    /// The first quota of the keyspace that has one.
+    pub quota_bytes: u64,
+    /// Whether clients of tenants delete ranges in steps.
+    pub deletes_in_steps: bool,
     /// Entries after which a member saves its state.
     pub checkpoint_entries: u64,
     /// Bytes of a snapshot that arrive at once.
@@ -80,8 +88,16 @@ pub struct NetworkFaults {
 }
 
 /// Parts of the settings that can be switched off, besides the kinds of faults.
-const PARTS: &[&str] =
-    &["network", "clocks", "membership", "compaction", "leases", "watchers", "clients"];
+const PARTS: &[&str] = &[
+    "network",
+    "clocks",
+    "membership",
+    "compaction",
+    "leases",
+    "watchers",
+    "clients",
+    "keyspaces",
+];
 
 impl Settings {
     pub fn new(rng: &mut Rng) -> Settings {
@@ -110,7 +126,7 @@ impl Settings {
             clients: pick(rng, &[1, 2, 4, 8]),
             think_ms: pick(rng, &[10, 100, 300]),
             keys: pick(rng, &[1, 3, 10]),
-            watchers: rng.usize(0..4),
+            watchers: pick(rng, &[0, 2, 4, 4]),
             leases: pick(rng, &[0, 1, 3, 10]),
             network,
             disk_ms: pick(rng, &[1, 3, 30, 200]),
@@ -125,6 +141,10 @@ impl Settings {
             admin_ms: 5_000,
             promotes: rng.u8(..3) > 0,
             compacts: rng.bool(),
+            has_keyspaces: true,
+            upgrade_ms: pick(rng, &[2_000, 2_000, 8_000, u64::MAX]),
+            quota_bytes: pick(rng, &[4_500, 5_000, 8_000]),
+            deletes_in_steps: rng.u8(..3) > 0,
             checkpoint_entries: pick(rng, &[5, 30, 200]),
             snapshot_part_bytes: pick(rng, &[200, 3_000, 100_000]),
         };
@@ -151,6 +171,7 @@ impl Settings {
             "compaction" => self.compacts = false,
             "leases" => self.leases = 0,
             "watchers" => self.watchers = 0,
+            "keyspaces" => self.has_keyspaces = false,
             "clients" => self.clients = 1,
             _ => {
                 let fault = Fault::ALL.iter().find(|fault| fault.text() == part);

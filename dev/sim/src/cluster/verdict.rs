@@ -1,14 +1,15 @@
 //! Checks that need the whole run, or all members.
 
 use node::comparison::{Verdict, judge};
-use state::MemberId;
 use state::digest::digest;
 use state::mvcc::hash::hash_kv;
+use state::{KeyspaceId, MemberId};
 
 use super::Cluster;
 use super::report::{Rare, Report};
 use super::watchers::Watcher;
-use crate::checks::{Violation, history, search};
+use crate::checks::history::{self, Change};
+use crate::checks::{Violation, search};
 
 /// Operations that are checked without regard to revisions as well.
 const SEARCHED_OPERATIONS_MAX: usize = 60;
@@ -16,14 +17,15 @@ const SEARCHED_OPERATIONS_MAX: usize = 60;
 impl Cluster {
     /// Checks the whole run.
     pub(super) fn judge(mut self) -> Result<Report, Violation> {
-        let changes = self.committed.model().changes();
-        history::check(changes, &self.operations)?;
-        let last = self.committed.model().revision();
-        for watcher in &self.watchers {
-            watcher.check(changes, last)?;
+        let keyspaces = self.committed.keyspaces();
+        for (id, observed) in &self.observed {
+            let changes = keyspaces.model(*id).changes();
+            let checked = history::check(changes, &observed.operations);
+            let checked = checked.and_then(|()| self.search(*id, changes, &observed.operations));
+            checked.map_err(|what| format!("{id}: {what}"))?;
         }
-        self.search()?;
-        self.compare_hashes()?;
+        self.watchers.iter().try_for_each(|watcher| watcher.check(keyspaces))?;
+        keyspaces.serving().try_for_each(|(id, _)| self.compare_hashes(id))?;
         self.check_newer_commands()?;
         let report = &mut self.report;
         if self.watchers.iter().any(|watcher| watcher.compactions > 0) {
@@ -31,7 +33,7 @@ impl Cluster {
         }
         report.runs = 1;
         report.simulated_ms = self.now_ms;
-        report.operations = self.operations.len() as u64;
+        report.operations = self.observed.values().map(|it| it.operations.len() as u64).sum();
         report.entries = self.committed.last();
         report.leaders = self.leaders.count() as u64;
         report.changes_watched = self.watchers.iter().map(Watcher::received).sum::<usize>() as u64;
@@ -39,12 +41,22 @@ impl Cluster {
     }
 
     /// The first operations again, without their revisions.
-    fn search(&self) -> Result<(), Violation> {
+    fn search(
+        &self,
+        id: KeyspaceId,
+        changes: &[Change],
+        operations: &[history::Operation],
+    ) -> Result<(), Violation> {
         if self.settings.leases > 0 || self.settings.compacts {
             // Leases change keys although no client asks for it, and a compaction lets a put fail.
             return Ok(());
         }
-        let mut first: Vec<&history::Operation> = self.operations.iter().collect();
+        let is_restored = self.committed.keyspaces().model(id).compacted() > 0;
+        if is_restored || self.settings.deletes_in_steps && !id.is_default() {
+            // The search begins without keys, and deletes single ones.
+            return Ok(());
+        }
+        let mut first: Vec<&history::Operation> = operations.iter().collect();
         first.sort_by_key(|operation| operation.called);
         first.truncate(SEARCHED_OPERATIONS_MAX);
         let mut first: Vec<history::Operation> = first.into_iter().cloned().collect();
@@ -53,7 +65,6 @@ impl Cluster {
         for operation in first.iter_mut().filter(|operation| operation.returned > end) {
             operation.outcome = history::Outcome::Unknown;
         }
-        let changes = self.committed.model().changes();
         search::check(&first, &|revision| {
             let change = changes.iter().find(|change| change.revision == revision)?;
             change.value.clone()
@@ -62,24 +73,37 @@ impl Cluster {
 
     /// The comparison of the product, begun by this member: it must never blame one.
     pub(super) fn compare_members(&self, id: MemberId) -> Result<(), Violation> {
-        let reader_of = |id| Some(self.members[id].running.as_ref()?.applier.state().reader());
-        let own = digest(reader_of(&id).expect("it runs"), i64::MAX);
+        let mut keyspaces = self.committed.keyspaces().serving();
+        keyspaces.try_for_each(|(keyspace, _)| self.compare_keyspace(id, keyspace))
+    }
+
+    fn compare_keyspace(&self, id: MemberId, keyspace: KeyspaceId) -> Result<(), Violation> {
+        let reader_of = |id| {
+            Some(self.members[id].running.as_ref()?.applier.state().keyspace(keyspace)?.reader())
+        };
+        let Some(own) = reader_of(&id).map(|reader| digest(reader, i64::MAX)) else {
+            return Ok(());
+        };
         let response = |member| {
-            let reader = reader_of(member).filter(|it| it.published().applied >= own.applied)?;
+            let reader = reader_of(member)
+                .filter(|it| it.inspect_cluster(|all| all.applied) >= own.applied)?;
             Some(digest(reader, own.history.hash_revision).into())
         };
         let responses = self.members.keys().map(|member| (*member, response(member))).collect();
         match judge(&own, &responses) {
             Verdict::Same | Verdict::Incomplete => Ok(()),
-            verdict => Err(format!("the comparison of {id} finds {verdict:?}: {responses:?}")),
+            verdict => {
+                Err(format!("{keyspace}: the comparison of {id} finds {verdict:?}: {responses:?}"))
+            }
         }
     }
 
-    fn compare_hashes(&self) -> Result<(), Violation> {
+    fn compare_hashes(&self, id: KeyspaceId) -> Result<(), Violation> {
         let members = self.present_members();
         let running = members.filter_map(|member| member.running.as_ref());
         let mut hashes = running.map(|running| {
-            let reader = running.applier.state().reader();
+            let reader =
+                running.applier.state().keyspace(id).expect("it has applied everything").reader();
             let hash = hash_kv(reader, 0).expect("the newest revision is there");
             (hash.hash_revision, hash.compact_revision, hash.hash)
         });
@@ -87,6 +111,6 @@ impl Cluster {
         if hashes.all(|hash| Some(hash) == first) {
             return Ok(());
         }
-        Err("members at the same entry have different data".to_owned())
+        Err(format!("members at the same entry have different data in {id}"))
     }
 }

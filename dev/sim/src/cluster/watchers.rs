@@ -1,22 +1,27 @@
-//! Watchers of all keys. When their member is gone they go on at another one, after the last revision that they have.
+//! Watchers of all keys of a keyspace. When their member is gone they go on at another one, after the last revision that they
+//! have. When their keyspace is gone they begin again in the next one of its name.
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 use node::messages::ApplierInput;
 use prost::Message as _;
+use state::view::Reader;
 use state::watch::{
     Outbox, ReadEverything, Sender, StreamConfig, StreamId, WatchCreate, WatchRequest, WatchStream,
 };
-use state::{MemberId, Term};
+use state::{KeyspaceId, MemberId, Term};
 
-use super::clients::KeyValue;
+use super::keyspaces::NAMES;
+use super::outputs::Queue;
 use super::report::Rare;
-use super::settings::CLUSTER;
+use super::settings::{CLUSTER, Settings};
 use super::{Cluster, Event, Run};
-use crate::checks::Violation;
 use crate::checks::history::Change;
+use crate::checks::keyspaces::Keyspaces;
+use crate::checks::model::KeyValue;
 use crate::checks::watches::{self, Response};
+use crate::checks::{Violation, isolation};
 
 /// Bytes of responses that a client has not read yet: few, so that streams often wait.
 const OUTBOX_BYTES: usize = 400;
@@ -27,12 +32,14 @@ const STEPS_MAX: usize = 100_000;
 
 #[derive(Default)]
 pub(super) struct Watcher {
+    name: &'static str,
+    /// `None` before its first connection.
+    keyspace: Option<KeyspaceId>,
     connection: Option<Connection>,
     /// It reads only now and then, so that its queue overflows.
     is_slow: bool,
     /// It has no connection until then.
     away_until_ms: u64,
-    first: i64,
     /// The revision after the last that it has.
     next: i64,
     responses: Vec<Response>,
@@ -43,11 +50,24 @@ pub(super) struct Watcher {
 struct Connection {
     run: Run,
     stream: StreamId,
+    keyspace: KeyspaceId,
+    reader: Reader,
     watch: WatchStream,
     outbox: Outbox,
 }
 
 impl Watcher {
+    pub(super) fn new(settings: &Settings, at: usize) -> Watcher {
+        let name = NAMES[if settings.has_keyspaces { at % NAMES.len() } else { 0 }];
+        Watcher { name, ..Watcher::default() }
+    }
+
+    /// Whether it has all changes of the keyspace that has its name now, if there is one.
+    pub(super) fn has_seen_all(&self, keyspaces: &Keyspaces) -> bool {
+        let has_seen = |id| self.keyspace == Some(id) && self.next > keyspaces.model(id).revision();
+        keyspaces.id_of(self.name).is_none_or(has_seen)
+    }
+
     /// The revision after the last that it has.
     pub(super) fn next(&self) -> i64 {
         self.next
@@ -61,8 +81,17 @@ impl Watcher {
         self.responses.iter().map(changes).sum()
     }
 
-    pub(super) fn check(&self, changes: &[Change], last: i64) -> Result<(), Violation> {
-        watches::check(changes, self.first, &self.responses, last)
+    /// It may lack the last changes of a deleted keyspace.
+    pub(super) fn check(&self, keyspaces: &Keyspaces) -> Result<(), Violation> {
+        let Some(id) = self.keyspace else { return Ok(()) };
+        let model = keyspaces.model(id);
+        let last = if keyspaces.id_of(self.name) == Some(id) { model.revision() } else { 0 };
+        watches::check(model.changes(), 1, &self.responses, last)
+            .map_err(|what| format!("{id}: {what}"))
+    }
+
+    fn is_in_deleted_keyspace(&self) -> bool {
+        self.connection.as_ref().is_some_and(|open| open.reader.published().is_deleted)
     }
 
     /// Reads what a stream has sent.
@@ -89,6 +118,8 @@ impl Watcher {
             }
             let changes: Vec<Change> =
                 response.events.into_iter().map(WatchEvent::change).collect();
+            let values = changes.iter().filter_map(|change| change.value.as_ref());
+            isolation::check(self.keyspace.expect("it is connected"), values)?;
             self.next = changes.last().map_or(self.next, |last| last.revision + 1);
             self.responses.push(Response::Changes(changes));
         }
@@ -110,9 +141,11 @@ impl Cluster {
             let is_away = self.watchers[at].away_until_ms > self.now_ms && !self.is_healed;
             if !running.is_empty() && !is_away {
                 let member = running[self.rng.usize(..running.len())];
-                self.connect(at, member);
+                self.connect(at, member)?;
             }
-        } else if !self.is_healed && self.rng.u8(..50) == 0 {
+        } else if self.watchers[at].is_in_deleted_keyspace()
+            || !self.is_healed && self.rng.u8(..50) == 0
+        {
             self.disconnect(at);
         } else if self.is_healed || self.rng.u8(..10) == 0 {
             self.request(at, WatchRequest::Progress);
@@ -132,12 +165,25 @@ impl Cluster {
                 .watch
                 .close()
                 .into_iter()
-                .map(|input| ApplierInput::Watch(state::KeyspaceId::DEFAULT, input));
+                .map(|input| ApplierInput::Watch(open.keyspace, input));
             running.applier_inbox.extend(to_hub);
         }
     }
 
-    fn connect(&mut self, at: usize, member: MemberId) {
+    fn connect(&mut self, at: usize, member: MemberId) -> Result<(), Violation> {
+        let Watcher { name, keyspace: before, .. } = self.watchers[at];
+        // The member may be behind the one before it.
+        let Some(keyspace) = self.resolve(member, name).filter(|id| Some(*id) >= before) else {
+            return Ok(());
+        };
+        if Some(keyspace) != before {
+            self.watchers[at].check(self.committed.keyspaces())?;
+            if before.is_some() {
+                self.report.rare.add(Rare::WatchedKeyspaceDeleted);
+            }
+            self.watchers[at] =
+                Watcher { name, keyspace: Some(keyspace), next: 1, ..Watcher::default() };
+        }
         let stream = StreamId(self.next_number());
         let run = self.run_of(member);
         let config = StreamConfig {
@@ -152,17 +198,15 @@ impl Cluster {
         let outbox = Outbox::new(OUTBOX_BYTES, OUTBOX_RESPONSES);
         let running = self.members.get_mut(&member).and_then(|member| member.running.as_mut());
         let running = running.expect("it was chosen among those that run");
-        running.outputs.queues.insert(stream, VecDeque::new());
+        running.outputs.queues.insert(stream, Queue { keyspace, inputs: VecDeque::new() });
+        let reader = running.outputs.reader(keyspace).expect("its catalog has it");
         let watcher = &mut self.watchers[at];
-        if watcher.first == 0 {
-            (watcher.first, watcher.next) = (1, 1);
-        }
         watcher.is_slow = self.rng.u8(..3) == 0;
         let start_revision = watcher.next;
         if start_revision > 1 {
             self.report.rare.add(Rare::WatcherMoved);
         }
-        watcher.connection = Some(Connection { run, stream, watch, outbox });
+        watcher.connection = Some(Connection { run, stream, keyspace, reader, watch, outbox });
         let create = WatchCreate {
             key: vec![0].into(),
             range_end: vec![0].into(),
@@ -170,13 +214,12 @@ impl Cluster {
             ..WatchCreate::default()
         };
         self.request(at, WatchRequest::Create(create));
+        Ok(())
     }
 
     fn request(&mut self, at: usize, request: WatchRequest) {
         let Some(open) = &mut self.watchers[at].connection else { return };
-        let Some(running) = &self.members[&open.run.member].running else { return };
-        let reader = running.applier.state().reader();
-        open.watch.request(request, reader, &ReadEverything, &mut open.outbox);
+        open.watch.request(request, &open.reader, &ReadEverything, &mut open.outbox);
     }
 
     /// Lets the stream of a watcher do what it can, as its task in a server does.
@@ -186,7 +229,7 @@ impl Cluster {
             let (run, stream) = (open.run, open.stream);
             let member = self.members.get_mut(&run.member).expect("it exists");
             let Some(running) = &mut member.running else { return Ok(()) };
-            let reader = running.applier.state().reader().clone();
+            let reader = open.reader.clone();
             let mut is_done = false;
             if !open.outbox.is_empty() {
                 let messages = open.outbox.take().messages().collect();
@@ -200,7 +243,7 @@ impl Cluster {
                 }
             } else if let Some(queue) = running.outputs.queues.get_mut(&stream)
                 && open.watch.wants_input()
-                && let Some(input) = queue.pop_front()
+                && let Some(input) = queue.inputs.pop_front()
             {
                 open.watch.receive(input);
             } else {
@@ -209,9 +252,7 @@ impl Cluster {
             let to_hub = open.watch.take_hub_inputs();
             if !to_hub.is_empty() {
                 running.applier_inbox.extend(
-                    to_hub
-                        .into_iter()
-                        .map(|input| ApplierInput::Watch(state::KeyspaceId::DEFAULT, input)),
+                    to_hub.into_iter().map(|input| ApplierInput::Watch(open.keyspace, input)),
                 );
                 self.schedule_applier(run);
             }
@@ -268,7 +309,7 @@ struct WatchEvent {
 
 impl WatchEvent {
     fn change(self) -> Change {
-        let KeyValue { key, mod_revision, value } = self.kv.unwrap_or_default();
+        let KeyValue { key, mod_revision, value, .. } = self.kv.unwrap_or_default();
         Change { revision: mod_revision, key, value: (self.kind == 0).then_some(value) }
     }
 }
