@@ -8,7 +8,7 @@
 //! | `test-all` | the same with coverage, and the tests that need further builds |
 //! | `fuzz` | searches inputs that make a parser panic; see `fuzz.rs` |
 //! | `sim` | simulates clusters under faults: `--hours N --jobs N`, or one run again; see `docs/simulator.md` |
-//! | `mutants` | searches deliberate bugs with the simulator, and updates the list in `docs/simulator.md` |
+//! | `mutants` | searches deliberate bugs with the simulator |
 //! | `soak` | loads three real members under faults for `--minutes N`: `--engine E`; see `CONTRIBUTING.md` |
 //! | `coverage` | which lines a part of the tests executes; see `coverage.rs`. `test-all` shows it for all tests |
 //! | `ci` | `lint`, then `test` |

@@ -6,9 +6,6 @@ use anyhow::Context;
 
 use crate::steps::cargo;
 
-/// The page with the list of mutants.
-const PAGE: &str = "docs/simulator.md";
-
 /// Simulates clusters under faults. Returns whether all promises were kept.
 pub(crate) fn run(root: &Path, arguments: impl Iterator<Item = String>) -> anyhow::Result<bool> {
     simulate(root, &["--"], "run", arguments)
@@ -19,8 +16,7 @@ pub(crate) fn mutants(
     root: &Path,
     arguments: impl Iterator<Item = String>,
 ) -> anyhow::Result<bool> {
-    let page = ["--page", PAGE].map(str::to_owned).into_iter();
-    simulate(root, &["--features", "mutants", "--"], "mutants", page.chain(arguments))
+    simulate(root, &["--features", "mutants", "--"], "mutants", arguments)
 }
 
 fn simulate(

@@ -5,7 +5,7 @@
 //! ```
 //!
 //! `cargo xtask mutants` builds with the feature `mutants`, switches on one bug at a time, and counts the seeds that the
-//! simulator needs. It also copies this list to `docs/simulator.md`.
+//! simulator needs.
 
 macro_rules! mutants {
     ($($name:ident: $what:literal,)*) => {
@@ -17,11 +17,6 @@ macro_rules! mutants {
 
         impl Mutant {
             pub const ALL: &[Mutant] = &[$(Mutant::$name,)*];
-
-            /// What is wrong.
-            pub fn what(self) -> &'static str {
-                match self { $(Mutant::$name => $what,)* }
-            }
         }
     };
 }

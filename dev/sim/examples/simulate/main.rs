@@ -3,7 +3,7 @@
 //! ```text
 //! simulate run --hours 10 --jobs 2           new seeds until so much time was simulated
 //! simulate run --seed 7 --without kill       one run, with a part of its settings switched off
-//! simulate mutants --page PAGE [NAME…]       searches deliberate bugs; with the feature `mutants`
+//! simulate mutants [NAME…]                   searches deliberate bugs; with the feature `mutants`
 //! ```
 #![allow(clippy::print_stdout, reason = "its output is its purpose")]
 
@@ -30,7 +30,6 @@ struct Options {
     replay: Replay,
     /// The most seeds for a deliberate bug.
     seeds: Option<u64>,
-    page: Option<String>,
     names: Vec<String>,
 }
 
@@ -51,7 +50,7 @@ fn main() -> ExitCode {
         #[cfg(feature = "mutants")]
         "mutants" => {
             let seeds = options.seeds.unwrap_or(mutants::SEEDS_MAX);
-            mutants::run(options.jobs, seeds, options.page.as_deref(), &options.names)
+            mutants::run(options.jobs, seeds, &options.names)
         }
         _ => {
             println!("there is no task `{task}` in this build");
@@ -84,7 +83,6 @@ fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Options, String>
             "--log" => {
                 options.log = Some(value.parse().map_err(|error| format!("read {name}: {error}"))?);
             }
-            "--page" => options.page = Some(value),
             _ => return Err(format!("unknown argument {name}")),
         }
     }

@@ -9,9 +9,6 @@ use crate::attempt::attempt;
 
 /// Each must be found with so many seeds.
 pub(crate) const SEEDS_MAX: u64 = 10_000;
-/// Around the list in the page.
-const LIST_BEGIN: &str = "<!-- written by `cargo xtask mutants` -->\n";
-const LIST_END: &str = "<!-- end -->";
 
 struct Finding {
     seeds: u64,
@@ -20,7 +17,7 @@ struct Finding {
 }
 
 /// Searches those with the given names, or all, and returns whether each was found.
-pub(crate) fn run(jobs: usize, seeds: u64, page: Option<&str>, names: &[String]) -> bool {
+pub(crate) fn run(jobs: usize, seeds: u64, names: &[String]) -> bool {
     let is_asked = |mutant: &Mutant| names.is_empty() || names.contains(&format!("{mutant:?}"));
     let mutants: Vec<Mutant> = Mutant::ALL.iter().copied().filter(is_asked).collect();
     let next = AtomicUsize::new(0);
@@ -40,7 +37,7 @@ pub(crate) fn run(jobs: usize, seeds: u64, page: Option<&str>, names: &[String])
     std::thread::scope(|scope| (0..jobs).for_each(|_| drop(scope.spawn(search))));
     let found = found.into_inner();
     println!("{found} of {} found", mutants.len());
-    page.is_none_or(write_list) && found == mutants.len()
+    found == mutants.len()
 }
 
 fn search(mutant: Mutant, seeds: u64) -> Option<Finding> {
@@ -54,18 +51,4 @@ fn search(mutant: Mutant, seeds: u64) -> Option<Finding> {
         (0..seeds).find_map(|seed| fails(seed).map(|what| Finding { seeds: seed + 1, what }));
     switch_to(None);
     finding
-}
-
-/// Writes the name and the bug of every mutant into the page.
-fn write_list(page: &str) -> bool {
-    let line = |mutant: &Mutant| format!("- `{mutant:?}`: {}\n", mutant.what());
-    let list: String = Mutant::ALL.iter().map(line).collect();
-    let text = std::fs::read_to_string(page).unwrap_or_default();
-    let updated = text.split_once(LIST_BEGIN).and_then(|(before, rest)| {
-        let (_, after) = rest.split_once(LIST_END)?;
-        Some(format!("{before}{LIST_BEGIN}\n{list}\n{LIST_END}{after}"))
-    });
-    let is_written = updated.is_some_and(|text| std::fs::write(page, text).is_ok());
-    println!("{} {page}", if is_written { "updated" } else { "could not update the list in" });
-    is_written
 }
