@@ -56,12 +56,10 @@ fn id(label: &'static str, id: u64) -> (&'static str, String) {
 impl Api {
     /// The prefixes with the most requests, if the caller may read all keys. Neither waits nor counts as a request.
     pub fn prefixes(&self, caller: &Caller) -> Vec<PrefixCount> {
-        let principal = self.identify_now(caller);
-        let permitted =
-            principal.and_then(|principal| self.authorize_principal(principal, KeyRange::all()));
-        permitted
-            .map(|_| METRICS.prefixes.highest(self.config().diagnosis.prefixes))
-            .unwrap_or_default()
+        match self.may_read_all(caller) {
+            true => METRICS.prefixes.highest(self.config().diagnosis.prefixes),
+            false => Vec::new(),
+        }
     }
 
     pub fn gauges(&self) -> Vec<Gauge> {

@@ -20,7 +20,6 @@ use config::{JwtSettings, chain};
 pub use keys::JwtError;
 use keys::Keys;
 use serde::{Deserialize, Serialize};
-use state::KeyspaceId;
 use state::command::User;
 use tls::changed_files::{ChangedFiles, TLS_FILES_INTERVAL};
 use tokio_util::sync::CancellationToken;
@@ -35,9 +34,9 @@ pub struct JwtTokens {
 struct Claims {
     username: String,
     revision: u64,
-    /// The id of a tenant. All keyspaces share the keys, so this keeps the `root` of one from being that of the others.
+    /// The cluster id of a tenant. Keyspaces and even clusters share the keys, so this keeps the `root` of one from being that of others.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    keyspace: Option<u32>,
+    keyspace: Option<u64>,
     /// The library verifies it, and accepts the fractions of a second that other programs write.
     #[serde(skip_deserializing, skip_serializing_if = "Option::is_none")]
     exp: Option<u64>,
@@ -82,25 +81,25 @@ impl JwtTokens {
         }
     }
 
-    /// Signs a token. `None` if this member has no key for that.
-    pub fn issue(&self, keyspace: KeyspaceId, user: User) -> Option<String> {
+    /// Signs a token, for `default` or the tenant with a cluster id. `None` if this member has no key for that.
+    pub fn issue(&self, tenant: Option<u64>, user: User) -> Option<String> {
         let expires = SystemTime::now() + self.settings.ttl;
         let exp = expires.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         let User { name: username, auth_revision: revision } = user;
         let claims = Claims {
             username,
             revision,
-            keyspace: (!keyspace.is_default()).then_some(keyspace.0),
+            keyspace: tenant,
             exp: Some(exp),
         };
         self.keys.load().sign(&claims)
     }
 
     /// Returns the user of a token; `None` if it is not valid in this keyspace.
-    pub fn verify(&self, keyspace: KeyspaceId, token: &[u8]) -> Option<User> {
+    pub fn verify(&self, tenant: Option<u64>, token: &[u8]) -> Option<User> {
         let Claims { username: name, revision: auth_revision, keyspace: own, .. } =
             self.keys.load().verify(token)?;
-        (own.unwrap_or(0) == keyspace.0).then_some(User { name, auth_revision })
+        (own == tenant).then_some(User { name, auth_revision })
     }
 }
 
@@ -172,14 +171,14 @@ mod tests {
         .chain([(TokenAlgorithm::Es512, es512::tests::KEY.to_owned())])
         {
             let tokens = tokens_with(algorithm, key.as_bytes());
-            let token = tokens.issue(KeyspaceId::DEFAULT, ada()).expect("it has a private key");
+            let token = tokens.issue(None, ada()).expect("it has a private key");
             assert_eq!(
-                tokens.verify(KeyspaceId::DEFAULT, token.as_bytes()),
+                tokens.verify(None, token.as_bytes()),
                 Some(ada()),
                 "{algorithm}"
             );
             let changed = token.replacen('.', ".A", 1);
-            assert_eq!(tokens.verify(KeyspaceId::DEFAULT, changed.as_bytes()), None, "{algorithm}");
+            assert_eq!(tokens.verify(None, changed.as_bytes()), None, "{algorithm}");
         }
     }
 
@@ -213,11 +212,11 @@ mod tests {
         ] {
             let own = Certificate::root("tokens", key);
             let issuer = with_keys(algorithm, [Some(own.key_pem()), None]).expect(key);
-            let token = issuer.issue(KeyspaceId::DEFAULT, ada()).expect("it has a private key");
+            let token = issuer.issue(None, ada()).expect("it has a private key");
             for public in [own.pem(), own.key.public_key_to_pem().expect("written")] {
                 let verifier = with_keys(algorithm, [None, Some(public)]).expect(key);
                 assert_eq!(
-                    verifier.verify(KeyspaceId::DEFAULT, token.as_bytes()),
+                    verifier.verify(None, token.as_bytes()),
                     Some(ada()),
                     "{algorithm}"
                 );
@@ -253,7 +252,7 @@ mod tests {
         let private_key = Some(path.clone());
         let settings = JwtSettings { algorithm, public_key: None, private_key, ttl };
         let tokens = Arc::new(JwtTokens::new(settings).expect("a key"));
-        let old = tokens.issue(KeyspaceId::DEFAULT, ada()).expect("it has a private key");
+        let old = tokens.issue(None, ada()).expect("it has a private key");
         let watched = Arc::clone(&tokens);
         tokio::spawn(async move { watched.watch_files(CancellationToken::new()).await });
         for (text, is_old_valid) in [("broken", true), (&key(), false), (&first, true)] {
@@ -261,7 +260,7 @@ mod tests {
             std::fs::write(&path, text).expect("write the key");
             tokio::time::sleep(TLS_FILES_INTERVAL * 4).await;
             assert_eq!(
-                tokens.verify(KeyspaceId::DEFAULT, old.as_bytes()).is_some(),
+                tokens.verify(None, old.as_bytes()).is_some(),
                 is_old_valid,
                 "{text}"
             );
@@ -311,7 +310,7 @@ mod tests {
         for (exp, expected) in [(1e12 + 0.5, Some(ada())), (1.5, None)] {
             let claims = serde_json::json!({ "username": "ada", "revision": 7, "exp": exp });
             let token = encode(&Header::default(), &claims, &key).expect("signed");
-            assert_eq!(ours.verify(KeyspaceId::DEFAULT, token.as_bytes()), expected, "{exp}");
+            assert_eq!(ours.verify(None, token.as_bytes()), expected, "{exp}");
         }
     }
 
@@ -319,19 +318,19 @@ mod tests {
     fn a_token_of_another_key_algorithm_or_time_is_not_valid() {
         let ours = tokens(Algorithm::HS256, b"secret");
         for other in [tokens(Algorithm::HS256, b"other"), tokens(Algorithm::HS512, b"secret")] {
-            let token = other.issue(KeyspaceId::DEFAULT, ada()).expect("it has a secret");
-            assert_eq!(ours.verify(KeyspaceId::DEFAULT, token.as_bytes()), None);
+            let token = other.issue(None, ada()).expect("it has a secret");
+            assert_eq!(ours.verify(None, token.as_bytes()), None);
         }
         let claims = |exp| Claims { username: "ada".to_owned(), revision: 7, keyspace: None, exp };
         let key = EncodingKey::from_secret(b"secret");
         for (exp, expected) in [(None, Some(ada())), (Some(1), None), (Some(1 << 40), Some(ada()))]
         {
             let token = encode(&Header::default(), &claims(exp), &key).expect("signed");
-            assert_eq!(ours.verify(KeyspaceId::DEFAULT, token.as_bytes()), expected, "{exp:?}");
+            assert_eq!(ours.verify(None, token.as_bytes()), expected, "{exp:?}");
         }
         // `{"alg":"none"}`, `{"username":"ada","revision":7}` and no signature.
         let unsigned = b"eyJhbGciOiJub25lIn0.eyJ1c2VybmFtZSI6ImFkYSIsInJldmlzaW9uIjo3fQ.";
-        assert_eq!(ours.verify(KeyspaceId::DEFAULT, unsigned), None);
-        assert_eq!(ours.verify(KeyspaceId::DEFAULT, b"no token"), None);
+        assert_eq!(ours.verify(None, unsigned), None);
+        assert_eq!(ours.verify(None, b"no token"), None);
     }
 }

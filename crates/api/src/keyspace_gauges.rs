@@ -5,9 +5,9 @@ use std::sync::atomic::Ordering;
 
 use state::{KeyRange, KeyspaceId};
 
-use super::Api;
 use super::gauges::{Gauge, GaugeValue};
 use super::store::AuthorizedStore;
+use super::{Api, Caller};
 
 /// Tenants that are shown for their size, and as many for their requests.
 const SHOWN_MAX: usize = 50;
@@ -22,6 +22,12 @@ struct Sample {
 }
 
 impl Api {
+    /// Whether the caller may read all keys of this keyspace.
+    pub fn may_read_all(&self, caller: &Caller) -> bool {
+        let principal = self.identify_now(caller);
+        principal.and_then(|principal| self.authorize_principal(principal, KeyRange::all())).is_ok()
+    }
+
     /// The gauges of the tenants, and the counter of their requests. A tenant gets only its own.
     pub fn keyspace_gauges(&self) -> (Vec<Gauge>, Gauge) {
         let ids: Vec<KeyspaceId> = match self.tenancy {

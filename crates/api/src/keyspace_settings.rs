@@ -8,8 +8,9 @@ use std::net::IpAddr;
 
 use config::{Config, Url};
 use metastore_proto::metastore::v1 as own_pb;
-use state::catalog::{DEFAULT_NAME, Route, Settings};
+use state::catalog::{DEFAULT_NAME, Owner, Route, Settings};
 use state::command::keyspace::{Configure, Names};
+use state::tenant::BASE_BYTES;
 use state::view::Tables;
 
 use super::caller::WayIn;
@@ -39,6 +40,9 @@ pub(super) fn configure(
         ));
     }
     let settings = settings.unwrap_or_default();
+    if settings.quota_bytes.is_some_and(|bytes| (1..=BASE_BYTES).contains(&bytes)) {
+        return Err(format!("the quota is too small: an empty keyspace has {BASE_BYTES} bytes"));
+    }
     let configure = Configure {
         name,
         quota_bytes: settings.quota_bytes,
@@ -114,6 +118,7 @@ pub(super) fn check_routes(
                 false
             }
             Route::ServerName(name) => {
+                check_domain(name, cluster, way_in)?;
                 way_in.server_name.as_deref() == Some(name)
                     || is_host_of_member(&cluster.members, name)
             }
@@ -125,6 +130,21 @@ pub(super) fn check_routes(
                 describe(route)
             ));
         }
+    }
+    Ok(())
+}
+
+/// The unknown names in the domain of a tenant's server name are rejected. The operator's own must not become one of them.
+fn check_domain(name: &str, cluster: &Tables, way_in: &WayIn) -> Result<(), String> {
+    let Some(own) = way_in.server_name.as_deref().filter(|own| *own != name) else { return Ok(()) };
+    let (of_tenant, of_operator) = (name.split_once('.'), own.split_once('.'));
+    if of_tenant.zip(of_operator).is_some_and(|((_, domain), (_, other))| domain == other)
+        && cluster.catalog.owner(Route::ServerName(own)) == Owner::Nobody
+        && !is_host_of_member(&cluster.members, own)
+    {
+        return Err(format!(
+            "{own} would be rejected as an unknown name beside {name}: first give `default` all its server names in that domain"
+        ));
     }
     Ok(())
 }

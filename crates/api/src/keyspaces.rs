@@ -1,5 +1,6 @@
 //! Creates, shows, changes, restores and deletes keyspaces. Only root of `default` may.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use admission::memory;
@@ -228,13 +229,15 @@ impl Api {
         };
         let Some(store) = self.store.in_keyspace(KeyspaceId(id)) else { return keyspace };
         let (header, published) = (store.header(), store.published());
+        let alarms: BTreeSet<String> =
+            published.tables.alarms.iter().map(|it| it.alarm.to_string()).collect();
         own_pb::Keyspace {
             cluster_id: header.cluster_id,
             revision: header.revision,
             size_bytes: published.size.total_bytes,
             keys: store.count_keys(&state::KeyRange::all()),
             leases: published.leases as u64,
-            alarms: published.tables.alarms.iter().map(|it| it.alarm.to_string()).collect(),
+            alarms: alarms.into_iter().collect(),
             is_auth_enabled: published.tables.auth.is_enabled,
             ..keyspace
         }

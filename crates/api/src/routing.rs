@@ -103,6 +103,11 @@ impl Api {
         self.store.keyspace()
     }
 
+    /// Differs between tenants, also those of other clusters. `default` has none.
+    pub(super) fn tenant_cluster_id(&self) -> Option<u64> {
+        self.tenancy.as_ref().map(|_| self.store.header().cluster_id)
+    }
+
     /// Tells when keyspaces have been created, changed or deleted.
     pub fn catalog_changes(&self) -> watch::Receiver<()> {
         self.store.catalog_changes()

@@ -17,7 +17,7 @@ use tonic::codegen::{Service as _, http};
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
-use crate::cluster::Context;
+use crate::cluster::{Cluster, Context};
 use crate::failure::Failure;
 
 /// The page at a path such as `/metrics` of one member. A failed health check is an answer as well.
@@ -36,7 +36,16 @@ pub(crate) async fn fetch_as_user(
     endpoint: &str,
     path: &str,
 ) -> Result<String, Failure> {
-    let cluster = context.connect_one(endpoint).await?;
+    fetch_with_login(context, &context.connect_one(endpoint).await?, endpoint, path).await
+}
+
+/// The same with the login of a connection.
+pub(crate) async fn fetch_with_login(
+    context: &Context,
+    cluster: &Cluster,
+    endpoint: &str,
+    path: &str,
+) -> Result<String, Failure> {
     // This request is not sent: it only shows the token of the login.
     let read = |_: Channel, request: Request<()>| async move {
         let token = request.metadata().get("token").and_then(|token| token.to_str().ok());

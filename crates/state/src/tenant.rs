@@ -29,7 +29,11 @@ use restore::RestoreProgress;
 pub(crate) use usage::Usage;
 
 /// The size of an empty tenant. Tools divide by the size.
-const BASE_BYTES: u64 = 4096;
+pub const BASE_BYTES: u64 = 4096;
+/// Clients can raise alarms with any member id, and the quota does not count them.
+const ALARMS_MAX: usize = 64;
+/// The action of a command that raises an alarm.
+const RAISE: i32 = 1;
 
 pub struct Tenant {
     pub(crate) keyspace: Keyspace,
@@ -166,13 +170,18 @@ impl Tenant {
         if has_all_leases && matches!(operation, Operation::LeaseGrant(_)) {
             return Err(Refusal::TooManyLeases);
         }
+        if matches!(operation, Operation::Alarm(Alarm { action: RAISE, .. }))
+            && self.keyspace.tables.alarms.iter().count() >= ALARMS_MAX
+        {
+            return Err(Refusal::NoSpace);
+        }
         if self.fits(cost(operation)) {
             return Ok(());
         }
         // As in etcd, the alarm names the member that has received the request.
         let member = cluster.members.iter().find(|member| request.id.is_of(member.member_id()));
         let (member, alarm) = (member.map_or(0, |member| member.id), AlarmType::NO_SPACE.number());
-        self.keyspace.apply_alarm(&Alarm { action: 1, member, alarm, is_disk: false })?;
+        self.keyspace.apply_alarm(&Alarm { action: RAISE, member, alarm, is_disk: false })?;
         Err(Refusal::NoSpace)
     }
 

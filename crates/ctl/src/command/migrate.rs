@@ -162,11 +162,10 @@ impl Migrate {
             print_line(format_args!(
                 "would create {data_dir} from a snapshot at revision {newest}"
             ))?;
-        } else if let Some(Fill { name, exists, .. }) = fill {
-            let (verb, newest) =
-                (if exists { "fill" } else { "create" }, newest_revision(source).await?);
+        } else if let Some(Fill { name, .. }) = fill {
+            let newest = newest_revision(source).await?;
             print_line(format_args!(
-                "would {verb} the keyspace {name} from a snapshot at revision {newest}"
+                "would fill the keyspace {name} from a snapshot at revision {newest}"
             ))?;
         } else {
             let target = context.open(target).await?.client;

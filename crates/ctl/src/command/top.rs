@@ -26,6 +26,7 @@ use crate::failure::Failure;
 use crate::findings::{CALLS, SINGLE_CALLS, SYNCS};
 use crate::input::bytes;
 use crate::key_range::KeyRange;
+use crate::http;
 use crate::metrics::{Metrics, label};
 use crate::output::{Table, Text, shown, size};
 
@@ -158,8 +159,9 @@ impl Member {
             none => none.insert(context.connect_one(&self.endpoint).await?),
         };
         let status = cluster.call(pb::StatusRequest {}).await?;
-        let metrics = Metrics::fetch(context, &self.endpoint).await.unwrap_or_default();
-        Ok((status, metrics))
+        // Only some users see the metrics of keyspaces.
+        let page = http::fetch_with_login(context, cluster, &self.endpoint, "/metrics").await;
+        Ok((status, Metrics::parse(&page.unwrap_or_default())))
     }
 }
 

@@ -110,6 +110,11 @@ const KEYSPACE_ADVICE: &[(&str, &str)] = &[
         "The keyspace has reached its quota, or the cluster is full. Delete keys and run `compaction`, or raise the quota with \
          `keyspace update`. Then run `alarm disarm`.",
     ),
+    (
+        "corrupt cluster",
+        "`migrate --cutover` has moved the keyspace, or a member has other data than the others. `alarm list` of `default` shows \
+         only the latter: docs/repair.md",
+    ),
     ("too many requests per second", KEYSPACE_LIMIT),
     ("too many watches", KEYSPACE_LIMIT),
     ("too many leases", KEYSPACE_LIMIT),

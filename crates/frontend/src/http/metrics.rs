@@ -40,7 +40,9 @@ pub(super) fn routes(listener: Listener) -> Router<Arc<Api>> {
 
 fn metrics(api: &Api, caller: &Caller, listener: Listener) -> Response {
     let _running = Counted::new(&METRICS.probes.scrapes_running);
-    let of_keyspaces = keyspace_metrics(api);
+    // Tenants can reach the port for clients, and must not learn of each other there.
+    let may_see_tenants = listener == Listener::Monitoring || api.may_read_all(caller);
+    let of_keyspaces = if may_see_tenants { keyspace_metrics(api) } else { String::new() };
     if !api.keyspace().is_default() {
         return ([(header::CONTENT_TYPE, PROMETHEUS)], of_keyspaces).into_response();
     }

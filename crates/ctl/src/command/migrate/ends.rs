@@ -21,6 +21,12 @@ pub(super) async fn check_ends(source: &Client, target: &Client) -> Result<i64, 
     if has_alarm(source, FOLLOWING).await? {
         return refuse("the source follows another cluster", "Are --from and --to exchanged?");
     }
+    if has_other_keyspaces(target).await? {
+        return refuse(
+            "the target is the keyspace `default` of a cluster with other keyspaces",
+            "Select another keyspace with --to-keyspace.",
+        );
+    }
     // A snapshot contains the alarms. After a cut-over, neither cluster would take writes.
     for alarm in [AlarmType::Corrupt, AlarmType::Nospace] {
         if has_alarm(target, alarm.into()).await? {
@@ -44,14 +50,22 @@ pub(super) async fn check_ends(source: &Client, target: &Client) -> Result<i64, 
 
 /// Refuses the keyspace `default` of a cluster with other keyspaces. Its alarms are those of the whole cluster.
 pub(super) async fn check_no_other_keyspaces(source: &Client) -> Result<(), Failure> {
-    match source.keyspaces().list().await {
-        Ok(keyspaces) if keyspaces.len() > 1 => Err(Failure::error(
-            "the source is the keyspace `default` of a cluster with other keyspaces: a cut-over would stop them all",
-        )
-        .advise("Select another keyspace with --keyspace, or move and delete the others first.")),
-        Err(error) if error.is_temporary() => Err(error.into()),
+    if !has_other_keyspaces(source).await? {
+        return Ok(());
+    }
+    Err(Failure::error(
+        "the source is the keyspace `default` of a cluster with other keyspaces: a cut-over would stop them all",
+    )
+    .advise("Select another keyspace with --keyspace, or move and delete the others first."))
+}
+
+/// Whether the client is in the keyspace `default`, and that is not the only one.
+async fn has_other_keyspaces(client: &Client) -> Result<bool, Error> {
+    match client.keyspaces().list().await {
+        Ok(keyspaces) => Ok(keyspaces.len() > 1),
+        Err(error) if error.is_temporary() => Err(error),
         // etcd lacks the call, and the other keyspaces may not use it.
-        Ok(_) | Err(_) => Ok(()),
+        Err(_) => Ok(false),
     }
 }
 

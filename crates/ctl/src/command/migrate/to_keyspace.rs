@@ -2,8 +2,10 @@
 //!
 //! ```text
 //! the keyspace follows, or was written ─▶ nothing to do, and no login to `default`
-//! it is missing, or unused ─────────────▶ source ─▶ snapshot ─▶ restore with `follow`, as root of `default`
+//! it is unused ─────────────────────────▶ source ─▶ snapshot ─▶ restore with `follow`, as root of `default`
 //! ```
+//!
+//! A missing keyspace is not created: without its ways in, its clients would reach `default` of the new cluster.
 
 use std::path::Path;
 
@@ -26,10 +28,12 @@ pub(super) const ADMIN_FAILED: &str = "fill --to-keyspace";
 
 /// The revision of a store without writes.
 const FIRST_REVISION: i64 = 1;
+/// The size of a keyspace without keys, leases, users and roles.
+const EMPTY_BYTES: u64 = 4096;
 
 #[derive(Args, Debug)]
 pub(super) struct ToKeyspace {
-    /// The keyspace of the new cluster. If it is missing or unused, it is filled from a snapshot. --keyspace names that of the source.
+    /// The keyspace of the new cluster. If it is unused, it is filled from a snapshot. --keyspace names that of the source.
     #[arg(long = "to-keyspace", id = "to_keyspace", value_name = "NAME")]
     #[arg(conflicts_with = "data_dir")]
     pub(super) name: Option<String>,
@@ -41,8 +45,6 @@ pub(super) struct ToKeyspace {
 /// A keyspace that needs a snapshot of the source.
 pub(super) struct Fill<'a> {
     pub(super) name: &'a str,
-    /// It exists, and keeps its settings.
-    pub(super) exists: bool,
     /// The options of `admin`, with its password.
     context: Context,
     admin: Client,
@@ -79,8 +81,13 @@ impl ToKeyspace {
             return Ok(None);
         }
         check_other_cluster(source, &admin, found.as_ref().map(|found| found.cluster_id)).await?;
+        if found.is_none() {
+            return Err(Failure::error(format!("the new cluster has no keyspace {name}")).advise(
+                "Run `keyspace create` there first, with the quota, ports, server names and certificates of its clients.",
+            ));
+        }
         check_snapshot_source(source).await?;
-        Ok(Some(Fill { name, exists: found.is_some(), context, admin }))
+        Ok(Some(Fill { name, context, admin }))
     }
 
     /// The login of the source must not reach `default`.
@@ -106,8 +113,8 @@ impl Fill<'_> {
         let file = EtcdFile::check(file, "the snapshot of the source".to_owned(), Digest::Required);
         let file = file.await.map_err(|failure| failure.advise(snapshot::ETCD_FORMAT))?;
         let (name, settings) = (self.name, own_pb::KeyspaceSettings::default());
-        let mut restore =
-            UnfinishedRestore::begin(&self.admin, name, settings, self.exists).await?;
+        // It keeps the settings of the keyspace that it replaces.
+        let mut restore = UnfinishedRestore::begin(&self.admin, name, settings, true).await?;
         let sent = async {
             restore.send(file).await?;
             // The old keyspace has served its clients meanwhile.
@@ -130,11 +137,11 @@ impl Fill<'_> {
     }
 }
 
-/// Whether replacing it loses nothing. The size includes leases, users and roles.
+/// Whether replacing it loses nothing.
 fn is_unused(keyspace: &own_pb::Keyspace) -> bool {
     keyspace.name != DEFAULT
         && keyspace.revision <= FIRST_REVISION
-        && keyspace.size_bytes == 0
+        && keyspace.size_bytes <= EMPTY_BYTES
         && keyspace.alarms.is_empty()
 }
 

@@ -172,6 +172,7 @@ fn keyspaces_are_managed() {
     ctl.fails("keyspace create shop", "keyspace already exists");
     ctl.fails("keyspace create Shop", "name");
     ctl.fails("keyspace create big --quota lots", "expected a size");
+    ctl.fails("keyspace create tiny --quota 1KiB", "an empty keyspace has 4096 bytes");
     ctl.fails("keyspace update shop", "needs a setting");
     ctl.fails("keyspace list -w fields", "not supported");
     ctl.with("--keyspace shop").fails("keyspace list", "Only root of the keyspace `default`");
@@ -184,7 +185,7 @@ fn keyspaces_are_managed() {
     });
     assert_eq!(ctl.json("keyspace get shop")["settings"], expected);
     ctl.prints("keyspace get shop", "Quota: 2.1 MB\n");
-    ctl.prints("keyspace list", "\nshop, ready, 1, 0, 0 B, 2.1 MB, http://");
+    ctl.prints("keyspace list", "\nshop, ready, 1, 0, 4.1 kB, 2.1 MB, http://");
     ctl.prints("keyspace list -w table", "CLIENT URLS");
     assert_eq!(ctl.json("keyspace list")["keyspaces"][1]["name"], "shop");
 
@@ -337,8 +338,9 @@ fn a_running_etcd_moves_into_a_keyspace_and_back() {
     etcd.fails(&etcd.migrate(&ctl, "--to-keyspace shop --to-admin root:pw"), "--to-admin");
     let flags = "--to-keyspace shop --to-admin root:admin";
     let dry_run = etcd.migrate(&ctl, &format!("{flags} --dry-run"));
-    etcd.prints(&dry_run, "would create the keyspace shop from a snapshot at revision 8");
-    assert_eq!(admin.names(), ["default"]);
+    etcd.fails(&etcd.migrate(&ctl, flags), "the new cluster has no keyspace shop");
+    admin.ok("keyspace create shop");
+    etcd.prints(&dry_run, "would fill the keyspace shop from a snapshot at revision 8");
 
     let following = Running::start(&mut etcd.command(&etcd.migrate(&ctl, flags)), Follow::Stdout);
     let following = following.expect("it starts");
@@ -417,6 +419,7 @@ fn a_migration_that_would_harm_a_keyspace_changes_nothing() {
     assert_eq!(new.names(), ["default"]);
 
     new.ok("keyspace create shop");
+    shop.fails(&shop.migrate(&new, "--cutover"), "Select another keyspace with --to-keyspace");
     new.ok("--keyspace shop put theirs 1");
     shop.ok("put ours 1");
     shop.fails(&shop.migrate(&new, "--to-keyspace shop --cutover"), "different data");

@@ -84,6 +84,21 @@ fn a_full_keyspace_has_the_alarm_alone_and_recovers_as_etcd_does() {
 }
 
 #[test]
+fn a_tenant_cannot_fill_the_cluster_with_alarms() {
+    let member = setup().start();
+    ok(&member, "default", "keyspace create loud");
+    let raise = |id: &u32| {
+        let body = format!(r#"{{"action":"ACTIVATE","memberID":"{id}","alarm":"NOSPACE"}}"#);
+        http(&member, "loud", "POST /v3/maintenance/alarm", &body).0 == 200
+    };
+    assert_eq!((1..100).take_while(raise).count(), 64);
+    assert_eq!(ok(&member, "default", "keyspace get loud").matches("NOSPACE").count(), 1);
+    ok(&member, "loud", "alarm disarm");
+    ok(&member, "loud", "put k 1");
+    ok(&member, "default", "put k 1");
+}
+
+#[test]
 fn rates_leases_and_watchers_are_charged_to_the_keyspace() {
     let member = setup().start();
     ok(&member, "default", "keyspace create limited --max-leases 1 --max-watches 1");
@@ -118,10 +133,12 @@ fn logs_and_metrics_name_the_keyspace_and_a_tenant_sees_only_its_own() {
         "--warning-unary-request-duration=1ns",
     ];
     let mut member = setup().flags(flags).start();
-    for number in 0..120 {
+    // First, because the log takes only a few slow requests a second.
+    ok(&member, "default", "keyspace create k119");
+    ok(&member, "k119", "put secret 1");
+    for number in 0..119 {
         assert_eq!(http(&member, "default", &format!("POST /keyspaces/k{number}"), "").0, 201);
     }
-    ok(&member, "k119", "put secret 1");
     let all = http1::get(member.client_port, "/metrics").1;
     assert_eq!(value(&all, "metastore_keyspaces"), Some(120.0));
     assert_eq!(all.matches("metastore_keyspace_keys{").count(), 100);
@@ -142,6 +159,11 @@ fn logs_and_metrics_name_the_keyspace_and_a_tenant_sees_only_its_own() {
         1
     );
     assert_eq!(http(&member, "unknown", "GET /kv/secret", "").0, 404);
+    for line in ["user add root:pw", "user grant-role root root", "auth enable"] {
+        ok(&member, "default", line);
+    }
+    assert!(!http1::get(member.client_port, "/metrics").1.contains("k119"));
+    assert!(ok(&member, "default", "top --count 1 --interval 100ms --user root:pw").contains("KEYSPACE"));
     member.stop();
     let names_it = |line: &str, call| line.contains(call) && line.contains("\"keyspace\":\"k119\"");
     let audit =

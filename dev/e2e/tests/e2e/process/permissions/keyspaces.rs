@@ -228,6 +228,16 @@ async fn check(connection: Connection, way: Way, logins: Logins) -> [usize; 2] {
     counts
 }
 
+/// The server name of this operator would become an unknown one in the domain of the tenants.
+async fn check_no_lock_out(operator: &Connection) {
+    let server_names = Some(own_pb::KeyspaceNames { names: vec!["a.tenants.test".into()] });
+    let settings = Some(own_pb::KeyspaceSettings { server_names, ..Default::default() });
+    let create = own_pb::KeyspaceCreateRequest { name: "a".into(), settings }.encode_to_vec();
+    let path = "/metastore.v1.Keyspaces/KeyspaceCreate";
+    let reply = format!("{:?}", send(operator, path, create.into(), None, None).await);
+    assert!(reply.contains("c.tenants.test would be rejected"), "{reply}");
+}
+
 async fn check_all_ways(token_flag: &str) {
     let (directory, ports) =
         (tempfile::tempdir().expect("a directory"), PortBlock::of(PORT_OFFSET + 1));
@@ -247,6 +257,8 @@ async fn check_all_ways(token_flag: &str) {
         .client_tls()
         .flags(tls);
     let _member = setup.flags(["--unsafe-no-fsync", "--bcrypt-cost=4", token_flag]).start();
+    let beside = Way { server_name: "c.tenants.test", ..Way::OPERATOR };
+    check_no_lock_out(&beside.connect(directory.path(), &ports).await).await;
     let logins = set_up(&Way::OPERATOR.connect(directory.path(), &ports).await).await;
     let mut running = JoinSet::new();
     for port_offset in [0, PORT_OFFSET] {
