@@ -128,6 +128,13 @@ impl Model {
         self.compacted
     }
 
+    /// Whether no key existed at this revision.
+    pub fn is_empty_at(&self, revision: i64) -> bool {
+        let changes = self.changes.iter().take_while(|change| change.revision <= revision);
+        let newest: BTreeMap<_, _> = changes.map(|change| (&change.key, &change.value)).collect();
+        newest.values().all(|value| value.is_none())
+    }
+
     pub fn has_lease(&self, lease: LeaseId) -> bool {
         self.leases.contains_key(&lease)
     }

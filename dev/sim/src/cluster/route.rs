@@ -7,8 +7,8 @@ use node::messages::{
 use node::peer::{PeerMessage, ToConsensus};
 use node::request_ids::is_own;
 use node::wal::{LogRange, SegmentSource as _, read_range};
-use state::MemberId;
 use state::mvcc::hash::hash_kv;
+use state::{MemberId, Revision};
 
 use super::network::{Arrival, Network};
 use super::report::{Fault, Rare};
@@ -274,13 +274,17 @@ impl Cluster {
     fn hash(&mut self, id: MemberId) -> Result<(), Violation> {
         let member = self.members.get_mut(&id).expect("it exists");
         let Some(running) = &mut member.running else { return Ok(()) };
-        for (keyspace, _) in self.committed.keyspaces().serving() {
+        for (keyspace, model) in self.committed.keyspaces().serving() {
             let is_serving = running.applier.state().keyspace(keyspace).is_some();
             let Some(reader) = running.outputs.reader(keyspace).filter(|_| is_serving) else {
                 continue;
             };
             let revision = reader.revision().0 / HASHED_REVISIONS * HASHED_REVISIONS;
             if revision <= running.hashed.insert(keyspace, revision).unwrap_or(0) {
+                continue;
+            }
+            if reader.compacted() >= Some(Revision(revision)) && model.is_empty_at(revision) {
+                // As in etcd, a compaction changes the hash of a revision without keys.
                 continue;
             }
             // It may be compacted.
