@@ -14,6 +14,8 @@
 //! All members have the same changes in the same order, so it does not matter which of them has written which backup. The
 //! history is whole if each increment begins at or before the end of another backup.
 //!
+//! Each keyspace has an archive of its own. That of `default` includes the catalog ([`without_tenants`]).
+//!
 //! This module does not know where the backups are stored, and when they are written.
 
 mod check;
@@ -24,6 +26,7 @@ mod name;
 mod plan;
 mod retention;
 mod state;
+mod tenants;
 
 pub use check::{BackupCheck, BadBackup};
 pub use content::BackupContent;
@@ -33,3 +36,4 @@ pub use name::{BackupKind, BackupName};
 pub use plan::{Moment, Plan, PlanError, RevisionRange, restorable};
 pub use retention::Retention;
 pub use state::{ArchiveError, ArchivedState};
+pub use tenants::{lacks_tenants, with_tenants, without_tenants};

@@ -9,7 +9,8 @@
 //! at the same entry. So they need not send it to each other.
 //!
 //! The data keeps its revisions, versions, leases, users and roles. Leases begin anew with their whole lifetime. What
-//! belongs to the old cluster is left out: its members, tokens, versions, and alarms about a full disk.
+//! belongs to the old cluster is left out: its members, tokens, versions, and alarms about a full disk. The same holds for each
+//! tenant, but a deletion in steps or a restore of a tenant that was under way has not happened.
 
 mod backup;
 mod backup_file;
@@ -110,6 +111,7 @@ fn create(
 ) -> Result<(), RestoreError> {
     DataDir::create_whole(member.location, predecessor, &member.stamp, member.master, |data_dir| {
         if let Some(state) = state {
+            data_dir.raise_level(state.level_min())?;
             write_state(state, data_dir, report)?;
         }
         write_log(member, state.map(RestoredState::entry), data_dir)

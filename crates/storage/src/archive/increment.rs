@@ -72,6 +72,12 @@ pub fn tables_digest(view: &dyn EngineView) -> Result<u32, EngineError> {
             ControlFlow::Continue(())
         })?;
     }
+    view.scan(Table::Keyspace, b"", &mut |key, value| {
+        crc = [&[Table::Keyspace.prefix()][..], key, value]
+            .into_iter()
+            .fold(crc, crc32c::crc32c_append);
+        ControlFlow::Continue(())
+    })?;
     let auth = view.get(Table::Meta, meta::AUTH)?.unwrap_or_default();
     Ok(crc32c::crc32c_append(crc, &auth))
 }

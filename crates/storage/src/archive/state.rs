@@ -201,6 +201,10 @@ impl History for Pieces {
                 next
             })?;
         }
+        if !is_stopped && until == Version::MAX {
+            // A restore reads thousands of keyspaces, and cannot keep a file of each open.
+            *self.open.lock() = None;
+        }
         Ok(())
     }
 }

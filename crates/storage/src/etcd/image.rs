@@ -15,6 +15,7 @@ use bbolt::{ImageWriter, Value};
 use bytes::Bytes;
 use prost::Message;
 use serde::Serialize;
+use state::catalog::Catalog;
 use state::checkpoint::CheckpointHeader;
 use state::engine::{EngineError, EngineView};
 use state::members::Member;
@@ -96,7 +97,8 @@ impl EtcdImage {
     /// Measures the file. That reads the history without its values.
     ///
     /// # Errors
-    /// The storage failed.
+    /// The storage failed, or the state has tenants, for which the format has no place: see
+    /// [`single_keyspace`](crate::single_keyspace::single_keyspace).
     pub fn new(view: Arc<dyn EngineView>) -> Result<EtcdImage, EngineError> {
         EtcdImage::in_steps(view, || Ok(()))
     }
@@ -104,11 +106,15 @@ impl EtcdImage {
     /// The same, with a call of `between_steps` about every millisecond, which may pause or give up.
     ///
     /// # Errors
-    /// The storage or `between_steps` failed.
+    /// As for [`EtcdImage::new`], or `between_steps` failed.
     pub fn in_steps(
         view: Arc<dyn EngineView>,
         mut between_steps: impl FnMut() -> Result<(), EngineError>,
     ) -> Result<EtcdImage, EngineError> {
+        if Catalog::read(&*view)?.tenants().any(|tenant| !tenant.is_restoring) {
+            let source = std::io::Error::other("a file of etcd holds only one keyspace");
+            return Err(EngineError::Storage { operation: "convert the data", source });
+        }
         let header = CheckpointHeader::of(&*view, ClusterId::default())?;
         let small = small_buckets(&*view, &header)?;
         let bumped = view.meta(meta::BUMPED, meta::decode_revision)?;

@@ -5,24 +5,28 @@
 //! scan_history  goes on where the last scan has stopped; an earlier change begins again at the start of the file
 //! ```
 //!
-//! A checkpoint can only be read from its beginning. A restore reads the history once, in order and in steps.
+//! A checkpoint can only be read from its beginning. A restore reads the history once, in order and in steps. The views of all
+//! keyspaces share one position in the file, so that holds for a whole cluster too.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, Read};
+use std::sync::Arc;
 
 use parking_lot::Mutex;
-use state::Version;
 use state::checkpoint::{CheckpointError, CheckpointReader};
 use state::engine::{Engine, EngineBatch, EngineError, Write};
 use state::mvcc::record::Record;
+use state::{KeyspaceId, Version};
 
 use super::backup_file::BackupFile;
 use crate::joined_view::{History, HistoryTotals, JoinedView, Visit, in_memory};
 use crate::limits::BACKUP_READ_BYTES;
 
+/// The history of one keyspace in the file.
 pub(super) struct CheckpointFile {
-    content: Content,
-    pass: Mutex<Pass>,
+    keyspace: KeyspaceId,
+    content: Arc<Content>,
+    pass: Arc<Mutex<Pass>>,
 }
 
 /// Why a checkpoint file cannot be read.
@@ -47,9 +51,23 @@ struct Pass {
     reader: CheckpointReader,
     offset: u64,
     /// Changes that were read and not visited.
-    waiting: VecDeque<Record>,
+    waiting: VecDeque<(KeyspaceId, Record)>,
     /// The last change that was visited or left out.
-    last: Option<Version>,
+    last: Option<Position>,
+}
+
+/// The place of a change. The order is that of the file.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Position {
+    keyspace: KeyspaceId,
+    version: Version,
+}
+
+/// What stays in memory of one keyspace.
+#[derive(Default)]
+struct Kept {
+    rows: Vec<Write>,
+    totals: HistoryTotals,
 }
 
 impl Content {
@@ -81,27 +99,42 @@ impl CheckpointFile {
         size_bytes: u64,
         report: &mut dyn FnMut(u64),
     ) -> Result<JoinedView<CheckpointFile>, CheckpointFileError> {
-        let content = Content { file, size_bytes };
-        let (mut rows, mut totals) = (Vec::new(), HistoryTotals::default());
-        let mut keep = |write| match write {
-            Write::Append(record) => totals.add(&record),
-            row => rows.push(row),
+        let content = Arc::new(Content { file, size_bytes });
+        let mut kept = BTreeMap::<KeyspaceId, Kept>::new();
+        let mut keep = |keyspace, write| {
+            let kept = kept.entry(keyspace).or_default();
+            match write {
+                Write::Append(record) => kept.totals.add(&record),
+                row => kept.rows.push(row),
+            }
         };
         let mut pass = content.begin()?;
         while let Some(writes) = content.next(&mut pass)? {
-            writes.into_iter().for_each(&mut keep);
+            for_each_write(writes, &mut keep);
             report(pass.offset);
         }
         let mut batch = EngineBatch::default();
         pass.reader.finish(&mut batch)?;
-        batch.writes.into_iter().for_each(keep);
-        let history = CheckpointFile { pass: Mutex::new(content.begin()?), content };
-        Ok(JoinedView::join(history, totals, in_memory(rows)?.view()))
+        for_each_write(batch.writes, &mut keep);
+        let pass = Arc::new(Mutex::new(content.begin()?));
+        let view = |keyspace, Kept { rows, totals }| {
+            let (content, pass) = (Arc::clone(&content), Arc::clone(&pass));
+            let history = CheckpointFile { keyspace, content, pass };
+            in_memory(rows).map(|rows| JoinedView::join(history, totals, rows.view()))
+        };
+        let default = kept.remove(&KeyspaceId::DEFAULT).unwrap_or_default();
+        let mut default = view(KeyspaceId::DEFAULT, default)?;
+        for (keyspace, kept) in kept {
+            default.tenants.insert(keyspace, Arc::new(view(keyspace, kept)?));
+        }
+        Ok(default)
     }
 }
 
 impl History for CheckpointFile {
     fn visit(&self, from: Version, until: Version, visit: Visit<'_>) -> Result<(), EngineError> {
+        let [from, until] =
+            [from, until].map(|version| Position { keyspace: self.keyspace, version });
         let mut pass = self.pass.lock();
         if pass.last.is_some_and(|last| from <= last) {
             *pass = self.content.begin().map_err(|source| EngineError::Storage {
@@ -110,14 +143,14 @@ impl History for CheckpointFile {
             })?;
         }
         loop {
-            while let Some(record) = pass.waiting.front() {
-                if record.version() >= until {
+            while let Some((keyspace, record)) = pass.waiting.front() {
+                let position = Position { keyspace: *keyspace, version: record.version() };
+                if position >= until {
                     return Ok(());
                 }
-                let is_before = record.version() < from;
-                pass.last = Some(record.version());
-                let record = pass.waiting.pop_front().expect("it is the first");
-                if !is_before && visit(&record).is_break() {
+                pass.last = Some(position);
+                let (_, record) = pass.waiting.pop_front().expect("it is the first");
+                if position >= from && visit(&record).is_break() {
                     return Ok(());
                 }
             }
@@ -126,10 +159,21 @@ impl History for CheckpointFile {
                 source: io::Error::other(error),
             })?;
             let Some(writes) = writes else { return Ok(()) };
-            pass.waiting.extend(writes.into_iter().filter_map(|write| match write {
-                Write::Append(record) => Some(record),
-                _ => None,
-            }));
+            for_each_write(writes, &mut |keyspace, write| {
+                if let Write::Append(record) = write {
+                    pass.waiting.push_back((keyspace, record));
+                }
+            });
+        }
+    }
+}
+
+/// Unwraps each [`Write::In`].
+fn for_each_write(writes: Vec<Write>, take: &mut impl FnMut(KeyspaceId, Write)) {
+    for write in writes {
+        match write {
+            Write::In(keyspace, writes) => writes.into_iter().for_each(|it| take(keyspace, it)),
+            write => take(KeyspaceId::DEFAULT, write),
         }
     }
 }

@@ -5,7 +5,8 @@
 //! rows      copied from the backup to memory
 //! ```
 //!
-//! It needs memory for the rows and the added changes only. It removes nothing from the history of the backup.
+//! It needs memory for the rows and the added changes only. It removes nothing from the history of the backup, and changes
+//! only `default`.
 
 use std::sync::Arc;
 
@@ -36,10 +37,12 @@ impl LayeredEngine {
 
 impl Engine for LayeredEngine {
     /// # Panics
-    /// If the batch removes a change.
+    /// If the batch removes a change, or writes to a tenant.
     fn commit(&mut self, batch: EngineBatch) -> Result<(), EngineError> {
         let removes = batch.writes.iter().any(|write| matches!(write, Write::Forget(_)));
         assert!(!removes, "the history of a backup stays whole");
+        let has_tenant = batch.writes.iter().any(|write| matches!(write, Write::In(..)));
+        assert!(!has_tenant, "the tenants of a backup stay as they are");
         self.added.commit(batch)
     }
 
@@ -49,7 +52,9 @@ impl Engine for LayeredEngine {
         totals.size.entries += later.size.entries;
         totals.size.bytes += later.size.bytes;
         totals.newest = totals.newest.max(later.newest);
-        Arc::new(JoinedView::join(Layers { backup, added: Arc::clone(&added) }, totals, added))
+        let tenants = backup.keyspaces().into_iter().map(|id| (id, backup.keyspace(id))).collect();
+        let history = Layers { backup, added: Arc::clone(&added) };
+        Arc::new(JoinedView { history, totals, rows: added, tenants })
     }
 
     fn durable_index(&self) -> LogIndex {

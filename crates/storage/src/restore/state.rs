@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use prost::Message;
 use state::alarms;
+use state::catalog::{self, Catalog};
 use state::checkpoint::CheckpointHeader;
 use state::engine::{Engine, EngineError, EngineView, Write};
 use state::lease::{self, LeaseRow};
@@ -14,12 +15,14 @@ use state::state::read_format_level;
 use state::{ClusterId, ClusterTime, EntryId, FormatLevel, MemberId, Revision};
 
 use super::{FIRST_ENTRY, RevisionBump};
-use crate::joined_view::{HistoryTotals, JoinedView, copy_rows, in_memory, put};
+use crate::joined_view::{HistoryTotals, JoinedView, Tenants, copy_rows, in_memory, put};
+use crate::single_keyspace::single_keyspace;
 
 /// Its history is that of the backup, and is not copied.
 pub struct RestoredState {
     history: Arc<dyn EngineView>,
     rows: Arc<dyn EngineView>,
+    tenants: Tenants,
     revision: Revision,
     entry: EntryId,
 }
@@ -36,7 +39,19 @@ impl RestoredState {
     ) -> Result<RestoredState, EngineError> {
         // The level is not copied: a new cluster chooses its own.
         read_format_level(&*backup)?;
-        let mut writes = kept_rows(&*backup)?;
+        let now = ClusterTime(backup.meta(meta::CLUSTER_TIME, meta::decode_number)?.unwrap_or(0));
+        let mut writes = kept_rows(&*backup, now)?;
+        let revision = set_revision(&*backup, bump, &mut writes)?;
+        let mut tenants = Tenants::new();
+        for definition in Catalog::read(&*backup)?.tenants() {
+            let id = definition.keyspace_id();
+            if definition.is_restoring {
+                // Another row has the highest id, so this one is not used again.
+                writes.push(Write::Delete(Table::Keyspace, catalog::row_key(id)));
+            } else {
+                tenants.insert(id, restored_tenant(backup.keyspace(id), now, bump)?);
+            }
+        }
         for member in members {
             let row = member.encode_to_vec().into();
             writes.push(Write::Put(Table::Member, members::row_key(member.member_id()), row));
@@ -44,15 +59,11 @@ impl RestoredState {
         let mut set = |name, value: &[u8]| writes.push(put(Table::Meta, name, value));
         set(meta::APPLIED, &meta::encode_applied(FIRST_ENTRY.index, FIRST_ENTRY.term));
         set(meta::CONF_STATE, &node::consensus::encode_members(members));
-        let mut revision = CheckpointHeader::of(&*backup, ClusterId::default())?.revision;
-        if let Some(bumped) = bump.apply(revision) {
-            revision = bumped;
-            set(meta::COMPACTED, &meta::encode_revision(bumped));
-            set(meta::BUMPED, &meta::encode_revision(bumped));
+        if has_catalog(&*backup) {
+            set(meta::FORMAT_LEVEL, &FormatLevel::KEYSPACES.0.to_be_bytes());
         }
-        set(meta::REVISION, &meta::encode_revision(revision));
         let rows = in_memory(writes)?.view();
-        Ok(RestoredState { history: backup, rows, revision, entry: FIRST_ENTRY })
+        Ok(RestoredState { history: backup, rows, tenants, revision, entry: FIRST_ENTRY })
     }
 
     /// The same for a cluster that continues that of etcd at this entry. No older release can be among its members, so it has the
@@ -88,20 +99,59 @@ impl RestoredState {
         Ok(RestoredState { rows: in_memory(writes)?.view(), ..self })
     }
 
-    /// The revision of the restored store.
+    /// The revision of `default`.
     pub fn revision(&self) -> Revision {
         self.revision
     }
 
     pub fn view(&self) -> Arc<dyn EngineView> {
         let (history, rows) = (Arc::clone(&self.history), Arc::clone(&self.rows));
-        Arc::new(JoinedView::join(history, HistoryTotals::of(&*self.history), rows))
+        let (totals, tenants) = (HistoryTotals::of(&*history), self.tenants.clone());
+        Arc::new(JoinedView { history, totals, rows, tenants })
+    }
+
+    /// The lowest format level that can read the data.
+    pub(super) fn level_min(&self) -> FormatLevel {
+        if has_catalog(&*self.rows) { FormatLevel::KEYSPACES } else { FormatLevel::FIRST }
     }
 }
 
+fn has_catalog(view: &dyn EngineView) -> bool {
+    view.content_size().tables[Table::Keyspace.position()].entries > 0
+}
+
+/// `now` is the time of the cluster: a tenant has none of its own.
+fn restored_tenant(
+    backup: Arc<dyn EngineView>,
+    now: ClusterTime,
+    bump: RevisionBump,
+) -> Result<Arc<dyn EngineView>, EngineError> {
+    let history = single_keyspace(backup)?;
+    let mut writes = kept_rows(&*history, now)?;
+    set_revision(&*history, bump, &mut writes)?;
+    let totals = HistoryTotals::of(&*history);
+    Ok(Arc::new(JoinedView::join(history, totals, in_memory(writes)?.view())))
+}
+
+/// Returns the revision that a keyspace begins with, and appends its rows to `writes`.
+fn set_revision(
+    backup: &dyn EngineView,
+    bump: RevisionBump,
+    writes: &mut Vec<Write>,
+) -> Result<Revision, EngineError> {
+    let mut set = |name, value| writes.push(put(Table::Meta, name, &meta::encode_revision(value)));
+    let mut revision = CheckpointHeader::of(backup, ClusterId::default())?.revision;
+    if let Some(bumped) = bump.apply(revision) {
+        revision = bumped;
+        set(meta::COMPACTED, bumped);
+        set(meta::BUMPED, bumped);
+    }
+    set(meta::REVISION, revision);
+    Ok(revision)
+}
+
 /// Copies the rows that a new cluster keeps.
-fn kept_rows(backup: &dyn EngineView) -> Result<Vec<Write>, EngineError> {
-    let now = ClusterTime(backup.meta(meta::CLUSTER_TIME, meta::decode_number)?.unwrap_or(0));
+fn kept_rows(backup: &dyn EngineView, now: ClusterTime) -> Result<Vec<Write>, EngineError> {
     let mut writes = backup.rows(Table::Lease, |key, row| {
         let LeaseRow { ttl_s, .. } = LeaseRow::decode(row).ok()?;
         let renewed = LeaseRow { ttl_s, deadline_ms: lease::deadline(now, ttl_s).0 };
@@ -116,8 +166,8 @@ fn kept_rows(backup: &dyn EngineView) -> Result<Vec<Write>, EngineError> {
 /// Whether a new cluster keeps a row as it is.
 fn stays(table: Table, key: &[u8], row: &[u8]) -> bool {
     match table {
-        Table::User | Table::Role => true,
-        Table::Lease | Table::Member | Table::Token | Table::Keyspace => false,
+        Table::User | Table::Role | Table::Keyspace => true,
+        Table::Lease | Table::Member | Table::Token => false,
         Table::Meta => {
             [meta::AUTH, meta::BUMPED, meta::CLUSTER_TIME, meta::COMPACTED].contains(&key)
         }

@@ -467,10 +467,27 @@ fn an_engine_of_another_member_program_or_version_is_refused() {
     assert!(matches!(foreign.try_open(), Err(OpenError::Foreign { .. })));
 
     let engine = folder.open();
-    engine.shared.db.put(layout::FORMAT, 3_u32.to_be_bytes()).expect("no fault");
+    engine.shared.db.put(layout::FORMAT, 4_u32.to_be_bytes()).expect("no fault");
     engine.flusher().flush().expect("no fault");
     drop(engine);
-    assert!(matches!(folder.try_open(), Err(OpenError::Newer { found: 3, .. })));
+    assert!(matches!(folder.try_open(), Err(OpenError::Newer { found: 4, .. })));
+}
+
+#[test]
+fn the_first_tenant_raises_the_format() {
+    let folder = TestFolder::new();
+    let format = |engine: &RocksEngine| engine.shared.db.get(layout::FORMAT).expect("no fault");
+    let mut engine = folder.open();
+    commit_put(&mut engine, 1, "value");
+    assert_eq!(format(&engine), Some(vec![0, 0, 0, 2]));
+    let writes = vec![Write::Append(put(2, 0, "k", "tenant"))];
+    commit(&mut engine, vec![Write::In(state::KeyspaceId(1), writes), applied(2, 1)]);
+    engine.flusher().flush().expect("no fault");
+    let expected = dump(&*engine.view());
+    drop(engine);
+    let engine = folder.open();
+    assert_eq!(format(&engine), Some(vec![0, 0, 0, 3]));
+    assert_eq!((revisions(&engine), dump(&*engine.view())), (vec![1], expected));
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Backups of both formats, and the data directories that are made of them.
 
+mod tenants;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
@@ -449,7 +451,7 @@ proptest::proptest! {
     fn every_history_survives_the_way_to_etcd_and_back(batches in batches()) {
         let mut engine = MemoryEngine::new();
         for mut batch in batches {
-            batch.writes.retain(|write| !matches!(write, Write::Delete(..)
+            batch.writes.retain(|write| !matches!(write, Write::Delete(..) | Write::In(..) | Write::Put(Table::Keyspace, ..)
                 | Write::Put(Table::User | Table::Role | Table::Lease | Table::Member | Table::Alarm, ..)));
             engine.commit(batch).expect("memory");
         }
