@@ -16,13 +16,17 @@
 //!
 //! Backups are encrypted if the data directory is, with the same keys of the operator.
 //!
+//! Each keyspace has its own backups, in the directory of the cluster id that its clients see (`archivers`).
+//!
 //! Everything runs on one thread of low priority.
 
+mod archivers;
 mod comparison;
 mod fulls;
 mod history;
 mod http;
 mod increments;
+pub(crate) mod label;
 mod proxy;
 pub mod store;
 
@@ -40,24 +44,34 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use anyhow::{Context as _, Error, Result, anyhow};
 use config::BackupSettings;
 use member::handle::MemberHandle;
-use state::{ClusterId, Revision};
-use storage::archive::BackupName;
+use state::engine::EngineView;
+use state::{ClusterId, LogIndex, Revision};
+use storage::archive::{BackupName, without_tenants};
 use storage::data_dir::DataDir;
 use storage::encryption::MasterKeys;
+use storage::single_keyspace::single_keyspace;
 use telemetry::{low_priority, supervised};
 use tokio::runtime::Builder;
 use tokio_util::sync::CancellationToken;
 
+use archivers::Archivers;
+use fulls::FullSchedule;
 use history::UnsavedHistory;
+use increments::IncrementSchedule;
+use label::KeyspaceLabel;
 use store::{BackupFolder, BackupStore};
 
-/// What both kinds of backups share.
+/// Writes the backups of one keyspace.
 struct Archiver {
     settings: BackupSettings,
     handle: MemberHandle,
     /// Has the keys of the operator, which may change at any time.
     data_dir: Arc<DataDir>,
     folder: BackupFolder,
+    /// `None` for `default`.
+    label: Option<KeyspaceLabel>,
+    fulls: FullSchedule,
+    increments: IncrementSchedule,
     history: RefCell<UnsavedHistory>,
     /// The last increment that was read back, and can be continued.
     checked: Cell<Option<BackupName>>,
@@ -65,6 +79,13 @@ struct Archiver {
     written_full: Cell<Option<BackupName>>,
     /// Old backups that need another key or a newer release.
     unreadable: RefCell<BTreeSet<BackupName>>,
+}
+
+/// How far a keyspace is. Every command changes it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Position {
+    revision: Revision,
+    applied: LogIndex,
 }
 
 /// Starts the backups. They end with `stop`.
@@ -82,11 +103,11 @@ pub fn start(
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let settings = settings.clone();
     low_priority::spawn("backup", move || {
-        let archiver = Archiver::new(settings, handle, data_dir, &store);
+        let archivers = Archivers::new(Archiver::new(settings, handle, data_dir, &store), store);
         runtime.block_on(async {
             tokio::select! {
                 () = stop.cancelled() => {}
-                () = supervised::run("backup", || archiver.run()) => {}
+                () = supervised::run("backup", || archivers.run()) => {}
             }
         });
     })?;
@@ -100,11 +121,19 @@ impl Archiver {
         data_dir: Arc<DataDir>,
         store: &BackupStore,
     ) -> Archiver {
-        let folder = store.folder(ClusterId(handle.header().cluster_id));
-        let history = RefCell::default();
-        let (checked, written_full) = (Cell::default(), Cell::default());
-        let unreadable = RefCell::default();
-        Archiver { settings, handle, data_dir, folder, history, checked, written_full, unreadable }
+        Archiver {
+            folder: store.folder(ClusterId(handle.header().cluster_id)),
+            label: KeyspaceLabel::of(&handle),
+            settings,
+            handle,
+            data_dir,
+            fulls: FullSchedule::default(),
+            increments: IncrementSchedule::default(),
+            history: RefCell::default(),
+            checked: Cell::default(),
+            written_full: Cell::default(),
+            unreadable: RefCell::default(),
+        }
     }
 
     /// `None` if backups are not encrypted.
@@ -112,8 +141,26 @@ impl Archiver {
         self.data_dir.master_keys()
     }
 
-    async fn run(&self) {
-        tokio::join!(self.write_fulls(), self.write_increments(), self.limit_delays());
+    /// For the log; `None` for `default`.
+    fn tenant_name(&self) -> Option<&str> {
+        self.label.as_ref().map(|label| label.name.as_str())
+    }
+
+    fn is_deleted(&self) -> bool {
+        self.handle.inspect(|published| published.is_deleted)
+    }
+
+    /// Every view that is taken afterwards contains this position.
+    fn position(&self) -> Position {
+        // A tenant publishes its entry before `default` publishes the view that has it.
+        let in_view = self.handle.inspect_cluster(|cluster| cluster.applied);
+        let applied = self.handle.inspect(|published| published.applied).min(in_view);
+        Position { revision: self.handle.reader().revision(), applied }
+    }
+
+    /// The part of a view that belongs in the backups of this keyspace.
+    fn own_part(&self, view: Arc<dyn EngineView>) -> Result<Arc<dyn EngineView>> {
+        Ok(if self.label.is_some() { single_keyspace(view) } else { without_tenants(view) }?)
     }
 
     /// Whether this member writes the backups.

@@ -1,27 +1,38 @@
-//! `metastore snapshot restore STORE` and `metastore snapshot list STORE`: what scheduled backups contain.
+//! `metastore snapshot restore`, `export` and `list` with a store: what scheduled backups contain.
 //!
 //! ```text
 //! /backups  --revision 600      full ─▶ increment ─▶ increment, up to revision 600
 //! /backups  --time 2026-…Z      the last backup at or before this time
 //! s3://bucket/path              the newest state; the backups are copied beside the new data directory
 //! ```
+//!
+//! A restore joins the backups of `default` with those of each tenant in its catalog. An export reads those of one keyspace.
 
+mod contents;
+mod reading;
+
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result};
 use config::{StoreTimeouts, chain};
-use state::{ClusterId, Revision};
-use storage::archive::{ArchivedState, BackupName, Moment, Plan, restorable};
+use state::catalog::{Catalog, DEFAULT_NAME};
+use state::{ClusterId, KeyspaceId, Revision};
+use storage::archive::{
+    BackupName, Moment, Plan, PlanError, lacks_tenants, restorable, with_tenants,
+};
 use storage::encryption::MasterKeys;
-use storage::restore::{Backup, BackupFormat, Progress};
+use storage::restore::Progress;
 use tokio::runtime::{Builder, Runtime};
 
 use super::arguments::{Arguments, BadArguments};
-use super::opened::{Copies, Opened};
-use crate::archive::store::{BackupFolder, BackupStore};
+use super::keyspaces::unknown_keyspace;
+use super::opened::Opened;
+use crate::archive::store::BackupStore;
+use contents::Contents;
+use reading::Reading;
 
 /// A moment in a store of scheduled backups.
 #[derive(Debug)]
@@ -50,61 +61,111 @@ impl Archive {
         Ok(Archive { address: address.to_owned(), cluster, moment, timeouts })
     }
 
-    /// Reads and checks everything that the moment needs.
+    /// Reads and checks everything that the whole cluster needs at the moment. Copies from S3 are put beside `target`.
     pub(super) fn open(
         &self,
         master: Option<&MasterKeys>,
-        data_dir: &Path,
+        target: &Path,
         report: &mut dyn FnMut(Progress),
     ) -> Result<Opened> {
-        let runtime = runtime()?;
-        let store = BackupStore::open(&self.address, self.timeouts)?;
-        let folder = store.folder(runtime.block_on(self.find_cluster(&store))?);
-        let backups = runtime.block_on(folder.list())?;
-        let plan = Plan::new(&backups, self.moment)?;
-        let mut names = plan.history.clone();
-        names.push(plan.tables);
-        names.sort();
-        names.dedup();
-        let sizes = names.iter().map(|name| runtime.block_on(folder.size_bytes(name)));
-        let size_bytes = sizes.sum::<Result<u64>>()?;
-        let copies = match folder.file(&plan.tables) {
-            Some(_) => None,
-            None => {
-                let report = counter("copy", size_bytes, report);
-                Some(runtime.block_on(copy(&folder, &names, data_dir, report))?)
+        let mut reading = self.reading(master, target)?;
+        let (cluster, contents) = match (self.cluster, reading.contents()) {
+            // The directories of other clusters may be unreadable, and only a warning depends on them.
+            (Some(cluster), contents) => (cluster, contents.unwrap_or_default()),
+            (None, contents) => {
+                let contents = contents?;
+                (contents.only_cluster(&self.address)?, contents)
             }
         };
-        let path = |name: &BackupName| match &copies {
-            Some(Copies(copies)) => copies.join(name.to_string()),
-            None => folder.file(name).unwrap_or_default(),
-        };
-        let mut report = counter("check", size_bytes, report);
-        let view = Arc::new(ArchivedState::open(&plan, &path, master, &mut report)?);
-        let format = BackupFormat::MetaStore;
-        let backup = Backup { format, view, etcd: None, size_bytes, stored_as: None };
-        let as_of = (plan.revision == plan.tables.revision).then(|| time(plan.tables.time_ms));
-        let newest = backups.iter().max().map(|name| name.revision);
-        Ok(Opened { _copies: copies, as_of, newest, ..Opened::new(backup) })
+        let backups = reading.list(cluster)?;
+        let plan = Plan::new(&backups, self.moment)?;
+        let mut opened = reading.open(cluster, &plan, report)?;
+        opened.newest.extend(newest(&backups).map(|newest| (KeyspaceId::DEFAULT, newest)));
+        let moment = moment_of_tenants(self.moment, &backups);
+        let catalog = Catalog::read(&*opened.view())?;
+        let mut tenants = BTreeMap::new();
+        for tenant in catalog.tenants().filter(|tenant| !tenant.is_restoring) {
+            let (id, name) = (tenant.keyspace_id(), &tenant.name);
+            let backups = reading.list(cluster.of_keyspace(id))?;
+            opened.newest.extend(newest(&backups).map(|newest| (id, newest)));
+            let plan = match Plan::new(&backups, moment) {
+                // It may have been created a moment before, and must not prevent the restore of all others.
+                Err(PlanError::Empty | PlanError::TooEarly) => {
+                    opened.warn(&format!(
+                        "keyspace {name} has no backup from before this time: it is empty, and has no users"
+                    ));
+                    continue;
+                }
+                plan => plan.with_context(|| format!("keyspace {name}"))?,
+            };
+            let read = reading.open(cluster.of_keyspace(id), &plan, report);
+            tenants.insert(id, read.with_context(|| format!("keyspace {name}"))?.view());
+        }
+        let is_serving = |id| catalog.get(id).is_some_and(|tenant| !tenant.is_restoring);
+        for label in contents.tenants_of(cluster).filter(|label| !is_serving(label.id)) {
+            let backups = reading.list(label.directory())?;
+            let is_new = backups.iter().all(|name| name.time_ms > plan.tables.time_ms);
+            if is_new && Plan::new(&backups, moment).is_ok() {
+                opened.warn(&format!(
+                    "keyspace {} is newer than the backup of the catalog, and is left out: `metastore snapshot export` saves it",
+                    label.name
+                ));
+            }
+        }
+        if lacks_tenants(&*opened.view())? {
+            opened.backup.view = with_tenants(opened.view(), tenants)?;
+        }
+        Ok(Opened { _copies: reading.into_copies(), ..opened })
     }
 
-    async fn find_cluster(&self, store: &BackupStore) -> Result<ClusterId> {
-        if let Some(cluster) = self.cluster {
-            return Ok(cluster);
-        }
-        match &store.clusters().await?[..] {
-            [cluster] => Ok(*cluster),
-            [] => bail!("{} has no scheduled backups", self.address),
-            several => {
-                let ids: Vec<String> = several.iter().map(|id| format!("{:016x}", id.0)).collect();
-                let ids = ids.join(", ");
-                bail!(
-                    "{} has backups of several clusters, choose with --from-cluster: {ids}",
-                    self.address
-                )
+    /// The same for one keyspace. Of several that have had this name, it is the last one with a backup by the time.
+    pub(super) fn open_keyspace(
+        &self,
+        name: &str,
+        master: Option<&MasterKeys>,
+        target: &Path,
+        report: &mut dyn FnMut(Progress),
+    ) -> Result<Opened> {
+        let mut reading = self.reading(master, target)?;
+        let contents = reading.contents()?;
+        let cluster = self.cluster.map_or_else(|| contents.only_cluster(&self.address), Ok)?;
+        let named = contents.tenants_of(cluster).filter(|label| label.name == name);
+        let mut directories: Vec<ClusterId> = named.map(|label| label.directory()).collect();
+        directories.extend((name == DEFAULT_NAME).then_some(cluster));
+        let has_several = directories.len() > 1;
+        while let Some(directory) = directories.pop() {
+            let plan = match Plan::new(&reading.list(directory)?, self.moment) {
+                Err(PlanError::Empty | PlanError::TooEarly) if !directories.is_empty() => continue,
+                plan => plan?,
+            };
+            let mut opened = reading.open(directory, &plan, report)?;
+            if has_several {
+                opened.warn(&format!(
+                    "several keyspaces have had this name, and this is {:016x} of `metastore snapshot list`: --time chooses among them",
+                    directory.0
+                ));
             }
+            return Ok(Opened { _copies: reading.into_copies(), ..opened });
         }
+        Err(unknown_keyspace(name, contents.tenants_of(cluster).map(|label| label.name.as_str())))
     }
+
+    fn reading<'a>(&self, master: Option<&'a MasterKeys>, target: &'a Path) -> Result<Reading<'a>> {
+        let store = BackupStore::open(&self.address, self.timeouts)?;
+        Ok(Reading::new(runtime()?, store, master, target))
+    }
+}
+
+fn newest(backups: &[BackupName]) -> Option<Revision> {
+    backups.iter().map(|name| name.revision).max()
+}
+
+/// A revision is one of `default`, and means nothing to a tenant. It stands for the time until a later one was saved.
+fn moment_of_tenants(moment: Moment, of_default: &[BackupName]) -> Moment {
+    let Moment::Revision(revision) = moment else { return moment };
+    let later = of_default.iter().filter(|name| name.revision > revision);
+    let end_ms = later.map(|name| name.time_ms).min();
+    end_ms.map_or(Moment::Newest, |end_ms| Moment::Time(end_ms.saturating_sub(1)))
 }
 
 /// The timeouts of S3, with the flags and the defaults of a member.
@@ -114,24 +175,17 @@ fn timeouts(arguments: &Arguments) -> Result<StoreTimeouts, BadArguments> {
     StoreTimeouts::read(&loaded.settings).map_err(|error| BadArguments(chain(&error)))
 }
 
-/// `metastore snapshot list`: what can be restored, cluster by cluster.
+/// `metastore snapshot list`: what can be restored, keyspace by keyspace.
 pub(super) fn list(arguments: &Arguments) -> Result<String> {
     let store = BackupStore::open(arguments.only_file("snapshot list")?, timeouts(arguments)?)?;
     let runtime = runtime()?;
-    let clusters = match cluster(arguments)? {
-        Some(cluster) => vec![cluster],
-        None => runtime.block_on(store.clusters())?,
-    };
+    let contents = runtime.block_on(Contents::read(&store))?;
     let mut text = String::new();
-    for cluster in clusters {
-        let backups = runtime.block_on(store.folder(cluster).list())?;
+    for (directory, title) in contents.titles(cluster(arguments)?) {
+        let backups = runtime.block_on(store.folder(directory).list())?;
         let fulls = backups.iter().filter(|name| name.is_full()).count();
         let increments = backups.len() - fulls;
-        writeln!(
-            text,
-            "cluster {:016x}: {fulls} full backups, {increments} increments",
-            cluster.0
-        )?;
+        writeln!(text, "{title}: {fulls} full backups, {increments} increments")?;
         for range in restorable(&backups) {
             writeln!(text, "  revisions {range}")?;
         }
@@ -146,41 +200,6 @@ pub(super) fn list(arguments: &Arguments) -> Result<String> {
 
 fn runtime() -> Result<Runtime> {
     Builder::new_current_thread().enable_all().build().context("start the runtime")
-}
-
-async fn copy(
-    folder: &BackupFolder,
-    names: &[BackupName],
-    data_dir: &Path,
-    mut report: impl FnMut(u64),
-) -> Result<Copies> {
-    let mut target = data_dir.as_os_str().to_owned();
-    target.push(".copied-backups");
-    let target = PathBuf::from(target);
-    // A restore that was killed leaves it.
-    if target.exists() {
-        let removed = std::fs::remove_dir_all(&target);
-        removed.with_context(|| format!("remove {}", target.display()))?;
-    }
-    std::fs::create_dir(&target).with_context(|| format!("create {}", target.display()))?;
-    let copies = Copies(target);
-    for name in names {
-        folder.download(name, &copies.0.join(name.to_string()), &mut report).await?;
-    }
-    Ok(copies)
-}
-
-/// Takes the bytes of each part, and reports their sum.
-fn counter(
-    step: &'static str,
-    total_bytes: u64,
-    report: &mut dyn FnMut(Progress),
-) -> impl FnMut(u64) {
-    let mut done_bytes = 0;
-    move |bytes| {
-        done_bytes += bytes;
-        report(Progress { step, done_bytes, total_bytes });
-    }
 }
 
 fn cluster(arguments: &Arguments) -> Result<Option<ClusterId>, BadArguments> {
@@ -203,6 +222,19 @@ fn time_ms(text: &str) -> Result<u64, BadArguments> {
 fn time(ms: u64) -> SystemTime {
     // Only a name that somebody has invented contains a later one.
     UNIX_EPOCH.checked_add(Duration::from_millis(ms)).unwrap_or(UNIX_EPOCH)
+}
+
+#[test]
+fn tenants_are_restored_up_to_the_next_revision_of_default() {
+    let backups = [(2, 100), (2, 200), (5, 300), (6, 400)].map(|(revision, time_ms)| BackupName {
+        revision: Revision(revision),
+        after: Revision(1),
+        time_ms,
+        kind: storage::archive::BackupKind::Increment,
+    });
+    let moment = |revision| moment_of_tenants(Moment::Revision(Revision(revision)), &backups);
+    assert_eq!([2, 4, 5].map(moment), [299, 299, 399].map(Moment::Time));
+    assert_eq!(moment(6), Moment::Newest);
 }
 
 #[test]

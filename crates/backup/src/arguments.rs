@@ -51,14 +51,16 @@ fn definition() -> Command {
         command(name, &[sources, &STORE_FLAGS, others, common, &MEMBER_FLAGS, keys, s3], switches)
     };
     let offline = |name| command(name, &[&["data-dir", "from"], common, keys], &[]);
+    let export = command("export", &[&["keyspace"], &STORE_FLAGS, keys, s3], &["skip-hash-check"]);
     let snapshot = Command::new("snapshot")
-        .subcommand(command("status", &[common, keys], &[]).arg(&file))
+        .subcommand(export.arg(file.clone().num_args(2)))
+        .subcommand(command("status", &[&["keyspace"], common, keys], &[]).arg(&file))
         .subcommand(restore("restore").arg(&file))
         .subcommand(command("list", &[&["from-cluster"], keys, s3], &[]).arg(&file));
     let shell = Arg::new("shell").value_parser(clap::value_parser!(Shell));
     Command::new("etcdutl")
         .subcommand(snapshot)
-        .subcommand(command("hashkv", &[&["rev"], common, keys], &[]).arg(&file))
+        .subcommand(command("hashkv", &[&["rev", "keyspace"], common, keys], &[]).arg(&file))
         .subcommand(restore("import"))
         .subcommands(["check", "dump-log", "defrag"].map(offline))
         .subcommand(offline("repair").arg(&file))

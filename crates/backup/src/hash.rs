@@ -12,6 +12,7 @@ use state::{ClusterId, State};
 use storage::restore::{Backup, Digest};
 
 use super::arguments::Arguments;
+use super::keyspaces;
 use super::opened::master_keys;
 use super::write_out::{Column, Format};
 
@@ -32,7 +33,8 @@ pub(super) fn run(arguments: &Arguments) -> Result<String> {
     let format = Format::of(arguments)?;
     let master = master_keys(arguments)?;
     let backup = Backup::open_with(file.as_ref(), Digest::Ignored, master.as_ref(), &mut |_| {})?;
-    let mut checkpoint = CheckpointWriter::new(backup.view, ClusterId::default())?;
+    let view = keyspaces::described(backup.view, arguments)?;
+    let mut checkpoint = CheckpointWriter::new(view, ClusterId::default())?;
     let mut engine = Box::new(MemoryEngine::new());
     restore(&mut || checkpoint.next_chunk(), &mut *engine).context("load the snapshot")?;
     let state = State::open(engine, Quota(None)).context("load the snapshot")?;

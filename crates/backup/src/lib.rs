@@ -7,6 +7,7 @@
 //! metastore snapshot restore FILE --data-dir DIR …    the first data directory of a member of a new cluster
 //! metastore snapshot list    STORE                    the scheduled backups in a directory or bucket
 //! metastore snapshot restore STORE --revision N …     the same from them, at any revision
+//! metastore snapshot export  FILE|STORE OUT …         one keyspace as a file of etcd
 //! metastore import --from-snapshot FILE …             the same, with progress
 //! metastore import --from-data-dir DIR  …             the same from the directory of an etcd that does not run
 //! ```
@@ -19,7 +20,9 @@ mod archived;
 mod arguments;
 mod etcd_member;
 mod etcdutl_log;
+mod export;
 mod hash;
+mod keyspaces;
 mod log_request;
 mod migrate;
 pub mod offline;
@@ -27,6 +30,7 @@ mod opened;
 mod progress;
 mod replay;
 mod restore;
+mod snapshot_file;
 mod source;
 mod status;
 mod takeover;
@@ -85,6 +89,7 @@ fn run_command(words: &[String]) -> anyhow::Result<String> {
         ["snapshot", "status", ..] => status::run,
         ["snapshot", "restore", ..] => restore::restore_snapshot,
         ["snapshot", "list", ..] => archived::list,
+        ["snapshot", "export", ..] => export::run,
         ["hashkv", ..] => hash::run,
         ["import", ..] => restore::import,
         // Only `etcdutl` has these.
@@ -104,12 +109,14 @@ Usage:
 
   metastore snapshot status FILE
     Print hash, revision, keys and size of a snapshot.
+      --keyspace                  The keyspace to describe (default \"default\")
       -w, --write-out simple|json|table|fields
 
   metastore hashkv FILE
     Print the hash of the keys in a snapshot, its revision, and the last compaction in it.
     A member with the same data has the same hash: see `metastorectl endpoint hashkv`.
       --rev                       Hash the history up to this revision
+      --keyspace                  The keyspace to hash (default \"default\")
       -w, --write-out simple|json|table|fields
 
   metastore snapshot restore FILE --data-dir DIR
@@ -119,12 +126,17 @@ Usage:
     Print what the scheduled backups in a directory or in s3://bucket/path can restore.
 
   metastore snapshot restore STORE --data-dir DIR
-    Restore their newest state, or another one:
-      --revision       The state at this revision
+    Restore their newest state with all keyspaces, or another one:
+      --revision       The state at this revision of the keyspace default
       --time           The last backup at or before this time, such as 2026-12-22T05:07:33Z
       --from-cluster   Id of the cluster, if there are several
       --backup-request-timeout, --backup-retry-timeout
                        Timeouts of S3, as for a member
+
+  metastore snapshot export FILE|STORE OUT
+    Save one keyspace as a snapshot of etcd, for `metastorectl keyspace restore`. A store takes the flags above, and also has
+    deleted keyspaces.
+      --keyspace       Its name (default \"default\"). --revision is one of this keyspace
 
 All commands above read encrypted backups with --encryption-key-file or --encryption-key-command.
 

@@ -1,5 +1,6 @@
 //! A backup that is open, and the keys to open one.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -7,8 +8,8 @@ use std::time::SystemTime;
 
 use anyhow::Result;
 use member::encryption_key;
-use state::Revision;
 use state::engine::EngineView;
+use state::{KeyspaceId, Revision};
 use storage::encryption::MasterKeys;
 use storage::restore::Backup;
 
@@ -28,8 +29,8 @@ pub(super) struct Opened {
     pub(super) _copies: Option<Copies>,
     /// When the state was current, if the source says it.
     pub(super) as_of: Option<SystemTime>,
-    /// The newest revision of the old cluster, if the source says it.
-    pub(super) newest: Option<Revision>,
+    /// The newest revision of each keyspace in the old cluster, if the source says it.
+    pub(super) newest: BTreeMap<KeyspaceId, Revision>,
 }
 
 impl Opened {
@@ -41,8 +42,23 @@ impl Opened {
             _lock: None,
             _copies: None,
             as_of: None,
-            newest: None,
+            newest: BTreeMap::new(),
         }
+    }
+
+    pub(super) fn warn(&mut self, text: &str) {
+        let earlier = self.warning.take().map(|earlier| earlier + "\nwarning: ");
+        self.warning = Some(earlier.unwrap_or_default() + text);
+    }
+
+    /// The end of a line that says when the state was current, if that is known.
+    pub(super) fn as_of_text(&self) -> String {
+        let as_of = self.as_of.map(humantime::format_rfc3339_seconds);
+        as_of.map_or(String::new(), |time| format!(", as of {time}"))
+    }
+
+    pub(super) fn warning_lines(&self) -> String {
+        self.warning.as_ref().map_or(String::new(), |text| format!("warning: {text}\n"))
     }
 
     /// All data of the source.

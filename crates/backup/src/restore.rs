@@ -8,12 +8,14 @@
 use std::num::NonZeroU32;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use config::Config;
 use member::{directory, encryption_key, engines};
 use sha1::{Digest as _, Sha1};
+use state::ClusterId;
+use state::catalog::Catalog;
 use state::checkpoint::CheckpointHeader;
-use state::{ClusterId, Revision};
+use storage::archive::tables_digest;
 use storage::data_dir::{DataDir, Stamp};
 use storage::encryption::MasterKeys;
 use storage::restore::{
@@ -21,6 +23,7 @@ use storage::restore::{
 };
 
 use super::arguments::{Arguments, BadArguments, KEY_FLAGS, MEMBER_FLAGS};
+use super::keyspaces::require_tenants;
 use super::opened::Opened;
 use super::progress::Reporter;
 use super::replay::Replayed;
@@ -81,13 +84,19 @@ pub(super) fn write_data_dir(
     report: &mut dyn FnMut(Progress),
 ) -> Result<String> {
     let bootstrap = config.initial_cluster.bootstrap()?;
+    require_tenants(&*opened.view())?;
     let cluster = cluster_id(bootstrap.cluster_id, opened, bump, purpose)?;
     let state = RestoredState::new(opened.view(), &bootstrap.members, bump);
     let mut state = state.context("read the backup")?;
+    let tenant_count = state.view().keyspaces().len();
     if purpose == Purpose::Follow {
+        ensure!(
+            tenant_count == 0,
+            "--follow follows one keyspace, and the backup has several: choose one with `metastore snapshot export`"
+        );
         state = state.following()?;
     }
-    refuse_low_bump(bump, state.revision(), opened.newest)?;
+    refuse_low_bump(bump, &state, opened)?;
     let member = NewMember {
         location: directory::location(config),
         stamp: Stamp::new(engines::name(config.engine), cluster, bootstrap.member_id),
@@ -100,7 +109,7 @@ pub(super) fn write_data_dir(
         restore(&state, &member, report)?;
     }
     let done = if is_dry_run { "would create" } else { "created" };
-    Ok(format!("{done} {}", summary(&member, opened, state.revision().0)))
+    Ok(format!("{done} {}", summary(&member, opened, state.revision().0, tenant_count)))
 }
 
 /// Differs from log to log.
@@ -108,23 +117,25 @@ pub(super) fn salt() -> u32 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().subsec_nanos()
 }
 
-fn summary(member: &NewMember<'_>, opened: &Opened, revision: i64) -> String {
+fn summary(member: &NewMember<'_>, opened: &Opened, revision: i64, tenant_count: usize) -> String {
     let origin = match opened.backup.format {
         BackupFormat::Etcd => "etcd",
         BackupFormat::MetaStore => "MetaStore",
     };
-    let as_of = opened.as_of.map(humantime::format_rfc3339_seconds);
-    let as_of = as_of.map_or(String::new(), |time| format!(", as of {time}"));
+    let as_of = opened.as_of_text();
+    let tenants = match tenant_count {
+        0 => String::new(),
+        count => format!("keyspaces besides default: {count}\n"),
+    };
     let log = opened.replayed.as_ref().map_or(String::new(), |replayed| {
         let Replayed { requests, last_entry, .. } = replayed;
         format!(
             "its log had {requests} requests that its database lacked, up to entry {last_entry}\n"
         )
     });
-    let warning =
-        opened.warning.as_ref().map_or(String::new(), |text| format!("warning: {text}\n"));
+    let warning = opened.warning_lines();
     format!(
-        "{} from a backup of {origin}: member {:x} of cluster {:x}, revision {revision}{as_of}\n{log}{warning}",
+        "{} from a backup of {origin}: member {:x} of cluster {:x}, revision {revision}{as_of}\n{tenants}{log}{warning}",
         member.location.path.display(),
         member.stamp.member.0,
         member.stamp.cluster.0,
@@ -141,17 +152,28 @@ fn revision_bump(arguments: &Arguments) -> Result<RevisionBump, BadArguments> {
 }
 
 /// Scheduled backups know what clients have seen.
-fn refuse_low_bump(
-    bump: RevisionBump,
-    revision: Revision,
-    newest: Option<Revision>,
-) -> Result<(), BadArguments> {
-    match newest {
-        Some(newest) if bump.0.is_some() && revision <= newest => Err(BadArguments(format!(
-            "--bump-revision leads to {revision}, but clients have seen {newest}: leave out more revisions"
-        ))),
-        _ => Ok(()),
+fn refuse_low_bump(bump: RevisionBump, state: &RestoredState, opened: &Opened) -> Result<()> {
+    if bump.0.is_none() {
+        return Ok(());
     }
+    let view = state.view();
+    let catalog = Catalog::read(&*view)?;
+    for (&id, &newest) in &opened.newest {
+        let (revision, place) = match catalog.get(id).filter(|_| !id.is_default()) {
+            Some(tenant) => {
+                let header = CheckpointHeader::of(&*view.keyspace(id), ClusterId::default())?;
+                (header.revision, format!(" in keyspace {}", tenant.name))
+            }
+            None => (state.revision(), String::new()),
+        };
+        ensure!(
+            revision > newest,
+            BadArguments(format!(
+                "--bump-revision leads to {revision}{place}, but clients have seen {newest}: leave out more revisions"
+            ))
+        );
+    }
+    Ok(())
 }
 
 pub(super) fn cluster_id(
@@ -170,6 +192,14 @@ pub(super) fn cluster_id(
     let bump = bump.0.map_or(0, NonZeroU32::get);
     for number in [computed.0, applied, header.revision.0.cast_unsigned(), u64::from(bump)] {
         sum.update(number.to_be_bytes());
+    }
+    // The scheduled backups of a tenant go on while those of `default` stay the same.
+    let view = opened.view();
+    for id in view.keyspaces() {
+        let tenant = view.keyspace(id);
+        sum.update(id.0.to_be_bytes());
+        sum.update(CheckpointHeader::of(&*tenant, ClusterId::default())?.revision.0.to_be_bytes());
+        sum.update(tables_digest(&*tenant)?.to_be_bytes());
     }
     if purpose == Purpose::Follow {
         sum.update("follow");

@@ -14,6 +14,7 @@ use storage::etcd::EtcdStatus;
 use storage::restore::{Backup, Digest};
 
 use super::arguments::Arguments;
+use super::keyspaces;
 use super::opened::master_keys;
 use super::write_out::{Column, Format};
 
@@ -31,7 +32,9 @@ pub(super) fn run(arguments: &Arguments) -> Result<String> {
     let file = arguments.only_file("snapshot status")?;
     let format = Format::of(arguments)?;
     let master = master_keys(arguments)?;
-    let backup = Backup::open_with(file.as_ref(), Digest::Ignored, master.as_ref(), &mut |_| {})?;
+    let mut backup =
+        Backup::open_with(file.as_ref(), Digest::Ignored, master.as_ref(), &mut |_| {})?;
+    backup.view = keyspaces::described(backup.view, arguments)?;
     let status = status(&backup)?;
     let columns = [
         Column::new("HASH", "Hash", status.hash).shown_as(format!("{:x}", status.hash)),

@@ -1,5 +1,6 @@
 //! Writes the full backups, and deletes those that are no longer kept.
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -11,35 +12,53 @@ use state::mvcc::index::HistoryHold;
 use storage::archive::{BackupName, Retention};
 use telemetry::metrics::METRICS;
 
-use super::{Archiver, BACKUP_POLL, now_ms};
+use super::{Archiver, Position, now_ms};
+
+/// Decides when the next full backup of a keyspace is due.
+#[derive(Default)]
+pub(super) struct FullSchedule {
+    /// When the last one was written, as far as this member knows.
+    last_ms: Cell<Option<u64>>,
+    /// What the last one of this member contains.
+    saved: Cell<Option<Position>>,
+    /// The end of the pause after a failure.
+    retry: Cell<Option<Instant>>,
+    /// The last one was written to an empty directory.
+    pub(super) was_first: Cell<bool>,
+}
+
+impl FullSchedule {
+    /// Lets the next turn look at the store.
+    pub(super) fn forget(&self) {
+        self.last_ms.set(None);
+        self.saved.set(None);
+    }
+}
 
 impl Archiver {
-    /// Writes full backups until the member stops.
-    pub(super) async fn write_fulls(&self) {
-        // When the last one was written, as far as this member knows.
-        let mut last_ms = None;
-        let mut retry = Instant::now();
-        loop {
-            tokio::time::sleep(BACKUP_POLL).await;
-            if !self.is_writer() {
-                // Another member writes them.
-                last_ms = None;
-                continue;
-            }
-            let is_due =
-                last_ms.is_none_or(|last_ms| !self.is_recent(last_ms)) || self.needs_full_backup();
-            if !is_due || Instant::now() < retry {
-                continue;
-            }
-            match self.write_full_if_due().await {
-                Ok(written_ms) => last_ms = Some(written_ms),
-                Err(error) => {
-                    tracing::warn!(
-                        "failed to write a full backup or to delete old ones: {error:#}"
-                    );
-                    METRICS.backup("full", false);
-                    retry = Instant::now() + self.settings.failure_pause;
-                }
+    /// Writes a full backup if one is due. Otherwise it sends no request to the store.
+    pub(super) async fn poll_full(&self) {
+        let schedule = &self.fulls;
+        if !self.is_writer() || self.is_deleted() {
+            // Another member writes them, or nobody.
+            return schedule.forget();
+        }
+        let is_old = schedule.last_ms.get().is_none_or(|last_ms| !self.is_recent(last_ms));
+        let is_idle = || self.label.is_some() && schedule.saved.get() == Some(self.position());
+        let is_due = is_old && !is_idle() || self.needs_full_backup();
+        if !is_due || schedule.retry.get().is_some_and(|retry| Instant::now() < retry) {
+            return;
+        }
+        match self.write_full_if_due().await {
+            Ok(written_ms) => schedule.last_ms.set(Some(written_ms)),
+            Err(error) => {
+                tracing::warn!(
+                    keyspace = self.tenant_name(),
+                    "failed to write a full backup or to delete old ones: {error:#}"
+                );
+                METRICS.backup("full", false);
+                schedule.saved.set(None);
+                schedule.retry.set(Some(Instant::now() + self.settings.failure_pause));
             }
         }
     }
@@ -67,6 +86,7 @@ impl Archiver {
                     && !self.check_continued(newest).await?
                 {
                     tracing::warn!(
+                        keyspace = self.tenant_name(),
                         backup = %newest,
                         "the last backup needs another key or a newer release: a full one follows"
                     );
@@ -75,7 +95,9 @@ impl Archiver {
                 if self.settings.increment_interval.is_some() {
                     self.last_saved().await?;
                 }
-                self.write_full().await?.time_ms
+                let written = self.write_full().await?;
+                self.fulls.was_first.set(backups.is_empty());
+                written.time_ms
             }
         };
         self.delete_expired().await?;
@@ -83,17 +105,26 @@ impl Archiver {
     }
 
     async fn write_full(&self) -> Result<BackupName> {
+        if let Some(label) = &self.label {
+            self.folder.write_label(label).await?;
+        }
+        let position = self.position();
         let (view, hold) = self.held_state()?;
         let cluster = self.folder.cluster();
         let name = BackupName::full(&CheckpointHeader::of(&*view, cluster)?, now_ms());
         let checkpoint = CheckpointWriter::new(view, cluster)?;
         self.folder.write(&name, checkpoint, self.master_keys().as_ref()).await?;
         self.written_full.set(Some(name));
+        self.fulls.saved.set(Some(position));
         if self.settings.increment_interval.is_some() {
             self.history.borrow_mut().begin(hold);
         }
         METRICS.backup("full", true);
-        tracing::info!(revision = name.revision.0, "wrote a full backup");
+        tracing::info!(
+            keyspace = self.tenant_name(),
+            revision = name.revision.0,
+            "wrote a full backup"
+        );
         Ok(name)
     }
 
@@ -119,10 +150,11 @@ impl Archiver {
             }
         }
         if deleted > 0 {
-            tracing::info!(count = deleted, "deleted old backups");
+            tracing::info!(keyspace = self.tenant_name(), count = deleted, "deleted old backups");
         }
         if kept > 0 {
             tracing::warn!(
+                keyspace = self.tenant_name(),
                 count = kept,
                 "old backups cannot be read, or need another key or a newer release: delete them by hand"
             );
@@ -151,7 +183,7 @@ impl Archiver {
             let revision = reader.revision();
             let Some(hold) = reader.hold_after(revision) else { continue };
             if let Some(view) = reader.held_view(&hold) {
-                return Ok((view, hold));
+                return Ok((self.own_part(view)?, hold));
             }
         }
         bail!("the data is compacted faster than it can be read")

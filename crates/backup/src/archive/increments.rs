@@ -1,69 +1,70 @@
 //! Writes the increments.
 
+use std::cell::Cell;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use state::Revision;
 use state::checkpoint::{CheckpointHeader, CheckpointWriter};
 use state::engine::EngineView;
 use state::mvcc::index::HistoryHold;
-use state::{LogIndex, Revision};
 use storage::archive::{BackupName, Increment, tables_digest};
 use telemetry::metrics::METRICS;
 
 use super::store::Stored;
-use super::{Archiver, now_ms};
-use crate::archive::BACKUP_POLL;
+use super::{Archiver, Position, now_ms};
 
 /// The state that was saved last.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Saved {
-    revision: Revision,
-    applied: LogIndex,
+    position: Position,
     tables: u32,
 }
 
-impl Archiver {
-    /// Writes increments until the member stops.
-    pub(super) async fn write_increments(&self) {
-        let Some(interval) = self.settings.increment_interval else { return };
-        let (mut saved, mut due, mut is_failing) = (None, Instant::now(), false);
-        loop {
-            tokio::time::sleep(BACKUP_POLL.min(interval)).await;
-            if Instant::now() < due && !self.delays_compaction() {
-                continue;
-            }
-            match self.write_increment(&mut saved).await {
-                Ok(()) => is_failing = false,
-                Err(error) => {
-                    // Once is enough: the metric continues to count.
-                    if !std::mem::replace(&mut is_failing, true) {
-                        tracing::warn!("failed to write an increment of the backups: {error:#}");
-                    }
-                    METRICS.backup("increment", false);
-                }
-            }
-            due = Instant::now() + interval;
-        }
-    }
+/// Decides when the next increment of a keyspace is due.
+#[derive(Default)]
+pub(super) struct IncrementSchedule {
+    saved: Cell<Option<Saved>>,
+    due: Cell<Option<Instant>>,
+    is_failing: Cell<bool>,
+}
 
-    /// Lets no compaction wait for too long, even while a store does not answer.
-    pub(super) async fn limit_delays(&self) {
-        let Some(interval) = self.settings.increment_interval else { return };
-        loop {
-            tokio::time::sleep(BACKUP_POLL.min(interval)).await;
-            self.limit_delay();
+impl Archiver {
+    /// Writes an increment if one is due. That of a deleted keyspace is due at once.
+    pub(super) async fn poll_increment(&self, interval: Duration) {
+        let schedule = &self.increments;
+        let is_early = schedule.due.get().is_some_and(|due| Instant::now() < due);
+        if is_early && !self.delays_compaction() && !self.is_deleted() {
+            return;
         }
+        let mut saved = schedule.saved.get();
+        match self.write_increment(&mut saved).await {
+            Ok(()) => schedule.is_failing.set(false),
+            Err(error) => {
+                // Once is enough: the metric continues to count.
+                if !schedule.is_failing.replace(true) {
+                    tracing::warn!(
+                        keyspace = self.tenant_name(),
+                        "failed to write an increment of the backups: {error:#}"
+                    );
+                }
+                METRICS.backup("increment", false);
+            }
+        }
+        schedule.saved.set(saved);
+        schedule.due.set(Some(Instant::now() + interval));
     }
 
     fn delays_compaction(&self) -> bool {
         self.history.borrow().delays_compaction(self.handle.reader())
     }
 
-    fn limit_delay(&self) {
+    pub(super) fn limit_delay(&self) {
         let delay_max = self.settings.compaction_delay_max;
         if self.history.borrow_mut().limit_delay(self.handle.reader(), delay_max) {
             tracing::warn!(
+                keyspace = self.tenant_name(),
                 "compaction no longer waits for the backups: the next one must be a full one, and revisions that are compacted \
                  before it cannot be restored"
             );
@@ -74,9 +75,7 @@ impl Archiver {
     /// it holds back no more than necessary.
     pub(super) async fn write_increment(&self, last: &mut Option<Saved>) -> Result<()> {
         let reader = self.handle.reader();
-        let (revision, applied) = (reader.revision(), reader.published().applied);
-        let is_saved =
-            last.is_some_and(|last| (last.revision, last.applied) == (revision, applied));
+        let is_saved = last.is_some_and(|last| last.position == self.position());
         let is_held = self.history.borrow().hold().is_some();
         if is_saved || is_held && !self.is_writer() && !self.delays_compaction() {
             return Ok(());
@@ -89,11 +88,13 @@ impl Archiver {
             self.history.borrow_mut().require_full_backup();
             return Ok(());
         }
+        let applied = self.position().applied;
         let Some((view, held_after)) = self.held_view() else { return Ok(()) };
-        let header = CheckpointHeader::of(&*view, self.folder.cluster())?;
-        let (revision, applied) = (header.revision, header.applied_index);
-        let now = Saved { revision, applied, tables: tables_digest(&*view)? };
-        let is_same = |last: Saved| (last.revision, last.tables) == (now.revision, now.tables);
+        let view = self.own_part(view)?;
+        let revision = CheckpointHeader::of(&*view, self.folder.cluster())?.revision;
+        let now =
+            Saved { position: Position { revision, applied }, tables: tables_digest(&*view)? };
+        let is_same = |last: Saved| (last.position.revision, last.tables) == (revision, now.tables);
         if !last.is_some_and(is_same) {
             // While the last backup was read, a later hold may have replaced the one after it.
             let increment = Increment::new(view, continued.revision.max(held_after))?;

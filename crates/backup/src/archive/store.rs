@@ -27,6 +27,7 @@ use storage::archive::{BackupCheck, BackupContent, BackupName, BadBackup};
 use storage::encryption::MasterKeys;
 
 use super::http::Connector;
+use super::label::{KeyspaceLabel, LABEL_PREFIX};
 use super::proxy::Proxies;
 
 /// The beginning of a backup that shows which key and which release it needs.
@@ -56,7 +57,7 @@ pub struct BackupStore {
     directory: Option<PathBuf>,
 }
 
-/// The backups of one cluster.
+/// The backups of one keyspace of a cluster.
 #[derive(Debug)]
 pub struct BackupFolder {
     store: BackupStore,
@@ -119,7 +120,7 @@ impl BackupStore {
         Ok(BackupStore { store: Arc::new(store), prefix, directory: None })
     }
 
-    /// The clusters that have backups.
+    /// The clusters that have backups, and the ids of tenants that look like clusters.
     ///
     /// # Errors
     /// The store cannot be read.
@@ -170,6 +171,22 @@ impl BackupFolder {
         let names = files
             .try_filter_map(async |file| Ok(file.location.filename().and_then(BackupName::parse)));
         names.try_collect().await.with_context(|| format!("list the backups in {folder}"))
+    }
+
+    /// `None` unless these are the backups of a tenant.
+    pub(crate) async fn label(&self) -> Result<Option<KeyspaceLabel>> {
+        let (folder, offset) = (self.path(), self.path().join(LABEL_PREFIX));
+        let files = self.store.store.list_with_offset(Some(&folder), &offset);
+        let files: Vec<_> = files.try_collect().await.with_context(|| format!("list {folder}"))?;
+        let mut labels =
+            files.iter().filter_map(|file| KeyspaceLabel::parse(file.location.filename()?));
+        Ok(labels.find(|label| label.directory() == self.cluster))
+    }
+
+    pub(super) async fn write_label(&self, label: &KeyspaceLabel) -> Result<()> {
+        let path = self.path().join(label.to_string());
+        let written = self.store.store.put(&path, PutPayload::new()).await;
+        written.map(drop).with_context(|| format!("write {path}"))
     }
 
     /// Writes a backup, and reads it back. It is encrypted if there are keys.

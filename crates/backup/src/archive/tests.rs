@@ -1,5 +1,7 @@
 //! Backups of a real member.
 
+mod tenants;
+
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::path::Path;

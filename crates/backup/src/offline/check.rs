@@ -59,6 +59,10 @@ fn check_state(member: &StoppedMember, text: &mut String) -> Result<u64> {
     let state = State::open(opened.engine, Quota(None)).context("open it")?;
     let (revision, applied) = (state.reader().revision().0, state.applied().0);
     writeln!(text, "saved state: revision {revision}, entry {applied}")?;
+    let tenant_count = state.reader().tenants().len();
+    if tenant_count > 0 {
+        writeln!(text, "keyspaces besides default: {tenant_count}")?;
+    }
     if damaged > 0 {
         writeln!(text, "{damaged} newer snapshots are damaged; the log replaces them")?;
     }

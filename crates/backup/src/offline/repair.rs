@@ -3,14 +3,13 @@
 //! ```text
 //! saved state ─▶ entries of the log, up to the first damaged one ─▶ backup in the format of etcd
 //! ```
+//!
+//! That format has no place for keyspaces, so a cluster that has used them is saved as a checkpoint.
 
-use std::fs::{File, OpenOptions};
-use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result};
 use config::Engine;
 use member::engines::{self, Installer, OpenEngine};
 use member::open::engine_state;
@@ -20,16 +19,18 @@ use node::replay::ReplayedState;
 use node::snapshots::due_at_startup;
 use node::wal::CheckedLog;
 use node::wal::replay::Place;
-use sha2::{Digest as _, Sha256};
-use state::State;
 use state::alarms::Quota;
+use state::checkpoint::CheckpointWriter;
 use state::engine::EngineView;
+use state::schema::Table;
+use state::{ClusterId, State};
 use storage::data_dir::Stamp;
 use storage::etcd::EtcdImage;
 
 use super::StoppedMember;
 use super::log_files::{LogFiles, damaged_place};
 use crate::arguments::Arguments;
+use crate::snapshot_file;
 
 pub(super) fn run(arguments: &Arguments) -> Result<String> {
     let file = Path::new(arguments.only_file("repair")?);
@@ -51,7 +52,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<String> {
         state = replay(&member, log, state, older)?;
     }
     let revision = state.reader().revision();
-    write(state.reader().engine_view(), file)?;
+    write(state.reader().engine_view(), member.stamp().cluster, file)?;
     let loss =
         damage.map(|place| format!("The log is damaged: {place}. Later changes are lost.\n"));
     let (loss, revision, file) = (loss.unwrap_or_default(), revision.0, file.display());
@@ -107,24 +108,11 @@ fn replay(
     replayed.finish().context("replay the log")
 }
 
-/// Writes a database of etcd with its checksum, as `etcdctl snapshot save` does.
-fn write(view: Arc<dyn EngineView>, path: &Path) -> Result<()> {
-    if path.exists() {
-        bail!("{} exists already", path.display());
+fn write(view: Arc<dyn EngineView>, cluster: ClusterId, path: &Path) -> Result<()> {
+    if view.content_size().tables[Table::Keyspace.position()].entries > 0 {
+        let mut checkpoint = CheckpointWriter::new(view, cluster)?;
+        return snapshot_file::write(path, &mut || checkpoint.next_chunk());
     }
     let mut image = EtcdImage::new(view)?;
-    let mut write = |file: &mut File| -> Result<()> {
-        let mut sum = Sha256::new();
-        while let Some(chunk) = image.next_chunk()? {
-            sum.update(&chunk);
-            file.write_all(&chunk)?;
-        }
-        file.write_all(&sum.finalize())?;
-        Ok(file.sync_all()?)
-    };
-    // It contains all secrets of the cluster.
-    let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
-    file.map_err(anyhow::Error::new)
-        .and_then(|mut file| write(&mut file))
-        .with_context(|| format!("write {}", path.display()))
+    snapshot_file::write(path, &mut || image.next_chunk())
 }

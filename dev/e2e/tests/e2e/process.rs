@@ -26,6 +26,7 @@ mod guesses;
 mod handover;
 mod http;
 mod keyspaces;
+mod keyspace_backups;
 mod leftovers;
 mod listeners;
 mod locks;

@@ -1,0 +1,113 @@
+//! The archivers of all keyspaces, which begin and end with the catalog.
+//!
+//! They take turns: one full backup and one increment are written at a time, and three timers serve any number of keyspaces. The
+//! turn of an idle keyspace reads a few values in memory.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use state::KeyspaceId;
+use state::catalog::Catalog;
+
+use super::store::BackupStore;
+use super::{Archiver, BACKUP_POLL};
+
+pub(super) struct Archivers {
+    store: BackupStore,
+    default: Rc<Archiver>,
+    tenants: RefCell<BTreeMap<KeyspaceId, Rc<Archiver>>>,
+    /// Each of its serving tenants has got an archiver.
+    catalog: RefCell<Arc<Catalog>>,
+}
+
+impl Archivers {
+    pub(super) fn new(default: Archiver, store: BackupStore) -> Archivers {
+        let (tenants, catalog) = Default::default();
+        Archivers { store, default: Rc::new(default), tenants, catalog }
+    }
+
+    /// Writes backups until the member stops.
+    pub(super) async fn run(&self) {
+        tokio::join!(self.write_fulls(), self.write_increments(), self.limit_delays());
+    }
+
+    async fn write_fulls(&self) {
+        loop {
+            tokio::time::sleep(BACKUP_POLL).await;
+            self.poll_fulls().await;
+        }
+    }
+
+    async fn write_increments(&self) {
+        let Some(interval) = self.default.settings.increment_interval else { return };
+        loop {
+            tokio::time::sleep(BACKUP_POLL.min(interval)).await;
+            self.poll_increments().await;
+        }
+    }
+
+    /// Lets no compaction wait for too long, even while a store does not answer.
+    async fn limit_delays(&self) {
+        let Some(interval) = self.default.settings.increment_interval else { return };
+        loop {
+            tokio::time::sleep(BACKUP_POLL.min(interval)).await;
+            self.default.limit_delay();
+            self.tenants.borrow().values().for_each(|tenant| tenant.limit_delay());
+        }
+    }
+
+    pub(super) async fn poll_fulls(&self) {
+        self.default.poll_full().await;
+        if self.default.fulls.was_first.take() {
+            // The store may have been emptied, which an idle tenant would never notice.
+            self.tenants.borrow().values().for_each(|tenant| tenant.fulls.forget());
+        }
+        for id in self.tenant_ids() {
+            if let Some(tenant) = self.tenant(id) {
+                tenant.poll_full().await;
+            }
+        }
+        if self.default.settings.increment_interval.is_none() {
+            self.tenants.borrow_mut().retain(|_, tenant| !tenant.is_deleted());
+        }
+    }
+
+    pub(super) async fn poll_increments(&self) {
+        let Some(interval) = self.default.settings.increment_interval else { return };
+        self.default.poll_increment(interval).await;
+        for id in self.tenant_ids() {
+            let Some(tenant) = self.tenant(id) else { continue };
+            // One more increment saves its last state. It is not repeated: the archiver keeps the deleted data alive.
+            let is_deleted = tenant.is_deleted();
+            tenant.poll_increment(interval).await;
+            if is_deleted {
+                self.tenants.borrow_mut().remove(&id);
+            }
+        }
+    }
+
+    fn tenant(&self, id: KeyspaceId) -> Option<Rc<Archiver>> {
+        self.tenants.borrow().get(&id).cloned()
+    }
+
+    /// The tenants that have an archiver, after those that are new have got one.
+    pub(super) fn tenant_ids(&self) -> Vec<KeyspaceId> {
+        let Archiver { settings, handle, data_dir, .. } = &*self.default;
+        let (catalog, mut tenants) = (handle.catalog(), self.tenants.borrow_mut());
+        if !Arc::ptr_eq(&catalog, &self.catalog.replace(Arc::clone(&catalog))) {
+            let serving = catalog.tenants().filter(|tenant| !tenant.is_restoring);
+            for id in serving.map(|tenant| tenant.keyspace_id()) {
+                if !tenants.contains_key(&id)
+                    && let Some(handle) = handle.in_keyspace(id)
+                {
+                    let (settings, data_dir) = (settings.clone(), Arc::clone(data_dir));
+                    let archiver = Archiver::new(settings, handle, data_dir, &self.store);
+                    tenants.insert(id, Rc::new(archiver));
+                }
+            }
+        }
+        tenants.keys().copied().collect()
+    }
+}

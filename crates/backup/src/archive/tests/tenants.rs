@@ -1,0 +1,187 @@
+//! Backups of a member with tenants, and the commands that read them.
+
+use state::KeyspaceId;
+use state::command::LeaseGrant;
+use state::command::keyspace::{Configure, DeleteInSteps, KeyspaceOperation};
+use storage::restore::{Backup, Digest};
+
+use super::super::archivers::Archivers;
+use super::super::now_ms;
+use super::*;
+
+/// A member that writes its backups when the test says so.
+struct Cluster {
+    archived: Archived,
+    archivers: Archivers,
+    store: BackupStore,
+    output: tempfile::TempDir,
+}
+
+impl Cluster {
+    async fn start(interval: Duration) -> Cluster {
+        let archived = Archived::start(|settings| {
+            settings.interval = interval;
+            settings.increment_interval = Some(Duration::ZERO);
+        })
+        .await;
+        let store = BackupStore::open(&archived.settings.store, archived.settings.timeouts);
+        let store = store.expect("it exists");
+        let archivers = Archivers::new(archived.archiver(), store.clone());
+        Cluster { archived, archivers, store, output: tempfile::tempdir().expect("a directory") }
+    }
+
+    async fn create(&self, name: &str) -> KeyspaceId {
+        let configure = Configure { name: name.to_owned(), ..Configure::default() };
+        self.archived.member.propose(KeyspaceOperation::Create(configure).into()).await;
+        self.archived.member.handle.catalog().id_of(name).expect("created")
+    }
+
+    async fn propose(&self, id: KeyspaceId, operation: Operation) {
+        self.archived.member.propose(operation.in_keyspace(id)).await;
+    }
+
+    async fn put(&self, id: KeyspaceId, value: &'static str) {
+        let put = Put { key: "key".into(), value: value.into(), ..Put::default() };
+        self.propose(id, Operation::Put(put)).await;
+    }
+
+    /// Returns a time after these backups and before all later ones.
+    async fn back_up(&self) -> String {
+        self.archivers.poll_fulls().await;
+        self.archivers.poll_increments().await;
+        let time_ms = now_ms();
+        while now_ms() <= time_ms {
+            tokio::task::yield_now().await;
+        }
+        let time = std::time::UNIX_EPOCH + Duration::from_millis(time_ms);
+        humantime::format_rfc3339_millis(time).to_string()
+    }
+
+    fn folder(&self, id: KeyspaceId) -> BackupFolder {
+        self.store.folder(self.archived.folder.cluster().of_keyspace(id))
+    }
+
+    /// The output of a command, or its error. It has a runtime of its own.
+    fn run(&self, line: &str) -> String {
+        let line = line.replace("STORE", &self.archived.settings.store);
+        let line = line.replace("OUT", self.output.path().join("out").to_str().expect("a text"));
+        let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
+        let result = std::thread::spawn(move || crate::run_command(&words)).join();
+        result.expect("no panic").unwrap_or_else(|error| format!("Error: {error:#}"))
+    }
+
+    #[track_caller]
+    fn prints(&self, line: &str, part: &str) {
+        let output = self.run(line);
+        assert!(output.contains(part), "{line}: {output}");
+    }
+
+    /// The value of the key in an export of `shop`.
+    fn exported(&self, flags: &str) -> Option<Bytes> {
+        self.prints(format!("snapshot export STORE OUT --keyspace shop {flags}").trim(), "saved");
+        let file = self.output.path().join("out");
+        let backup = Backup::open(&file, Digest::Required).expect("sound");
+        assert!(backup.etcd.is_some());
+        std::fs::remove_file(file).expect("it exists");
+        values(&*backup.view, Revision(1000)).remove(&b"key"[..])
+    }
+}
+
+const NEVER: Duration = Duration::from_secs(3600);
+
+#[tokio::test]
+async fn a_tenant_is_exported_after_it_was_deleted_and_its_name_was_reused() {
+    let cluster = Cluster::start(NEVER).await;
+    let first = cluster.create("shop").await;
+    cluster.put(first, "1").await;
+    let early = cluster.back_up().await;
+    cluster.put(first, "2").await;
+    cluster.put(first, "3").await;
+    cluster.archived.member.propose(KeyspaceOperation::Delete("shop".to_owned()).into()).await;
+    let deleted = cluster.back_up().await;
+    assert_eq!(cluster.archivers.tenant_ids(), []);
+    assert_eq!(cluster.exported(""), Some("3".into()), "its last state was saved");
+    assert_eq!(cluster.exported("--revision 3"), Some("2".into()));
+
+    cluster.put(cluster.create("shop").await, "new").await;
+    cluster.back_up().await;
+    assert_eq!(cluster.exported(""), Some("new".into()));
+    assert_eq!(cluster.exported(&format!("--time {early}")), Some("1".into()));
+    assert_eq!(cluster.exported(&format!("--time {deleted}")), Some("3".into()));
+    assert_eq!(cluster.run("snapshot list STORE").matches("keyspace shop (").count(), 2);
+    cluster.prints("snapshot export STORE OUT --keyspace shoe", "but of: default, shop");
+    cluster.prints("snapshot restore STORE --data-dir OUT --dry-run", "besides default: 1\n");
+}
+
+#[tokio::test]
+async fn an_idle_tenant_does_not_touch_the_store() {
+    let cluster = Cluster::start(Duration::ZERO).await;
+    let id = cluster.create("shop").await;
+    cluster.put(id, "1").await;
+    cluster.back_up().await;
+    // Any turn that looked at the store would write a full backup.
+    let folder = cluster.folder(id);
+    for name in folder.list().await.expect("a list") {
+        folder.delete(&name).await.expect("deleted");
+    }
+    for _ in 0..3 {
+        cluster.put(KeyspaceId::DEFAULT, "busy").await;
+        cluster.back_up().await;
+    }
+    assert_eq!(folder.list().await.expect("a list"), []);
+    // The revision stays the same.
+    cluster
+        .propose(id, Operation::LeaseGrant(LeaseGrant { id: 7, ttl_s: 600, ttl_min_s: 0 }))
+        .await;
+    cluster.back_up().await;
+    assert_eq!(cluster.exported(""), Some("1".into()));
+}
+
+#[tokio::test]
+async fn a_deletion_in_steps_is_saved_as_one_revision() {
+    let cluster = Cluster::start(NEVER).await;
+    let id = cluster.create("shop").await;
+    cluster.put(id, "1").await;
+    cluster.back_up().await;
+    let delete = DeleteInSteps { key: "a".into(), range_end: "z".into(), keys_per_step: 1 };
+    cluster.propose(id, Operation::DeleteInSteps(delete)).await;
+    cluster.back_up().await;
+    assert_eq!((cluster.exported("--revision 2"), cluster.exported("")), (Some("1".into()), None));
+}
+
+#[tokio::test]
+async fn no_restore_lacks_a_tenant_silently() {
+    let cluster = Cluster::start(NEVER).await;
+    let restore = "snapshot restore STORE --data-dir OUT --dry-run";
+    cluster.back_up().await;
+    let id = cluster.create("shop").await;
+    for _ in 0..5 {
+        cluster.put(id, "1").await;
+    }
+    cluster.archivers.poll_fulls().await;
+    cluster.prints(restore, "warning: keyspace shop is newer than the backup of the catalog");
+    cluster.create("late").await;
+    cluster.archived.archiver().write_increment(&mut None).await.expect("written");
+    cluster.prints(restore, "warning: keyspace late has no backup");
+    let early = cluster.back_up().await;
+    assert!(!cluster.run(restore).contains("warning"));
+    cluster.prints(&format!("{restore} --follow"), "Error: --follow follows one keyspace");
+
+    cluster.put(id, "2").await;
+    cluster.put(id, "3").await;
+    let before = cluster.run(restore);
+    cluster.back_up().await;
+    let cluster_id = |output: String| output.split(',').next().map(str::to_owned);
+    assert_ne!(cluster_id(cluster.run(restore)), cluster_id(before));
+    let bump = format!("{restore} --time {early} --mark-compacted --bump-revision 1");
+    cluster.prints(&bump, "in keyspace shop, but clients have seen revision 8");
+
+    let default = cluster.archived.archiver();
+    default.history.borrow_mut().require_full_backup();
+    default.write_full_if_due().await.expect("written");
+    let full = default.written_full.get().and_then(|name| default.folder.file(&name));
+    let full = full.expect("written").display().to_string();
+    let rejected = "has only the data of the keyspace default";
+    cluster.prints(&restore.replace("STORE", &full), rejected);
+    cluster.prints(&format!("snapshot export {full} OUT --keyspace shop"), rejected);
+}

@@ -1,0 +1,67 @@
+//! Which clusters and tenants have backups in a store.
+
+use anyhow::{Result, bail};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use state::ClusterId;
+
+use crate::archive::label::KeyspaceLabel;
+use crate::archive::store::BackupStore;
+
+/// Labels that are requested at the same time. Each tenant needs one request.
+const LABELS_IN_FLIGHT: usize = 16;
+
+#[derive(Default)]
+pub(super) struct Contents {
+    /// Those that have backups of `default`.
+    clusters: Vec<ClusterId>,
+    /// By cluster and id, with those that were deleted.
+    tenants: Vec<KeyspaceLabel>,
+}
+
+impl Contents {
+    pub(super) async fn read(store: &BackupStore) -> Result<Contents> {
+        let labels = stream::iter(store.clusters().await?)
+            .map(async |id| store.folder(id).label().await.map(|label| (id, label)));
+        let labels: Vec<_> = labels.buffered(LABELS_IN_FLIGHT).try_collect().await?;
+        let clusters = labels.iter().filter(|(_, label)| label.is_none());
+        let clusters = clusters.map(|(id, _)| *id).collect();
+        let mut tenants: Vec<_> = labels.into_iter().filter_map(|(_, label)| label).collect();
+        tenants.sort_by_key(|label| (label.cluster.0, label.id));
+        Ok(Contents { clusters, tenants })
+    }
+
+    pub(super) fn only_cluster(&self, address: &str) -> Result<ClusterId> {
+        match (&self.clusters[..], &self.tenants[..]) {
+            ([cluster], _) => Ok(*cluster),
+            ([], []) => bail!("{address} has no scheduled backups"),
+            ([], [first, .., last]) if first.cluster != last.cluster => {
+                bail!("{address} has backups of several clusters, choose with --from-cluster")
+            }
+            ([], [first, ..]) => Ok(first.cluster),
+            (several, _) => {
+                let ids: Vec<String> = several.iter().map(|id| format!("{:016x}", id.0)).collect();
+                let ids = ids.join(", ");
+                bail!(
+                    "{address} has backups of several clusters, choose with --from-cluster: {ids}"
+                )
+            }
+        }
+    }
+
+    /// The oldest first.
+    pub(super) fn tenants_of(&self, cluster: ClusterId) -> impl Iterator<Item = &KeyspaceLabel> {
+        self.tenants.iter().filter(move |label| label.cluster == cluster)
+    }
+
+    /// The directories of one cluster or of all, each with a description.
+    pub(super) fn titles(&self, only: Option<ClusterId>) -> Vec<(ClusterId, String)> {
+        let clusters = only.map_or_else(|| self.clusters.clone(), |only| vec![only]);
+        let clusters = clusters.into_iter().map(|id| (id, format!("cluster {:016x}", id.0)));
+        let tenants = self.tenants.iter().filter(|it| only.is_none_or(|only| only == it.cluster));
+        let tenants = tenants.map(|label| {
+            let (name, id, cluster) = (&label.name, label.directory(), label.cluster.0);
+            (id, format!("keyspace {name} ({:016x}) of cluster {cluster:016x}", id.0))
+        });
+        clusters.chain(tenants).collect()
+    }
+}

@@ -1,0 +1,111 @@
+//! Opens the backups of a plan. Those in S3 are copied to the disk first.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::{Context as _, Result};
+use state::ClusterId;
+use storage::archive::{ArchivedState, BackupName, Plan};
+use storage::encryption::MasterKeys;
+use storage::restore::{Backup, BackupFormat, Progress};
+use tokio::runtime::Runtime;
+
+use super::contents::Contents;
+use super::time;
+use crate::archive::store::BackupStore;
+use crate::opened::{Copies, Opened};
+
+pub(super) struct Reading<'a> {
+    runtime: Runtime,
+    store: BackupStore,
+    master: Option<&'a MasterKeys>,
+    /// What the command creates. The copies are put beside it.
+    target: &'a Path,
+    copies: Option<Copies>,
+}
+
+impl<'a> Reading<'a> {
+    pub(super) fn new(
+        runtime: Runtime,
+        store: BackupStore,
+        master: Option<&'a MasterKeys>,
+        target: &'a Path,
+    ) -> Reading<'a> {
+        Reading { runtime, store, master, target, copies: None }
+    }
+
+    pub(super) fn contents(&self) -> Result<Contents> {
+        self.runtime.block_on(Contents::read(&self.store))
+    }
+
+    pub(super) fn list(&self, directory: ClusterId) -> Result<Vec<BackupName>> {
+        self.runtime.block_on(self.store.folder(directory).list())
+    }
+
+    /// Reads and checks the backups of one keyspace.
+    pub(super) fn open(
+        &mut self,
+        directory: ClusterId,
+        plan: &Plan,
+        report: &mut dyn FnMut(Progress),
+    ) -> Result<Opened> {
+        let folder = self.store.folder(directory);
+        let mut names = plan.history.clone();
+        names.push(plan.tables);
+        names.sort();
+        names.dedup();
+        let sizes = names.iter().map(|name| self.runtime.block_on(folder.size_bytes(name)));
+        let size_bytes = sizes.sum::<Result<u64>>()?;
+        let is_remote = folder.file(&plan.tables).is_none();
+        let copies = if is_remote { self.directory_of_copies()? } else { PathBuf::new() };
+        // Backups of two keyspaces may have the same name.
+        let copy = |name: &BackupName| copies.join(format!("{:016x}-{name}", directory.0));
+        if is_remote {
+            let mut report = counter("copy", size_bytes, report);
+            for name in &names {
+                self.runtime.block_on(folder.download(name, &copy(name), &mut report))?;
+            }
+        }
+        let path = |name: &BackupName| folder.file(name).unwrap_or_else(|| copy(name));
+        let mut report = counter("check", size_bytes, report);
+        let view = Arc::new(ArchivedState::open(plan, &path, self.master, &mut report)?);
+        let format = BackupFormat::MetaStore;
+        let backup = Backup { format, view, etcd: None, size_bytes, stored_as: None };
+        let as_of = (plan.revision == plan.tables.revision).then(|| time(plan.tables.time_ms));
+        Ok(Opened { as_of, ..Opened::new(backup) })
+    }
+
+    /// The views that were opened need these files.
+    pub(super) fn into_copies(self) -> Option<Copies> {
+        self.copies
+    }
+
+    fn directory_of_copies(&mut self) -> Result<PathBuf> {
+        let mut path = self.target.as_os_str().to_owned();
+        path.push(".copied-backups");
+        let path = PathBuf::from(path);
+        if self.copies.is_none() {
+            // A command that was killed leaves it.
+            if path.exists() {
+                let removed = std::fs::remove_dir_all(&path);
+                removed.with_context(|| format!("remove {}", path.display()))?;
+            }
+            std::fs::create_dir(&path).with_context(|| format!("create {}", path.display()))?;
+            self.copies = Some(Copies(path.clone()));
+        }
+        Ok(path)
+    }
+}
+
+/// Takes the bytes of each part, and reports their sum.
+fn counter(
+    step: &'static str,
+    total_bytes: u64,
+    report: &mut dyn FnMut(Progress),
+) -> impl FnMut(u64) {
+    let mut done_bytes = 0;
+    move |bytes| {
+        done_bytes += bytes;
+        report(Progress { step, done_bytes, total_bytes });
+    }
+}

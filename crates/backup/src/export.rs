@@ -1,0 +1,51 @@
+//! `metastore snapshot export`: one keyspace of a snapshot or of scheduled backups, as a file of etcd.
+
+use std::path::Path;
+
+use anyhow::Result;
+use state::ClusterId;
+use state::catalog::DEFAULT_NAME;
+use state::checkpoint::CheckpointHeader;
+use storage::etcd::EtcdImage;
+use storage::restore::{Digest, Progress};
+
+use super::arguments::{Arguments, BadArguments};
+use super::opened::master_keys;
+use super::progress::Reporter;
+use super::source::Source;
+use super::{keyspaces, snapshot_file};
+
+pub(super) fn run(arguments: &Arguments) -> Result<String> {
+    let [source, target] = arguments.files() else {
+        let message = "snapshot export requires exactly two arguments: FILE or STORE, and OUT";
+        return Err(BadArguments(message.to_owned()).into());
+    };
+    let (source, target) = (Source::at(source, arguments)?, Path::new(target));
+    let name = arguments.get("keyspace").unwrap_or(DEFAULT_NAME);
+    let digest =
+        if arguments.is_on("skip-hash-check") { Digest::Ignored } else { Digest::Required };
+    // Before the backup is read, which may take long.
+    snapshot_file::reject_existing(target)?;
+    let master = master_keys(arguments)?;
+    let mut reporter = Reporter::to_stderr();
+    let mut report = |progress| reporter.report(progress);
+    let (opened, name_in_backup) = match &source {
+        // The scheduled backups of a tenant look like those of a cluster of its own.
+        Source::Archive(archive) => {
+            (archive.open_keyspace(name, master.as_ref(), target, &mut report)?, DEFAULT_NAME)
+        }
+        file => (file.open(digest, master.as_ref(), target, &mut report)?, name),
+    };
+    let view = keyspaces::select(opened.view(), name_in_backup)?;
+    let revision = CheckpointHeader::of(&*view, ClusterId::default())?.revision.0;
+    let mut image = EtcdImage::new(view)?;
+    let (mut done_bytes, total_bytes) = (0, image.total_bytes());
+    snapshot_file::write(target, &mut || {
+        let chunk = image.next_chunk()?;
+        done_bytes += chunk.as_ref().map_or(0, |chunk| chunk.len() as u64);
+        report(Progress { step: "write", done_bytes, total_bytes });
+        Ok(chunk)
+    })?;
+    let (target, as_of, warnings) = (target.display(), opened.as_of_text(), opened.warning_lines());
+    Ok(format!("saved keyspace {name} in {target}: revision {revision}{as_of}\n{warnings}"))
+}

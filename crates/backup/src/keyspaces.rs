@@ -1,0 +1,67 @@
+//! Chooses a keyspace in a backup of a whole cluster.
+
+use std::collections::BTreeSet;
+use std::io::Write as _;
+use std::sync::Arc;
+
+use anyhow::{Error, Result, anyhow, ensure};
+use state::catalog::{Catalog, DEFAULT_NAME};
+use state::engine::EngineView;
+use storage::archive::lacks_tenants;
+use storage::single_keyspace::single_keyspace;
+
+use super::arguments::Arguments;
+
+/// The keyspace of this name, as a state of its own.
+pub(super) fn select(view: Arc<dyn EngineView>, name: &str) -> Result<Arc<dyn EngineView>> {
+    let catalog = Catalog::read(&*view)?;
+    let id = catalog.id_of(name).ok_or_else(|| unknown_keyspace(name, tenant_names(&catalog)))?;
+    if id.is_default() {
+        return Ok(single_keyspace(view)?);
+    }
+    require_tenants(&*view)?;
+    Ok(single_keyspace(view.keyspace(id))?)
+}
+
+/// The keyspace that `--keyspace` names. Without the flag it is `default`, and stderr says so if there are others.
+pub(super) fn described(
+    view: Arc<dyn EngineView>,
+    arguments: &Arguments,
+) -> Result<Arc<dyn EngineView>> {
+    if let Some(name) = arguments.get("keyspace") {
+        return select(view, name);
+    }
+    let catalog = Catalog::read(&*view)?;
+    if catalog.tenants().next().is_none() {
+        return Ok(view);
+    }
+    let names = list(tenant_names(&catalog));
+    // An error means that the reader has closed the output.
+    let _ = writeln!(
+        std::io::stderr(),
+        "This describes only default. --keyspace chooses among: {names}"
+    );
+    select(view, DEFAULT_NAME)
+}
+
+/// Rejects one of the scheduled backups of `default`, in which the tenants look empty.
+pub(super) fn require_tenants(view: &dyn EngineView) -> Result<()> {
+    ensure!(
+        !lacks_tenants(view)?,
+        "this scheduled backup has only the data of the keyspace default: name the store that it belongs to"
+    );
+    Ok(())
+}
+
+pub(super) fn unknown_keyspace<'a>(name: &str, tenants: impl Iterator<Item = &'a str>) -> Error {
+    anyhow!("there is no backup of the keyspace {name:?}, but of: {}", list(tenants))
+}
+
+fn tenant_names(catalog: &Catalog) -> impl Iterator<Item = &str> {
+    catalog.tenants().filter(|tenant| !tenant.is_restoring).map(|tenant| tenant.name.as_str())
+}
+
+fn list<'a>(tenants: impl Iterator<Item = &'a str>) -> String {
+    let names = [DEFAULT_NAME].into_iter().chain(tenants.collect::<BTreeSet<_>>());
+    names.collect::<Vec<_>>().join(", ")
+}

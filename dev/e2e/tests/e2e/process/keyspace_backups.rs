@@ -1,0 +1,110 @@
+//! Keyspaces in scheduled backups, in snapshots and in a repair.
+
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::process::Command;
+
+use testkit::finished::run;
+use testkit::programs::{bare, metastore, metastorectl};
+use testkit::{Member, Setup};
+
+use crate::cluster::members::until;
+use crate::process::s3::S3;
+
+const STORE: &str = "s3://bucket/backups";
+
+/// Runs the programs in one directory, with one bucket.
+struct Shell {
+    directory: tempfile::TempDir,
+    s3: S3,
+}
+
+impl Shell {
+    fn output(&self, program: &Path, line: &str) -> String {
+        let mut command: Command = bare(program, self.directory.path());
+        command.env("HOME", self.directory.path()).env("ETCDCTL_COMMAND_TIMEOUT", "30s");
+        command.envs(self.s3.variables()).args(line.split_whitespace());
+        let finished = run(&mut command, b"").expect("it can be run");
+        String::from_utf8([finished.stdout, finished.stderr].concat()).expect("a text")
+    }
+
+    #[track_caller]
+    fn metastore(&self, line: &str, part: &str) {
+        let output = self.output(metastore(), line);
+        assert!(output.contains(part), "{line}: {output}");
+    }
+
+    #[track_caller]
+    fn ctl(&self, member: &Member, line: &str, part: &str) {
+        let output = self.output(metastorectl(), &format!("--endpoints={} {line}", member.client));
+        assert!(output.contains(part), "{line}: {output}");
+    }
+
+    /// Restores a cluster with this engine, and checks that it has the last state of each keyspace.
+    fn restore_cluster(&self, source: &str, data_dir: &str, engine: &str) {
+        let restore = format!("snapshot restore {source} --data-dir {data_dir} --engine {engine}");
+        self.metastore(&restore, "keyspaces besides default: 2\n");
+        let setup = Setup::new().data_dir(self.directory.path().join(data_dir));
+        let member = setup.flags([format!("--engine={engine}")]).start();
+        self.ctl(&member, "get owner", "owner\ndefault\n");
+        self.ctl(&member, "--keyspace shop get owner", "owner\nthird\n");
+        self.ctl(&member, "--keyspace shop get owner --rev 2", "owner\nfirst\n");
+        self.ctl(&member, "--keyspace idle put owner new", "OK");
+    }
+}
+
+#[test]
+fn keyspaces_are_restored_alone_and_together() {
+    let engine = if cfg!(feature = "rocksdb") { "rocksdb" } else { "memory" };
+    let shell = Shell { directory: tempfile::tempdir().expect("a directory"), s3: S3::start() };
+    let flags = [format!("--backup-store={STORE}"), format!("--engine={engine}")];
+    let setup = Setup::new().flags(flags).flags(["--backup-increment-interval=100ms"]);
+    let mut member = setup.envs(shell.s3.variables()).start();
+    for name in ["shop", "idle"] {
+        shell.ctl(&member, &format!("keyspace create {name}"), "created");
+    }
+    shell.ctl(&member, "put owner default", "OK");
+    for value in ["first", "second", "third"] {
+        shell.ctl(&member, &format!("--keyspace shop put owner {value}"), "OK");
+    }
+    until("all keyspaces are saved", async || {
+        let list = shell.output(metastore(), &format!("snapshot list {STORE}"));
+        let ranges = ["revisions 1 to 1\n", "revisions 1 to 2\n", "revisions 1 to 4\n"];
+        ranges.iter().all(|range| list.contains(range)).then_some(())
+    });
+    shell.restore_cluster(STORE, "from-store", engine);
+
+    shell.ctl(&member, "snapshot save all.db", "saved");
+    shell.restore_cluster("all.db", "from-snapshot", "memory");
+    shell.metastore("snapshot status all.db", "--keyspace chooses among: default, idle, shop");
+    shell.metastore("snapshot status all.db --keyspace shop", ", 4, 1, ");
+    shell.metastore("hashkv all.db --keyspace shop", ", 4, -1");
+    shell.metastore("snapshot export all.db x --keyspace shoe", "but of: default, idle, shop");
+
+    let exports = [
+        ("old", format!("{STORE} --revision 3"), "second"),
+        ("late", format!("{STORE} --time 2200-01-01T00:00:00Z"), "third"),
+        ("copy", "all.db".to_owned(), "third"),
+    ];
+    for (name, source, _) in &exports {
+        let export = format!("snapshot export {source} {name}.db --keyspace shop");
+        shell.metastore(&export, "saved keyspace shop");
+        shell.metastore(&export, "exists already");
+    }
+    let metadata = shell.directory.path().join("old.db").metadata().expect("it exists");
+    assert_eq!(metadata.permissions().mode() & 0o777, 0o600);
+
+    member.stop();
+    let data_dir = format!("--data-dir {}", member.data_dir().display());
+    shell.metastore(&format!("check {data_dir}"), "No file is damaged");
+    shell.metastore(&format!("dump-log {data_dir}"), "keyspace:<id:1 > put:");
+    shell.metastore(&format!("defrag {data_dir}"), " after");
+    shell.metastore(&format!("repair {data_dir} repaired.db"), "saved revision 2");
+    shell.restore_cluster("repaired.db", "from-repair", engine);
+
+    member.serve();
+    for (name, _, value) in exports {
+        shell.ctl(&member, &format!("keyspace restore {name} {name}.db"), "restored");
+        shell.ctl(&member, &format!("--keyspace {name} get owner"), &format!("owner\n{value}\n"));
+    }
+}
