@@ -22,8 +22,8 @@ use crate::progress::Progress;
 
 const END: &str = "<!-- end -->";
 
-/// The name of a section, and the command for its table. Words in capitals stand for the servers.
-const SECTIONS: [(&str, &str); 9] = [
+/// The name of a section, and the command for its table. Words in capitals stand for the servers and for `--shrink`.
+const SECTIONS: [(&str, &str); 10] = [
     ("footprint", "beside BOTH ETCD --shrink=5 --seconds=1 --rounds=1 --settle=2"),
     (
         "limits",
@@ -35,6 +35,7 @@ const SECTIONS: [(&str, &str); 9] = [
     ("failover", "failover MEMORY ETCD --times=7"),
     ("catch-up", "catch-up MEMORY ETCD --puts=100000"),
     ("migration", "migration BOTH ETCD --keys=50000 --run-ms=1000 --rounds=1 --settle=0"),
+    ("keyspaces", "keyspaces MEMORY ETCD SHRINK"),
     ("large", "large ROCKSDB --bytes=1500000000"),
 ];
 
@@ -63,9 +64,12 @@ const MINOR_ROWS: [&str; 15] = [
 pub(crate) struct Options {
     #[command(flatten)]
     compare: compare::Options,
-    /// Only these sections besides the comparison, separated by commas. They have their own sizes, whatever --shrink says
+    /// Only these sections besides the comparison, separated by commas. Of these, --shrink affects only keyspaces
     #[arg(long, value_delimiter = ',', value_parser = SECTIONS.map(|(name, _)| name))]
     sections: Vec<String>,
+    /// Skips the comparison, and keeps all of the page but --sections. Use it on the machine that the page names
+    #[arg(long, requires = "sections")]
+    keep_others: bool,
     /// Says on the page how the server was built, and where its data was
     #[arg(long, default_value = "an unknown build")]
     about: String,
@@ -85,32 +89,41 @@ pub(crate) fn run(options: &Options, runtime: &Runtime, out: &mut dyn Write) -> 
     let sections: Vec<_> =
         SECTIONS.iter().filter(|(name, line)| options.wants(name, line)).collect();
     // No figure of another machine stays, and a damaged page is noticed at once.
-    for name in ["machine", "figures", "targets"].into_iter().chain(SECTIONS.map(|(name, _)| name))
-    {
+    let all = ["machine", "figures", "targets"].into_iter().chain(SECTIONS.map(|(name, _)| name));
+    for name in all.filter(|name| !options.keep_others || sections.iter().any(|it| it.0 == *name)) {
         page = replace(&page, name, "Not measured.\n")?;
     }
     let mut write = |name: &str, text: &str| {
         page = replace(&page, name, text)?;
         fs::write(&path, &page).with_context(|| format!("write {}", path.display()))
     };
-    let mut progress = Progress::new(options.compare.steps() + sections.len());
-    let machine = machine(options);
-    let results = runtime.block_on(compare::measure(&options.compare, &mut progress))?;
-    let (figures, (targets, missed)) = (results.figures(), results.targets());
-    write("machine", &machine)?;
-    write("figures", &figures)?;
-    write("targets", &targets)?;
-    let chart = options.docs.join("performance.svg");
-    fs::write(&chart, results.chart()).with_context(|| format!("write {}", chart.display()))?;
+    let compare_steps = if options.keep_others { 0 } else { options.compare.steps() };
+    let mut progress = Progress::new(compare_steps + sections.len());
+    let mut summary = String::new();
+    if !options.keep_others {
+        let machine = machine(options);
+        let results = runtime.block_on(compare::measure(&options.compare, &mut progress))?;
+        let (figures, (targets, missed)) = (results.figures(), results.targets());
+        write("machine", &machine)?;
+        write("figures", &figures)?;
+        write("targets", &targets)?;
+        let chart = options.docs.join("performance.svg");
+        fs::write(&chart, results.chart()).with_context(|| format!("write {}", chart.display()))?;
+        let chart = chart.display();
+        summary = format!("{figures}\n{targets}\ntargets missed above: {missed}\nwrote {chart}\n");
+    }
     for (name, line) in sections {
         progress.next(name);
         let mut output = Vec::new();
         crate::run(options.command(line, etcd), &mut output).with_context(|| name.to_string())?;
-        write(name, &compact::compact(&String::from_utf8(output)?, &MINOR_ROWS))?;
+        let table = compact::compact(&String::from_utf8(output)?, &MINOR_ROWS);
+        write(name, &table)?;
+        if options.keep_others {
+            summary += &table;
+        }
     }
     drop(progress);
-    writeln!(out, "{figures}\n{targets}\ntargets missed above: {missed}")?;
-    Ok(writeln!(out, "wrote {} and {}", path.display(), chart.display())?)
+    Ok(writeln!(out, "{summary}wrote {}", path.display())?)
 }
 
 impl Options {
@@ -121,12 +134,13 @@ impl Options {
 
     /// The words of a line of [`SECTIONS`].
     fn command(&self, line: &str, etcd: &Program) -> Vec<OsString> {
-        let compare::Options { server, without_rocksdb, .. } = &self.compare;
+        let compare::Options { server, without_rocksdb, shrink, .. } = &self.compare;
         let rocksdb = format!("{server} --engine=rocksdb");
         let memory = format!("--server=memory={server}");
         let mut words = vec!["bench".to_owned()];
         for word in line.split(' ') {
             words.extend(match word {
+                "SHRINK" => vec![format!("--shrink={shrink}")],
                 "ONE" => vec![format!("--server={server}")],
                 "ROCKSDB" => vec![format!("--server={rocksdb} --quota-backend-bytes=-1")],
                 "ETCD" => vec![format!("--beside=etcd={etcd}")],

@@ -25,6 +25,9 @@ use workload::{Error, Method, Wire};
 /// What the server may send ahead on one call.
 const WINDOW_BYTES: u32 = 1 << 20;
 
+/// The name and the value of a request header.
+pub(crate) type Header = (String, Bytes);
+
 /// One connection; clones share it.
 #[derive(Clone)]
 pub(crate) struct Connection {
@@ -57,7 +60,17 @@ impl Connection {
         method: &'static str,
         request: &impl Message,
     ) -> Result<R> {
-        let mut responses = self.begin(method, request, true).await?;
+        self.call_with(method, &[], request).await
+    }
+
+    /// The same with more headers.
+    pub(crate) async fn call_with<R: Message + Default>(
+        &self,
+        method: &'static str,
+        headers: &[Header],
+        request: &impl Message,
+    ) -> Result<R> {
+        let mut responses = self.begin_with(method, headers, request, true).await?;
         let response = responses.message().await?.context("the call ended without a response")?;
         ensure!(responses.message::<R>().await?.is_none(), "more than one response");
         Ok(response)
@@ -71,7 +84,17 @@ impl Connection {
         first: &impl Message,
         is_last: bool,
     ) -> Result<Responses> {
-        let mut stream = self.connection.begin(method, &[]).await?;
+        self.begin_with(method, &[], first, is_last).await
+    }
+
+    async fn begin_with(
+        &self,
+        method: &'static str,
+        headers: &[Header],
+        first: &impl Message,
+        is_last: bool,
+    ) -> Result<Responses> {
+        let mut stream = self.connection.begin(method, headers).await?;
         stream.send_frame(encode(first), is_last);
         stream.answered().await;
         check(&stream.reply)?;
@@ -204,4 +227,7 @@ pub(crate) mod method {
     pub(crate) const ROLE_GRANT_PERMISSION: &str = "/etcdserverpb.Auth/RoleGrantPermission";
     pub(crate) const HEALTH_CHECK: &str = "/grpc.health.v1.Health/Check";
     pub(crate) const HASH_KV: &str = "/etcdserverpb.Maintenance/HashKV";
+    pub(crate) const UPGRADE_STATUS: &str = "/metastore.v1.Upgrade/UpgradeStatus";
+    pub(crate) const KEYSPACE_CREATE: &str = "/metastore.v1.Keyspaces/KeyspaceCreate";
+    pub(crate) const KEYSPACE_LIST: &str = "/metastore.v1.Keyspaces/KeyspaceList";
 }

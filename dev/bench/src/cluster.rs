@@ -52,6 +52,11 @@ impl Cluster {
         (0..self.members.len()).filter(|member| self.members[*member].is_serving())
     }
 
+    /// The process ids of the members that run.
+    pub(crate) fn processes(&self) -> Vec<u32> {
+        self.running().map(|member| self.members[member].process().id()).collect()
+    }
+
     pub(crate) fn kill(&mut self, member: Member) {
         self.members[member].discard();
     }

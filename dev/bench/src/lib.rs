@@ -19,6 +19,8 @@
 //!                                     ─▶ gets and puts over gRPC, in JSON and in batches
 //! bench migration --server memory=bin/metastore --beside etcd=PATH
 //!                                     ─▶ from etcd and back: hashes, the import, snapshots
+//! bench keyspaces --server memory=bin/metastore --beside etcd=PATH
+//!                                     ─▶ what keyspaces cost, and tenants in them compared with a cluster for each
 //! ```
 //!
 //! The exit code is 1 if a limit is exceeded. `docs/performance.md` explains the numbers. All of it needs an idle machine.
@@ -33,6 +35,7 @@ mod compare;
 mod disturbed;
 mod failover;
 mod interfaces;
+mod keyspaces;
 mod large;
 mod latency;
 mod limits;
@@ -80,6 +83,8 @@ enum Command {
     Interfaces(interfaces::Options),
     /// From etcd and back with equal hashes: the time of the import, and what snapshots cost
     Migration(migration::Options),
+    /// Idle and busy keyspaces, and tenants on one cluster compared with a cluster for each
+    Keyspaces(keyspaces::Options),
 }
 
 /// Runs a command line, whose first word is the program, and writes the table to `out` line by line. An invalid
@@ -102,5 +107,6 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, out: &mut dyn Write) -
         Command::Security(options) => runtime.block_on(security::run(&options, out)),
         Command::Interfaces(options) => runtime.block_on(interfaces::run(&options, out)),
         Command::Migration(options) => runtime.block_on(migration::run(&options, out)),
+        Command::Keyspaces(options) => runtime.block_on(keyspaces::run(&options, out)),
     }
 }

@@ -11,13 +11,13 @@ fn the_page_gets_new_tables_and_keeps_its_text() {
     let old = fs::read_to_string(checkout().join("docs/performance.md")).expect("the manual");
     fs::write(docs.path().join("performance.md"), &old).expect("written");
     let mut bench = Command::new(env!("CARGO_BIN_EXE_bench"));
-    bench.args(["all", "--shrink=200", "--sections=interfaces", "--without-rocksdb"]);
+    bench.args(["all", "--shrink=200", "--sections=interfaces,keyspaces", "--without-rocksdb"]);
     // The same binary stands in for etcd.
     bench.arg("--server").arg(metastore()).arg("--etcd").arg(metastore());
     let output = bench.arg("--docs").arg(docs.path()).output().expect("it starts");
     let progress = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{progress}");
-    assert!(progress.contains("[37/37] "), "{progress}");
+    assert!(progress.contains("[38/38] "), "{progress}");
 
     let new = fs::read_to_string(docs.path().join("performance.md")).expect("it is there");
     let is_text =
@@ -32,6 +32,25 @@ fn the_page_gets_new_tables_and_keeps_its_text() {
         let measured = [1, 2, 3, 5].map(|at| cells[at].starts_with(|c: char| c.is_ascii_digit()));
         assert_eq!(measured, [true; 4], "{cells:?}");
     }
+    assert!(new.contains("| puts over 5 keyspaces, and in one | "), "{new}");
     let chart = fs::read_to_string(docs.path().join("performance.svg")).expect("a chart");
     assert!(chart.contains(">Kubernetes, 200 writes/s</text>"), "{chart}");
+}
+
+#[test]
+fn one_section_can_be_measured_alone() {
+    let docs = tempfile::tempdir().expect("a directory");
+    let (path, marker) = (docs.path().join("performance.md"), "<!-- bench: keyspaces -->\n");
+    let before = format!("<!-- bench: figures -->\nkept\n<!-- end -->\n{marker}");
+    fs::write(&path, format!("{before}stale\n<!-- end -->\n")).expect("written");
+    let mut bench = Command::new(env!("CARGO_BIN_EXE_bench"));
+    bench.args(["all", "--shrink=200", "--sections=keyspaces", "--keep-others"]);
+    bench.arg("--server").arg(metastore()).arg("--etcd").arg(metastore());
+    let output = bench.arg("--docs").arg(docs.path()).output().expect("it starts");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+
+    let new = fs::read_to_string(&path).expect("it is there");
+    let table = new.strip_prefix(&before).expect("the other section is unchanged");
+    assert!(table.contains("| their CPU time | ") && !table.contains("stale"), "{table}");
+    assert!(!docs.path().join("performance.svg").exists());
 }
