@@ -79,7 +79,8 @@ impl Api {
             self.passwords.check(&caller.connection, &account, user, &password).await?;
             if let Some(jwt) = &self.jwt {
                 let user = User { name, auth_revision: auth.revision };
-                let token = jwt.issue(self.tenant_cluster_id(), user).ok_or(EtcdError::VerifyOnlyKey)?;
+                let token =
+                    jwt.issue(self.tenant_cluster_id(), user).ok_or(EtcdError::VerifyOnlyKey)?;
                 return Ok(self.reply(token));
             }
             let token = new_token()?;

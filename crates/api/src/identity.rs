@@ -58,8 +58,9 @@ impl Api {
         }
         let name = match (&caller.token, &self.jwt) {
             (Some(token), Some(jwt)) => {
-                let user =
-                    jwt.verify(self.tenant_cluster_id(), token.text()).ok_or(EtcdError::InvalidAuthToken)?;
+                let user = jwt
+                    .verify(self.tenant_cluster_id(), token.text())
+                    .ok_or(EtcdError::InvalidAuthToken)?;
                 let is_outdated = user.auth_revision < auth.revision;
                 let principal = Principal::Client(Some(user));
                 if is_outdated {

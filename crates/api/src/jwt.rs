@@ -86,12 +86,7 @@ impl JwtTokens {
         let expires = SystemTime::now() + self.settings.ttl;
         let exp = expires.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         let User { name: username, auth_revision: revision } = user;
-        let claims = Claims {
-            username,
-            revision,
-            keyspace: tenant,
-            exp: Some(exp),
-        };
+        let claims = Claims { username, revision, keyspace: tenant, exp: Some(exp) };
         self.keys.load().sign(&claims)
     }
 
@@ -172,11 +167,7 @@ mod tests {
         {
             let tokens = tokens_with(algorithm, key.as_bytes());
             let token = tokens.issue(None, ada()).expect("it has a private key");
-            assert_eq!(
-                tokens.verify(None, token.as_bytes()),
-                Some(ada()),
-                "{algorithm}"
-            );
+            assert_eq!(tokens.verify(None, token.as_bytes()), Some(ada()), "{algorithm}");
             let changed = token.replacen('.', ".A", 1);
             assert_eq!(tokens.verify(None, changed.as_bytes()), None, "{algorithm}");
         }
@@ -215,11 +206,7 @@ mod tests {
             let token = issuer.issue(None, ada()).expect("it has a private key");
             for public in [own.pem(), own.key.public_key_to_pem().expect("written")] {
                 let verifier = with_keys(algorithm, [None, Some(public)]).expect(key);
-                assert_eq!(
-                    verifier.verify(None, token.as_bytes()),
-                    Some(ada()),
-                    "{algorithm}"
-                );
+                assert_eq!(verifier.verify(None, token.as_bytes()), Some(ada()), "{algorithm}");
             }
         }
     }
@@ -259,11 +246,7 @@ mod tests {
             tokio::time::sleep(TLS_FILES_INTERVAL).await;
             std::fs::write(&path, text).expect("write the key");
             tokio::time::sleep(TLS_FILES_INTERVAL * 4).await;
-            assert_eq!(
-                tokens.verify(None, old.as_bytes()).is_some(),
-                is_old_valid,
-                "{text}"
-            );
+            assert_eq!(tokens.verify(None, old.as_bytes()).is_some(), is_old_valid, "{text}");
         }
     }
 

@@ -24,9 +24,9 @@ use super::watch::Watches;
 use crate::cluster::{Cluster, Context};
 use crate::failure::Failure;
 use crate::findings::{CALLS, SINGLE_CALLS, SYNCS};
+use crate::http;
 use crate::input::bytes;
 use crate::key_range::KeyRange;
-use crate::http;
 use crate::metrics::{Metrics, label};
 use crate::output::{Table, Text, shown, size};
 

@@ -133,7 +133,7 @@ fn logs_and_metrics_name_the_keyspace_and_a_tenant_sees_only_its_own() {
         "--warning-unary-request-duration=1ns",
     ];
     let mut member = setup().flags(flags).start();
-    // First, because the log takes only a few slow requests a second.
+    // First, because repeated lines of the log are only counted.
     ok(&member, "default", "keyspace create k119");
     ok(&member, "k119", "put secret 1");
     for number in 0..119 {
@@ -163,7 +163,10 @@ fn logs_and_metrics_name_the_keyspace_and_a_tenant_sees_only_its_own() {
         ok(&member, "default", line);
     }
     assert!(!http1::get(member.client_port, "/metrics").1.contains("k119"));
-    assert!(ok(&member, "default", "top --count 1 --interval 100ms --user root:pw").contains("KEYSPACE"));
+    assert!(
+        ok(&member, "default", "top --count 1 --interval 100ms --user root:pw")
+            .contains("KEYSPACE")
+    );
     member.stop();
     let names_it = |line: &str, call| line.contains(call) && line.contains("\"keyspace\":\"k119\"");
     let audit =
