@@ -18,10 +18,10 @@ use std::sync::atomic::Ordering;
 use admission::TenantAccount;
 use config::Url;
 use parking_lot::RwLock;
-use state::KeyspaceId;
 use state::catalog::{Owner, Route, Settings};
 use state::members::Members;
 use state::view::Tables;
+use state::{FormatLevel, KeyspaceId};
 use tokio::sync::watch;
 
 use super::caller::WayIn;
@@ -125,20 +125,22 @@ impl Api {
 
     /// Fails unless the request still belongs to this keyspace.
     pub(super) fn check_route(&self, caller: &Caller) -> Result<()> {
-        if self.keyspace_of(caller)? == self.keyspace() {
+        // A tenant that a snapshot has removed still sees the catalog from before.
+        let is_deleted = || self.tenancy.is_some() && self.store.inspect(|it| it.is_deleted);
+        if self.keyspace_of(caller)? == self.keyspace() && !is_deleted() {
             Ok(())
         } else {
             Err(EtcdError::KeyspaceChanged)
         }
     }
 
-    /// Whether a write may have reached `default` only because this member does not know the names of its connection yet.
+    /// Whether a write may have reached this keyspace only because this member does not know yet where its connection leads.
     pub(super) fn must_confirm_route(&self, caller: &Caller) -> bool {
         let connection = &caller.connection;
-        self.tenancy.is_none()
-            && connection.way_in != WayIn::default()
+        connection.way_in != WayIn::default()
             && !connection.is_route_confirmed.load(Ordering::Relaxed)
-            && !self.store.inspect_cluster(|cluster| cluster.tables.catalog.is_unused())
+            && self.store.inspect_cluster(|cluster| cluster.tables.format_level)
+                >= FormatLevel::KEYSPACES
     }
 
     pub(super) async fn confirm_route(&self, caller: &Caller) -> Result<()> {

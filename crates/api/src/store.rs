@@ -115,7 +115,14 @@ impl AuthorizedStore {
     ) -> Result<Reply<Outcome>> {
         let mut deadline = None;
         loop {
-            match self.propose_once(operation.clone(), principal.clone(), caller).await {
+            let has_steps = matches!(operation, Operation::DeleteInSteps(_));
+            let reply = tokio::select! {
+                biased;
+                reply = self.propose_once(operation.clone(), principal.clone(), caller) => reply,
+                // The last step, which would bring the reply, never comes.
+                () = self.until_deleted(), if has_steps => Err(EtcdError::KeyspaceNotFound),
+            };
+            match reply {
                 Err(EtcdError::Deleting) => {}
                 Err(EtcdError::KeyspaceNotFound) => return Err(EtcdError::KeyspaceChanged),
                 reply => return reply,
@@ -128,6 +135,12 @@ impl AuthorizedStore {
                 }
                 tokio::time::sleep(LEADER_POLL).await;
             }
+        }
+    }
+
+    async fn until_deleted(&self) {
+        while !self.inspect(|published| published.is_deleted) {
+            tokio::time::sleep(LEADER_POLL).await;
         }
     }
 

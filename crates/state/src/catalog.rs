@@ -182,11 +182,6 @@ impl Catalog {
         Some(())
     }
 
-    /// Whether the cluster has never had another keyspace than `default`.
-    pub fn is_unused(&self) -> bool {
-        self.last_id.is_default()
-    }
-
     /// The keyspaces other than `default`, by id, with those that are being restored.
     pub fn tenants(&self) -> impl Iterator<Item = &Arc<Definition>> {
         self.definitions.range(KeyspaceId(1)..).map(|(_, definition)| definition)

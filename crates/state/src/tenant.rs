@@ -32,6 +32,8 @@ pub(crate) use usage::Usage;
 pub const BASE_BYTES: u64 = 4096;
 /// Clients can raise alarms with any member id, and the quota does not count them.
 const ALARMS_MAX: usize = 64;
+/// The length of a hash of bcrypt. A full tenant can still change its passwords, but clients may send longer texts.
+const FREE_HASH_BYTES: usize = 60;
 /// The action of a command that raises an alarm.
 const RAISE: i32 = 1;
 
@@ -254,6 +256,9 @@ fn cost(operation: &Operation) -> u64 {
             | AuthOperation::GrantRole(_)
             | AuthOperation::GrantPermission(_),
         ) => change.encoded_len() as u64,
+        Some(AuthOperation::ChangePassword(ref new)) => {
+            new.password_hash.len().saturating_sub(FREE_HASH_BYTES) as u64
+        }
         _ => 0,
     }
 }

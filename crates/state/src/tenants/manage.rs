@@ -61,6 +61,11 @@ impl Tenants {
         let old = old.ok_or(Refusal::KeyspaceNotFound)?;
         let settings = old.settings.changed(configure);
         check_routes(catalog, &old.name, &settings)?;
+        // Otherwise the end of a restore would bring the old settings back.
+        if let Some(next) = catalog.restoring(&old.name).cloned() {
+            let settings = next.settings.changed(configure);
+            self.redefine(default, Definition { settings, ..Definition::clone(&next) });
+        }
         Ok(self.redefine(default, Definition { settings, ..Definition::clone(&old) }))
     }
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use state::catalog::{Owner, Route};
-use state::command::auth::{AddUser, Auth, AuthOperation, UserRole};
+use state::command::auth::{AddUser, Auth, AuthOperation, ChangePassword, UserRole};
 use state::command::keyspace::{
     BeginRestore, Configure, DeleteInSteps, FinishRestore, KeyspaceOperation, Names, RestorePart,
     RestoredChange,
@@ -194,6 +194,19 @@ fn a_full_tenant_refuses_the_write_and_raises_the_alarm_for_itself_alone() {
 }
 
 #[test]
+fn a_long_password_hash_counts_against_the_quota() {
+    let mut member = Member::new();
+    let id = member.create(Configure { quota_bytes: Some(9_000), ..named("one") });
+    member.apply_each(id, [add_root()]);
+    let change = |bytes| {
+        let (user, password_hash) = ("root".to_owned(), "x".repeat(bytes));
+        auth(AuthOperation::ChangePassword(ChangePassword { user, password_hash }))
+    };
+    assert_eq!(member.apply(id, change(10_000)).err(), Some(Refusal::NoSpace));
+    member.apply_each(id, [change(60)]);
+}
+
+#[test]
 fn a_deletion_in_steps_is_one_revision_also_with_restarts() {
     for restarts in [false, true] {
         let mut member = Member::new();
@@ -287,6 +300,8 @@ fn a_restore_takes_its_parts_once_and_in_order_and_then_replaces_the_keyspace() 
             member.harness.sweep();
         }
         assert_eq!(member.apply(id, put("a", "0", 0)).err(), Some(Refusal::KeyspaceNotFound));
+        let update = Configure { leases_max: Some(3), ..named("one") };
+        assert_eq!(member.manage(KeyspaceOperation::Update(update)), Ok(old));
         let old_reader = member.reader(old);
         assert_eq!([member.manage(finish(3)), member.manage(finish(3))], [Ok(id); 2]);
         member.harness.sweep();
@@ -295,7 +310,8 @@ fn a_restore_takes_its_parts_once_and_in_order_and_then_replaces_the_keyspace() 
         assert_eq!(member.engine.view().keyspaces(), [id]);
         let catalog = &member.harness.state.tables().catalog;
         assert_eq!(catalog.id_of("one"), Some(id));
-        assert_eq!(catalog.get(id).expect("it exists").settings.quota_bytes, 9_000);
+        let settings = catalog.get(id).expect("it exists").settings.clone();
+        assert_eq!((settings.quota_bytes, settings.leases_max), (9_000, 3));
         member.apply_each(id, [put("c", "4", 7)]);
         let outcome = (member.hash(id), member.size(id));
         member.restart();

@@ -11,6 +11,8 @@ use testkit::{Follow, Member, Running, Setup};
 use super::releases::tar;
 use crate::cluster::members::until;
 
+const COMMITTED: &str = "etcd_server_proposals_committed_total";
+
 fn command(member: &Member, keyspace: &str, line: &str) -> std::process::Command {
     let mut command = bare(metastorectl(), member.folder());
     command.args([
@@ -173,6 +175,60 @@ fn logs_and_metrics_name_the_keyspace_and_a_tenant_sees_only_its_own() {
         std::fs::read_to_string(Path::new(member.folder()).join("audit.log")).expect("a file");
     assert!(audit.lines().any(|line| names_it(line, "\"Put\"")), "{audit}");
     assert!(member.whole_log().lines().any(|line| names_it(line, "request stats")));
+}
+
+#[test]
+fn a_deletion_in_steps_ends_with_its_keyspace() {
+    let member = setup().start();
+    ok(&member, "default", "keyspace create doomed");
+    for batch in 0..300 {
+        let keys: serde_json::Map<_, _> =
+            (0..100).map(|key| (format!("{batch}/{key}"), "".into())).collect();
+        let keys = serde_json::json!(keys).to_string();
+        assert_eq!(http(&member, "doomed", "POST /batch/put?atomic", &keys).0, 200);
+    }
+    let index = || value(&http1::get(member.client_port, "/metrics").1, COMMITTED);
+    let before = index();
+    std::thread::scope(|scope| {
+        let deleting = scope.spawn(|| ctl(&member, "doomed", "del --from-key 0"));
+        until("it has begun", async || (index() > before).then_some(()));
+        assert_eq!(http(&member, "default", "DELETE /keyspaces/doomed", "").0, 200);
+        // Either may win.
+        let (Ok(reply) | Err(reply)) = deleting.join().expect("no panic");
+        assert!(reply == "30000\n" || reply.contains("keyspace"), "{reply}");
+        assert!(!reply.contains("deadline"), "{reply}");
+    });
+}
+
+#[test]
+fn a_watch_ends_when_a_snapshot_lacks_its_keyspace() {
+    let flags = ["--follower-log-bytes=0", "--snapshot-log-bytes=1048576"];
+    let mut members = setup().flags(flags).start_cluster(3);
+    until("the cluster has the format level", async || {
+        ctl(&members[0], "default", "keyspace create gone").ok()
+    });
+    ok(&members[2], "gone", "put k 1");
+    let mut watch = command(&members[2], "gone", "watch k");
+    let watch = Running::start(&mut watch, Follow::Stderr).expect("it starts");
+    until("the watcher exists", async || {
+        let metrics = http(&members[2], "gone", "GET /metrics", "").1;
+        (value(&metrics, "metastore_keyspace_watchers{keyspace=\"gone\"}") == Some(1.0))
+            .then_some(())
+    });
+    members[2].pause();
+    let large = "x".repeat(500_000);
+    for _ in 0..80 {
+        until("the others have a leader", async || {
+            (http(&members[0], "default", "PUT /kv/large", &large).0 < 300).then_some(())
+        });
+    }
+    ok(&members[0], "default", "keyspace delete gone --yes");
+    for _ in 0..40 {
+        assert!(http(&members[0], "default", "PUT /kv/large", &large).0 < 300);
+    }
+    members[2].resume();
+    members[2].wait_for_line("installed the snapshot of another member");
+    watch.wait_for_line("keyspace");
 }
 
 /// A member is down while the others cut their logs, so it gets the tenants in a snapshot.
