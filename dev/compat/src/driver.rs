@@ -18,6 +18,7 @@ mod watches;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Instant;
 
 use anyhow::{Context as _, Result};
@@ -31,6 +32,7 @@ use crate::explained::Comparison;
 use crate::fault::Fault;
 use crate::ids::Ids;
 use crate::known_state::KnownState;
+use crate::neighbors::Neighbors;
 use crate::process::End;
 use crate::step::{Step, call_text};
 use crate::watching::{Log, Recorder, WatchPair};
@@ -42,7 +44,7 @@ use side::Side;
 pub(crate) const WINDOW_BYTES: u32 = 64 << 20;
 
 /// The lists of members contain it, so that it must be the same for both servers.
-const ADVERTISED_CLIENT_URL: &str = "--advertise-client-urls=http://127.0.0.1:2379";
+const ADVERTISED_CLIENT_PORT: u16 = 2379;
 
 /// A difference that nothing explains.
 #[derive(Clone, Debug)]
@@ -94,7 +96,8 @@ pub struct Program<'a> {
 }
 
 impl Driver {
-    /// Starts both servers, or two clusters, with empty data directories and these flags.
+    /// Starts both servers, or two clusters, with empty data directories and these flags. With `is_in_keyspace`,
+    /// the requests for the subject go to a keyspace while others are busy.
     ///
     /// # Errors
     ///
@@ -104,18 +107,26 @@ impl Driver {
         subject: Program<'_>,
         flags: &[String],
         is_cluster: bool,
+        is_in_keyspace: bool,
     ) -> Result<Driver> {
         let with = |program: Program<'_>| {
-            [program.flags, flags, &[ADVERTISED_CLIENT_URL.to_owned()]].concat()
+            [program.flags, flags, &[advertise_flag(ADVERTISED_CLIENT_PORT)]].concat()
         };
         let etcd = Side::start(etcd.binary, &with(etcd), is_cluster).await?;
-        let mut subject = Side::start(subject.binary, &with(subject), is_cluster).await?;
+        let mut subject = if is_in_keyspace {
+            Side::start_keyspace(subject.binary, &with(subject), is_cluster).await?
+        } else {
+            Side::start(subject.binary, &with(subject), is_cluster).await?
+        };
         let mut first_id = 0;
         if is_cluster {
             let members = etcd.members().await?;
             let first = members.members.iter().find(|member| member.name == "m1");
             first_id = first.context("the first member is not in the list")?.id;
-            subject.translate(Ids::of(&members, &subject.members().await?));
+        }
+        // A keyspace has a cluster id of its own.
+        if is_cluster || is_in_keyspace {
+            subject.translate(Ids::of(&etcd.members().await?, &subject.members().await?));
         }
         let mut driver = Driver {
             etcd,
@@ -154,7 +165,7 @@ impl Driver {
     ///
     /// # Errors
     ///
-    /// If a server does not start again after a restart.
+    /// If a server does not start again after a restart, or if another keyspace was disturbed.
     pub async fn step(&mut self, step: &Step) -> Result<()> {
         if self.may_lag && self.etcd.is_cluster() {
             self.catch_up().await;
@@ -171,7 +182,21 @@ impl Driver {
         }
         self.steps_count += 1;
         self.requests_count += step.requests_count();
-        Ok(())
+        self.check_neighbors()
+    }
+
+    /// Fails if the requests have disturbed another keyspace.
+    pub(crate) fn check_neighbors(&self) -> Result<()> {
+        self.subject.neighbors.as_ref().map_or(Ok(()), Neighbors::check)
+    }
+
+    /// Only `default` may move the leader, so a keyspace does not get this call.
+    fn is_left_out(&self, call: &Call) -> bool {
+        self.subject.neighbors.is_some() && call.path.ends_with("/MoveLeader")
+    }
+
+    pub(crate) fn subject_ids(&self) -> Arc<Ids> {
+        Arc::clone(&self.subject.link(0).ids)
     }
 
     /// Waits until every member has applied all writes: then it answers a linearizable read, with their revision.
@@ -224,6 +249,9 @@ impl Driver {
     }
 
     async fn call(&mut self, step: &Step, call: &Call) {
+        if self.is_left_out(call) {
+            return;
+        }
         if call.path.ends_with("/Compact") {
             // A watcher that has not read the history loses it, which depends on timing.
             self.settle(step).await;
@@ -239,6 +267,9 @@ impl Driver {
         etcd: &[(String, Bytes)],
         subject: &[(String, Bytes)],
     ) {
+        if self.is_left_out(call) {
+            return;
+        }
         let with = |headers: &[(String, Bytes)]| Call { headers: headers.to_vec(), ..call.clone() };
         let (etcd, subject) = self.ask(0, &with(etcd), &with(subject)).await;
         self.check(call, etcd, subject);
@@ -333,4 +364,8 @@ impl Driver {
             self.coverage.answered(one, other);
         }
     }
+}
+
+fn advertise_flag(port: u16) -> String {
+    format!("--advertise-client-urls=http://127.0.0.1:{port}")
 }

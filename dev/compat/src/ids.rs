@@ -5,7 +5,7 @@
 //!    ◀───── ids of etcd ─── Ids ◀─ ids of the subject ──────┘
 //! ```
 //!
-//! Single members have the same ids, which are compared.
+//! Single members have the same ids, which are compared. Only the cluster id of a keyspace differs.
 
 use bytes::Bytes;
 use metastore_proto::etcdserverpb as pb;

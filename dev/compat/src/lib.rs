@@ -12,7 +12,8 @@
 //! In reading order: [`step`] (actions), [`generate`] (random requests), [`driver`] (sends and compares),
 //! [`answer`] (comparison of fields), [`explained`] (accepted differences), [`run`] (whole runs),
 //! [`scenario`] (comparisons that need time), [`surface`] (coverage of etcd's API), [`fault`] (tests of the
-//! comparison itself). [`conformance`] is separate: it runs etcd's own end-to-end tests.
+//! comparison itself). [`conformance`] is separate: it runs etcd's own end-to-end tests. Both can run in a
+//! keyspace, while [`neighbors`] keeps others busy.
 //!
 //! ```
 //! use compat::generate::{Generator, Profile};
@@ -35,6 +36,7 @@ pub mod fault;
 pub mod generate;
 mod ids;
 pub mod known_state;
+pub mod neighbors;
 mod normalise;
 pub mod process;
 pub mod run;

@@ -30,6 +30,9 @@ struct Arguments {
     /// Compare clusters of three members, which get the requests in turn.
     #[arg(long)]
     cluster: bool,
+    /// Compare etcd with a keyspace, while others are busy.
+    #[arg(long)]
+    keyspace: bool,
     /// Run the scenarios as well, which takes half a minute.
     #[arg(long)]
     scenarios: bool,
@@ -50,6 +53,7 @@ fn main() -> Result<ExitCode> {
         subject: arguments.subject,
         subject_flags: subject_flags.into_iter().collect(),
         is_cluster: arguments.cluster,
+        is_in_keyspace: arguments.keyspace,
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let mut out = std::io::stdout();

@@ -11,6 +11,8 @@ use testkit::{Member, Setup, serve_all};
 
 /// The number of members of every cluster in the comparisons.
 pub const CLUSTER_MEMBERS: u16 = 3;
+/// Leads from the client port of each member to an unused port of its block.
+pub(crate) const KEYSPACE_PORT_OFFSET: u16 = 10;
 const SIGTERM: i32 = 15;
 
 /// How a server is stopped.
@@ -41,6 +43,13 @@ impl Server {
     pub fn start(binary: &Path, flags: &[String]) -> Result<Server> {
         let member = Setup::of(binary).constant_ids().without_log().flags(flags).try_start()?;
         Ok(Server::new(member, None))
+    }
+
+    /// The same, with a free port at [`KEYSPACE_PORT_OFFSET`].
+    pub(crate) fn start_with_spare_port(binary: &Path, flags: &[String]) -> Result<Server> {
+        let ports = Arc::new(PortBlock::of(KEYSPACE_PORT_OFFSET + 1));
+        let setup = Setup::of(binary).constant_ids().without_log().flags(flags);
+        Ok(Server::new(setup.ports(ports.port(0), ports.port(1)).try_start()?, Some(&ports)))
     }
 
     /// Starts the members of a new cluster, which are called `m1`, `m2`, `m3`, and waits until they are ready. On the

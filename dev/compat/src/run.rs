@@ -29,6 +29,8 @@ pub struct Pair {
     pub subject_flags: Vec<String>,
     /// Compare clusters of three members instead of single ones.
     pub is_cluster: bool,
+    /// Compare etcd with a keyspace of the subject, while others are busy.
+    pub is_in_keyspace: bool,
 }
 
 /// The result of a run.
@@ -61,7 +63,7 @@ impl Pair {
     pub async fn start_with(&self, flags: &[String]) -> Result<Driver> {
         let etcd = Program { binary: &self.etcd, flags: &[] };
         let subject = Program { binary: &self.subject, flags: &self.subject_flags };
-        Driver::start(etcd, subject, flags, self.is_cluster).await
+        Driver::start(etcd, subject, flags, self.is_cluster, self.is_in_keyspace).await
     }
 
     /// Sends this number of requests, in rounds whose seeds begin with this one.
@@ -102,7 +104,7 @@ impl Pair {
             let all = std::mem::take(&mut driver.found);
             drop(driver);
             let small = minimise::minimise(self, &profile, &steps, &first).await;
-            report.failure = Some(text(seed, &all, &steps, small.as_deref(), self.is_cluster));
+            report.failure = Some(text(seed, &all, &steps, small.as_deref(), self));
         }
         Ok(())
     }
@@ -114,7 +116,7 @@ fn text(
     found: &[Finding],
     steps: &[Step],
     small: Option<&[Step]>,
-    is_cluster: bool,
+    pair: &Pair,
 ) -> String {
     let mut lines: Vec<String> = found.iter().map(Finding::to_string).collect();
     lines.push(String::new());
@@ -126,9 +128,10 @@ fn text(
     let shown = &steps[steps.len().saturating_sub(STEPS_SHOWN)..];
     lines.extend(shown.iter().map(|step| format!("    {step}")));
     lines.push(String::new());
-    let cluster = if is_cluster { " --cluster" } else { "" };
+    let cluster = if pair.is_cluster { " --cluster" } else { "" };
+    let keyspace = if pair.is_in_keyspace { " --keyspace" } else { "" };
     lines.push(format!(
-        "To repeat it: cargo xtask compat --seed {seed} --requests {ROUND_REQUESTS}{cluster}"
+        "To repeat it: cargo xtask compat --seed {seed} --requests {ROUND_REQUESTS}{cluster}{keyspace}"
     ));
     lines.join("\n")
 }

@@ -34,6 +34,7 @@ mod slow_watcher;
 mod stop;
 
 use std::fmt;
+use std::sync::Arc;
 
 use anyhow::Result;
 use metastore_proto::etcdserverpb as pb;
@@ -95,6 +96,7 @@ impl Scenario {
             Scenario::SlowWatcher => slow_watcher::run(&mut servers).await?,
             Scenario::Stop => stop::run(&mut servers).await?,
         }
+        servers.driver.check_neighbors()?;
         Ok(servers.driver.found)
     }
 
@@ -180,8 +182,8 @@ impl Servers {
         &self,
         (etcd, subject): (&Connection, &Connection),
     ) -> Result<(Listener, Listener)> {
-        let etcd = Listener::open(etcd, None).await?;
-        Ok((etcd, Listener::open(subject, self.fault).await?))
+        let etcd = Listener::open(etcd, Arc::default(), None).await?;
+        Ok((etcd, Listener::open(subject, self.driver.subject_ids(), self.fault).await?))
     }
 
     /// Compares two observations as text.

@@ -1,6 +1,7 @@
 //! The watch stream of one server.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -10,21 +11,27 @@ use prost::Message as _;
 use testkit::grpc::{Connection, Stream};
 
 use crate::fault::Fault;
+use crate::ids::Ids;
 
 /// The timeout for an expected response.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 pub(super) struct Listener {
     pub(super) stream: Stream,
+    ids: Arc<Ids>,
     fault: Option<Fault>,
     has_injected: bool,
     waiting: VecDeque<pb::WatchResponse>,
 }
 
 impl Listener {
-    pub(super) async fn open(connection: &Connection, fault: Option<Fault>) -> Result<Listener> {
+    pub(super) async fn open(
+        connection: &Connection,
+        ids: Arc<Ids>,
+        fault: Option<Fault>,
+    ) -> Result<Listener> {
         let stream = connection.begin("/etcdserverpb.Watch/Watch", &[]).await?;
-        Ok(Listener { stream, fault, has_injected: false, waiting: VecDeque::new() })
+        Ok(Listener { stream, ids, fault, has_injected: false, waiting: VecDeque::new() })
     }
 
     pub(super) fn send(&mut self, request: RequestUnion) {
@@ -52,6 +59,7 @@ impl Listener {
             if let Some(header) = &mut response.header {
                 // It differs between two runs of etcd.
                 header.raft_term = 0;
+                self.ids.translate_header(header);
             }
             self.waiting.extend(match &mut self.fault {
                 Some(fault) => fault.inject_into_watch(response, &mut self.has_injected),

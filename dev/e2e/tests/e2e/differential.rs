@@ -11,6 +11,7 @@
 //! built, and the tests are skipped with a message.
 
 mod faults;
+mod keyspace;
 mod scenarios;
 mod surface;
 
@@ -95,7 +96,7 @@ fn pair(engine: &str) -> Option<Pair> {
         return None;
     }
     let subject_flags = vec![format!("--engine={engine}")];
-    Some(Pair { etcd, subject, subject_flags, is_cluster: false })
+    Some(Pair { etcd, subject, subject_flags, is_cluster: false, is_in_keyspace: false })
 }
 
 /// Prints although the test harness captures the output: a skipped comparison must be visible.

@@ -1,10 +1,11 @@
 //! Comparisons that need time or a prepared state: progress notifications, expiring leases, a full member,
 //! permissions, slow watchers, a stop.
 
+use compat::run::Pair;
 use compat::scenario::Scenario;
 use testkit::block_on;
 
-use super::pair;
+use super::{keyspace, pair};
 
 macro_rules! scenarios {
     ($($name:ident: $scenario:ident)*) => {$(
@@ -13,12 +14,22 @@ macro_rules! scenarios {
 
             #[test]
             fn equal_with_the_memory_engine() {
-                compare(Scenario::$scenario, "memory");
+                compare(Scenario::$scenario, pair("memory"));
             }
 
             #[test]
             fn equal_with_rocksdb() {
-                compare(Scenario::$scenario, "rocksdb");
+                compare(Scenario::$scenario, pair("rocksdb"));
+            }
+
+            #[test]
+            fn equal_in_a_keyspace_with_the_memory_engine() {
+                compare(Scenario::$scenario, keyspace::pair("memory"));
+            }
+
+            #[test]
+            fn equal_in_a_keyspace_with_rocksdb() {
+                compare(Scenario::$scenario, keyspace::pair("rocksdb"));
             }
 
             #[test]
@@ -38,11 +49,11 @@ scenarios! {
     a_stop: Stop
 }
 
-fn compare(scenario: Scenario, engine: &str) {
-    let Some(pair) = pair(engine) else { return };
+fn compare(scenario: Scenario, pair: Option<Pair>) {
+    let Some(pair) = pair else { return };
     let found = block_on(scenario.run(&pair, None)).expect("both servers run");
     let lines: Vec<String> = found.iter().map(ToString::to_string).collect();
-    assert!(found.is_empty(), "{scenario} on {engine}\n{}", lines.join("\n"));
+    assert!(found.is_empty(), "{scenario}\n{}", lines.join("\n"));
 }
 
 fn find_fault(scenario: Scenario) {
