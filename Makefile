@@ -57,6 +57,7 @@ compat: ## builds etcd, etcdctl and etcdutl 3.7 from their Go modules and links 
 conformance: ## runs etcd's own end-to-end tests, and compares the results with the lists in compat/conformance
 	@scripts/prepare '$(ENGINE)'
 	@scripts/with-ccache cargo xtask conformance --engine '$(ENGINE)'
+	@scripts/with-ccache cargo xtask conformance --engine '$(ENGINE)' --keyspace
 
 fmt: ## formats all sources
 	@cargo fmt --all

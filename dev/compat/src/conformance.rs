@@ -28,6 +28,7 @@ use testkit::ports::PortBlock;
 use testkit::programs::try_build;
 use testkit::{Follow, Running};
 
+use crate::neighbors::Neighbors;
 pub use list::{Expected, Test};
 
 /// The longest line of the list takes half of this with etcd.
@@ -39,6 +40,8 @@ const OUTPUT_LINES_MAX: usize = 40;
 const OUTPUT_LINE_CHARACTERS_MAX: usize = 400;
 /// Five ports for each member. One test begins its second member at the thirtieth.
 const PORTS_PER_TEST: u16 = 40;
+/// In a keyspace the members listen on as many ports below those of the test. This one has no TLS, and is the first member's.
+const NEIGHBORS_PORT_INDEX: u16 = 2;
 /// The first port of a test that runs alone. Ids are hashes of the URLs, and a test may know those that this port gives.
 const ETCD_BASE_PORT: &str = "20000";
 
@@ -79,6 +82,8 @@ pub struct Suite {
     pub etcdctl: PathBuf,
     /// The lines of the list.
     pub tests: Vec<Test>,
+    /// The script that the tests start instead of the server, if they run in a keyspace.
+    keyspace_script: Option<PathBuf>,
 }
 
 /// The server under test.
@@ -111,12 +116,19 @@ impl Suite {
         let path = checkout.join(package.list());
         let text = std::fs::read_to_string(&path).context("read the list of tests")?;
         let etcdctl = etcd_folder.join("etcdctl");
-        let suite = Suite { folder, etcd_folder, etcdctl, tests: list::parse(&text)? };
-        let mut names = suite.command(&PortBlock::reserve());
+        let tests = list::parse(&text)?;
+        let suite = Suite { folder, etcd_folder, etcdctl, tests, keyspace_script: None };
+        let mut names = suite.command(PortBlock::reserve().port(0));
         let names = names.args(["-test.list", "."]).output().context("list the tests")?;
         ensure!(names.status.success(), "{}", String::from_utf8_lossy(&names.stderr));
         list::check(&suite.tests, &String::from_utf8_lossy(&names.stdout))?;
         Ok(Some(suite))
+    }
+
+    /// The tests of [`Package::Common`] that a keyspace must pass, which then run in one while [`Neighbors`] keep others busy.
+    pub fn in_keyspace(mut self, checkout: &Path) -> Suite {
+        self.tests.retain(|test| test.expected.is_pass() && !test.needs_default);
+        Suite { keyspace_script: Some(checkout.join("compat/conformance/in-keyspace")), ..self }
     }
 
     /// The server that must pass all tests.
@@ -186,7 +198,9 @@ impl Suite {
             true => self.etcd_folder.join("etcdutl"),
             false => subject.binary.clone(),
         };
-        symlink(&subject.binary, folder.join("bin/etcd"))?;
+        symlink(self.keyspace_script.as_ref().unwrap_or(&subject.binary), folder.join("bin/etcd"))?;
+        symlink(&subject.binary, folder.join("bin/metastore"))?;
+        symlink(&subject.binary, folder.join("bin/metastorectl"))?;
         symlink(&self.etcdctl, folder.join("bin/etcdctl"))?;
         symlink(etcdutl, folder.join("bin/etcdutl"))?;
         symlink(self.folder.join("fixtures"), folder.join("tests/fixtures"))?;
@@ -195,15 +209,20 @@ impl Suite {
     }
 
     fn run_test(&self, subject: &Subject, test: &Test) -> Result<TestRun> {
-        let ports = PortBlock::of(PORTS_PER_TEST);
+        let is_in_keyspace = self.keyspace_script.is_some();
+        let port_offset = if is_in_keyspace { PORTS_PER_TEST } else { 0 };
+        let ports = PortBlock::of(port_offset + PORTS_PER_TEST);
+        let neighbors =
+            is_in_keyspace.then(|| Neighbors::start(ports.address(NEIGHBORS_PORT_INDEX)));
         // With the data of the members. It is removed even if the test is killed.
         let folder = tempfile::tempdir().context("make a folder for the test")?;
         let working =
             self.lay_out(folder.path(), subject, test).context("link the files of the test")?;
-        let mut command = self.command(&ports);
+        let mut command = self.command(ports.port(port_offset));
         command
             .current_dir(working)
             .envs(test.runs_alone.then_some(("E2E_BASE_PORT", ETCD_BASE_PORT)))
+            .envs(is_in_keyspace.then(|| ("ETCD_TEST_PORT_OFFSET", port_offset.to_string())))
             .env("TMPDIR", folder.path())
             .envs(subject.environment.iter().map(|(name, value)| (name, value)))
             .args(["-test.v", "-test.run", &test.pattern()]);
@@ -219,19 +238,23 @@ impl Suite {
         if duration >= TEST_TIMEOUT {
             output.push(format!("killed after {} s", TEST_TIMEOUT.as_secs()));
         }
-        let has_passed = test.has_passed(&output);
+        let mut has_passed = test.has_passed(&output);
+        if let Some(Err(fault)) = neighbors.as_ref().map(Neighbors::check) {
+            output.push(fault.to_string());
+            has_passed = false;
+        }
         Ok(TestRun { test: test.clone(), has_passed, duration, output })
     }
 
     /// The tests as a command, whose standard output contains the standard error as well.
-    fn command(&self, ports: &PortBlock) -> Command {
+    fn command(&self, first_port: u16) -> Command {
         let mut command = Command::new("sh");
         command
             .args(["-c", "exec \"$@\" 2>&1", "sh"])
             .arg(self.folder.join("tests"))
             .env_clear()
             .env("PATH", std::env::var_os("PATH").unwrap_or_default())
-            .env("E2E_BASE_PORT", ports.address(0).port().to_string())
+            .env("E2E_BASE_PORT", first_port.to_string())
             // One member without TLS and three with TLS, and not all combinations.
             .env("E2E_TEST_MINIMAL", "true");
         command
@@ -291,6 +314,7 @@ mod tests {
             etcd_folder: nowhere.clone(),
             etcdctl: nowhere,
             tests,
+            keyspace_script: None,
         };
         let (tests, mut started): (Vec<&Test>, _) = (suite.tests.iter().collect(), Vec::new());
         suite

@@ -26,6 +26,9 @@ struct Arguments {
     /// Test etcd instead, which must pass all tests.
     #[arg(long)]
     etcd: bool,
+    /// Run the package `common` in a keyspace, while others are busy.
+    #[arg(long, conflicts_with_all = ["etcd", "package"])]
+    keyspace: bool,
     /// Run only this package of tests.
     #[arg(long, default_values = ["common", "e2e"])]
     package: Vec<Package>,
@@ -36,7 +39,8 @@ struct Arguments {
 fn main() -> Result<ExitCode> {
     let arguments = Arguments::parse();
     let mut is_as_listed = true;
-    for package in &arguments.package {
+    let packages = if arguments.keyspace { &[Package::Common] } else { &arguments.package[..] };
+    for package in packages {
         is_as_listed &= run(&arguments, *package)?;
     }
     Ok(if is_as_listed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
@@ -47,6 +51,9 @@ fn run(arguments: &Arguments, package: Package) -> Result<bool> {
     let checkout = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
     let mut suite =
         Suite::load(checkout, package)?.context("Go is not installed, which builds the tests")?;
+    if arguments.keyspace {
+        suite = suite.in_keyspace(checkout);
+    }
     if let Some(etcdctl) = &arguments.etcdctl {
         suite.etcdctl = etcdctl.canonicalize().context("find the client")?;
     }

@@ -23,6 +23,8 @@ pub struct Test {
     pub(super) runs_alone: bool,
     /// `[etcdutl]`: it reads the files that etcd's own etcdutl has written.
     pub(super) needs_etcdutl_of_etcd: bool,
+    /// `[default]`: it does what only the keyspace `default` allows, such as changing the members.
+    pub(super) needs_default: bool,
 }
 
 /// The result in the list.
@@ -88,6 +90,7 @@ pub(super) fn parse(text: &str) -> Result<Vec<Test>> {
         ensure!(!is_known, "line {}: {name} has another line", index + 1);
         let (runs_alone, result) = take_mark(result, "[alone]");
         let (needs_etcdutl_of_etcd, result) = take_mark(result, "[etcdutl]");
+        let (needs_default, result) = take_mark(result, "[default]");
         ensure!(
             !result.is_empty() && !result.starts_with('['),
             "line {}: no result after the marks",
@@ -102,7 +105,7 @@ pub(super) fn parse(text: &str) -> Result<Vec<Test>> {
                 None => Expected::Fail { reason: reason.to_owned() },
             },
         };
-        tests.push(Test { name, expected, runs_alone, needs_etcdutl_of_etcd });
+        tests.push(Test { name, expected, runs_alone, needs_etcdutl_of_etcd, needs_default });
     }
     Ok(tests)
 }
