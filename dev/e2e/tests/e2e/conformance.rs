@@ -8,6 +8,8 @@
 //!
 //! Without Go the tests cannot be built, and are skipped with a message.
 
+mod kubernetes;
+
 use std::path::Path;
 
 use compat::conformance::{Expected, Package, Subject, Suite, Test, TestRun};
