@@ -251,11 +251,33 @@ impl Api {
             return Err(memory_budget::no_memory());
         }
         if self.store.quota_available(cost_bytes) {
-            return Ok(());
+            // The state checks the quota of a tenant, but never sees an invalid request.
+            return match self.exceeds_tenant_quota(cost_bytes) && operation().is_err() {
+                true => Box::pin(self.reject_invalid_over_quota(caller)).await,
+                false => Ok(()),
+            };
         }
         // Rare paths are boxed: the future of a request is as large as its largest path, and it is copied.
         Box::pin(self.raise_nospace(caller, operation())).await?;
         // The client gets the error only after the alarm is active, because clients list the alarms next.
+        Err(EtcdError::NoSpace)
+    }
+
+    fn exceeds_tenant_quota(&self, cost_bytes: u64) -> bool {
+        let quota = self.tenancy.as_ref().and_then(|_| self.setting(|it| it.quota_bytes));
+        quota.filter(|bytes| *bytes != 0).is_some_and(|bytes| {
+            !Quota(Some(bytes)).admits(self.store.inspect(|it| it.size.total_bytes), cost_bytes)
+        })
+    }
+
+    /// Like etcd, a tenant without users reports the quota before it validates the request.
+    async fn reject_invalid_over_quota(&self, caller: &Caller) -> Result<()> {
+        if self.is_auth_enabled() {
+            return Ok(());
+        }
+        let (action, alarm) = (AlarmAction::Activate.into(), AlarmType::Nospace.into());
+        let member_id = self.store.member_id().0;
+        self.alarm(caller, AlarmRequest { action, member_id, alarm }).await?;
         Err(EtcdError::NoSpace)
     }
 

@@ -52,6 +52,8 @@ pub(super) async fn measure(program: &Program, options: &Options) -> Result<Many
     let with = Server::start(program, &directory.path().join("with"))?;
     let without = Server::start(program, &directory.path().join("without"))?;
     let count = options.count(KEYSPACES);
+    // Otherwise the memory that startup has freed would hide a part of the growth.
+    sleep(options.time(SETTLE)).await;
     let empty_bytes = with.resident_bytes()?;
     let keyspaces = puts::create_keyspaces(with.address, count).await?;
     let few = Pace { rate: None, end: End::Requests((count * PUTS_EACH).into()) };

@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use metastore_proto::etcdserverpb::PutResponse;
 use metastore_proto::metastore::v1::{
     KeyspaceCreateRequest, KeyspaceListRequest, KeyspaceListResponse, KeyspaceResponse,
-    UpgradeStatusRequest, UpgradeStatusResponse,
+    UpgradeResponse, UpgradeStatusRequest,
 };
 use testkit::PATIENCE;
 use tokio::time::{sleep, timeout};
@@ -41,7 +41,7 @@ pub(super) struct Destination {
 pub(super) async fn create_keyspaces(address: SocketAddr, count: u32) -> Result<Vec<Keyspace>> {
     let (connection, begin) = (Connection::open(address).await?, Instant::now());
     loop {
-        let status: UpgradeStatusResponse =
+        let status: UpgradeResponse =
             connection.call(method::UPGRADE_STATUS, &UpgradeStatusRequest::default()).await?;
         if status.active_level >= FORMAT_LEVEL {
             break;
