@@ -24,7 +24,7 @@ const WITHOUT_ROCKSDB: &[&str] = &["--workspace", "--locked", "process::engines:
 /// Most doctests wait for a member.
 const DOCTEST_THREADS: &str = "--test-threads=8";
 
-/// The scripts that build etcd, its tests, the client programs and an older release into the user's cache.
+/// The scripts that put etcd, its tests, the client programs, an older release and Kubernetes' API server into the user's cache.
 const REFERENCE_BUILDS: &[&[&str]] = &[
     &["compat/build"],
     &["compat/conformance/build"],
@@ -34,6 +34,7 @@ const REFERENCE_BUILDS: &[&[&str]] = &[
     &["compat/clients/build", "python"],
     &["compat/clients/build", "rust"],
     &["scripts/build-release", "ca0a8d4"],
+    &["scripts/install-kube-apiserver"],
 ];
 
 /// The tests that `coverage` runs. The others take half of the time and execute few further lines: most of that time goes to the

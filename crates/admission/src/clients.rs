@@ -6,11 +6,13 @@
 //! |---|---|---|---|
 //! | user | a request | 1 s | the request is rejected |
 //! | user | the bytes of a list, while another user is active | 50 ms | the list pauses |
-//! | [tenant](TenantAccount) | the same two, for all its clients together | the same | the same |
+//! | [tenant](crate::TenantAccount) | the same two, for all its clients together | the same | the same |
 //! | address | an abusive HTTP/2 frame | 100 s | its connection pauses |
 //! | address | a login after a wrong password | 100 s | the login pauses, or is rejected |
 //!
 //! TLS handshakes cost nothing: otherwise one attacker could keep out all clients behind the same load balancer.
+
+pub(crate) mod tenant;
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -25,8 +27,8 @@ use parking_lot::RwLock;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+use crate::Budget;
 use crate::bucket::Bucket;
-use crate::{Budget, TenantAccount};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -127,24 +129,6 @@ impl Clients {
         let now = Instant::now();
         // A user that exceeds its own rate does not use up that of all.
         user.is_none_or(|name| admits(&self.user(name, now).bucket, now, limits.user_request_rate))
-            && admits(&self.all, now, limits.request_rate)
-    }
-
-    /// The same in a tenant, which may have a `rate` of its own.
-    pub fn admit_request_in(
-        &self,
-        tenant: &TenantAccount,
-        rate: Option<NonZeroU32>,
-        user: Option<&str>,
-        limits: &Limits,
-    ) -> bool {
-        let now = Instant::now();
-        tenant.requests.fetch_add(1, Ordering::Relaxed);
-        self.note_active(&tenant.client, now);
-        let user = user.filter(|_| limits.user_request_rate.is_some());
-        user.is_none_or(|name| {
-            admits(&self.find_user(tenant.keyspace, name).bucket, now, limits.user_request_rate)
-        }) && admits(&tenant.client.bucket, now, rate)
             && admits(&self.all, now, limits.request_rate)
     }
 

@@ -19,16 +19,15 @@ mod clients;
 mod duty_cycle;
 mod pool;
 mod shares;
-mod tenant;
 
 use std::sync::Arc;
 
 pub use budget::{Budget, QueueBudget, Reservation, hold};
+pub use clients::tenant::TenantAccount;
 pub use clients::{Client, Clients};
 pub use duty_cycle::{Busy, DutyCycle};
 pub use pool::{Pool, Running, Stopped};
 pub use shares::Shares;
-pub use tenant::TenantAccount;
 
 /// While memory is scarce, the budgets of clients are divided by this. Then they fit into the reserve.
 const SCARCE_DIVISOR: u64 = 4;

@@ -59,6 +59,7 @@ mod watch;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 
+use state::alarms::Quota;
 use state::command::Operation;
 use state::outcome::Outcome;
 use tokio::sync::{SetOnce, mpsc};
@@ -268,17 +269,6 @@ impl Api {
         quota.filter(|bytes| *bytes != 0).is_some_and(|bytes| {
             !Quota(Some(bytes)).admits(self.store.inspect(|it| it.size.total_bytes), cost_bytes)
         })
-    }
-
-    /// Like etcd, a tenant without users reports the quota before it validates the request.
-    async fn reject_invalid_over_quota(&self, caller: &Caller) -> Result<()> {
-        if self.is_auth_enabled() {
-            return Ok(());
-        }
-        let (action, alarm) = (AlarmAction::Activate.into(), AlarmType::Nospace.into());
-        let member_id = self.store.member_id().0;
-        self.alarm(caller, AlarmRequest { action, member_id, alarm }).await?;
-        Err(EtcdError::NoSpace)
     }
 
     /// Raises the NOSPACE alarm, unless the caller may not execute the `operation`: an alarm stops the writes of everybody.

@@ -4,7 +4,7 @@ use config::SnapshotFormat;
 use member::handle::LEADER_POLL;
 use member::status::NodeStatus;
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
-use metastore_proto::etcdserverpb::{AlarmRequest, HashKvRequest, MoveLeaderRequest};
+use metastore_proto::etcdserverpb::{AlarmRequest, AlarmType, HashKvRequest, MoveLeaderRequest};
 use node::messages::Query;
 use prost::Message;
 use state::catalog::Catalog;
@@ -59,6 +59,17 @@ impl Api {
             outcome.retain(|active| [0, active.alarm.number()].contains(&request.alarm));
         }
         Ok(Reply { header, outcome })
+    }
+
+    /// Like etcd, a tenant without users reports the quota before it validates the request.
+    pub(super) async fn reject_invalid_over_quota(&self, caller: &Caller) -> Result<()> {
+        if self.is_auth_enabled() {
+            return Ok(());
+        }
+        let (action, alarm) = (AlarmAction::Activate.into(), AlarmType::Nospace.into());
+        let member_id = self.store.member_id().0;
+        self.alarm(caller, AlarmRequest { action, member_id, alarm }).await?;
+        Err(EtcdError::NoSpace)
     }
 
     /// Returns the status of the member.

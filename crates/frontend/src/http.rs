@@ -111,7 +111,7 @@ fn probes(api: &Arc<Api>) -> Router<Arc<Api>> {
 async fn after_start(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
     match api.until_ready_or_timeout().await {
         Ok(()) => next.run(request).await,
-        Err(error) => settings::refuse(error),
+        Err(error) => keyspace_api::refuse(error),
     }
 }
 

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use api::{Api, Caller};
+use api::{Api, Caller, EtcdError};
 use axum::extract::FromRequestParts;
 use axum::response::Response;
 use http::StatusCode;
 use http::request::Parts;
 
 use super::error;
-use super::settings::refuse;
+use super::gateway::http_status;
 
 pub(super) struct KeyspaceApi(pub(super) Arc<Api>);
 
@@ -37,8 +37,11 @@ impl FromRequestParts<Arc<Api>> for DefaultApi {
     async fn from_request_parts(parts: &mut Parts, api: &Arc<Api>) -> Result<DefaultApi, Response> {
         let KeyspaceApi(api) = KeyspaceApi::from_request_parts(parts, api).await?;
         let is_default = api.keyspace().is_default();
-        is_default
-            .then_some(DefaultApi(api))
-            .ok_or_else(|| refuse(api::EtcdError::PermissionDenied))
+        is_default.then_some(DefaultApi(api)).ok_or_else(|| refuse(EtcdError::PermissionDenied))
     }
+}
+
+pub(super) fn refuse(refusal: EtcdError) -> Response {
+    let (code, text) = refusal.row();
+    error(http_status(code), format!("{text}\n"))
 }

@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use api::{Api, Caller, EtcdError, ReloadError};
+use api::{Api, Caller, ReloadError};
 use axum::body::{Body, to_bytes};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{post, put};
@@ -16,8 +16,7 @@ use axum::{Extension, Router};
 use config::LogLevels;
 use http::{StatusCode, header};
 
-use super::gateway::http_status;
-use super::keyspace_api::KeyspaceApi;
+use super::keyspace_api::{KeyspaceApi, refuse};
 use super::{JSON, TEXT, error, get};
 
 /// Bytes of the levels in a request to change them: some hundred modules.
@@ -62,9 +61,4 @@ async fn set_log_levels(
         Ok(()) => ([(header::CONTENT_TYPE, TEXT)], "ok\n").into_response(),
         Err(error) => refuse(error),
     }
-}
-
-pub(super) fn refuse(refusal: EtcdError) -> Response {
-    let (code, text) = refusal.row();
-    error(http_status(code), format!("{text}\n"))
 }

@@ -13,7 +13,7 @@ use axum::{Extension, Router};
 use http::{StatusCode, Uri, header};
 
 use super::keyspace_api::KeyspaceApi;
-use super::settings::refuse;
+use super::keyspace_api::refuse;
 use super::{TEXT, error, get};
 
 pub(super) fn routes(is_enabled: bool) -> Router<Arc<Api>> {

@@ -26,9 +26,13 @@ fn command(member: &Member, keyspace: &str, line: &str) -> std::process::Command
     command
 }
 
-/// The output of `metastorectl`, or else its error.
 fn ctl(member: &Member, keyspace: &str, line: &str) -> Result<String, String> {
-    let finished = run(&mut command(member, keyspace, line), b"").expect("it starts");
+    output(&mut command(member, keyspace, line))
+}
+
+/// The output of `metastorectl`, or else its error.
+fn output(command: &mut std::process::Command) -> Result<String, String> {
+    let finished = run(command, b"").expect("it starts");
     let text = String::from_utf8_lossy(&[finished.stdout, finished.stderr].concat()).into_owned();
     if finished.code == Some(0) { Ok(text) } else { Err(text) }
 }
@@ -190,7 +194,8 @@ fn a_deletion_in_steps_ends_with_its_keyspace() {
     let index = || value(&http1::get(member.client_port, "/metrics").1, COMMITTED);
     let before = index();
     std::thread::scope(|scope| {
-        let deleting = scope.spawn(|| ctl(&member, "doomed", "del --from-key 0"));
+        let mut delete = command(&member, "doomed", "del --from-key 0");
+        let deleting = scope.spawn(move || output(&mut delete));
         until("it has begun", async || (index() > before).then_some(()));
         assert_eq!(http(&member, "default", "DELETE /keyspaces/doomed", "").0, 200);
         // Either may win.

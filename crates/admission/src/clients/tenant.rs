@@ -3,20 +3,25 @@
 //! Its accounts take the place of those of its clients' addresses. So a tenant gets the same share with one machine and with a
 //! thousand, and leaves as much to the others as it takes.
 
+use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use crate::{Admission, Budget, Client};
+use config::Limits;
+use tokio::time::Instant;
+
+use super::{Client, Clients, admits};
+use crate::{Admission, Budget};
 
 #[derive(Debug)]
 pub struct TenantAccount {
-    pub(crate) keyspace: u32,
+    keyspace: u32,
     /// Its memory for requests and streams, and its token bucket.
     pub client: Arc<Client>,
     pub lists: Budget,
     pub watches: AtomicUsize,
     /// For the metrics.
-    pub(crate) requests: AtomicU64,
+    requests: AtomicU64,
 }
 
 impl Admission {
@@ -24,6 +29,26 @@ impl Admission {
     pub fn tenant(&self, keyspace: u32) -> TenantAccount {
         let (client, lists) = (self.clients.new_client(), self.lists.child());
         TenantAccount { keyspace, client, lists, watches: 0.into(), requests: 0.into() }
+    }
+}
+
+impl Clients {
+    /// Charges a request of a tenant, which may have a `rate` of its own.
+    pub fn admit_request_in(
+        &self,
+        tenant: &TenantAccount,
+        rate: Option<NonZeroU32>,
+        user: Option<&str>,
+        limits: &Limits,
+    ) -> bool {
+        let now = Instant::now();
+        tenant.requests.fetch_add(1, Ordering::Relaxed);
+        self.note_active(&tenant.client, now);
+        let user = user.filter(|_| limits.user_request_rate.is_some());
+        user.is_none_or(|name| {
+            admits(&self.find_user(tenant.keyspace, name).bucket, now, limits.user_request_rate)
+        }) && admits(&tenant.client.bucket, now, rate)
+            && admits(&self.all, now, limits.request_rate)
     }
 }
 
