@@ -20,7 +20,10 @@ async fn ask(member: &TestServer, method: &str, path: &str) -> (Response<()>, St
 }
 
 async fn answer(router: Router, method: &str, path: &str) -> (Response<()>, String) {
-    let request = http::Request::builder().method(method).uri(path).body(Body::empty());
+    let connection = Connection::new(RemoteAddress::Local, None, MemoryBudget::default());
+    let caller = Caller::new(Arc::new(connection), &HeaderMap::new());
+    let request = http::Request::builder().method(method).uri(path);
+    let request = request.extension(caller).body(Body::empty());
     let response = router.oneshot(request.expect("a request")).await;
     let (parts, body) = response.expect("never fails").into_parts();
     let body = to_bytes(body, 1 << 20).await.expect("a body");

@@ -139,7 +139,7 @@ impl EtcdFile {
         take: &mut dyn FnMut(Vec<EtcdEntry>) -> bool,
     ) -> Result<(), Failure> {
         let (mut part, mut part_bytes) = (Vec::new(), 0);
-        let read = self.read_entries(&mut |bucket, key, value| {
+        let read = self.read_entries(|bucket, key, value| {
             let (key, value) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
             let entry = EtcdEntry { bucket: bucket.to_owned(), key, value };
             let bytes = encoded_len(ENTRIES_TAG, &entry);
@@ -164,7 +164,7 @@ impl EtcdFile {
     /// Passes bucket, key and value of each entry to `visit`, until that returns `false`.
     fn read_entries(
         &self,
-        visit: &mut dyn FnMut(&str, &[u8], &[u8]) -> bool,
+        mut visit: impl FnMut(&str, &[u8], &[u8]) -> bool,
     ) -> Result<(), Defect> {
         if let Some(compacted) = self.compacted
             && !visit(META, FINISHED_COMPACTION, &first_key_of(compacted))

@@ -137,14 +137,13 @@ fn logs_and_metrics_name_the_keyspace_and_a_tenant_sees_only_its_own() {
         "--audit-log=audit.log",
         "--audit-log-level=write",
         "--warning-unary-request-duration=1ns",
+        "--log-format=json",
     ];
     let mut member = setup().flags(flags).start();
-    // First, because repeated lines of the log are only counted.
-    ok(&member, "default", "keyspace create k119");
-    ok(&member, "k119", "put secret 1");
-    for number in 0..119 {
+    for number in 0..120 {
         assert_eq!(http(&member, "default", &format!("POST /keyspaces/k{number}"), "").0, 201);
     }
+    ok(&member, "k119", "put secret 1");
     let all = http1::get(member.client_port, "/metrics").1;
     assert_eq!(value(&all, "metastore_keyspaces"), Some(120.0));
     assert_eq!(all.matches("metastore_keyspace_keys{").count(), 100);
@@ -197,7 +196,7 @@ fn a_deletion_in_steps_ends_with_its_keyspace() {
         let mut delete = command(&member, "doomed", "del --from-key 0");
         let deleting = scope.spawn(move || output(&mut delete));
         until("it has begun", async || (index() > before).then_some(()));
-        assert_eq!(http(&member, "default", "DELETE /keyspaces/doomed", "").0, 200);
+        assert_eq!(http(&member, "default", "DELETE /keyspaces/doomed", "").0, 204);
         // Either may win.
         let (Ok(reply) | Err(reply)) = deleting.join().expect("no panic");
         assert!(reply == "30000\n" || reply.contains("keyspace"), "{reply}");
