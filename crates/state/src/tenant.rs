@@ -1,6 +1,6 @@
 //! A keyspace other than `default`, with what only such a keyspace has: a replicated quota, deletions in steps, and a restore.
 //!
-//! Unlike the quota of a member, that of a tenant is compared with a [size](Usage) that all members agree on. So a command that
+//! Unlike the quota of a member, that of a tenant is compared with a size that all members agree on. So a command that
 //! exceeds it is not applied, and raises the alarm in the same step.
 
 mod deletion;

@@ -220,16 +220,23 @@ fn a_watch_ends_when_a_snapshot_lacks_its_keyspace() {
             .then_some(())
     });
     members[2].pause();
-    let large = "x".repeat(500_000);
-    for _ in 0..80 {
-        until("the others have a leader", async || {
-            (http(&members[0], "default", "PUT /kv/large", &large).0 < 300).then_some(())
-        });
-    }
+    // It fails, so it adds a megabyte to the log and nothing to the snapshots.
+    let large = serde_json::json!({
+        "compare": [{"key": "aw==", "target": "VERSION", "version": 9}],
+        "success": [{"request_put": {"key": "aw==", "value": "AAAA".repeat(350_000)}}],
+    })
+    .to_string();
+    let fill_log = |megabytes| {
+        for _ in 0..megabytes {
+            until("the others have a leader", async || {
+                (http(&members[0], "default", "POST /v3/kv/txn", &large).0 == 200).then_some(())
+            });
+        }
+    };
+    // More than the queue and the sockets to a member hold.
+    fill_log(90);
     ok(&members[0], "default", "keyspace delete gone --yes");
-    for _ in 0..40 {
-        assert!(http(&members[0], "default", "PUT /kv/large", &large).0 < 300);
-    }
+    fill_log(10);
     members[2].resume();
     members[2].wait_for_line("installed the snapshot of another member");
     watch.wait_for_line("keyspace");
