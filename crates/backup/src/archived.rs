@@ -16,7 +16,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 use config::{StoreTimeouts, chain};
 use state::catalog::{Catalog, DEFAULT_NAME};
 use state::{ClusterId, KeyspaceId, Revision};
@@ -88,9 +88,18 @@ impl Archive {
             let (id, name) = (tenant.keyspace_id(), &tenant.name);
             let backups = reading.list(cluster.of_keyspace(id))?;
             opened.newest.extend(newest(&backups).map(|newest| (id, newest)));
+            let has_predecessor =
+                || contents.tenants_of(cluster).any(|label| label.name == *name && label.id < id);
             let plan = match Plan::new(&backups, moment) {
-                // It may have been created a moment before, and must not prevent the restore of all others.
-                Err(PlanError::Empty | PlanError::TooEarly) => {
+                // Its earlier backups may have expired.
+                Err(PlanError::TooEarly) => bail!(
+                    "keyspace {name} has only later backups: choose a later --time from `metastore snapshot list`"
+                ),
+                Err(PlanError::Empty) if has_predecessor() => bail!(
+                    "keyspace {name} was replaced, and has no backup since: choose a --time before that from `metastore snapshot list`"
+                ),
+                // It was created a moment before the end, and must not prevent the restore of all others.
+                Err(PlanError::Empty) => {
                     opened.warn(&format!(
                         "keyspace {name} has no backup from before this time: it is empty, and has no users"
                     ));
@@ -118,7 +127,7 @@ impl Archive {
         Ok(Opened { _copies: reading.into_copies(), ..opened })
     }
 
-    /// The same for one keyspace. Of several that have had this name, it is the last one with a backup by the time.
+    /// The same for one keyspace. Of several that have had this name, it is the last one with a backup of the moment.
     pub(super) fn open_keyspace(
         &self,
         name: &str,
@@ -135,7 +144,11 @@ impl Archive {
         let has_several = directories.len() > 1;
         while let Some(directory) = directories.pop() {
             let plan = match Plan::new(&reading.list(directory)?, self.moment) {
-                Err(PlanError::Empty | PlanError::TooEarly) if !directories.is_empty() => continue,
+                Err(PlanError::Empty | PlanError::TooEarly | PlanError::Missing { .. })
+                    if !directories.is_empty() =>
+                {
+                    continue;
+                }
                 plan => plan?,
             };
             let mut opened = reading.open(directory, &plan, report)?;

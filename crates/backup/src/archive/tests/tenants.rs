@@ -49,12 +49,7 @@ impl Cluster {
     async fn back_up(&self) -> String {
         self.archivers.poll_fulls().await;
         self.archivers.poll_increments().await;
-        let time_ms = now_ms();
-        while now_ms() <= time_ms {
-            tokio::task::yield_now().await;
-        }
-        let time = std::time::UNIX_EPOCH + Duration::from_millis(time_ms);
-        humantime::format_rfc3339_millis(time).to_string()
+        passed_time().await
     }
 
     fn folder(&self, id: KeyspaceId) -> BackupFolder {
@@ -87,6 +82,16 @@ impl Cluster {
     }
 }
 
+/// Returns the present time, once it has passed.
+async fn passed_time() -> String {
+    let time_ms = now_ms();
+    while now_ms() <= time_ms {
+        tokio::task::yield_now().await;
+    }
+    let time = std::time::UNIX_EPOCH + Duration::from_millis(time_ms);
+    humantime::format_rfc3339_millis(time).to_string()
+}
+
 const NEVER: Duration = Duration::from_secs(3600);
 
 #[tokio::test]
@@ -106,6 +111,7 @@ async fn a_tenant_is_exported_after_it_was_deleted_and_its_name_was_reused() {
     cluster.put(cluster.create("shop").await, "new").await;
     cluster.back_up().await;
     assert_eq!(cluster.exported(""), Some("new".into()));
+    assert_eq!(cluster.exported("--revision 3"), Some("2".into()));
     assert_eq!(cluster.exported(&format!("--time {early}")), Some("1".into()));
     assert_eq!(cluster.exported(&format!("--time {deleted}")), Some("3".into()));
     assert_eq!(cluster.run("snapshot list STORE").matches("keyspace shop (").count(), 2);
@@ -147,6 +153,23 @@ async fn a_deletion_in_steps_is_saved_as_one_revision() {
     cluster.propose(id, Operation::DeleteInSteps(delete)).await;
     cluster.back_up().await;
     assert_eq!((cluster.exported("--revision 2"), cluster.exported("")), (Some("1".into()), None));
+}
+
+#[tokio::test]
+async fn no_restore_empties_a_tenant_that_has_other_backups() {
+    let cluster = Cluster::start(NEVER).await;
+    let restore = "snapshot restore STORE --data-dir OUT --dry-run";
+    cluster.put(cluster.create("shop").await, "1").await;
+    let before = cluster.back_up().await;
+    cluster.archived.member.propose(KeyspaceOperation::Delete("shop".to_owned()).into()).await;
+    cluster.create("shop").await;
+    cluster.archived.archiver().write_increment(&mut None).await.expect("written");
+    let between = passed_time().await;
+    cluster.prints(restore, "Error: keyspace shop was replaced");
+    cluster.prints(&format!("{restore} --time {before}"), "besides default: 1\n");
+    cluster.back_up().await;
+    cluster.prints(&format!("{restore} --time {between}"), "Error: keyspace shop has only later");
+    cluster.prints(restore, "besides default: 1\n");
 }
 
 #[tokio::test]
