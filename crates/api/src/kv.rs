@@ -99,10 +99,8 @@ impl Api {
         Ok(Reply { header: header.at(outcome.revision), outcome })
     }
 
-    /// The steps keep no previous values.
     fn is_deleted_in_steps(&self, delete: &DeleteRange) -> bool {
         self.tenancy.is_some()
-            && !delete.prev_kv
             && self.store.count_keys(&delete.keys()) > DELETED_KEYS_PER_STEP.into()
     }
 
@@ -113,8 +111,9 @@ impl Api {
         delete: DeleteRange,
         request_bytes: usize,
     ) -> Result<Reply<Outcome>> {
-        let DeleteRange { key, range_end, .. } = delete;
-        let delete = DeleteInSteps { key, range_end, keys_per_step: DELETED_KEYS_PER_STEP };
+        let DeleteRange { key, range_end, prev_kv } = delete;
+        let delete =
+            DeleteInSteps { key, range_end, keys_per_step: DELETED_KEYS_PER_STEP, prev_kv };
         let caller = Caller { awaits_late_outcome: true, ..caller.clone() };
         self.propose(&caller, Operation::DeleteInSteps(delete), request_bytes).await
     }

@@ -65,7 +65,8 @@ impl Api {
             let read = move |budget| range(&reader.within(budget), &query);
             Box::pin(self.readers.run(read)).await??
         };
-        slow::read(timer.succeeded(), self.config().slow_apply, query, &outcome);
+        let keyspace = caller.notes.tenant();
+        slow::read(timer.succeeded(), self.config().slow_apply, keyspace, query, &outcome);
         if !is_list {
             let cost = ListCost::of_range(&outcome, needs_whole_range(query) && !query.count_only);
             self.pause_after(caller, request.principal(), cost).await?;

@@ -175,7 +175,7 @@ impl ApplierLoop {
         let begun = self.outputs.slow.begin();
         self.outputs.streams.begin_turn(begun);
         self.applier.turn(now, &mut self.inbox, &mut self.outputs)?;
-        let took = self.outputs.slow.end(begun);
+        let took = self.outputs.slow.end(begun, &self.applier.state().tables().catalog);
         if begun.is_some() {
             self.outputs.apply_times.end_turn(took);
             METRICS.data.put_bytes.set(signed(self.applier.state().totals().put_bytes));

@@ -9,6 +9,7 @@ mod usage;
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use prost::Message as _;
 
 use crate::alarms::{self, Quota};
@@ -41,6 +42,8 @@ pub struct Tenant {
     pub(crate) keyspace: Keyspace,
     pub(crate) definition: Arc<Definition>,
     deletion: Option<Deletion>,
+    /// What the steps of `deletion` have deleted, if its client wants that.
+    deleted_values: Vec<Bytes>,
     restore: RestoreProgress,
     /// The bytes of the rows of users and roles, as of the last committed entry.
     auth_bytes: u64,
@@ -93,6 +96,7 @@ impl Tenant {
             keyspace,
             definition,
             deletion: None,
+            deleted_values: Vec::new(),
             restore: view
                 .meta(meta::RESTORE, |row| RestoreProgress::decode(row).ok())?
                 .unwrap_or_default(),
@@ -141,7 +145,7 @@ impl Tenant {
         let reply = match (self.admit(cluster, request, &operation), operation) {
             (Err(refusal), _) => Some((request.id, Err(refusal))),
             (Ok(()), Operation::DeleteInSteps(delete)) => self.begin_deletion(request.id, delete),
-            (Ok(()), Operation::DeleteStep(begun)) => self.continue_deletion(begun),
+            (Ok(()), Operation::DeleteStep(begun)) => self.continue_deletion(begun)?,
             (Ok(()), operation) => {
                 let term = self.keyspace.entry.term;
                 Some((request.id, self.keyspace.apply_operation(term, operation)?))

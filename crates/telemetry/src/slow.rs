@@ -20,7 +20,9 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use config::duration::GoDuration;
 use prost::Message;
+use state::KeyspaceId;
 use state::apply::{CommittedEntry, Payload};
+use state::catalog::Catalog;
 use state::command::{Command, Operation, Range, decode_batch};
 use state::outcome::RangeOutcome;
 use time::OffsetDateTime;
@@ -64,27 +66,43 @@ impl SlowApply {
     }
 
     /// The turn is done. Returns how long it took to apply its commands.
-    pub fn end(&mut self, begun: Option<Instant>) -> Duration {
+    pub fn end(&mut self, begun: Option<Instant>, catalog: &Catalog) -> Duration {
         let took = begun.map_or(Duration::ZERO, |begun| begun.elapsed());
         if begun.is_some() {
             METRICS.applied(took);
         }
         if took > self.limit {
             METRICS.slow_applies.inc();
-            let (request, commands) = describe_batches(&self.batches);
-            warn(took, self.limit, "", &request, "", commands);
+            let (request, keyspace, commands) = describe_batches(&self.batches);
+            let tenant = keyspace.and_then(|id| catalog.get(id));
+            let keyspace = tenant.as_ref().map(|tenant| tenant.name.as_str());
+            warn(took, self.limit, keyspace, "", &request, "", commands);
         }
         self.batches.clear();
         took
     }
 }
 
-/// A read is done.
-pub fn read(took: Duration, limit: Duration, request: &Range, found: &RangeOutcome) {
+/// A read is done. `keyspace` is `None` for `default`.
+pub fn read(
+    took: Duration,
+    limit: Duration,
+    keyspace: Option<&str>,
+    request: &Range,
+    found: &RangeOutcome,
+) {
     if took > limit {
         let size: usize = found.kvs.iter().map(Bytes::len).sum();
         let found = format!("range_response_count:{} size:{size}", found.kvs.len());
-        warn(took, limit, "read-only range ", &keys(&request.key, &request.range_end), &found, 1);
+        warn(
+            took,
+            limit,
+            keyspace,
+            "read-only range ",
+            &keys(&request.key, &request.range_end),
+            &found,
+            1,
+        );
     }
 }
 
@@ -140,6 +158,7 @@ pub fn unary(call: &SlowCall<'_>) {
 fn warn(
     took: Duration,
     limit: Duration,
+    keyspace: Option<&str>,
     prefix: &str,
     request: &str,
     response: &str,
@@ -148,6 +167,7 @@ fn warn(
     tracing::warn!(
         took = %go(took),
         "expected-duration" = %go(limit),
+        keyspace,
         prefix,
         request,
         response,
@@ -160,13 +180,17 @@ fn go(duration: Duration) -> GoDuration {
     GoDuration(i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX))
 }
 
-/// The largest command, and how many there are.
-fn describe_batches(batches: &[Bytes]) -> (String, usize) {
+/// The largest command, its tenant, and how many commands there are.
+fn describe_batches(batches: &[Bytes]) -> (String, Option<KeyspaceId>, usize) {
     // They have been applied, hence can be read.
     let decoded = batches.iter().filter_map(|batch| decode_batch(batch.clone()).ok());
     let commands: Vec<Command> = decoded.flat_map(|(_, commands)| commands).collect();
     let largest = commands.iter().max_by_key(|command| command.encoded_len());
-    (largest.map(describe).unwrap_or_default(), commands.len())
+    let tenant = match largest.and_then(|command| command.operation.as_ref()) {
+        Some(Operation::InKeyspace(wrapped)) => Some(KeyspaceId(wrapped.keyspace)),
+        _ => None,
+    };
+    (largest.map(describe).unwrap_or_default(), tenant, commands.len())
 }
 
 /// A command without its values.
@@ -270,9 +294,13 @@ mod tests {
         ];
         let mut slow = SlowApply::new(Duration::ZERO);
         slow.note(&entries);
-        let (request, commands) = describe_batches(&slow.batches);
+        let (request, tenant, commands) = describe_batches(&slow.batches);
         assert_eq!(request, "header:<ID:8 > put:<key:\"a\\\"b\" value_size:6 >");
-        assert_eq!(commands, 3);
+        assert_eq!((tenant, commands), (None, 3));
+
+        let put = Put { value: vec![0; 100].into(), ..Put::default() };
+        slow.note(&[batch(vec![Operation::Put(put).in_keyspace(KeyspaceId(4))])]);
+        assert_eq!(describe_batches(&slow.batches).1, Some(KeyspaceId(4)));
     }
 
     #[test]
@@ -284,7 +312,7 @@ mod tests {
         slow.note(&[batch(vec![Operation::Compact(Compact { revision: 9 })])]);
         let begun = slow.begin();
         assert!(begun.is_some());
-        slow.end(begun);
+        slow.end(begun, &Catalog::default());
         assert_eq!(slow.begin(), None, "what has been applied is forgotten");
     }
 }

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 
 use super::{Access, Rights};
-use crate::command::{DeleteRange, Operation, Put, Range, Txn, TxnOperation};
+use crate::command::{Operation, Put, Range, Txn, TxnOperation};
 use crate::lease::Leases;
 use crate::outcome::Refusal;
 use crate::types::{KeyRange, LeaseId};
@@ -19,8 +19,8 @@ pub fn permit(rights: &Rights, leases: &Leases, operation: &Operation) -> Result
     const LIST_ALARMS: i32 = 0;
     match operation {
         Operation::Put(put) => permit_put(rights, leases, put),
-        Operation::DeleteRange(delete) => permit_delete(rights, delete),
-        Operation::DeleteInSteps(delete) => rights.keys(&delete.keys(), Access::Write),
+        Operation::DeleteRange(delete) => permit_delete(rights, &delete.keys(), delete.prev_kv),
+        Operation::DeleteInSteps(delete) => permit_delete(rights, &delete.keys(), delete.prev_kv),
         Operation::Txn(txn) => permit_txn(rights, leases, txn),
         Operation::Replay(replay) => {
             replay.txn.iter().try_for_each(|txn| permit_txn(rights, leases, txn))
@@ -70,7 +70,9 @@ pub fn permit_txn(rights: &Rights, leases: &Leases, txn: &Txn) -> Result<(), Ref
         match &step.operation {
             Some(TxnOperation::Range(range)) => permit_range(rights, range)?,
             Some(TxnOperation::Put(put)) => permit_put(rights, leases, put)?,
-            Some(TxnOperation::DeleteRange(delete)) => permit_delete(rights, delete)?,
+            Some(TxnOperation::DeleteRange(delete)) => {
+                permit_delete(rights, &delete.keys(), delete.prev_kv)?
+            }
             Some(TxnOperation::Txn(inner)) => permit_txn(rights, leases, inner)?,
             None => {}
         }
@@ -78,12 +80,11 @@ pub fn permit_txn(rights: &Rights, leases: &Leases, txn: &Txn) -> Result<(), Ref
     Ok(())
 }
 
-fn permit_delete(rights: &Rights, delete: &DeleteRange) -> Result<(), Refusal> {
-    let range = delete.keys();
-    if delete.prev_kv {
-        rights.keys(&range, Access::Read)?;
+fn permit_delete(rights: &Rights, range: &KeyRange, prev_kv: bool) -> Result<(), Refusal> {
+    if prev_kv {
+        rights.keys(range, Access::Read)?;
     }
-    rights.keys(&range, Access::Write)
+    rights.keys(range, Access::Write)
 }
 
 fn permit_put(rights: &Rights, leases: &Leases, put: &Put) -> Result<(), Refusal> {

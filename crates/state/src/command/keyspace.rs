@@ -30,6 +30,9 @@ pub struct DeleteInSteps {
     /// Part of the command, so that members of different releases agree.
     #[prost(uint32, tag = "3")]
     pub keys_per_step: u32,
+    /// Return the deleted values.
+    #[prost(bool, tag = "4")]
+    pub prev_kv: bool,
 }
 
 impl DeleteInSteps {

@@ -86,9 +86,10 @@ impl Tenant {
     }
 
     /// Executes one step. A step for an earlier deletion has no effect.
-    pub(super) fn continue_deletion(&mut self, begun: u64) -> Reply {
+    pub(super) fn continue_deletion(&mut self, begun: u64) -> Result<Reply, EngineError> {
         let is_due = !self.has_begun_deletion();
-        let mut deletion = self.deletion.take_if(|deletion| is_due && deletion.begun == begun)?;
+        let deletion = self.deletion.take_if(|deletion| is_due && deletion.begun == begun);
+        let Some(mut deletion) = deletion else { return Ok(None) };
         let keys_max = deletion.rest.keys_per_step.max(1) as usize;
         let mut victims = Vec::new();
         self.keyspace.index.scan_at(&deletion.rest.keys(), Revision::MAX, &mut |record| {
@@ -103,17 +104,24 @@ impl Tenant {
         let mut change =
             Change { main: deletion.revision(), earlier: deletion.deleted, events: Vec::new() };
         for victim in victims {
+            if deletion.rest.prev_kv {
+                self.deleted_values.push(self.keyspace.resolve(victim.clone())?.into_bytes());
+            }
             self.keyspace.delete(&mut change, victim);
             deletion.deleted += 1;
         }
         if let Some(next) = next {
             deletion.rest.key = Bytes::copy_from_slice(next.key());
             self.save_deletion(deletion);
-            return None;
+            return Ok(None);
         }
         self.keyspace.delete_row(Table::Meta, meta::DELETION.into());
         (self.keyspace.revision, self.skips_events) = (deletion.revision(), true);
-        Some((RequestId(deletion.request), Ok(self.deletion_outcome(deletion.deleted))))
+        // A member that has restarted or loaded a snapshot lacks values, and does not reply.
+        let is_whole =
+            !deletion.rest.prev_kv || self.deleted_values.len() == deletion.deleted as usize;
+        let outcome = self.deletion_outcome(deletion.deleted);
+        Ok(is_whole.then_some((RequestId(deletion.request), Ok(outcome))))
     }
 
     fn save_deletion(&mut self, deletion: Deletion) {
@@ -121,8 +129,9 @@ impl Tenant {
         self.deletion = Some(deletion);
     }
 
-    fn deletion_outcome(&self, deleted: u32) -> Outcome {
+    fn deletion_outcome(&mut self, deleted: u32) -> Outcome {
         let (revision, deleted) = (self.keyspace.revision, deleted.into());
-        Outcome::DeleteRange(DeleteOutcome { revision, deleted, prev_kvs: Vec::new() })
+        let prev_kvs = std::mem::take(&mut self.deleted_values);
+        Outcome::DeleteRange(DeleteOutcome { revision, deleted, prev_kvs })
     }
 }

@@ -220,7 +220,12 @@ fn a_deletion_in_steps_is_one_revision_also_with_restarts() {
             DeleteRange { key: key.clone(), range_end: range_end.clone(), prev_kv: false };
         member.apply_each(whole, [Operation::DeleteRange(at_once)]);
         let before = member.hash(id);
-        let begin = Operation::DeleteInSteps(DeleteInSteps { key, range_end, keys_per_step: 2 });
+        let begin = Operation::DeleteInSteps(DeleteInSteps {
+            key,
+            range_end,
+            keys_per_step: 2,
+            prev_kv: false,
+        });
         let mut replies = member.harness.apply_all(vec![begin.in_keyspace(id)]);
         let step = Operation::DeleteStep(member.harness.state.applied().0).in_keyspace(id);
         for _ in 0..3 {
@@ -242,6 +247,37 @@ fn a_deletion_in_steps_is_one_revision_also_with_restarts() {
         }
         assert_eq!(member.values(id), "z");
         assert_eq!((member.hash(id), member.size(id)), (member.hash(whole), member.size(whole)));
+    }
+}
+
+#[test]
+fn a_deletion_in_steps_returns_all_previous_values_or_no_reply() {
+    for restarts in [false, true] {
+        let mut member = Member::new();
+        let [id, whole] = ["steps", "whole"].map(|name| member.create(named(name)));
+        for id in [id, whole] {
+            member.apply_each(id, ["a", "b", "c"].map(|key| put(key, key, 0)));
+        }
+        let (key, range_end, prev_kv) = (Bytes::from("a"), Bytes::from("z"), true);
+        let at_once = DeleteRange { key: key.clone(), range_end: range_end.clone(), prev_kv };
+        let Ok(Outcome::DeleteRange(expected)) =
+            member.apply(whole, Operation::DeleteRange(at_once))
+        else {
+            panic!()
+        };
+        let begin = DeleteInSteps { key, range_end, keys_per_step: 2, prev_kv };
+        member.harness.apply_all(vec![Operation::DeleteInSteps(begin).in_keyspace(id)]);
+        let step = Operation::DeleteStep(member.harness.state.applied().0).in_keyspace(id);
+        assert!(member.harness.apply_all(vec![step.clone()]).is_empty());
+        if restarts {
+            member.restart();
+        }
+        let replies = member.harness.apply_all(vec![step]);
+        assert_eq!((member.values(id).as_str(), replies.is_empty()), ("", restarts));
+        for reply in replies {
+            let Ok(Outcome::DeleteRange(outcome)) = reply.result else { panic!("{reply:?}") };
+            assert_eq!((outcome.prev_kvs.len(), &outcome.prev_kvs), (3, &expected.prev_kvs));
+        }
     }
 }
 

@@ -140,7 +140,12 @@ impl Cluster {
                 // All later keys as well, with those of leases.
                 let (key, range_end) = (key.clone(), vec![0].into());
                 let keys_per_step = self.rng.u32(1..=2);
-                Operation::DeleteInSteps(DeleteInSteps { key, range_end, keys_per_step })
+                Operation::DeleteInSteps(DeleteInSteps {
+                    key,
+                    range_end,
+                    keys_per_step,
+                    prev_kv: false,
+                })
             }
             write => operation(write),
         }

@@ -149,7 +149,8 @@ async fn a_deletion_in_steps_is_saved_as_one_revision() {
     let id = cluster.create("shop").await;
     cluster.put(id, "1").await;
     cluster.back_up().await;
-    let delete = DeleteInSteps { key: "a".into(), range_end: "z".into(), keys_per_step: 1 };
+    let delete =
+        DeleteInSteps { key: "a".into(), range_end: "z".into(), keys_per_step: 1, prev_kv: false };
     cluster.propose(id, Operation::DeleteInSteps(delete)).await;
     cluster.back_up().await;
     assert_eq!((cluster.exported("--revision 2"), cluster.exported("")), (Some("1".into()), None));

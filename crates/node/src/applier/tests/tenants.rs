@@ -15,7 +15,8 @@ fn an_expiry_that_a_deletion_has_refused_is_proposed_again_right_after_it() {
     world.apply(&[(1, create.into()), (2, grant), (3, put)]);
     world.now += 60_000;
     world.turn();
-    let delete = DeleteInSteps { key: "a".into(), range_end: "z".into(), keys_per_step: 1 };
+    let delete =
+        DeleteInSteps { key: "a".into(), range_end: "z".into(), keys_per_step: 1, prev_kv: false };
     world.apply(&[(4, Operation::DeleteInSteps(delete).in_keyspace(TENANT))]);
     world.apply_own();
     assert_eq!((world.reply(4), world.applier.state().lease_count()), (Some(Ok(())), 1));

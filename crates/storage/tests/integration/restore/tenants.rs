@@ -55,7 +55,8 @@ fn cluster() -> Arc<dyn EngineView> {
             );
         }
     }
-    let delete = DeleteInSteps { key: "a".into(), range_end: "z".into(), keys_per_step: 1 };
+    let delete =
+        DeleteInSteps { key: "a".into(), range_end: "z".into(), keys_per_step: 1, prev_kv: false };
     apply(state, DELETING, Operation::DeleteInSteps(delete));
     apply(state, DELETING, Operation::DeleteStep(state.applied().0));
     state.reader().engine_view()

@@ -137,6 +137,7 @@ fn logs_and_metrics_name_the_keyspace_and_a_tenant_sees_only_its_own() {
         "--audit-log=audit.log",
         "--audit-log-level=write",
         "--warning-unary-request-duration=1ns",
+        "--warning-apply-duration=1ns",
         "--log-format=json",
     ];
     let mut member = setup().flags(flags).start();
@@ -177,7 +178,9 @@ fn logs_and_metrics_name_the_keyspace_and_a_tenant_sees_only_its_own() {
     let audit =
         std::fs::read_to_string(Path::new(member.folder()).join("audit.log")).expect("a file");
     assert!(audit.lines().any(|line| names_it(line, "\"Put\"")), "{audit}");
-    assert!(member.whole_log().lines().any(|line| names_it(line, "request stats")));
+    for message in ["request stats", "read-only range", "put:<"] {
+        assert!(member.whole_log().lines().any(|line| names_it(line, message)), "{message}");
+    }
 }
 
 #[test]
