@@ -50,8 +50,10 @@ fn main() -> Result<(), Box<dyn Error>> {
 
 /// The services that etcd does not have. The descriptors for reflection contain only those of etcd.
 fn own_services(out_dir: &Path) -> Result<(), Box<dyn Error>> {
-    let descriptors =
-        protox::compile(["batch.proto", "keyspaces.proto", "upgrade.proto"], ["proto"])?;
+    let descriptors = protox::compile(
+        ["batch.proto", "keyspaces.proto", "regions.proto", "upgrade.proto"],
+        ["proto"],
+    )?;
     let own_dir = out_dir.join("own");
     std::fs::create_dir_all(&own_dir)?;
     tonic_prost_build::configure()

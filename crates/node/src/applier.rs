@@ -301,12 +301,17 @@ impl Applier {
         outputs: &mut dyn ApplierOutputs,
     ) -> Result<LogIndex, Fatal> {
         self.state.replace(engine)?;
-        for (stream, input) in self.hub.replaced(self.state.revision()) {
-            outputs.mark_lagging(stream, input);
-        }
+        self.reset_watchers(outputs);
         self.tenants.replaced(&self.state, outputs);
         (self.garbage, self.lacks_snapshot) = (Garbage::None, false);
         Ok(self.state.applied())
+    }
+
+    /// Makes the streams of `default` read what they have missed from the history.
+    fn reset_watchers(&mut self, outputs: &mut dyn ApplierOutputs) {
+        for (stream, input) in self.hub.replaced(self.state.revision()) {
+            outputs.mark_lagging(stream, input);
+        }
     }
 
     fn install_failed(&mut self, entry: EntryId, outputs: &mut dyn ApplierOutputs) {
@@ -349,7 +354,14 @@ impl Applier {
         outputs: &mut dyn ApplierOutputs,
     ) {
         let Changes { events, tenants, deleted } = self.state.publish();
-        inform_watchers(&mut self.hub, self.state.revision(), events, outputs);
+        let epoch = self.state.tables().recoveries.term();
+        let is_new_epoch =
+            self.reported_tables.as_ref().is_some_and(|old| old.recoveries.term() != epoch);
+        if is_new_epoch && !mutants::is(Mutant::WatchMissesRecovery) {
+            self.reset_watchers(outputs);
+        } else {
+            inform_watchers(&mut self.hub, self.state.revision(), events, outputs);
+        }
         self.tenants.publish(tenants, deleted, outputs);
         for reply in replies {
             if matches!(reply.result, Ok(Outcome::Members(_))) {

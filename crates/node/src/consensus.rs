@@ -49,6 +49,7 @@
 //! | backlog limited | a follower with a slow disk takes entries without a limit | `queues` |
 //! | early messages capped | a heartbeat response contains a commit index that is not durable yet | `readies` |
 //! | ReadIndex contexts unique | late acknowledgements confirm a repeated request: the read is stale | `reads` |
+//! | demoted leader steps down | it confirms reads without the remaining voter | `step_down_without_vote` |
 //! | transfers in intervals | raft does not notice a lost quorum while transfers are repeated | `leadership` |
 //!
 //! It does *not* know what a command means, does not write, send or wait, and keeps no data but the
@@ -68,11 +69,13 @@ mod log_bridge;
 mod membership;
 mod open;
 mod pipeline;
+mod preference;
 mod proposals;
 pub mod queues;
 mod raft_storage;
 mod readies;
 mod reads;
+mod recovery;
 mod removed_members;
 mod replacement;
 mod restart;
@@ -108,6 +111,7 @@ use leadership::{DiskWatch, Responsive};
 use levels::PeerLevels;
 pub use open::{Config, EngineState, OpenError, bootstrap, encode_members, join, restored};
 use pipeline::{InFlight, Pipeline};
+use preference::Preference;
 use proposals::Proposals;
 use raft_storage::RaftStorage;
 use reads::Reads;
@@ -140,6 +144,9 @@ pub struct Consensus {
     silent_ticks: BTreeMap<u64, usize>,
     disk_watch: DiskWatch,
     responsive: Responsive,
+    preference: Preference,
+    /// Ticks since this member has led, or had a message of a leader; `None` if neither has happened since its startup.
+    leaderless_ticks: Option<usize>,
     replacement: Replacement,
     /// Committed entries and snapshots that have not been sent to the applier yet.
     committed_work: VecDeque<CommittedWork>,
@@ -414,6 +421,7 @@ impl Consensus {
                     self.note_level(from, highest);
                 }
             }
+            ConsensusInput::Recovery { from, recovery } => self.take_recovery(from, recovery)?,
             ConsensusInput::Stopped(member) => self.stopped(member),
             ConsensusInput::Transfer(target) => self.transfer(target),
             ConsensusInput::ReplaceState => self.replacement.is_wanted = true,
@@ -424,13 +432,14 @@ impl Consensus {
         Ok(())
     }
 
-    /// Whether raft would fail on an election now: a snapshot is not installed yet, or entries of a lone
-    /// voter are not durable yet.
+    /// Whether an election would be wrong now: a snapshot is not installed yet, entries of a lone voter are not durable yet, or
+    /// the voters are those of an earlier epoch.
     fn is_campaign_unsafe(&self) -> bool {
         let raft = &self.raw.raft;
         let log = &raft.raft_log;
         let is_installing = self.installing > 0 || self.sent_to_applier > log.applied;
         (is_installing && !mutants::is(Mutant::CampaignsWhileInstalling))
+            || self.waits_for_recovery()
             || (raft.state != StateRole::Leader
                 && raft.prs().is_singleton()
                 && log.persisted < log.last_index()
@@ -452,7 +461,9 @@ impl Consensus {
         let is_leader = self.raw.raft.state == StateRole::Leader;
         self.ticks_as_leader = if is_leader { self.ticks_as_leader + 1 } else { 0 };
         self.responsive.tick();
+        self.count_leaderless_ticks();
         self.watch_disk();
+        self.return_to_preferred_region();
         self.count_silent_ticks();
         self.ask_for_state();
         self.find_removed_members();
@@ -474,6 +485,9 @@ impl Consensus {
         };
         let kind = message.get_msg_type();
         if self.is_campaign_unsafe() && kind == MessageType::MsgTimeoutNow {
+            return Ok(());
+        }
+        if self.is_of_other_lineage(&message) {
             return Ok(());
         }
         if self.is_of_other_history(from) || self.is_too_old(from) {
@@ -513,6 +527,11 @@ impl Consensus {
         let (committed, sent) = (self.raw.raft.raft_log.committed, self.raw.raft.msgs.len());
         if let Err(error) = self.raw.step(message) {
             tracing::debug!("raft declined a message: {error}");
+        }
+        if self.raw.raft.leader_id == from.0
+            && matches!(kind, MessageType::MsgHeartbeat | MessageType::MsgAppend)
+        {
+            self.leaderless_ticks = Some(0);
         }
         // The leader has only announced a commit, and a response would only wake it. If it lacks an acknowledgement, it
         // repeats the message after the next heartbeat; that one commits nothing new, and gets its response.

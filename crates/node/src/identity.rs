@@ -4,17 +4,20 @@
 //! |---|---|
 //! | [bootstrap](check_bootstrap) | that this member has run before, or a running cluster without it |
 //! | [join](check_join) | that this member has run before, or a format level that it cannot read |
-//! | [restart](check_restart) | an entry of this member that its log lacks, or a format level that it cannot read |
+//! | [restart](check_restart) | a recovery without this member, an entry of this member that its log lacks, or a format level that it cannot read |
 //! | [alone](check_alone) | anything: the others still run |
 //!
 //! A member that has lost data must not take part with its old id: it has acknowledged entries and given votes that it no longer
 //! knows. If nobody responds, the member starts, because after a power failure all of them ask at the same time. The consensus
 //! repeats the check of a restart for each connection.
 
+use std::sync::Arc;
+
 use state::format_level::LevelTooHigh;
 use state::members::Member;
 use state::mutants::{self, Mutant};
-use state::{ClusterId, FormatLevel, LogIndex, MemberId};
+use state::recovery::Recovery;
+use state::{ClusterId, FormatLevel, LogIndex, MemberId, Term};
 
 use crate::roster::ClusterReport;
 
@@ -53,6 +56,8 @@ pub enum StartRejected {
     NotAlone,
     #[error(transparent)]
     Outdated(#[from] Outdated),
+    #[error(transparent)]
+    Superseded(#[from] Superseded),
     #[error("this member cannot take part in its cluster")]
     Level(#[from] LevelTooHigh),
 }
@@ -73,10 +78,23 @@ pub enum Outdated {
     UnknownMember { member: MemberId, peer: MemberId },
 }
 
+/// The proof that the cluster has begun a new epoch, which the data of a member does not fit.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the cluster was recovered without the data of {member}, and is in epoch {} now. This data directory is kept: \
+     `metastore lost-writes --data-dir DIR` prints the writes that the cluster may lack. To return as a standby, start this \
+     member with --rejoin=PEER_URL of a member that runs",
+    .recovery.epoch
+)]
+pub struct Superseded {
+    pub member: MemberId,
+    pub recovery: Arc<Recovery>,
+}
+
 const REJOIN: &str = "Leave it stopped, remove it with `metastorectl member remove` at one of the other members, and add it again \
     with `metastorectl member add`. Then start it with a new data directory, --initial-cluster-state=existing and the \
-    --initial-cluster that `member add` prints. If the others have no quorum, first start the one with the newest log with \
-    --force-new-cluster: see \"Most members are lost\" in docs/repair.md";
+    --initial-cluster that `member add` prints. If the others have no quorum, first run `metastorectl recover`: \
+    see \"Most members are lost\" in docs/repair.md";
 
 /// Checks the first startup of a member that bootstraps its cluster.
 ///
@@ -105,25 +123,30 @@ pub fn check_join(
     if report.member(starting.member).is_some_and(has_served) {
         return Err(StartRejected::AlreadyBootstrapped(starting.member));
     }
-    if report.members.iter().filter(|member| member.is_learner).count() > learners_max {
+    if report.members.iter().filter(|member| member.is_plain_learner()).count() > learners_max {
         return Err(StartRejected::TooManyLearners);
     }
     report.active_level.readable_by(starting.highest_level)?;
     Ok(())
 }
 
-/// Checks the restart of a member whose log ends at `last`.
+/// Checks the restart of a member whose log ends at `last`, and that is in this term.
 ///
 /// # Errors
 /// See the module.
 pub fn check_restart(
     starting: Starting,
     last: LogIndex,
+    term: Term,
     report: &ClusterReport,
 ) -> Result<(), StartRejected> {
     let Starting { cluster, member, highest_level } = starting;
-    if report.cluster != cluster {
+    // A member of an earlier epoch knows entries that the recovery has dropped.
+    if report.cluster != cluster || report.recoveries.term().lineage() < term.lineage() {
         return Ok(());
+    }
+    if let Some(recovery) = report.recoveries.loss_of(member) {
+        return Err(Superseded { member, recovery: Arc::new(recovery.clone()) }.into());
     }
     let known = LogIndex(report.member(member).map_or(0, |own| own.applied));
     if known > last && !mutants::is(Mutant::NewerHistoryIgnored) {

@@ -11,6 +11,8 @@ pub mod consensus;
 pub mod identity;
 pub mod lessor;
 pub mod peer;
+pub mod placement;
+pub mod recovery;
 pub mod replay;
 pub mod request_ids;
 pub mod roster;

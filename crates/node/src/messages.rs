@@ -19,13 +19,14 @@ use state::command::Principal;
 use state::engine::Engine;
 use state::members::MemberChange;
 use state::outcome::Refusal;
+use state::recovery::Recovery;
 use state::state::StateError;
 use state::tenant::Tenant;
 use state::view::Tables;
 use state::watch::HubInput;
 use state::{KeyspaceId, LeaseId, LogIndex, MemberId, RequestId, Term};
 
-use crate::identity::Outdated;
+use crate::identity::{Outdated, Superseded};
 use crate::peer::{ToApplier, ToConsensus};
 use crate::roster::Handshake;
 use crate::wal::LogRange;
@@ -84,6 +85,9 @@ pub enum ConsensusInput {
     Unreachable(MemberId),
     /// Another member has connected, or has sent its report. It comes before the messages of that connection.
     Connected { from: MemberId, handshake: Handshake },
+    /// The operator has decided on this recovery, or the report of `from` has it. Its source appends it, the other survivors
+    /// wait for the entry, and any other member of an earlier epoch stops.
+    Recovery { from: MemberId, recovery: Arc<Recovery> },
     /// The process of this member has ended: its machine refuses connections.
     Stopped(MemberId),
     /// Transfer the leadership to this member, or to the voter with the longest log.
@@ -114,6 +118,8 @@ pub enum MembershipChange {
     Voter(MemberId),
     /// It receives the log and does not vote.
     Learner(MemberId),
+    /// A learner, even if it has been a voter.
+    Demoted(MemberId),
     Removed(MemberId),
 }
 
@@ -123,6 +129,7 @@ impl MembershipChange {
         match self {
             MembershipChange::Voter(member)
             | MembershipChange::Learner(member)
+            | MembershipChange::Demoted(member)
             | MembershipChange::Removed(member) => member,
         }
     }
@@ -374,6 +381,9 @@ pub enum Fatal {
     /// Another member knows a newer history than this one has.
     #[error(transparent)]
     Outdated(#[from] Outdated),
+    /// The cluster has been recovered without this member.
+    #[error(transparent)]
+    Superseded(#[from] Superseded),
     #[error("storage engine failed")]
     Engine(#[from] state::engine::EngineError),
     /// A committed batch cannot be read.

@@ -11,11 +11,13 @@
 //! [`Consensus`](crate::consensus::Consensus) and in [`crate::identity`].
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use state::members::Member;
 use state::mutants::{self, Mutant};
+use state::recovery::Recoveries;
 use state::view::Tables;
-use state::{ClusterId, FormatLevel, LogIndex, MemberId};
+use state::{ClusterId, FormatLevel, LogIndex, MemberId, Term};
 
 /// What one run of a member knows about the others, besides the replicated table of members.
 #[derive(Clone, Debug)]
@@ -57,6 +59,8 @@ pub struct ClusterReport {
     pub active_level: FormatLevel,
     /// The highest level that the reporting member reads.
     pub highest_level: FormatLevel,
+    /// Its receiver gives [the one that concerns it](Recoveries::concerning) to its consensus.
+    pub recoveries: Arc<Recoveries>,
 }
 
 /// What the sender of a connection says about itself and about the receiver. Members of format level 1 say nothing.
@@ -66,6 +70,8 @@ pub struct Handshake {
     pub highest_level: Option<FormatLevel>,
     /// The last entry that the receiver is known to have had. `None` unless both are members in the sender's table.
     pub known: Option<LogIndex>,
+    /// The term in which the sender's epoch has begun.
+    pub epoch_term: Term,
 }
 
 impl Roster {
@@ -117,6 +123,7 @@ impl Roster {
             members: members.collect(),
             active_level: tables.format_level,
             highest_level: self.highest_level,
+            recoveries: Arc::clone(&tables.recoveries),
         }
     }
 }
@@ -133,12 +140,16 @@ impl ClusterReport {
     pub fn misaddressed(&self, handshake: Handshake) -> Option<Handshake> {
         // The index is about the other id.
         let known = handshake.known.and(Some(LogIndex(0)));
-        (self.members.len() == 1).then_some(Handshake { highest_level: None, known })
+        (self.members.len() == 1).then_some(Handshake { highest_level: None, known, ..handshake })
     }
 
     /// What this report of `from` means for `to`.
     pub fn handshake(&self, from: MemberId, to: MemberId) -> Handshake {
         let known = self.member(from).and(self.member(to)).map(|member| LogIndex(member.applied));
-        Handshake { highest_level: Some(self.highest_level), known }
+        Handshake {
+            highest_level: Some(self.highest_level),
+            known,
+            epoch_term: self.recoveries.term(),
+        }
     }
 }

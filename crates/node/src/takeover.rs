@@ -351,7 +351,13 @@ mod tests {
 
     fn report(members: Vec<Member>) -> ClusterReport {
         let (active_level, highest_level) = (FormatLevel::HIGHEST, FormatLevel::HIGHEST);
-        ClusterReport { cluster: ClusterId(0xc1), members, active_level, highest_level }
+        ClusterReport {
+            cluster: ClusterId(0xc1),
+            members,
+            active_level,
+            highest_level,
+            recoveries: Default::default(),
+        }
     }
 
     #[test]

@@ -134,6 +134,7 @@ pub(crate) fn changes_data(operation: &Operation) -> bool {
         | Operation::Publish(_)
         | Operation::MemberUpdate(_)
         | Operation::Downgrade(_)
+        | Operation::Placement(_)
         | Operation::RaiseLevel(_)
         | Operation::Auth(_)
         | Operation::ClusterVersion(_) => false,
@@ -207,6 +208,7 @@ pub fn cost(operation: &Operation) -> u64 {
         | Operation::Publish(_)
         | Operation::MemberUpdate(_)
         | Operation::Downgrade(_)
+        | Operation::Placement(_)
         | Operation::RaiseLevel(_)
         | Operation::Auth(_)
         | Operation::ClusterVersion(_)

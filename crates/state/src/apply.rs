@@ -77,7 +77,12 @@ impl State {
             Payload::Membership { context, conf_state } => {
                 let entry = MembershipEntry::read(context);
                 let entry = entry.map_err(|source| StateError::Batch { index, source })?;
-                default.apply_membership(&entry, conf_state);
+                default.set_conf_state(conf_state);
+                match entry.recovery {
+                    Some(recovery) => self.recover(recovery)?,
+                    None => default.set_member(default.tables.members.changed_row(&entry)),
+                }
+                let default = &self.default;
                 if entry.request != 0 {
                     replies.push(CommandReply {
                         request: RequestId(entry.request),

@@ -22,6 +22,7 @@ use prost::Message;
 
 use crate::format_level::{FormatLevel, LevelTooHigh};
 use crate::mutants::{self, Mutant};
+use crate::placement::Placement;
 use crate::types::{ClusterTime, KeyRange, KeyspaceId, LeaseId, RequestId};
 
 pub mod auth;
@@ -54,7 +55,7 @@ pub struct Command {
     /// What to do.
     #[prost(
         oneof = "Operation",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31"
     )]
     pub operation: Option<Operation>,
 }
@@ -173,6 +174,8 @@ pub enum Operation {
     /// Continue the deletion that has begun at this log index.
     #[prost(uint64, tag = "30")]
     DeleteStep(u64),
+    #[prost(message, tag = "31")]
+    Placement(Placement),
 }
 
 impl Operation {
@@ -192,6 +195,7 @@ impl Operation {
             | Operation::ClusterVersion(_)
             | Operation::MemberUpdate(_)
             | Operation::Downgrade(_)
+            | Operation::Placement(_)
             | Operation::RaiseLevel(_)
             | Operation::InKeyspace(_)
             | Operation::Keyspace(_) => true,
@@ -231,6 +235,7 @@ impl Operation {
             | Operation::Downgrade(_)
             | Operation::Auth(_)
             | Operation::Replay(_) => FormatLevel::FIRST,
+            Operation::Placement(_) => FormatLevel::REGIONS,
             Operation::RaiseLevel(raise) => FormatLevel(raise.level.max(2)),
             Operation::InKeyspace(_)
             | Operation::Keyspace(_)

@@ -38,6 +38,7 @@ impl Keyspace {
             | Operation::Publish(_)
             | Operation::MemberUpdate(_)
             | Operation::Downgrade(_)
+            | Operation::Placement(_)
             | Operation::RaiseLevel(_)
             | Operation::Auth(_)
             | Operation::InKeyspace(_)

@@ -21,6 +21,8 @@ pub mod keyspace;
 pub mod lease;
 pub mod members;
 pub mod mvcc;
+pub mod placement;
+pub mod recovery;
 pub mod state;
 pub mod tenant;
 mod tenants;

@@ -14,7 +14,9 @@ use bytes::Bytes;
 use prost::Message;
 
 use crate::command::CommandError;
+use crate::format_level::FormatLevel;
 use crate::outcome::Refusal;
+use crate::recovery::Recovery;
 use crate::types::{MemberId, RequestId};
 
 /// One member, and its row in [`crate::schema::Table::Member`].
@@ -42,9 +44,25 @@ pub struct Member {
     /// published none.
     #[prost(uint64, tag = "7")]
     pub applied: u64,
+    /// Its `--region`; empty if it has none.
+    #[prost(string, tag = "8")]
+    pub region: String,
+    /// It is a learner that serves clients.
+    #[prost(bool, tag = "9")]
+    pub is_standby: bool,
 }
 
 impl Member {
+    /// The row of a member that was removed.
+    pub(crate) fn removed(id: MemberId) -> Member {
+        Member { id: id.0, is_removed: true, ..Member::default() }
+    }
+
+    /// Whether it is a learner and no standby: `--max-learners` counts these.
+    pub fn is_plain_learner(&self) -> bool {
+        self.is_learner && !self.is_standby
+    }
+
     pub fn member_id(&self) -> MemberId {
         MemberId(self.id)
     }
@@ -68,13 +86,27 @@ pub enum MemberChange {
     Remove(MemberId),
     /// Make a voter of a learner.
     Promote(MemberId),
+    /// Make a standby of a voter or a learner.
+    Demote(MemberId),
 }
 
 impl MemberChange {
     pub fn member(&self) -> MemberId {
         match self {
             MemberChange::Add(member) => member.member_id(),
-            MemberChange::Remove(id) | MemberChange::Promote(id) => *id,
+            MemberChange::Remove(id) | MemberChange::Promote(id) | MemberChange::Demote(id) => *id,
+        }
+    }
+
+    /// The format level that it needs.
+    pub fn level(&self) -> FormatLevel {
+        match self {
+            MemberChange::Add(Member { is_standby: true, .. }) | MemberChange::Demote(_) => {
+                FormatLevel::REGIONS
+            }
+            MemberChange::Add(_) | MemberChange::Remove(_) | MemberChange::Promote(_) => {
+                FormatLevel::FIRST
+            }
         }
     }
 }
@@ -83,7 +115,7 @@ impl MemberChange {
 /// its initial members, which read the same.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct MembershipEntry {
-    /// The row of a new member. For a member that exists, only `is_learner` and `is_removed` are used.
+    /// The row of a new member. For a member that exists, only the flags are used.
     #[prost(uint64, tag = "1")]
     pub id: u64,
     #[prost(string, repeated, tag = "3")]
@@ -92,6 +124,11 @@ pub struct MembershipEntry {
     pub is_learner: bool,
     #[prost(bool, tag = "6")]
     pub is_removed: bool,
+    #[prost(bool, tag = "9")]
+    pub is_standby: bool,
+    /// If present, it decides about all members.
+    #[prost(message, optional, tag = "14")]
+    pub recovery: Option<Recovery>,
     /// The request that waits for the change; 0 for the initial members.
     #[prost(fixed64, tag = "15")]
     pub request: u64,
@@ -120,10 +157,14 @@ impl MembershipEntry {
             MemberChange::Add(member) => MembershipEntry {
                 peer_urls: member.peer_urls.clone(),
                 is_learner: member.is_learner,
+                is_standby: member.is_standby,
                 ..entry
             },
             MemberChange::Remove(_) => MembershipEntry { is_removed: true, ..entry },
             MemberChange::Promote(_) => entry,
+            MemberChange::Demote(_) => {
+                MembershipEntry { is_learner: true, is_standby: true, ..entry }
+            }
         }
     }
 }
@@ -173,15 +214,14 @@ impl Members {
     /// The row that `entry` leads to.
     pub(crate) fn changed_row(&self, entry: &MembershipEntry) -> Member {
         let id = MemberId(entry.id);
+        let MembershipEntry { is_learner, is_standby, .. } = *entry;
         match self.present.get(&id) {
-            _ if entry.is_removed => Member { id: id.0, is_removed: true, ..Member::default() },
-            Some(member) => Member { is_learner: entry.is_learner, ..member.clone() },
-            None => Member {
-                id: id.0,
-                peer_urls: entry.peer_urls.clone(),
-                is_learner: entry.is_learner,
-                ..Member::default()
-            },
+            _ if entry.is_removed => Member::removed(id),
+            Some(member) => Member { is_learner, is_standby, ..member.clone() },
+            None => {
+                let peer_urls = entry.peer_urls.clone();
+                Member { id: id.0, peer_urls, is_learner, is_standby, ..Member::default() }
+            }
         }
     }
 
@@ -200,12 +240,12 @@ impl Members {
                     return Err(Refusal::MemberExists);
                 }
                 self.check_urls(id, &member.peer_urls)?;
-                let learners = self.iter().filter(|member| member.is_learner).count();
-                if member.is_learner && learners >= learners_max {
+                let learners = self.iter().filter(|member| member.is_plain_learner()).count();
+                if member.is_plain_learner() && learners >= learners_max {
                     return Err(Refusal::TooManyLearners);
                 }
             }
-            MemberChange::Remove(_) => {
+            MemberChange::Remove(_) | MemberChange::Demote(_) => {
                 self.get(id).ok_or(Refusal::MemberNotFound)?;
                 let mut others = self.iter().filter(|member| member.member_id() != id);
                 if others.all(|member| member.is_learner) {
@@ -261,6 +301,10 @@ mod tests {
             (MemberChange::Promote(four), Err(Refusal::MemberNotFound)),
             (MemberChange::Promote(one), Err(Refusal::NotLearner)),
             (MemberChange::Promote(two), Ok(())),
+            (MemberChange::Add(Member { is_standby: true, ..member(4, "d", true) }), Ok(())),
+            (MemberChange::Demote(one), Err(Refusal::NotEnoughVoters)),
+            (MemberChange::Demote(two), Ok(())),
+            (MemberChange::Demote(four), Err(Refusal::MemberNotFound)),
         ] {
             assert_eq!(members.check(&change, 1), expected, "{change:?}");
         }

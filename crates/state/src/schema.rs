@@ -89,6 +89,10 @@ pub mod meta {
     pub const DELETION: &[u8] = b"deletion";
     /// How far the restore of a tenant is; absent before its first part and after its end.
     pub const RESTORE: &[u8] = b"restore";
+    /// The region in which the leader should be, as text; absent or empty if there is none.
+    pub const PREFERRED_REGION: &[u8] = b"preferred-region";
+    /// The [`Recoveries`](crate::recovery::Recoveries); absent before the first.
+    pub const RECOVERIES: &[u8] = b"recoveries";
 
     /// The row at [`APPLIED`].
     pub fn encode_applied(index: LogIndex, term: Term) -> [u8; 16] {

@@ -155,6 +155,16 @@ impl Tenant {
         Ok(reply.map(|(request, result)| Applied { request, revision, result }))
     }
 
+    /// See [`Keyspace::skip_revisions`]. A deletion ends first, because its revision must come before.
+    pub(crate) fn skip_revisions(&mut self, count: i64) -> Result<(), EngineError> {
+        while let Some(begun) = self.deletion.as_ref().map(Deletion::begun) {
+            self.continue_deletion(begun.0)?;
+        }
+        self.keyspace.skip_revisions(count);
+        self.skips_events = true;
+        Ok(())
+    }
+
     /// Raises the alarm if the operation exceeds the quota.
     fn admit(
         &mut self,

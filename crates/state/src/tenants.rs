@@ -103,6 +103,19 @@ impl Tenants {
         }
     }
 
+    /// See [`Keyspace::skip_revisions`]. A tenant that is being restored has had no client.
+    pub(crate) fn skip_revisions(
+        &mut self,
+        default: &Keyspace,
+        count: i64,
+    ) -> Result<(), EngineError> {
+        let serving = default.tables.catalog.tenants().filter(|tenant| !tenant.is_restoring);
+        for id in serving.map(|tenant| tenant.keyspace_id()) {
+            self.begin_change(id, default).map_or(Ok(()), |tenant| tenant.skip_revisions(count))?;
+        }
+        Ok(())
+    }
+
     /// Returns a tenant for a change by the entry that `default` applies.
     fn begin_change(&mut self, id: KeyspaceId, default: &Keyspace) -> Option<&mut Tenant> {
         let tenant = self.all.get_mut(&id)?;

@@ -152,6 +152,27 @@ impl LeaseId {
     pub const NONE: LeaseId = LeaseId(0);
 }
 
+impl Term {
+    const LINEAGE_SHIFT: u32 = 32;
+
+    /// The upper half of a term. Elections change only the lower half, and each [recovery](crate::recovery) chooses a new lineage.
+    /// Members of different lineages exchange no raft messages.
+    pub fn lineage(self) -> u64 {
+        self.0 >> Term::LINEAGE_SHIFT
+    }
+
+    pub fn first_of_lineage(lineage: u64) -> Term {
+        Term(lineage << Term::LINEAGE_SHIFT)
+    }
+}
+
+impl Revision {
+    /// The revision that is `count` higher.
+    pub fn skipping(self, count: i64) -> Revision {
+        Revision(self.0.saturating_add(count))
+    }
+}
+
 /// Identifies an entry: two with the same index and term have the same content.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct EntryId {

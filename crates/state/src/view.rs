@@ -23,6 +23,7 @@ use crate::members::Members;
 use crate::mvcc::hash::HashView;
 use crate::mvcc::index::{HistoryHold, IndexReader, IndexView, ViewError};
 use crate::mvcc::pages::PageCounts;
+use crate::recovery::Recoveries;
 use crate::types::{ClusterTime, KeyspaceId, LogIndex, Revision, Term};
 
 mod budget;
@@ -105,6 +106,9 @@ pub struct Tables {
     /// Users, roles and tokens.
     pub auth: Auth,
     pub catalog: Arc<Catalog>,
+    /// The region in which the leader should be; empty if there is none.
+    pub preferred_region: String,
+    pub recoveries: Arc<Recoveries>,
 }
 
 /// The state at one revision.

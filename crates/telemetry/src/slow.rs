@@ -250,6 +250,7 @@ fn describe_operation(operation: Option<&Operation>) -> String {
         Some(Operation::DeleteInSteps(delete)) => {
             &format!("delete_range:<{} >", keys(&delete.key, &delete.range_end))
         }
+        Some(Operation::Placement(_)) => &"placement:<>",
         Some(Operation::DeleteStep(_)) => &"delete_step:<>",
     };
     operation.to_string()

@@ -162,8 +162,13 @@ impl World {
             Process::Converted => {
                 let (active_level, highest_level) = (FormatLevel::HIGHEST, FormatLevel::HIGHEST);
                 let members = status.members.iter().map(not_yet_swapped).collect();
-                seen.running =
-                    vec![ClusterReport { cluster: CLUSTER, members, active_level, highest_level }];
+                seen.running = vec![ClusterReport {
+                    cluster: CLUSTER,
+                    members,
+                    active_level,
+                    highest_level,
+                    recoveries: Default::default(),
+                }];
             }
             _ => {}
         }

@@ -215,6 +215,7 @@ impl Model {
             | Operation::DeleteInSteps(_)
             | Operation::DeleteStep(_)
             | Operation::RaiseLevel(_)
+            | Operation::Placement(_)
             | Operation::Publish(_)
             | Operation::MemberUpdate(_)
             | Operation::Auth(_) => Ok(Outcome::Done),

@@ -162,6 +162,7 @@ fn consensus_change(change: &MemberChange) -> MembershipChange {
     match change {
         MemberChange::Add(row) if row.is_learner => MembershipChange::Learner(member),
         MemberChange::Add(_) | MemberChange::Promote(_) => MembershipChange::Voter(member),
+        MemberChange::Demote(_) => MembershipChange::Demoted(member),
         MemberChange::Remove(_) => MembershipChange::Removed(member),
     }
 }

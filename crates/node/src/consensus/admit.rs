@@ -51,7 +51,7 @@ pub(super) fn admit(raft: &Raft<RaftStorage>, message: &Message) -> Result<(), I
         message.reject_hint,
         message.request_snapshot,
     ];
-    if numbers.iter().any(|number| *number > PEER_NUMBER_MAX) {
+    if !numbers.into_iter().all(is_valid_number) {
         return Err(Inadmissible::Number);
     }
     match kind {
@@ -99,6 +99,10 @@ pub(super) fn admit(raft: &Raft<RaftStorage>, message: &Message) -> Result<(), I
         M::MsgReadIndexResp if message.entries.len() != 1 => Err(Inadmissible::Entries),
         _ => Ok(()),
     }
+}
+
+pub(super) fn is_valid_number(number: u64) -> bool {
+    number <= PEER_NUMBER_MAX
 }
 
 fn admit_append(raft: &Raft<RaftStorage>, message: &Message) -> Result<(), Inadmissible> {

@@ -26,6 +26,20 @@ impl Consensus {
         raft.election_elapsed = raft.election_elapsed.max(self.config.election_ticks);
     }
 
+    /// A voter forgets a silent leader when it begins an election. A standby forgets it here, so that its clients learn of it.
+    pub(super) fn count_leaderless_ticks(&mut self) {
+        let raft = &mut self.raw.raft;
+        self.leaderless_ticks = match raft.state {
+            StateRole::Leader => Some(0),
+            _ => self.leaderless_ticks.map(|ticks| ticks.saturating_add(1)),
+        };
+        let own = self.tables.as_ref().and_then(|tables| tables.members.get(self.config.member));
+        let is_silent = raft.election_elapsed >= 2 * self.config.election_ticks;
+        if own.is_some_and(|own| own.is_standby) && !raft.promotable() && is_silent {
+            raft.leader_id = 0;
+        }
+    }
+
     /// Ticks without a leader after which this member begins an election.
     pub(super) fn election_timeout(&self) -> usize {
         let (raft, ticks) = (&self.raw.raft, self.config.election_ticks);

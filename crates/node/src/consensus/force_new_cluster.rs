@@ -73,6 +73,7 @@ fn entry(term: u64, change: &MemberChange) -> Entry {
     let member = change.member();
     let data = wire::encode_conf_change(match change {
         MemberChange::Remove(_) => MembershipChange::Removed(member),
+        MemberChange::Demote(_) => MembershipChange::Demoted(member),
         MemberChange::Add(_) | MemberChange::Promote(_) => MembershipChange::Voter(member),
     });
     // No client waits for it.

@@ -5,6 +5,7 @@
 //! | is asked to, or stops | transfers to the responsive follower with the longest log |
 //! | has a disk that does not answer | transfers after an election timeout, and steps down after another one |
 //! | has a disk much slower than those of the others | transfers |
+//! | is outside the preferred region | transfers, as [`preference`](super::preference) says |
 //! | has an applier that completes no entry for many election timeouts | transfers |
 //!
 //! A leader whose disk does not answer still commits through its followers and looks healthy to raft. But it has applied
@@ -81,6 +82,10 @@ pub(super) struct Responsive(BTreeMap<u64, usize>);
 impl Responsive {
     pub(super) fn insert(&mut self, member: MemberId) {
         self.0.insert(member.0, RESPONSIVE_TICKS);
+    }
+
+    pub(super) fn contains(&self, member: MemberId) -> bool {
+        self.0.contains_key(&member.0)
     }
 
     pub(super) fn remove(&mut self, member: MemberId) {

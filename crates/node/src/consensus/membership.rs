@@ -17,12 +17,14 @@
 use bytes::Bytes;
 use raft::{Progress, RawNode, StateRole};
 use state::apply::Payload;
+use state::members::MembershipEntry;
 use state::mutants::{self, Mutant};
 use state::{LogIndex, MemberId};
 
 use crate::messages::{ConsensusOutput, Fatal, MembershipChange, ProposalError};
 
 use super::raft_storage::RaftStorage;
+use super::recovery::keep_survivors;
 use super::wire::{self, ConfChange, ConfChangeType, ConfState, Entry, EntryType};
 use super::{Consensus, Emit};
 
@@ -46,11 +48,14 @@ impl Consensus {
         if checked_at.0 < self.membership_index {
             return Err(ProposalError::Obsolete);
         }
-        if change == MembershipChange::Removed(self.config.member)
+        let ends_vote =
+            matches!(change, MembershipChange::Removed(_) | MembershipChange::Demoted(_));
+        if ends_vote
+            && change.member() == self.config.member
             && self.best_successor().is_some()
             && self.ticks_as_leader >= self.config.election_ticks
         {
-            // A leader that is to be removed first transfers the leadership, so that the others need not wait for an
+            // A leader that is to be removed or demoted first transfers the leadership, so that the others need not wait for an
             // election timeout. The new leader then proposes the change. A new leader does not transfer: two leaders that
             // are both to be removed would do so for ever.
             self.transfer(None);
@@ -104,6 +109,9 @@ impl Consensus {
         let Some(changed) = apply_change(&mut self.raw, &entry)? else {
             return Ok(Payload::Empty);
         };
+        if changed.member == self.config.member && !changed.is_removed {
+            self.step_down_without_vote();
+        }
         if changed.is_removed {
             if changed.member == self.config.member {
                 self.is_retired = true;
@@ -115,6 +123,17 @@ impl Consensus {
             context: entry.context,
             conf_state: wire::encode_conf_state(&changed.members),
         })
+    }
+
+    /// Raft lets a demoted leader go on, and confirm reads alone if one voter is left.
+    fn step_down_without_vote(&mut self) {
+        let raft = &mut self.raw.raft;
+        if raft.state != StateRole::Follower
+            && !raft.promotable()
+            && !mutants::is(Mutant::DemotedLeaderStays)
+        {
+            raft.become_follower(raft.term, 0);
+        }
     }
 
     /// Whether the log has the removal of this member, committed or not.
@@ -209,7 +228,13 @@ pub(super) fn apply_change(
     entry: &Entry,
 ) -> Result<Option<Changed>, Fatal> {
     let change = decode(entry)?;
-    let Ok(members) = raw.apply_conf_change(&change) else { return Ok(None) };
+    let Ok(mut members) = raw.apply_conf_change(&change) else { return Ok(None) };
+    // The applier stops the member if the context cannot be read.
+    if let Ok(MembershipEntry { recovery: Some(recovery), .. }) =
+        MembershipEntry::read(entry.context.clone())
+    {
+        members = keep_survivors(raw, members, &recovery);
+    }
     let is_removed = raw.raft.prs().get(change.node_id).is_none();
     Ok(Some(Changed { member: MemberId(change.node_id), is_removed, members }))
 }

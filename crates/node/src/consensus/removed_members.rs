@@ -46,7 +46,10 @@ impl Consensus {
         for member in std::mem::take(&mut self.removed_members.unknown) {
             let tables = self.tables.as_ref();
             let is_recorded = tables.is_some_and(|tables| tables.members.was_removed(member));
-            if self.is_member(member) {
+            // A member that a recovery has lost must stop for that reason, or its lost writes could not be found.
+            if self.is_member(member)
+                || tables.is_some_and(|tables| tables.recoveries.loss_of(member).is_some())
+            {
                 continue;
             }
             if is_recorded || mutants::is(Mutant::ExpelsUnknownMembers) {

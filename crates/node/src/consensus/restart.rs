@@ -281,6 +281,8 @@ fn start(
         silent_ticks: Default::default(),
         disk_watch: DiskWatch::default(),
         responsive: Default::default(),
+        preference: Default::default(),
+        leaderless_ticks: None,
         replacement: Replacement::default(),
         committed_work: VecDeque::new(),
         membership_ready: 0,

@@ -66,15 +66,21 @@ pub(super) fn decode_conf_change(bytes: &[u8]) -> Result<ConfChange, WireError> 
 
 /// The data of an entry that changes the membership.
 pub(super) fn encode_conf_change(change: MembershipChange) -> Bytes {
+    Bytes::from(conf_change(change).write_to_bytes().expect("two numbers fit"))
+}
+
+pub(super) fn conf_change(change: MembershipChange) -> ConfChange {
     let kind = match change {
         MembershipChange::Voter(_) => ConfChangeType::AddNode,
-        MembershipChange::Learner(_) => ConfChangeType::AddLearnerNode,
+        MembershipChange::Learner(_) | MembershipChange::Demoted(_) => {
+            ConfChangeType::AddLearnerNode
+        }
         MembershipChange::Removed(_) => ConfChangeType::RemoveNode,
     };
     let mut conf_change = ConfChange::default();
     conf_change.set_change_type(kind);
     conf_change.node_id = change.member().0;
-    Bytes::from(conf_change.write_to_bytes().expect("two numbers fit"))
+    conf_change
 }
 
 /// A message that puts one entry into the log.

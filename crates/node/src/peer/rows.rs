@@ -74,7 +74,7 @@ pub(super) struct TracedRow {
 pub(super) struct QueryRow {
     #[prost(fixed64, tag = "1")]
     pub(super) request: u64,
-    #[prost(oneof = "QueryKind", tags = "2, 3, 4, 5, 6")]
+    #[prost(oneof = "QueryKind", tags = "2, 3, 4, 5, 6, 8")]
     kind: Option<QueryKind>,
     /// From format level 3 on. A member rejects a query with a field that it does not know.
     #[prost(uint32, tag = "7")]
@@ -93,6 +93,9 @@ enum QueryKind {
     RemoveMember(u64),
     #[prost(fixed64, tag = "6")]
     PromoteMember(u64),
+    /// From format level 3 on.
+    #[prost(fixed64, tag = "8")]
+    DemoteMember(u64),
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -117,6 +120,7 @@ impl QueryRow {
             Query::ChangeMember(MemberChange::Add(member)) => QueryKind::AddMember(member.clone()),
             Query::ChangeMember(MemberChange::Remove(id)) => QueryKind::RemoveMember(id.0),
             Query::ChangeMember(MemberChange::Promote(id)) => QueryKind::PromoteMember(id.0),
+            Query::ChangeMember(MemberChange::Demote(id)) => QueryKind::DemoteMember(id.0),
             Query::Leases | Query::AwaitSweep => panic!("each member answers {query:?} itself"),
             Query::InKeyspace(..) => panic!("{query:?} is wrapped twice"),
         };
@@ -131,6 +135,7 @@ impl QueryRow {
             }
             QueryKind::AddMember(member) => Query::ChangeMember(MemberChange::Add(member)),
             QueryKind::RemoveMember(id) => Query::ChangeMember(MemberChange::Remove(MemberId(id))),
+            QueryKind::DemoteMember(id) => Query::ChangeMember(MemberChange::Demote(MemberId(id))),
             QueryKind::PromoteMember(id) => {
                 Query::ChangeMember(MemberChange::Promote(MemberId(id)))
             }

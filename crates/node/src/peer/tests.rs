@@ -18,6 +18,7 @@ fn every_message_reads_back() {
         Query::ChangeMember(MemberChange::Add(member)),
         Query::ChangeMember(MemberChange::Remove(MemberId(4))),
         Query::ChangeMember(MemberChange::Promote(MemberId(4))),
+        Query::ChangeMember(MemberChange::Demote(MemberId(4))),
     ];
     let replies = [
         QueryReply::KeepAlive(Some(60)),

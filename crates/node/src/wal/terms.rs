@@ -63,6 +63,11 @@ impl Terms {
         }
     }
 
+    /// The index and the term of the first entry of each run.
+    pub fn first_entries(&self) -> impl Iterator<Item = (u64, u64)> {
+        self.0.iter().map(|run| (run.first_index, run.term))
+    }
+
     /// The term of an entry; `None` if it is older than the first one. The caller knows where the entries end.
     pub fn term_of(&self, index: u64) -> Option<u64> {
         let after = self.0.partition_point(|run| run.first_index <= index);

@@ -470,7 +470,8 @@ fn tables_without(removed: u64) -> ConsensusInput {
 }
 
 fn connected(from: u64, known: Option<u64>) -> ConsensusInput {
-    let handshake = Handshake { highest_level: None, known: known.map(LogIndex) };
+    let handshake =
+        Handshake { highest_level: None, known: known.map(LogIndex), ..Handshake::default() };
     ConsensusInput::Connected { from: MemberId(from), handshake }
 }
 

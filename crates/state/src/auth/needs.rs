@@ -38,6 +38,7 @@ pub fn permit(rights: &Rights, leases: &Leases, operation: &Operation) -> Result
         | Operation::Alarm(_)
         | Operation::MemberUpdate(_)
         | Operation::Downgrade(_)
+        | Operation::Placement(_)
 | Operation::RaiseLevel(_)
         | Operation::Auth(_)
         | Operation::Keyspace(_)

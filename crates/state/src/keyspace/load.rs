@@ -20,6 +20,7 @@ use crate::mutants::{self, Mutant};
 use crate::mvcc::hash::HashWriter;
 use crate::mvcc::index::KeyIndex;
 use crate::mvcc::record::RecordKind;
+use crate::recovery::Recoveries;
 use crate::schema::{Table, meta};
 use crate::tenant::Usage;
 use crate::types::{ClusterTime, EntryId, KeyRange, KeyspaceId, LeaseId, Revision, Version};
@@ -160,6 +161,8 @@ pub(crate) fn read_tables(view: &dyn EngineView) -> Result<Tables, EngineError> 
     tables.downgrade_target = view.meta(meta::DOWNGRADE_TARGET, text)?;
     tables.auth = read_auth(view)?;
     tables.catalog = Arc::new(Catalog::read(view)?);
+    tables.preferred_region = view.meta(meta::PREFERRED_REGION, text)?.unwrap_or_default();
+    tables.recoveries = Arc::new(Recoveries::read(view)?);
     Ok(tables)
 }
 

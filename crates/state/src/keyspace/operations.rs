@@ -14,7 +14,7 @@ use crate::engine::EngineError;
 use crate::format_level::FormatLevel;
 use crate::lease::{self, LeaseRow};
 use crate::limits::LEASE_TTL_MAX_S;
-use crate::members::{self, Member, MembershipEntry};
+use crate::members::{self, Member};
 use crate::mutants::{self, Mutant};
 use crate::mvcc::write::Change;
 use crate::outcome::{AlarmMember, AlarmType, CommandResult, Outcome, Refusal};
@@ -76,6 +76,7 @@ impl Keyspace {
             Operation::Publish(publish) => self.apply_publish(publish),
             Operation::MemberUpdate(update) => self.apply_member_update(update),
             Operation::Downgrade(downgrade) => Ok(self.apply_downgrade(downgrade)),
+            Operation::Placement(placement) => Ok(self.apply_placement(placement)),
             Operation::Auth(command) => self.apply_auth(command),
             Operation::RaiseLevel(raise) => Ok(self.raise_level(FormatLevel(raise.level))),
             Operation::ClusterVersion(decided) => {
@@ -247,7 +248,7 @@ impl Keyspace {
         Outcome::Done
     }
 
-    fn raise_level(&mut self, level: FormatLevel) -> Outcome {
+    pub(crate) fn raise_level(&mut self, level: FormatLevel) -> Outcome {
         if level > self.tables.format_level {
             self.set_number(meta::FORMAT_LEVEL, level.0);
             std::sync::Arc::make_mut(&mut self.tables).format_level = level;
@@ -255,14 +256,13 @@ impl Keyspace {
         Outcome::Done
     }
 
-    pub(crate) fn apply_membership(&mut self, entry: &MembershipEntry, conf_state: Bytes) {
-        self.set_member(self.tables.members.changed_row(entry));
+    pub(crate) fn set_conf_state(&mut self, conf_state: Bytes) {
         if !mutants::is(Mutant::MembershipNotSaved) {
             self.set_row(Table::Meta, Bytes::from_static(meta::CONF_STATE), conf_state);
         }
     }
 
-    fn set_member(&mut self, member: Member) {
+    pub(crate) fn set_member(&mut self, member: Member) {
         let key = members::row_key(member.member_id());
         self.set_row(Table::Member, key, Bytes::from(member.encode_to_vec()));
         std::sync::Arc::make_mut(&mut self.tables).members.insert(member);

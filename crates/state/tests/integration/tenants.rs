@@ -410,6 +410,7 @@ fn a_tenant_cannot_change_the_cluster() {
         Operation::ClusterVersion(Default::default()),
         Operation::MemberUpdate(Default::default()),
         Operation::Downgrade(Default::default()),
+        Operation::Placement(Default::default()),
         Operation::RaiseLevel(RaiseLevel { level: 3 }),
         KeyspaceOperation::Delete("two".to_owned()).into(),
         put("a", "1", 0).in_keyspace(two),

@@ -215,6 +215,7 @@ impl Model {
             | Operation::Publish(_)
             | Operation::MemberUpdate(_)
             | Operation::Downgrade(_)
+            | Operation::Placement(_)
             | Operation::RaiseLevel(_)
             | Operation::InKeyspace(_)
             | Operation::Keyspace(_)

@@ -117,7 +117,7 @@ impl Cluster {
     pub(super) fn check_restart(&self, id: MemberId) -> Result<(), Violation> {
         let member = &self.members[&id];
         let last = member.running.as_ref().expect("it has just started").consensus.last_entry();
-        let check = |report| check_restart(member.starting(), last.index, report);
+        let check = |report| check_restart(member.starting(), last.index, last.term, report);
         let checked = self.reports_for(id).iter().try_for_each(check);
         checked.map_err(|error| format!("{id} does not start: {error}"))
     }

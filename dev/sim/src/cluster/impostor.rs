@@ -123,7 +123,7 @@ impl Cluster {
         reports.iter().filter(|_| self.rng.u8(..3) == 0).any(|report| match fault {
             Fault::WipedDirectory if is_founder => check_bootstrap(member.id, report).is_err(),
             Fault::WipedDirectory => check_join(member.starting(), LEARNERS_MAX, report).is_err(),
-            _ => check_restart(member.starting(), last, report).is_err(),
+            _ => check_restart(member.starting(), last, Default::default(), report).is_err(),
         })
     }
 

@@ -322,7 +322,9 @@ impl Cluster {
         let mut voters: Vec<MemberId> = voters.map(|member| member.member_id()).collect();
         match change {
             MembershipChange::Voter(member) => voters.push(member),
-            MembershipChange::Removed(member) => voters.retain(|voter| *voter != member),
+            MembershipChange::Removed(member) | MembershipChange::Demoted(member) => {
+                voters.retain(|voter| *voter != member)
+            }
             MembershipChange::Learner(_) => {}
         }
         voters.sort_unstable();

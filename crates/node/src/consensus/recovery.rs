@@ -1,0 +1,171 @@
+//! Carries out a [`Recovery`] in running members. [`crate::recovery`] plans it.
+//!
+//! ```text
+//! source      … 98 99 │ 100 recovery     appends it in a term of a new lineage, commits it alone, and asks for votes
+//! survivor    … 98    │                  enters that lineage, votes, and gets 99 and 100 from the new leader
+//! lost member … 98 99 100' 101'          stops when it sees the recovery in a report
+//! ```
+//!
+//! # Why it is safe
+//!
+//! - The two sides never mix. The lineage is part of the term, so it is durable before a member votes or acknowledges in it, and
+//!   messages of another lineage are dropped.
+//! - A survivor enters the lineage only if its commit index has not passed what the plan has compared with the log of the source.
+//! - A survivor begins no election until it has the entry, because its voters are still the old ones. The entry is committed in
+//!   every message that carries it.
+//! - Nothing new is acknowledged before a majority of the survivors has it.
+
+use std::sync::Arc;
+
+use prost::Message as _;
+use raft::RawNode;
+use state::members::MembershipEntry;
+use state::mutants::{self, Mutant};
+use state::recovery::Recovery;
+use state::{LogIndex, MemberId, Term};
+
+use crate::identity::Superseded;
+use crate::messages::MembershipChange;
+use crate::recovery::Position;
+use crate::wal::{self, EntryKind};
+
+use super::raft_storage::RaftStorage;
+use super::wire::{self, ConfState, Message, MessageType};
+use super::{Consensus, admit};
+
+/// The request of the entry, for which no client waits. With 0, a release that does not know recoveries would skip the field.
+const REQUEST: u64 = 1;
+
+impl Consensus {
+    /// What a plan needs to know about this member.
+    pub fn position(&self) -> Position {
+        let (raft, log) = (&self.raw.raft, &self.raw.raft.raft_log);
+        let members = raft.prs().conf().to_conf_state();
+        let leaderless_ms = self.leaderless_ticks.map(|ticks| ticks as u64 * self.config.tick_ms);
+        let mut terms = raft.store().terms().clone();
+        terms.remove_before(log.committed);
+        Position {
+            member: self.config.member.0,
+            term: raft.term,
+            committed: log.committed,
+            last: log.last_index(),
+            terms: terms.first_entries().collect(),
+            voters: members.voters,
+            learners: members.learners,
+            hears_leader: self.hears_leader(),
+            leaderless_ms,
+            is_leaving: self.is_retired || self.has_own_removal_in_log(),
+            is_installing: self.installing > 0,
+            epoch: self.tables.as_ref().map_or(0, |tables| tables.recoveries.epoch()),
+        }
+    }
+
+    /// See [`ConsensusInput::Recovery`](crate::messages::ConsensusInput::Recovery).
+    pub(super) fn take_recovery(
+        &mut self,
+        from: MemberId,
+        recovery: Arc<Recovery>,
+    ) -> Result<(), Superseded> {
+        let (member, log) = (self.config.member, &self.raw.raft.raft_log);
+        if Term(recovery.term).lineage() <= self.lineage() || !admit::is_valid_number(recovery.term)
+        {
+            return Ok(());
+        }
+        let is_diverged = |agreed: LogIndex| {
+            log.committed > agreed.0 && !mutants::is(Mutant::DivergedSurvivorFollows)
+        };
+        let is_survivor = recovery.agreed_index(member).is_some_and(|agreed| !is_diverged(agreed));
+        if recovery.source == member.0 {
+            // Nothing has changed yet, so the operator can plan again.
+            if is_survivor && self.may_be_source() {
+                self.append_recovery(&recovery);
+            }
+        } else if is_survivor {
+            tracing::warn!(epoch = recovery.epoch, "this member takes part in a recovery");
+            self.raw.raft.become_follower(recovery.term, 0);
+        } else if self.is_member(from) {
+            return Err(Superseded { member, recovery });
+        }
+        Ok(())
+    }
+
+    fn may_be_source(&self) -> bool {
+        let is_installing = self.installing > 0 || self.raw.snap().is_some();
+        self.is_member(self.config.member)
+            && !(is_installing || self.hears_leader() || self.has_own_removal_in_log())
+    }
+
+    fn hears_leader(&self) -> bool {
+        let is_recent =
+            self.leaderless_ticks.is_some_and(|ticks| ticks < self.config.election_ticks);
+        is_recent || self.status().is_leader
+    }
+
+    /// Raft takes the entry as if a leader had sent it, so it is written and applied like any other.
+    fn append_recovery(&mut self, recovery: &Recovery) {
+        tracing::warn!(epoch = recovery.epoch, "this member begins a recovery");
+        let (member, last, term) = (self.config.member, self.last_entry(), recovery.term);
+        let context = MembershipEntry {
+            id: member.0,
+            recovery: Some(recovery.clone()),
+            request: REQUEST,
+            ..MembershipEntry::default()
+        };
+        let data = wire::encode_conf_change(MembershipChange::Voter(member));
+        let entry = wal::Entry {
+            term,
+            kind: EntryKind::ConfChange,
+            data,
+            context: context.encode_to_vec().into(),
+        };
+        let mut append = Message::default();
+        append.set_msg_type(MessageType::MsgAppend);
+        (append.from, append.to, append.term) = (member.0, member.0, term);
+        (append.index, append.log_term, append.commit) =
+            (last.index.0, last.term.0, last.index.0 + 1);
+        append.set_entries(vec![wire::from_log(append.commit, entry)].into());
+        let raft = &mut self.raw.raft;
+        raft.become_follower(term, 0);
+        // It may have asked for a snapshot, and would then take no entries.
+        raft.pending_request_snapshot = 0;
+        let sent = raft.msgs.len();
+        raft.handle_append_entries(&append);
+        raft.msgs.truncate(sent);
+        // The leases get their lifetime from the time of the last batch, so the clock must continue there.
+        self.unlogged_time.log_changed();
+    }
+
+    pub(super) fn lineage(&self) -> u64 {
+        Term(self.raw.raft.term).lineage()
+    }
+
+    /// Whether this member has entered a lineage, and lacks its first entry.
+    pub(super) fn waits_for_recovery(&self) -> bool {
+        self.last_entry().term.lineage() < self.lineage()
+    }
+
+    /// A request for a read has no term; its response has. A new member takes the lineage of its first message.
+    pub(super) fn is_of_other_lineage(&self, message: &Message) -> bool {
+        let is_new = self.raw.raft.term == 0;
+        let is_other = message.term != 0 && Term(message.term).lineage() != self.lineage();
+        is_other && !is_new && !mutants::is(Mutant::LineagesMix)
+    }
+}
+
+/// Makes voters of the survivors among `members`, and removes the others. The source is a voter already.
+pub(super) fn keep_survivors(
+    raw: &mut RawNode<RaftStorage>,
+    mut members: ConfState,
+    recovery: &Recovery,
+) -> ConfState {
+    let all: Vec<u64> = members.voters.iter().chain(&members.learners).copied().collect();
+    for id in all.into_iter().map(MemberId) {
+        let change = match recovery.agreed_index(id) {
+            Some(_) => MembershipChange::Voter(id),
+            None => MembershipChange::Removed(id),
+        };
+        // Raft refuses only to remove the last voter, and does that on every member.
+        members = raw.apply_conf_change(&wire::conf_change(change)).unwrap_or(members);
+    }
+    members
+}
