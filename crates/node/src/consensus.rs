@@ -467,6 +467,10 @@ impl Consensus {
         self.count_silent_ticks();
         self.ask_for_state();
         self.find_removed_members();
+        if self.waits_for_recovery() {
+            // Raft gets no tick, and would never vote again after it has heard a leader.
+            self.raw.raft.election_elapsed = self.raw.raft.election_elapsed.saturating_add(1);
+        }
         if self.is_campaign_unsafe() || self.waits_for_peers() {
             return;
         }

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [bootstrap](check_bootstrap) | that this member has run before, or a running cluster without it |
 //! | [join](check_join) | that this member has run before, or a format level that it cannot read |
-//! | [restart](check_restart) | a recovery without this member, an entry of this member that its log lacks, or a format level that it cannot read |
+//! | [restart](check_restart) | a confirmed recovery without this member, an entry of this member that its log lacks, or a format level that it cannot read |
 //! | [alone](check_alone) | anything: the others still run |
 //!
 //! A member that has lost data must not take part with its old id: it has acknowledged entries and given votes that it no longer
@@ -141,11 +141,11 @@ pub fn check_restart(
     report: &ClusterReport,
 ) -> Result<(), StartRejected> {
     let Starting { cluster, member, highest_level } = starting;
-    // A member of an earlier epoch knows entries that the recovery has dropped.
-    if report.cluster != cluster || report.recoveries.term().lineage() < term.lineage() {
+    // A member of an earlier epoch, or of a rival recovery, knows entries that this one has dropped. The consensus judges rivals.
+    if report.cluster != cluster || !report.recoveries.has_lineage(term.lineage()) {
         return Ok(());
     }
-    if let Some(recovery) = report.recoveries.loss_of(member) {
+    if let Some(recovery) = report.recoveries.loss_of(member).filter(|loss| loss.is_confirmed) {
         return Err(Superseded { member, recovery: Arc::new(recovery.clone()) }.into());
     }
     let known = LogIndex(report.member(member).map_or(0, |own| own.applied));

@@ -86,7 +86,7 @@ pub enum ConsensusInput {
     /// Another member has connected, or has sent its report. It comes before the messages of that connection.
     Connected { from: MemberId, handshake: Handshake },
     /// The operator has decided on this recovery, or the report of `from` has it. Its source appends it, the other survivors
-    /// wait for the entry, and any other member of an earlier epoch stops.
+    /// wait for the entry, and any other member of an earlier epoch stops once it is confirmed.
     Recovery { from: MemberId, recovery: Arc<Recovery> },
     /// The process of this member has ended: its machine refuses connections.
     Stopped(MemberId),

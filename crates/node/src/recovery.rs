@@ -16,6 +16,10 @@ use prost::Message;
 use state::recovery::Recovery;
 use state::{MemberId, Term};
 
+/// The low bits of a lineage are those of the id of its source. A plan does not know the recoveries of members that do not respond,
+/// and must not choose one of their lineages.
+const SOURCE_BITS: u32 = 16;
+
 /// The state of the consensus of one member. Members send it to each other.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Position {
@@ -126,15 +130,15 @@ pub fn plan(positions: &[Position]) -> Result<Recovery, NotRecoverable> {
     };
     let survivors = staying().filter(|it| source.knows(it.member));
     let survivors = survivors.filter_map(|it| Some((it.member, agreed_index(it)?))).collect();
-    // Operators who cannot reach each other may recover at the same time. Their sources differ, so their lineages do.
-    let rank =
-        source.voters.iter().chain(&source.learners).filter(|id| **id < source.member).count();
-    let lineage = positions.iter().map(|it| Term(it.term).lineage()).max().unwrap_or(0);
+    let known = positions.iter().map(|it| Term(it.term).lineage()).max().unwrap_or(0);
+    let lineage =
+        ((known >> SOURCE_BITS) + 1) << SOURCE_BITS | (source.member % (1 << SOURCE_BITS));
     Ok(Recovery {
         epoch: source.epoch + 1,
-        term: Term::first_of_lineage(lineage + 1 + rank as u64).0,
+        term: Term::first_of_lineage(lineage).0,
         source: source.member,
         survivors,
+        agreed_term: newest.committed_term().0,
         ..Recovery::default()
     })
 }
@@ -191,6 +195,8 @@ mod tests {
     fn recoveries_with_different_sources_have_different_lineages() {
         let lineage =
             |member| Term(plan(&[standby(member, &[1], 1)]).expect("a plan").term).lineage();
-        assert_eq!([1, 2, 7].map(lineage), [1, 2, 4]);
+        assert_eq!([1, 2, 7].map(lineage), [0x1_0001, 0x1_0002, 0x1_0007]);
+        let again = [standby(1, &[Term::first_of_lineage(lineage(1)).0], 1)];
+        assert_eq!(Term(plan(&again).expect("a plan").term).lineage(), 0x2_0001);
     }
 }

@@ -71,6 +71,7 @@ impl State {
             default.entry.index
         );
         default.entry = EntryId { index, term };
+        default.confirm_recovery(term);
         let mut replies = Vec::new();
         match payload {
             Payload::Empty => {}

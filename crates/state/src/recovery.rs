@@ -51,6 +51,13 @@ pub struct Recovery {
     /// The rows of all members before it. Empty in the log: it is filled when the entry is applied.
     #[prost(message, repeated, tag = "7")]
     pub former_members: Vec<Member>,
+    /// The term of the entry up to which the logs of the survivors agree.
+    #[prost(uint64, tag = "8")]
+    pub agreed_term: u64,
+    /// The survivors have elected a leader. Until then only the source has decided anything, and nobody stops because of it.
+    /// False in the log: it is set when a later entry is applied.
+    #[prost(bool, tag = "9")]
+    pub is_confirmed: bool,
 }
 
 /// The last recoveries of a cluster, oldest first, and their row.
@@ -72,6 +79,16 @@ impl Recovery {
         was_member && self.agreed_index(member).is_none()
     }
 
+    /// Whether the cluster continues with this recovery instead of `rival`, if neither has followed the other.
+    pub fn outranks(&self, rival: &Recovery) -> bool {
+        // One that has given up the source of the other, and whose own source the other has counted on, was planned later.
+        let rank = |one: &Recovery, other: &Recovery| {
+            let is_counted_on = other.survivors.contains_key(&one.source);
+            (one.is_confirmed, is_counted_on, one.epoch, one.term)
+        };
+        rank(self, rival) > rank(rival, self)
+    }
+
     /// A keyspace that the survivors did not know has lost all its revisions.
     pub fn kept_revision(&self, keyspace: KeyspaceId) -> Revision {
         Revision(self.kept_revisions.get(&keyspace.0).copied().unwrap_or(0))
@@ -90,6 +107,11 @@ impl Recoveries {
     /// The term in which the present epoch has begun.
     pub fn term(&self) -> Term {
         Term(self.all.last().map_or(0, |last| last.term))
+    }
+
+    /// Whether the history of the cluster leads through this lineage.
+    pub fn has_lineage(&self, lineage: u64) -> bool {
+        lineage == 0 || self.all.iter().any(|recovery| Term(recovery.term).lineage() == lineage)
     }
 
     /// The recovery that has removed `member`.
@@ -139,8 +161,26 @@ impl Keyspace {
         // Only members that read this level take part in a recovery.
         self.raise_level(FormatLevel::REGIONS);
         let mut recoveries = Recoveries::clone(&self.tables.recoveries);
-        recoveries.all.push(Recovery { former_members, ..recovery });
+        // The source may not have applied the recovery before when this one was planned.
+        let epoch = recovery.epoch.max(recoveries.epoch() + 1);
+        recoveries.all.push(Recovery { epoch, former_members, ..recovery });
         recoveries.all.drain(..recoveries.all.len().saturating_sub(RECOVERIES_KEPT));
+        self.set_recoveries(recoveries);
+    }
+
+    /// Called for each entry. One of a later term than the last recovery is from a leader that its survivors have elected.
+    pub(crate) fn confirm_recovery(&mut self, term: Term) {
+        let last = self.tables.recoveries.all.last();
+        // The entry of the next recovery has a later term as well, but no leader.
+        let is_elected = term > Term::first_of_lineage(term.lineage());
+        if is_elected && last.is_some_and(|last| !last.is_confirmed) {
+            let mut recoveries = Recoveries::clone(&self.tables.recoveries);
+            recoveries.all.iter_mut().for_each(|recovery| recovery.is_confirmed = true);
+            self.set_recoveries(recoveries);
+        }
+    }
+
+    fn set_recoveries(&mut self, recoveries: Recoveries) {
         let key = Bytes::from_static(meta::RECOVERIES);
         self.set_row(Table::Meta, key, recoveries.encode_to_vec().into());
         Arc::make_mut(&mut self.tables).recoveries = Arc::new(recoveries);

@@ -10,7 +10,7 @@
 //!
 //! A peer whose removal is recorded here proves nothing: it belongs to the history that `--force-new-cluster` has left. Neither does
 //! any unknown peer after such a startup: the directory may have been a copy from before that peer was added. Neither does
-//! a peer of an earlier epoch: it knows entries and members that the recovery has dropped.
+//! a peer of another epoch: one of the two knows entries and members that a recovery has dropped.
 //!
 //! A sole voter could lead before any peer has connected. So it waits for
 //! [`Config::sole_voter_wait_ms`](super::Config::sole_voter_wait_ms) after its startup.
@@ -44,7 +44,7 @@ impl Consensus {
     /// Looks for a proof in the handshake of another member.
     pub(super) fn note_history(&mut self, peer: MemberId, handshake: Handshake) {
         let Some(known) = handshake.known else { return };
-        if handshake.epoch_term.lineage() < self.lineage() {
+        if handshake.epoch_term.lineage() != self.lineage() {
             return;
         }
         let is_taken_for_removed =

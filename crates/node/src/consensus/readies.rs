@@ -11,7 +11,7 @@ use crate::wal::{LogRecord, SnapshotMark, Writer};
 use super::committed::{CommittedWork, Work};
 use super::pipeline::{HeldMessages, TermReady};
 use super::wire::{self, Entry, EntryType, Message, MessageType};
-use super::{Consensus, Emit, reads};
+use super::{Consensus, Emit, reads, recovery};
 
 impl Consensus {
     /// Handles one Ready. Between `ready` and `advance_append_async` raft must not be called.
@@ -31,7 +31,9 @@ impl Consensus {
             let is_batch = |entry: &Entry| {
                 entry.get_entry_type() == EntryType::EntryNormal && !entry.data.is_empty()
             };
-            if pipeline.truncated == number || entries.iter().any(is_batch) {
+            // A recovery renews the leases at the time of the last batch, so the clock must continue there, whoever leads.
+            let resets_time = |entry| is_batch(entry) || recovery::is_recovery(entry);
+            if pipeline.truncated == number || entries.iter().any(resets_time) {
                 self.unlogged_time.log_changed();
             }
             storage.append(&entries);

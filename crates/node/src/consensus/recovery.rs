@@ -3,7 +3,7 @@
 //! ```text
 //! source      … 98 99 │ 100 recovery     appends it in a term of a new lineage, commits it alone, and asks for votes
 //! survivor    … 98    │                  enters that lineage, votes, and gets 99 and 100 from the new leader
-//! lost member … 98 99 100' 101'          stops when it sees the recovery in a report
+//! lost member … 98 99 100' 101'          stops when a report shows that the survivors have elected a leader
 //! ```
 //!
 //! # Why it is safe
@@ -14,6 +14,7 @@
 //! - A survivor begins no election until it has the entry, because its voters are still the old ones. The entry is committed in
 //!   every message that carries it.
 //! - Nothing new is acknowledged before a majority of the survivors has it.
+//! - A recovery that has not got so far stops nobody: the operator may have given it up, and recovered without its source.
 
 use std::sync::Arc;
 
@@ -22,7 +23,7 @@ use raft::RawNode;
 use state::members::MembershipEntry;
 use state::mutants::{self, Mutant};
 use state::recovery::Recovery;
-use state::{LogIndex, MemberId, Term};
+use state::{MemberId, Term};
 
 use crate::identity::Superseded;
 use crate::messages::MembershipChange;
@@ -30,7 +31,7 @@ use crate::recovery::Position;
 use crate::wal::{self, EntryKind};
 
 use super::raft_storage::RaftStorage;
-use super::wire::{self, ConfState, Message, MessageType};
+use super::wire::{self, ConfState, Entry, Message, MessageType};
 use super::{Consensus, admit};
 
 /// The request of the entry, for which no client waits. With 0, a release that does not know recoveries would skip the field.
@@ -66,33 +67,59 @@ impl Consensus {
         from: MemberId,
         recovery: Arc<Recovery>,
     ) -> Result<(), Superseded> {
-        let (member, log) = (self.config.member, &self.raw.raft.raft_log);
-        if Term(recovery.term).lineage() <= self.lineage() || !admit::is_valid_number(recovery.term)
-        {
+        let (member, lineage) = (self.config.member, Term(recovery.term).lineage());
+        if !admit::is_valid_number(recovery.term) {
             return Ok(());
         }
-        let is_diverged = |agreed: LogIndex| {
-            log.committed > agreed.0 && !mutants::is(Mutant::DivergedSurvivorFollows)
-        };
-        let is_survivor = recovery.agreed_index(member).is_some_and(|agreed| !is_diverged(agreed));
-        if recovery.source == member.0 {
-            // Nothing has changed yet, so the operator can plan again.
-            if is_survivor && self.may_be_source() {
-                self.append_recovery(&recovery);
-            }
-        } else if is_survivor {
+        // The quorum has returned since the plan, and must not lose this member to an attempt that may fail.
+        let is_needless = self.hears_leader() && !recovery.is_confirmed;
+        let is_survivor = lineage > self.lineage() && self.agrees_with(&recovery) && !is_needless;
+        if is_survivor && recovery.source != member.0 {
             tracing::warn!(epoch = recovery.epoch, "this member takes part in a recovery");
             self.raw.raft.become_follower(recovery.term, 0);
-        } else if self.is_member(from) {
-            return Err(Superseded { member, recovery });
+        } else if recovery.is_confirmed {
+            if self.is_member(from) && self.is_superseded_by(&recovery) {
+                return Err(Superseded { member, recovery });
+            }
+        } else if is_survivor && self.may_be_source() {
+            // Otherwise nothing has changed yet, so the operator can plan again.
+            self.append_recovery(&recovery);
         }
         Ok(())
     }
 
+    /// Whether this member is a survivor, and has committed nothing that the plan has not seen.
+    fn agrees_with(&self, recovery: &Recovery) -> bool {
+        let log = &self.raw.raft.raft_log;
+        // Another recovery may have committed other entries at lower indexes.
+        let has_later_term = log.term(log.committed).is_ok_and(|term| term > recovery.agreed_term);
+        recovery.agreed_index(self.config.member).is_some_and(|agreed| {
+            log.committed <= agreed.0 && !has_later_term
+                || mutants::is(Mutant::DivergedSurvivorFollows)
+        })
+    }
+
+    /// Whether a confirmed recovery ends the history of this member.
+    fn is_superseded_by(&self, recovery: &Recovery) -> bool {
+        let lineage = Term(recovery.term).lineage();
+        if lineage == self.lineage() {
+            // The source has forgotten its first attempt in a crash, and has made the second without this member.
+            return recovery.has_lost(self.config.member);
+        }
+        let recoveries = self.tables.as_ref().map(|tables| &tables.recoveries);
+        match recoveries.and_then(|recoveries| Some((recoveries, recoveries.all.last()?))) {
+            Some((all, own)) if all.term().lineage() == self.lineage() => {
+                !all.has_lineage(lineage) && recovery.outranks(own)
+            }
+            // The applier is behind, and will tell which recovery this member is of.
+            _ if self.lineage() > 0 && !self.waits_for_recovery() => false,
+            _ => lineage > self.lineage(),
+        }
+    }
+
     fn may_be_source(&self) -> bool {
         let is_installing = self.installing > 0 || self.raw.snap().is_some();
-        self.is_member(self.config.member)
-            && !(is_installing || self.hears_leader() || self.has_own_removal_in_log())
+        self.is_member(self.config.member) && !(is_installing || self.has_own_removal_in_log())
     }
 
     fn hears_leader(&self) -> bool {
@@ -131,8 +158,6 @@ impl Consensus {
         let sent = raft.msgs.len();
         raft.handle_append_entries(&append);
         raft.msgs.truncate(sent);
-        // The leases get their lifetime from the time of the last batch, so the clock must continue there.
-        self.unlogged_time.log_changed();
     }
 
     pub(super) fn lineage(&self) -> u64 {
@@ -144,12 +169,21 @@ impl Consensus {
         self.last_entry().term.lineage() < self.lineage()
     }
 
-    /// A request for a read has no term; its response has. A new member takes the lineage of its first message.
+    /// A request for a read has no term; its response has. A member without entries takes any later lineage.
     pub(super) fn is_of_other_lineage(&self, message: &Message) -> bool {
-        let is_new = self.raw.raft.term == 0;
+        let is_new = self.raw.raft.raft_log.last_index() == 0 && message.term > self.raw.raft.term;
         let is_other = message.term != 0 && Term(message.term).lineage() != self.lineage();
-        is_other && !is_new && !mutants::is(Mutant::LineagesMix)
+        // A term that is out of range counts as an invalid message instead.
+        is_other
+            && admit::is_valid_number(message.term)
+            && !is_new
+            && !mutants::is(Mutant::LineagesMix)
     }
+}
+
+/// Only the entry of a recovery has the first term of a later lineage.
+pub(super) fn is_recovery(entry: &Entry) -> bool {
+    entry.term > 0 && Term(entry.term) == Term::first_of_lineage(Term(entry.term).lineage())
 }
 
 /// Makes voters of the survivors among `members`, and removes the others. The source is a voter already.

@@ -1,0 +1,114 @@
+//! What a member does with a recovery that another member has begun.
+
+use std::sync::Arc;
+
+use node::identity::{Starting, check_restart};
+use node::messages::{ConsensusInput, Fatal};
+use node::roster::{Handshake, Roster};
+use raft::eraftpb::MessageType;
+use state::members::Member as MemberRow;
+use state::recovery::{Recoveries, Recovery};
+use state::view::Tables;
+use state::{FormatLevel, LogIndex, MemberId, Term};
+
+use super::{Member, message};
+use crate::support::CLUSTER;
+
+/// A confirmed recovery of three members that have committed their first three entries. The first survivor is its source.
+fn recovery(lineage: u64, survivors: &[u64]) -> Recovery {
+    Recovery {
+        epoch: 1,
+        term: Term::first_of_lineage(lineage).0,
+        source: survivors[0],
+        survivors: survivors.iter().map(|id| (*id, 3)).collect(),
+        former_members: (1..=3).map(|id| MemberRow { id, ..MemberRow::default() }).collect(),
+        agreed_term: 1,
+        is_confirmed: true,
+        ..Recovery::default()
+    }
+}
+
+fn unconfirmed(lineage: u64, survivors: &[u64]) -> Recovery {
+    Recovery { is_confirmed: false, ..recovery(lineage, survivors) }
+}
+
+fn tables_after(recovery: Recovery) -> Tables {
+    Tables { recoveries: Arc::new(Recoveries { all: vec![recovery] }), ..Tables::default() }
+}
+
+/// Gives it to the member, and returns whether that stops.
+fn stops(member: &mut Member, recovery: Recovery) -> bool {
+    let input = ConsensusInput::Recovery { from: MemberId(2), recovery: Arc::new(recovery) };
+    let mut inbox = [input].into();
+    let turn = member.consensus.turn(1, &mut inbox, &mut |output| {
+        if let node::messages::ConsensusOutput::Append(write) = output {
+            member.writes.push_back(write);
+        }
+    });
+    matches!(turn, Err(Fatal::Superseded(_)))
+}
+
+/// The source of a confirmed recovery with member 2.
+fn source(lineage: u64) -> Member {
+    let mut member = Member::of(3, 2);
+    assert!(!stops(&mut member, unconfirmed(lineage, &[1, 2])));
+    member.settle();
+    member.take(ConsensusInput::Tables(Arc::new(tables_after(recovery(lineage, &[1, 2])))));
+    member
+}
+
+#[test]
+fn only_a_confirmed_recovery_stops_a_lost_member() {
+    assert!(!stops(&mut Member::of(3, 2), unconfirmed(1, &[2, 3])));
+    assert!(stops(&mut Member::of(3, 2), recovery(1, &[2, 3])));
+    let starts = |recovery| {
+        let highest_level = FormatLevel::HIGHEST;
+        let report =
+            Roster::new(CLUSTER, MemberId(2), highest_level).report(&tables_after(recovery));
+        let starting = Starting { cluster: CLUSTER, member: MemberId(1), highest_level };
+        check_restart(starting, LogIndex(3), Term(1), &report).is_ok()
+    };
+    assert!(starts(unconfirmed(1, &[2, 3])));
+    assert!(!starts(recovery(1, &[2, 3])));
+}
+
+#[test]
+fn of_two_rival_recoveries_the_later_one_continues_whatever_their_lineages() {
+    // This one has counted on member 1, which has then recovered without its source.
+    let mut later = source(1);
+    assert!(!stops(&mut later, recovery(2, &[3, 1])));
+    assert_eq!(Term(later.term()).lineage(), 1, "it does not follow either");
+    assert!(stops(&mut source(2), recovery(1, &[2])));
+}
+
+#[test]
+fn a_survivor_that_hears_its_leader_again_stays_with_it() {
+    let mut member = Member::of(3, 2);
+    member.receive(&message(MessageType::MsgHeartbeat, 3, 2));
+    assert!(!stops(&mut member, unconfirmed(1, &[2, 1])));
+    assert_eq!(member.term(), 2);
+}
+
+#[test]
+fn a_survivor_without_the_entry_votes_when_the_new_leader_has_gone() {
+    let mut member = Member::of(3, 2);
+    assert!(!stops(&mut member, unconfirmed(1, &[2, 1, 3])));
+    let term = member.term();
+    member.receive(&message(MessageType::MsgHeartbeat, 2, term + 1));
+    member.tick(30);
+    let mut request = message(MessageType::MsgRequestPreVote, 3, term + 2);
+    (request.index, request.log_term) = (4, term);
+    member.receive(&request);
+    member.settle();
+    let votes = member.sent(MessageType::MsgRequestPreVoteResponse);
+    assert!(votes.last().is_some_and(|vote| !vote.reject), "{votes:?}");
+    assert!(member.sent(MessageType::MsgRequestPreVote).is_empty(), "its voters are the old ones");
+}
+
+#[test]
+fn a_handshake_of_another_epoch_proves_nothing() {
+    let mut member = Member::of(3, 2);
+    let (known, epoch_term) = (Some(LogIndex(100)), Term::first_of_lineage(1));
+    let handshake = Handshake { highest_level: None, known, epoch_term };
+    member.take(ConsensusInput::Connected { from: MemberId(2), handshake });
+}
