@@ -11,6 +11,8 @@
 mod clients;
 mod clocks;
 mod connections;
+mod disaster;
+mod epochs;
 mod faults;
 mod impostor;
 mod keyspaces;
@@ -20,6 +22,8 @@ mod membership;
 mod network;
 mod outputs;
 mod recovery;
+mod region_trials;
+mod regions;
 mod releases;
 mod report;
 mod route;
@@ -46,11 +50,14 @@ use crate::checks::durability::Durability;
 use crate::checks::leaders::Leaders;
 
 use clients::Client;
+use epochs::Epochs;
 use impostor::Impostor;
 use keyspaces::Observed;
 use lease_holders::{LeaseHolder, LeaseRequest};
 use member::{Member, Replayed};
 use network::Network;
+use regions::RegionOperator;
+pub use regions::Regions;
 pub use report::{Counts, Fault, Rare, Report};
 use settings::{CLUSTER, HEARTBEAT_MS, config};
 pub use settings::{NetworkFaults, Settings};
@@ -77,6 +84,9 @@ pub fn run(seed: u64) -> Result<Report, Violation> {
 pub fn run_with(settings: Settings, rng: Rng) -> Result<Report, Violation> {
     let mut cluster = Cluster::new(settings, rng)?;
     cluster.run_until(cluster.settings.faulty_ms)?;
+    if cluster.settings.faults.contains(&Fault::Disaster) {
+        cluster.suffer_disaster()?;
+    }
     cluster.recover()?;
     cluster.judge()
 }
@@ -127,6 +137,11 @@ enum Event {
     Keyspaces,
     /// A member whose log is damaged is replaced, step by step.
     Replace,
+    /// The operator looks after the regions.
+    Regions,
+    PowerReturns,
+    /// The operator stops the members of a recovery that another one has replaced.
+    Fence,
 }
 
 struct Cluster {
@@ -152,6 +167,13 @@ struct Cluster {
     elected_ms: u64,
     next_number: u64,
     is_healed: bool,
+    healed_ms: u64,
+    /// Members without power.
+    down: BTreeSet<MemberId>,
+    region_operator: RegionOperator,
+    epochs: Epochs,
+    /// Members that [`Event::Fence`] stops.
+    fenced: BTreeSet<MemberId>,
     /// A member that has to be replaced.
     damaged: Option<MemberId>,
     /// A member that must be in the cluster at the end.
@@ -210,6 +232,11 @@ impl Cluster {
             elected_ms: 0,
             next_number: 0,
             is_healed: false,
+            healed_ms: 0,
+            down: BTreeSet::new(),
+            region_operator: RegionOperator::default(),
+            epochs: Epochs::default(),
+            fenced: BTreeSet::new(),
             damaged: None,
             newcomer: None,
             removals: BTreeSet::new(),
@@ -248,6 +275,7 @@ impl Cluster {
         if self.settings.has_keyspaces {
             self.after(1, Event::Keyspaces);
         }
+        self.after(1, Event::Regions);
     }
 
     fn after(&mut self, delay_ms: u64, event: Event) {
@@ -328,6 +356,12 @@ impl Cluster {
             Event::Admin => self.admin(),
             Event::Keyspaces => self.operate_keyspaces(),
             Event::Replace => self.replace(),
+            Event::Regions => self.operate_regions(),
+            Event::PowerReturns => self.restore_power(),
+            Event::Fence => {
+                std::mem::take(&mut self.fenced).into_iter().for_each(|id| self.switch_off(id));
+                Ok(())
+            }
         }
     }
 
@@ -341,6 +375,7 @@ impl Cluster {
         let member = &self.members[&id];
         if member.running.is_some()
             || member.is_retired
+            || self.down.contains(&id)
             || self.is_displaced(id)
             || !self.may_start(id)?
         {
@@ -358,13 +393,17 @@ impl Cluster {
         }
         let Replayed { after, entries } = started?;
         member.check_level(&entries)?;
-        self.committed.goes_on_after(id, after.0);
-        self.committed.sent_to_applier(id, &entries)?;
         let run = Run { member: id, run: member.run };
-        let running = member.running.as_ref().expect("it has just started");
+        self.committed.goes_on_after(id, after.0);
+        self.follow_lineage(id)?;
+        self.committed.sent_to_applier(id, &entries)?;
+        self.note_new_epoch(id)?;
+        let running = self.members[&id].running.as_ref().expect("it has just started");
         self.durability.started(id, running.consensus.last_entry().index.0)?;
-        self.check_restart(id)?;
         self.after_commit()?;
+        if !self.check_restart(id)? {
+            return Ok(());
+        }
         let first_tick = self.delay(HEARTBEAT_MS);
         self.after(first_tick, Event::Tick(run));
         self.crash_soon(run);
@@ -433,13 +472,18 @@ impl Cluster {
             let running = member.running.as_ref();
             running.is_some_and(|running| running.applier.state().applied().0 > 0)
         };
-        self.members.values().filter(has_joined).map(|member| member.id).collect()
+        self.members
+            .values()
+            .filter(has_joined)
+            .map(|member| member.id)
+            .filter(|id| self.is_in_present(*id))
+            .collect()
     }
 
     fn leader(&self) -> Option<MemberId> {
         let running = self.members.values().filter_map(|member| {
             let status = member.running.as_ref()?.status;
-            status.is_leader.then_some((status.term, member.id))
+            (status.is_leader && self.is_in_present(member.id)).then_some((status.term, member.id))
         });
         running.max().map(|(_, id)| id)
     }
@@ -457,7 +501,7 @@ impl Cluster {
             let leases = &mut self.observed.entry(keyspace).or_default().leases;
             leases.elected(elected_ms);
             if self.is_healed {
-                leases.nothing_fails_from(self.settings.faulty_ms);
+                leases.nothing_fails_from(self.healed_ms);
             }
             leases.expired(lease, now_ms).map_err(|what| format!("{keyspace}: {what}"))?;
         }

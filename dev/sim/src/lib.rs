@@ -2,7 +2,7 @@
 //!
 //! | module | what runs | what is simulated |
 //! |---|---|---|
-//! | [`cluster`] | `Consensus` and `Applier` of up to eleven members | everything else: disks, network, clocks, clients |
+//! | [`cluster`] | `Consensus` and `Applier` of whole clusters | everything else: disks, network, clocks, clients |
 //! | [`world`] | `Consensus` of one member | its disk, in more detail, and an engine |
 //! | [`takeover`] | the protocol by which swapped members take over from etcd | etcd, the operator, kills |
 //!

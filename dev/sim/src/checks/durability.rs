@@ -36,7 +36,8 @@ struct DurableLog {
 
 impl Durability {
     /// These voters can decide from now on, besides those of all earlier memberships.
-    pub fn add_membership(&mut self, voters: Vec<MemberId>) {
+    pub fn add_membership(&mut self, mut voters: Vec<MemberId>) {
+        voters.sort_unstable();
         if !self.memberships.contains(&voters) {
             self.memberships.push(voters);
         }

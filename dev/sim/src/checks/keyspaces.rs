@@ -28,6 +28,8 @@ pub struct Keyspaces {
 struct Keyspace {
     name: String,
     phase: Phase,
+    /// The entry with the last part of its restore, which cannot also finish it.
+    last_part: LogIndex,
     model: Model,
 }
 
@@ -135,6 +137,11 @@ impl Keyspaces {
                     true => self.members.remove(&MemberId(entry.id)),
                     false => self.members.insert(MemberId(entry.id)),
                 };
+                if let Some(recovery) = entry.recovery {
+                    self.members.retain(|id| recovery.survivors.contains_key(&id.0));
+                    let serving = self.all.iter_mut().filter(|it| it.phase == Phase::Serving);
+                    serving.for_each(|it| it.model.recover(recovery.bump, self.time));
+                }
             }
             Payload::Batch(batch) => {
                 let (time, commands) = decode_batch(batch.clone()).map_err(|e| e.to_string())?;
@@ -204,11 +211,15 @@ impl Keyspaces {
                 if let Some(keyspace) = self.in_phase(keyspace, Phase::Restoring { parts }) {
                     keyspace.model.restore(context, part);
                     keyspace.phase = Phase::Restoring { parts: parts + 1 };
+                    keyspace.last_part = context.index;
                 }
             }
             KeyspaceOperation::FinishRestore(finish) => {
                 let complete = Phase::Restoring { parts: finish.parts };
-                let Some(restored) = self.in_phase(finish.keyspace, complete) else { return };
+                let restored = self.in_phase(finish.keyspace, complete);
+                let Some(restored) = restored.filter(|it| it.last_part < context.index) else {
+                    return;
+                };
                 restored.model.renew_all(context.time);
                 let name = restored.name.clone();
                 self.delete(&name, |phase| phase == Phase::Serving);
@@ -224,7 +235,12 @@ impl Keyspaces {
     fn add(&mut self, configure: &Configure, phase: Phase) {
         let mut model = Model::default();
         model.set_quota(configure.quota_bytes);
-        self.all.push(Keyspace { name: configure.name.clone(), phase, model });
+        self.all.push(Keyspace {
+            name: configure.name.clone(),
+            phase,
+            last_part: LogIndex(0),
+            model,
+        });
     }
 
     fn delete(&mut self, name: &str, is_meant: impl Fn(Phase) -> bool) {

@@ -42,6 +42,8 @@ pub struct Model {
     /// The member that the NOSPACE alarm names.
     alarm: Option<MemberId>,
     deletion: Option<Deletion>,
+    /// The revisions to which recoveries have skipped.
+    skips: Vec<i64>,
 }
 
 /// Where a command is in the log, and which member has received it.
@@ -110,6 +112,7 @@ impl Default for Model {
             quota_bytes: None,
             alarm: None,
             deletion: None,
+            skips: Vec::new(),
         }
     }
 }
@@ -133,6 +136,16 @@ impl Model {
         let changes = self.changes.iter().take_while(|change| change.revision <= revision);
         let newest: BTreeMap<_, _> = changes.map(|change| (&change.key, &change.value)).collect();
         newest.values().all(|value| value.is_none())
+    }
+
+    /// The revisions to which recoveries have skipped.
+    pub fn skips(&self) -> &[i64] {
+        &self.skips
+    }
+
+    /// The leases, each with its lifetime in milliseconds.
+    pub fn lifetimes(&self) -> impl Iterator<Item = (LeaseId, u64)> {
+        self.leases.iter().map(|(id, lease)| (*id, lease.ttl_ms))
     }
 
     pub fn has_lease(&self, lease: LeaseId) -> bool {
@@ -180,6 +193,24 @@ impl Model {
         self.leases.values_mut().for_each(|it| it.deadline = ClusterTime(time.0 + it.ttl_ms));
     }
 
+    pub(super) fn recover(&mut self, bump: i64, time: ClusterTime) {
+        while let Some(deletion) = &self.deletion {
+            self.continue_deletion(deletion.begun);
+        }
+        self.revision += bump;
+        self.skips.push(self.revision);
+        self.compact(self.revision);
+        self.renew_all(time);
+    }
+
+    fn compact(&mut self, revision: i64) {
+        if revision > self.compacted && revision <= self.revision {
+            self.compacted = revision;
+            let freed = self.garbage.extract_if(..=revision, |_, _| true);
+            self.history_bytes -= freed.map(|(_, bytes)| bytes).sum::<u64>();
+        }
+    }
+
     pub(super) fn apply(&mut self, context: Context, operation: &Operation) {
         if !self.admit(context, operation) {
             return;
@@ -199,13 +230,7 @@ impl Model {
             Operation::LeaseRevoke(revoke) => self.end_lease(LeaseId(revoke.id)),
             Operation::LeaseExpire(expire) => self.expire(context, expire),
             Operation::LeaseRenew(renew) => self.renew(renew),
-            Operation::Compact(compact) => {
-                if compact.revision > self.compacted && compact.revision <= self.revision {
-                    self.compacted = compact.revision;
-                    let freed = self.garbage.extract_if(..=compact.revision, |_, _| true);
-                    self.history_bytes -= freed.map(|(_, bytes)| bytes).sum::<u64>();
-                }
-            }
+            Operation::Compact(compact) => self.compact(compact.revision),
             // The operator of the simulator only clears alarms.
             Operation::Alarm(clear) => self.alarm = self.alarm.filter(|it| it.0 != clear.member),
             Operation::DeleteInSteps(delete) => self.begin_deletion(context.index, delete),

@@ -71,6 +71,28 @@ pub fn check(
     }
 }
 
+/// Checks that a watcher which began at `first` was canceled at each revision to which a recovery has skipped.
+///
+/// # Errors
+/// It got something from beyond one of them without that.
+pub fn check_skips(skips: &[i64], first: i64, responses: &[Response]) -> Result<(), Violation> {
+    let mut resumed = first;
+    for response in responses {
+        let reached = match response {
+            Response::Changes(changes) => changes.last().map_or(0, |last| last.revision),
+            Response::Progress(revision) => *revision,
+            Response::Compacted(revision) => {
+                resumed = resumed.max(*revision);
+                continue;
+            }
+        };
+        if let Some(skip) = skips.iter().find(|skip| resumed < **skip && **skip <= reached) {
+            return Err(format!("a watcher got {response:?} across the recovery at {skip}"));
+        }
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
@@ -80,6 +102,14 @@ mod tests {
     fn change(revision: i64, key: &'static str) -> Change {
         let value = Some(Bytes::from(revision.to_string()));
         Change { revision, key: Bytes::from_static(key.as_bytes()), value }
+    }
+
+    #[test]
+    fn a_watcher_that_continues_across_a_recovery_is_found() {
+        let after = Response::Changes(vec![change(101, "a")]);
+        assert_eq!(check_skips(&[100], 5, &[Response::Compacted(100), after.clone()]), Ok(()));
+        check_skips(&[100], 5, &[after]).expect_err("a change");
+        check_skips(&[100], 5, &[Response::Progress(100)]).expect_err("progress");
     }
 
     #[test]

@@ -1,6 +1,8 @@
 //! Members connect to each other, exchange handshakes, and ask each other for reports before they start.
 
-use node::identity::{Starting, check_join, check_restart};
+use std::sync::Arc;
+
+use node::identity::{StartRejected, Starting, check_join, check_restart};
 use node::messages::ConsensusInput;
 use node::roster::{ClusterReport, ConnectionRejected, Envelope, Handshake};
 use state::{FormatLevel, MemberId};
@@ -70,6 +72,14 @@ impl Cluster {
                 self.consensus(to, ConsensusInput::Connected { from, handshake })?;
                 // A report may be outdated when it arrives.
                 let delay = self.delay(self.settings.network.late_ms);
+                let recoveries = self.tables_of(to).map(|tables| &tables.recoveries);
+                if let Some(recovery) = recoveries.and_then(|all| all.concerning(from)) {
+                    let recovery = Arc::new(recovery.clone());
+                    self.after(
+                        delay,
+                        Event::Report(run, ConsensusInput::Recovery { from: to, recovery }),
+                    );
+                }
                 self.after(delay, Event::Report(run, report));
                 Ok(())
             }
@@ -113,13 +123,18 @@ impl Cluster {
         joined.map(|()| true).map_err(|error| format!("{id} does not join: {error}"))
     }
 
-    /// A member that has all its data must never be taken for an older copy.
-    pub(super) fn check_restart(&self, id: MemberId) -> Result<(), Violation> {
+    /// A member that has all its data must never be taken for an older copy. Returns whether it starts.
+    pub(super) fn check_restart(&mut self, id: MemberId) -> Result<bool, Violation> {
         let member = &self.members[&id];
-        let last = member.running.as_ref().expect("it has just started").consensus.last_entry();
-        let check = |report| check_restart(member.starting(), last.index, last.term, report);
+        let consensus = &member.running.as_ref().expect("it has just started").consensus;
+        let (last, term) = (consensus.last_entry().index, consensus.status().term);
+        let check = |report| check_restart(member.starting(), last, term, report);
         let checked = self.reports_for(id).iter().try_for_each(check);
-        checked.map_err(|error| format!("{id} does not start: {error}"))
+        match checked {
+            Ok(()) => Ok(true),
+            Err(StartRejected::Superseded(proof)) => self.superseded(&proof).map(|()| false),
+            Err(error) => Err(format!("{id} does not start: {error}")),
+        }
     }
 }
 

@@ -56,7 +56,12 @@ impl Cluster {
             Fault::CrashInDiskCall
             | Fault::DamagedSnapshot
             | Fault::DamagedSnapshotFile
-            | Fault::LeaderCutOff => return Ok(()),
+            | Fault::LeaderCutOff
+            | Fault::Disaster => return Ok(()),
+            Fault::RegionCutOff | Fault::RegionDown => {
+                self.fail_region(fault, one);
+                return Ok(());
+            }
             Fault::WipedDirectory | Fault::OlderCopy | Fault::Clone | Fault::ForeignMember => {
                 return self.start_impostor(one, fault);
             }
@@ -99,7 +104,9 @@ impl Cluster {
                 let target = (self.rng.u8(..4) > 0).then_some(target);
                 self.consensus(self.leader().unwrap_or(one), ConsensusInput::Transfer(target))?;
             }
-            Fault::ClockJump if self.leader() == Some(one) => return Ok(()),
+            Fault::ClockJump if self.leader() == Some(one) || !self.is_in_present(one) => {
+                return Ok(());
+            }
             Fault::ClockJump => {
                 // Leases live by the clock of the leader: they would end early.
                 let jump_ms = self.rng.u64(..CLOCK_JUMP_MS_MAX);

@@ -61,7 +61,7 @@ impl Cluster {
         Some((leader, state.tables().members.iter().cloned().collect()))
     }
 
-    fn new_row(&self, is_learner: bool) -> MemberRow {
+    pub(super) fn new_row(&self, is_learner: bool) -> MemberRow {
         let id = self.members.keys().last().expect("there are members").0 + 1;
         MemberRow {
             id,
@@ -72,9 +72,13 @@ impl Cluster {
     }
 
     /// Asks any member for the change.
-    fn change_member(&mut self, change: MemberChange) {
+    pub(super) fn change_member(&mut self, change: MemberChange) {
         let running = self.running();
         let Some(asked) = self.rng.choice(&running).copied() else { return };
+        self.ask_for_change(asked, change);
+    }
+
+    pub(super) fn ask_for_change(&mut self, asked: MemberId, change: MemberChange) {
         tracing::debug!(at_ms = self.now_ms, asked = asked.0, ?change, "change of the membership");
         if let MemberChange::Remove(member) = change {
             self.removals.insert(member);

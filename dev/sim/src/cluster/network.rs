@@ -12,6 +12,8 @@ use super::settings::NetworkFaults;
 pub(super) struct Network {
     /// Links that lose everything, by sender and receiver.
     cut: BTreeSet<(MemberId, MemberId)>,
+    /// The members behind the partition of a disaster, which [`Network::heal`] leaves.
+    pub(super) lost: BTreeSet<MemberId>,
 }
 
 /// When the copies of a message arrive.
@@ -24,7 +26,7 @@ pub(super) enum Arrival {
 
 impl Network {
     pub(super) fn is_cut(&self, from: MemberId, to: MemberId) -> bool {
-        self.cut.contains(&(from, to))
+        self.cut.contains(&(from, to)) || self.lost.contains(&from) != self.lost.contains(&to)
     }
 
     /// Decides about a message between two members that can reach each other.

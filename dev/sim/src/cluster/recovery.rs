@@ -7,7 +7,7 @@ use state::command::{Operation, Range};
 use state::{FormatLevel, MemberId};
 
 use super::clients::Client;
-use super::network::Network;
+use super::report::Fault;
 use super::watchers::Watcher;
 use super::{Cluster, Event, Member, Waiting};
 use crate::checks::Violation;
@@ -22,8 +22,13 @@ const LATE_WORK_MS: u64 = 1_000;
 impl Cluster {
     pub(super) fn recover(&mut self) -> Result<(), Violation> {
         self.is_healed = true;
+        self.healed_ms = self.now_ms;
         self.clients_end_ms = self.now_ms + HEALED_WORK_MS;
-        self.network = Network::default();
+        self.network.heal();
+        let is_disaster = self.settings.faults.contains(&Fault::Disaster);
+        if !is_disaster {
+            self.down.clear();
+        }
         for member in self.members.values_mut() {
             member.disk.full = false;
             member.resume(self.now_ms);
@@ -32,16 +37,19 @@ impl Cluster {
         for id in self.members.keys().copied().collect::<Vec<_>>() {
             self.start(id)?;
         }
+        if is_disaster {
+            self.finish_recovery()?;
+        }
         self.write_through_each_member()?;
         self.wait_until_calm("the healed cluster")?;
-        if self.settings.changes_membership {
+        if self.settings.changes_membership || is_disaster {
             self.new_voter();
             self.wait_until_calm("the cluster with another member")?;
         }
         if self.settings.has_keyspaces && !self.has_all_keyspaces() {
             self.create_keyspaces()?;
         }
-        Ok(())
+        self.try_regions()
     }
 
     fn create_keyspaces(&mut self) -> Result<(), Violation> {
@@ -90,7 +98,7 @@ impl Cluster {
         ))
     }
 
-    fn wait_until_calm(&mut self, what: &str) -> Result<(), Violation> {
+    pub(super) fn wait_until_calm(&mut self, what: &str) -> Result<(), Violation> {
         let begun_ms = self.now_ms;
         while self.now_ms < begun_ms + RECOVERY_MS_MAX {
             self.run_until(self.now_ms + 500)?;
@@ -118,7 +126,7 @@ impl Cluster {
         }
     }
 
-    fn describe(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         let states = self.members.values().filter(|member| !member.is_retired).map(|member| {
             let running = member.running.as_ref().map(|running| {
                 let applied = running.applier.state().applied();
@@ -160,7 +168,7 @@ impl Cluster {
         let is_present = |id: MemberId| members.clone().any(|member| member.id == id);
         let keyspaces = self.committed.keyspaces();
         let are_answered = self.clients.iter().all(Client::is_idle);
-        let have_seen = self.watchers.iter().all(|watcher| watcher.has_seen_all(keyspaces));
+        let have_seen = self.watchers.iter().all(|watcher| watcher.has_seen_all(&self.committed));
         have_applied
             && self.damaged.is_none()
             && self.impostor.is_none()

@@ -48,6 +48,9 @@ kinds! {
         ForeignMember: "foreign-member",
         MixedReleases: "mixed-releases",
         NewerMessage: "newer-message",
+        RegionCutOff: "region-cut-off",
+        RegionDown: "region-down",
+        Disaster: "disaster",
     }
 }
 
@@ -87,6 +90,14 @@ kinds! {
         DeletedInSteps: "a deletion takes several steps",
         RefusedWhileDeleting: "a write is refused during a deletion in steps",
         LoadedWhileDeleting: "a member loads a state with half of a deletion",
+        VoterDemoted: "a voter is to become a standby",
+        StandbysCutOff: "a cluster commits without its standbys",
+        LeadershipReturned: "the leadership returns to a region where it has failed",
+        Recovered: "a recovery begins an epoch",
+        RecoveredAgain: "a recovered cluster is recovered again",
+        RecoveryDisturbed: "a survivor fails during a recovery",
+        HealedAfterPlan: "the lost members return between a plan and its execution",
+        Superseded: "a member of an earlier epoch stops",
     }
 }
 

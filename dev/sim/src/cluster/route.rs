@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 use node::messages::{
-    ApplierInput, ApplierOutput, ConsensusInput, ConsensusOutput, MembershipChange,
+    ApplierInput, ApplierOutput, ConsensusInput, ConsensusOutput, Fatal, MembershipChange,
 };
 use node::peer::{PeerMessage, ToConsensus};
 use node::request_ids::is_own;
 use node::wal::{LogRange, SegmentSource as _, read_range};
 use state::mvcc::hash::hash_kv;
-use state::{MemberId, Revision};
+use state::{MemberId, Revision, Term};
 
 use super::network::{Arrival, Network};
 use super::report::{Fault, Rare};
@@ -48,6 +48,9 @@ impl Cluster {
         let mut outputs = Vec::new();
         let emit = &mut |output| outputs.push(output);
         let turn = running.consensus.turn(now_ms, &mut running.consensus_inbox, emit);
+        if let Err(Fatal::Superseded(proof)) = &turn {
+            return self.superseded(proof);
+        }
         turn.map_err(|error| format!("{id} stops: {error}"))?;
         queues::check(id, &running.consensus, &running.limits)?;
         let applied = running.applier.state().applied();
@@ -63,6 +66,9 @@ impl Cluster {
         }
         if (0..disk_calls(&output)).any(|_| self.crashes_in_disk_call(id)) {
             return Ok(());
+        }
+        if matches!(output, ConsensusOutput::Apply(_) | ConsensusOutput::Install { .. }) {
+            self.follow_lineage(id)?;
         }
         let member = self.members.get_mut(&id).expect("it exists");
         let Some(running) = &mut member.running else { return Ok(()) };
@@ -84,9 +90,14 @@ impl Cluster {
             }
             ConsensusOutput::Apply(entries) => {
                 running.applier_inbox.push_back(ApplierInput::Apply(entries.clone()));
-                self.durability.sent_to_applier(id, &entries)?;
+                // The source of a recovery commits its log alone.
+                let recovered = Term::first_of_lineage(self.committed.lineage_of(id));
+                if entries.last().is_some_and(|last| last.term > recovered) {
+                    self.durability.sent_to_applier(id, &entries)?;
+                }
                 member.check_level(&entries)?;
                 if self.committed.sent_to_applier(id, &entries)? {
+                    self.note_new_epoch(id)?;
                     self.after_commit()?;
                 }
                 self.schedule_applier(run);
@@ -104,6 +115,10 @@ impl Cluster {
             ConsensusOutput::RaftStatus(status) => {
                 let is_elected = status.is_leader && !running.status.is_leader;
                 running.status = status;
+                if is_elected && status.term.lineage() > 0 {
+                    let voters = running.consensus.position().voters;
+                    self.durability.add_membership(voters.into_iter().map(MemberId).collect());
+                }
                 running.applier_inbox.push_back(ApplierInput::RaftStatus(status));
                 self.note(&[id.0, status.term.0, status.committed.0, u64::from(status.is_leader)]);
                 self.leaders.reported(id, &status)?;
@@ -201,6 +216,9 @@ impl Cluster {
         self.consensus(id, ConsensusInput::Tick)?;
         let Some(running) = &mut self.member(id).running else { return Ok(()) };
         running.roster.note_acknowledged(running.consensus.acknowledged());
+        if running.status.is_leader && running.consensus.position().learners.contains(&id.0) {
+            return Err(format!("{id} leads without a vote"));
+        }
         if running.timer.due_ms() <= now_ms {
             self.after(0, Event::Apply(run));
         }
@@ -250,7 +268,8 @@ impl Cluster {
         let turn = running.applier.turn(now, &mut running.applier_inbox, &mut running.outputs);
         turn.and_then(|()| running.applier.sweep(&mut running.outputs))
             .map_err(|error| format!("{} stops: {error}", run.member))?;
-        let published = self.committed.keyspaces().check(running.applier.state().reader());
+        let keyspaces = self.committed.keyspaces_of(self.committed.lineage_of(run.member));
+        let published = keyspaces.check(running.applier.state().reader());
         running.outputs.check().and(published).map_err(|what| format!("{}: {what}", run.member))?;
         if std::mem::take(&mut running.outputs.overflows) > 0 {
             self.report.rare.add(Rare::StreamLagged);
@@ -272,6 +291,9 @@ impl Cluster {
 
     /// Compares the data of a member with what others had at the same revision.
     fn hash(&mut self, id: MemberId) -> Result<(), Violation> {
+        if !self.is_in_present(id) {
+            return Ok(());
+        }
         let member = self.members.get_mut(&id).expect("it exists");
         let Some(running) = &mut member.running else { return Ok(()) };
         for (keyspace, model) in self.committed.keyspaces().serving() {
@@ -327,7 +349,6 @@ impl Cluster {
             }
             MembershipChange::Learner(_) => {}
         }
-        voters.sort_unstable();
         self.durability.add_membership(voters);
     }
 
@@ -350,13 +371,16 @@ impl Cluster {
         // A real network repeats nothing within a connection. Raft must bear it, and commands must not meet it.
         let is_raft = message.first() == Some(&1);
         let copy = message.clone();
+        let distance_ms = self.distance_ms(from, to);
         match arrival {
             Arrival::Never => {}
-            Arrival::Once(delay_ms) => self.after(delay_ms, Event::Message { from, to, message }),
+            Arrival::Once(delay_ms) => {
+                self.after(distance_ms + delay_ms, Event::Message { from, to, message })
+            }
             Arrival::Twice(first, second) => {
-                self.after(first, Event::Message { from, to, message });
+                self.after(distance_ms + first, Event::Message { from, to, message });
                 if is_raft {
-                    self.after(second, Event::Message { from, to, message: copy });
+                    self.after(distance_ms + second, Event::Message { from, to, message: copy });
                 }
             }
         }

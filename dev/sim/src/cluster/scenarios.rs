@@ -9,17 +9,20 @@
 //! | [`duplicates`] | a leader that is cut off receives copies of old messages, while another member leads |
 //! | [`grown`] | the first member of a cluster that has grown from one comes back with an empty or an old directory |
 //! | [`overload`] | more commands wait at a member than its queues take |
+//! | [`regions`] | standbys, a preferred region and switches, while whole regions fail |
+//! | [`disaster`] | recoveries, also disturbed and repeated ones |
 
 use std::collections::BTreeSet;
 
 use fastrand::Rng;
 
+use super::regions::Regions;
 use super::report::Fault;
 use super::settings::{Settings, pick};
 
-/// Two of nine runs have no scenario: what nobody has thought of must stay possible.
+/// Two of thirteen runs have no scenario: what nobody has thought of must stay possible.
 pub(super) fn choose(settings: &mut Settings, rng: &mut Rng) {
-    match rng.u8(..9) {
+    match rng.u8(..13) {
         0 => lone_voter(settings, rng),
         1 => two_voters(settings, rng),
         2 | 3 => restless(settings, rng),
@@ -27,6 +30,8 @@ pub(super) fn choose(settings: &mut Settings, rng: &mut Rng) {
         5 if rng.bool() => duplicates(settings),
         5 => overload(settings),
         6 => grown(settings),
+        7 | 8 => regions(settings, rng),
+        9 | 10 => disaster(settings, rng),
         _ => {}
     }
 }
@@ -98,4 +103,43 @@ fn grown(settings: &mut Settings) {
 fn overload(settings: &mut Settings) {
     (settings.clients, settings.think_ms) = (100, 2_000);
     settings.faults.extend([Fault::Pause, Fault::Partition]);
+}
+
+/// Voters in one region or in several, and standbys in the others.
+fn regions(settings: &mut Settings, rng: &mut Rng) {
+    settings.regions = Some(Regions {
+        count: rng.u64(2..=3),
+        spreads_founders: rng.bool(),
+        delay_ms: pick(rng, &[5, 20, 50]),
+        standbys: rng.u64(..=3),
+        switches: rng.bool(),
+    });
+    (settings.members, settings.upgrade_ms) = (pick(rng, &[1, 2, 3, 3, 3]), 0);
+    settings.changes_membership &= rng.bool();
+    (settings.disk_ms, settings.fault_ms) = (pick(rng, &[1, 3, 3, 30]), pick(rng, &[700, 2_000]));
+    settings.faults.remove(&Fault::BitFlip);
+    settings.faults.extend([Fault::RegionCutOff, Fault::RegionDown, Fault::Transfer]);
+}
+
+/// The quorum of a cluster with standbys, or of an ordinary one, is lost after the time of the faults.
+fn disaster(settings: &mut Settings, rng: &mut Rng) {
+    regions(settings, rng);
+    match &mut settings.regions {
+        Some(regions) if rng.u8(..3) > 0 => regions.standbys = rng.u64(1..=3),
+        _ => (settings.regions, settings.members) = (None, pick(rng, &[2, 3, 5, 5])),
+    }
+    settings.faulty_ms = rng.u64(4_000..9_000);
+    settings.think_ms = settings.think_ms.max(100);
+    // These need all data on some member that runs, or an operator who has nothing else to do.
+    let excluded = [
+        Fault::RegionDown,
+        Fault::DamagedSnapshotFile,
+        Fault::WipedDirectory,
+        Fault::OlderCopy,
+        Fault::Clone,
+        Fault::ForeignMember,
+        Fault::MixedReleases,
+    ];
+    settings.faults.retain(|fault| !excluded.contains(fault));
+    settings.faults.insert(Fault::Disaster);
 }

@@ -11,6 +11,7 @@ use node::limits::ELECTION_TICKS;
 use state::testing::forgetful::Values;
 use state::{ClusterId, MemberId};
 
+use super::regions::Regions;
 use super::report::Fault;
 use super::scenarios;
 
@@ -69,6 +70,7 @@ pub struct Settings {
     pub checkpoint_entries: u64,
     /// Bytes of a snapshot that arrive at once.
     pub snapshot_part_bytes: usize,
+    pub regions: Option<Regions>,
 }
 
 /// What happens to messages, in thousandths of them.
@@ -97,6 +99,7 @@ const PARTS: &[&str] = &[
     "watchers",
     "clients",
     "keyspaces",
+    "regions",
 ];
 
 impl Settings {
@@ -116,6 +119,8 @@ impl Settings {
         let mut faults: BTreeSet<Fault> = Fault::ALL.iter().copied().collect();
         let share = pick(rng, &[2, 4, 6]);
         faults.retain(|_| rng.u8(..8) < share);
+        // It has a scenario of its own.
+        faults.remove(&Fault::Disaster);
         if changes_membership || members < 3 {
             // The member must be replaced, and the others must have everything meanwhile.
             faults.remove(&Fault::BitFlip);
@@ -147,9 +152,11 @@ impl Settings {
             deletes_in_steps: rng.u8(..3) > 0,
             checkpoint_entries: pick(rng, &[5, 30, 200]),
             snapshot_part_bytes: pick(rng, &[200, 3_000, 100_000]),
+            regions: None,
         };
         scenarios::choose(&mut settings, rng);
-        let may_lose_members = settings.changes_membership && settings.promotes;
+        let may_lose_members =
+            settings.changes_membership && settings.promotes || settings.regions.is_some();
         if may_lose_members || settings.faults.contains(&Fault::BitFlip) {
             // The members that have the data must stay until it has been sent again.
             settings.faults.remove(&Fault::DamagedSnapshotFile);
@@ -172,6 +179,7 @@ impl Settings {
             "leases" => self.leases = 0,
             "watchers" => self.watchers = 0,
             "keyspaces" => self.has_keyspaces = false,
+            "regions" => self.regions = None,
             "clients" => self.clients = 1,
             _ => {
                 let fault = Fault::ALL.iter().find(|fault| fault.text() == part);

@@ -6,7 +6,7 @@ use state::mvcc::hash::hash_kv;
 use state::{KeyspaceId, MemberId};
 
 use super::Cluster;
-use super::report::{Rare, Report};
+use super::report::{Fault, Rare, Report};
 use super::watchers::Watcher;
 use crate::checks::history::{self, Change};
 use crate::checks::{Violation, search};
@@ -17,14 +17,10 @@ const SEARCHED_OPERATIONS_MAX: usize = 60;
 impl Cluster {
     /// Checks the whole run.
     pub(super) fn judge(mut self) -> Result<Report, Violation> {
+        self.check_operations()?;
+        self.committed.check_revisions()?;
         let keyspaces = self.committed.keyspaces();
-        for (id, observed) in &self.observed {
-            let changes = keyspaces.model(*id).changes();
-            let checked = history::check(changes, &observed.operations);
-            let checked = checked.and_then(|()| self.search(*id, changes, &observed.operations));
-            checked.map_err(|what| format!("{id}: {what}"))?;
-        }
-        self.watchers.iter().try_for_each(|watcher| watcher.check(keyspaces))?;
+        self.watchers.iter().try_for_each(|watcher| watcher.check(&self.committed, true))?;
         keyspaces.serving().try_for_each(|(id, _)| self.compare_hashes(id))?;
         self.check_newer_commands()?;
         let report = &mut self.report;
@@ -40,6 +36,17 @@ impl Cluster {
         Ok(self.report)
     }
 
+    /// Checks what clients have seen of the present history.
+    pub(super) fn check_operations(&self) -> Result<(), Violation> {
+        for (id, observed) in self.observed.iter().filter(|(_, it)| !it.operations.is_empty()) {
+            let changes = self.committed.keyspaces().model(*id).changes();
+            let checked = history::check(changes, &observed.operations);
+            let checked = checked.and_then(|()| self.search(*id, changes, &observed.operations));
+            checked.map_err(|what| format!("{id}: {what}"))?;
+        }
+        Ok(())
+    }
+
     /// The first operations again, without their revisions.
     fn search(
         &self,
@@ -49,6 +56,10 @@ impl Cluster {
     ) -> Result<(), Violation> {
         if self.settings.leases > 0 || self.settings.compacts {
             // Leases change keys although no client asks for it, and a compaction lets a put fail.
+            return Ok(());
+        }
+        if self.settings.faults.contains(&Fault::Disaster) {
+            // Nobody records the writes to the lost members.
             return Ok(());
         }
         let is_restored = self.committed.keyspaces().model(id).compacted() > 0;
@@ -78,8 +89,9 @@ impl Cluster {
     }
 
     fn compare_keyspace(&self, id: MemberId, keyspace: KeyspaceId) -> Result<(), Violation> {
-        let reader_of = |id| {
-            Some(self.members[id].running.as_ref()?.applier.state().keyspace(keyspace)?.reader())
+        let reader_of = |id: &MemberId| {
+            let running = self.members[id].running.as_ref().filter(|_| self.is_in_present(*id))?;
+            Some(running.applier.state().keyspace(keyspace)?.reader())
         };
         let Some(own) = reader_of(&id).map(|reader| digest(reader, i64::MAX)) else {
             return Ok(());

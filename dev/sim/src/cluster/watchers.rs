@@ -17,8 +17,8 @@ use super::outputs::Queue;
 use super::report::Rare;
 use super::settings::{CLUSTER, Settings};
 use super::{Cluster, Event, Run};
+use crate::checks::committed::CommittedLog;
 use crate::checks::history::Change;
-use crate::checks::keyspaces::Keyspaces;
 use crate::checks::model::KeyValue;
 use crate::checks::watches::{self, Response};
 use crate::checks::{Violation, isolation};
@@ -42,6 +42,9 @@ pub(super) struct Watcher {
     away_until_ms: u64,
     /// The revision after the last that it has.
     next: i64,
+    /// The history that `responses` are from, and the revision at which they begin.
+    lineage: u64,
+    first: i64,
     responses: Vec<Response>,
     /// How often changes were compacted that it needed.
     pub(super) compactions: u64,
@@ -63,8 +66,13 @@ impl Watcher {
     }
 
     /// Whether it has all changes of the keyspace that has its name now, if there is one.
-    pub(super) fn has_seen_all(&self, keyspaces: &Keyspaces) -> bool {
-        let has_seen = |id| self.keyspace == Some(id) && self.next > keyspaces.model(id).revision();
+    pub(super) fn has_seen_all(&self, committed: &CommittedLog) -> bool {
+        let keyspaces = committed.keyspaces();
+        let has_seen = |id| {
+            self.lineage == committed.present()
+                && self.keyspace == Some(id)
+                && self.next > keyspaces.model(id).revision()
+        };
         keyspaces.id_of(self.name).is_none_or(has_seen)
     }
 
@@ -82,11 +90,21 @@ impl Watcher {
     }
 
     /// It may lack the last changes of a deleted keyspace.
-    pub(super) fn check(&self, keyspaces: &Keyspaces) -> Result<(), Violation> {
+    pub(super) fn check(
+        &self,
+        committed: &CommittedLog,
+        is_complete: bool,
+    ) -> Result<(), Violation> {
         let Some(id) = self.keyspace else { return Ok(()) };
+        let keyspaces = committed.keyspaces_of(self.lineage);
         let model = keyspaces.model(id);
-        let last = if keyspaces.id_of(self.name) == Some(id) { model.revision() } else { 0 };
-        watches::check(model.changes(), 1, &self.responses, last)
+        let last = if is_complete && keyspaces.id_of(self.name) == Some(id) {
+            model.revision()
+        } else {
+            0
+        };
+        watches::check(model.changes(), self.first, &self.responses, last)
+            .and_then(|()| watches::check_skips(model.skips(), self.first, &self.responses))
             .map_err(|what| format!("{id}: {what}"))
     }
 
@@ -135,7 +153,9 @@ impl Cluster {
         self.after(delay, Event::Watcher(at));
         let is_connected =
             self.watchers[at].connection.as_ref().is_some_and(|open| self.is_current(open.run));
-        if !is_connected {
+        if is_connected && self.has_left_present(at) {
+            self.disconnect(at);
+        } else if !is_connected {
             self.watchers[at].connection = None;
             let running = self.serving();
             let is_away = self.watchers[at].away_until_ms > self.now_ms && !self.is_healed;
@@ -151,6 +171,46 @@ impl Cluster {
             self.request(at, WatchRequest::Progress);
         }
         self.drive(at)
+    }
+
+    /// Whether the member of a watcher is in a history that clients do not use. One that may be the next is given time.
+    fn has_left_present(&self, at: usize) -> bool {
+        let (lineage, present) = (self.watchers[at].lineage, self.committed.present());
+        lineage < present || lineage > present && self.is_healed
+    }
+
+    /// A member has entered another history, with its open streams.
+    pub(super) fn move_watchers_of(&mut self, member: MemberId) -> Result<(), Violation> {
+        for at in 0..self.watchers.len() {
+            if self.watchers[at].connection.as_ref().is_some_and(|it| it.run.member == member) {
+                self.move_watcher(at, self.committed.lineage_of(member))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// A watcher keeps its revision, unless the recovery has lost its whole keyspace.
+    fn move_watcher(&mut self, at: usize, lineage: u64) -> Result<(), Violation> {
+        let watcher = &mut self.watchers[at];
+        if watcher.lineage == lineage {
+            return Ok(());
+        }
+        watcher.check(&self.committed, false)?;
+        let (name, before) = (watcher.name, watcher.lineage);
+        // It may have seen a recovery that this history lacks.
+        let skips = |lineage, id| self.committed.keyspaces_of(lineage).model(id).skips();
+        let continues = |id| {
+            self.committed.inherits(lineage, before, id)
+                && skips(lineage, id).starts_with(skips(before, id))
+        };
+        if watcher.keyspace.is_some_and(continues) {
+            (watcher.lineage, watcher.first, watcher.responses) =
+                (lineage, watcher.next, Vec::new());
+        } else {
+            self.disconnect(at);
+            self.watchers[at] = Watcher { name, lineage, ..Watcher::default() };
+        }
+        Ok(())
     }
 
     /// The watcher closes its stream, and comes back at once or after a while.
@@ -171,18 +231,25 @@ impl Cluster {
     }
 
     fn connect(&mut self, at: usize, member: MemberId) -> Result<(), Violation> {
-        let Watcher { name, keyspace: before, .. } = self.watchers[at];
+        self.move_watcher(at, self.committed.present())?;
+        let Watcher { name, keyspace: before, lineage, .. } = self.watchers[at];
         // The member may be behind the one before it.
         let Some(keyspace) = self.resolve(member, name).filter(|id| Some(*id) >= before) else {
             return Ok(());
         };
         if Some(keyspace) != before {
-            self.watchers[at].check(self.committed.keyspaces())?;
+            self.watchers[at].check(&self.committed, true)?;
             if before.is_some() {
                 self.report.rare.add(Rare::WatchedKeyspaceDeleted);
             }
-            self.watchers[at] =
-                Watcher { name, keyspace: Some(keyspace), next: 1, ..Watcher::default() };
+            self.watchers[at] = Watcher {
+                name,
+                keyspace: Some(keyspace),
+                lineage,
+                first: 1,
+                next: 1,
+                ..Watcher::default()
+            };
         }
         let stream = StreamId(self.next_number());
         let run = self.run_of(member);
