@@ -27,6 +27,8 @@ const FAULTY_ATTEMPTS_MAX: usize = 6;
 /// Attempts after them, and the time between two.
 const HEALED_ATTEMPTS_MAX: usize = 30;
 const HEALED_PAUSE_MS: u64 = 3_000;
+/// Long enough to find a leader, and to miss it.
+const CONTACT_MS: u64 = 1_200;
 /// Time between two writes behind the partition.
 const WRITE_MS: u64 = 100;
 
@@ -97,6 +99,8 @@ impl Cluster {
         if !self.is_healed && self.rng.u8(..8) == 0 {
             self.report.rare.add(Rare::HealedAfterPlan);
             self.reconnect_lost()?;
+        } else if !self.is_healed && self.rng.u8(..3) == 0 {
+            self.let_survivor_diverge(&recovery)?;
         }
         // The operator thinks it over.
         let delay_ms = if self.rng.bool() { 0 } else { self.delay(500) };
@@ -142,6 +146,16 @@ impl Cluster {
             self.expect_recovery(&recovery, &positions);
             Arc::new(recovery)
         }))
+    }
+
+    /// One survivor reaches the lost members for a moment, and may commit what the plan has not seen.
+    fn let_survivor_diverge(&mut self, recovery: &Recovery) -> Result<(), Violation> {
+        let other = recovery.survivors.keys().find(|id| **id != recovery.source);
+        let Some(id) = other.copied().map(MemberId) else { return Ok(()) };
+        self.network.lost.insert(id);
+        self.run_both_sides(CONTACT_MS)?;
+        self.network.lost.remove(&id);
+        self.run_both_sides(CONTACT_MS)
     }
 
     /// A survivor crashes, or is lost as well.

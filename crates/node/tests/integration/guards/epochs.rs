@@ -11,7 +11,7 @@ use state::recovery::{Recoveries, Recovery};
 use state::view::Tables;
 use state::{FormatLevel, LogIndex, MemberId, Term};
 
-use super::{Member, message};
+use super::{Member, append, message};
 use crate::support::CLUSTER;
 
 /// A confirmed recovery of three members that have committed their first three entries. The first survivor is its source.
@@ -79,6 +79,14 @@ fn of_two_rival_recoveries_the_later_one_continues_whatever_their_lineages() {
     assert!(!stops(&mut later, recovery(2, &[3, 1])));
     assert_eq!(Term(later.term()).lineage(), 1, "it does not follow either");
     assert!(stops(&mut source(2), recovery(1, &[2])));
+}
+
+#[test]
+fn a_survivor_that_has_committed_more_than_the_plan_has_seen_stops() {
+    let mut member = Member::of(3, 2);
+    member.receive(&append(3, 2, (3, 1), &[(4, 2)], 4));
+    member.settle();
+    assert!(stops(&mut member, recovery(1, &[2, 1])));
 }
 
 #[test]
