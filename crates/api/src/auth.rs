@@ -5,6 +5,7 @@
 use bytes::Bytes;
 use config::AuditLevel;
 use metastore_proto::etcdserverpb as pb;
+use metastore_proto::metastore::v1::Credentials;
 use prost::Message;
 use state::auth::{Auth, ROOT, RoleRow, UserRow};
 use state::command::auth::{
@@ -73,10 +74,7 @@ impl Api {
             if !auth.is_enabled {
                 return Err(EtcdError::AuthNotEnabled);
             }
-            let user = auth.user(&name).map(|user| &user.row);
-            // Wrong passwords for the `root` of one keyspace must not delay that of another.
-            let account = format!("{}/{name}", self.keyspace().0);
-            self.passwords.check(&caller.connection, &account, user, &password).await?;
+            self.check_password(caller, auth, &name, &password).await?;
             if let Some(jwt) = &self.jwt {
                 let user = User { name, auth_revision: auth.revision };
                 let token =
@@ -102,6 +100,39 @@ impl Api {
                 Err(error) => return Err(error),
             }
         }
+    }
+
+    async fn check_password(
+        &self,
+        caller: &Caller,
+        auth: &Auth,
+        name: &str,
+        password: &str,
+    ) -> Result<()> {
+        let user = auth.user(name).map(|user| &user.row);
+        // Wrong passwords for the `root` of one keyspace must not delay that of another.
+        let account = format!("{}/{name}", self.keyspace().0);
+        self.passwords.check(&caller.connection, &account, user, password).await
+    }
+
+    /// Identifies the caller by a password, with the users that this member knows. That needs no quorum, unlike a token.
+    pub(super) async fn with_credentials(
+        &self,
+        caller: &Caller,
+        credentials: Option<Credentials>,
+    ) -> Result<Caller> {
+        let auth = &self.store.published().tables.auth;
+        let Some(Credentials { user: name, password }) = credentials.filter(|_| auth.is_enabled)
+        else {
+            return Ok(caller.clone());
+        };
+        self.check_rate(&Principal::Client(None))?;
+        self.check_password(caller, auth, &name, &password).await.inspect_err(|error| {
+            let action = || Action::new(AuditLevel::Admin, "Authenticate").on([&name]);
+            self.audit_request(caller, None, action, Err(*error));
+        })?;
+        let principal = Principal::Client(Some(User { name, auth_revision: auth.revision }));
+        Ok(Caller { identified: Some(Box::new(principal)), ..caller.clone() })
     }
 
     pub async fn user_add(

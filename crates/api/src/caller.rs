@@ -121,6 +121,8 @@ pub struct Connection {
     /// `None`.
     pub certificate: Option<String>,
     pub way_in: WayIn,
+    /// It has come to the peer port, with a certificate that members accept of each other.
+    pub(super) has_peer_certificate: bool,
     /// The member has known all keyspaces that existed when the connection was opened.
     pub(super) is_route_confirmed: AtomicBool,
     /// Limits the memory of its requests and answers, except those of tenants.
@@ -163,6 +165,7 @@ impl Connection {
             remote_address,
             certificate,
             way_in: WayIn::default(),
+            has_peer_certificate: false,
             is_route_confirmed: false.into(),
             memory,
             logins: ConnectionLogins::default(),
@@ -173,6 +176,10 @@ impl Connection {
 
     pub fn with_way_in(self, way_in: WayIn) -> Connection {
         Connection { way_in, ..self }
+    }
+
+    pub fn with_peer_certificate(self, has_peer_certificate: bool) -> Connection {
+        Connection { has_peer_certificate, ..self }
     }
 }
 
@@ -246,6 +253,11 @@ impl RemoteAddress {
     /// The address of the other machine.
     pub fn ip(&self) -> Option<IpAddr> {
         self.tcp().map(|address| address.ip())
+    }
+
+    /// Whether the other end is on this machine.
+    pub fn is_local(&self) -> bool {
+        self.ip().is_none_or(|ip| ip.to_canonical().is_loopback())
     }
 
     pub fn tcp(&self) -> Option<SocketAddr> {

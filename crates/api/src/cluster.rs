@@ -14,6 +14,7 @@ use metastore_proto::etcdserverpb::{
     MemberAddRequest, MemberListRequest, MemberPromoteRequest, MemberRemoveRequest,
     MemberUpdateRequest,
 };
+use metastore_proto::metastore::v1::MemberDemoteRequest;
 use prost::Message;
 use state::command::{MemberUpdate, Operation};
 use state::members::{Member, MemberChange};
@@ -63,22 +64,50 @@ impl Api {
         caller: &Caller,
         request: MemberAddRequest,
     ) -> Result<Reply<AddedMember>> {
-        let MemberAddRequest { peer_ur_ls: urls, is_learner } = request;
-        let urls = parse(&urls)?;
+        self.add(
+            caller,
+            &request.peer_ur_ls,
+            Member { is_learner: request.is_learner, ..Member::default() },
+        )
+        .await
+    }
+
+    /// The same for a standby.
+    pub async fn standby_add(
+        &self,
+        caller: &Caller,
+        request: MemberAddRequest,
+    ) -> Result<Reply<AddedMember>> {
+        self.add(
+            caller,
+            &request.peer_ur_ls,
+            Member { is_learner: true, is_standby: true, ..Member::default() },
+        )
+        .await
+    }
+
+    async fn add(
+        &self,
+        caller: &Caller,
+        urls: &[String],
+        role: Member,
+    ) -> Result<Reply<AddedMember>> {
+        let urls = parse(urls)?;
         let peer_urls = urls.iter().map(|url| url.as_str().to_owned()).collect();
         let added_s = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         let id = member_id(&urls, &added_s.to_string());
-        let member = Member { id: id.0, peer_urls, is_learner, ..Member::default() };
+        let member = Member { id: id.0, peer_urls, ..role };
         let change = self.authorize(caller, MemberChange::Add(member.clone())).await?;
         if self.store.is_following() {
             // The new member may have an older release, which takes changes of clients.
             return Err(EtcdError::Following);
         }
-        if self.config().strict_reconfig_check {
+        // A standby changes no quorum.
+        if self.config().strict_reconfig_check && !member.is_standby {
             let voters = self.voters(&change);
             let started = voters.iter().filter(|voter| voter.has_started()).count();
             let is_first = (voters.len(), started) == (1, 1);
-            if !is_learner && !is_first && started < quorum(voters.len() + 1) {
+            if !member.is_learner && !is_first && started < quorum(voters.len() + 1) {
                 return Err(EtcdError::MemberNotEnoughStarted);
             }
             if voters.len() != 1 && self.healthy(&voters) < quorum(voters.len() + 1) {
@@ -95,8 +124,21 @@ impl Api {
         caller: &Caller,
         request: MemberRemoveRequest,
     ) -> Result<Reply<Vec<Member>>> {
-        let id = MemberId(request.id);
-        let change = self.authorize(caller, MemberChange::Remove(id)).await?;
+        self.end_vote(caller, MemberChange::Remove(MemberId(request.id))).await
+    }
+
+    /// Makes a standby of a member.
+    pub async fn member_demote(
+        &self,
+        caller: &Caller,
+        request: MemberDemoteRequest,
+    ) -> Result<Reply<Vec<Member>>> {
+        self.end_vote(caller, MemberChange::Demote(MemberId(request.id))).await
+    }
+
+    async fn end_vote(&self, caller: &Caller, change: MemberChange) -> Result<Reply<Vec<Member>>> {
+        let id = change.member();
+        let change = self.authorize(caller, change).await?;
         let voters = self.voters(&change);
         let is_voter = voters.iter().any(|voter| voter.member_id() == id);
         if self.config().strict_reconfig_check && is_voter {
@@ -161,6 +203,7 @@ impl Api {
     }
 
     async fn change_member(&self, change: Authorized<MemberChange>) -> Result<Reply<Vec<Member>>> {
+        self.require_level(change.request().level()).await?;
         if self.is_auth_enabled() {
             // A change of the membership is not checked again when it is applied.
             self.store.read_barrier().await?;

@@ -133,6 +133,8 @@ errors! {
     // Nothing was changed. The client tries again, and reaches the right keyspace or gets one of the errors above.
     KeyspaceChanged = Unavailable, "etcdserver: the keyspace has been replaced or deleted";
     KeyspacesInactive = FailedPrecondition, "etcdserver: keyspaces need format level 3: run `metastorectl upgrade finalize`";
+    RegionsInactive = FailedPrecondition, "etcdserver: regions and standbys need format level 3: run `metastorectl upgrade finalize`";
+    RegionNotFound = InvalidArgument, "etcdserver: no member is in this region";
     RouteTaken = InvalidArgument, "etcdserver: another keyspace has this port offset, server name or common name";
     TooManyKeyspaces = ResourceExhausted, "etcdserver: too many keyspaces";
     BadRestore = InvalidArgument, "etcdserver: a part of the restore is missing, out of order or damaged";

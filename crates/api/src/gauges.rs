@@ -91,6 +91,10 @@ impl Api {
     fn cluster_gauges(&self, node: &NodeStatus, published: &Published) -> Vec<Gauge> {
         let (member, is_learner) = (self.store.member_id().0, self.store.is_learner());
         let NodeStatus { leader, committed, applied, .. } = *node;
+        let data_age_ms =
+            self.store.data_age().map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
+        let region = Some(self.config().region.clone()).filter(|region| !region.is_empty());
+        let region = region.map(|region| vec![("region", region)]);
         let fenced = "Whether clients are kept away from differing data.";
         let alarms = published.tables.alarms.iter().map(|AlarmMember { member, alarm }| {
             vec![id("server_id", member.0), ("alarm_type", alarm.to_string())]
@@ -110,6 +114,25 @@ impl Api {
                 committed,
             ),
             Gauge::new("etcd_server_proposals_applied_total", "The last applied entry.", applied),
+            Gauge::new(
+                "metastore_is_standby",
+                "Whether this member is a standby.",
+                self.store.is_standby(),
+            ),
+            Gauge {
+                name: "metastore_standby_data_age_milliseconds",
+                help: "A standby has every write that was acknowledged so long ago. Absent until it has reached a leader.",
+                values: data_age_ms
+                    .map(|value| GaugeValue { labels: Vec::new(), value })
+                    .into_iter()
+                    .collect(),
+            },
+            Gauge::new(
+                "metastore_epoch",
+                "Recoveries of the cluster.",
+                published.tables.recoveries.epoch(),
+            ),
+            Gauge::info("metastore_region", "The region of this member.", region),
             Gauge::new("metastore_fenced", fenced, self.is_fenced()),
             Gauge::info(
                 "etcd_server_id",

@@ -3,6 +3,7 @@
 use http::{HeaderMap, HeaderName, HeaderValue};
 
 pub static CLIENT_API_VERSION: HeaderName = HeaderName::from_static("client-api-version");
+pub static DATA_AGE: HeaderName = HeaderName::from_static("x-metastore-data-age-ms");
 pub(crate) static GATEWAY_ACCEPT: HeaderName = HeaderName::from_static("grpcgateway-accept");
 pub static GRPC_ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 pub static GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");

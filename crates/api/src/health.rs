@@ -58,9 +58,9 @@ impl Api {
         self.store.alarms()
     }
 
-    /// Whether this member has no vote.
+    /// Whether this member serves only what a learner of etcd serves. A standby serves everything.
     pub fn is_learner(&self) -> bool {
-        self.store.is_learner()
+        self.store.is_plain_learner()
     }
 
     /// The version that the cluster has decided on, once it has.

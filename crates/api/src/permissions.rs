@@ -176,6 +176,7 @@ impl Maintenance {
     pub(super) const SHOW_STACKS: Self = Maintenance(All, "ShowStacks");
     pub(super) const RELOAD: Self = Maintenance(Admin, "Reload");
     pub(super) const SET_LOG_LEVELS: Self = Maintenance(Admin, "SetLogLevels");
+    pub(super) const REGIONS: Self = Maintenance(All, "Regions");
     pub(super) const KEYSPACES: Self = Maintenance(All, "Keyspaces");
 }
 
@@ -210,7 +211,39 @@ impl RequiresPermission for AnyUser {
     }
 }
 
-/// To add, remove or promote a member.
+/// To ask all members for their progress.
+pub(super) enum Survey {
+    RegionStatus,
+    /// Without users, the caller must be trusted: it is on this machine, or has a peer certificate.
+    Recover {
+        is_trusted: bool,
+        is_confirmed: bool,
+    },
+}
+
+impl RequiresPermission for Survey {
+    fn is_for_cluster(&self) -> bool {
+        true
+    }
+
+    fn check(&self, rights: &Rights) -> Result<(), Refusal> {
+        match self {
+            Survey::RegionStatus => rights.any_user(),
+            Survey::Recover { is_trusted: false, .. } => Err(Refusal::PermissionDenied),
+            Survey::Recover { .. } => rights.root(),
+        }
+    }
+
+    fn action(&self) -> Action {
+        match self {
+            Survey::RegionStatus => Action::new(All, "RegionStatus"),
+            Survey::Recover { is_confirmed: false, .. } => Action::new(Admin, "RecoverPlan"),
+            Survey::Recover { .. } => Action::new(Admin, "Recover"),
+        }
+    }
+}
+
+/// To add, remove, promote or demote a member.
 impl RequiresPermission for MemberChange {
     fn is_for_cluster(&self) -> bool {
         true
@@ -223,9 +256,13 @@ impl RequiresPermission for MemberChange {
     fn action(&self) -> Action {
         let on = |name| Action::new(Admin, name).on([format!("{:x}", self.member().0)]);
         match self {
+            MemberChange::Add(member) if member.is_standby => {
+                on("StandbyAdd").on(&member.peer_urls)
+            }
             MemberChange::Add(member) => on("MemberAdd").on(&member.peer_urls),
             MemberChange::Remove(_) => on("MemberRemove"),
             MemberChange::Promote(_) => on("MemberPromote"),
+            MemberChange::Demote(_) => on("MemberDemote"),
         }
     }
 }

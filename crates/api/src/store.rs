@@ -14,6 +14,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::Either;
 use member::handle::{LEADER_POLL, MemberHandle, MemberInfo, Proposer};
 use member::messages::{ApplierMessage, CoreInput};
+use member::recovery::{self, RecoveryFailed};
 use member::upgrade;
 use member::watch_queue::WatchQueue;
 use node::messages::{ConsensusInput, Query, QueryReply};
@@ -24,6 +25,7 @@ use state::engine::EngineView;
 use state::members::{Member, MemberChange};
 use state::mvcc::range::{ReadError, range};
 use state::outcome::Outcome;
+use state::recovery::Recovery;
 use state::schema::Table;
 use state::view::Reader;
 use state::watch::StreamId;
@@ -31,7 +33,7 @@ use state::{KeyRange, KeyspaceId, LeaseId, MemberId, Revision};
 use telemetry::stages::RequestTimes;
 
 use super::authorize::Authorized;
-use super::permissions::{AnyUser, AuthRead, Maintenance, OverQuota, ReadsKeys};
+use super::permissions::{AnyUser, AuthRead, Maintenance, OverQuota, ReadsKeys, Survey};
 use super::watch::HubSubscription;
 use super::{Caller, EtcdError, Reply, Result};
 
@@ -228,6 +230,22 @@ impl AuthorizedStore {
     /// Asks all members for their format levels.
     pub(super) async fn levels(&self, _request: &Authorized<AnyUser>) -> Levels {
         upgrade::levels(&self.member).await
+    }
+
+    /// Asks all members for their progress.
+    pub(super) async fn survey(&self, request: &Authorized<Survey>) -> recovery::Survey {
+        recovery::survey(self.member_for(request)).await
+    }
+
+    /// The recovery goes on if the client leaves.
+    pub(super) async fn recover(
+        &self,
+        request: &Authorized<Survey>,
+        plan: Recovery,
+    ) -> Result<Result<(), RecoveryFailed>> {
+        let member = self.member_for(request).clone();
+        let recovering = tokio::spawn(async move { recovery::recover(&member, &plan).await });
+        recovering.await.map_err(|_| EtcdError::Stopped)
     }
 
     /// The members, for the checks of a change.

@@ -163,6 +163,15 @@ impl Archiver {
         Ok(if self.label.is_some() { single_keyspace(view) } else { without_tenants(view) }?)
     }
 
+    /// Whether a backup is from before the last recovery. It may have writes that are lost, so nothing continues it.
+    fn is_of_earlier_epoch(&self, backup: &BackupName) -> bool {
+        let keyspace = self.handle.keyspace();
+        backup.revision
+            < self
+                .handle
+                .inspect_cluster(|cluster| cluster.tables.recoveries.first_revision(keyspace))
+    }
+
     /// Whether this member writes the backups.
     fn is_writer(&self) -> bool {
         let is_chosen = self.settings.writes_always || self.handle.leads();

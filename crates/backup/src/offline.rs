@@ -5,6 +5,7 @@
 //! metastore dump-log --data-dir DIR         the entries of its log
 //! metastore repair   --data-dir DIR FILE    a backup of everything that can still be read
 //! metastore defrag   --data-dir DIR         gives the space of deleted data back to the disk
+//! metastore lost-writes --data-dir DIR      what a recovery without it has lost
 //! ```
 //!
 //! None of them repairs a member in its place: one that has forgotten what it acknowledged would be a danger for the others. The
@@ -14,6 +15,8 @@ mod check;
 mod defrag;
 mod dump_log;
 mod log_files;
+mod lost_writes;
+mod newest_state;
 mod repair;
 
 use std::path::Path;
@@ -45,7 +48,10 @@ Usage, for a member that does not run:
   metastore defrag --data-dir DIR
     Give the space of deleted data back to the disk. A running member does it with `metastorectl defrag`.
 
-Flags of all four:
+  metastore lost-writes --data-dir DIR
+    Print the changes of keys that the cluster may lack after a recovery without this member, as lines of JSON.
+
+Flags of all of them:
 
   --encryption-key-file       The key of an encrypted directory
   --encryption-key-command    The same with a command that prints the key
@@ -65,6 +71,7 @@ fn run_command(words: &[String]) -> Result<String> {
     match *words.first().context("a command")? {
         "check" => check::run(&arguments),
         "dump-log" => dump_log::run(&arguments),
+        "lost-writes" => lost_writes::run(&arguments),
         "defrag" => defrag::run(&arguments),
         _ => repair::run(&arguments),
     }

@@ -4,6 +4,8 @@ use std::num::{NonZeroU32, NonZeroU64, NonZeroUsize};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use state::placement::is_region_name;
+
 use super::cluster::{InitialCluster, InitialState};
 use super::discovery::{self, Discovery};
 use super::duration::GoDuration;
@@ -113,6 +115,8 @@ fn build(mut settings: Settings) -> Result<Loaded, InvalidConfig> {
         force_new_cluster: settings.switch("force-new-cluster"),
         adopt_etcd_data: path(&settings, "adopt-etcd-data"),
         rebuild: settings.switch("rebuild"),
+        region: region(&settings)?,
+        rejoin: Url::parse_list(settings.text("rejoin")).map_err(InvalidConfig::Rejoin)?,
         comparisons: comparisons(&settings),
         downgrade_check: positive(&settings, "downgrade-check-time").unwrap_or(DOWNGRADE_CHECK),
         log: log_files(&mut settings)?,
@@ -149,6 +153,13 @@ fn build(mut settings: Settings) -> Result<Loaded, InvalidConfig> {
 fn path(settings: &Settings, flag: &str) -> Option<PathBuf> {
     let path = settings.text(flag);
     (!path.is_empty()).then(|| path.into())
+}
+
+fn region(settings: &Settings) -> Result<String, InvalidConfig> {
+    match settings.text("region") {
+        name if name.is_empty() || is_region_name(name) => Ok(name.to_owned()),
+        name => Err(InvalidConfig::Region(name.to_owned())),
+    }
 }
 
 fn timeouts(settings: &Settings) -> Result<Timeouts, InvalidConfig> {

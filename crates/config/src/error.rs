@@ -4,6 +4,8 @@
 //! usage; invalid settings end with exit code 1. Where etcd refuses the same setting, the message is
 //! etcd's.
 
+use state::placement::REGION_NAME_RULE;
+
 use std::error::Error;
 use std::path::PathBuf;
 
@@ -68,6 +70,10 @@ pub enum InvalidConfig {
     KeyValue { key: String, source: ValueError },
     #[error("{key}")]
     RepeatedKey { key: RepeatedKey, source: Box<InvalidConfig> },
+    #[error("--region={0:?} must be {REGION_NAME_RULE}")]
+    Region(String),
+    #[error("--rejoin needs the peer URLs of running members")]
+    Rejoin(#[source] UrlError),
     /// The setting is not available, and ignoring it would be unsafe.
     #[error("{setting} cannot be used with this version: {why}")]
     Unsafe { setting: String, why: &'static str },

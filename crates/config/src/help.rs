@@ -23,7 +23,7 @@ pub fn usage(program: Program) -> String {
          Describe or restore a snapshot, or copy the data of etcd.\n\n  \
          {name} ctl -h\n    Read and write keys, and look after a cluster. \
          A link `metastorectl` or `etcdctl` does the same.\n\n  \
-         {name} check -h | dump-log -h | repair -h | defrag -h\n    \
+         {name} check -h | dump-log -h | repair -h | defrag -h | lost-writes -h\n    \
          Look at the data directory of a member that does not run, save its data, or free space.\n\n\
          A flag --max-txn-ops can also be set as ETCD_MAX_TXN_OPS or METASTORE_MAX_TXN_OPS.\n"
     )

@@ -161,6 +161,10 @@ pub struct Config {
     pub adopt_etcd_data: Option<PathBuf>,
     /// Whether the data of this member is replaced by that of the leader.
     pub rebuild: bool,
+    /// Empty if the member has none.
+    pub region: String,
+    /// The members that add this one as a standby, if a recovery has lost it.
+    pub rejoin: Vec<Url>,
     pub comparisons: Comparisons,
     /// Time between two checks of the version of the cluster.
     pub downgrade_check: Duration,

@@ -48,7 +48,10 @@ impl Settings {
 /// Why a running member cannot use another value. The first beginning of the name that fits counts.
 fn refusal(name: &str) -> &'static str {
     const REASONS: [(&[&str], &str); 6] = [
-        (&["initial-", "discovery-", "force-", "rebuild"], "only a start uses it"),
+        (
+            &["initial-", "discovery-", "force-", "rebuild", "region", "rejoin"],
+            "only a start uses it",
+        ),
         (&["listen-", "socket-"], "addresses are bound at the start"),
         (
             &["data-", "wal-", "engine", "rocksdb-", "encryption-", "log-seg"],

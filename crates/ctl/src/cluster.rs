@@ -5,6 +5,7 @@ use std::io::{IsTerminal as _, Write as _};
 
 use metastore_client::{Client, Config, Rpc, Tls};
 use metastore_proto::etcdserverpb as pb;
+use metastore_proto::metastore::v1::Credentials;
 use parking_lot::Mutex;
 use prost::Message;
 use tonic::transport::Channel;
@@ -158,6 +159,14 @@ impl Context {
         context
     }
 
+    /// The same options without the user, and its password for calls that need no quorum. A login would need one.
+    pub(crate) fn without_login(&self) -> Result<(Context, Option<Credentials>), Failure> {
+        let credentials = credentials(&self.options.user, &self.options.password, "Password: ")?;
+        let mut context = self.clone();
+        context.options.user.clear();
+        Ok((context, credentials))
+    }
+
     /// The settings of the options, for these members. Asks for the password if there is none.
     pub(crate) fn config(&self, endpoints: &[String]) -> Result<Config, Failure> {
         let options = &self.options;
@@ -245,13 +254,20 @@ pub(crate) fn with_user(
     password: &str,
     prompt: &str,
 ) -> Result<Config, Failure> {
-    let (name, password) = match user.split_once(':') {
-        _ if user.is_empty() => return Ok(config),
+    Ok(match credentials(user, password, prompt)? {
+        Some(Credentials { user, password }) => config.user(user, password),
+        None => config,
+    })
+}
+
+fn credentials(user: &str, password: &str, prompt: &str) -> Result<Option<Credentials>, Failure> {
+    let (user, password) = match user.split_once(':') {
+        _ if user.is_empty() => return Ok(None),
         _ if !password.is_empty() => (user, password.to_owned()),
         Some((name, password)) => (name, password.to_owned()),
         None => (user, input::password(prompt)?),
     };
-    Ok(config.user(name, password))
+    Ok(Some(Credentials { user: user.to_owned(), password }))
 }
 
 impl Cluster {

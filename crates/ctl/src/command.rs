@@ -18,6 +18,8 @@ mod member;
 mod migrate;
 mod mirror;
 mod prefixes;
+mod recover;
+mod region;
 mod role;
 mod shadow;
 mod snapshot;
@@ -78,6 +80,10 @@ pub(crate) enum Command {
     /// Finishes an upgrade of MetaStore.
     #[command(subcommand, infer_subcommands = true)]
     Upgrade(upgrade::Upgrade),
+    /// Regions: where the members are, and which of them vote.
+    #[command(subcommand, infer_subcommands = true)]
+    Region(region::Region),
+    Recover(recover::Recover),
     Lock(concurrency::Lock),
     Elect(concurrency::Elect),
     /// Turns authentication on and off.
@@ -102,6 +108,8 @@ pub(crate) enum Command {
     Tree(prefixes::Tree),
     Du(prefixes::Du),
     History(history::History),
+    // Releases have accepted this abbreviation.
+    #[command(alias = "re")]
     Restore(history::Restore),
     Diff(diff::Diff),
     Export(transfer::Export),
@@ -153,6 +161,8 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<(), Failu
         Command::Snapshot(command) => command.run(context).await,
         Command::Downgrade(command) => command.run(context).await,
         Command::Upgrade(command) => command.run(context).await,
+        Command::Region(command) => command.run(context).await,
+        Command::Recover(command) => command.run(context).await,
         Command::Lock(command) => command.run(context).await,
         Command::Elect(command) => command.run(context).await,
         Command::Auth(command) => command.run(context).await,

@@ -33,6 +33,7 @@ mod key_range;
 mod metrics;
 mod options;
 mod output;
+mod regions;
 
 use std::ffi::OsString;
 use std::io::{IsTerminal as _, Write as _};

@@ -35,6 +35,7 @@ use body::{GrpcBody, frame};
 use fair_stream::FairStream;
 use idle_timeout::IdleTimeoutStream;
 use messages::{MessageReader, RpcKind};
+use regions::METHODS_WITHOUT_QUORUM;
 use shutdown_stream::ShutdownStream;
 use stream_end::{LeaderLoss, StreamEnd};
 
@@ -68,6 +69,7 @@ mod keyspaces;
 mod lock_and_election;
 mod messages;
 mod range_stream;
+mod regions;
 mod response;
 mod shutdown_stream;
 mod snapshot_message;
@@ -176,6 +178,8 @@ impl Services {
         };
         // A copy, because the URI keeps a whole buffer of the connection in memory.
         let path: Box<str> = head.uri.path().into();
+        // Taken first: the data that the call reads is not older.
+        let data_age = self.api.data_age_header();
         Either::Right(async move {
             let deadline = timeout.map(|timeout| Instant::now() + timeout);
             let answered = match deadline {
@@ -194,6 +198,9 @@ impl Services {
             };
             if let Some(deadline) = deadline {
                 response.body_mut().end_at(deadline);
+            }
+            if let Some(data_age) = data_age {
+                response.headers_mut().insert(&header_names::DATA_AGE, data_age);
             }
             if let Some(content_type) = content_type {
                 response.headers_mut().insert(header::CONTENT_TYPE, content_type);
@@ -227,7 +234,10 @@ impl Services {
         metrics: Option<&'static CallMetrics>,
     ) -> Result<ResponseFuture, Status> {
         let path = head.uri.path();
-        if self.api.is_learner() && !LEARNER_METHODS.contains(&path) {
+        if self.api.is_learner()
+            && !LEARNER_METHODS.contains(&path)
+            && !METHODS_WITHOUT_QUORUM.contains(&path)
+        {
             return Err(EtcdError::NotSupportedForLearner.into());
         }
         let needs_leader = self.check_metadata(&head.headers)?;
@@ -253,6 +263,7 @@ impl Services {
             "v3electionpb.Election" => call.election(method),
             "metastore.v1.Batch" => call.batch(method),
             "metastore.v1.Keyspaces" => call.keyspaces(method),
+            "metastore.v1.Regions" => call.regions(method),
             "metastore.v1.Upgrade" => call.upgrade(method),
             _ => return Err(Status::unimplemented(format!("unknown service {service}"))),
         }
@@ -264,7 +275,7 @@ impl Services {
 
     /// Delays a call that arrives while the member starts: its data may be old, or not checked yet.
     fn after_start(&self, path: &str, answer: ResponseFuture) -> ResponseFuture {
-        if self.api.is_ready() {
+        if self.api.is_ready() || METHODS_WITHOUT_QUORUM.contains(&path) {
             return answer;
         }
         let (api, is_for_learners) = (Arc::clone(&self.api), LEARNER_METHODS.contains(&path));

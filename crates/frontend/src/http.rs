@@ -38,6 +38,7 @@ use http::{HeaderValue, Method, StatusCode};
 use member::handle::MemberHandle;
 use member::status::MEMBER_VERSION;
 
+pub use self::recovery::recovery;
 use crate::grpc::Services;
 use gateway::websocket;
 use keyspace_api::KeyspaceApi;
@@ -50,6 +51,7 @@ mod members;
 mod metrics;
 pub mod next_protocol;
 mod process;
+mod recovery;
 mod rest;
 mod settings;
 mod stacks;

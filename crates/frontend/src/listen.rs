@@ -105,6 +105,8 @@ pub struct ListenSettings {
     pub source_connections_max: Option<usize>,
     /// Leaves gRPC clients unconnected, on endpoints that will serve them later.
     pub holds_grpc_clients: bool,
+    /// The bytes that the other side may send on a stream before they are read.
+    pub stream_window_bytes: u32,
 }
 
 impl ListenSettings {
@@ -123,6 +125,7 @@ impl ListenSettings {
             connections_max: admission.shares.connections_max(config),
             source_connections_max: config.limits.source_connections.map(NonZeroUsize::get),
             holds_grpc_clients: false,
+            stream_window_bytes: connection::STREAM_WINDOW_BYTES,
         }
     }
 
@@ -136,6 +139,8 @@ impl ListenSettings {
             // An address gets one of so many shares, as the others that are not for clients.
             connections_max: PARTS_MIN * FileShares::new(config).peer_connections,
             source_connections_max: Some(PEER_CONNECTIONS_MAX),
+            // A connection carries one long stream, and its window limits what crosses a long link in each round trip.
+            stream_window_bytes: connection::CONNECTION_WINDOW_BYTES,
             // A pause would delay heartbeats.
             limits: Limits {
                 streams: PEER_STREAMS_MAX,

@@ -21,6 +21,7 @@ use node::consensus::Clock;
 use node::messages::{
     ApplierInput, ApplierOutput, ConsensusInput, EntryId, Fatal, PeerLane, ReceivedSnapshot,
 };
+use state::members::Member;
 use state::outcome::{AlarmMember, AlarmType};
 use state::view::Tables;
 use state::watch::{StreamId, StreamInput};
@@ -153,8 +154,12 @@ impl ApplierLoop {
     fn publish_members(&mut self) {
         let members = &self.tables.members;
         self.outputs.peers.set_members(members);
-        let is_learner = members.get(self.member).is_some_and(|member| member.is_learner);
-        self.status.is_learner.store(is_learner, Ordering::Release);
+        let own = members.get(self.member);
+        let is_standby = own.is_some_and(|own| own.is_standby);
+        self.status
+            .is_plain_learner
+            .store(own.is_some_and(Member::is_plain_learner), Ordering::Release);
+        self.status.set_standby(is_standby);
     }
 
     /// Takes the messages and lets the applier run; see [`ApplierTimer::begin_turn`] for `now_ms`.

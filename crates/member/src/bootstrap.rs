@@ -11,7 +11,7 @@
 
 mod dns;
 mod join;
-mod members;
+pub(crate) mod members;
 mod registry;
 mod restart;
 

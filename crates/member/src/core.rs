@@ -25,6 +25,7 @@ use admission::Reservation;
 use node::consensus::Consensus;
 use node::messages::{ApplierInput, ConsensusInput, ConsensusOutput, LogWrite, PeerLane, Query};
 use node::peer::{PeerMessage, TracedRequest};
+use node::recovery::Position;
 use node::request_ids::is_own;
 use state::command::Principal;
 use state::{LogIndex, MemberId};
@@ -33,6 +34,7 @@ use telemetry::flight;
 use telemetry::metrics::METRICS;
 use telemetry::metrics::data::signed;
 use telemetry::traces::{self, SpanId};
+use tokio::sync::oneshot;
 use tokio::time::{Sleep, sleep_until};
 
 use crate::applier_loop::ApplierLoop;
@@ -93,6 +95,7 @@ pub(crate) struct Core {
     /// The last entry of a snapshot that the applier installs, or waits for.
     installing: Option<LogIndex>,
     refusals: ReplyBatcher,
+    position_requests: Vec<oneshot::Sender<Position>>,
     /// The member has been told to stop.
     is_stopping: bool,
     is_removed: bool,
@@ -136,6 +139,7 @@ impl Core {
             checked: now,
             is_check_due: true,
             refusals: ReplyBatcher::default(),
+            position_requests: Vec::new(),
             is_stopping: false,
             is_removed: false,
             failure: None,
@@ -279,6 +283,7 @@ impl Core {
                 // The other side may have gone.
                 let _ = reply.send(());
             }
+            CoreInput::Position(reply) => self.position_requests.push(reply),
             CoreInput::Stop => self.is_stopping = true,
         }
     }
@@ -347,6 +352,10 @@ impl Core {
         let has_quick_write = self.consensus_turn(now_ms)?;
         self.reads.send_replies();
         self.refusals.send();
+        for reply in self.position_requests.drain(..) {
+            // The other side may have gone.
+            let _ = reply.send(self.consensus.position());
+        }
         // A request that only waits for its entry changes nothing before the entry is committed.
         let is_urgent = !self.to_applier.iter().all(ApplierMessage::can_wait);
         if (std::mem::take(&mut self.is_check_due) || is_urgent)

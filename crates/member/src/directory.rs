@@ -8,7 +8,7 @@
 //! A new member asks before it binds its addresses. Members that start at the same time would otherwise wait for each
 //! other: a bound address accepts connections, but no request is answered yet.
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
 use config::Config;
 use node::consensus;
@@ -19,8 +19,8 @@ use state::members::Member;
 use storage::data_dir::{DataDir, Layout, Location, Stamp};
 use storage::encryption::MasterKeys;
 
-use crate::bootstrap::{FirstStart, Identity, identify};
-use crate::{encryption_key, engines};
+use crate::bootstrap::{self, FirstStart, Identity};
+use crate::{encryption_key, engines, rejoin};
 
 /// A member before its addresses are bound.
 #[derive(Debug)]
@@ -48,6 +48,9 @@ pub struct MemberDir {
 /// join a cluster.
 pub fn prepare(config: &Config) -> Result<Prepared> {
     let master = encryption_key::read(config.encryption_key.as_ref())?;
+    if !config.rejoin.is_empty() {
+        rejoin::set_aside_if_superseded(config, master.as_ref()).context("--rejoin")?;
+    }
     let Some(Stamp { cluster, member, .. }) = DataDir::stamp_of(&config.data_dir)? else {
         return Ok(Prepared::New { identity: identify(config)?, master });
     };
@@ -59,6 +62,14 @@ pub fn prepare(config: &Config) -> Result<Prepared> {
         bail!("an earlier run with {} has found that {reason}", config.data_dir.display());
     }
     Ok(Prepared::Existing(data_dir))
+}
+
+fn identify(config: &Config) -> Result<Identity> {
+    if config.rejoin.is_empty() {
+        Ok(bootstrap::identify(config)?)
+    } else {
+        rejoin::identify(config)
+    }
 }
 
 impl Prepared {

@@ -318,6 +318,11 @@ impl MemberHandle {
         self.inspect_cluster(|cluster| cluster.tables.members.iter().cloned().collect())
     }
 
+    /// This member's row in that table.
+    pub(crate) fn own_row(&self) -> Option<Member> {
+        self.inspect_cluster(|cluster| cluster.tables.members.get(self.member).cloned())
+    }
+
     /// Transfers the leadership to another member, if there is one.
     pub fn transfer_leadership(&self) {
         // If the core thread has ended, this member does not lead.
@@ -466,7 +471,21 @@ impl MemberInfo {
 
     /// Whether this member has no vote.
     pub fn is_learner(&self) -> bool {
-        self.status.is_learner.load(Ordering::Acquire)
+        self.is_plain_learner() || self.is_standby()
+    }
+
+    /// Whether it is a learner that serves only what those of etcd serve.
+    pub fn is_plain_learner(&self) -> bool {
+        self.status.is_plain_learner.load(Ordering::Acquire)
+    }
+
+    pub fn is_standby(&self) -> bool {
+        self.status.is_standby()
+    }
+
+    /// On a standby: its data has every write that was acknowledged so long ago. `None` until it has reached a leader in this run.
+    pub fn data_age(&self) -> Option<Duration> {
+        self.status.data_age()
     }
 
     /// Whether clients must not see the data, because it differs from that of the other members.
@@ -494,8 +513,8 @@ impl MemberInfo {
         let leader = leader.filter(|leader| leader.0 != 0);
         let is_connected = if leader == Some(self.member) {
             let members = &self.inspect_cluster(|cluster| Arc::clone(&cluster.tables)).members;
-            let connected = members.iter().filter(|member| is_connected(member.member_id()));
-            connected.count() > members.iter().count() / 2
+            let voters = || members.iter().filter(|member| !member.is_learner);
+            voters().filter(|voter| is_connected(voter.member_id())).count() > voters().count() / 2
         } else {
             leader.is_some_and(is_connected)
         };

@@ -37,6 +37,9 @@ pub mod peer;
 pub mod cluster_version;
 pub mod corruption;
 pub mod rebuild;
+pub mod recovery;
+pub mod region;
+mod rejoin;
 pub mod revision_times;
 pub mod upgrade;
 

@@ -12,6 +12,7 @@ use admission::Reservation;
 use bytes::Bytes;
 use node::messages::{ApplierInput, ConsensusInput, EntryId, ProposalError, Query, QueryReply};
 use node::peer::{PeerMessage, TracedRequest};
+use node::recovery::Position;
 use state::alarms::Quota;
 use state::apply::{CommittedEntry, Payload};
 use state::command::Principal;
@@ -56,6 +57,8 @@ pub enum CoreInput {
     Failed(CoreError),
     /// Reply at once: somebody wants to know whether the core thread runs.
     Ping(oneshot::Sender<()>),
+    /// Reply after the next turn of the consensus.
+    Position(oneshot::Sender<Position>),
     /// Finish the writes in flight and end. A leader transfers the leadership before it gets this message.
     Stop,
 }

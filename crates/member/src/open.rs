@@ -17,7 +17,7 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use config::Config;
 use node::applier::Applier;
 use node::consensus::{self, Consensus, EngineState, OpenError, Restart};
-use node::identity::{Outdated, StartRejected};
+use node::identity::StartRejected;
 use node::messages::{EntryId, Fatal, SegmentId};
 use node::replay::ReplayedState;
 use node::request_ids::RequestIds;
@@ -29,6 +29,7 @@ use state::members::Member;
 use state::{LogIndex, MemberId, State};
 use storage::data_dir::{DataDir, Stamp};
 use storage::etcd::EtcdDir;
+use storage::files::FileError;
 use storage::log_disk::{LogDir, LogOptions, PairSyncs, segment_path};
 use storage::log_start::{LogStart, LogStartError, Segments};
 use storage::snapshots::{SnapshotFiles, SnapshotName};
@@ -103,10 +104,14 @@ pub fn start(config: &Config, directory: MemberDir) -> Result<Running> {
             }
         };
         let _ = opened.send(Ok(handle));
-        core.run(&driven).inspect_err(|error| {
-            if let CoreError::Fatal(Fatal::Outdated(proof)) = error {
-                remember_outdated(proof, &directory);
+        core.run(&driven).inspect_err(|error| match error {
+            CoreError::Fatal(Fatal::Outdated(proof)) => {
+                remember(directory.mark_outdated(&proof.to_string()))
             }
+            CoreError::Fatal(Fatal::Superseded(proof)) => {
+                remember(directory.mark_superseded(proof))
+            }
+            _ => {}
         })
     };
     let core = std::thread::Builder::new().name("core".to_owned()).spawn(run);
@@ -115,9 +120,9 @@ pub fn start(config: &Config, directory: MemberDir) -> Result<Running> {
     Ok(Running { peers: handle.peers.clone(), runtime, handle, core, ended, data_dir })
 }
 
-/// Keeps a member from starting again: while the others are down, it could serve its outdated data.
-fn remember_outdated(proof: &Outdated, data_dir: &DataDir) {
-    if let Err(error) = data_dir.mark_outdated(&proof.to_string()) {
+/// The mark keeps a member from starting again: while the others are down, it could serve its outdated data.
+fn remember(marked: Result<(), FileError>) {
+    if let Err(error) = marked {
         let error = anyhow::Error::new(error);
         tracing::error!("failed to mark the data directory as outdated: {error:#}");
     }
@@ -249,9 +254,16 @@ fn start_consensus(
     }
     let consensus = restart.finish().map_err(|error| replay_error(error, config, data_dir))?;
     if restarted.members.get(member).is_some_and(Member::has_started) {
-        let checked = bootstrap::reject_outdated(config, &restarted, consensus.last_entry().index);
-        if let Err(IdentityError::Rejected(StartRejected::Outdated(proof))) = &checked {
-            remember_outdated(proof, data_dir);
+        let (last, term) = (consensus.last_entry().index, consensus.status().term);
+        let checked = bootstrap::reject_outdated(config, &restarted, last, term);
+        match &checked {
+            Err(IdentityError::Rejected(StartRejected::Outdated(proof))) => {
+                remember(data_dir.mark_outdated(&proof.to_string()))
+            }
+            Err(IdentityError::Rejected(StartRejected::Superseded(proof))) => {
+                remember(data_dir.mark_superseded(proof))
+            }
+            _ => {}
         }
         checked?;
     }
@@ -397,7 +409,12 @@ impl Running {
     /// The core thread has ended.
     pub async fn become_ready(&self, config: &Config) -> Result<()> {
         let publish = Operation::Publish(publish(config, self.handle.member_id()));
-        self.until_applied(config, publish).await?;
+        let publishing = self.until_applied(config, publish);
+        if self.handle.is_standby() && self.handle.own_row().is_some_and(|own| own.has_started()) {
+            // It serves its old data even if it is cut off. The applier publishes it when there is a leader.
+            return timeout(2 * config.raft.election, publishing).await.unwrap_or(Ok(()));
+        }
+        publishing.await?;
         // The first members of a cluster find no version. Later on, only the leader changes it.
         if self.handle.status().cluster_version.is_none() {
             upgrade::start_at_highest_level(&self.handle).await;

@@ -38,6 +38,7 @@ use tls::ClientTls;
 use tokio::runtime::{Builder, Handle};
 use tokio_util::sync::CancellationToken;
 
+mod compression;
 pub mod dial;
 mod frames;
 mod hashes;
@@ -46,8 +47,11 @@ mod incoming;
 mod lane_log;
 mod lane_queue;
 pub(crate) mod outgoing;
+pub mod recovery;
+pub(crate) mod rejoin;
 mod reports;
 mod requests;
+mod round_trips;
 mod snapshots;
 pub mod takeover;
 
@@ -60,6 +64,7 @@ pub use incoming::router;
 use outgoing::Link;
 pub use reports::{MEMBERS_PATH, ReceivedReport, encode_report, read_report};
 pub(crate) use requests::get_once;
+pub use round_trips::timeout_advice;
 use snapshots::{OutgoingSnapshot, Receiving};
 
 /// The path of all requests between members, with the version of their protocol.
@@ -75,6 +80,7 @@ struct Shared {
     dialer: Dialer,
     /// A connection is closed after this time without a sign of life.
     silence: Duration,
+    election: Duration,
     /// Of the core thread, for messages.
     core_runtime: Handle,
     /// For snapshots.
@@ -130,6 +136,7 @@ impl Peers {
             member,
             dialer,
             silence: config.raft.outgoing_silence,
+            election: config.raft.election,
             core_runtime: core_runtime.clone(),
             runtime: handle,
             thread: Mutex::new(Some(thread.context(CONTEXT)?)),
@@ -165,9 +172,14 @@ impl Peers {
             Some(member) => link.has_urls(&member.peer_urls),
             None => !members.was_removed(*id),
         });
+        let own_region = members.get(self.0.member).map_or("", |own| &own.region);
         for member in members.iter().filter(|member| member.member_id() != self.0.member) {
             let id = member.member_id();
-            links.entry(id).or_insert_with(|| Link::start(self, id, &member.peer_urls));
+            let link = links.entry(id).or_insert_with(|| Link::start(self, id, &member.peer_urls));
+            // A region in the table proves the format level that compression needs.
+            link.set_remote(
+                !own_region.is_empty() && ![own_region, ""].contains(&member.region.as_str()),
+            );
         }
     }
 
@@ -214,6 +226,17 @@ impl Peers {
     /// Since when the member can be reached; `None` if it cannot.
     pub fn connected_since(&self, member: MemberId) -> Option<Instant> {
         self.0.links.lock().get(&member)?.connected_since()
+    }
+
+    /// The round trips to the members that are connected.
+    pub fn round_trips(&self) -> BTreeMap<MemberId, Duration> {
+        let links = self.0.links.lock();
+        links.iter().filter_map(|(id, link)| Some((*id, link.round_trip()?))).collect()
+    }
+
+    /// The other members, with those that have connected before this one has learned of them.
+    pub fn others(&self) -> Vec<MemberId> {
+        self.0.links.lock().keys().copied().collect()
     }
 
     /// Tells a removed member that nobody needs it, now or when it connects.

@@ -1,14 +1,14 @@
 //! The status of a member in its cluster, for handlers.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use node::messages::RaftStatus;
 use parking_lot::Mutex;
 use state::ClusterTime;
 use telemetry::flight;
 use telemetry::metrics::METRICS;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use crate::coarse_clock;
 
@@ -59,8 +59,13 @@ pub struct SharedStatus {
     /// The leader's id, or 0.
     pub leader: AtomicU64,
     pub committed: AtomicU64,
-    /// This member has no vote.
-    pub is_learner: AtomicBool,
+    /// This member has no vote, and is no standby.
+    pub is_plain_learner: AtomicBool,
+    is_standby: AtomicBool,
+    /// Wakes the task that waits for `is_standby`.
+    became_standby: Notify,
+    /// On a standby: the data has every write from before this time of the [`coarse_clock`], in milliseconds. 0 if that is unknown.
+    current_at_ms: AtomicU64,
     /// The data differs from that of the other members: clients must not see it.
     pub is_fenced: AtomicBool,
     /// All data has been replaced by that of another member since the start.
@@ -119,6 +124,34 @@ impl SharedStatus {
     pub fn cluster_time(&self) -> ClusterTime {
         let offset_ms = self.time_offset_ms.load(Ordering::Acquire);
         ClusterTime(u64::try_from(offset_ms.saturating_add(clock_ms())).unwrap_or(0))
+    }
+
+    pub fn is_standby(&self) -> bool {
+        self.is_standby.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_standby(&self, is_standby: bool) {
+        if !self.is_standby.swap(is_standby, Ordering::AcqRel) && is_standby {
+            // A voter that has been demoted is as recent as its leader's last message, but has not measured that.
+            self.current_at_ms.store(0, Ordering::Release);
+            self.became_standby.notify_one();
+        }
+    }
+
+    pub(crate) async fn until_standby(&self) {
+        while !self.is_standby() {
+            self.became_standby.notified().await;
+        }
+    }
+
+    pub(crate) fn set_current_at(&self, time: Duration) {
+        self.current_at_ms.store(u64::try_from(time.as_millis()).unwrap_or(0), Ordering::Release);
+    }
+
+    pub(crate) fn data_age(&self) -> Option<Duration> {
+        let current_at_ms = self.current_at_ms.load(Ordering::Acquire);
+        let is_known = self.is_standby() && current_at_ms != 0;
+        is_known.then(|| coarse_clock::now().saturating_sub(Duration::from_millis(current_at_ms)))
     }
 
     pub fn leader_changes(&self) -> LeaderChanges {

@@ -17,6 +17,9 @@ pub(super) fn log(old: &Tables, new: &Tables) {
             Some(before) if before.is_learner && !member.is_learner => {
                 tracing::info!(member = %id, name, "promoted member");
             }
+            Some(before) if member.is_standby && !before.is_standby => {
+                tracing::info!(member = %id, name, "demoted member to a standby");
+            }
             Some(before) if before.peer_urls != member.peer_urls => {
                 tracing::info!(member = %id, name, urls, "updated member");
             }
@@ -37,6 +40,12 @@ pub(super) fn log(old: &Tables, new: &Tables) {
             etcd = "enabled capabilities for version",
             "{verb} cluster version"
         );
+    }
+    if new.preferred_region != old.preferred_region {
+        tracing::info!(region = new.preferred_region, "changed the preferred region");
+    }
+    if new.recoveries.term() != old.recoveries.term() {
+        tracing::warn!(epoch = new.recoveries.epoch(), "a recovery has begun a new epoch");
     }
     if new.format_level != old.format_level {
         tracing::info!(format_level = new.format_level.0, "raised the format level");

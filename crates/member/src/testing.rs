@@ -118,7 +118,7 @@ impl TestMember {
 
     /// From now on the member has no vote.
     pub fn become_learner(&self) {
-        self.status.is_learner.store(true, Ordering::Release);
+        self.status.is_plain_learner.store(true, Ordering::Release);
     }
 
     pub fn data_dir(&self) -> Arc<DataDir> {

@@ -95,7 +95,7 @@ pub fn decide(
             Outcome::failure(format!("{}: {command} {why}\n", program.name()), 1)
         }
         ["snapshot" | "import" | "hashkv", ..] => Outcome::Backup(words),
-        ["check" | "dump-log" | "repair" | "defrag", ..] => Outcome::Offline(words),
+        ["check" | "dump-log" | "repair" | "defrag" | "lost-writes", ..] => Outcome::Offline(words),
         _ if is_etcdutl => Outcome::Backup(words),
         ["config", ..] => settings::run(program, &words[1..], variables),
         ["audit", "verify", path] => verify_audit_log(path.as_ref()),

@@ -15,7 +15,7 @@ mod takeover;
 
 use std::io::{IsTerminal as _, Write as _};
 use std::process::ExitCode;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use admission::memory;
@@ -33,7 +33,8 @@ use member::open::{self, Running};
 use member::peer::{self, Peers};
 use member::status::NodeStatus;
 use member::{
-    cluster_version, compactor, corruption, directory, encryption_key, rebuild, revision_times,
+    cluster_version, compactor, corruption, directory, encryption_key, rebuild, region,
+    revision_times,
 };
 use storage::data_dir::DataDir;
 use telemetry::flight::{self, FlightRecorder, Progress, Reason};
@@ -169,14 +170,18 @@ async fn serve(
             flight::write(Reason::Signal);
         }
     }));
-    let members = PeerListener::start(config, &member, std::mem::take(&mut sockets.peers), &tls)?;
+    let services = Arc::new(OnceLock::new());
+    let members =
+        PeerListener::start(config, &member, std::mem::take(&mut sockets.peers), &tls, &services)?;
     let shutdown = Shutdown::default();
     let mut frontend = None;
     let starting = async {
         let (settings, requests) = mpsc::channel(RELOADS_WAITING);
         let api = Api::new(member.handle.clone(), jwt.clone())?.with_settings(settings);
         let api = Arc::new(api.with_draining(shutdown.draining.clone()).starting());
-        let connections = frontend.insert(listen(config, &api, sockets, &tls, &shutdown)?).limits();
+        let services = services.get_or_init(|| Services::new(Arc::clone(&api), shutdown.clone()));
+        let connections =
+            frontend.insert(listen(config, services, sockets, &tls, &shutdown)?).limits();
         log_lines::listening(config);
         become_ready(config, &member).await?;
         api.set_ready();
@@ -225,9 +230,11 @@ impl PeerListener {
         member: &Running,
         sockets: Vec<Socket>,
         tls: &ListenerTls,
+        services: &Arc<OnceLock<Services>>,
     ) -> Result<PeerListener> {
         let shutdown = Shutdown::default();
-        let http = http::peers(member.handle.clone()).merge(peer::router(member.peers.clone()));
+        let http = http::peers(member.handle.clone()).merge(peer::router(member.handle.clone()));
+        let http = http.merge(http::recovery(Arc::clone(services)));
         let routes = Routes { grpc: None, http };
         let endpoints =
             sockets.into_iter().map(|socket| socket.endpoint(&routes, &routes, &tls.members));
@@ -249,13 +256,14 @@ impl PeerListener {
 /// Starts the listeners for clients and monitoring.
 fn listen(
     config: &Config,
-    api: &Arc<Api>,
+    services: &Services,
     sockets: Sockets,
     tls: &ListenerTls,
     shutdown: &Shutdown,
 ) -> Result<Frontend> {
-    let services = Services::new(Arc::clone(api), shutdown.clone());
-    let endpoints = sockets.endpoints(api, services, Origins(config.cors.clone().into()), tls);
+    let api = services.api();
+    let endpoints =
+        sockets.endpoints(api, services.clone(), Origins(config.cors.clone().into()), tls);
     let settings = ListenSettings::new(config, api.admission());
     Frontend::start(endpoints, shutdown, &settings).context("start to serve")
 }
@@ -307,6 +315,8 @@ fn spawn_tasks(
     });
     spawn("comparison", stop, handle.clone(), corruption::run);
     spawn("tenants", stop, Arc::clone(api), Api::forget_deleted_tenants);
+    spawn("region", stop, handle.clone(), region::publish);
+    spawn("data-age", stop, handle.clone(), region::measure_data_age);
     spawn("version", stop, handle.clone(), cluster_version::run);
     let times = (Arc::clone(&api.revision_times), handle.clone());
     spawn("revision-times", stop, times, |(times, handle)| revision_times::run(times, handle));
@@ -374,7 +384,7 @@ async fn stop(
 async fn hand_over(member: &Running, wait_max: Duration) {
     let handle = &member.handle;
     let begun = Instant::now();
-    let is_alone = handle.members().len() < 2;
+    let is_alone = handle.members().iter().filter(|member| !member.is_learner).count() < 2;
     if is_alone || !handle.leads() {
         return;
     }

@@ -12,6 +12,7 @@
 //!     rocksdb-…/  takes its place after a snapshot of another member was installed
 //!     BORN        exists once the log was created; empty
 //!     OUTDATED    exists if the directory is known to be older than its cluster; says why
+//!     RECOVERY    exists if the cluster was recovered without this member; see `superseded.rs`
 //!     FORCED      exists after a startup with --force-new-cluster; empty
 //! ```
 //!
@@ -42,6 +43,7 @@ mod manifest;
 mod outdated;
 mod relocation;
 mod runs;
+mod superseded;
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
@@ -62,6 +64,7 @@ pub(crate) use creation::{Predecessor, reject_log};
 pub use layout::{Layout, Location};
 pub(crate) use layout::{log_file_of_etcd, names_if_any};
 pub use manifest::ManifestError;
+pub use superseded::SetAsideError;
 
 const LOCK: &str = "LOCK";
 const LOG: &str = "log";

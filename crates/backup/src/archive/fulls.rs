@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 use config::BackupSettings;
+use state::Term;
 use state::checkpoint::{CheckpointHeader, CheckpointWriter};
 use state::engine::EngineView;
 use state::mvcc::index::HistoryHold;
@@ -21,6 +22,8 @@ pub(super) struct FullSchedule {
     last_ms: Cell<Option<u64>>,
     /// What the last one of this member contains.
     saved: Cell<Option<Position>>,
+    /// The term in which the epoch of the last turn has begun.
+    epoch: Cell<Term>,
     /// The end of the pause after a failure.
     retry: Cell<Option<Instant>>,
     /// The last one was written to an empty directory.
@@ -42,6 +45,10 @@ impl Archiver {
         if !self.is_writer() || self.is_deleted() {
             // Another member writes them, or nobody.
             return schedule.forget();
+        }
+        let epoch = self.handle.inspect_cluster(|cluster| cluster.tables.recoveries.term());
+        if schedule.epoch.replace(epoch) != epoch {
+            schedule.forget();
         }
         let is_old = schedule.last_ms.get().is_none_or(|last_ms| !self.is_recent(last_ms));
         let is_idle = || self.label.is_some() && schedule.saved.get() == Some(self.position());
@@ -76,7 +83,8 @@ impl Archiver {
     /// Returns the time of the newest full backup.
     pub(super) async fn write_full_if_due(&self) -> Result<u64> {
         let backups = self.folder.list().await?;
-        let fulls = backups.iter().filter(|name| name.is_full()).map(|name| name.time_ms);
+        let fulls = backups.iter().filter(|name| name.is_full() && !self.is_of_earlier_epoch(name));
+        let fulls = fulls.map(|name| name.time_ms);
         let last_ms = fulls.filter(|time_ms| self.is_recent(*time_ms)).max();
         let last_ms = match last_ms {
             Some(last_ms) if !self.needs_full_backup() => last_ms,

@@ -115,7 +115,9 @@ impl Archiver {
     /// a full backup must come first, from which everything later can be restored.
     pub(super) async fn check_continued(&self, last: &BackupName) -> Result<bool> {
         let written_full = self.written_full.get();
-        if [self.checked.get(), written_full].contains(&Some(*last)) {
+        if [self.checked.get(), written_full].contains(&Some(*last))
+            || self.is_of_earlier_epoch(last)
+        {
             return Ok(true);
         }
         self.catch_up(last.revision).await?;
@@ -143,7 +145,7 @@ impl Archiver {
         // in that.
         let ends = [increments.max(), names.iter().max()].into_iter().flatten();
         let mut history = self.history.borrow_mut();
-        let mut ends = ends.copied();
+        let mut ends = ends.copied().filter(|name| !self.is_of_earlier_epoch(name));
         let last = ends.find(|name| history.continue_after(name.revision, self.handle.reader()));
         if last.is_none() {
             history.require_full_backup();

@@ -24,6 +24,9 @@ pub(crate) enum Member {
         /// The member gets all data, but does not vote until it is promoted.
         #[arg(long)]
         learner: bool,
+        /// The member does not vote, and serves all requests. etcd's clients see a learner.
+        #[arg(long, conflicts_with = "learner")]
+        standby: bool,
     },
     /// Removes a member.
     Remove {
@@ -38,7 +41,12 @@ pub(crate) enum Member {
         #[arg(long, default_value = "", hide_default_value = true)]
         peer_urls: String,
     },
-    /// Lets a learner vote.
+    /// Makes a standby of a member.
+    Demote {
+        #[arg(value_name = "MEMBER", add = complete::members())]
+        arguments: Vec<String>,
+    },
+    /// Lets a learner or a standby vote.
     Promote {
         #[arg(value_name = "MEMBER", add = complete::members())]
         arguments: Vec<String>,
@@ -54,8 +62,13 @@ pub(crate) enum Member {
 impl Member {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
         match self {
-            Member::Add { arguments, peer_urls, learner } => {
-                add(context, &arguments, &peer_urls, learner).await
+            Member::Add { arguments, peer_urls, learner, standby } => {
+                add(context, &arguments, &peer_urls, learner, standby).await
+            }
+            Member::Demote { arguments } => {
+                let id = member_id(&arguments)?;
+                let (output, cluster) = (context.output()?, context.connect().await?);
+                print_change(output, &cluster.demote(id).await?, id, "demoted in")
             }
             Member::Remove { arguments } => {
                 let id = member_id(&arguments)?;
@@ -136,6 +149,7 @@ async fn add(
     arguments: &[String],
     peer_urls: &str,
     is_learner: bool,
+    is_standby: bool,
 ) -> Result<(), Failure> {
     let name = match arguments {
         [name] => name,
@@ -148,9 +162,18 @@ async fn add(
         }
     };
     let request = pb::MemberAddRequest { peer_ur_ls: urls(peer_urls)?, is_learner };
-    let (output, answer) = (context.output()?, context.call(request).await?);
+    let (output, cluster) = (context.output()?, context.connect().await?);
+    let answer = if is_standby {
+        cluster.add_standby(request).await?
+    } else {
+        cluster.call(request).await?
+    };
     let added = answer.member.clone().unwrap_or_default();
-    let done = if added.is_learner { "added as learner to" } else { "added to" };
+    let done = match (is_standby, added.is_learner) {
+        (true, _) => "added as standby to",
+        (false, true) => "added as learner to",
+        (false, false) => "added to",
+    };
     print_change(output, &answer, added.id, done)?;
     if output.format != Format::Simple {
         return Ok(());

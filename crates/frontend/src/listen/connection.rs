@@ -57,8 +57,8 @@ use crate::http::route;
 ///
 /// The library closes a connection with more small frames unread than its window divided by 500: with 2 MiB, a client
 /// that uses 5,000 streams at once would lose it.
-const STREAM_WINDOW_BYTES: u32 = 1 << 20;
-const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
+pub(super) const STREAM_WINDOW_BYTES: u32 = 1 << 20;
+pub(super) const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
 /// Frames that arrive on streams that the server has ended before their request was complete, because it refused it. The
 /// library counts them during the whole life of a connection, answers each with a small frame, and closes the connection
 /// beyond this number. With its default of 1,024, a client that sends on while the member is busy loses its connection.
@@ -121,7 +121,7 @@ impl Server {
             .max_buf_size(header_bytes_max)
             .http2()
             .timer(TokioTimer::new())
-            .initial_stream_window_size(STREAM_WINDOW_BYTES)
+            .initial_stream_window_size(settings.stream_window_bytes)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .max_concurrent_streams(settings.limits.streams)
             .max_header_list_size(request_headers::library_limit(settings.limits.header_bytes))

@@ -12,7 +12,7 @@ use crate::peer::{MEMBERS_PATH, ReceivedReport, get_once, read_report};
 
 /// Asks all members at the same time. Their answers arrive as they come; members that do not answer within `patience`
 /// are logged and left out.
-pub(super) fn ask(
+pub(crate) fn ask(
     dialer: &Dialer,
     urls: Vec<Url>,
     patience: Duration,

@@ -9,7 +9,7 @@ use config::{Config, Url};
 use node::identity::{Starting, check_alone, check_restart};
 use node::roster::ClusterReport;
 use state::members::Members;
-use state::{ClusterId, FormatLevel, LogIndex, MemberId};
+use state::{ClusterId, FormatLevel, LogIndex, MemberId, Term};
 use tokio::runtime::Builder;
 
 use super::{IdentityError, members};
@@ -30,11 +30,12 @@ pub fn reject_outdated(
     config: &Config,
     restarted: &Restarted<'_>,
     last: LogIndex,
+    term: Term,
 ) -> Result<(), IdentityError> {
     let Restarted { cluster, member, .. } = *restarted;
     let starting = Starting { cluster, member, highest_level: FormatLevel::HIGHEST };
     let reports = ask(config, restarted)?;
-    Ok(reports.iter().try_for_each(|report| check_restart(starting, last, report))?)
+    Ok(reports.iter().try_for_each(|report| check_restart(starting, last, term, report))?)
 }
 
 /// Rejects going on alone while others run.

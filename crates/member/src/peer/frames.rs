@@ -3,8 +3,15 @@
 //! ```text
 //! length, 4 bytes big-endian │ message │ length │ message │ …
 //! ```
+//!
+//! From format level 3 on, a length with its highest bit set is that of a [compressed block](super::compression). The plain bytes
+//! of such blocks are messages with their lengths again.
+
+use std::io;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+
+use super::compression::{BLOCK_BYTES_MAX, Compressor, Decompressor};
 
 /// Bytes of messages that have arrived in part, from all members. One stream gets half, which the longest message fits. It does
 /// not depend on the memory limit: a member must be able to receive every entry that another one has accepted.
@@ -15,23 +22,50 @@ const _: () = assert!(PENDING_BYTES_MAX / 2 >= LENGTH_BYTES as u64 + MESSAGE_BYT
 const MESSAGE_BYTES_MAX: u32 = 1 << 28;
 const LENGTH_BYTES: usize = 4;
 
-/// A peer announces a message that none would send.
+const COMPRESSED: u32 = 1 << 31;
+
+/// Bytes that no peer would send.
 #[derive(Debug, thiserror::Error)]
-#[error("a message of {0} bytes")]
-pub(super) struct TooLong(u32);
+pub(super) enum FrameError {
+    #[error("a message of {0} bytes")]
+    TooLong(u32),
+    #[error("a damaged compressed block")]
+    Block(#[from] io::Error),
+}
 
 /// Appends a message.
-pub(super) fn put(message: &Bytes, out: &mut BytesMut) {
-    let length = u32::try_from(message.len()).expect("messages are limited far below 4 GiB");
-    out.reserve(LENGTH_BYTES + message.len());
-    out.put_u32(length);
-    out.put_slice(message);
+pub(super) fn put(message: &[u8], out: &mut BytesMut) {
+    put_marked(0, message, out);
+}
+
+fn put_marked(mark: u32, content: &[u8], out: &mut BytesMut) {
+    let length = u32::try_from(content.len()).expect("messages are limited far below 2 GiB");
+    out.reserve(LENGTH_BYTES + content.len());
+    out.put_u32(length | mark);
+    out.put_slice(content);
+}
+
+/// The compressed form of whole messages that [`put`] has written.
+pub(super) fn compress(messages: &[u8], compressor: &mut Compressor) -> BytesMut {
+    let mut out = BytesMut::new();
+    for plain in messages.chunks(BLOCK_BYTES_MAX) {
+        put_marked(COMPRESSED, &compressor.block(plain), &mut out);
+    }
+    out
 }
 
 /// Finds the messages in bytes that arrive in any pieces.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct FrameReader {
     bytes: BytesMut,
+    /// Created for the first compressed block.
+    decompressor: Option<Decompressor>,
+    decompressed: BytesMut,
+}
+
+struct Frame {
+    is_compressed: bool,
+    content: Bytes,
 }
 
 impl FrameReader {
@@ -41,28 +75,44 @@ impl FrameReader {
 
     /// Bytes of the message that is not complete.
     pub(super) fn pending_bytes(&self) -> usize {
-        self.bytes.len()
+        self.bytes.len() + self.decompressed.len()
     }
 
     /// The next message that is complete.
     ///
     /// # Errors
-    /// It would be too long.
-    pub(super) fn next(&mut self) -> Result<Option<Bytes>, TooLong> {
-        let Some(mut head) = self.bytes.get(..LENGTH_BYTES) else { return Ok(None) };
-        let length = head.get_u32();
-        if length > MESSAGE_BYTES_MAX {
-            return Err(TooLong(length));
+    /// See [`FrameError`].
+    pub(super) fn next(&mut self) -> Result<Option<Bytes>, FrameError> {
+        loop {
+            if let Some(message) = take_frame(&mut self.decompressed)? {
+                return Ok(Some(message.content));
+            }
+            match take_frame(&mut self.bytes)? {
+                Some(Frame { is_compressed: true, content }) => {
+                    let decompressor = self.decompressor.get_or_insert_with(Decompressor::new);
+                    self.decompressed.extend_from_slice(&decompressor.plain(&content)?);
+                }
+                frame => return Ok(frame.map(|frame| frame.content)),
+            }
         }
-        let end = LENGTH_BYTES + usize::try_from(length).expect("at most 256 MiB");
-        // No memory is reserved for what is only announced.
-        if self.bytes.len() < end {
-            return Ok(None);
-        }
-        let mut message = self.bytes.split_to(end);
-        message.advance(LENGTH_BYTES);
-        Ok(Some(message.freeze()))
     }
+}
+
+fn take_frame(bytes: &mut BytesMut) -> Result<Option<Frame>, FrameError> {
+    let Some(mut head) = bytes.get(..LENGTH_BYTES) else { return Ok(None) };
+    let head = head.get_u32();
+    let length = head & !COMPRESSED;
+    if length > MESSAGE_BYTES_MAX {
+        return Err(FrameError::TooLong(length));
+    }
+    let end = LENGTH_BYTES + usize::try_from(length).expect("at most 256 MiB");
+    // No memory is reserved for what is only announced.
+    if bytes.len() < end {
+        return Ok(None);
+    }
+    let mut content = bytes.split_to(end);
+    content.advance(LENGTH_BYTES);
+    Ok(Some(Frame { is_compressed: head != length, content: content.freeze() }))
 }
 
 #[cfg(test)]
@@ -84,6 +134,46 @@ mod tests {
                 }
             }
             assert_eq!(found, messages, "pieces of {piece}");
+        }
+    }
+
+    #[test]
+    fn compressed_and_plain_messages_keep_their_order() {
+        let noise = |count| Bytes::from_iter((0..count).map(|_| fastrand::u8(..)));
+        let (small, large) = (noise(1000), noise(3 * BLOCK_BYTES_MAX));
+        let messages = [
+            (true, &small),
+            (false, &small),
+            (true, &small),
+            (true, &large),
+            (false, &small),
+            (true, &small),
+        ];
+        let (mut compressor, mut reader, mut sizes) =
+            (Compressor::new(), FrameReader::default(), Vec::new());
+        for (is_compressed, message) in messages {
+            let mut sent = BytesMut::new();
+            put(message, &mut sent);
+            let sent = if is_compressed { compress(&sent, &mut compressor) } else { sent };
+            sizes.push(sent.len());
+            let found = sent.chunks(777).filter_map(|piece| {
+                reader.push(piece);
+                reader.next().expect("valid")
+            });
+            assert_eq!(found.collect::<Vec<_>>(), [message]);
+        }
+        assert!(sizes[2] < 50, "it repeats an earlier message: {sizes:?}");
+    }
+
+    #[test]
+    fn a_damaged_block_is_refused() {
+        let block = Compressor::new().block(&[7; 100]);
+        let (cut, longer) = (&block[..block.len() - 1], [&block[..], b"more"].concat());
+        for damaged in [cut, &longer, b"", b"\xff\xff\xff\xff", b"\0\0\0\x01nonsense"] {
+            let (mut sent, mut reader) = (BytesMut::new(), FrameReader::default());
+            put_marked(COMPRESSED, damaged, &mut sent);
+            reader.push(&sent);
+            assert!(matches!(reader.next(), Err(FrameError::Block(_))), "{damaged:?}");
         }
     }
 

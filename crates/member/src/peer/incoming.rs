@@ -33,21 +33,25 @@ use telemetry::metrics::peers::label;
 use tls::MemberCertificate;
 
 use super::frames::FrameReader;
-use super::headers::{CLUSTER, FROM, PEER_URLS, REMOVAL, TO};
-use super::{PATH, Peers, hashes, parse, reports};
+use super::headers::{CLUSTER, FRAMED, FROM, PEER_URLS, REMOVAL, TO};
+use super::{PATH, Peers, hashes, parse, recovery, rejoin, reports, snapshots};
+use crate::handle::MemberHandle;
 use crate::messages::CoreInput;
 
 /// The routes for other members.
-pub fn router(peers: Peers) -> Router {
+pub fn router(handle: MemberHandle) -> Router {
+    let peers = handle.peers.clone();
     Router::new()
         .route(&format!("{PATH}/stream/{{lane}}"), post(stream))
         .route(&format!("{PATH}/snapshot/{{name}}/{{view}}"), get(snapshot_progress))
         .route(&format!("{PATH}/snapshot/{{name}}/{{view}}/{{offset}}"), post(snapshot))
         .route(&format!("{PATH}/hash/{{applied}}/{{revision}}"), get(hash))
         .route(&format!("{PATH}/hash/{{applied}}/{{revision}}/{{keyspace}}"), get(hash))
+        .merge(recovery::router(handle.clone()))
         .route_layer(map_request_with_state(peers.clone(), check_certificate))
         .route_layer(map_response_with_state(peers.clone(), explain_refusal))
         .with_state(peers)
+        .merge(rejoin::router(handle))
 }
 
 /// Refuses a member that gives the id of another one.
@@ -75,10 +79,10 @@ async fn check_certificate(
 }
 
 /// A request that this member does not take.
-type Refusal = (StatusCode, String);
+pub(super) type Refusal = (StatusCode, String);
 
 /// The sender of a request, if it belongs to this cluster and means this member.
-fn sender(peers: &Peers, headers: &HeaderMap) -> Result<MemberId, Refusal> {
+pub(super) fn sender(peers: &Peers, headers: &HeaderMap) -> Result<MemberId, Refusal> {
     let id = |name: &str| {
         reports::id(headers, name)
             .ok_or_else(|| (StatusCode::BAD_REQUEST, format!("no valid {name}\n")))
@@ -263,6 +267,7 @@ async fn snapshot(
 ) -> Result<Response, Refusal> {
     let from = sender(&peers, &headers)?;
     let transfer = transfer(&name, view_id)?;
+    let body = if headers.contains_key(FRAMED) { snapshots::decompressed(body) } else { body };
     // This future is dropped when the connection breaks, but what has arrived must not be lost. And it runs on the core thread,
     // which must not wait for files.
     let receiving = peers.0.runtime.clone().spawn(async move {

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::{Context, Poll, ready};
 
 use bytes::{Bytes, BytesMut};
@@ -11,6 +11,7 @@ use http_body::{Body, Frame};
 use prometheus::IntCounter;
 use tokio::sync::mpsc;
 
+use super::compression::Compressor;
 use super::frames;
 
 /// Bytes of messages that wait on one connection to another member. Beyond, messages are dropped: raft sends them again.
@@ -31,12 +32,16 @@ pub(super) struct LaneBody {
     messages: mpsc::UnboundedReceiver<Bytes>,
     queued_bytes: Arc<AtomicUsize>,
     sent_bytes: IntCounter,
+    is_compressed: Arc<AtomicBool>,
+    /// Created when it is first needed.
+    compressor: Option<Compressor>,
 }
 
-pub(super) fn new(sent_bytes: IntCounter) -> (LaneQueue, LaneBody) {
+/// `is_compressed` may change at any time.
+pub(super) fn new(sent_bytes: IntCounter, is_compressed: Arc<AtomicBool>) -> (LaneQueue, LaneBody) {
     let ((sender, messages), queued_bytes) = (mpsc::unbounded_channel(), Arc::default());
     let queue = LaneQueue { messages: sender, queued_bytes: Arc::clone(&queued_bytes) };
-    (queue, LaneBody { messages, queued_bytes, sent_bytes })
+    (queue, LaneBody { messages, queued_bytes, sent_bytes, is_compressed, compressor: None })
 }
 
 impl LaneQueue {
@@ -71,6 +76,10 @@ impl Body for LaneBody {
             frames::put(&message, &mut chunk);
         }
         self.queued_bytes.fetch_sub(taken, Ordering::Relaxed);
+        if self.is_compressed.load(Ordering::Relaxed) {
+            chunk = frames::compress(&chunk, self.compressor.get_or_insert_with(Compressor::new));
+            taken = chunk.len();
+        }
         self.sent_bytes.inc_by(taken as u64);
         Poll::Ready(Some(Ok(Frame::data(chunk.freeze()))))
     }
@@ -81,7 +90,7 @@ async fn messages_wait_for_their_connection_within_a_limit() {
     use http_body_util::BodyExt as _;
 
     let sent_bytes = IntCounter::new("sent", "Bytes.").expect("a valid name");
-    let (queue, mut body) = new(sent_bytes.clone());
+    let (queue, mut body) = new(sent_bytes.clone(), Arc::default());
     assert!(queue.push("a".into()) && queue.push(vec![0; PEER_QUEUE_BYTES_MAX].into()));
     assert!(!queue.push("dropped".into()));
     assert_eq!(sent_bytes.get(), 0);

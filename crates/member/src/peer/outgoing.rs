@@ -10,6 +10,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -31,6 +32,7 @@ use super::headers::{CLUSTER, FROM, PEER_URLS, REMOVAL, TO};
 use super::lane_log::LaneLog;
 use super::lane_queue::{self, LaneBody, LaneQueue};
 use super::reports::{self, MEMBERS_PATH, encode_handshake, read_report};
+use super::round_trips::{RoundTrips, timeout_advice};
 use super::{PATH, Peers, parse};
 
 /// Bytes that are written to the socket together. HTTP/2 writes the head of a frame apart from its data, and each write would
@@ -53,6 +55,8 @@ pub(super) struct Link {
     urls: Vec<String>,
     control: Arc<Mutex<Lane>>,
     log: Arc<Mutex<Lane>>,
+    /// The member is in another region, so entries and snapshots are compressed.
+    is_remote: Arc<AtomicBool>,
     _closed: DropGuard,
 }
 
@@ -60,6 +64,13 @@ struct Lane {
     /// Of the open connection, or of the next attempt.
     queue: LaneQueue,
     connected_since: Option<Instant>,
+    round_trips: RoundTrips,
+}
+
+impl Lane {
+    fn new(queue: LaneQueue) -> Lane {
+        Lane { queue, connected_since: None, round_trips: RoundTrips::default() }
+    }
 }
 
 /// Why a stream of messages ended.
@@ -93,17 +104,20 @@ impl LaneError {
 impl Link {
     pub(super) fn start(peers: &Peers, to: MemberId, urls: &[String]) -> Link {
         let closed = peers.0.closed.child_token();
-        let lane = |lane| {
-            let (queue, body) = new_queue(to);
-            let state = Arc::new(Mutex::new(Lane { queue, connected_since: None }));
+        let lane = |lane, is_compressed| {
+            let (queue, body) = new_queue(to, &is_compressed);
+            let state = Arc::new(Mutex::new(Lane::new(queue)));
             let (urls, shared) = (parse(urls), Arc::clone(&state));
-            let task = LaneTask { peers: peers.clone(), to, lane, urls, state: shared };
+            let task =
+                LaneTask { peers: peers.clone(), to, lane, urls, state: shared, is_compressed };
             let task = closed.clone().run_until_cancelled_owned(task.run(body));
             peers.0.core_runtime.spawn(supervised::vital("peer", task));
             state
         };
-        let (control, log) = (lane(PeerLane::Control), lane(PeerLane::Log));
-        Link { urls: urls.to_vec(), control, log, _closed: closed.drop_guard() }
+        let is_remote = Arc::default();
+        let (control, log) =
+            (lane(PeerLane::Control, Arc::default()), lane(PeerLane::Log, Arc::clone(&is_remote)));
+        Link { urls: urls.to_vec(), control, log, is_remote, _closed: closed.drop_guard() }
     }
 
     pub(super) fn has_urls(&self, urls: &[String]) -> bool {
@@ -123,10 +137,25 @@ impl Link {
     pub(super) fn connected_since(&self) -> Option<Instant> {
         self.control.lock().connected_since
     }
+
+    pub(super) fn round_trip(&self) -> Option<Duration> {
+        self.control.lock().round_trips.shortest()
+    }
+
+    pub(super) fn set_remote(&self, is_remote: bool) {
+        self.is_remote.store(is_remote, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_remote(&self) -> bool {
+        self.is_remote.load(Ordering::Relaxed)
+    }
 }
 
-fn new_queue(to: MemberId) -> (LaneQueue, LaneBody) {
-    lane_queue::new(METRICS.peers.sent_bytes.with_label_values(&[&label(to)]))
+fn new_queue(to: MemberId, is_compressed: &Arc<AtomicBool>) -> (LaneQueue, LaneBody) {
+    lane_queue::new(
+        METRICS.peers.sent_bytes.with_label_values(&[&label(to)]),
+        Arc::clone(is_compressed),
+    )
 }
 
 /// Keeps one connection.
@@ -136,6 +165,7 @@ struct LaneTask {
     lane: PeerLane,
     urls: Vec<Url>,
     state: Arc<Mutex<Lane>>,
+    is_compressed: Arc<AtomicBool>,
 }
 
 impl LaneTask {
@@ -161,9 +191,8 @@ impl LaneTask {
                 self.peers.report(ConsensusInput::Stopped(to));
             }
             let queue;
-            (queue, body) = new_queue(to);
-            let old =
-                std::mem::replace(&mut *self.state.lock(), Lane { queue, connected_since: None });
+            (queue, body) = new_queue(to, &self.is_compressed);
+            let old = std::mem::replace(&mut *self.state.lock(), Lane::new(queue));
             was_connected = old.connected_since.is_some();
             drop(old);
             if let Err(LaneError::Expelled { is_recorded }) = ended {
@@ -245,9 +274,10 @@ impl LaneTask {
 
     /// Asks the other member for its report from time to time, and measures how long that takes, until the returned guard is dropped.
     fn spawn_round_trips(&self, url: Url, mut sender: http2::SendRequest<PeerBody>) -> DropGuard {
-        let (peers, to) = (self.peers.clone(), self.to);
+        let (peers, to, state) = (self.peers.clone(), self.to, Arc::clone(&self.state));
         let seconds = METRICS.peers.round_trip.with_label_values(&[&label(to)]);
         spawn_guarded(async move {
+            let mut has_warned = false;
             loop {
                 let request = request(&peers, to, &url, "GET", MEMBERS_PATH);
                 let request = request.body(Either::Right(Empty::new()));
@@ -256,10 +286,16 @@ impl LaneTask {
                 // The stream of messages ends with the connection, and reports it.
                 let Ok(answer) = answer else { return };
                 seconds.observe(begun.elapsed().as_secs_f64());
+                state.lock().round_trips.push(begun.elapsed());
+                let round_trip = state.lock().round_trips.confirmed().filter(|_| !has_warned);
+                if let Some(advice) = round_trip.and_then(|it| timeout_advice(peers.0.election, it))
+                {
+                    tracing::warn!(%to, "{advice}");
+                    has_warned = true;
+                }
                 let received = read_report(answer).await.ok();
                 if let Some(report) = received.and_then(|it| it.of(peers.0.cluster, to)) {
-                    let handshake = report.handshake(to, peers.0.member);
-                    peers.report(ConsensusInput::Connected { from: to, handshake });
+                    peers.take_report(to, &report);
                 }
                 tokio::time::sleep(PEER_ROUND_TRIP_INTERVAL).await;
             }

@@ -14,20 +14,28 @@
 //!
 //! Members of format level 1 send none of the headers about levels and indexes, and ignore them.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use config::METASTORE_VERSION;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
+use node::messages::ConsensusInput;
 use node::roster::{ClusterReport, Handshake};
+use prost::Message as _;
 use serde::{Deserialize, Serialize};
 use state::members::Member;
-use state::{ClusterId, FormatLevel, LogIndex, MemberId};
+use state::recovery::Recoveries;
+use state::{ClusterId, FormatLevel, LogIndex, MemberId, Term};
 
 use super::Peers;
-use super::headers::{ACTIVE_LEVEL, CLUSTER, FROM, HIGHEST_LEVEL, KNOWN_INDEX, VERSION};
+use super::headers::{
+    ACTIVE_LEVEL, CLUSTER, EPOCH_TERM, FROM, HIGHEST_LEVEL, KNOWN_INDEX, VERSION,
+};
 
 /// Bytes of a list of members: thousands of them.
 pub(super) const MEMBER_LIST_BYTES_MAX: usize = 1 << 20;
@@ -54,19 +62,45 @@ pub(super) struct MemberJson {
     /// Members of etcd do not send it.
     #[serde(rename = "appliedIndex", skip_serializing_if = "is_zero")]
     applied: u64,
+    #[serde(rename = "isStandby", skip_serializing_if = "std::ops::Not::not")]
+    is_standby: bool,
+    /// The encoded [`Recoveries`] in base64, which may be too long for a header. Only the first member has it.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    recoveries: String,
 }
 
 impl From<Member> for MemberJson {
     fn from(member: Member) -> MemberJson {
-        let Member { id, peer_urls, is_learner, name, client_urls, applied, .. } = member;
-        MemberJson { id, peer_urls, is_learner, name, client_urls, applied }
+        let Member { id, peer_urls, is_learner, name, client_urls, applied, is_standby, .. } =
+            member;
+        MemberJson {
+            id,
+            peer_urls,
+            is_learner,
+            name,
+            client_urls,
+            applied,
+            is_standby,
+            recoveries: String::new(),
+        }
     }
 }
 
 impl From<MemberJson> for Member {
     fn from(json: MemberJson) -> Member {
-        let MemberJson { id, peer_urls, is_learner, name, client_urls, applied } = json;
-        Member { id, peer_urls, is_learner, name, client_urls, applied, is_removed: false }
+        let MemberJson {
+            id, peer_urls, is_learner, name, client_urls, applied, is_standby, ..
+        } = json;
+        Member {
+            id,
+            peer_urls,
+            is_learner,
+            name,
+            client_urls,
+            applied,
+            is_standby,
+            ..Member::default()
+        }
     }
 }
 
@@ -94,8 +128,11 @@ pub fn encode_report(from: MemberId, report: ClusterReport) -> (HeaderMap, Strin
         (ACTIVE_LEVEL, report.active_level.to_string()),
         (HIGHEST_LEVEL, report.highest_level.to_string()),
     ]);
-    let members = report.members.into_iter().map(MemberJson::from);
-    let json = serde_json::to_string(&members.collect::<Vec<_>>()).expect("texts and numbers");
+    let mut members: Vec<MemberJson> = report.members.into_iter().map(MemberJson::from).collect();
+    if let Some(first) = members.first_mut() {
+        first.recoveries = STANDARD.encode(report.recoveries.encode_to_vec());
+    }
+    let json = serde_json::to_string(&members).expect("texts and numbers");
     (headers, json + "\n")
 }
 
@@ -111,11 +148,19 @@ pub async fn read_report(response: Response<Incoming>) -> Result<ReceivedReport>
     let body = body.map_err(anyhow::Error::from_boxed)?.to_bytes();
     let members: Vec<MemberJson> =
         serde_json::from_slice(&body).context("read the list of members")?;
+    let recoveries = STANDARD.decode(members.first().map_or("", |first| &first.recoveries))?;
+    let recoveries = Arc::new(Recoveries::decode(&recoveries[..]).context("read the recoveries")?);
     let members = members.into_iter().map(Member::from);
     let level = |name| number(&head.headers, name).map_or(FormatLevel::FIRST, FormatLevel);
     let (active_level, highest_level) = (level(ACTIVE_LEVEL), level(HIGHEST_LEVEL));
     Ok(ReceivedReport {
-        report: ClusterReport { cluster, members: members.collect(), active_level, highest_level },
+        report: ClusterReport {
+            cluster,
+            members: members.collect(),
+            active_level,
+            highest_level,
+            recoveries,
+        },
         from: id(&head.headers, FROM).map(MemberId),
         is_metastore: head.headers.contains_key(VERSION),
     })
@@ -135,6 +180,17 @@ impl Peers {
         self.0.reader.inspect(|published| self.0.roster.lock().report(&published.tables))
     }
 
+    /// Tells the consensus what the report of another member means for this one.
+    pub(super) fn take_report(&self, from: MemberId, report: &ClusterReport) {
+        if let Some(recovery) = report.recoveries.concerning(self.0.member) {
+            self.report(ConsensusInput::Recovery { from, recovery: Arc::new(recovery.clone()) });
+        }
+        self.report(ConsensusInput::Connected {
+            from,
+            handshake: report.handshake(from, self.0.member),
+        });
+    }
+
     /// Asks another member for its report; `None` if it does not respond.
     pub async fn report_of(&self, member: MemberId) -> Option<ClusterReport> {
         let received = self.get(member, MEMBERS_PATH, REPORT_RESPONSE_MAX, read_report).await;
@@ -148,13 +204,17 @@ impl Peers {
 pub(super) fn encode_handshake(handshake: Handshake) -> HeaderMap {
     let level = handshake.highest_level.map(|level| (HIGHEST_LEVEL, level.to_string()));
     let known = handshake.known.map(|index| (KNOWN_INDEX, index.0.to_string()));
-    headers(level.into_iter().chain(known))
+    let epoch = Some(handshake.epoch_term.0)
+        .filter(|term| *term != 0)
+        .map(|term| (EPOCH_TERM, term.to_string()));
+    headers(level.into_iter().chain(known).chain(epoch))
 }
 
 pub(super) fn read_handshake(headers: &HeaderMap) -> Handshake {
     Handshake {
         highest_level: number(headers, HIGHEST_LEVEL).map(FormatLevel),
         known: number(headers, KNOWN_INDEX).map(LogIndex),
+        epoch_term: Term(number(headers, EPOCH_TERM).unwrap_or(0)),
     }
 }
 

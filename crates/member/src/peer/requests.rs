@@ -5,8 +5,9 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow};
 use bytes::Bytes;
 use config::Url;
+use http::request::Builder;
 use http::{Request, Response, header};
-use http_body_util::Empty;
+use http_body_util::{Empty, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
@@ -19,11 +20,20 @@ use super::outgoing::{Link, connect, request};
 
 /// Asks an address, which may run etcd, before this member runs.
 pub(crate) async fn get_once(dialer: &Dialer, url: &Url, path: &str) -> Result<Response<Incoming>> {
+    send_once(dialer, url, Request::get(path)).await
+}
+
+/// The same with another method, or with headers.
+pub(super) async fn send_once(
+    dialer: &Dialer,
+    url: &Url,
+    request: Builder,
+) -> Result<Response<Incoming>> {
     let socket = dialer.dial(url).await.context("connect")?;
     let (mut requests, connection) = http1::handshake(TokioIo::new(socket)).await?;
     // It ends with the response.
     tokio::spawn(connection);
-    let request = Request::get(path)
+    let request = request
         .header(header::HOST, url.host().unwrap_or("localhost"))
         .body(Empty::<Bytes>::new())?;
     Ok(requests.send_request(request).await?)
@@ -38,12 +48,26 @@ impl Peers {
         patience: Duration,
         read: impl Fn(Response<Incoming>) -> F,
     ) -> Result<T> {
+        self.exchange(member, path, None, patience, read).await
+    }
+
+    /// The same with `POST` if there is a body. The member may get the request more than once.
+    pub(super) async fn exchange<T, F: Future<Output = Result<T>>>(
+        &self,
+        member: MemberId,
+        path: &str,
+        body: Option<Bytes>,
+        patience: Duration,
+        read: impl Fn(Response<Incoming>) -> F,
+    ) -> Result<T> {
+        let method = if body.is_some() { "POST" } else { "GET" };
         let urls = self.0.links.lock().get(&member).map(Link::urls).unwrap_or_default();
         let mut failed = anyhow!("the member has no valid URL");
         for url in urls {
             let attempt = async {
-                let (mut sender, _connected) = connect::<Empty<Bytes>>(self, &url).await?;
-                let request = request(self, member, &url, "GET", path).body(Empty::new());
+                let (mut sender, _connected) = connect(self, &url).await?;
+                let request = request(self, member, &url, method, path)
+                    .body(Full::new(body.clone().unwrap_or_default()));
                 read(sender.send_request(request.expect("all parts are valid")).await?).await
             };
             match timeout(patience, attempt).await {

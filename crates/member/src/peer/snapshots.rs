@@ -12,8 +12,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use config::Url;
+use futures_util::stream::try_unfold;
 use http_body_util::{BodyExt as _, Empty, StreamBody};
 use hyper::body::{Body, Frame};
 use node::messages::EntryId;
@@ -26,7 +27,10 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 
-use super::outgoing::{ConnectError, connect, request};
+use super::compression::Compressor;
+use super::frames::{self, FrameReader};
+use super::headers::FRAMED;
+use super::outgoing::{ConnectError, Link, connect, request};
 use super::{PATH, Peers};
 
 pub(super) mod leftovers;
@@ -149,9 +153,11 @@ async fn send_rest(
     let offset = std::str::from_utf8(&answer).ok().and_then(|text| text.parse().ok());
     let offset: u64 = offset.ok_or(SendError::Answer)?;
 
-    let StateParts { parts, mut failed } = read_state(peers, snapshot, offset)?;
+    let is_remote = peers.0.links.lock().get(&to).is_some_and(Link::is_remote);
+    let StateParts { parts, mut failed } = read_state(peers, snapshot, offset, is_remote)?;
     let (mut sender, _connected) = connect(peers, url).await?;
     let rest = request(peers, to, url, "POST", &format!("{path}/{offset}"));
+    let rest = if is_remote { rest.header(FRAMED, "lz4") } else { rest };
     let rest = rest.body(StreamBody::new(ReceiverStream::new(parts)));
     let answer = sender.send_request(rest.expect("all parts are valid")).await;
     if let Ok(error) = failed.try_recv() {
@@ -178,6 +184,7 @@ fn read_state(
     peers: &Peers,
     snapshot: &OutgoingSnapshot,
     offset: u64,
+    is_compressed: bool,
 ) -> Result<StateParts, SendError> {
     let mut source = SnapshotSource::new(Arc::clone(&snapshot.view), peers.0.cluster, offset)?;
     let (parts, receiver) = mpsc::channel(SNAPSHOT_PARTS_WAITING);
@@ -185,9 +192,13 @@ fn read_state(
     let rate = peers.0.snapshot_rate;
     let read = move || {
         let (mut sent, begun) = (0, Instant::now());
+        let mut compressor = is_compressed.then(Compressor::new);
         loop {
             let part = match source.next_part() {
-                Ok(Some(part)) => part,
+                Ok(Some(part)) => match &mut compressor {
+                    Some(compressor) => compressed(&part, compressor),
+                    None => part,
+                },
                 Ok(None) => return,
                 Err(error) => {
                     // The connection may be gone.
@@ -208,6 +219,26 @@ fn read_state(
     let thread = std::thread::Builder::new().name("snapshot-sender".to_owned());
     thread.spawn(read).map_err(SendError::Thread)?;
     Ok(StateParts { parts: receiver, failed })
+}
+
+fn compressed(part: &[u8], compressor: &mut Compressor) -> Bytes {
+    let mut framed = BytesMut::new();
+    frames::put(part, &mut framed);
+    frames::compress(&framed, compressor).freeze()
+}
+
+/// The parts in a body with the header [`FRAMED`]. A damaged frame counts as a broken connection.
+pub(super) fn decompressed(body: axum::body::Body) -> axum::body::Body {
+    let next = async |(mut body, mut reader): (axum::body::Body, FrameReader)| loop {
+        if let Some(part) = reader.next().map_err(axum::Error::new)? {
+            return Ok::<_, axum::Error>(Some((part, (body, reader))));
+        }
+        match body.frame().await.transpose()? {
+            Some(frame) => reader.push(frame.data_ref().map_or(&[], |bytes| bytes)),
+            None => return Ok(None),
+        }
+    };
+    axum::body::Body::from_stream(try_unfold((body, FrameReader::default()), next))
 }
 
 impl Receiving {

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::{fs, io};
 
 use super::DataDir;
+use super::superseded::RECOVERY;
 use crate::files::{FileError, sync_dir, write_atomically};
 
 pub(super) const OUTDATED: &str = "OUTDATED";
@@ -45,11 +46,11 @@ impl DataDir {
     /// The files cannot be changed.
     pub fn mark_forced(&self) -> Result<(), FileError> {
         write_atomically(&self.home.join(FORCED), b"")?;
-        if self.outdated()?.is_none() {
-            return Ok(());
+        for path in
+            [self.home.join(RECOVERY), self.outdated_mark()].iter().filter(|path| path.exists())
+        {
+            fs::remove_file(path).map_err(FileError::new("remove", path))?;
         }
-        let path = self.outdated_mark();
-        fs::remove_file(&path).map_err(FileError::new("remove", &path))?;
         sync_dir(&self.home)
     }
 

@@ -1,0 +1,130 @@
+//! The call `Recover`: plans a new quorum of the members that respond, and carries out a plan that the operator has confirmed.
+//!
+//! The member keeps nothing between the two calls. It plans again, and compares the result with the confirmation.
+
+use bytes::Bytes;
+use member::recovery::{RecoveryFailed, Survey as Responses};
+use metastore_proto::metastore::v1 as own_pb;
+use node::recovery::{NotRecoverable, Position, plan};
+use prost::Message as _;
+use state::recovery::Recovery;
+use state::{FormatLevel, MemberId};
+use tonic::Status;
+
+use super::permissions::Survey;
+use super::regions::region_members;
+use super::{Api, Caller, EtcdError, Reply};
+
+/// The revisions that each keyspace skips, as etcd's manual advises for a restore: 11 days of 1,000 writes a second on the old side.
+const BUMP_DEFAULT: i64 = 1_000_000_000;
+/// Revisions must stay below 2^53 after some recoveries, for clients that read them as floating-point numbers.
+const BUMP_MAX: i64 = 1_000_000_000_000_000;
+
+#[derive(Debug, thiserror::Error)]
+pub enum RecoverError {
+    #[error("{}", .0.text())]
+    Etcd(EtcdError),
+    #[error(
+        "without users, it must be asked for on the machine of a member, or at a peer port with a peer certificate"
+    )]
+    NotTrusted,
+    #[error("the revisions to skip must be between 1 and {BUMP_MAX}")]
+    Bump,
+    #[error(transparent)]
+    NotRecoverable(#[from] NotRecoverable),
+    #[error("the members or their logs have changed since the plan: run the command again")]
+    PlanChanged,
+    #[error(transparent)]
+    Failed(#[from] RecoveryFailed),
+}
+
+impl From<EtcdError> for RecoverError {
+    fn from(error: EtcdError) -> RecoverError {
+        RecoverError::Etcd(error)
+    }
+}
+
+impl From<RecoverError> for Status {
+    fn from(error: RecoverError) -> Status {
+        let text = format!("etcdserver: no recovery: {error}");
+        match error {
+            RecoverError::Etcd(error) => error.into(),
+            RecoverError::NotTrusted => Status::permission_denied(text),
+            RecoverError::Bump => Status::invalid_argument(text),
+            RecoverError::Failed(RecoveryFailed::NotConfirmed) => {
+                Status::failed_precondition(format!("etcdserver: unfinished recovery: {error}"))
+            }
+            _ => Status::failed_precondition(text),
+        }
+    }
+}
+
+impl Api {
+    pub async fn recover(
+        &self,
+        caller: &Caller,
+        request: own_pb::RecoverRequest,
+    ) -> Result<Reply<own_pb::RecoverResponse>, RecoverError> {
+        let own_pb::RecoverRequest { credentials, confirmation, bump_revision } = request;
+        let caller = self.with_credentials(caller, credentials).await?;
+        let connection = &caller.connection;
+        let is_trusted = self.is_auth_enabled()
+            || connection.has_peer_certificate
+            || connection.remote_address.is_local();
+        let is_confirmed = !confirmation.is_empty();
+        let permission =
+            self.authorize(&caller, Survey::Recover { is_trusted, is_confirmed }).await;
+        let permission = permission
+            .map_err(|error| if is_trusted { error.into() } else { RecoverError::NotTrusted })?;
+        let bump = if bump_revision == 0 { BUMP_DEFAULT } else { bump_revision };
+        if !(1..=BUMP_MAX).contains(&bump) {
+            return Err(RecoverError::Bump);
+        }
+        let responses = self.store.survey(&permission).await;
+        // Wrong data must not become that of the cluster.
+        let positions = responses.values().map(|it| Position {
+            is_leaving: it.position.is_leaving || it.is_corrupt,
+            ..it.position.clone()
+        });
+        let recovery = Recovery { bump, ..plan(&positions.collect::<Vec<_>>())? };
+        let response = own_pb::RecoverResponse {
+            is_done: is_confirmed,
+            ..self.describe_plan(&recovery, &responses)
+        };
+        if is_confirmed {
+            if confirmation != response.confirmation {
+                return Err(RecoverError::PlanChanged);
+            }
+            self.store.recover(&permission, recovery).await??;
+        }
+        Ok(self.reply(response))
+    }
+
+    fn describe_plan(&self, recovery: &Recovery, responses: &Responses) -> own_pb::RecoverResponse {
+        let tables = &self.store.published().tables;
+        let source = &responses[&MemberId(recovery.source)].position;
+        let mut warnings = Vec::new();
+        if tables.format_level < FormatLevel::REGIONS {
+            let level = FormatLevel::REGIONS;
+            warnings.push(format!(
+                "This activates format level {level}. A member of an older release counts as lost."
+            ));
+        }
+        let confirmation = [
+            &recovery.encode_to_vec()[..],
+            &source.last.to_be_bytes(),
+            &source.last_term().0.to_be_bytes(),
+        ];
+        own_pb::RecoverResponse {
+            header: None,
+            members: region_members(tables, responses),
+            source: recovery.source,
+            survivors: recovery.survivors.keys().copied().collect(),
+            epoch: recovery.epoch,
+            bump_revision: recovery.bump,
+            confirmation: Bytes::from(confirmation.concat()),
+            is_done: false,
+            warnings,
+        }
+    }
+}

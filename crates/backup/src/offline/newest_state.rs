@@ -1,0 +1,89 @@
+//! The newest state of a stopped member: its saved state, and the entries of its log up to the first damaged one.
+
+use std::sync::Arc;
+
+use anyhow::{Context as _, Result};
+use member::engines::{self, Installer, OpenEngine};
+use member::open::engine_state;
+use node::consensus::{self, Restart};
+use node::messages::EntryId;
+use node::replay::ReplayedState;
+use node::snapshots::due_at_startup;
+use node::wal::CheckedLog;
+use node::wal::replay::Place;
+use state::State;
+use state::alarms::Quota;
+use storage::data_dir::Stamp;
+
+use super::StoppedMember;
+use super::log_files::{LogFiles, damaged_place};
+
+/// Also returns where the log is damaged. `applies_rest` includes the last entries, which the member does not know to be committed:
+/// they were perhaps acknowledged.
+pub(super) fn newest_state(
+    member: &StoppedMember,
+    applies_rest: bool,
+) -> Result<(State, Option<Place>)> {
+    let OpenEngine { engine, mut older, .. } = engines::open(&member.config, &member.data_dir)?;
+    let mut state = State::open(engine, Quota(None)).context("open the saved state")?;
+    let (log, damage) = readable_log(member)?;
+    let mark = log.as_ref().map_or(Ok(None), CheckedLog::snapshot).context("read the log")?;
+    if let Some(mark) = due_at_startup(mark, state.applied()) {
+        // As at a start: the member was restored and never started, or stopped while it installed this snapshot.
+        let installer = Installer::new(member.config.clone(), Arc::clone(&member.data_dir));
+        let opened = installer.install(mark.entry()).context("install the snapshot in the log")?;
+        let opened =
+            opened.context("the snapshot that the log continues after is missing or damaged")?;
+        older = opened.older;
+        state = State::open(opened.engine, Quota(None)).context("open the snapshot")?;
+    }
+    if let Some(log) = log {
+        state = replay(member, log, state, older, applies_rest)?;
+    }
+    Ok((state, damage))
+}
+
+/// The log up to the first damage, and where that is.
+fn readable_log(member: &StoppedMember) -> Result<(Option<CheckedLog<LogFiles>>, Option<Place>)> {
+    let mut end: Option<Place> = None;
+    loop {
+        let files = member.log_files();
+        let files = match end {
+            Some(end) => files.until(end),
+            None => files,
+        };
+        let error = match member.check_log(files) {
+            Ok(log) => return Ok((log, end)),
+            Err(error) => error,
+        };
+        // Each attempt reads less, so that they come to an end.
+        let order = |place: Place| (place.segment.0, place.offset);
+        match damaged_place(&error) {
+            Some(place) if end.is_none_or(|end| order(place) < order(end)) => end = Some(place),
+            _ => return Err(error).context("read the log"),
+        }
+    }
+}
+
+/// Applies what the state lacks.
+fn replay(
+    member: &StoppedMember,
+    log: CheckedLog<LogFiles>,
+    state: State,
+    older: Option<EntryId>,
+    applies_rest: bool,
+) -> Result<State> {
+    let Stamp { cluster, member: id, .. } = *member.stamp();
+    let config = consensus::Config::new(cluster, id, 0);
+    let mut restart = Restart::new(config, log, engine_state(&state)?, older);
+    let mut replayed = ReplayedState::new(state);
+    while let Some(entry) = restart.next_committed().context("replay the log")? {
+        replayed.apply(entry).context("replay the log")?;
+    }
+    if applies_rest {
+        for entry in restart.rest().context("replay the log")? {
+            replayed.apply(entry).context("replay the log")?;
+        }
+    }
+    replayed.finish().context("replay the log")
+}

@@ -1,0 +1,132 @@
+//! `recover`: shows the plan of a member for a new quorum, asks, and lets the member carry it out.
+
+use std::time::Duration;
+
+use clap::Args;
+use metastore_proto::metastore::v1::{RecoverRequest, RecoverResponse, RegionMember};
+use serde_json::json;
+
+use crate::cluster::Context;
+use crate::failure::Failure;
+use crate::output::{Format, Output, Table, print_line};
+use crate::regions::{self, first_response, json_id, json_members, print_report};
+
+/// A member waits for those that do not respond, and then for an election. `--command-timeout` can allow more.
+const CALL_TIMEOUT_MIN: Duration = Duration::from_secs(120);
+
+/// Forms a new quorum of the members that still run, after the old one is lost for good.
+///
+/// The last writes may be lost. Revisions jump and the history is compacted, so that clients list again. Keep clients away from
+/// the lost members first: those go on serving if they still run and cannot reach the survivors.
+#[derive(Debug, Args)]
+pub(crate) struct Recover {
+    /// Print the plan, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Revisions to skip in each keyspace: more than the lost members can have written.
+    #[arg(long, default_value_t = 1_000_000_000, value_parser = clap::value_parser!(i64).range(1..))]
+    bump_revision: i64,
+}
+
+impl Recover {
+    pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
+        let output = regions::output(context)?;
+        let (mut context, credentials) = context.without_login()?;
+        context.options.command_timeout = context.options.command_timeout.max(CALL_TIMEOUT_MIN);
+        let request = RecoverRequest {
+            credentials,
+            bump_revision: self.bump_revision,
+            ..RecoverRequest::default()
+        };
+        let (cluster, mut plan) =
+            first_response(&context, async |cluster| cluster.recover(request.clone()).await)
+                .await?;
+        if output.format != Format::Json {
+            print_plan(&plan)?;
+        }
+        if !self.dry_run {
+            // Unlike other commands, this one does not take a script for granted.
+            if !context.asks() && !context.options.yes {
+                return Err(Failure::error("nothing was changed")
+                    .advise("Add `--yes` to carry out the plan."));
+            }
+            context.confirm("This begins a new epoch, and cannot be undone")?;
+            plan = cluster
+                .recover(RecoverRequest { confirmation: plan.confirmation, ..request })
+                .await?;
+        }
+        print_result(output, &plan)
+    }
+}
+
+fn print_plan(plan: &RecoverResponse) -> Result<(), Failure> {
+    let row = |member: &RegionMember| {
+        let fate = match (member.id == plan.source, plan.survivors.contains(&member.id)) {
+            (true, _) => "voter, has the most",
+            (false, true) => "voter",
+            (false, false) => "removed",
+        };
+        let progress = match &member.progress {
+            Some(it) => [it.revision.to_string(), it.last_index.to_string()],
+            None => ["no response", "-"].map(str::to_owned),
+        };
+        let who = [
+            regions::region(member),
+            regions::name(member),
+            format!("{:x}", member.id),
+            regions::role(member).to_owned(),
+        ];
+        who.into_iter().chain(progress).chain([fate.to_owned()]).collect()
+    };
+    let columns = vec!["Region", "Name", "ID", "Role", "Revision", "Last entry", "Afterwards"];
+    let table =
+        Table { columns, rows: regions::sorted(&plan.members).into_iter().map(row).collect() };
+    let sentences = [
+        possible_loss(plan),
+        format!("Revisions jump by {}, watches end as compacted, and leases get their whole TTL.", plan.bump_revision),
+        "Keep clients away from the removed members: they serve on while they cannot reach the others.".to_owned(),
+    ];
+    print_report(&table, &sentences, &plan.warnings)
+}
+
+fn possible_loss(plan: &RecoverResponse) -> String {
+    let source = plan.members.iter().find(|member| member.id == plan.source);
+    let Some((name, progress)) =
+        source.and_then(|source| Some((regions::name(source), source.progress.as_ref()?)))
+    else {
+        return format!(
+            "The cluster continues with the data of {:x}. Writes that it lacks are lost.",
+            plan.source
+        );
+    };
+    let time = match (progress.lag_ms, progress.leaderless_ms) {
+        (Some(ms), _) => format!("It has every write that is older than {}.", regions::seconds(ms)),
+        (None, Some(ms)) => format!("It last heard a leader {} ago.", regions::seconds(ms)),
+        (None, None) => "It has heard no leader since its startup.".to_owned(),
+    };
+    format!(
+        "The cluster continues with the data of {name}: writes after revision {} may be lost. {time}",
+        progress.revision
+    )
+}
+
+fn print_result(output: Output, plan: &RecoverResponse) -> Result<(), Failure> {
+    let RecoverResponse {
+        members, source, survivors, epoch, bump_revision, is_done, warnings, ..
+    } = plan;
+    if output.format == Format::Json {
+        return print_line(json!({
+            "members": json_members(output, members),
+            "source": json_id(output, *source),
+            "survivors": survivors.iter().map(|id| json_id(output, *id)).collect::<Vec<_>>(),
+            "epoch": epoch,
+            "bump_revision": bump_revision,
+            "is_done": is_done,
+            "warnings": warnings,
+        }));
+    }
+    match is_done {
+        true => print_line(format_args!("The cluster is recovered, and is in epoch {epoch}.")),
+        false => Ok(()),
+    }
+}

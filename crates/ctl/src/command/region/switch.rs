@@ -1,0 +1,163 @@
+//! `region switch`: carries out the [steps](super::steps), and looks at the cluster again before each.
+
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use metastore_proto::etcdserverpb as pb;
+use metastore_proto::metastore::v1::RegionStatusResponse;
+use serde_json::json;
+
+use super::steps::{Step, remaining};
+use crate::cluster::{Cluster, Context};
+use crate::failure::Failure;
+use crate::output::{Format, Output, print_line, say};
+
+/// A standby that lags by more is not promoted yet: writes would wait for it.
+const LAG_MS_MAX: u64 = 1000;
+/// The pause before a step is tried again.
+const STEP_PAUSE: Duration = Duration::from_millis(100);
+/// The time that a step may wait for the cluster.
+const STEP_WAIT_MAX: Duration = Duration::from_secs(60);
+/// The errors of a change that the cluster accepts a little later.
+const EARLY: [&str; 3] = ["unhealthy cluster", "in sync with leader", "can only promote a learner"];
+
+/// Makes the standbys of a region its voters, moves the leadership there, and makes all other voters standbys.
+///
+/// No write is lost. If the command is interrupted, run it again.
+#[derive(Debug, Args)]
+pub(crate) struct Switch {
+    #[arg(value_name = "REGION")]
+    region: String,
+    /// Print the steps, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+impl Switch {
+    pub(super) async fn run(self, context: &Context, output: Output) -> Result<(), Failure> {
+        let cluster = context.connect().await?;
+        let status = current_status(&cluster).await?;
+        let planned = remaining(&status, &self.region)?;
+        let is_json = output.format == Format::Json;
+        let (steps, status) = if self.dry_run || planned.is_empty() {
+            planned
+                .iter()
+                .filter(|_| !is_json)
+                .try_for_each(|step| print_line(format_args!("would {step}")))?;
+            (planned, status)
+        } else {
+            context.confirm(&format!(
+                "This leaves only the members of region {} as voters",
+                self.region
+            ))?;
+            self.switch(&cluster, |step| if is_json { Ok(()) } else { print_line(step) }).await?
+        };
+        let is_done = !self.dry_run || steps.is_empty();
+        if is_json {
+            let steps: Vec<String> = steps.iter().map(Step::to_string).collect();
+            return print_line(json!({"region": self.region, "steps": steps, "is_done": is_done}));
+        }
+        if is_done {
+            print_line(format_args!(
+                "All voters are in region {}. {}",
+                self.region, status.survives
+            ))?;
+        }
+        status.warnings.iter().for_each(|warning| say(format_args!("Warning: {warning}")));
+        Ok(())
+    }
+
+    /// Calls `begins` before each step. Returns the steps, and the status after the last.
+    async fn switch(
+        &self,
+        cluster: &Cluster,
+        begins: impl Fn(&Step) -> Result<(), Failure>,
+    ) -> Result<(Vec<Step>, RegionStatusResponse), Failure> {
+        let (mut steps, mut deadline) = (Vec::new(), Instant::now() + STEP_WAIT_MAX);
+        loop {
+            let attempt = match current_status(cluster).await {
+                Ok(status) => {
+                    let left = remaining(&status, &self.region)?;
+                    let Some(step) = left.into_iter().next() else { return Ok((steps, status)) };
+                    if !steps.contains(&step) {
+                        begins(&step)?;
+                        steps.push(step.clone());
+                        deadline = Instant::now() + STEP_WAIT_MAX;
+                    }
+                    attempt(cluster, &status, &step).await
+                }
+                Err(failure) => Err(Obstacle::from(failure)),
+            };
+            let why = match attempt {
+                Ok(()) => {
+                    Failure::error("somebody else changes the members or the preferred region")
+                }
+                Err(Obstacle::Lasting(failure)) => return Err(failure),
+                Err(Obstacle::Passing(failure)) => {
+                    tokio::time::sleep(STEP_PAUSE).await;
+                    failure
+                }
+            };
+            if Instant::now() >= deadline {
+                return Err(
+                    why.advise("The switch is unfinished. Run the command again to continue it.")
+                );
+            }
+        }
+    }
+}
+
+/// Why a step is not done.
+enum Obstacle {
+    Passing(Failure),
+    Lasting(Failure),
+}
+
+impl From<Failure> for Obstacle {
+    fn from(failure: Failure) -> Obstacle {
+        let is_passing =
+            failure.is_temporary() || EARLY.iter().any(|text| failure.message().contains(text));
+        if is_passing { Obstacle::Passing(failure) } else { Obstacle::Lasting(failure) }
+    }
+}
+
+/// The status of a member that has every change so far.
+async fn current_status(cluster: &Cluster) -> Result<RegionStatusResponse, Failure> {
+    cluster.call(pb::MemberListRequest { linearizable: true }).await.map_err(|failure| {
+        match failure.is_temporary() {
+            true => {
+                failure.advise("A switch needs a quorum. If that is lost for good, see `recover`.")
+            }
+            false => failure,
+        }
+    })?;
+    cluster.region_status(None).await
+}
+
+async fn attempt(
+    cluster: &Cluster,
+    status: &RegionStatusResponse,
+    step: &Step,
+) -> Result<(), Obstacle> {
+    match step {
+        Step::Promote { id, name } => {
+            let member = status.members.iter().find(|member| member.id == *id);
+            let lag_ms = member.and_then(|member| member.progress.as_ref()?.lag_ms);
+            if lag_ms.is_none_or(|lag_ms| lag_ms > LAG_MS_MAX) {
+                return Err(Obstacle::Passing(Failure::error(format!(
+                    "{name} has not caught up with the leader"
+                ))));
+            }
+            cluster.call(pb::MemberPromoteRequest { id: *id }).await?;
+        }
+        Step::Prefer { region } => drop(cluster.prefer_region(region).await?),
+        // The leader does that by itself, so the command need not reach it.
+        Step::MoveLeadership { region } => {
+            return Err(Obstacle::Passing(Failure::error(format!(
+                "no voter in region {region} has become the leader"
+            ))));
+        }
+        Step::Demote { id, .. } => drop(cluster.demote(*id).await?),
+    }
+    Ok(())
+}

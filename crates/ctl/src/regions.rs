@@ -1,0 +1,185 @@
+//! The calls of `metastore.v1.Regions`, and how commands show a member of their responses.
+
+use std::time::Duration;
+
+use futures_util::future::select_ok;
+use metastore_client::Rpc;
+use metastore_proto::etcdserverpb as pb;
+use metastore_proto::metastore::v1 as own_pb;
+use metastore_proto::metastore::v1::region_member::Role;
+use metastore_proto::metastore::v1::regions_client::RegionsClient;
+use serde_json::{Value, json};
+
+use crate::calls::send;
+use crate::cluster::{Cluster, Context};
+use crate::failure::Failure;
+use crate::output::{Format, Output, Table, print_line, shown};
+
+impl Cluster {
+    pub(crate) async fn region_status(
+        &self,
+        credentials: Option<own_pb::Credentials>,
+    ) -> Result<own_pb::RegionStatusResponse, Failure> {
+        let request = own_pb::RegionStatusRequest { credentials };
+        self.call_with(Rpc::local("RegionStatus"), request, send!(RegionsClient.region_status))
+            .await
+            .map_err(explain)
+    }
+
+    pub(crate) async fn prefer_region(
+        &self,
+        region: &str,
+    ) -> Result<own_pb::RegionPreferResponse, Failure> {
+        let request = own_pb::RegionPreferRequest { region: region.to_owned() };
+        self.call_with(Rpc::repeatable("RegionPrefer"), request, send!(RegionsClient.region_prefer))
+            .await
+            .map_err(explain)
+    }
+
+    pub(crate) async fn add_standby(
+        &self,
+        request: pb::MemberAddRequest,
+    ) -> Result<pb::MemberAddResponse, Failure> {
+        self.call_with(Rpc::once("StandbyAdd"), request, send!(RegionsClient.standby_add))
+            .await
+            .map_err(explain)
+    }
+
+    pub(crate) async fn demote(&self, id: u64) -> Result<pb::MemberListResponse, Failure> {
+        let request = own_pb::MemberDemoteRequest { id };
+        self.call_with(Rpc::repeatable("MemberDemote"), request, send!(RegionsClient.member_demote))
+            .await
+            .map_err(explain)
+    }
+
+    /// A confirmed plan may be sent again: it is refused once it has been carried out.
+    pub(crate) async fn recover(
+        &self,
+        request: own_pb::RecoverRequest,
+    ) -> Result<own_pb::RecoverResponse, Failure> {
+        self.call_with(Rpc::local("Recover"), request, send!(RegionsClient.recover))
+            .await
+            .map_err(explain)
+    }
+}
+
+fn explain(failure: Failure) -> Failure {
+    match failure.message().contains("unknown service") {
+        true => failure.advise("This member is etcd, or a MetaStore without regions."),
+        false => failure,
+    }
+}
+
+/// Asks all endpoints at once, because after a disaster most may hang. Returns the first that succeeds, with its response.
+pub(crate) async fn first_response<T>(
+    context: &Context,
+    ask: impl AsyncFn(&Cluster) -> Result<T, Failure>,
+) -> Result<(Cluster, T), Failure> {
+    let refusal = parking_lot::Mutex::new(None);
+    let ask_one = async |endpoint: &String| {
+        let cluster = context.connect_one(endpoint).await?;
+        let response = ask(&cluster).await.inspect_err(|failure| {
+            if !failure.is_temporary() {
+                *refusal.lock() = Some(failure.clone());
+            }
+        })?;
+        Ok::<_, Failure>((cluster, response))
+    };
+    if context.options.endpoints.is_empty() {
+        return Err(Failure::arguments("no endpoints given"));
+    }
+    let first =
+        select_ok(context.options.endpoints.iter().map(|endpoint| Box::pin(ask_one(endpoint))))
+            .await;
+    // The reason of a member says more than the silence of another.
+    first.map(|(found, _)| found).map_err(|last| refusal.lock().take().unwrap_or(last))
+}
+
+/// The formats of the commands about regions.
+pub(crate) fn output(context: &Context) -> Result<Output, Failure> {
+    let output = context.output()?;
+    let is_known = matches!(output.format, Format::Simple | Format::Table | Format::Json);
+    if is_known { Ok(output) } else { Err(output.unsupported()) }
+}
+
+/// Its name, or its id if it has not started yet.
+pub(crate) fn name(member: &own_pb::RegionMember) -> String {
+    if member.name.is_empty() {
+        format!("{:x}", member.id)
+    } else {
+        shown(member.name.as_bytes()).to_string()
+    }
+}
+
+pub(crate) fn region(member: &own_pb::RegionMember) -> String {
+    if member.region.is_empty() {
+        "-".to_owned()
+    } else {
+        shown(member.region.as_bytes()).to_string()
+    }
+}
+
+pub(crate) fn role(member: &own_pb::RegionMember) -> &'static str {
+    match member.role() {
+        Role::Voter => "voter",
+        Role::Standby => "standby",
+        Role::Learner => "learner",
+    }
+}
+
+pub(crate) fn seconds(ms: u64) -> String {
+    format!("{:.1} s", Duration::from_millis(ms).as_secs_f64())
+}
+
+/// The members by region and name.
+pub(crate) fn sorted(members: &[own_pb::RegionMember]) -> Vec<&own_pb::RegionMember> {
+    let mut members: Vec<_> = members.iter().collect();
+    members.sort_by_key(|member| (&member.region, &member.name));
+    members
+}
+
+/// People need the names of the columns, so the format `simple` has them too.
+pub(crate) fn print_report(
+    table: &Table,
+    sentences: &[String],
+    warnings: &[String],
+) -> Result<(), Failure> {
+    let warnings = warnings.iter().map(|warning| format!("Warning: {warning}"));
+    let lines: Vec<String> = sentences
+        .iter()
+        .cloned()
+        .chain(warnings)
+        .map(|line| shown(line.as_bytes()).to_string())
+        .collect();
+    print_line(table.framed() + &lines.join("\n"))
+}
+
+pub(crate) fn json_id(output: Output, id: u64) -> Value {
+    if output.hex { json!(format!("{id:x}")) } else { json!(id) }
+}
+
+pub(crate) fn json_members(output: Output, members: &[own_pb::RegionMember]) -> Value {
+    let progress = |it: &own_pb::MemberProgress| {
+        let round_trips = it.round_trips_us.iter().map(|(id, us)| (format!("{id:x}"), json!(us)));
+        json!({
+            "revision": it.revision,
+            "lag_revisions": it.lag_revisions,
+            "lag_ms": it.lag_ms,
+            "leaderless_ms": it.leaderless_ms,
+            "last_index": it.last_index,
+            "last_term": it.last_term,
+            "round_trips_us": Value::Object(round_trips.collect()),
+        })
+    };
+    let member = |it: &own_pb::RegionMember| {
+        json!({
+            "id": json_id(output, it.id),
+            "name": it.name,
+            "region": it.region,
+            "role": role(it),
+            "client_urls": it.client_urls,
+            "progress": it.progress.as_ref().map(progress),
+        })
+    };
+    sorted(members).into_iter().map(member).collect()
+}

@@ -1,0 +1,30 @@
+//! `metastore.v1.Regions`.
+
+use api::Reply;
+use metastore_proto::metastore::v1 as own_pb;
+
+use super::response::{self, header};
+use super::{Call, RequestBody, ResponseFuture, message};
+
+/// The methods that must work without a quorum, and so also on a member that has not finished its startup.
+pub(super) const METHODS_WITHOUT_QUORUM: [&str; 2] =
+    ["/metastore.v1.Regions/RegionStatus", "/metastore.v1.Regions/Recover"];
+
+impl<B: RequestBody> Call<B> {
+    pub(super) fn regions(self, method: &str) -> Option<ResponseFuture> {
+        Some(match method {
+            "RegionStatus" => self.unary(async |api, caller, request| {
+                let Reply { header: of, outcome } = api.region_status(&caller, request).await?;
+                message(own_pb::RegionStatusResponse { header: header(of), ..outcome })
+            }),
+            "RegionPrefer" => forward!(self, region_prefer(request) => response::only_header),
+            "StandbyAdd" => forward!(self, standby_add(request) => response::member_add),
+            "MemberDemote" => forward!(self, member_demote(request) => response::members),
+            "Recover" => self.unary(async |api, caller, request| {
+                let Reply { header: of, outcome } = api.recover(&caller, request).await?;
+                message(own_pb::RecoverResponse { header: header(of), ..outcome })
+            }),
+            _ => return None,
+        })
+    }
+}

@@ -1,0 +1,38 @@
+//! The call `Recover` on the peer port, where a peer certificate can prove who asks.
+
+use std::sync::{Arc, OnceLock};
+
+use api::Caller;
+use api::caller::Connection;
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::post;
+use axum::{Extension, Router};
+use http::StatusCode;
+use tls::MemberCertificate;
+
+use crate::grpc::Services;
+
+/// The peer port serves before the `services` exist.
+pub fn recovery(services: Arc<OnceLock<Services>>) -> Router {
+    Router::new().route("/metastore.v1.Regions/Recover", post(recover)).with_state(services)
+}
+
+async fn recover(
+    State(services): State<Arc<OnceLock<Services>>>,
+    Extension(caller): Extension<Caller>,
+    request: Request,
+) -> Response {
+    let Some(services) = services.get() else {
+        return StatusCode::SERVICE_UNAVAILABLE.into_response();
+    };
+    let Connection { remote_address, way_in, memory, .. } = &*caller.connection;
+    let has_certificate =
+        way_in.common_name.is_some() || request.extensions().get::<MemberCertificate>().is_some();
+    // The name in a peer certificate is neither a user nor a way to a keyspace.
+    let connection = Connection::new(*remote_address, None, memory.clone())
+        .with_peer_certificate(has_certificate);
+    let caller = Caller::new(Arc::new(connection), request.headers());
+    services.call(request, caller).await.map(Body::new)
+}
