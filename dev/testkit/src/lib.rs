@@ -6,6 +6,7 @@
 //! | [`Running`], [`finished`] | any other process |
 //! | [`programs`] | the programs of this build, etcd, and tests that lack a tool |
 //! | [`ports`] | free ports, reserved against other tests |
+//! | [`network`] | faults and delay between members |
 //! | [`files`] | where a member has its files |
 //! | [`authority`] | certificates |
 //! | [`grpc`], [`http1`], [`metrics`] | clients that show all of a response |
@@ -27,6 +28,7 @@ pub mod grpc;
 pub mod http1;
 mod member;
 pub mod metrics;
+pub mod network;
 pub mod ports;
 mod process;
 pub mod programs;

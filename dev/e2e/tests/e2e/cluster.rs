@@ -40,7 +40,6 @@ mod membership;
 mod memory;
 mod mistakes;
 mod mixin;
-mod network;
 mod partitions;
 mod prometheus;
 mod soak;

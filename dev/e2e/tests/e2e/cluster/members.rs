@@ -19,7 +19,7 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
 
-use crate::cluster::network::{Network, Place};
+use testkit::network::{Network, Place};
 
 /// The members that found each cluster, by their numbers.
 pub(crate) const FOUNDERS: [u16; 3] = [1, 2, 3];

@@ -2,7 +2,7 @@
 
 use crate::cluster::judge::Load;
 use crate::cluster::members::{Cluster, FOUNDERS, Settings};
-use crate::cluster::network::{Direction, Fault};
+use testkit::network::{Direction, Fault};
 
 /// With etcd's default, because the reconnection of members does not depend on it.
 const ELECTION_MS: u64 = 1000;

@@ -24,8 +24,8 @@ use crate::cluster::judge::Load;
 use crate::cluster::leases::Leases;
 use crate::cluster::members::{Cluster, FOUNDERS, Settings, until};
 use crate::cluster::memory::Memory;
-use crate::cluster::network::Fault;
 use crate::cluster::partitions::Cut;
+use testkit::network::Fault;
 
 const ROUND: Duration = Duration::from_mins(1);
 

@@ -13,7 +13,6 @@ use std::net::{SocketAddr, TcpListener as StdListener};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
-use testkit::block_on;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -21,20 +20,22 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use crate::block_on;
+
 /// A member in the network.
 #[derive(Clone, Copy)]
-pub(crate) struct Place {
-    pub(crate) number: u16,
+pub struct Place {
+    pub number: u16,
     /// Where others dial it.
-    pub(crate) advertised: SocketAddr,
-    pub(crate) listening: SocketAddr,
+    pub advertised: SocketAddr,
+    pub listening: SocketAddr,
 }
 
 /// The way of bytes between two members, whoever has opened the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Direction {
-    pub(crate) from: u16,
-    pub(crate) to: u16,
+pub struct Direction {
+    pub from: u16,
+    pub to: u16,
 }
 
 impl Direction {
@@ -44,7 +45,7 @@ impl Direction {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fault {
+pub enum Fault {
     /// Bytes wait, as if every packet was lost.
     Silence,
     /// Connections are closed, new ones as well.
@@ -54,7 +55,7 @@ pub(crate) enum Fault {
 type Faults = BTreeMap<Direction, Fault>;
 
 /// Dropping it closes all connections.
-pub(crate) struct Network {
+pub struct Network {
     shared: Arc<Shared>,
     _closed: DropGuard,
 }
@@ -68,7 +69,7 @@ struct Shared {
 }
 
 impl Network {
-    pub(crate) fn start(places: Vec<Place>) -> Network {
+    pub fn start(places: Vec<Place>) -> Network {
         let closed = CancellationToken::new();
         let shared = Arc::new(Shared {
             faults: watch::Sender::new(Faults::new()),
@@ -95,27 +96,27 @@ impl Network {
     }
 
     /// Tells which process is a member.
-    pub(crate) fn set_process(&self, member: u16, process: u32) {
+    pub fn set_process(&self, member: u16, process: u32) {
         self.shared.processes.lock().expect("nobody panics with it").insert(member, process);
     }
 
     /// Replaces all faults.
-    pub(crate) fn set_faults(&self, fault: Fault, directions: impl IntoIterator<Item = Direction>) {
+    pub fn set_faults(&self, fault: Fault, directions: impl IntoIterator<Item = Direction>) {
         let faults = directions.into_iter().map(|direction| (direction, fault)).collect();
         self.shared.faults.send_replace(faults);
     }
 
-    pub(crate) fn heal(&self) {
+    pub fn heal(&self) {
         self.shared.faults.send_replace(Faults::new());
     }
 
     /// Closes so many connections to a member after a random number of bytes.
-    pub(crate) fn break_connections(&self, to: u16, count: usize) {
+    pub fn break_connections(&self, to: u16, count: usize) {
         self.shared.breaks.lock().expect("nobody panics with it").insert(to, count);
     }
 
     /// How many of them are still to be closed.
-    pub(crate) fn breaks_left(&self, to: u16) -> usize {
+    pub fn breaks_left(&self, to: u16) -> usize {
         let breaks = self.shared.breaks.lock().expect("nobody panics with it");
         breaks.get(&to).copied().unwrap_or(0)
     }
