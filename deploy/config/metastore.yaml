@@ -12,6 +12,14 @@
 # Name of this member, which selects its entry in --initial-cluster.
 #name: "default"
 
+# Region of this member: a site that can fail as a whole. Entries and snapshots for other regions are
+# compressed.
+#region: ""
+
+# Peer URLs of running members, with commas. If the cluster was recovered without this member, it
+# keeps its old data aside and returns as a standby.
+#rejoin: ""
+
 # Directory of all files of the member.
 #data-dir: "default.etcd"
 

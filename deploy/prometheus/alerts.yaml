@@ -47,6 +47,17 @@ groups:
           summary: "{{ $labels.instance }} does not catch up with the others"
           runbook_url: docs/operations/slow-disk.md
 
+      - alert: MetaStoreStandbyLags
+        # A standby that has not reached a leader since its startup does not know the age of its data.
+        expr: >
+          metastore_is_standby{job="metastore"} == 1
+          unless metastore_standby_data_age_milliseconds{job="metastore"} < 10 * 1000
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} lags by more than 10 s, which a recovery would lose"
+          runbook_url: docs/operations/regions.md#standbys
+
       - alert: MetaStoreSlowDisk
         expr: >
           histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job="metastore"}[5m])) > 0.1

@@ -49,6 +49,29 @@ tests:
               summary: "m1 has no leader, and accepts no writes"
               runbook_url: docs/repair.md#lost-quorum
 
+  - name: a standby that is cut off, one that has never reached a leader, one that keeps up, and a voter
+    interval: 1m
+    input_series:
+      - { series: 'metastore_is_standby{job="metastore", instance="m1"}', values: "1x5" }
+      - { series: 'metastore_standby_data_age_milliseconds{job="metastore", instance="m1"}', values: "300+60000x5" }
+      - { series: 'metastore_is_standby{job="metastore", instance="m2"}', values: "_ 1x4" }
+      - { series: 'metastore_is_standby{job="metastore", instance="m3"}', values: "1x5" }
+      - { series: 'metastore_standby_data_age_milliseconds{job="metastore", instance="m3"}', values: "300x5" }
+      - { series: 'metastore_is_standby{job="metastore", instance="m4"}', values: "0x5" }
+    alert_rule_test:
+      - { alertname: MetaStoreStandbyLags, eval_time: 1m, exp_alerts: [] }
+      - alertname: MetaStoreStandbyLags
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: metastore, instance: m1 }
+            exp_annotations:
+              summary: "m1 lags by more than 10 s, which a recovery would lose"
+              runbook_url: docs/operations/regions.md#standbys
+          - exp_labels: { severity: warning, job: metastore, instance: m2 }
+            exp_annotations:
+              summary: "m2 lags by more than 10 s, which a recovery would lose"
+              runbook_url: docs/operations/regions.md#standbys
+
   - name: one change a minute, and a single one on m2
     interval: 1m
     input_series:

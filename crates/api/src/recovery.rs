@@ -128,3 +128,35 @@ impl Api {
         }
     }
 }
+
+#[tokio::test]
+async fn without_users_only_this_machine_and_peers_may_recover() {
+    use std::sync::Arc;
+
+    use crate::caller::{Connection, RemoteAddress};
+
+    let member = member::testing::TestMember::start().await;
+    let api = Api::new(member.handle.clone(), None).expect("threads");
+    let tcp = |address: &str| RemoteAddress::Tcp(address.parse().expect("an address"));
+    for (address, is_peer, is_trusted) in [
+        (tcp("192.0.2.1:1"), false, false),
+        (tcp("192.0.2.1:1"), true, true),
+        (tcp("127.0.0.1:1"), false, true),
+        (tcp("[::ffff:127.0.0.1]:1"), false, true),
+        (RemoteAddress::Local, false, true),
+    ] {
+        // The certificate of a client proves nothing.
+        let connection = Connection::new(address, Some("root".to_owned()), Default::default())
+            .with_peer_certificate(is_peer);
+        let caller = Caller::new(Arc::new(connection), &http::HeaderMap::new());
+        let request = own_pb::RecoverRequest { bump_revision: -1, ..Default::default() };
+        let error = api.recover(&caller, request).await.expect_err("a wrong bump");
+        assert!(
+            matches!(
+                (&error, is_trusted),
+                (RecoverError::Bump, true) | (RecoverError::NotTrusted, false)
+            ),
+            "{address}: {error}"
+        );
+    }
+}

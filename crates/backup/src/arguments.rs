@@ -62,7 +62,7 @@ fn definition() -> Command {
         .subcommand(snapshot)
         .subcommand(command("hashkv", &[&["rev", "keyspace"], common, keys], &[]).arg(&file))
         .subcommand(restore("import"))
-        .subcommands(["check", "dump-log", "defrag"].map(offline))
+        .subcommands(["check", "dump-log", "defrag", "lost-writes"].map(offline))
         .subcommand(offline("repair").arg(&file))
         .subcommand(command("migrate", &[&["data-dir", "target-version"], common], &["force"]))
         .subcommand(Command::new("version"))

@@ -87,10 +87,6 @@ impl Context {
 
     /// Connects with other settings than those of the options.
     pub(crate) async fn open(&self, config: Config) -> Result<Cluster, Failure> {
-        let limit = |option: i64, default| match usize::try_from(option) {
-            Ok(0) | Err(_) => default,
-            Ok(limit) => limit,
-        };
         let client = Client::connect(config).await.map_err(|error| {
             let failure = Failure::from(error);
             match failure.message().starts_with("context deadline") {
@@ -98,11 +94,24 @@ impl Context {
                 false => failure.with_exit(Exit::BadConnection),
             }
         })?;
-        Ok(Cluster {
+        Ok(self.cluster(client))
+    }
+
+    /// A member that may still be starting, because it has no quorum.
+    pub(crate) fn unchecked(&self, endpoint: &str) -> Result<Cluster, Failure> {
+        Ok(self.cluster(Client::unchecked(self.config(&[endpoint.to_owned()])?)?))
+    }
+
+    fn cluster(&self, client: Client) -> Cluster {
+        let limit = |option: i64, default| match usize::try_from(option) {
+            Ok(0) | Err(_) => default,
+            Ok(limit) => limit,
+        };
+        Cluster {
             client,
             request_bytes_max: limit(self.options.max_request_bytes, REQUEST_BYTES_MAX),
             answer_bytes_max: limit(self.options.max_recv_bytes, usize::MAX),
-        })
+        }
     }
 
     /// Whether a connection to this endpoint uses TLS.

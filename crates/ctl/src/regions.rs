@@ -15,6 +15,17 @@ use crate::cluster::{Cluster, Context};
 use crate::failure::Failure;
 use crate::output::{Format, Output, Table, print_line, shown};
 
+/// A member waits for the others, of which some may be lost. `--command-timeout` can allow more.
+const SURVEY_TIMEOUT_MIN: Duration = Duration::from_secs(10);
+
+impl Context {
+    pub(crate) fn waiting_at_least(&self, timeout: Duration) -> Context {
+        let mut context = self.clone();
+        context.options.command_timeout = timeout.max(self.options.command_timeout);
+        context
+    }
+}
+
 impl Cluster {
     pub(crate) async fn region_status(
         &self,
@@ -74,16 +85,17 @@ fn explain(failure: Failure) -> Failure {
 pub(crate) async fn first_response<T>(
     context: &Context,
     ask: impl AsyncFn(&Cluster) -> Result<T, Failure>,
-) -> Result<(Cluster, T), Failure> {
+) -> Result<(String, T), Failure> {
+    let context = &context.waiting_at_least(SURVEY_TIMEOUT_MIN);
     let refusal = parking_lot::Mutex::new(None);
     let ask_one = async |endpoint: &String| {
-        let cluster = context.connect_one(endpoint).await?;
+        let cluster = context.unchecked(endpoint)?;
         let response = ask(&cluster).await.inspect_err(|failure| {
             if !failure.is_temporary() {
                 *refusal.lock() = Some(failure.clone());
             }
         })?;
-        Ok::<_, Failure>((cluster, response))
+        Ok::<_, Failure>((endpoint.clone(), response))
     };
     if context.options.endpoints.is_empty() {
         return Err(Failure::arguments("no endpoints given"));

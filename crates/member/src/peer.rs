@@ -176,10 +176,8 @@ impl Peers {
         for member in members.iter().filter(|member| member.member_id() != self.0.member) {
             let id = member.member_id();
             let link = links.entry(id).or_insert_with(|| Link::start(self, id, &member.peer_urls));
-            // A region in the table proves the format level that compression needs.
-            link.set_remote(
-                !own_region.is_empty() && ![own_region, ""].contains(&member.region.as_str()),
-            );
+            // A region in the table proves the format level that compression needs. A new member has none before its snapshot.
+            link.set_remote(!own_region.is_empty() && member.region != own_region);
         }
     }
 

@@ -48,6 +48,18 @@ impl Client {
         Ok(Client { connection, namespace: Namespace::default() })
     }
 
+    /// A client that does not wait for a member that is ready. It is for the calls that repair a cluster.
+    ///
+    /// # Errors
+    /// The configuration is invalid.
+    #[doc(hidden)]
+    pub fn unchecked(config: Config) -> Result<Client, Error> {
+        Ok(Client {
+            connection: Arc::new(Connection::new(config)?),
+            namespace: Namespace::default(),
+        })
+    }
+
     /// Sends a message of the protocol with a method of a generated client, and returns the whole answer. It is for tools that
     /// print what the server sends, and changes with the protocol crate.
     ///

@@ -73,12 +73,17 @@ pub(crate) struct Answer<R> {
 }
 
 impl Connection {
-    /// Waits until a member answers, and logs in.
-    pub(crate) async fn open(config: Config) -> Result<Connection, Error> {
+    /// Its first request connects.
+    pub(crate) fn new(config: Config) -> Result<Connection, Error> {
         let current = Mutex::new(CheckedEndpoints::new(&config)?);
         let login = config.credentials.clone().map(Login::new);
         let token = Token::given(&config)?;
-        let connection = Connection { config, current, login, token };
+        Ok(Connection { config, current, login, token })
+    }
+
+    /// Waits until a member answers, and logs in.
+    pub(crate) async fn open(config: Config) -> Result<Connection, Error> {
+        let connection = Connection::new(config)?;
         let deadline = connection.deadline();
         let first = connection.await_member(deadline).await?;
         if let Some(login) = &connection.login {

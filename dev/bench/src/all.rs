@@ -23,7 +23,7 @@ use crate::progress::Progress;
 const END: &str = "<!-- end -->";
 
 /// The name of a section, and the command for its table. Words in capitals stand for the servers and for `--shrink`.
-const SECTIONS: [(&str, &str); 10] = [
+const SECTIONS: [(&str, &str); 11] = [
     ("footprint", "beside BOTH ETCD --shrink=5 --seconds=1 --rounds=1 --settle=2"),
     (
         "limits",
@@ -36,6 +36,7 @@ const SECTIONS: [(&str, &str); 10] = [
     ("catch-up", "catch-up MEMORY ETCD --puts=100000"),
     ("migration", "migration BOTH ETCD --keys=50000 --run-ms=1000 --rounds=1 --settle=0"),
     ("keyspaces", "keyspaces MEMORY ETCD SHRINK"),
+    ("regions", "regions MEMORY SHRINK"),
     ("large", "large ROCKSDB --bytes=1500000000"),
 ];
 
@@ -64,7 +65,7 @@ const MINOR_ROWS: [&str; 15] = [
 pub(crate) struct Options {
     #[command(flatten)]
     compare: compare::Options,
-    /// Only these sections besides the comparison, separated by commas. Of these, --shrink affects only keyspaces
+    /// Only these sections besides the comparison, separated by commas. Of these, --shrink affects only keyspaces and regions
     #[arg(long, value_delimiter = ',', value_parser = SECTIONS.map(|(name, _)| name))]
     sections: Vec<String>,
     /// Skips the comparison, and keeps all of the page but --sections. Use it on the machine that the page names

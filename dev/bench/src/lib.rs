@@ -21,6 +21,8 @@
 //!                                     ─▶ from etcd and back: hashes, the import, snapshots
 //! bench keyspaces --server memory=bin/metastore --beside etcd=PATH
 //!                                     ─▶ what keyspaces cost, and tenants in them compared with a cluster for each
+//! bench regions --server memory=bin/metastore
+//!                                     ─▶ standbys, a switch and three regions, over links with a delay
 //! ```
 //!
 //! The exit code is 1 if a limit is exceeded. `docs/performance.md` explains the numbers. All of it needs an idle machine.
@@ -44,6 +46,7 @@ mod loaded;
 mod migration;
 mod process;
 mod progress;
+mod regions;
 mod report;
 mod security;
 mod servers;
@@ -85,6 +88,8 @@ enum Command {
     Migration(migration::Options),
     /// Idle and busy keyspaces, and tenants on one cluster compared with a cluster for each
     Keyspaces(keyspaces::Options),
+    /// Long links: the lag of a standby, the pause during a switch, and a write with three regions
+    Regions(regions::Options),
 }
 
 /// Runs a command line, whose first word is the program, and writes the table to `out` line by line. An invalid
@@ -108,5 +113,6 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, out: &mut dyn Write) -
         Command::Interfaces(options) => runtime.block_on(interfaces::run(&options, out)),
         Command::Migration(options) => runtime.block_on(migration::run(&options, out)),
         Command::Keyspaces(options) => runtime.block_on(keyspaces::run(&options, out)),
+        Command::Regions(options) => runtime.block_on(regions::run(&options, out)),
     }
 }

@@ -11,13 +11,18 @@ fn the_page_gets_new_tables_and_keeps_its_text() {
     let old = fs::read_to_string(checkout().join("docs/performance.md")).expect("the manual");
     fs::write(docs.path().join("performance.md"), &old).expect("written");
     let mut bench = Command::new(env!("CARGO_BIN_EXE_bench"));
-    bench.args(["all", "--shrink=200", "--sections=interfaces,keyspaces", "--without-rocksdb"]);
+    bench.args([
+        "all",
+        "--shrink=200",
+        "--sections=interfaces,keyspaces,regions",
+        "--without-rocksdb",
+    ]);
     // The same binary stands in for etcd.
     bench.arg("--server").arg(metastore()).arg("--etcd").arg(metastore());
     let output = bench.arg("--docs").arg(docs.path()).output().expect("it starts");
     let progress = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{progress}");
-    assert!(progress.contains("[38/38] "), "{progress}");
+    assert!(progress.contains("[39/39] "), "{progress}");
 
     let new = fs::read_to_string(docs.path().join("performance.md")).expect("it is there");
     let is_text =
@@ -33,6 +38,7 @@ fn the_page_gets_new_tables_and_keeps_its_text() {
         assert_eq!(measured, [true; 4], "{cells:?}");
     }
     assert!(new.contains("| puts over 5 keyspaces, and in one | "), "{new}");
+    assert!(new.contains("| longest put during a switch | "), "{new}");
     let chart = fs::read_to_string(docs.path().join("performance.svg")).expect("a chart");
     assert!(chart.contains(">Kubernetes, 200 writes/s</text>"), "{chart}");
 }

@@ -65,6 +65,12 @@ impl Member {
         self
     }
 
+    /// Adds a flag for the next runs.
+    pub fn add_flag(&mut self, flag: impl ToString) -> &mut Member {
+        self.setup.flags.push(flag.to_string());
+        self
+    }
+
     /// Starts the process and waits until it is ready.
     pub fn serve(&mut self) {
         self.spawn();

@@ -1,4 +1,4 @@
-//! The network between members: a proxy at each advertised peer URL, which can hold bytes back or close connections.
+//! The network between members: a proxy at each advertised peer URL, which can delay bytes, hold them back or close connections.
 //!
 //! ```text
 //! m1 ── dials the advertised URL of m2 ──▶ proxy of m2 ──▶ peer port of m2
@@ -12,18 +12,23 @@ use std::io;
 use std::net::{SocketAddr, TcpListener as StdListener};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::block_on;
 
+/// Reads of a connection that may be on their way. Each has up to 64 KiB, so the network is not what limits a long link.
+const READS_IN_FLIGHT_MAX: usize = 4096;
+
 /// A member in the network.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 pub struct Place {
     pub number: u16,
     /// Where others dial it.
@@ -66,6 +71,9 @@ struct Shared {
     processes: Mutex<BTreeMap<u16, u32>>,
     /// How many connections to a member are still to be closed in the middle of their bytes.
     breaks: Mutex<BTreeMap<u16, usize>>,
+    delays: Mutex<BTreeMap<Direction, Duration>>,
+    /// The bytes that have arrived.
+    carried: Mutex<BTreeMap<Direction, u64>>,
 }
 
 impl Network {
@@ -75,6 +83,8 @@ impl Network {
             faults: watch::Sender::new(Faults::new()),
             processes: Mutex::default(),
             breaks: Mutex::default(),
+            delays: Mutex::default(),
+            carried: Mutex::default(),
         });
         let listen = |place: Place| {
             let listener = StdListener::bind(place.advertised).expect("the port is reserved");
@@ -104,6 +114,24 @@ impl Network {
     pub fn set_faults(&self, fault: Fault, directions: impl IntoIterator<Item = Direction>) {
         let faults = directions.into_iter().map(|direction| (direction, fault)).collect();
         self.shared.faults.send_replace(faults);
+    }
+
+    /// Delays the bytes between two members by half of this in each direction. Set it before they connect.
+    pub fn set_round_trip(&self, one: u16, other: u16, round_trip: Duration) {
+        let there = Direction { from: one, to: other };
+        let mut delays = self.shared.delays.lock().expect("nobody panics with it");
+        delays.extend([there, there.back()].map(|direction| (direction, round_trip / 2)));
+    }
+
+    /// The bytes that have taken this way so far.
+    pub fn carried_bytes(&self, direction: Direction) -> u64 {
+        self.shared
+            .carried
+            .lock()
+            .expect("nobody panics with it")
+            .get(&direction)
+            .copied()
+            .unwrap_or(0)
     }
 
     pub fn heal(&self) {
@@ -163,19 +191,48 @@ impl Shared {
         mut writer: OwnedWriteHalf,
         break_after: usize,
     ) -> io::Result<()> {
-        let mut buffer = vec![0; 64 << 10];
-        let mut copied = 0;
-        loop {
-            let count = reader.read(&mut buffer).await?;
-            self.wait_for_silence_to_end(direction).await;
-            if count == 0 {
-                return Ok(());
+        let delay = self.delays.lock().expect("nobody panics with it").get(&direction).copied();
+        // Without a delay, the sender must feel a silence at once.
+        let (sender, mut in_flight) = mpsc::channel(delay.map_or(1, |_| READS_IN_FLIGHT_MAX));
+        let read = async {
+            let mut buffer = vec![0; 64 << 10];
+            loop {
+                let count = reader.read(&mut buffer).await?;
+                let due = delay.map(|delay| Instant::now() + delay);
+                // The receiver lives as long as this loop.
+                let _ = sender.send((due, buffer[..count].to_vec())).await;
+                if count == 0 {
+                    return std::future::pending().await;
+                }
             }
-            if copied + count > break_after && self.take_break(direction.to) {
-                return writer.write_all(&buffer[..break_after.saturating_sub(copied)]).await;
+        };
+        let write = async {
+            let mut copied = 0;
+            while let Some((due, bytes)) = in_flight.recv().await {
+                if let Some(due) = due.filter(|due| *due > Instant::now()) {
+                    sleep_until(due).await;
+                }
+                self.wait_for_silence_to_end(direction).await;
+                if bytes.is_empty() {
+                    break;
+                }
+                if copied + bytes.len() > break_after && self.take_break(direction.to) {
+                    return writer.write_all(&bytes[..break_after.saturating_sub(copied)]).await;
+                }
+                writer.write_all(&bytes).await?;
+                copied += bytes.len();
+                *self
+                    .carried
+                    .lock()
+                    .expect("nobody panics with it")
+                    .entry(direction)
+                    .or_default() += bytes.len() as u64;
             }
-            writer.write_all(&buffer[..count]).await?;
-            copied += count;
+            Ok(())
+        };
+        tokio::select! {
+            failed = read => failed,
+            ended = write => ended,
         }
     }
 

@@ -12,7 +12,7 @@ use crate::output::{Format, Output, Table, print_line};
 use crate::regions::{self, first_response, json_id, json_members, print_report};
 
 /// A member waits for those that do not respond, and then for an election. `--command-timeout` can allow more.
-const CALL_TIMEOUT_MIN: Duration = Duration::from_secs(120);
+const RECOVERY_TIMEOUT_MIN: Duration = Duration::from_secs(120);
 
 /// Forms a new quorum of the members that still run, after the old one is lost for good.
 ///
@@ -31,14 +31,13 @@ pub(crate) struct Recover {
 impl Recover {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
         let output = regions::output(context)?;
-        let (mut context, credentials) = context.without_login()?;
-        context.options.command_timeout = context.options.command_timeout.max(CALL_TIMEOUT_MIN);
+        let (context, credentials) = context.without_login()?;
         let request = RecoverRequest {
             credentials,
             bump_revision: self.bump_revision,
             ..RecoverRequest::default()
         };
-        let (cluster, mut plan) =
+        let (endpoint, mut plan) =
             first_response(&context, async |cluster| cluster.recover(request.clone()).await)
                 .await?;
         if output.format != Format::Json {
@@ -51,6 +50,7 @@ impl Recover {
                     .advise("Add `--yes` to carry out the plan."));
             }
             context.confirm("This begins a new epoch, and cannot be undone")?;
+            let cluster = context.waiting_at_least(RECOVERY_TIMEOUT_MIN).unchecked(&endpoint)?;
             plan = cluster
                 .recover(RecoverRequest { confirmation: plan.confirmation, ..request })
                 .await?;

@@ -12,6 +12,8 @@
 //! | [`crashes`] | killed and paused members, transfers of the leadership, rolling restarts |
 //! | [`partitions`] | connections between members that are cut, in one direction or both |
 //! | [`membership`] | members that are replaced |
+//! | [`regions`] | long links, regions that are cut off, and planned switches |
+//! | [`recovery`] | quorums that are lost for good |
 //! | [`catch_up`] | members that need a snapshot, and do not get it at once |
 //! | [`mistakes`] | data directories that are emptied, restored or cloned |
 //! | [`upgrade`] | members of an older release |
@@ -42,6 +44,9 @@ mod mistakes;
 mod mixin;
 mod partitions;
 mod prometheus;
+mod recovery;
+mod regions;
+mod sites;
 mod soak;
 mod upgrade;
 mod watchers;

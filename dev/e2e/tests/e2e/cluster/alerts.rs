@@ -39,21 +39,34 @@ fn each_alert_fires_on_its_fault_and_on_no_other() {
     let mut cluster = Cluster::start(settings);
 
     let addresses = FOUNDERS.map(|number| cluster.member(number).client).to_vec();
-    let mut jobs = vec![Targets { job: CLUSTER_JOB, members: addresses }];
+    let mut with_standby =
+        Cluster::with_standbys(Settings::with_stable_leader(), &["east", "west"]);
+    let standby = Targets { job: "standby", members: vec![with_standby.client_address(2)] };
+    let mut jobs = vec![Targets { job: CLUSTER_JOB, members: addresses }, standby];
     jobs.extend(members.iter().map(FaultyMember::targets));
     let rules = [rules_in_seconds(), mixin.rules_without_delay()];
     let Some(prometheus) = Prometheus::start(&jobs, &rules) else { return };
 
     let fired = std::thread::scope(|scope| {
         let prometheus = &prometheus;
-        let faults = members.iter_mut().zip(&jobs[1..]).map(|(member, targets)| {
+        let faults = members.iter_mut().zip(&jobs[2..]).map(|(member, targets)| {
             scope.spawn(move || {
                 let alerts = Alerts::when_quiet(prometheus, targets);
                 member.inject_fault(&alerts);
                 alerts.into_fired()
             })
         });
-        let faults: Vec<_> = faults.collect();
+        let mut faults: Vec<_> = faults.collect();
+        faults.push(scope.spawn(|| {
+            let alerts = Alerts::when_quiet(prometheus, &jobs[1]);
+            with_standby.member(1).kill();
+            alerts.expect(&[
+                "MetaStoreStandbyLags",
+                "MetaStoreNoLeader",
+                "MetaStoreMemberDisconnected",
+            ]);
+            alerts.into_fired()
+        }));
         let alerts = Alerts::when_quiet(prometheus, &jobs[0]);
         mixin.await_values(prometheus, CLUSTER_JOB, || put(&cluster, 1));
         inject_faults_of_cluster(&mut cluster, &alerts);

@@ -44,6 +44,10 @@ pub(crate) struct Settings {
     pub(crate) engine: Option<String>,
     /// Whether members reach each other through a [`Network`], whose links can be cut.
     pub(crate) has_network: bool,
+    /// The regions of the members, in order of their numbers. Later members have none.
+    pub(crate) regions: Vec<&'static str>,
+    /// The round trip between members of different regions, if there is a network.
+    pub(crate) round_trip: Option<Duration>,
     /// Data directories that are not in the folder of the test.
     pub(crate) data_dirs: BTreeMap<u16, PathBuf>,
     /// A library that all members load first. Each gets the path of a file as `SYNC_DELAY`.
@@ -107,6 +111,12 @@ impl Cluster {
         };
         let network =
             settings.has_network.then(|| Network::start((1..=NUMBER_MAX).map(place).collect()));
+        if let (Some(network), Some(round_trip)) = (&network, settings.round_trip) {
+            for (one, region) in (1..).zip(&settings.regions) {
+                let remote = (1..).zip(&settings.regions).filter(|(_, other)| *other != region);
+                remote.for_each(|(other, _)| network.set_round_trip(one, other, round_trip));
+            }
+        }
         let mut cluster = Cluster {
             members: BTreeMap::new(),
             channels: RefCell::default(),
@@ -137,6 +147,12 @@ impl Cluster {
             format!("--election-timeout={election_ms}"),
         ];
         flags.extend(self.settings.flags.iter().map(|&flag| flag.to_owned()));
+        flags.extend(
+            self.settings
+                .regions
+                .get(usize::from(number) - 1)
+                .map(|region| format!("--region={region}")),
+        );
         if let Some(engine) = &self.settings.engine {
             flags.push(format!("--engine={engine}"));
         } else if cfg!(feature = "rocksdb") && number == 2 {
@@ -330,6 +346,24 @@ impl Cluster {
         });
         let listed: Vec<u16> = self.members.keys().copied().chain([number]).collect();
         self.prepare(number, &listed, "existing");
+    }
+
+    /// Adds a standby with `metastorectl`, and starts it.
+    pub(crate) fn add_standby(&mut self, number: u16) {
+        let add = format!("member add m{number} --standby --peer-urls={}", self.peer_url(number));
+        // A new cluster activates the format level a moment after its startup.
+        until("the addition of a standby", async || match self.ctl(self.serving()[0], &add) {
+            Ok(text) => text.contains("added as standby").then_some(()),
+            Err(error) => error.contains("Peer URLs already exists").then_some(()),
+        });
+        let listed: Vec<u16> = self.members.keys().copied().chain([number]).collect();
+        self.prepare(number, &listed, "existing");
+        self.start_again(&[number]);
+        self.publish_endpoints();
+    }
+
+    pub(crate) fn client_address(&self, number: u16) -> SocketAddr {
+        self.members[&number].client
     }
 
     /// Adds a member and starts it. A learner becomes a voter as soon as it can.

@@ -164,7 +164,9 @@ fn is_for_cluster(path: &str) -> bool {
         "Downgrade",
         "UpgradeFinalize",
     ];
-    path.contains("/Keyspace") || methods.iter().any(|method| path.ends_with(method))
+    path.contains("/Keyspace")
+        || path.contains(".Regions/")
+        || methods.iter().any(|method| path.ends_with(method))
 }
 
 /// Sends one request of each method, with each header and token. Returns how many were served, and how many refused.

@@ -133,6 +133,7 @@ pub(super) fn requests(path: &str) -> Option<Vec<Case>> {
         "v3electionpb.Election" => elections(method),
         "metastore.v1.Batch" => batches(method),
         "metastore.v1.Keyspaces" => keyspaces(method),
+        "metastore.v1.Regions" => regions(method),
         "metastore.v1.Upgrade" => upgrades(method),
         // Probes have no token.
         "grpc.health.v1.Health" => Some(Vec::new()),
@@ -326,6 +327,18 @@ fn auth(method: &str) -> Option<Vec<Case>> {
 /// An empty request names no keyspace, so it changes nothing.
 fn keyspaces(method: &str) -> Option<Vec<Case>> {
     method.starts_with("Keyspace").then(|| vec![harmless((), [Need::Root])])
+}
+
+fn regions(method: &str) -> Option<Vec<Case>> {
+    let standby =
+        pb::MemberAddRequest { peer_ur_ls: vec!["http://127.0.0.1:1".into()], is_learner: false };
+    Some(match method {
+        "RegionStatus" => vec![harmless((), [Need::User])],
+        // No region is preferred, the member 0 does not exist, and the cluster has a leader.
+        "RegionPrefer" | "MemberDemote" | "Recover" => vec![harmless((), [Need::Root])],
+        "StandbyAdd" => vec![forbidden(standby, [Need::Root])],
+        _ => return None,
+    })
 }
 
 fn upgrades(method: &str) -> Option<Vec<Case>> {
