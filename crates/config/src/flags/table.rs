@@ -32,6 +32,8 @@ pub(super) const OWN_GROUPS: &[&[Flag]] = &[STORAGE, BACKUPS, LIMITS, LIMIT_OVER
 
 /// The flags in other groups that etcd does not have.
 pub(super) const OWN_FLAGS: &[&str] = &[
+    "region",
+    "rejoin",
     "cert-expiry-warning",
     "client-cert-allowed-cn",
     "client-threads",
