@@ -30,12 +30,20 @@ pub enum RecoverError {
     NotTrusted,
     #[error("the revisions to skip must be between 1 and {BUMP_MAX}")]
     Bump,
-    #[error(transparent)]
-    NotRecoverable(#[from] NotRecoverable),
+    #[error("{why}{}", earlier_recovery(*.epoch))]
+    NotRecoverable { why: NotRecoverable, epoch: u64 },
     #[error("the members or their logs have changed since the plan: run the command again")]
     PlanChanged,
     #[error(transparent)]
     Failed(#[from] RecoveryFailed),
+}
+
+/// For an operator who repeats a command that was interrupted.
+fn earlier_recovery(epoch: u64) -> String {
+    match epoch {
+        0 => String::new(),
+        _ => format!(" (an earlier recovery has begun epoch {epoch})"),
+    }
 }
 
 impl From<EtcdError> for RecoverError {
@@ -86,7 +94,10 @@ impl Api {
             is_leaving: it.position.is_leaving || it.is_corrupt,
             ..it.position.clone()
         });
-        let recovery = Recovery { bump, ..plan(&positions.collect::<Vec<_>>())? };
+        let epoch = responses.values().map(|it| it.position.epoch).max().unwrap_or(0);
+        let planned = plan(&positions.collect::<Vec<_>>());
+        let planned = planned.map_err(|why| RecoverError::NotRecoverable { why, epoch })?;
+        let recovery = Recovery { bump, ..planned };
         let response = own_pb::RecoverResponse {
             is_done: is_confirmed,
             ..self.describe_plan(&recovery, &responses)

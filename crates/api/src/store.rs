@@ -234,7 +234,8 @@ impl AuthorizedStore {
 
     /// Asks all members for their progress.
     pub(super) async fn survey(&self, request: &Authorized<Survey>) -> recovery::Survey {
-        recovery::survey(self.member_for(request)).await
+        let is_for_recovery = matches!(request.request(), Survey::Recover { .. });
+        recovery::survey(self.member_for(request), is_for_recovery).await
     }
 
     /// The recovery goes on if the client leaves.

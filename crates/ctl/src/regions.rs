@@ -16,7 +16,7 @@ use crate::failure::Failure;
 use crate::output::{Format, Output, Table, print_line, shown};
 
 /// A member waits for the others, of which some may be lost. `--command-timeout` can allow more.
-const SURVEY_TIMEOUT_MIN: Duration = Duration::from_secs(10);
+pub(crate) const SURVEY_TIMEOUT_MIN: Duration = Duration::from_secs(10);
 
 impl Context {
     pub(crate) fn waiting_at_least(&self, timeout: Duration) -> Context {

@@ -112,7 +112,14 @@ fn probes(api: &Arc<Api>) -> Router<Arc<Api>> {
 /// limit, because the end of a connection goes unnoticed while the body is unread.
 async fn after_start(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
     match api.until_ready_or_timeout().await {
-        Ok(()) => next.run(request).await,
+        Ok(()) => {
+            // Taken first: the data that the request reads is not older.
+            let data_age =
+                api.data_age_header().map(|age| (api::header_names::DATA_AGE.clone(), age));
+            let mut response = next.run(request).await;
+            response.headers_mut().extend(data_age);
+            response
+        }
         Err(error) => keyspace_api::refuse(error),
     }
 }

@@ -28,10 +28,11 @@ pub enum RecoveryFailed {
     NotConfirmed,
 }
 
-pub async fn survey(handle: &MemberHandle) -> Survey {
+/// The survey for a recovery never waits for those of other callers.
+pub async fn survey(handle: &MemberHandle, is_for_recovery: bool) -> Survey {
     // Each round opens a connection to every member, so clients must not start any number of them.
-    static ROUNDS: Semaphore = Semaphore::const_new(4);
-    let _permit = ROUNDS.acquire().await.expect("it is never closed");
+    static ROUNDS: [Semaphore; 2] = [const { Semaphore::const_new(4) }; 2];
+    let _permit = ROUNDS[usize::from(is_for_recovery)].acquire().await.expect("it is never closed");
     let members = handle.peers.others().into_iter().chain([handle.member_id()]);
     let responses = members.map(async |member| {
         let progress = progress_of(handle, member).await;

@@ -5,15 +5,16 @@
 //! there is none ──────────────────────────────────────────────────────────┘
 //! ```
 //!
-//! Any other data directory starts as usual, so the flag may stay. Each step can be repeated after a crash.
+//! Any other data directory starts as usual, once one of the URLs has responded. Each step can be repeated after a crash.
 
 use std::sync::Arc;
 
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use config::Config;
 use node::identity::{Starting, Superseded, check_join};
 use state::FormatLevel;
 use state::members::Member;
+use state::recovery::Recovery;
 use storage::data_dir::{DataDir, Stamp};
 use storage::encryption::MasterKeys;
 use tokio::runtime::Builder;
@@ -43,15 +44,24 @@ fn find_proof(config: &Config, stamp: &Stamp) -> Result<Option<Superseded>> {
     let dialer = Dialer::new(config)?;
     Builder::new_current_thread().enable_all().build()?.block_on(async {
         let mut answers = members::ask(&dialer, config.rejoin.clone(), 2 * config.raft.election);
+        let mut has_response = false;
         while let Some(received) = answers.recv().await {
+            has_response = true;
             let loss = received.report.recoveries.loss_of(stamp.member);
-            if let Some(recovery) = loss.filter(|_| received.report.cluster == stamp.cluster) {
+            let is_proof = |loss: &&Recovery| loss.is_confirmed && received.report.cluster == stamp.cluster;
+            if let Some(recovery) = loss.filter(is_proof) {
                 return Ok(Some(Superseded {
                     member: stamp.member,
                     recovery: Arc::new(recovery.clone()),
                 }));
             }
         }
+        // With its old data, this member could bring the earlier epoch back to life.
+        ensure!(
+            has_response,
+            "no member responds at the URLs of --rejoin: start this one again when they can be reached, or without the flag if it \
+             has rejoined already"
+        );
         Ok(None)
     })
 }

@@ -49,7 +49,9 @@ pub(super) fn run(arguments: &Arguments) -> Result<String> {
     if problems.is_empty() {
         return Ok(text + "No file is damaged.\n");
     }
-    bail!("{}\n{text}{ADVICE}", problems.join("\n"))
+    // Its data may be the only copy of lost writes, and the reason above has the remedy.
+    let advice = if member.data_dir.superseded_by()?.is_some() { "" } else { ADVICE };
+    bail!("{}\n{text}{advice}", problems.join("\n"))
 }
 
 /// Returns the last entry that the state contains.

@@ -1,6 +1,6 @@
 //! `recover`: shows the plan of a member for a new quorum, asks, and lets the member carry it out.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use clap::Args;
 use metastore_proto::metastore::v1::{RecoverRequest, RecoverResponse, RegionMember};
@@ -37,11 +37,12 @@ impl Recover {
             bump_revision: self.bump_revision,
             ..RecoverRequest::default()
         };
+        let asked = SystemTime::now();
         let (endpoint, mut plan) =
             first_response(&context, async |cluster| cluster.recover(request.clone()).await)
                 .await?;
         if output.format != Format::Json {
-            print_plan(&plan)?;
+            print_plan(&plan, asked)?;
         }
         if !self.dry_run {
             // Unlike other commands, this one does not take a script for granted.
@@ -59,7 +60,7 @@ impl Recover {
     }
 }
 
-fn print_plan(plan: &RecoverResponse) -> Result<(), Failure> {
+fn print_plan(plan: &RecoverResponse, asked: SystemTime) -> Result<(), Failure> {
     let row = |member: &RegionMember| {
         let fate = match (member.id == plan.source, plan.survivors.contains(&member.id)) {
             (true, _) => "voter, has the most",
@@ -82,14 +83,15 @@ fn print_plan(plan: &RecoverResponse) -> Result<(), Failure> {
     let table =
         Table { columns, rows: regions::sorted(&plan.members).into_iter().map(row).collect() };
     let sentences = [
-        possible_loss(plan),
+        possible_loss(plan, asked),
         format!("Revisions jump by {}, watches end as compacted, and leases get their whole TTL.", plan.bump_revision),
         "Keep clients away from the removed members: they serve on while they cannot reach the others.".to_owned(),
     ];
     print_report(&table, &sentences, &plan.warnings)
 }
 
-fn possible_loss(plan: &RecoverResponse) -> String {
+/// The source has measured the age of its data after `asked`, so the time that is printed is never too late.
+fn possible_loss(plan: &RecoverResponse, asked: SystemTime) -> String {
     let source = plan.members.iter().find(|member| member.id == plan.source);
     let Some((name, progress)) =
         source.and_then(|source| Some((regions::name(source), source.progress.as_ref()?)))
@@ -100,7 +102,12 @@ fn possible_loss(plan: &RecoverResponse) -> String {
         );
     };
     let time = match (progress.lag_ms, progress.leaderless_ms) {
-        (Some(ms), _) => format!("It has every write that is older than {}.", regions::seconds(ms)),
+        (Some(ms), _) => {
+            let time =
+                asked.checked_sub(Duration::from_millis(ms)).unwrap_or(SystemTime::UNIX_EPOCH);
+            let time = humantime::format_rfc3339_seconds(time.max(SystemTime::UNIX_EPOCH));
+            format!("It has every write before {time}.")
+        }
         (None, Some(ms)) => format!("It last heard a leader {} ago.", regions::seconds(ms)),
         (None, None) => "It has heard no leader since its startup.".to_owned(),
     };

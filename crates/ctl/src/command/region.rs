@@ -20,7 +20,7 @@ pub(crate) enum Region {
     Status,
     /// Keeps the leadership in a region, whenever a healthy voter is there.
     Prefer {
-        #[arg(value_name = "REGION", required_unless_present = "none")]
+        #[arg(value_name = "REGION", required_unless_present = "none", value_parser = clap::builder::NonEmptyStringValueParser::new())]
         region: Option<String>,
         /// Prefer no region.
         #[arg(long, conflicts_with = "region")]

@@ -49,6 +49,8 @@ pub(crate) const PEER_RECONNECT_DOWN_MAX: Duration = Duration::from_millis(100);
 
 /// How often another member is asked for its report. Each request also measures the round trip, and the alert on it needs dozens of samples in five minutes.
 const PEER_ROUND_TRIP_INTERVAL: Duration = Duration::from_secs(5);
+/// The same on a new connection, until its round trip is known.
+const FIRST_ROUND_TRIPS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Both connections to a member. Dropping it closes them.
 pub(super) struct Link {
@@ -139,7 +141,7 @@ impl Link {
     }
 
     pub(super) fn round_trip(&self) -> Option<Duration> {
-        self.control.lock().round_trips.shortest()
+        self.control.lock().round_trips.confirmed()
     }
 
     pub(super) fn set_remote(&self, is_remote: bool) {
@@ -297,7 +299,10 @@ impl LaneTask {
                 if let Some(report) = received.and_then(|it| it.of(peers.0.cluster, to)) {
                     peers.take_report(to, &report);
                 }
-                tokio::time::sleep(PEER_ROUND_TRIP_INTERVAL).await;
+                let is_known = state.lock().round_trips.confirmed().is_some();
+                let pause =
+                    if is_known { PEER_ROUND_TRIP_INTERVAL } else { FIRST_ROUND_TRIPS_INTERVAL };
+                tokio::time::sleep(pause).await;
             }
         })
     }

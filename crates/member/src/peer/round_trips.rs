@@ -21,13 +21,9 @@ impl RoundTrips {
         self.0.truncate(SAMPLES_KEPT);
     }
 
-    pub(super) fn shortest(&self) -> Option<Duration> {
-        self.0.iter().min().copied()
-    }
-
-    /// The same, once there are enough samples to warn about it.
+    /// `None` until there are enough samples: the first may include the startup of the other member.
     pub(super) fn confirmed(&self) -> Option<Duration> {
-        self.shortest().filter(|_| self.0.len() == SAMPLES_KEPT)
+        self.0.iter().min().copied().filter(|_| self.0.len() == SAMPLES_KEPT)
     }
 }
 

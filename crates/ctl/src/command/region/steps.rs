@@ -34,6 +34,15 @@ impl fmt::Display for Step {
     }
 }
 
+/// A warning, if the switch leaves fewer voters than the other regions have now.
+pub(super) fn fewer_voters(status: &RegionStatusResponse, region: &str) -> Option<String> {
+    let (inside, outside): (Vec<&RegionMember>, Vec<_>) =
+        status.members.iter().partition(|member| member.region == region);
+    let after = inside.iter().filter(|member| member.role() != Role::Learner).count();
+    let before = outside.iter().filter(|member| member.role() == Role::Voter).count();
+    (after < before).then(|| format!("The number of voters falls from {before} to {after}."))
+}
+
 /// What is left to do.
 pub(super) fn remaining(status: &RegionStatusResponse, region: &str) -> Result<Vec<Step>, Failure> {
     let members =
@@ -101,6 +110,22 @@ mod tests {
         assert_eq!(steps("e1 e2? w3 W4 X5", 1, "e").as_deref(), Ok(all));
         assert_eq!(steps("e1 E2 w3 w4", 3, "w").as_deref(), Ok("make e1 a standby"));
         assert_eq!(steps("E1 E2 w3 w4", 3, "w").as_deref(), Ok(""));
+    }
+
+    #[test]
+    fn fewer_voters_are_a_warning() {
+        let member = |(region, role): (&str, Role)| RegionMember {
+            region: region.to_owned(),
+            role: role.into(),
+            ..RegionMember::default()
+        };
+        let members =
+            [("e", Role::Voter), ("e", Role::Voter), ("w", Role::Standby), ("w", Role::Learner)];
+        let status =
+            RegionStatusResponse { members: members.map(member).into(), ..Default::default() };
+        let warning = fewer_voters(&status, "w");
+        assert_eq!(warning.as_deref(), Some("The number of voters falls from 2 to 1."));
+        assert_eq!(fewer_voters(&status, "e"), None);
     }
 
     #[test]

@@ -7,10 +7,11 @@ use metastore_proto::etcdserverpb as pb;
 use metastore_proto::metastore::v1::RegionStatusResponse;
 use serde_json::json;
 
-use super::steps::{Step, remaining};
+use super::steps::{Step, fewer_voters, remaining};
 use crate::cluster::{Cluster, Context};
 use crate::failure::Failure;
 use crate::output::{Format, Output, print_line, say};
+use crate::regions::{SURVEY_TIMEOUT_MIN, first_response};
 
 /// A standby that lags by more is not promoted yet: writes would wait for it.
 const LAG_MS_MAX: u64 = 1000;
@@ -35,9 +36,21 @@ pub(crate) struct Switch {
 
 impl Switch {
     pub(super) async fn run(self, context: &Context, output: Output) -> Result<(), Failure> {
-        let cluster = context.connect().await?;
-        let status = current_status(&cluster).await?;
+        let (endpoint, status) =
+            first_response(context, current_status).await.map_err(|failure| {
+                match failure.is_temporary() {
+                    true => failure.advise(
+                        "A switch needs a quorum. If that is lost for good, see `recover`.",
+                    ),
+                    false => failure,
+                }
+            })?;
+        // One member serves all steps: another endpoint may hang, or be behind.
+        let cluster = context.waiting_at_least(SURVEY_TIMEOUT_MIN).unchecked(&endpoint)?;
         let planned = remaining(&status, &self.region)?;
+        if let Some(warning) = fewer_voters(&status, &self.region) {
+            say(format_args!("Warning: {warning}"));
+        }
         let is_json = output.format == Format::Json;
         let (steps, status) = if self.dry_run || planned.is_empty() {
             planned
@@ -123,14 +136,7 @@ impl From<Failure> for Obstacle {
 
 /// The status of a member that has every change so far.
 async fn current_status(cluster: &Cluster) -> Result<RegionStatusResponse, Failure> {
-    cluster.call(pb::MemberListRequest { linearizable: true }).await.map_err(|failure| {
-        match failure.is_temporary() {
-            true => {
-                failure.advise("A switch needs a quorum. If that is lost for good, see `recover`.")
-            }
-            false => failure,
-        }
-    })?;
+    cluster.call(pb::MemberListRequest { linearizable: true }).await?;
     cluster.region_status(None).await
 }
 

@@ -1,11 +1,14 @@
 //! `metastorectl recover`, and what becomes of the clients, the backups and the members that were lost.
 
+use std::process::Stdio;
+
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::watch_client::WatchClient;
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
 use testkit::network::Fault;
-use testkit::programs::{metastore, metastorectl};
+use testkit::ports::PortBlock;
+use testkit::programs::{bare, metastore, metastorectl};
 use testkit::{Authority, Setup};
 use tokio_stream::StreamExt as _;
 use tonic::Streaming;
@@ -118,6 +121,8 @@ fn a_standby_region_takes_over_and_the_old_one_returns_with_its_lost_writes() {
     }
     cluster.spawn(1);
     assert_eq!(cluster.member(1).wait_for_end(), Some(1), "it stays stopped");
+    let checked = offline(&cluster, "check --data-dir m1").expect_err("it cannot start");
+    assert!(checked.contains("--rejoin") && !checked.contains("add it again"), "{checked}");
 
     let rejoin = format!("--rejoin={}", cluster.peer_url(3));
     cluster.member(1).add_flag(&rejoin);
@@ -245,7 +250,14 @@ fn a_log_in_its_own_directory_is_set_aside_with_the_data() {
             .is_err_and(|error| error.contains("knows of no recovery"))
     );
     cluster.eventually(2, "recover --yes", "is recovered");
+    cluster.fails(2, "recover --yes", "an earlier recovery has begun epoch 1");
     cluster.network().heal();
+
+    let nobody = PortBlock::of(1);
+    cluster.member(1).add_flag(format!("--rejoin=http://{}", nobody.address(0)));
+    cluster.spawn(1);
+    assert_eq!(cluster.member(1).wait_for_end(), Some(1), "it must not serve its old data");
+    assert!(cluster.member(1).log().contains("no member responds at the URLs of --rejoin"));
 
     // The network carries only the connections of members, so this one uses the port behind it.
     let rejoin = format!("--rejoin=http://127.0.0.1:{}", cluster.member(2).peer_port);
@@ -258,4 +270,24 @@ fn a_log_in_its_own_directory_is_set_aside_with_the_data() {
     let command = line.split('`').nth(1).expect("a command").trim_start_matches("metastore ");
     assert!(offline(&cluster, command).expect("the data is kept").contains(r#""key":"lost""#));
     assert_eq!(cluster.ok(1, "get lost"), "");
+}
+
+#[test]
+fn requests_for_the_status_do_not_delay_a_recovery() {
+    let mut cluster = Cluster::with_standbys(Settings::quick(), &["east", "west"]);
+    cluster.member(1).pause();
+    cluster.eventually(2, "recover --dry-run", "It has every write before 2");
+    let mut status = bare(metastorectl(), cluster.folder());
+    let endpoint = format!("--endpoints={}", cluster.client_address(2));
+    status.args([&endpoint, "--command-timeout=100s", "region", "status"]);
+    // Four run at a time, for two seconds each.
+    let mut waiting: Vec<_> =
+        (0..60).map(|_| status.stdout(Stdio::null()).spawn().expect("it starts")).collect();
+    waiting[0].wait().expect("it ends");
+    let planned = cluster.ctl(2, "recover --dry-run");
+    let is_one_waiting = waiting.iter_mut().any(|it| it.try_wait().expect("a child").is_none());
+    for mut child in waiting {
+        child.kill().and_then(|()| child.wait()).expect("it ends");
+    }
+    assert!(planned.is_ok() && is_one_waiting, "{planned:?}");
 }

@@ -1,5 +1,6 @@
 //! Standbys, the preferred region, long links and planned switches.
 
+use std::net::TcpListener;
 use std::time::Duration;
 
 use metastore_proto::etcdserverpb as pb;
@@ -57,6 +58,8 @@ fn standbys_serve_everything_and_old_data_while_they_are_cut_off() {
     assert!(data_age(&cluster, 2).is_some_and(|age| age.parse::<u64>().expect("a number") > 1500));
     assert_eq!(cluster.ok(2, "get a --consistency=s"), "a\n1\n");
     cluster.fails(2, "get a --command-timeout=500ms", "Error");
+    let rest = http1::try_send(port, "GET /kv/a?serializable", "", "").expect("a response").head;
+    assert!(rest.to_lowercase().contains("x-metastore-data-age-ms: "), "{rest}");
     let status = cluster.eventually(2, "region status", "The cluster has no quorum");
     assert!(status.contains("no response") && !status.contains("leader"), "{status}");
     cluster.member(2).stop();
@@ -76,6 +79,10 @@ fn a_switch_loses_nothing_and_continues_after_an_interruption() {
     let before = cluster.roles(1);
     let planned = cluster.ok(4, "region switch west --dry-run");
     assert_eq!(planned.lines().filter(|line| line.starts_with("would ")).count(), 8, "{planned}");
+    assert!(!planned.contains("number of voters"), "{planned}");
+    let hanging = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = hanging.local_addr().expect("an address");
+    cluster.ok(4, &format!("--endpoints={address} region switch west --dry-run"));
     cluster.fails(4, "region switch wset", "has no voter and no standby");
     assert_eq!(cluster.roles(1), before);
 
