@@ -62,6 +62,6 @@ conformance: ## runs etcd's own end-to-end tests, and compares the results with 
 fmt: ## formats all sources
 	@cargo fmt --all
 
-lint: ## format, clippy, documentation, shellcheck and tidy
+lint: ## format, clippy, documentation, shellcheck, eslint, tsc and tidy
 	@scripts/prepare lint
 	@scripts/with-ccache cargo xtask lint

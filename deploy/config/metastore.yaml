@@ -17,7 +17,7 @@
 #region: ""
 
 # Peer URLs of running members, with commas. If the cluster was recovered without this member, it
-# keeps its old data aside and returns as a standby.
+# keeps its old data aside and returns as a standby. Remove the flag afterwards.
 #rejoin: ""
 
 # Directory of all files of the member.
@@ -293,6 +293,10 @@
 # Serve keys under /kv/ and the other paths of the REST API. auto: unless the member has users or
 # requires client certificates.
 #enable-rest: "auto"
+
+# Serve the web console under /ui. auto: where the REST API is served. read-only: on, without
+# changes.
+#enable-console: "auto"
 
 # --- Clustering ------------------------------------------------------------
 

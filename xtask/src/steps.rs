@@ -24,7 +24,7 @@ pub(crate) fn tidy(root: &Path) -> anyhow::Result<bool> {
     Ok(report.violations.is_empty())
 }
 
-/// Runs format, clippy, documentation, shellcheck and tidy. It does not stop after an error, so that one run shows all.
+/// Runs format, clippy, documentation, shellcheck, eslint, tsc and tidy. It does not stop after an error, so that one run shows all.
 pub(crate) fn lint(root: &Path) -> anyhow::Result<bool> {
     let mut passed = true;
     for (arguments, variables) in LINTS {
@@ -33,6 +33,8 @@ pub(crate) fn lint(root: &Path) -> anyhow::Result<bool> {
         passed &= timed(&format!("cargo {}", arguments.join(" ")), || succeeds(command))?;
     }
     passed &= timed("shellcheck", || succeeds(Command::new(root.join("scripts/lint-shell"))))?;
+    let scripts = Command::new(root.join("crates/console/browser/lint"));
+    passed &= timed("eslint and tsc", || succeeds(scripts))?;
     passed &= timed("tidy", || tidy(root))?;
     say(if passed { "lint: passed" } else { "lint: FAILED" })?;
     Ok(passed)

@@ -24,7 +24,7 @@ const WITHOUT_ROCKSDB: &[&str] = &["--workspace", "--locked", "process::engines:
 /// Most doctests wait for a member.
 const DOCTEST_THREADS: &str = "--test-threads=8";
 
-/// The scripts that put etcd, its tests, the client programs, an older release and Kubernetes' API server into the user's cache.
+/// The scripts that put etcd, its tests, the client programs, Playwright, an older release and Kubernetes' API server into the user's cache.
 const REFERENCE_BUILDS: &[&[&str]] = &[
     &["compat/build"],
     &["compat/conformance/build"],
@@ -33,6 +33,7 @@ const REFERENCE_BUILDS: &[&[&str]] = &[
     &["compat/clients/build", "node"],
     &["compat/clients/build", "python"],
     &["compat/clients/build", "rust"],
+    &["crates/console/browser/install"],
     &["scripts/build-release", "ca0a8d4"],
     &["scripts/install-kube-apiserver"],
 ];

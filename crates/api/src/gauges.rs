@@ -12,6 +12,7 @@ use state::outcome::AlarmMember;
 use state::view::Published;
 use telemetry::metrics::METRICS;
 use telemetry::prefixes::PrefixCount;
+use telemetry::recent_slow::{self, RecentCall};
 
 use super::{Api, Caller};
 
@@ -56,8 +57,16 @@ fn id(label: &'static str, id: u64) -> (&'static str, String) {
 impl Api {
     /// The prefixes with the most requests, if the caller may read all keys. Neither waits nor counts as a request.
     pub fn prefixes(&self, caller: &Caller) -> Vec<PrefixCount> {
-        match self.may_read_all(caller) {
+        match self.tenancy.is_none() && self.may_read_all(caller) {
             true => METRICS.prefixes.highest(self.config().diagnosis.prefixes),
+            false => Vec::new(),
+        }
+    }
+
+    /// The last slow calls in the keyspace of the caller, if it may read all keys.
+    pub fn slow_calls(&self, caller: &Caller) -> Vec<RecentCall> {
+        match self.may_read_all(caller) {
+            true => recent_slow::of(caller.notes.tenant()),
             false => Vec::new(),
         }
     }

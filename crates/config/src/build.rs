@@ -17,9 +17,9 @@ use super::numbers::{Bounds, bounded, bounded_size, clamped, nonzero, positive};
 use super::settings::Settings;
 use super::urls::Url;
 use super::{
-    AutoCompaction, Comparisons, Config, Diagnosis, Engine, Keepalive, Limits, Listeners, Loaded,
-    LogFiles, MemoryLimits, RECOMMENDED_REQUEST_BYTES, REQUEST_BYTES_MAX, RaftTiming, RestAccess,
-    SnapshotFormat, Threads, Timeouts,
+    AutoCompaction, Comparisons, Config, ConsoleAccess, Diagnosis, Engine, Keepalive, Limits,
+    Listeners, Loaded, LogFiles, MemoryLimits, RECOMMENDED_REQUEST_BYTES, REQUEST_BYTES_MAX,
+    RaftTiming, RestAccess, SnapshotFormat, Threads, Timeouts,
 };
 use super::{audit, auth, backup, compaction, default_host, listeners, logging};
 use super::{tls, traces};
@@ -139,6 +139,7 @@ fn build(mut settings: Settings) -> Result<Loaded, InvalidConfig> {
         },
         json_gateway: settings.switch("enable-grpc-gateway"),
         rest: rest(&settings),
+        console: console(&settings),
         cors: settings.texts("cors").to_vec(),
         host_names: settings.texts("host-whitelist").to_vec(),
         share_ports: settings.switch("socket-reuse-port"),
@@ -200,6 +201,15 @@ fn rest(settings: &Settings) -> RestAccess {
         "off" => RestAccess::Off,
         // The flag accepts no other word.
         _ => RestAccess::Auto,
+    }
+}
+
+fn console(settings: &Settings) -> ConsoleAccess {
+    match settings.text("enable-console") {
+        "on" => ConsoleAccess::On,
+        "read-only" => ConsoleAccess::ReadOnly,
+        "off" => ConsoleAccess::Off,
+        _ => ConsoleAccess::Auto,
     }
 }
 

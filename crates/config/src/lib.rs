@@ -197,6 +197,7 @@ pub struct Config {
     pub json_gateway: bool,
     /// Whether the REST API is served.
     pub rest: RestAccess,
+    pub console: ConsoleAccess,
     /// Allowed origins of web pages, or `*` for all.
     pub cors: Vec<String>,
     /// Names by which HTTP requests without TLS may address this member, or `*` for all.
@@ -248,6 +249,16 @@ pub enum RestAccess {
     /// Everybody, unless the member has users or requires client certificates.
     Auto,
     On,
+    Off,
+}
+
+/// Who is served by the web console.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ConsoleAccess {
+    /// Those whom the REST API serves.
+    Auto,
+    On,
+    ReadOnly,
     Off,
 }
 

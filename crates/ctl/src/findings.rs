@@ -7,54 +7,12 @@
 use std::time::{Duration, Instant};
 
 use interop::duration;
+use interop::findings::{CALL_SECONDS, Finding, Findings, SLOW_DISK};
+use interop::metrics::Metrics;
 use metastore_proto::etcdserverpb as pb;
 
 use crate::cluster::Context;
 use crate::failure::{Failure, advice};
-use crate::metrics::{Metrics, label};
-
-/// The histograms of disks and calls.
-pub(crate) const SYNCS: &str = "etcd_disk_wal_fsync_duration_seconds";
-pub(crate) const CALLS: &str = "grpc_server_handling_seconds";
-/// Streams last as long as their clients want.
-pub(crate) const SINGLE_CALLS: &str = "grpc_type=\"unary\"";
-
-/// The time in which 99 of 100 syncs and calls should end.
-const SYNC_SECONDS: f64 = 0.1;
-const CALL_SECONDS: f64 = 0.1;
-/// Calls that hash a password, which must take long.
-const SLOW_ON_PURPOSE: [&str; 3] = ["Authenticate", "UserAdd", "UserChangePassword"];
-/// The share of the quota above which there is little space left.
-const QUOTA_SHARE: f64 = 0.8;
-/// Entries that a member may be behind.
-const LAG_ENTRIES: u64 = 1000;
-const LEADERS_PER_HOUR: f64 = 3.0;
-
-const SLOW_DISK: &str = "docs/operations/slow-disk.md";
-
-/// Codes that mean trouble, and where to look.
-const CODES: [(&str, &str); 7] = [
-    ("PermissionDenied", "`who-can read KEY` shows who may."),
-    ("Unauthenticated", "The logins have expired, or the clients have none."),
-    (
-        "ResourceExhausted",
-        "There is no space, or a limit is reached: docs/operations/monitoring.md",
-    ),
-    ("Unavailable", "There was no leader, or the member was stopped: docs/repair.md#lost-quorum"),
-    (
-        "DeadlineExceeded",
-        "There was no leader, or the member is slow: docs/operations/slow-disk.md",
-    ),
-    ("Internal", "The log of the member says why."),
-    ("DataLoss", "The data of the member differs from that of the others: docs/repair.md"),
-];
-
-/// A reason for slow or failed requests.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Finding {
-    pub(crate) what: String,
-    pub(crate) advice: String,
-}
 
 /// What a member says about itself.
 pub(crate) struct Observed {
@@ -74,7 +32,9 @@ pub(crate) async fn observe(context: &Context, endpoint: &str) -> Observed {
         Ok::<_, Failure>((status, cluster.check_read().await.map(|()| started.elapsed())))
     };
     let (status, read, metrics) = match asking.await {
-        Ok((status, read)) => (Ok(status), read, Metrics::fetch(context, endpoint).await.ok()),
+        Ok((status, read)) => {
+            (Ok(status), read, crate::http::metrics(context, endpoint).await.ok())
+        }
         Err(failure) => (Err(failure.clone()), Err(failure), None),
     };
     Observed { endpoint: endpoint.to_owned(), status, read, metrics }
@@ -88,146 +48,53 @@ pub(crate) fn find(members: &[Observed]) -> Vec<Finding> {
     for member in members {
         findings.member = &member.endpoint;
         match &member.status {
-            Err(failure) => findings.of_failure(failure),
+            Err(failure) => of_failure(&mut findings, failure),
             Ok(status) => {
-                findings.of_status(status, newest_index);
-                findings.of_read(&member.read);
+                of_status(&mut findings, status, newest_index);
+                of_read(&mut findings, &member.read);
             }
         }
         if let Some(metrics) = &member.metrics {
-            findings.of_times(metrics);
-            findings.of_refusals(metrics);
+            findings.of_metrics(metrics);
         }
     }
     findings.found
 }
 
-#[derive(Default)]
-struct Findings<'a> {
-    member: &'a str,
-    found: Vec<Finding>,
+/// Why a member does not tell its status.
+fn of_failure(findings: &mut Findings, failure: &Failure) {
+    let error = failure.message();
+    if let Some(advice) = advice::of(error).filter(|_| error.starts_with("etcdserver: ")) {
+        return findings.add(format_args!("refuses to answer: {error}"), advice);
+    }
+    let advice = failure.cause().and_then(advice::of_connection);
+    let advice = advice.unwrap_or("Start it, or replace it: docs/repair.md#replace-a-member");
+    let why = failure.cause().unwrap_or(error);
+    findings.add(format_args!("does not answer: {why}"), advice);
 }
 
-impl Findings<'_> {
-    fn add(&mut self, what: impl std::fmt::Display, advice: impl Into<String>) {
-        let what = format!("{} {what}", self.member);
-        self.found.push(Finding { what, advice: advice.into() });
+fn of_status(findings: &mut Findings, status: &pb::StatusResponse, newest_index: u64) {
+    for error in &status.errors {
+        let advice = advice::of(error).unwrap_or("The log of the member says more.");
+        findings.add(format_args!("reports {error:?}"), advice);
     }
+    findings.of_size(status.db_size, status.db_size_quota);
+    let waiting = status.raft_index.saturating_sub(status.raft_applied_index);
+    findings.of_lag(newest_index.saturating_sub(status.raft_index), waiting);
+}
 
-    /// Why a member does not tell its status.
-    fn of_failure(&mut self, failure: &Failure) {
-        let error = failure.message();
-        if let Some(advice) = advice::of(error).filter(|_| error.starts_with("etcdserver: ")) {
-            return self.add(format_args!("refuses to answer: {error}"), advice);
+fn of_read(findings: &mut Findings, read: &Result<Duration, Failure>) {
+    match read {
+        Err(failure) => {
+            let advice = advice::of(failure.message()).unwrap_or(SLOW_DISK);
+            findings.add(format_args!("cannot read: {}", failure.message()), advice);
         }
-        let advice = failure.cause().and_then(advice::of_connection);
-        let advice = advice.unwrap_or("Start it, or replace it: docs/repair.md#replace-a-member");
-        let why = failure.cause().unwrap_or(error);
-        self.add(format_args!("does not answer: {why}"), advice);
-    }
-
-    fn of_status(&mut self, status: &pb::StatusResponse, newest_index: u64) {
-        for error in &status.errors {
-            let advice = advice::of(error).unwrap_or("The log of the member says more.");
-            self.add(format_args!("reports {error:?}"), advice);
+        Ok(took) if took.as_secs_f64() > CALL_SECONDS => {
+            let took = duration::text(*took);
+            let what = format!("took {took} to read a key, which the leader has to confirm");
+            findings.add(what, "The network is slow, or the members lack processor time.");
         }
-        let share = status.db_size as f64 / status.db_size_quota.max(1) as f64;
-        if status.db_size_quota > 0 && share > QUOTA_SHARE {
-            let what = format!("uses {:.0} % of the space for its data", share * 100.0);
-            self.add(what, "Compact, or raise the quota: docs/operations/out-of-space.md");
-        }
-        let behind = newest_index.saturating_sub(status.raft_index);
-        if behind > LAG_ENTRIES {
-            let what = format!("is {behind} log entries behind the others");
-            self.add(what, "Look at its disk and its network: docs/operations/slow-disk.md");
-        }
-        let waiting = status.raft_index.saturating_sub(status.raft_applied_index);
-        if waiting > LAG_ENTRIES {
-            let what = format!("has {waiting} log entries that it has not applied yet");
-            self.add(what, "It needs more processor time, or fewer writes.");
-        }
-    }
-
-    fn of_read(&mut self, read: &Result<Duration, Failure>) {
-        match read {
-            Err(failure) => {
-                let advice = advice::of(failure.message()).unwrap_or(SLOW_DISK);
-                self.add(format_args!("cannot read: {}", failure.message()), advice);
-            }
-            Ok(took) if took.as_secs_f64() > CALL_SECONDS => {
-                let took = duration::text(*took);
-                let what = format!("took {took} to read a key, which the leader has to confirm");
-                self.add(what, "The network is slow, or the members lack processor time.");
-            }
-            Ok(_) => {}
-        }
-    }
-
-    fn of_times(&mut self, metrics: &Metrics) {
-        if let Some(seconds) = metrics.quantile(SYNCS, "", 0.99).filter(|time| *time > SYNC_SECONDS)
-        {
-            let what =
-                format!("has a slow disk: 99 of 100 syncs of the log end within {seconds:.2} s");
-            self.add(what, SLOW_DISK);
-        }
-        let started = format!("{CALLS}_count");
-        for (labels, count) in metrics.series(&started) {
-            if count == 0.0 || !labels.contains(SINGLE_CALLS) {
-                continue;
-            }
-            let Some(method) = label(labels, "grpc_method") else { continue };
-            if SLOW_ON_PURPOSE.contains(&method) {
-                continue;
-            }
-            let seconds = metrics.quantile(CALLS, &format!("grpc_method=\"{method}\""), 0.99);
-            if let Some(seconds) = seconds.filter(|seconds| *seconds > CALL_SECONDS) {
-                let what =
-                    format!("is slow: 99 of 100 calls of {method} end within {seconds:.2} s");
-                self.add(
-                    what,
-                    "Look for large requests: docs/operations/slow-disk.md#slow-requests",
-                );
-            }
-        }
-        let started = metrics.value("process_start_time_seconds");
-        let leaders = metrics.value("etcd_server_leader_changes_seen_total");
-        let Some((started, leaders)) = started.zip(leaders) else { return };
-        let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64();
-        let hours = ((now - started) / 3600.0).max(1.0);
-        if leaders / hours > LEADERS_PER_HOUR {
-            let what = format!("has seen {leaders} changes of the leader in {hours:.0} hours");
-            self.add(
-                what,
-                "During an election, requests wait: docs/operations/slow-disk.md#leader-changes",
-            );
-        }
-    }
-
-    fn of_refusals(&mut self, metrics: &Metrics) {
-        for (labels, count) in metrics.series("metastore_refused_total") {
-            if count > 0.0 {
-                let limit = label(labels, "limit").unwrap_or(labels);
-                let what = format!("has refused {count} requests or connections: {limit}");
-                self.add(what, "Send fewer, or raise the limit: docs/configuration.md");
-            }
-        }
-        for (code, advice) in CODES {
-            let code_label = format!("grpc_code=\"{code}\"");
-            for (labels, count) in metrics.series("grpc_server_handled_total") {
-                if count > 0.0 && labels.contains(&code_label) {
-                    let method = label(labels, "grpc_method").unwrap_or(labels);
-                    let what = format!(
-                        "has answered {count} calls of {method} with {code} since its start"
-                    );
-                    self.add(what, advice);
-                }
-            }
-        }
-        let files = metrics.value("os_fd_used").zip(metrics.value("os_fd_limit"));
-        if files.is_some_and(|(used, limit)| used > limit * 0.8) {
-            let what = "has few files left, which new connections need";
-            self.add(what, "Raise the limit: docs/operations/install.md#open-files");
-        }
+        Ok(_) => {}
     }
 }
 

@@ -9,6 +9,7 @@ use http_body_util::{BodyExt as _, Empty};
 use hyper::body::{Body, Bytes};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
+use interop::metrics::Metrics;
 use metastore_client::{Rpc, Source};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
@@ -19,6 +20,10 @@ use tonic::{Request, Response, Status};
 
 use crate::cluster::{Cluster, Context};
 use crate::failure::Failure;
+
+pub(crate) async fn metrics(context: &Context, endpoint: &str) -> Result<Metrics, Failure> {
+    Ok(Metrics::parse(&fetch(context, endpoint, "/metrics").await?))
+}
 
 /// The page at a path such as `/metrics` of one member. A failed health check is an answer as well.
 pub(crate) async fn fetch(

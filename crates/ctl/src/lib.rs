@@ -30,7 +30,6 @@ mod findings;
 mod http;
 mod input;
 mod key_range;
-mod metrics;
 mod options;
 mod output;
 mod regions;

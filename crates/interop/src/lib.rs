@@ -1,6 +1,8 @@
-//! Conventions that the server and the command line share with etcd's tools.
+//! Conventions that the server and the command line share with each other and with etcd's tools.
 
 pub mod duration;
+pub mod findings;
+pub mod metrics;
 mod prefix;
 mod size;
 pub mod srv;

@@ -262,8 +262,8 @@ fn listen(
     shutdown: &Shutdown,
 ) -> Result<Frontend> {
     let api = services.api();
-    let endpoints =
-        sockets.endpoints(api, services.clone(), Origins(config.cors.clone().into()), tls);
+    let origins = Origins(config.cors.clone().into());
+    let endpoints = sockets.endpoints(api, services.clone(), origins, tls, &shutdown.draining);
     let settings = ListenSettings::new(config, api.admission());
     Frontend::start(endpoints, shutdown, &settings).context("start to serve")
 }

@@ -29,6 +29,7 @@ pub mod low_priority;
 pub mod metrics;
 mod output;
 pub mod prefixes;
+pub mod recent_slow;
 mod repeats;
 pub mod rotation;
 pub mod shutdown;

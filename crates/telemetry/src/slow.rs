@@ -29,7 +29,7 @@ use time::OffsetDateTime;
 
 use super::metrics::METRICS;
 use super::stages::StageTime;
-use crate::line;
+use crate::{line, recent_slow};
 
 /// Bytes of a key that a warning shows.
 const KEY_BYTES_SHOWN: usize = 256;
@@ -128,6 +128,7 @@ pub struct SlowCall<'a> {
 
 /// Logs a unary call that took too long.
 pub fn unary(call: &SlowCall<'_>) {
+    recent_slow::note(call);
     let start = line::timestamp(OffsetDateTime::now_utc() - call.begun.elapsed());
     let stage = |name| {
         let stage = call.stages.iter().find(|stage| stage.stage == name);

@@ -25,8 +25,9 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("member", &["admission", "storage", "telemetry", "tls"], &["testkit"]),
     ("api", &["member"], &["testkit"]),
     ("frontend", &["api"], &["testkit"]),
+    ("console", &["api"], &[]),
     ("backup", &["api"], &[]),
-    ("metastore", &["backup", "ctl", "frontend"], &["testkit"]),
+    ("metastore", &["backup", "console", "ctl", "frontend"], &["testkit"]),
     // For development.
     ("state-model", &["state"], &[]),
     ("sim", &["node"], &[]),
@@ -81,6 +82,7 @@ const SERVER: &[&str] = &[
     "api",
     "backup",
     "config",
+    "console",
     "ctl",
     "frontend",
     "member",

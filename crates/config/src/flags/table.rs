@@ -52,7 +52,7 @@ pub(super) const OWN_FLAGS: &[&str] = &[
 const MEMBER: &[Flag] = &[
     works("name", Text, "default", "Name of this member, which selects its entry in --initial-cluster."),
     works("region", Text, "", "Region of this member: a site that can fail as a whole. Entries and snapshots for other regions are compressed."),
-    works("rejoin", Text, "", "Peer URLs of running members, with commas. If the cluster was recovered without this member, it keeps its old data aside and returns as a standby."),
+    works("rejoin", Text, "", "Peer URLs of running members, with commas. If the cluster was recovered without this member, it keeps its old data aside and returns as a standby. Remove the flag afterwards."),
     works("data-dir", Text, "${name}.etcd", "Directory of all files of the member."),
     works("wal-dir", Text, "", "Separate directory for the log. The data directory then has a link to it."),
     met("snapshot-count", Uint, "10000", "Not used: the log is limited in bytes, by --snapshot-log-bytes. A snapshot contains all data, and one after so many entries would slow down writes."),
@@ -161,6 +161,7 @@ const LIMIT_OVERRIDES: &[Flag] = &[
 #[rustfmt::skip]
 const REST: &[Flag] = &[
     works("enable-rest", Choice(&["auto", "on", "off"]), "auto", "Serve keys under /kv/ and the other paths of the REST API. auto: unless the member has users or requires client certificates."),
+    works("enable-console", Choice(&["auto", "on", "read-only", "off"]), "auto", "Serve the web console under /ui. auto: where the REST API is served. read-only: on, without changes."),
 ];
 
 #[rustfmt::skip]

@@ -5,11 +5,12 @@ use std::path::PathBuf;
 use clap::Args;
 use futures_util::future::join_all;
 use interop::duration;
+use interop::findings::Finding;
 use metastore_proto::etcdserverpb as pb;
 
 use crate::cluster::Context;
 use crate::failure::{Failure, advice};
-use crate::findings::{Finding, Observed, find, observe};
+use crate::findings::{Observed, find, observe};
 use crate::http;
 use crate::output::Text;
 use crate::output::json::{self, Named};

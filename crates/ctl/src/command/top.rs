@@ -17,17 +17,17 @@ use std::time::Duration;
 use clap::Args;
 use futures_util::future::join_all;
 use interop::duration;
+use interop::findings::{CALLS, SINGLE_CALLS, SYNCS};
+use interop::metrics::{Metrics, label};
 use metastore_proto::etcdserverpb as pb;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::watch::Watches;
 use crate::cluster::{Cluster, Context};
 use crate::failure::Failure;
-use crate::findings::{CALLS, SINGLE_CALLS, SYNCS};
 use crate::http;
 use crate::input::bytes;
 use crate::key_range::KeyRange;
-use crate::metrics::{Metrics, label};
 use crate::output::{Table, Text, shown, size};
 
 /// Moves to the first line of a terminal, and clears it.

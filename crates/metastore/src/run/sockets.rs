@@ -5,10 +5,12 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result};
 use api::Api;
 use config::{Config, ListenSocket, Schemes, Url};
+use console::Transport;
 use frontend::grpc::Services;
 use frontend::http::{self, HostNames, Origins};
 use frontend::listen::{Bound, Endpoint, Routes};
 use tls::ServerTls;
+use tokio_util::sync::CancellationToken;
 
 /// TLS of the listeners with `https://` and `unixs://`.
 pub(super) struct ListenerTls {
@@ -92,23 +94,28 @@ impl Sockets {
         services: Services,
         origins: Origins,
         tls: &ListenerTls,
+        stopping: &CancellationToken,
     ) -> Vec<Endpoint> {
         let full = http::router(Arc::clone(api), origins, Some(services.clone()));
-        let plain = |http| Routes { grpc: None, http };
-        // HTTP with listeners of its own is not served beside gRPC as well.
-        let beside_grpc = if self.http.is_empty() { full.clone() } else { http::nothing() };
-        let clients = Routes { grpc: Some(services), http: beside_grpc };
-        let kinds = [
-            (self.clients, clients, Some(api)),
-            (self.http, plain(full), Some(api)),
-            (self.monitoring, plain(http::monitoring(Arc::clone(api))), None),
-        ];
         let names = HostNames(api.config().host_names.clone().into());
-        let endpoints = kinds.into_iter().flat_map(|(sockets, routes, tenants)| {
-            let unprotected = Routes { http: names.protect(routes.http.clone()), ..routes.clone() };
+        let routes = |transport: Transport| {
+            // The console is outside of the CORS headers: no other page may read it.
+            let full = full.clone().merge(console::router(api, transport, stopping.clone()));
+            // HTTP with listeners of its own is not served beside gRPC as well.
+            let beside_grpc = if self.http.is_empty() { full.clone() } else { http::nothing() };
+            let monitoring = http::monitoring(Arc::clone(api));
+            let kinds = [(Some(services.clone()), beside_grpc), (None, full), (None, monitoring)];
+            kinds.map(|(grpc, http)| match transport {
+                Transport::Tls => Routes { grpc, http },
+                Transport::Plain => Routes { grpc, http: names.protect(http) },
+            })
+        };
+        let routes = routes(Transport::Tls).into_iter().zip(routes(Transport::Plain));
+        let kinds = [(self.clients, Some(api)), (self.http, Some(api)), (self.monitoring, None)];
+        let endpoints = kinds.into_iter().zip(routes).flat_map(|((sockets, tenants), routes)| {
             sockets.into_iter().map(move |socket| Endpoint {
                 tenants: tenants.cloned(),
-                ..socket.endpoint(&routes, &unprotected, &tls.clients)
+                ..socket.endpoint(&routes.0, &routes.1, &tls.clients)
             })
         });
         endpoints.collect()

@@ -11,6 +11,7 @@
 //! | [`conformance`] | etcd's own end-to-end tests |
 //! | [`clients`] | client libraries in other languages |
 //! | [`ctl`] | the command line |
+//! | [`console`] | the web pages, in a browser |
 //! | [`measures`] | the benchmarks, with little data |
 //!
 //! With `--workspace`, cargo builds the programs first:
@@ -24,6 +25,7 @@ mod clients;
 mod cluster;
 mod compat;
 mod conformance;
+mod console;
 mod crash;
 mod ctl;
 mod differential;

@@ -11,7 +11,6 @@ use super::Load;
 use crate::cluster::Context;
 use crate::command::load::{Answers, Cleanup, Run, random_key, report_errors, send_all};
 use crate::failure::Failure;
-use crate::metrics::Metrics;
 use crate::output::{Progress, Text, print_line};
 
 const KEY_BYTES: usize = 512;
@@ -58,7 +57,7 @@ impl Datascale {
 async fn memory_bytes(context: &Context, moment: &str) -> Result<f64, Failure> {
     const NAME: &str = "process_resident_memory_bytes";
     let endpoint = context.options.endpoints.first().map(String::as_str).unwrap_or_default();
-    let failure = match Metrics::fetch(context, endpoint).await.map(|all| all.value(NAME)) {
+    let failure = match crate::http::metrics(context, endpoint).await.map(|all| all.value(NAME)) {
         Ok(Some(bytes)) => return Ok(bytes),
         Ok(None) => Failure::error(format!("no {NAME}")),
         Err(failure) => failure,

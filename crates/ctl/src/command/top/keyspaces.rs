@@ -1,10 +1,10 @@
 //! The busiest keyspaces, from the metrics of all members.
 
+use interop::metrics::{Metrics, label};
 use std::collections::BTreeMap;
 
 use super::Sample;
 use crate::command::keyspace::DEFAULT;
-use crate::metrics::{Metrics, label};
 use crate::output::{Table, size};
 
 pub(super) const REQUESTS: &str = "metastore_keyspace_requests_total";

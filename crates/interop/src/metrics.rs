@@ -8,20 +8,12 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use crate::cluster::Context;
-use crate::failure::Failure;
-use crate::http;
-
 /// The values of all series, by name and labels.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Metrics(BTreeMap<String, f64>);
+pub struct Metrics(BTreeMap<String, f64>);
 
 impl Metrics {
-    pub(crate) async fn fetch(context: &Context, endpoint: &str) -> Result<Metrics, Failure> {
-        Ok(Metrics::parse(&http::fetch(context, endpoint, "/metrics").await?))
-    }
-
-    pub(crate) fn parse(text: &str) -> Metrics {
+    pub fn parse(text: &str) -> Metrics {
         let lines = text.lines().filter(|line| !line.starts_with('#'));
         let series = lines.filter_map(|line| {
             let (series, value) = line.rsplit_once(' ')?;
@@ -31,7 +23,7 @@ impl Metrics {
     }
 
     /// What has changed since an earlier moment. Counters begin at 0 when a member starts again.
-    pub(crate) fn since(&self, earlier: &Metrics) -> Metrics {
+    pub fn since(&self, earlier: &Metrics) -> Metrics {
         let change = |(series, value): (&String, &f64)| {
             let before = earlier.0.get(series).copied().unwrap_or(0.0);
             let change = if *value >= before { value - before } else { *value };
@@ -41,7 +33,7 @@ impl Metrics {
     }
 
     /// The series of this name, with their labels: `a="1",b="2"`.
-    pub(crate) fn series<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a str, f64)> {
+    pub fn series<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a str, f64)> {
         // Other names that begin like this one lie in between.
         let from = self.0.range::<str, _>((Bound::Included(name), Bound::Unbounded));
         let alike = from.take_while(move |(series, _)| series.starts_with(name));
@@ -52,12 +44,12 @@ impl Metrics {
     }
 
     /// The sum of all series of this name; `None` if there is none.
-    pub(crate) fn value(&self, name: &str) -> Option<f64> {
+    pub fn value(&self, name: &str) -> Option<f64> {
         self.series(name).map(|(_, value)| value).reduce(|sum, value| sum + value)
     }
 
-    /// The value, in the series with `label`, that this share of the observations does not exceed. `None` without observations.
-    pub(crate) fn quantile(&self, histogram: &str, label: &str, share: f64) -> Option<f64> {
+    /// The upper bounds of a histogram in order, each with the observations up to it in the series with `label`.
+    pub fn buckets(&self, histogram: &str, label: &str) -> Vec<(f64, f64)> {
         let name = format!("{histogram}_bucket");
         let mut buckets: Vec<(f64, f64)> = Vec::new();
         for (labels, count) in self.series(&name).filter(|(labels, _)| labels.contains(label)) {
@@ -71,6 +63,12 @@ impl Metrics {
             }
         }
         buckets.sort_by(|(a, _), (b, _)| a.total_cmp(b));
+        buckets
+    }
+
+    /// The value, in the series with `label`, that this share of the observations does not exceed. `None` without observations.
+    pub fn quantile(&self, histogram: &str, label: &str, share: f64) -> Option<f64> {
+        let buckets = self.buckets(histogram, label);
         let (_, total) = *buckets.last()?;
         if total == 0.0 {
             return None;
@@ -92,7 +90,7 @@ impl Metrics {
 }
 
 /// The value of a label.
-pub(crate) fn label<'a>(labels: &'a str, name: &str) -> Option<&'a str> {
+pub fn label<'a>(labels: &'a str, name: &str) -> Option<&'a str> {
     labels.split(',').find_map(|label| {
         let (label, value) = label.split_once('=')?;
         (label == name).then(|| value.trim_matches('"'))

@@ -1,0 +1,74 @@
+// What all pages have: keyboard shortcuts, copy buttons, countdowns, and a sign that a page is loading.
+
+/**
+ * The first element that matches, which the server has rendered.
+ * @param {string} selector
+ * @param {ParentNode} within
+ * @returns {HTMLElement}
+ */
+export function element(selector, within = document) {
+  const found = within.querySelector(selector);
+  if (!found) throw new Error(`the page has no ${selector}`);
+  return /** @type {HTMLElement} */ (found);
+}
+
+/**
+ * @param {string} selector
+ * @returns {HTMLElement[]}
+ */
+export function elements(selector) {
+  return /** @type {HTMLElement[]} */ ([...document.querySelectorAll(selector)]);
+}
+
+/** @param {number} step */
+function moveToRow(step) {
+  const links = elements("main tbody tr").flatMap((row) => row.querySelector("a") ?? []);
+  const current = links.findIndex((link) => link === document.activeElement);
+  links[Math.max(0, current + step)]?.focus();
+}
+
+let lastKey = "";
+document.addEventListener("keydown", (event) => {
+  const isTyping = event.target instanceof Element && event.target.matches("input, textarea, select");
+  if (isTyping || event.ctrlKey || event.metaKey || event.altKey) return;
+  if (lastKey === "g") elements("[data-shortcut]").find((link) => link.dataset.shortcut === event.key)?.click();
+  else if (event.key === "j") moveToRow(1);
+  else if (event.key === "k") moveToRow(-1);
+  else if (event.key === "?") element("#shortcuts").togglePopover();
+  else if (event.key === "/") {
+    event.preventDefault();
+    const search = elements("input[type=search]")[0];
+    if (search) search.focus();
+    else element("[data-shortcut=k]").click();
+  }
+  lastKey = event.key;
+});
+
+document.addEventListener("click", async (event) => {
+  const button = event.target;
+  if (!(button instanceof HTMLElement) || !button.dataset.copied || !button.parentElement) return;
+  const command = element("code", button.parentElement);
+  // A page without TLS has no clipboard, unless it is local. The visitor then copies the selection.
+  getSelection()?.selectAllChildren(command);
+  if (!navigator.clipboard) return;
+  await navigator.clipboard.writeText(command.textContent ?? "");
+  button.textContent = button.dataset.copied;
+});
+
+// A lease may have been renewed, so a countdown that has ended asks for a reload.
+const loaded = performance.now();
+for (const countdown of elements("[data-seconds]")) {
+  setInterval(() => {
+    const left = Number(countdown.dataset.seconds) - Math.floor((performance.now() - loaded) / 1000);
+    if (left > 0) countdown.textContent = `${left} s`;
+    else if (!countdown.querySelector("a")) {
+      countdown.replaceChildren(Object.assign(document.createElement("a"), { href: "", textContent: "0 s ↻" }));
+    }
+  }, 250);
+}
+
+document.addEventListener("submit", (event) => {
+  const isDownload = event.target instanceof Element && event.target.matches("[data-download]");
+  document.body.classList.toggle("loading", !isDownload);
+});
+addEventListener("pageshow", () => document.body.classList.remove("loading"));

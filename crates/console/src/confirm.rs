@@ -1,0 +1,40 @@
+//! Asks before a change, and reports it afterwards. [`action`](crate::action) knows the changes.
+
+use axum::response::Response;
+use maud::html;
+
+use crate::action::{Action, Plan};
+use crate::{Result, Visit, layout};
+
+pub(crate) async fn page(visit: &Visit) -> Result<Response> {
+    let action = Action::of(visit)?;
+    let Plan { title, subject, effect, command, elsewhere } = action.plan(visit).await?;
+    let content = html! { section.card.dialog {
+        h1 { (title) " " span.key { (subject) } }
+        p { (effect) }
+        (command.show(visit))
+        form.actions method="post" action=(visit.link_here(&[])) {
+            @if let Some(leader) = elsewhere {
+                a.button.primary href={ (leader) (visit.link_here(&[])) } { (visit.t("Continue at the leader", "到领导者上继续")) }
+            } @else {
+                button.primary.danger[action.is_destructive()] { (title) }
+            }
+            a href=(visit.link(action.section(), &[])) { (visit.t("Cancel", "取消")) }
+        }
+    } };
+    Ok(layout::page(visit, title, content))
+}
+
+pub(crate) async fn submit(visit: &Visit) -> Result<Response> {
+    let action = Action::of(visit)?;
+    // The cluster may have changed since the question.
+    let Plan { title, subject, .. } = action.plan(visit).await?;
+    let result = action.run(visit).await?;
+    let content = html! { section.card.dialog {
+        h1 { (title) " " span.key { (subject) } }
+        p.notice.good role="status" { (visit.t("Done.", "已完成。")) }
+        (result)
+        p { a.button href=(visit.link(action.section(), &[])) { (visit.t("Back", "返回")) } }
+    } };
+    Ok(layout::page(visit, title, content))
+}

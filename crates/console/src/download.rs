@@ -1,0 +1,61 @@
+//! Files: a value, an export and a snapshot. An error in the middle breaks the connection, so the browser reports it.
+
+use axum::body::Body;
+use axum::response::{IntoResponse as _, Response};
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use bytes::Bytes;
+use futures_util::stream::try_unfold;
+use http::header;
+use tonic::Status;
+
+use crate::listing::{self, Scope};
+use crate::{Problem, Result, Visit};
+
+const EXPORT_STEP_BYTES: usize = 64 << 10;
+
+/// `name` is ours, and never that of a key.
+fn file(name: &str, body: Body) -> Response {
+    let headers = [
+        (header::CONTENT_TYPE, "application/octet-stream"),
+        (header::CONTENT_DISPOSITION, &format!("attachment; filename=\"{name}\"")),
+    ];
+    (headers, body).into_response()
+}
+
+pub(crate) async fn value(visit: &Visit) -> Result<Response> {
+    let kv = listing::get(visit, &visit.bytes("key"), visit.revision()?).await?;
+    let kv =
+        kv.ok_or_else(|| Problem::not_found(visit.t("This key does not exist.", "此键不存在。")))?;
+    Ok(file(&format!("value-{}", kv.mod_revision), kv.value.into()))
+}
+
+/// The lines that `metastorectl import` reads.
+pub(crate) async fn export(visit: &Visit) -> Result<Response> {
+    let scope =
+        Scope { prefix: visit.bytes("prefix"), start: Bytes::new(), revision: visit.revision()? };
+    let lines = try_unfold(Some(scope.open(visit).await?), async |list| {
+        let Some(mut list) = list else { return Ok::<_, Status>(None) };
+        tokio::task::yield_now().await;
+        let chunk = list.next(EXPORT_STEP_BYTES).await?;
+        let kvs = chunk.kvs.into_iter().map(listing::decode);
+        let lines =
+            kvs.map(|kv| format!("{{{},{}}}\n", field("key", &kv.key), field("value", &kv.value)));
+        Ok(Some((lines.collect::<String>(), chunk.end.is_none().then_some(list))))
+    });
+    Ok(file("export.jsonl", Body::from_stream(lines)))
+}
+
+fn field(name: &str, bytes: &[u8]) -> String {
+    match str::from_utf8(bytes) {
+        Ok(text) => format!("\"{name}\":{}", serde_json::Value::from(text)),
+        Err(_) => format!("\"{name}_base64\":\"{}\"", BASE64_STANDARD.encode(bytes)),
+    }
+}
+
+pub(crate) async fn snapshot(visit: &Visit) -> Result<Response> {
+    let parts = try_unfold(visit.api.snapshot(&visit.caller).await?, async |mut reader| {
+        Ok::<_, Status>(reader.next().await?.map(|part| (part.bytes, reader)))
+    });
+    Ok(file("snapshot.db", Body::from_stream(parts)))
+}

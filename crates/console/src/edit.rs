@@ -1,0 +1,196 @@
+//! Creates, edits and restores a key.
+//!
+//! ```text
+//! form ─▶ review: the difference ─▶ save, if the key still has the revision of the review
+//!   ▲────────────────────────────────┘ otherwise, and after any error: the form again, with the text of the visitor
+//! ```
+
+use axum::response::Response;
+use bytes::Bytes;
+use http::StatusCode;
+use maud::{Markup, html};
+use metastore_proto::etcdserverpb as pb;
+use metastore_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use metastore_proto::etcdserverpb::request_op::Request;
+use metastore_proto::mvccpb::KeyValue;
+
+use crate::command::Command;
+use crate::escaped::{escape, unescape};
+use crate::value::Notation;
+use crate::{Problem, Result, Visit, diff, layout, listing};
+
+/// A longer value is not part of the command that is shown.
+const COMMAND_VALUE_BYTES_MAX: usize = 400;
+
+/// The content of the form.
+struct Draft {
+    key: String,
+    text: String,
+    notation: Notation,
+    /// The revision of the version that it replaces; 0 for a new key.
+    base: i64,
+}
+
+/// What the page shows above the form.
+#[derive(Default)]
+struct Review {
+    problem: Option<Problem>,
+    /// Without it, the draft cannot be saved yet.
+    difference: Option<Markup>,
+}
+
+pub(crate) async fn page(visit: &Visit) -> Result<Response> {
+    visit.check_writable()?;
+    let key = visit.bytes("key");
+    if key.is_empty() {
+        let key = visit.text("prefix").to_owned();
+        let draft = Draft { key, text: String::new(), notation: Notation::Lf, base: 0 };
+        return Ok(form(visit, &draft, &Review::default()));
+    }
+    let current = listing::get(visit, &key, 0).await?.unwrap_or_default();
+    let (mut value, mut review) = (current.value.clone(), Review::default());
+    if let Some(revision) = visit.number("restore")? {
+        let missing =
+            || Problem::not_found(visit.t("The key did not exist then.", "当时此键不存在。"));
+        value = listing::get(visit, &key, revision).await?.ok_or_else(missing)?.value;
+        let command = Command::new("restore").at(revision).operand(&key);
+        review.difference =
+            Some(html! { (diff::show(visit, &current.value, &value)) (command.show(visit)) });
+    }
+    let notation = Notation::of(&value);
+    let draft = Draft {
+        key: escape(&key),
+        text: notation.write(&value),
+        notation,
+        base: current.mod_revision,
+    };
+    Ok(form(visit, &draft, &review))
+}
+
+pub(crate) async fn submit(visit: &Visit) -> Response {
+    let notation = Notation::ALL.into_iter().find(|it| it.name() == visit.text("notation"));
+    let mut draft = Draft {
+        key: visit.text("key").to_owned(),
+        text: visit.text("text").to_owned(),
+        notation: notation.unwrap_or(Notation::Lf),
+        base: visit.text("base").parse().unwrap_or(0),
+    };
+    match review_or_save(visit, &mut draft).await {
+        Ok(None) => layout::redirect(&visit.link("key", &[("key", &draft.key)])),
+        Ok(Some(review)) => form(visit, &draft, &review),
+        Err(problem) => form(visit, &draft, &Review { problem: Some(problem), difference: None }),
+    }
+}
+
+/// `None` if the draft was saved.
+async fn review_or_save(visit: &Visit, draft: &mut Draft) -> Result<Option<Review>> {
+    visit.check_writable()?;
+    let not_hex = visit.t(
+        "Hex needs two digits for each byte, such as 0a ff.",
+        "十六进制的每个字节需要两位，例如 0a ff。",
+    );
+    let value: Bytes =
+        draft.notation.read(&draft.text).ok_or_else(|| Problem::invalid(not_hex))?.into();
+    let key: Bytes = unescape(&draft.key).into();
+    if visit.text("step") == "save" {
+        // The key keeps its lease.
+        let put = pb::PutRequest {
+            key: key.clone(),
+            value: value.clone(),
+            ignore_lease: draft.base != 0,
+            ..Default::default()
+        };
+        if if_unchanged(visit, &key, draft.base, Request::RequestPut(put)).await?.is_some() {
+            return Ok(None);
+        }
+    }
+    let current = listing::get(visit, &key, 0).await?.unwrap_or_default();
+    let problem =
+        (current.mod_revision != draft.base).then(|| conflict(visit, draft.base, &current));
+    draft.base = current.mod_revision;
+    let command =
+        Command::new(if current.lease == 0 { "put" } else { "put --ignore-lease" }).operand(&key);
+    let command = match value.len() > COMMAND_VALUE_BYTES_MAX || value.contains(&0) {
+        true => command.redirected(" < FILE"),
+        false => command.operand(&value),
+    };
+    let difference = html! { (diff::show(visit, &current.value, &value)) (command.show(visit)) };
+    Ok(Some(Review { problem, difference: Some(difference) }))
+}
+
+fn conflict(visit: &Visit, base: i64, current: &KeyValue) -> Problem {
+    let what = match (base, current.mod_revision) {
+        (0, _) => visit.t("This key exists already.", "此键已存在。"),
+        (_, 0) => visit.t("Somebody has deleted this key meanwhile.", "此键已被他人删除。"),
+        _ => visit.t("Somebody has changed this key meanwhile.", "此键已被他人修改。"),
+    };
+    let next = visit.t(
+        " Nothing was saved, and your text is below. The difference shows what saving it would replace.",
+        "未保存任何内容，您的文本仍在下方。差异显示了保存后将被替换的内容。",
+    );
+    Problem::refused(format!("{what}{next}"))
+}
+
+/// Runs `request` if the key was last changed at `revision`. Returns the new revision, or `None` if it was not.
+pub(crate) async fn if_unchanged(
+    visit: &Visit,
+    key: &Bytes,
+    revision: i64,
+    request: Request,
+) -> Result<Option<i64>> {
+    let compare = pb::Compare {
+        key: key.clone(),
+        result: CompareResult::Equal.into(),
+        target: CompareTarget::Mod.into(),
+        target_union: Some(TargetUnion::ModRevision(revision)),
+        ..Default::default()
+    };
+    let success = vec![pb::RequestOp { request: Some(request) }];
+    let txn = pb::TxnRequest { compare: vec![compare], success, failure: Vec::new() };
+    let outcome = visit.api.txn(&visit.caller, txn).await?.outcome;
+    Ok(outcome.succeeded.then_some(outcome.revision.0))
+}
+
+fn form(visit: &Visit, draft: &Draft, review: &Review) -> Response {
+    let is_new = draft.base == 0;
+    let title =
+        if is_new { visit.t("New key", "新建键") } else { visit.t("Edit a key", "编辑键") };
+    let back = if is_new {
+        visit.link("keys", &[("prefix", visit.text("prefix"))])
+    } else {
+        visit.link("key", &[("key", &draft.key)])
+    };
+    let content = html! {
+        h1 { (title) }
+        @if let Some(problem) = &review.problem {
+            p.notice.bad role="alert" {
+                (problem.text(visit))
+                @if problem.needs_login() {
+                    " " a href=(visit.link("login", &[])) target="_blank" { (visit.t("Log in in a new tab", "在新标签页中登录")) }
+                }
+            }
+        }
+        @if let Some(difference) = &review.difference {
+            section.card { h2 { (visit.t("What will change", "将要进行的更改")) } (difference) }
+        }
+        form.card.editor method="post" action=(visit.link_here(&[("restore", "")])) {
+            input type="hidden" name="base" value=(draft.base);
+            div.fields {
+                label.wide { (visit.t("Key", "键")) input.key name="key" value=(draft.key) required readonly[!is_new] autofocus[is_new]; }
+                label { (visit.t("Notation", "表示法")) select name="notation" { @for notation in Notation::ALL {
+                    option selected[notation == draft.notation] { (notation.name()) }
+                } } }
+            }
+            label for="text" { (visit.t("Value", "值")) }
+            // A browser drops the first line feed.
+            textarea #text name="text" rows="16" spellcheck="false" autofocus[!is_new && review.difference.is_none()] { "\n" (draft.text) }
+            p.actions {
+                button.primary[review.difference.is_none()] name="step" value="review" { (visit.t("Review", "预览更改")) }
+                @if review.difference.is_some() { button.primary name="step" value="save" { (visit.t("Save", "保存")) } }
+                a href=(back) { (visit.t("Cancel", "取消")) }
+            }
+        }
+    };
+    let status = review.problem.as_ref().map_or(StatusCode::OK, Problem::status);
+    layout::with_status(status, layout::page(visit, title, content))
+}

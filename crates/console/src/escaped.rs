@@ -1,0 +1,70 @@
+//! Keys as text that survives pages, forms and links: `a\xff\x0a` has three bytes.
+
+use std::fmt::Write as _;
+
+/// Characters that cannot be seen, or that reorder the text around them.
+pub(crate) fn is_hidden(character: char) -> bool {
+    character.is_control()
+        || matches!(character, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}')
+}
+
+pub(crate) fn escape(bytes: &[u8]) -> String {
+    escape_except(bytes, |_| false)
+}
+
+/// Leaves the characters with `is_kept` as they are.
+pub(crate) fn escape_except(bytes: &[u8], is_kept: impl Fn(char) -> bool) -> String {
+    let mut text = String::new();
+    let add_bytes = |text: &mut String, bytes: &[u8]| {
+        bytes
+            .iter()
+            .for_each(|byte| write!(text, "\\x{byte:02x}").expect("a string takes everything"));
+    };
+    for chunk in bytes.utf8_chunks() {
+        for character in chunk.valid().chars() {
+            match character {
+                _ if is_kept(character) => text.push(character),
+                '\\' => text.push_str("\\\\"),
+                _ if is_hidden(character) => {
+                    add_bytes(&mut text, character.encode_utf8(&mut [0; 4]).as_bytes());
+                }
+                _ => text.push(character),
+            }
+        }
+        add_bytes(&mut text, chunk.invalid());
+    }
+    text
+}
+
+/// A backslash that begins no escape stands for itself.
+pub(crate) fn unescape(text: &str) -> Vec<u8> {
+    let (mut rest, mut bytes) = (text.as_bytes(), Vec::new());
+    while let [first, after @ ..] = rest {
+        let (byte, next) = match rest {
+            [b'\\', b'\\', next @ ..] => (b'\\', next),
+            [b'\\', b'x', high, low, next @ ..] => {
+                hex_byte(*high, *low).map_or((*first, after), |byte| (byte, next))
+            }
+            _ => (*first, after),
+        };
+        bytes.push(byte);
+        rest = next;
+    }
+    bytes
+}
+
+pub(crate) fn hex_byte(high: u8, low: u8) -> Option<u8> {
+    let digit = |digit: u8| char::from(digit).to_digit(16);
+    u8::try_from(digit(high)? * 16 + digit(low)?).ok()
+}
+
+#[test]
+fn every_key_comes_back() {
+    assert_eq!(escape(b"a\xff\n\\x41 \xe2\x80\xae\xe9\x94\xae"), r"a\xff\x0a\\x41 \xe2\x80\xae键");
+    for (first, second) in (0..=255).flat_map(|first| (0..=255).map(move |second| (first, second)))
+    {
+        let key = [first, second, b'4', b'1'];
+        assert_eq!(unescape(&escape(&key)), key);
+    }
+    assert_eq!(unescape(r"C:\temp\xzz\"), br"C:\temp\xzz\");
+}

@@ -1,0 +1,164 @@
+//! The frame of all pages, and the parts that several of them have.
+
+use axum::response::{Html, IntoResponse as _, Redirect, Response};
+use http::StatusCode;
+use maud::{DOCTYPE, Markup, html};
+
+use crate::{Visit, session};
+
+/// A page of the navigation.
+struct Section {
+    page: &'static str,
+    /// The other pages that belong to it.
+    others: &'static [&'static str],
+    /// The key that leads to it, after `g`.
+    shortcut: &'static str,
+    english: &'static str,
+    chinese: &'static str,
+}
+
+#[rustfmt::skip]
+const SECTIONS: [Section; 7] = [
+    Section { page: "", others: &[], shortcut: "o", english: "Overview", chinese: "概览" },
+    Section { page: "keys", others: &["key", "edit"], shortcut: "k", english: "Keys", chinese: "键" },
+    Section { page: "watch", others: &[], shortcut: "w", english: "Watch", chinese: "监听" },
+    Section { page: "leases", others: &["lease"], shortcut: "l", english: "Leases", chinese: "租约" },
+    Section { page: "users", others: &[], shortcut: "u", english: "Users and roles", chinese: "用户与角色" },
+    Section { page: "keyspaces", others: &[], shortcut: "s", english: "Keyspaces", chinese: "键空间" },
+    Section { page: "operations", others: &[], shortcut: "m", english: "Operations", chinese: "运维" },
+];
+
+pub(crate) fn page(visit: &Visit, title: &str, content: Markup) -> Response {
+    let page = html! {
+        (DOCTYPE)
+        html lang=(visit.t("en", "zh-CN")) data-theme=[session::preference(visit, "theme")] {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                title { (title) " · MetaStore" }
+                link rel="icon" href="/ui/assets/icon.svg";
+                link rel="stylesheet" href="/ui/assets/console.css";
+                script type="module" src="/ui/assets/console.js" {}
+            }
+            body {
+                a.skip href="#content" { (visit.t("Skip to the content", "跳到正文")) }
+                (sidebar(visit))
+                main #content { (content) }
+                (shortcuts(visit))
+            }
+        }
+    };
+    Html(page.into_string()).into_response()
+}
+
+fn sidebar(visit: &Visit) -> Markup {
+    let page = visit.page.as_str();
+    html! {
+        header.side {
+            a.brand href="/ui/" { img src="/ui/assets/icon.svg" alt="" width="26" height="26"; "MetaStore" }
+            @if let Some(name) = visit.caller.notes.tenant() {
+                p.scope { (visit.t("Keyspace", "键空间")) " " strong { (name) } }
+            }
+            nav aria-label=(visit.t("Pages", "页面")) {
+                @for section in &SECTIONS {
+                    @let is_current = section.page == page || section.others.contains(&page);
+                    a href=(visit.link(section.page, &[])) data-shortcut=(section.shortcut)
+                        aria-current=[is_current.then_some("page")] {
+                        (visit.t(section.english, section.chinese))
+                    }
+                }
+            }
+            div.settings {
+                @if !visit.is_writable() { span.badge { (visit.t("read-only", "只读")) } }
+                @if let Some(user) = &visit.user { strong { (user) } }
+                @if visit.caller.token.is_some() {
+                    form method="post" action=(visit.link("logout", &[])) {
+                        button.plain { (visit.t("Log out", "退出")) }
+                    }
+                }
+                a href=(visit.link_here(&[("lang", visit.t("zh", "en"))])) { (visit.t("中文", "English")) }
+                a.to-dark href=(visit.link_here(&[("theme", "dark")])) { (visit.t("Dark", "深色")) }
+                a.to-light href=(visit.link_here(&[("theme", "light")])) { (visit.t("Light", "浅色")) }
+                button.plain popovertarget="shortcuts" { (visit.t("Shortcuts", "快捷键")) }
+            }
+        }
+    }
+}
+
+fn shortcuts(visit: &Visit) -> Markup {
+    html! {
+        dl #shortcuts .card popover {
+            dt { kbd { "/" } } dd { (visit.t("Search", "搜索")) }
+            dt { kbd { "j" } " " kbd { "k" } } dd { (visit.t("Next and previous row", "下一行、上一行")) }
+            @for section in &SECTIONS {
+                dt { kbd { "g" } " " kbd { (section.shortcut) } } dd { (visit.t(section.english, section.chinese)) }
+            }
+            dt { kbd { "?" } } dd { (visit.t("This list", "此列表")) }
+        }
+    }
+}
+
+pub(crate) fn with_status(status: StatusCode, response: Response) -> Response {
+    (status, response).into_response()
+}
+
+pub(crate) fn redirect(url: &str) -> Response {
+    Redirect::to(url).into_response()
+}
+
+/// A form whose fields become the parameters of a page.
+pub(crate) fn filter_form(visit: &Visit, page: &str, fields: Markup) -> Markup {
+    html! {
+        form.fields method="get" action={ "/ui/" (page) } {
+            @if visit.has("keyspace") { input type="hidden" name="keyspace" value=(visit.text("keyspace")); }
+            (fields)
+        }
+    }
+}
+
+/// A table that scrolls sideways in a narrow window. A heading with `#` in front is that of numbers.
+pub(crate) fn table(headings: &[&str], rows: Markup) -> Markup {
+    html! {
+        div.scroll tabindex="0" { table {
+            thead { tr { @for heading in headings {
+                th.number[heading.starts_with('#')] scope="col" { (heading.trim_start_matches('#')) }
+            } } }
+            tbody { (rows) }
+        } }
+    }
+}
+
+/// Says that there is nothing to show, and how to change that.
+pub(crate) fn empty(text: &str) -> Markup {
+    html! { p.empty { (text) } }
+}
+
+/// A number with commas between its thousands.
+pub(crate) fn count(number: impl ToString) -> String {
+    let mut text = number.to_string();
+    let sign = usize::from(text.starts_with('-'));
+    for place in (sign + 1..text.len()).rev().skip(2).step_by(3) {
+        text.insert(place, ',');
+    }
+    text
+}
+
+/// Bytes against a quota, which is 0 if there is none.
+pub(crate) fn usage(visit: &Visit, bytes: u64, quota_bytes: u64) -> Markup {
+    html! {
+        (interop::size(bytes))
+        @if quota_bytes > 0 {
+            small { " / " (interop::size(quota_bytes)) }
+            meter value=(bytes) max=(quota_bytes) high=(quota_bytes / 5 * 4) optimum="0"
+                aria-label=(visit.t("Share of the quota", "配额占用")) {}
+        }
+    }
+}
+
+#[test]
+fn thousands_are_separated() {
+    assert_eq!(
+        [0, 999, 1000, -100, -1_234_567].map(count),
+        ["0", "999", "1,000", "-100", "-1,234,567"]
+    );
+}

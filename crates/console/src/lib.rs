@@ -1,0 +1,130 @@
+//! The web console: pages that are rendered on the server from calls of [`api`], with the rights of the visitor.
+//!
+//! ```text
+//! request ─▶ guard ─▶ Visit: caller, keyspace, parameters, language ─▶ a page ─▶ Api
+//!            host, origin                                               └▶ Markup or Problem ─▶ layout
+//! ```
+//!
+//! `maud` escapes all text. `GET` changes nothing. The modules in `assets` only keep pages live, and add keyboard shortcuts.
+
+mod action;
+mod assets;
+mod command;
+mod confirm;
+mod diff;
+mod document;
+mod download;
+mod edit;
+mod escaped;
+mod guard;
+mod key;
+mod keys;
+mod keyspaces;
+mod kubernetes;
+mod layout;
+mod leases;
+mod listing;
+mod members;
+mod operations;
+mod overview;
+mod problem;
+mod session;
+mod users;
+mod value;
+mod visit;
+mod watch;
+
+use std::sync::Arc;
+
+use api::{Api, EtcdError};
+use axum::Router;
+use axum::extract::Request;
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::any;
+use http::Method;
+use tokio_util::sync::CancellationToken;
+
+use problem::{Problem, Result};
+use visit::Visit;
+
+/// How the requests of a router arrive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Transport {
+    Plain,
+    Tls,
+}
+
+/// The paths under `/ui`, if the console is on. `stopping` ends the streams of the watch page.
+pub fn router(api: &Arc<Api>, transport: Transport, stopping: CancellationToken) -> Router {
+    if guard::Access::of(&api.config()) == guard::Access::Off {
+        return Router::new();
+    }
+    let api = Arc::clone(api);
+    let handler = any(async move |request: Request| {
+        let mut response = respond(api, transport, stopping, request).await;
+        guard::add_headers(response.headers_mut());
+        response
+    });
+    Router::new()
+        .route("/ui", handler.clone())
+        .route("/ui/", handler.clone())
+        .route("/ui/{*page}", handler)
+}
+
+async fn respond(
+    api: Arc<Api>,
+    transport: Transport,
+    stopping: CancellationToken,
+    request: Request,
+) -> Response {
+    if let Err(refusal) = guard::check_sender(&api.config(), transport, &request) {
+        return refusal.into_response();
+    }
+    if let Some(asset) = assets::find(request.uri().path(), request.headers()) {
+        return asset;
+    }
+    let (head, body) = request.into_parts();
+    let mut visit = Visit::new(api, transport, &head);
+    let response = async {
+        visit.enter().await?;
+        if head.method == Method::POST {
+            visit.read_form(body).await?;
+        }
+        page(&visit, &head.method, stopping).await
+    };
+    let response = response.await;
+    let mut response = response.unwrap_or_else(|problem| problem.response(&visit));
+    session::keep_preferences(&visit, &mut response);
+    response
+}
+
+async fn page(visit: &Visit, method: &Method, stopping: CancellationToken) -> Result<Response> {
+    if visit.api.is_learner() {
+        return Err(Problem::learner(visit));
+    }
+    match (method.as_str(), visit.page.as_str()) {
+        ("GET", "login") => Ok(session::form(visit, None)),
+        ("POST", "login") => session::log_in(visit).await,
+        ("POST", "logout") => Ok(session::log_out(visit)),
+        // This one keeps the text of a visitor whose login has ended.
+        ("POST", "edit") => Ok(edit::submit(visit).await),
+        _ if visit.needs_login() => Err(EtcdError::UserEmpty.into()),
+        ("GET", "") => overview::page(visit).await,
+        ("GET", "keys") => keys::page(visit).await,
+        ("GET", "key") => key::page(visit).await,
+        ("GET", "edit") => edit::page(visit).await,
+        ("GET", "export") => download::export(visit).await,
+        ("GET", "value") => download::value(visit).await,
+        ("POST", "snapshot") => download::snapshot(visit).await,
+        ("GET", "watch") => Ok(watch::page(visit)),
+        ("GET", "events") => watch::events(visit, stopping).await,
+        ("GET", "leases") => leases::list(visit).await,
+        ("GET", "lease") => leases::show(visit).await,
+        ("GET", "users") => users::page(visit).await,
+        ("GET", "keyspaces") => keyspaces::page(visit).await,
+        ("GET", "operations") => operations::page(visit).await,
+        ("GET", "confirm") => confirm::page(visit).await,
+        ("POST", "confirm") => confirm::submit(visit).await,
+        _ => Err(Problem::not_found(visit.t("There is no such page.", "没有这个页面。"))),
+    }
+}

@@ -1,0 +1,87 @@
+//! The members as they respond at this moment: their table, and their quorum.
+
+use maud::{Markup, html};
+use metastore_proto::metastore::v1::region_member::Role;
+use metastore_proto::metastore::v1::{RegionMember, RegionStatusRequest, RegionStatusResponse};
+
+use crate::layout::{self, count};
+use crate::{Problem, Result, Visit};
+
+pub(crate) struct Members(pub(crate) RegionStatusResponse);
+
+impl Members {
+    pub(crate) async fn ask(visit: &Visit) -> Result<Members> {
+        let mut status =
+            visit.api.region_status(&visit.caller, RegionStatusRequest::default()).await?.outcome;
+        status.members.sort_by(|a, b| (&a.region, &a.name).cmp(&(&b.region, &b.name)));
+        Ok(Members(status))
+    }
+
+    /// The member in the parameter `id`.
+    pub(crate) fn chosen(&self, visit: &Visit) -> Result<&RegionMember> {
+        let id = visit.id()?;
+        let member = self.0.members.iter().find(|member| member.id == id);
+        member.ok_or_else(|| {
+            Problem::not_found(visit.t("There is no such member.", "没有这个成员。"))
+        })
+    }
+
+    /// How many more of the `voters` may fail; `None` if those that respond are no quorum.
+    pub(crate) fn spare(&self, is_voter: impl Fn(&RegionMember) -> bool) -> Option<usize> {
+        let voters = || self.0.members.iter().filter(|member| is_voter(member));
+        voters()
+            .filter(|member| member.progress.is_some())
+            .count()
+            .checked_sub(voters().count() / 2 + 1)
+    }
+
+    /// `actions` fills a last column, if it has a heading.
+    pub(crate) fn table(
+        &self,
+        visit: &Visit,
+        heading: Option<&str>,
+        actions: impl Fn(&RegionMember) -> Markup,
+    ) -> Markup {
+        let has_regions = self.0.members.iter().any(|member| !member.region.is_empty());
+        let own = visit.api.header().member_id;
+        let rows = html! { @for member in &self.0.members { tr {
+            @if has_regions { td { (member.region) } }
+            td {
+                strong { (name(member)) }
+                @if member.id == own { " " small { (visit.t("this one", "当前")) } }
+            }
+            td { @match member.role() {
+                _ if member.id == self.0.leader => span.badge.accent { (visit.t("leader", "领导者")) },
+                Role::Voter => span.badge { (visit.t("voter", "投票者")) },
+                Role::Standby => span.badge { (visit.t("standby", "备用")) },
+                Role::Learner => span.badge { (visit.t("learner", "学习者")) },
+            } }
+            td { @match &member.progress {
+                None => span.dot.bad { (visit.t("does not respond", "无响应")) },
+                Some(progress) if progress.lag_revisions == 0 => span.dot.good { (visit.t("up to date", "已同步")) },
+                Some(progress) => span.dot.good {
+                    (count(progress.lag_revisions)) (visit.t(" behind", " 个修订落后"))
+                    @if let Some(ms) = progress.lag_ms { ", " (count(ms)) " ms" }
+                },
+            } }
+            td.key.muted { (member.client_urls.join(" ")) }
+            @if heading.is_some() { td { div.actions { (actions(member)) } } }
+        } } };
+        let headings = visit.t(
+            ["Region", "Member", "Role", "Lag", "Address"],
+            ["区域", "成员", "角色", "延迟", "地址"],
+        );
+        let headings: Vec<&str> =
+            headings.into_iter().skip(usize::from(!has_regions)).chain(heading).collect();
+        layout::table(&headings, rows)
+    }
+}
+
+pub(crate) fn is_voter(member: &RegionMember) -> bool {
+    member.role() == Role::Voter
+}
+
+/// A member has no name before its first startup.
+pub(crate) fn name(member: &RegionMember) -> String {
+    if member.name.is_empty() { format!("{:x}", member.id) } else { member.name.clone() }
+}

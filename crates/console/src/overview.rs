@@ -1,0 +1,220 @@
+//! The state of the cluster at a glance. `overview.js` fetches this page again and again, replaces the parts that are marked
+//! `data-live`, and draws the charts from the counters in `#counters`.
+
+use std::time::Duration;
+
+use api::MemberStatus;
+use axum::response::Response;
+use interop::findings::{CALLS, Finding, Findings, SINGLE_CALLS, SYNCS};
+use interop::metrics::Metrics;
+use maud::{Markup, html};
+use prometheus::TextEncoder;
+use telemetry::metrics::METRICS;
+
+use crate::command::Command;
+use crate::escaped::escape;
+use crate::layout::{self, count};
+use crate::members::{Members, is_voter};
+use crate::{Result, Visit};
+
+const SLOW_CALLS_SHOWN: usize = 8;
+const PREFIXES_SHOWN: usize = 8;
+
+pub(crate) async fn page(visit: &Visit) -> Result<Response> {
+    let status = visit.api.status(&visit.caller).await?.outcome;
+    // A tenant sees neither the members nor their metrics.
+    let cluster = match visit.api.keyspace().is_default() {
+        true => Some((Members::ask(visit).await?, metrics())),
+        false => None,
+    };
+    let members = cluster.as_ref().map(|(members, _)| members);
+    let title = visit.t("Overview", "概览");
+    let content = html! {
+        p #offline .notice.bad role="alert" hidden { (visit.t(
+            "This page is not up to date: the member does not respond. It keeps trying; or open the console of another member.",
+            "此页面不是最新的：成员没有响应。页面会继续重试，您也可以打开其他成员的控制台。",
+        )) }
+        div #verdict data-live { (verdict(visit, &status, members)) }
+        div #figures data-live { (figures(visit, &status)) }
+        @if let Some((members, metrics)) = &cluster {
+            (charts(visit, metrics))
+            section #members .card data-live {
+                h2 { (visit.t("Members", "成员")) }
+                (members.table(visit, None, |_| html! {}))
+            }
+            div.columns-2 {
+                section #findings .card data-live { (findings(visit, &status, members, metrics)) }
+                section #prefixes .card data-live { (prefixes(visit)) }
+            }
+        }
+        section #slow .card data-live { (slow_calls(visit)) }
+        script type="module" src="/ui/assets/overview.js" {}
+    };
+    Ok(layout::page(visit, title, content))
+}
+
+fn metrics() -> Metrics {
+    Metrics::parse(
+        &TextEncoder::new().encode_to_string(&METRICS.registry.gather()).unwrap_or_default(),
+    )
+}
+
+fn verdict(visit: &Visit, status: &MemberStatus, members: Option<&Members>) -> Markup {
+    let alarms = visit.api.active_alarms();
+    let spare = members.map(|members| members.spare(is_voter));
+    let is_degraded =
+        members.is_some_and(|it| it.0.members.iter().any(|member| member.progress.is_none()));
+    let (class, state) = match spare {
+        Some(None) => ("bad", visit.t("No quorum", "没有法定人数")),
+        _ if status.node.leader == 0 => ("bad", visit.t("No leader", "没有领导者")),
+        _ if !alarms.is_empty() => ("bad", visit.t("An alarm refuses writes", "告警正在阻止写入")),
+        _ if is_degraded => ("warn", visit.t("Degraded", "已降级")),
+        _ => ("good", visit.t("Healthy", "健康")),
+    };
+    let survives = match spare {
+        None => String::new(),
+        Some(None) => visit
+            .t(
+                ": start the missing members, or run metastorectl recover",
+                "：请启动缺失的成员，或运行 metastorectl recover",
+            )
+            .to_owned(),
+        Some(Some(0)) => visit
+            .t(", but does not survive the loss of a voter", "，但无法承受失去任何投票者")
+            .to_owned(),
+        Some(Some(1)) => {
+            visit.t(", survives the loss of one member", "，可承受失去一个成员").to_owned()
+        }
+        Some(Some(spare)) => visit.t(
+            format!(", survives the loss of {spare} members"),
+            format!("，可承受失去 {spare} 个成员"),
+        ),
+    };
+    let has_regions =
+        |members: &&Members| members.0.members.iter().any(|member| !member.region.is_empty());
+    html! {
+        h1 class={ "verdict " (class) } { (state) (survives) }
+        @if let Some(members) = members.filter(has_regions) { p.muted lang="en" { (members.0.survives.replace('`', "")) } }
+        @for alarm in &alarms {
+            p.notice.bad {
+                strong { (alarm.alarm) } " "
+                (visit.t("Remove the cause, then run metastorectl alarm disarm.", "请排除原因，然后运行 metastorectl alarm disarm。"))
+            }
+        }
+    }
+}
+
+fn figures(visit: &Visit, status: &MemberStatus) -> Markup {
+    let quota = u64::try_from(visit.api.quota_status()).unwrap_or(0);
+    let gauges = if visit.api.keyspace().is_default() { visit.api.gauges() } else { Vec::new() };
+    let gauge = |name| Some(gauges.iter().find(|gauge| gauge.name == name)?.values.first()?.value);
+    let counts = [
+        (visit.t("Keys", "键"), gauge("etcd_debugging_mvcc_keys_total")),
+        (visit.t("Watchers", "监听器"), gauge("etcd_debugging_mvcc_watcher_total")),
+    ];
+    html! { dl.facts.large {
+        div { dt { (visit.t("Size", "大小")) } dd { (layout::usage(visit, status.node.db_size, quota)) } }
+        div { dt { (visit.t("Revision", "修订号")) } dd { (count(visit.api.header().revision)) } }
+        @for (name, value) in counts { @if let Some(value) = value { div { dt { (name) } dd { (count(value)) } } } }
+    } }
+}
+
+fn charts(visit: &Visit, metrics: &Metrics) -> Markup {
+    // JSON has no infinity: the last bound becomes null.
+    let counters = serde_json::json!({
+        "calls": metrics.buckets(CALLS, SINGLE_CALLS),
+        "syncs": metrics.buckets(SYNCS, ""),
+    });
+    let charts = [
+        ("rate", visit.t("Requests a second", "每秒请求数")),
+        ("latency", visit.t("Request latency, p99", "请求延迟 p99")),
+        ("sync", visit.t("Log sync, p99", "日志同步 p99")),
+    ];
+    html! {
+        div #counters data-live data-counters=(counters) hidden {}
+        div.charts { @for (id, name) in charts {
+            figure.card id=(id) {
+                figcaption { (name) output { (visit.t("measuring…", "测量中…")) } }
+                svg viewBox="0 0 300 64" preserveAspectRatio="none" aria-hidden="true" { polygon {} polyline {} }
+            }
+        } }
+    }
+}
+
+fn findings(visit: &Visit, status: &MemberStatus, members: &Members, metrics: &Metrics) -> Markup {
+    let config = visit.api.config();
+    let mut findings = Findings { member: &config.name, found: Vec::new() };
+    findings.of_size(status.node.db_size.cast_signed(), visit.api.quota_status());
+    findings.of_lag(0, status.node.committed.saturating_sub(status.node.applied));
+    findings.of_metrics(metrics);
+    let names: Vec<String> = members.0.members.iter().map(crate::members::name).collect();
+    let progress = members.0.members.iter().map(|member| member.progress.as_ref());
+    let newest = progress.clone().flatten().map(|it| it.last_index).max().unwrap_or(0);
+    for (name, progress) in names.iter().zip(progress) {
+        findings.member = name;
+        match progress {
+            None => findings
+                .add("does not answer", "Start it, or replace it: docs/repair.md#replace-a-member"),
+            Some(progress) => findings.of_lag(newest - progress.last_index, 0),
+        }
+    }
+    html! {
+        h2 { (visit.t("Findings", "诊断")) }
+        @if findings.found.is_empty() && members.0.warnings.is_empty() {
+            (layout::empty(visit.t("Nothing slows requests or makes them fail.", "没有发现导致请求变慢或失败的原因。")))
+        }
+        ul.plain.findings lang="en" {
+            @for Finding { what, advice } in &findings.found { li { (what) br; small { (advice) } } }
+            @for warning in &members.0.warnings { li { (warning) } }
+        }
+        (Command::new("explain --cluster").show(visit))
+    }
+}
+
+/// What stands in place of a table that shows keys.
+fn nothing_or_hidden(visit: &Visit, nothing: &str) -> Markup {
+    let hidden =
+        visit.t("Only users who may read all keys see this.", "只有可读取所有键的用户才能查看。");
+    layout::empty(if visit.api.may_read_all(&visit.caller) { nothing } else { hidden })
+}
+
+fn prefixes(visit: &Visit) -> Markup {
+    let prefixes = visit.api.prefixes(&visit.caller);
+    let most = prefixes.iter().map(|it| it.requests).max();
+    let rows = html! { @for counted in prefixes.iter().take(PREFIXES_SHOWN) { tr {
+        @let prefix = escape(&counted.prefix);
+        td { a.key href=(visit.link("keys", &[("prefix", &prefix)])) { (prefix) } }
+        td.number { (count(counted.requests)) progress value=(counted.requests) max=[most] aria-hidden="true" {} }
+    } } };
+    html! {
+        h2 { (visit.t("Hottest prefixes", "最热前缀")) }
+        @if prefixes.is_empty() {
+            (nothing_or_hidden(visit, visit.t("Too few requests so far. Only a sample is counted.", "目前请求太少。这里只统计抽样。")))
+        } @else {
+            (layout::table(&visit.t(["Prefix", "#Requests since startup"], ["前缀", "#启动以来的请求"]), rows))
+        }
+    }
+}
+
+fn slow_calls(visit: &Visit) -> Markup {
+    let calls = visit.api.slow_calls(&visit.caller);
+    let ms = |time: Duration| format!("{:.1} ms", time.as_secs_f64() * 1000.0);
+    let rows = html! { @for call in calls.iter().take(SLOW_CALLS_SHOWN) { tr {
+        td { (call.path.rsplit('/').next().unwrap_or_default()) }
+        td.preview { (call.keys) }
+        td { @for stage in &call.stages { span.badge { (stage.stage) " " (ms(stage.duration())) } " " } }
+        td.number { (ms(call.answered)) }
+        td.number { (count(call.begun.elapsed().as_secs())) " s" }
+    } } };
+    html! {
+        h2 { (visit.t("Slow requests", "慢请求")) }
+        @if calls.is_empty() {
+            (nothing_or_hidden(visit, visit.t(
+                "No call has taken longer than --warning-unary-request-duration.",
+                "没有调用超过 --warning-unary-request-duration。",
+            )))
+        } @else {
+            (layout::table(&visit.t(["Call", "Keys", "Stages", "#Time", "#Ago"], ["调用", "键", "阶段", "#耗时", "#距今"]), rows))
+        }
+    }
+}

@@ -1,0 +1,207 @@
+//! One request for a page: who sends it, with which parameters, and in which language.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+
+use api::memory_budget::MemoryReservation;
+use api::{Api, Caller, EtcdError};
+use axum::body::Body;
+use bytes::Bytes;
+use http::request::Parts;
+use http::{HeaderMap, Method, StatusCode};
+use http_body_util::BodyExt as _;
+use url::form_urlencoded;
+
+use crate::guard::{self, Access};
+use crate::{Problem, Result, Transport, escaped, session};
+
+const FORM_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A byte of a value takes up to six in a form: a line feed is sent as `%0D%0A`.
+const FORM_BYTES_PER_VALUE_BYTE: usize = 6;
+
+pub(crate) struct Visit {
+    /// That of the keyspace, after [`Visit::enter`].
+    pub(crate) api: Arc<Api>,
+    pub(crate) caller: Caller,
+    /// The path after `/ui/`.
+    pub(crate) page: String,
+    pub(crate) transport: Transport,
+    pub(crate) headers: HeaderMap,
+    pub(crate) is_chinese: bool,
+    /// The name in the session or in the certificate. It is only shown: the token proves the user.
+    pub(crate) user: Option<String>,
+    /// The query of the URL.
+    query: BTreeMap<String, String>,
+    form: BTreeMap<String, String>,
+    is_get: bool,
+    form_memory: Option<MemoryReservation>,
+}
+
+impl Visit {
+    pub(crate) fn new(api: Arc<Api>, transport: Transport, head: &Parts) -> Visit {
+        let caller = head.extensions.get::<Caller>().expect("the connection adds it").clone();
+        let query = head.uri.query().unwrap_or_default().as_bytes();
+        let mut visit = Visit {
+            api,
+            user: caller.connection.certificate.clone(),
+            caller,
+            page: head.uri.path().trim_start_matches("/ui").trim_matches('/').to_owned(),
+            transport,
+            headers: head.headers.clone(),
+            is_chinese: false,
+            query: form_urlencoded::parse(query).into_owned().collect(),
+            form: BTreeMap::new(),
+            is_get: head.method == Method::GET,
+            form_memory: None,
+        };
+        let language = session::preference(&visit, "lang");
+        let language = language.or_else(|| guard::text(&visit.headers, "accept-language"));
+        visit.is_chinese = language.is_some_and(|language| language.starts_with("zh"));
+        visit
+    }
+
+    /// Finds the keyspace, checks that the console is on in it, and takes the token from the session.
+    pub(crate) async fn enter(&mut self) -> Result<()> {
+        self.api.until_ready_or_timeout().await?;
+        if !self.text("keyspace").is_empty() {
+            self.caller.keyspace = Some(self.text("keyspace").to_owned().into());
+        }
+        self.api = self.api.route_when_known(&mut self.caller).await?;
+        let config = self.api.config();
+        let is_secured = self.api.is_auth_enabled() || config.client_tls.requires_certificates();
+        if is_secured && Access::of(&config) == Access::Unsecured {
+            return Err(Problem::new(
+                StatusCode::FORBIDDEN,
+                self.t(
+                    "This member is secured. Start it with --enable-console=on to use the console.",
+                    "此成员已启用安全保护。请使用 --enable-console=on 启动它，才能使用控制台。",
+                ),
+            ));
+        }
+        session::resume(self);
+        Ok(())
+    }
+
+    pub(crate) async fn read_form(&mut self, mut body: Body) -> Result<()> {
+        let bytes_max = (self.api.config().limits.request_bytes + 4096) * FORM_BYTES_PER_VALUE_BYTE;
+        let (mut memory, mut form) = (self.caller.memory().take()?, Vec::new());
+        let deadline = tokio::time::Instant::now() + FORM_TIMEOUT;
+        while let Some(frame) =
+            tokio::time::timeout_at(deadline, body.frame()).await.map_err(|_| EtcdError::Timeout)?
+        {
+            let frame = frame.map_err(|error| Problem::invalid(error.to_string()))?;
+            let Ok(data) = frame.into_data() else { continue };
+            if form.len() + data.len() > bytes_max {
+                return Err(EtcdError::RequestTooLarge.into());
+            }
+            memory.charge(data.len() as u64)?;
+            form.extend_from_slice(&data);
+        }
+        self.form = form_urlencoded::parse(&form).into_owned().collect();
+        self.form_memory = Some(memory);
+        Ok(())
+    }
+
+    pub(crate) fn needs_login(&self) -> bool {
+        self.api.is_auth_enabled() && self.caller.token.is_none() && self.user.is_none()
+    }
+
+    pub(crate) fn is_writable(&self) -> bool {
+        Access::of(&self.api.config()) != Access::ReadOnly
+    }
+
+    pub(crate) fn check_writable(&self) -> Result<()> {
+        let why = self.t(
+            "This console is read-only. Make the change with metastorectl.",
+            "此控制台为只读。请使用 metastorectl 进行更改。",
+        );
+        self.is_writable().then_some(()).ok_or_else(|| Problem::new(StatusCode::FORBIDDEN, why))
+    }
+
+    /// The text in the language of the visitor.
+    pub(crate) fn t<T>(&self, english: T, chinese: T) -> T {
+        if self.is_chinese { chinese } else { english }
+    }
+
+    /// A field of the form or a parameter of the URL; empty if it is missing.
+    pub(crate) fn text(&self, name: &str) -> &str {
+        self.form.get(name).or_else(|| self.query.get(name)).map_or("", String::as_str)
+    }
+
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.query.contains_key(name)
+    }
+
+    /// A parameter in the notation of [`escaped`].
+    pub(crate) fn bytes(&self, name: &str) -> Bytes {
+        escaped::unescape(self.text(name)).into()
+    }
+
+    /// `None` if the parameter is empty.
+    pub(crate) fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>> {
+        let text = self.text(name).trim();
+        let why = self.t("is not a valid number.", "不是有效的数字。");
+        let number = (!text.is_empty()).then(|| text.parse()).transpose();
+        number.map_err(|_| Problem::invalid(format!("“{text}” {why}")))
+    }
+
+    /// The id of a member or of a lease.
+    pub(crate) fn id(&self) -> Result<u64> {
+        let why = self.t("The id must be hexadecimal.", "ID 必须是十六进制数。");
+        u64::from_str_radix(self.text("id"), 16).map_err(|_| Problem::invalid(why))
+    }
+
+    /// The revision that the parameter `at` means: a number, a duration before now, or a time. 0 is the newest.
+    pub(crate) fn revision(&self) -> Result<i64> {
+        let text = self.text("at").trim();
+        if text.bytes().all(|byte| byte.is_ascii_digit()) {
+            return Ok(self.number("at")?.unwrap_or(0));
+        }
+        let time = humantime::parse_rfc3339_weak(text).ok();
+        let since = |time| SystemTime::now().duration_since(time).unwrap_or_default();
+        let Some(ago) = time.map(since).or_else(|| humantime::parse_duration(text).ok()) else {
+            return Err(Problem::invalid(self.t(
+                "“As of” takes a revision (42), an age (5m) or a time in UTC (2030-01-31 12:00:00).",
+                "“时间点”可以是修订号（42）、距今时长（5m）或 UTC 时间（2030-01-31 12:00:00）。",
+            )));
+        };
+        let (times, keyspace) = (&self.api.revision_times, self.api.keyspace());
+        let revision = Instant::now().checked_sub(ago).and_then(|time| times.at(keyspace, time));
+        revision.map(|revision| revision.0).ok_or_else(|| {
+            let reach = times.reach(keyspace).as_secs();
+            Problem::not_found(self.t(
+                format!("This member knows the times of the last {reach} seconds only. Enter a revision."),
+                format!("此成员只记得最近 {reach} 秒的时间。请输入修订号。"),
+            ))
+        })
+    }
+
+    /// The URL of a page in the same keyspace. Empty parameters are left out.
+    pub(crate) fn link(&self, page: &str, parameters: &[(&str, &str)]) -> String {
+        let keyspace = [("keyspace", self.query.get("keyspace").map_or("", String::as_str))];
+        url(
+            page,
+            parameters.iter().chain(&keyspace).copied().filter(|(_, value)| !value.is_empty()),
+        )
+    }
+
+    /// The URL of this page with other values of some parameters. An empty value removes its parameter.
+    pub(crate) fn link_here(&self, changes: &[(&str, &str)]) -> String {
+        let is_changed = |name: &str| changes.iter().any(|(changed, _)| *changed == name);
+        let kept = self.query.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        let kept = kept.filter(|(name, _)| !is_changed(name) && !["lang", "theme"].contains(name));
+        let has_get = self.is_get || ["edit", "confirm", "login"].contains(&self.page.as_str());
+        let changes = changes.iter().copied().filter(|(_, value)| !value.is_empty());
+        url(if has_get { &self.page } else { "" }, kept.chain(changes))
+    }
+}
+
+pub(crate) fn url<'a>(page: &str, parameters: impl Iterator<Item = (&'a str, &'a str)>) -> String {
+    match form_urlencoded::Serializer::new(String::new()).extend_pairs(parameters).finish() {
+        query if query.is_empty() => format!("/ui/{page}"),
+        query => format!("/ui/{page}?{query}"),
+    }
+}
