@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use http::HeaderValue;
-use member::peer::recovery::Progress;
 use member::peer::timeout_advice;
+use member::progress::Progress;
 use member::recovery::Survey as Responses;
 use metastore_proto::metastore::v1 as own_pb;
 use metastore_proto::metastore::v1::region_member::Role;

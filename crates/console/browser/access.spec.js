@@ -69,10 +69,11 @@ test("a user has the rights of the user, and no others", async ({ page }) => {
     expect([response.status(), await response.text()], name).toEqual([403, expect.stringContaining("permission denied")]);
   }
   expect(root("get", "team/a", "--print-value-only")).toBe("1");
+  root("put", "team/b", "2");
 
   await press(page, "Log out");
   await logIn(page, "root", "secret");
-  await expect(page.locator("#slow tr", { hasText: "team/a" }).first()).toContainText(/Range.*read \d/);
+  await expect(page.locator("#slow tr", { hasText: "team/b" })).toContainText(/Put.*apply \d/);
   await press(page, "Users and roles");
   for (const [key, users] of Object.entries({ "team/x": ["adateam—", "rootrootroot"], private: ["rootrootroot"] })) {
     await page.getByRole("searchbox", { name: "Key" }).fill(key);

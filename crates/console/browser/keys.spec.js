@@ -150,7 +150,7 @@ test("markup and invalid UTF-8 stay text, in pages, forms, commands and exports"
   await press(page, "Review");
   await expect(page.locator("main img")).toHaveCount(0);
   const command = await page.locator(".command code").textContent();
-  execFileSync("bash", ["-c", command], { env: { PATH: `${path.dirname(process.env.METASTORECTL)}:${process.env.PATH}` } });
+  execFileSync("bash", ["--norc", "-c", command], { env: { PATH: `${path.dirname(process.env.METASTORECTL)}:${process.env.PATH}` } });
   expect(cluster.ctl("get", "--prefix", "odd/<", "--print-value-only")).toBe(`${MARKUP}!`);
 
   for (const name of ["odd/binary", "odd/windows"]) {
@@ -227,7 +227,8 @@ test("a snapshot is downloaded, and a compaction ends the history", async ({ pag
   for (const value of ["1", "2"]) cluster.ctl("put", "aged", value);
   await open(page, "operations");
   fs.writeFileSync(path.join(cluster.directory, "snapshot.db"), await download(page, "Download a snapshot"));
-  expect(JSON.parse(cluster.ctl("snapshot", "status", "snapshot.db", "-w=json")).revision).toBe(cluster.revision());
+  const status = execFileSync(process.env.METASTORE, ["snapshot", "status", "snapshot.db", "-w=json"], { cwd: cluster.directory });
+  expect(JSON.parse(status).revision).toBe(cluster.revision());
   await press(page, "Compact…");
   await expect(page.getByText("This cannot be undone.")).toBeVisible();
   await press(page, "Compact");

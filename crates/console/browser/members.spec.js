@@ -28,9 +28,10 @@ test("the overview follows requests, a killed leader and a lost quorum", async (
   const [own, other] = [1, 2, 3].filter((number) => number !== first);
   await page.goto(`${cluster.url(own)}/ui`);
   await expect(verdict(page)).toHaveText("Healthy, survives the loss of one member");
+  await expect(page.locator("#verdict")).toContainText("survives the loss of any one region");
   await expect(page.locator("#members tbody td:first-child")).toHaveText(["east", "north", "west"]);
   await expect(async () => {
-    cluster.ctl(`--endpoints=${cluster.url(own)}`, "bench", "put", "--duration=1s");
+    cluster.ctl(`--endpoints=${cluster.url(own)}`, "bench", "put", "--time=1s", "--clients=8");
     expect(await page.locator("#latency output").textContent()).toMatch(/\d ms/);
     expect(await page.locator("#rate output").textContent()).toMatch(/^[1-9]/);
     expect(await page.locator("#prefixes tbody tr").count()).toBeGreaterThan(0);
@@ -39,6 +40,7 @@ test("the overview follows requests, a killed leader and a lost quorum", async (
 
   await cluster.kill(first);
   await expect(verdict(page)).toHaveText("Degraded, but does not survive the loss of a voter");
+  await expect(page.locator("#verdict")).toContainText(/Regions that it cannot do without: \w+, \w+\./);
   await expect(page.locator("#findings")).toContainText(`m${first} does not answer`);
   await expect.poll(() => leader(page)).not.toBe(first);
 

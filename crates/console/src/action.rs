@@ -177,25 +177,25 @@ impl Action {
                 return Ok(link_to_past(visit, "keys", "prefix", deleted.header.revision));
             }
             Action::Add => return add(visit).await,
-            Action::Revoke => drop(
+            Action::Revoke => {
                 api.lease_revoke(caller, pb::LeaseRevokeRequest { id: visit.id()?.cast_signed() })
-                    .await?,
-            ),
-            Action::Compact => drop(
+                    .await?;
+            }
+            Action::Compact => {
                 api.compact(
                     caller,
                     pb::CompactionRequest { revision: revision(visit)?, physical: false },
                 )
-                .await?,
-            ),
-            Action::Member(MemberAction::Promote) => drop(
-                api.member_promote(caller, pb::MemberPromoteRequest { id: visit.id()? }).await?,
-            ),
+                .await?;
+            }
+            Action::Member(MemberAction::Promote) => {
+                api.member_promote(caller, pb::MemberPromoteRequest { id: visit.id()? }).await?;
+            }
             Action::Member(MemberAction::Remove) => {
-                drop(api.member_remove(caller, pb::MemberRemoveRequest { id: visit.id()? }).await?)
+                api.member_remove(caller, pb::MemberRemoveRequest { id: visit.id()? }).await?;
             }
             Action::Member(MemberAction::MoveLeader) => {
-                api.move_leader(caller, pb::MoveLeaderRequest { target_id: visit.id()? }).await?
+                api.move_leader(caller, pb::MoveLeaderRequest { target_id: visit.id()? }).await?;
             }
         }
         Ok(html! {})

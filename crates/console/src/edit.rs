@@ -164,7 +164,7 @@ fn form(visit: &Visit, draft: &Draft, review: &Review) -> Response {
         h1 { (title) }
         @if let Some(problem) = &review.problem {
             p.notice.bad role="alert" {
-                (problem.text(visit))
+                (problem.text(visit.is_chinese))
                 @if problem.needs_login() {
                     " " a href=(visit.link("login", &[])) target="_blank" { (visit.t("Log in in a new tab", "在新标签页中登录")) }
                 }

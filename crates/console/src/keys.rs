@@ -82,7 +82,10 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
         Ok(listing) => (http::StatusCode::OK, entries(&tree, &prefix, &listing, is_search)),
         Err(problem @ Problem::Api(EtcdError::PermissionDenied)) => {
             let own = users::own_permissions(visit).await;
-            (problem.status(), html! { p.notice.bad role="alert" { (problem.text(visit)) } (own) })
+            (
+                problem.status(),
+                html! { p.notice.bad role="alert" { (problem.text(visit.is_chinese)) } (own) },
+            )
         }
         Err(problem) => return Err(problem),
     };

@@ -4,7 +4,7 @@ use axum::response::{Html, IntoResponse as _, Redirect, Response};
 use http::StatusCode;
 use maud::{DOCTYPE, Markup, html};
 
-use crate::{Visit, session};
+use crate::Visit;
 
 /// A page of the navigation.
 struct Section {
@@ -31,7 +31,7 @@ const SECTIONS: [Section; 7] = [
 pub(crate) fn page(visit: &Visit, title: &str, content: Markup) -> Response {
     let page = html! {
         (DOCTYPE)
-        html lang=(visit.t("en", "zh-CN")) data-theme=[session::preference(visit, "theme")] {
+        html lang=(visit.t("en", "zh-CN")) data-theme=[visit.preference("theme")] {
             head {
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";

@@ -11,10 +11,12 @@ mod action;
 mod assets;
 mod command;
 mod confirm;
+mod cookies;
 mod diff;
 mod document;
 mod download;
 mod edit;
+mod error_page;
 mod escaped;
 mod guard;
 mod key;
@@ -24,11 +26,11 @@ mod kubernetes;
 mod layout;
 mod leases;
 mod listing;
+mod login;
 mod members;
 mod operations;
 mod overview;
 mod problem;
-mod session;
 mod users;
 mod value;
 mod visit;
@@ -93,19 +95,23 @@ async fn respond(
         page(&visit, &head.method, stopping).await
     };
     let response = response.await;
-    let mut response = response.unwrap_or_else(|problem| problem.response(&visit));
-    session::keep_preferences(&visit, &mut response);
+    let mut response = response.unwrap_or_else(|problem| error_page::page(&visit, &problem));
+    visit.keep_preferences(response.headers_mut());
     response
 }
 
 async fn page(visit: &Visit, method: &Method, stopping: CancellationToken) -> Result<Response> {
     if visit.api.is_learner() {
-        return Err(Problem::learner(visit));
+        let why = visit.t(
+            "This member is a learner. Open the console of another member.",
+            "此成员是学习者。请打开其他成员的控制台。",
+        );
+        return Err(Problem::refused(why));
     }
     match (method.as_str(), visit.page.as_str()) {
-        ("GET", "login") => Ok(session::form(visit, None)),
-        ("POST", "login") => session::log_in(visit).await,
-        ("POST", "logout") => Ok(session::log_out(visit)),
+        ("GET", "login") => Ok(login::form(visit, None)),
+        ("POST", "login") => login::log_in(visit).await,
+        ("POST", "logout") => Ok(login::log_out(visit)),
         // This one keeps the text of a visitor whose login has ended.
         ("POST", "edit") => Ok(edit::submit(visit).await),
         _ if visit.needs_login() => Err(EtcdError::UserEmpty.into()),

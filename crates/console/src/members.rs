@@ -35,6 +35,18 @@ impl Members {
             .checked_sub(voters().count() / 2 + 1)
     }
 
+    /// The regions without which those that respond are no quorum. `None` if a voter has no region.
+    pub(crate) fn vital_regions(&self) -> Option<Vec<&str>> {
+        let voters = || self.0.members.iter().filter(|member| is_voter(member));
+        let running_in =
+            |region| voters().filter(|it| it.region == region && it.progress.is_some()).count();
+        let mut regions: Vec<&str> = voters().map(|voter| voter.region.as_str()).collect();
+        regions.dedup();
+        let spare = self.spare(is_voter).filter(|_| !regions.contains(&""))?;
+        regions.retain(|region| running_in(*region) > spare);
+        Some(regions)
+    }
+
     /// `actions` fills a last column, if it has a heading.
     pub(crate) fn table(
         &self,

@@ -90,11 +90,20 @@ fn verdict(visit: &Visit, status: &MemberStatus, members: Option<&Members>) -> M
             format!("，可承受失去 {spare} 个成员"),
         ),
     };
-    let has_regions =
-        |members: &&Members| members.0.members.iter().any(|member| !member.region.is_empty());
+    let of_regions =
+        members.filter(|_| matches!(spare, Some(Some(_)))).and_then(Members::vital_regions);
+    let of_regions = of_regions.map(|vital| match vital.join(", ") {
+        vital if vital.is_empty() => visit
+            .t("It also survives the loss of any one region.", "也可承受失去任意一个区域。")
+            .to_owned(),
+        vital => visit.t(
+            format!("Regions that it cannot do without: {vital}."),
+            format!("不可失去的区域：{vital}。"),
+        ),
+    });
     html! {
         h1 class={ "verdict " (class) } { (state) (survives) }
-        @if let Some(members) = members.filter(has_regions) { p.muted lang="en" { (members.0.survives.replace('`', "")) } }
+        @if let Some(sentence) = of_regions { p.muted { (sentence) } }
         @for alarm in &alarms {
             p.notice.bad {
                 strong { (alarm.alarm) } " "

@@ -1,12 +1,8 @@
 //! Why a page cannot be shown, and what to do about it.
 
 use api::{EtcdError, KeyspaceError};
-use axum::response::Response;
 use http::StatusCode;
-use maud::html;
 use tonic::Code;
-
-use crate::{Visit, layout, session};
 
 pub(crate) type Result<T> = std::result::Result<T, Problem>;
 
@@ -49,14 +45,6 @@ impl Problem {
         Problem::new(StatusCode::CONFLICT, text)
     }
 
-    pub(crate) fn learner(visit: &Visit) -> Problem {
-        let why = visit.t(
-            "This member is a learner. Open the console of another member.",
-            "此成员是学习者。请打开其他成员的控制台。",
-        );
-        Problem::new(StatusCode::SERVICE_UNAVAILABLE, why)
-    }
-
     pub(crate) fn needs_login(&self) -> bool {
         use EtcdError::{AuthOldRevision, InvalidAuthToken, UserEmpty};
         matches!(self, Problem::Api(UserEmpty | InvalidAuthToken | AuthOldRevision))
@@ -77,7 +65,7 @@ impl Problem {
     }
 
     /// The advice, followed by the error as other clients print it.
-    pub(crate) fn text(&self, visit: &Visit) -> String {
+    pub(crate) fn text(&self, is_chinese: bool) -> String {
         let error = match self {
             Problem::Own(_, text) => return text.clone(),
             Problem::Api(error) => *error,
@@ -108,30 +96,6 @@ impl Problem {
             ),
             _ => ("The member has refused the request.", "成员拒绝了此请求。"),
         };
-        format!("{} ({})", visit.t(english, chinese), error.text())
-    }
-
-    pub(crate) fn response(&self, visit: &Visit) -> Response {
-        if self.needs_login() {
-            return session::form(
-                visit,
-                visit.caller.token.as_ref().map(|_| self.text(visit)).as_deref(),
-            );
-        }
-        let title = visit.t("That did not work", "操作未成功");
-        let content = html! {
-            h1 { (title) }
-            p.notice.bad role="alert" { (self.text(visit)) }
-            p.actions {
-                @if self.status().is_server_error() {
-                    a.button href=(visit.link_here(&[])) { (visit.t("Try again", "重试")) }
-                }
-                @if visit.has("at") {
-                    a.button href=(visit.link_here(&[("at", "")])) { (visit.t("Back to now", "回到当前")) }
-                }
-                a.button href="/ui/" { (visit.t("To the overview", "返回概览")) }
-            }
-        };
-        layout::with_status(self.status(), layout::page(visit, title, content))
+        format!("{} ({})", if is_chinese { chinese } else { english }, error.text())
     }
 }

@@ -6,16 +6,21 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use api::memory_budget::MemoryReservation;
-use api::{Api, Caller, EtcdError};
+use api::{Api, Caller, EtcdError, Token};
 use axum::body::Body;
 use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderMap, Method, StatusCode};
 use http_body_util::BodyExt as _;
+use percent_encoding::percent_decode_str;
 use url::form_urlencoded;
 
 use crate::guard::{self, Access};
-use crate::{Problem, Result, Transport, escaped, session};
+use crate::{Problem, Result, Transport, cookies, escaped};
+
+/// Each preference and its values.
+const PREFERENCES: [(&str, [&str; 2]); 2] = [("lang", ["en", "zh"]), ("theme", ["light", "dark"])];
+const PREFERENCE_SECONDS: u32 = 365 * 24 * 3600;
 
 const FORM_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -57,7 +62,7 @@ impl Visit {
             is_get: head.method == Method::GET,
             form_memory: None,
         };
-        let language = session::preference(&visit, "lang");
+        let language = visit.preference("lang");
         let language = language.or_else(|| guard::text(&visit.headers, "accept-language"));
         visit.is_chinese = language.is_some_and(|language| language.starts_with("zh"));
         visit
@@ -81,8 +86,46 @@ impl Visit {
                 ),
             ));
         }
-        session::resume(self);
+        self.resume_session();
         Ok(())
+    }
+
+    /// Browsers send a cookie to all ports of a host, so each cluster and keyspace has a name of its own.
+    pub(crate) fn session_name(&self) -> String {
+        format!("{:x}", self.api.header().cluster_id)
+    }
+
+    fn resume_session(&mut self) {
+        let session = cookies::find(&self.headers, &self.session_name())
+            .filter(|_| self.api.is_auth_enabled());
+        let Some((user, token)) = session.and_then(|session| session.split_once(':')) else {
+            return;
+        };
+        let [user, token] =
+            [user, token].map(|it| percent_decode_str(it).decode_utf8_lossy().into_owned());
+        self.caller.token = Some(Token::new(token.as_bytes()).into());
+        self.user = Some(user);
+    }
+
+    /// The choice in the URL, or else in a cookie.
+    pub(crate) fn preference(&self, name: &str) -> Option<&str> {
+        let (_, values) = PREFERENCES.iter().find(|(known, _)| *known == name)?;
+        let choices = [Some(self.text(name)), cookies::find(&self.headers, name)];
+        choices.into_iter().flatten().find(|choice| values.contains(choice))
+    }
+
+    pub(crate) fn keep_preferences(&self, response: &mut HeaderMap) {
+        for (name, values) in PREFERENCES {
+            if values.contains(&self.text(name)) {
+                cookies::set(
+                    response,
+                    self.transport,
+                    name,
+                    self.text(name),
+                    Some(PREFERENCE_SECONDS),
+                );
+            }
+        }
     }
 
     pub(crate) async fn read_form(&mut self, mut body: Body) -> Result<()> {

@@ -83,7 +83,7 @@ pub(crate) async fn events(visit: &Visit, stopping: CancellationToken) -> Result
         }
         // After an end without a message, the browser connects again.
         Err(problem) if problem.status().is_server_error() => Body::empty(),
-        Err(problem) => failure(&problem.text(visit)).into(),
+        Err(problem) => failure(&problem.text(visit.is_chinese)).into(),
     };
     Ok(([(header::CONTENT_TYPE, "text/event-stream")], body).into_response())
 }
@@ -108,7 +108,7 @@ async fn open(visit: &Visit) -> Result<(Changes, i64)> {
         watch: AuthorizedWatch::open(Arc::clone(&visit.api), visit.caller.clone())?,
         outbox: Outbox::new(OUTBOX_BYTES, OUTBOX_RESPONSES),
         part: visit.bytes("part"),
-        compacted: Problem::from(api::EtcdError::Compacted).text(visit),
+        compacted: Problem::from(api::EtcdError::Compacted).text(visit.is_chinese),
         _memory: visit.caller.memory().hold(OUTBOX_BYTES as u64)?,
     };
     changes.watch.request(WatchRequest::Create(create), &mut changes.outbox)?;

@@ -36,6 +36,8 @@ pub mod peer;
 
 pub mod cluster_version;
 pub mod corruption;
+pub mod peer_routes;
+pub mod progress;
 pub mod rebuild;
 pub mod recovery;
 pub mod region;

@@ -42,15 +42,13 @@ mod compression;
 pub mod dial;
 mod frames;
 mod hashes;
-mod headers;
-mod incoming;
+pub(crate) mod headers;
+pub(crate) mod incoming;
 mod lane_log;
 mod lane_queue;
 pub(crate) mod outgoing;
-pub mod recovery;
-pub(crate) mod rejoin;
-mod reports;
-mod requests;
+pub(crate) mod reports;
+pub(crate) mod requests;
 mod round_trips;
 mod snapshots;
 pub mod takeover;
@@ -60,7 +58,6 @@ use crate::messages::CoreInput;
 use crate::peer_inbox::PeerInbox;
 use dial::Dialer;
 pub use hashes::{HashError, digest_up_to};
-pub use incoming::router;
 use outgoing::Link;
 pub use reports::{MEMBERS_PATH, ReceivedReport, encode_report, read_report};
 pub(crate) use requests::get_once;
@@ -68,7 +65,7 @@ pub use round_trips::timeout_advice;
 use snapshots::{OutgoingSnapshot, Receiving};
 
 /// The path of all requests between members, with the version of their protocol.
-const PATH: &str = "/metastore/peer/v1";
+pub(crate) const PATH: &str = "/metastore/peer/v1";
 
 /// The other members. Clones share everything.
 #[derive(Clone)]
@@ -310,6 +307,6 @@ impl Peers {
 }
 
 /// The URLs of a member that can be used. Others were refused when the member was added.
-fn parse(urls: &[String]) -> Vec<Url> {
+pub(crate) fn parse(urls: &[String]) -> Vec<Url> {
     urls.iter().filter_map(|url| Url::parse(url).ok()).collect()
 }

@@ -9,7 +9,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
 use crate::handle::{LEADER_POLL, MemberHandle};
-use crate::peer::recovery::{Progress, progress_of, send};
+use crate::progress::{Progress, progress_of, send};
 
 /// Election timeouts in which the survivors must elect a leader, and this member must catch up with it.
 const RECOVERY_ELECTIONS_MAX: u32 = 30;

@@ -7,6 +7,8 @@
 //!
 //! Any other data directory starts as usual, once one of the URLs has responded. Each step can be repeated after a crash.
 
+pub(crate) mod request;
+
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
@@ -22,7 +24,6 @@ use tokio::time::timeout;
 
 use crate::bootstrap::{FirstStart, Identity, members};
 use crate::peer::dial::Dialer;
-use crate::peer::rejoin;
 
 /// Moves the files of the member away if they are of an earlier epoch.
 pub(crate) fn set_aside_if_superseded(config: &Config, master: Option<&MasterKeys>) -> Result<()> {
@@ -77,7 +78,7 @@ pub(crate) fn identify(config: &Config) -> Result<Identity> {
     let mut failure = anyhow!("--rejoin has no URL");
     for url in &config.rejoin {
         let attempt = async {
-            let received = timeout(config.timeouts.join, rejoin::request(&dialer, url, own)).await;
+            let received = timeout(config.timeouts.join, request::send(&dialer, url, own)).await;
             let report = received.context("no response within --join-timeout")??.report;
             let member =
                 report.members.iter().find(is_own).context("it was not added")?.member_id();

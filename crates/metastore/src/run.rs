@@ -30,7 +30,8 @@ use frontend::listen::{self, Frontend, ListenSettings, Routes};
 use member::core::StopReason;
 use member::messages::CoreInput;
 use member::open::{self, Running};
-use member::peer::{self, Peers};
+use member::peer::Peers;
+use member::peer_routes;
 use member::status::NodeStatus;
 use member::{
     cluster_version, compactor, corruption, directory, encryption_key, rebuild, region,
@@ -233,7 +234,8 @@ impl PeerListener {
         services: &Arc<OnceLock<Services>>,
     ) -> Result<PeerListener> {
         let shutdown = Shutdown::default();
-        let http = http::peers(member.handle.clone()).merge(peer::router(member.handle.clone()));
+        let http =
+            http::peers(member.handle.clone()).merge(peer_routes::router(member.handle.clone()));
         let http = http.merge(http::recovery(Arc::clone(services)));
         let routes = Routes { grpc: None, http };
         let endpoints =

@@ -29,7 +29,8 @@ use time::OffsetDateTime;
 
 use super::metrics::METRICS;
 use super::stages::StageTime;
-use crate::{line, recent_slow};
+use crate::line;
+use crate::recent_slow::{self, RecentCall};
 
 /// Bytes of a key that a warning shows.
 const KEY_BYTES_SHOWN: usize = 256;
@@ -128,7 +129,17 @@ pub struct SlowCall<'a> {
 
 /// Logs a unary call that took too long.
 pub fn unary(call: &SlowCall<'_>) {
-    recent_slow::note(call);
+    // A client chooses the length of any other path.
+    if METRICS.is_call(call.path) {
+        recent_slow::note(RecentCall {
+            begun: call.begun,
+            answered: call.answered,
+            path: call.path.to_owned(),
+            keys: call.request_content.clone().unwrap_or_default(),
+            stages: call.stages.clone(),
+            keyspace: call.keyspace.map(str::to_owned),
+        });
+    }
     let start = line::timestamp(OffsetDateTime::now_utc() - call.begun.elapsed());
     let stage = |name| {
         let stage = call.stages.iter().find(|stage| stage.stage == name);

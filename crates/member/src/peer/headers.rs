@@ -6,7 +6,7 @@ pub(super) const TO: &str = "x-metastore-to";
 /// This is etcd's name.
 pub(super) const CLUSTER: &str = "x-etcd-cluster-id";
 /// The peer URLs of the sender, separated by commas. This is etcd's name.
-pub(super) const PEER_URLS: &str = "x-peerurls";
+pub(crate) const PEER_URLS: &str = "x-peerurls";
 /// In a response with 410: the removal of the sender is recorded.
 pub(super) const REMOVAL: &str = "x-metastore-removal";
 /// The version of MetaStore. Members of etcd do not send it.

@@ -34,24 +34,21 @@ use tls::MemberCertificate;
 
 use super::frames::FrameReader;
 use super::headers::{CLUSTER, FRAMED, FROM, PEER_URLS, REMOVAL, TO};
-use super::{PATH, Peers, hashes, parse, recovery, rejoin, reports, snapshots};
-use crate::handle::MemberHandle;
+use super::{PATH, Peers, hashes, parse, reports, snapshots};
 use crate::messages::CoreInput;
 
 /// The routes for other members.
-pub fn router(handle: MemberHandle) -> Router {
-    let peers = handle.peers.clone();
+pub(crate) fn router(peers: Peers, further: Router<Peers>) -> Router {
     Router::new()
         .route(&format!("{PATH}/stream/{{lane}}"), post(stream))
         .route(&format!("{PATH}/snapshot/{{name}}/{{view}}"), get(snapshot_progress))
         .route(&format!("{PATH}/snapshot/{{name}}/{{view}}/{{offset}}"), post(snapshot))
         .route(&format!("{PATH}/hash/{{applied}}/{{revision}}"), get(hash))
         .route(&format!("{PATH}/hash/{{applied}}/{{revision}}/{{keyspace}}"), get(hash))
-        .merge(recovery::router(handle.clone()))
+        .merge(further)
         .route_layer(map_request_with_state(peers.clone(), check_certificate))
         .route_layer(map_response_with_state(peers.clone(), explain_refusal))
         .with_state(peers)
-        .merge(rejoin::router(handle))
 }
 
 /// Refuses a member that gives the id of another one.
@@ -79,10 +76,10 @@ async fn check_certificate(
 }
 
 /// A request that this member does not take.
-pub(super) type Refusal = (StatusCode, String);
+pub(crate) type Refusal = (StatusCode, String);
 
 /// The sender of a request, if it belongs to this cluster and means this member.
-pub(super) fn sender(peers: &Peers, headers: &HeaderMap) -> Result<MemberId, Refusal> {
+pub(crate) fn sender(peers: &Peers, headers: &HeaderMap) -> Result<MemberId, Refusal> {
     let id = |name: &str| {
         reports::id(headers, name)
             .ok_or_else(|| (StatusCode::BAD_REQUEST, format!("no valid {name}\n")))

@@ -38,7 +38,7 @@ use super::headers::{
 };
 
 /// Bytes of a list of members: thousands of them.
-pub(super) const MEMBER_LIST_BYTES_MAX: usize = 1 << 20;
+pub(crate) const MEMBER_LIST_BYTES_MAX: usize = 1 << 20;
 
 /// How long a member waits for the format levels of another one.
 const REPORT_RESPONSE_MAX: Duration = Duration::from_secs(2);

@@ -24,7 +24,7 @@ pub(crate) async fn get_once(dialer: &Dialer, url: &Url, path: &str) -> Result<R
 }
 
 /// The same with another method, or with headers.
-pub(super) async fn send_once(
+pub(crate) async fn send_once(
     dialer: &Dialer,
     url: &Url,
     request: Builder,
@@ -52,7 +52,7 @@ impl Peers {
     }
 
     /// The same with `POST` if there is a body. The member may get the request more than once.
-    pub(super) async fn exchange<T, F: Future<Output = Result<T>>>(
+    pub(crate) async fn exchange<T, F: Future<Output = Result<T>>>(
         &self,
         member: MemberId,
         path: &str,

@@ -261,14 +261,13 @@ fn start(
         storage.remove_from_disk(mark.index);
     }
     let time = storage.last_time();
-    let raw = start_raft(&config, applied, storage)?;
     Ok(Consensus {
         first_write: FirstWrite::Due {
             log_record: Box::new(log_record),
             synced_through: recovered.covered,
             unused_segments: recovered.void,
         },
-        raw,
+        raw: start_raft(&config, applied, storage)?,
         writer,
         pipeline: pipeline_after(hard),
         proposals: Proposals::new(config.queues.waiting_bytes),

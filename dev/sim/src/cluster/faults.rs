@@ -75,13 +75,9 @@ impl Cluster {
                 }
                 running.into_iter().for_each(|member| self.crash(member, true));
             }
-            Fault::FailedWrite => {
-                if !self.members[&one].disk.is_busy() {
-                    return Ok(());
-                }
-                // A member stops after a failed write. What it has written so far is only in the cache, and stays there.
-                self.crash(one, false);
-            }
+            Fault::FailedWrite if !self.members[&one].disk.is_busy() => return Ok(()),
+            // A member stops after a failed write. What it has written so far is only in the cache, and stays there.
+            Fault::FailedWrite => self.crash(one, false),
             Fault::Restart => {
                 self.stop(one)?;
                 self.after(1, Event::Start(one));
@@ -104,9 +100,8 @@ impl Cluster {
                 let target = (self.rng.u8(..4) > 0).then_some(target);
                 self.consensus(self.leader().unwrap_or(one), ConsensusInput::Transfer(target))?;
             }
-            Fault::ClockJump if self.leader() == Some(one) || !self.is_in_present(one) => {
-                return Ok(());
-            }
+            Fault::ClockJump if self.leader() == Some(one) => return Ok(()),
+            Fault::ClockJump if !self.is_in_present(one) => return Ok(()),
             Fault::ClockJump => {
                 // Leases live by the clock of the leader: they would end early.
                 let jump_ms = self.rng.u64(..CLOCK_JUMP_MS_MAX);

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use node::messages::{
     ApplierInput, ApplierOutput, ConsensusInput, ConsensusOutput, Fatal, MembershipChange,
+    RaftStatus,
 };
 use node::peer::{PeerMessage, ToConsensus};
 use node::request_ids::is_own;
@@ -112,27 +113,33 @@ impl Cluster {
                 });
                 self.schedule_applier(run);
             }
-            ConsensusOutput::RaftStatus(status) => {
-                let is_elected = status.is_leader && !running.status.is_leader;
-                running.status = status;
-                if is_elected && status.term.lineage() > 0 {
-                    let voters = running.consensus.position().voters;
-                    self.durability.add_membership(voters.into_iter().map(MemberId).collect());
-                }
-                running.applier_inbox.push_back(ApplierInput::RaftStatus(status));
-                self.note(&[id.0, status.term.0, status.committed.0, u64::from(status.is_leader)]);
-                self.leaders.reported(id, &status)?;
-                self.schedule_applier(run);
-                if is_elected {
-                    self.elected_ms = self.now_ms;
-                    self.cut_off_leader(id);
-                    self.crash_soon(run);
-                }
-            }
+            ConsensusOutput::RaftStatus(status) => self.take_status(run, status)?,
             ConsensusOutput::Retired if !self.removals.contains(&id) => {
                 return Err(format!("{id} stops although nobody has removed it"));
             }
             output => self.pass_on(run, output),
+        }
+        Ok(())
+    }
+
+    fn take_status(&mut self, run: Run, status: RaftStatus) -> Result<(), Violation> {
+        let id = run.member;
+        let running = self.members.get_mut(&id).and_then(|member| member.running.as_mut());
+        let running = running.expect("it has put out the status");
+        let is_elected = status.is_leader && !running.status.is_leader;
+        running.status = status;
+        if is_elected && status.term.lineage() > 0 {
+            let voters = running.consensus.position().voters;
+            self.durability.add_membership(voters.into_iter().map(MemberId).collect());
+        }
+        running.applier_inbox.push_back(ApplierInput::RaftStatus(status));
+        self.note(&[id.0, status.term.0, status.committed.0, u64::from(status.is_leader)]);
+        self.leaders.reported(id, &status)?;
+        self.schedule_applier(run);
+        if is_elected {
+            self.elected_ms = self.now_ms;
+            self.cut_off_leader(id);
+            self.crash_soon(run);
         }
         Ok(())
     }

@@ -24,11 +24,11 @@ use state::recovery::Recovery;
 use state::{KeyspaceId, MemberId};
 use tokio::sync::oneshot;
 
-use super::incoming::{Refusal, sender};
-use super::reports::MEMBER_LIST_BYTES_MAX;
-use super::{PATH, Peers};
 use crate::handle::MemberHandle;
 use crate::messages::CoreInput;
+use crate::peer::incoming::{Refusal, sender};
+use crate::peer::reports::MEMBER_LIST_BYTES_MAX;
+use crate::peer::{PATH, Peers};
 
 /// How long a member waits for a response, at least. One that is slower counts as lost.
 const RESPONSE_WAIT_MIN: Duration = Duration::from_secs(2);
@@ -64,7 +64,7 @@ pub struct Progress {
     pub is_corrupt: bool,
 }
 
-pub(super) fn router(handle: MemberHandle) -> Router<Peers> {
+pub(crate) fn router(handle: MemberHandle) -> Router<Peers> {
     let progress = async |State(handle): State<MemberHandle>, headers: HeaderMap| {
         sender(&handle.peers, &headers)?;
         encode(own_progress(&handle).await)

@@ -18,16 +18,16 @@ use http_body_util::{BodyExt as _, Limited};
 use state::members::{Member, MemberChange};
 use tls::MemberCertificate;
 
-use super::dial::Dialer;
-use super::headers::PEER_URLS;
-use super::incoming::Refusal;
-use super::reports::MEMBER_LIST_BYTES_MAX;
-use super::requests::send_once;
-use super::{PATH, ReceivedReport, encode_report, parse, read_report};
 use crate::handle::MemberHandle;
+use crate::peer::dial::Dialer;
+use crate::peer::headers::PEER_URLS;
+use crate::peer::incoming::Refusal;
+use crate::peer::reports::MEMBER_LIST_BYTES_MAX;
+use crate::peer::requests::send_once;
+use crate::peer::{PATH, ReceivedReport, encode_report, parse, read_report};
 
 /// Asks the member at `url` to add a standby with these peer URLs.
-pub(crate) async fn request(dialer: &Dialer, url: &Url, own: &[Url]) -> Result<ReceivedReport> {
+pub(super) async fn send(dialer: &Dialer, url: &Url, own: &[Url]) -> Result<ReceivedReport> {
     let own: Vec<&str> = own.iter().map(Url::as_str).collect();
     let request = Request::post(format!("{PATH}/rejoin")).header(PEER_URLS, own.join(","));
     let response = send_once(dialer, url, request).await?;
@@ -39,7 +39,7 @@ pub(crate) async fn request(dialer: &Dialer, url: &Url, own: &[Url]) -> Result<R
     read_report(response).await.context("it is no peer URL of a member that knows --rejoin")
 }
 
-pub(super) fn router(handle: MemberHandle) -> Router {
+pub(crate) fn router(handle: MemberHandle) -> Router {
     Router::new().route(&format!("{PATH}/rejoin"), post(rejoin)).with_state(handle)
 }
 

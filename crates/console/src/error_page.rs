@@ -1,0 +1,30 @@
+//! The page for a [`Problem`], with the ways out of it.
+
+use axum::response::Response;
+use maud::html;
+
+use crate::{Problem, Visit, layout, login};
+
+pub(crate) fn page(visit: &Visit, problem: &Problem) -> Response {
+    if problem.needs_login() {
+        return login::form(
+            visit,
+            visit.caller.token.as_ref().map(|_| problem.text(visit.is_chinese)).as_deref(),
+        );
+    }
+    let title = visit.t("That did not work", "操作未成功");
+    let content = html! {
+        h1 { (title) }
+        p.notice.bad role="alert" { (problem.text(visit.is_chinese)) }
+        p.actions {
+            @if problem.status().is_server_error() {
+                a.button href=(visit.link_here(&[])) { (visit.t("Try again", "重试")) }
+            }
+            @if visit.has("at") {
+                a.button href=(visit.link_here(&[("at", "")])) { (visit.t("Back to now", "回到当前")) }
+            }
+            a.button href="/ui/" { (visit.t("To the overview", "返回概览")) }
+        }
+    };
+    layout::with_status(problem.status(), layout::page(visit, title, content))
+}

@@ -1,0 +1,11 @@
+//! The paths that a running member serves to other members.
+
+use axum::Router;
+
+use crate::handle::MemberHandle;
+use crate::{peer, progress, rejoin};
+
+pub fn router(handle: MemberHandle) -> Router {
+    let of_members = peer::incoming::router(handle.peers.clone(), progress::router(handle.clone()));
+    of_members.merge(rejoin::request::router(handle))
+}
