@@ -444,7 +444,8 @@
 # Allowed origins of web pages. * allows all.
 #cors: "*"
 
-# Host names by which HTTP requests without TLS may address this member. * allows all.
+# Host names by which HTTP requests without TLS may address this member. * allows all, except for the
+# console.
 #host-whitelist: "*"
 
 # Minimum TLS version: TLS1.2 or TLS1.3.

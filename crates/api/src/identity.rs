@@ -105,6 +105,14 @@ impl Api {
         Ok(Caller { identified: Some(Box::new(principal)), ..caller })
     }
 
+    /// Fails if the caller has neither a valid token nor a certificate, although it needs one.
+    pub async fn check_identity(&self, caller: &Caller) -> Result<()> {
+        match self.identify(caller).await? {
+            Principal::Client(None) if self.is_auth_enabled() => Err(EtcdError::UserEmpty),
+            _ => Ok(()),
+        }
+    }
+
     /// Puts the renewal of a token into the log, unless one is on its way. No client waits for it: the next use of the token
     /// tries again.
     fn renew_token(&self, digest: Bytes) {

@@ -72,3 +72,15 @@ document.addEventListener("submit", (event) => {
   document.body.classList.toggle("loading", !isDownload);
 });
 addEventListener("pageshow", () => document.body.classList.remove("loading"));
+
+// An edit is saved only as it was reviewed, and is not left without a question.
+const editor = document.getElementById("editor");
+editor?.addEventListener("input", () => {
+  editor.toggleAttribute("data-unsaved", true);
+  editor.querySelector("[value=save]")?.remove();
+  element("[value=review]").classList.add("primary");
+});
+editor?.addEventListener("submit", () => editor.removeAttribute("data-unsaved"));
+addEventListener("beforeunload", (event) => editor?.hasAttribute("data-unsaved") && event.preventDefault());
+
+document.querySelector("[data-back]")?.addEventListener("click", () => history.back());

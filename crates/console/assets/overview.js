@@ -48,16 +48,18 @@ const series = new Map();
 /**
  * @param {string} id
  * @param {number} value
- * @param {string} text
+ * @param {(value: number) => string} format
  */
-function plot(id, value, text) {
+function plot(id, value, format) {
   const values = [...(series.get(id) ?? [value]), value].slice(-POINTS_MAX);
   series.set(id, values);
   const top = Math.max(...values) * 1.15 || 1;
   const points = values.map((it, index) => `${(WIDTH * index) / (values.length - 1)},${HEIGHT - 1 - ((HEIGHT - 2) * it) / top}`);
   element(`#${id} polyline`).setAttribute("points", points.join(" "));
   element(`#${id} polygon`).setAttribute("points", `0,${HEIGHT} ${points.join(" ")} ${WIDTH},${HEIGHT}`);
-  element(`#${id} output`).textContent = text;
+  element(`#${id} output`).textContent = format(value);
+  const peak = element(`#${id} [data-peak]`);
+  peak.textContent = `${peak.dataset.peak} ${format(Math.max(...values))} / ${((values.length - 1) * INTERVAL_MS) / 1000} s`;
 }
 
 /**
@@ -67,9 +69,9 @@ function plot(id, value, text) {
 function draw(now, before) {
   const calls = since(now.calls, before.calls);
   const rate = (1000 * (calls.at(-1)?.[1] ?? 0)) / (now.time - before.time);
-  plot("rate", rate, rate.toLocaleString("en", { maximumFractionDigits: rate < 10 ? 1 : 0 }));
+  plot("rate", rate, (it) => it.toLocaleString("en", { maximumFractionDigits: it < 10 ? 1 : 0 }));
   for (const [id, time] of Object.entries({ latency: p99(calls), sync: p99(since(now.syncs, before.syncs)) })) {
-    plot(id, time, time > 0 ? `${time.toFixed(1)} ms` : "–");
+    plot(id, time, (it) => (it > 0 ? `${it.toFixed(1)} ms` : "–"));
   }
 }
 

@@ -53,7 +53,7 @@ function row({ revision, isDelete, key, value }) {
 function end(why) {
   source?.close();
   if (why) failure.textContent = why;
-  [failure.hidden, pause.hidden] = [false, true];
+  [failure.hidden, pause.hidden, changes.hidden] = [false, true, rows.children.length === 0];
   showState("ended");
 }
 

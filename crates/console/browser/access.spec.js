@@ -46,6 +46,8 @@ test("a user has the rights of the user, and no others", async ({ page }) => {
   await logIn(page, "ada", "pw");
   await expect(page.locator("#value")).toHaveText("1");
   expect(await page.context().cookies()).toMatchObject([{ httpOnly: true, sameSite: "Lax", path: "/ui" }]);
+  const [{ name: session }] = await page.context().cookies();
+  expect(await status("/ui/keys?at=5h", { cookie: `${session}=root:made-up` })).toBe(401);
 
   await press(page, "Edit");
   await page.getByRole("textbox", { name: "Value" }).fill("mine");
@@ -73,7 +75,7 @@ test("a user has the rights of the user, and no others", async ({ page }) => {
 
   await press(page, "Log out");
   await logIn(page, "root", "secret");
-  await expect(page.locator("#slow tr", { hasText: "team/b" })).toContainText(/Put.*apply \d/);
+  await expect(page.locator("#slow tr", { hasText: "team/b" })).toContainText(/KV.Put.*apply \d/);
   await press(page, "Users and roles");
   for (const [key, users] of Object.entries({ "team/x": ["adateam—", "rootrootroot"], private: ["rootrootroot"] })) {
     await page.getByRole("searchbox", { name: "Key" }).fill(key);

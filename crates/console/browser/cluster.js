@@ -70,7 +70,10 @@ const test = base.extend({
     const faults = [];
     page.on("pageerror", (error) => faults.push(error.message));
     page.on("console", (message) => message.text().includes("Content Security Policy") && faults.push(message.text()));
-    page.on("dialog", (dialog) => faults.push(dialog.message()) && dialog.dismiss());
+    page.on("dialog", (dialog) => {
+      if (dialog.type() !== "beforeunload") faults.push(dialog.message());
+      dialog.accept();
+    });
     page.on("request", (request) => new URL(request.url()).hostname !== "127.0.0.1" && faults.push(request.url()));
     await use(page);
     expect(faults).toEqual([]);

@@ -44,6 +44,7 @@ test("the tree has folders over any separator, and pages", async ({ page }) => {
   await press(page, "Search");
   await expect(names(page)).toHaveCount(11);
   await expect(page.getByText("Keys searched: 5,004")).toBeVisible();
+  await expect(page.locator(".title .button")).toHaveText(["New key"]);
   await open(page, "keys", { prefix: "nothing/" });
   await expect(page.getByText("There are no keys here.")).toBeVisible();
 });
@@ -67,6 +68,8 @@ test("a value is shown as JSON, YAML, hex, or an object of Kubernetes", async ({
   await expect(page.locator("#value")).toContainText("000000  7b 22 62 22");
   await open(page, "key", { key: "object" });
   await expect(page.locator("#value")).toHaveText("apiVersion: v1 kind: ConfigMap metadata: name: settings data: mode: fast");
+  await open(page, "keys", { prefix: "object" });
+  await expect(page.locator(".preview")).toHaveText("ConfigMap settings");
 });
 
 test("a key is created, edited, restored, deleted and found in the past", async ({ page }) => {
@@ -115,8 +118,15 @@ test("a key is created, edited, restored, deleted and found in the past", async 
 test("a conflict loses nobody's text, and the key keeps its lease", async ({ page }) => {
   const lease = cluster.ctl("lease", "grant", "600").split(" ")[1];
   cluster.ctl("put", "shared", "old");
+  await open(page, "edit", { prefix: "shared" });
+  await press(page, "Review");
+  await expect(page.getByRole("alert")).toContainText("Choose another name");
   await open(page, "edit", { key: "shared" });
+  await text(page).fill("old\n");
+  await press(page, "Review");
+  await expect(page.locator("ins")).toHaveText("old⏎");
   await text(page).fill("mine");
+  await expect(page.getByRole("button", { name: "Save" })).toHaveCount(0);
   await press(page, "Review");
   await expect(page.locator("del")).toHaveText("old");
   cluster.ctl("put", "shared", "theirs", `--lease=${lease}`);
@@ -173,6 +183,21 @@ test("markup and invalid UTF-8 stay text, in pages, forms, commands and exports"
   expect(cluster.ctlBytes(["get", "--prefix", "odd/"])).toEqual(before);
 });
 
+test("no value, key or parameter makes a huge page", async ({ request }) => {
+  const deep = `${"[".repeat(120)}${"0,".repeat(100_000)}0${"]".repeat(120)}`;
+  cluster.put([["huge/deep", deep], ...[1, 2, 3].map((number) => [`huge/${number}${"\x01".repeat(400_000)}`, ""])]);
+  for (const name of ["keys?prefix=huge/", "key?key=huge/deep"]) {
+    const response = await request.get(`${cluster.url(1)}/ui/${name}`);
+    expect([response.status(), (await response.body()).length < 1e6], name).toEqual([200, true]);
+  }
+  cluster.ctl("del", "--prefix", "huge/");
+  for (const at of ["18446744073709551615s1000ms", "99999999999999999999", "-1", "9999-99-99 00:00:00"]) {
+    expect((await request.get(`${cluster.url(1)}/ui/keys`, { params: { at } })).status(), at).toBeLessThan(500);
+  }
+  const login = await request.post(`${cluster.url(1)}/ui/login`, { headers: { origin: cluster.url(1) }, data: "a=1&".repeat(17_000) });
+  expect(await login.text()).toContain("request is too large");
+});
+
 test("the watch filters, and misses nothing during a pause", async ({ page }) => {
   await open(page, "watch", { prefix: "live/", part: "keep" });
   await expect(page.getByRole("status")).toHaveText("live");
@@ -219,6 +244,8 @@ test("a keyspace has its own pages", async ({ page }) => {
   await press(page, "Overview");
   await expect(page.getByRole("heading", { level: 1 })).toHaveText("Healthy");
   await expect(page.locator("#members, #prefixes")).toHaveCount(0);
+  await press(page, "Keyspaces");
+  await expect(names(page)).toHaveText(["default", "shop"]);
   await open(page, "keys", { keyspace: "unknown" });
   await expect(page.getByRole("alert")).toContainText("keyspace");
 });

@@ -39,7 +39,7 @@ test("the overview follows requests, a killed leader and a lost quorum", async (
   await expectAccessible(page);
 
   await cluster.kill(first);
-  await expect(verdict(page)).toHaveText("Degraded, but does not survive the loss of a voter");
+  await expect(verdict(page)).toHaveText("Degraded, and does not survive the loss of a voter");
   await expect(page.locator("#verdict")).toContainText(/Regions that it cannot do without: \w+, \w+\./);
   await expect(page.locator("#findings")).toContainText(`m${first} does not answer`);
   await expect.poll(() => leader(page)).not.toBe(first);
@@ -51,8 +51,11 @@ test("the overview follows requests, a killed leader and a lost quorum", async (
   await press(row(page, `m${first}`), "Make leader…");
   await expect(page.getByRole("alert")).toContainText("this member does not respond");
 
-  await press(page, "Overview");
+  await press(page, "Watch");
+  await expect(page.getByRole("status")).toHaveText("live");
   await cluster.kill(other);
+  await expect(page.getByRole("status")).toHaveText("connecting…");
+  await press(page, "Overview");
   await expect(verdict(page)).toContainText("No quorum");
   await cluster.kill(own);
   await expect(page.getByRole("alert")).toContainText("This page is not up to date");
@@ -65,6 +68,7 @@ test("the leader moves, and a member is added, promoted and removed", async ({ p
   await page.goto(`${cluster.url(next)}/ui/operations`);
   await expectAccessible(page);
   await press(row(page, `m${next}`), "Make leader…");
+  await expect(page.locator(".command")).toContainText(`--endpoints=${cluster.url(first)} move-leader`);
   await press(page, "Continue at the leader");
   await page.waitForURL(`${cluster.url(first)}/**`);
   await confirm(page, "Make leader");

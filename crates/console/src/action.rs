@@ -123,6 +123,9 @@ impl Action {
                 )
             }
             Action::Compact => {
+                if revision(visit)? > visit.api.header().revision {
+                    return Err(api::EtcdError::FutureRevision.into());
+                }
                 let revision = revision(visit)?.to_string();
                 let effect = visit.t(
                     "The history before this revision is deleted, and watchers that need it must list again. This cannot be undone.",

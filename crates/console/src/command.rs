@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 
-use crate::escaped::is_hidden;
+use crate::escaped::{escape_except, is_hidden};
 use crate::{Visit, guard};
 
 pub(crate) struct Command {
@@ -11,12 +11,14 @@ pub(crate) struct Command {
     operands: Vec<Vec<u8>>,
     /// A redirection, with its leading space.
     redirection: &'static str,
+    /// `None` for the member that serves the page.
+    pub(crate) endpoint: Option<String>,
 }
 
 impl Command {
     /// `words` is our own text, which is not quoted.
     pub(crate) fn new(words: impl Into<String>) -> Command {
-        Command { words: vec![words.into()], operands: Vec::new(), redirection: "" }
+        Command { words: vec![words.into()], operands: Vec::new(), redirection: "", endpoint: None }
     }
 
     pub(crate) fn flag(mut self, name: &str, value: &str) -> Command {
@@ -51,7 +53,9 @@ impl Command {
 
     pub(crate) fn show(&self, visit: &Visit) -> Markup {
         let mut program = Command::new("metastorectl");
-        if let Some(host) = guard::text(&visit.headers, "host") {
+        if let Some(endpoint) = &self.endpoint {
+            program = program.flag("endpoints", endpoint);
+        } else if let Some(host) = guard::text(&visit.headers, "host") {
             let scheme = if visit.transport == crate::Transport::Tls { "https://" } else { "" };
             program = program.flag("endpoints", &format!("{scheme}{host}"));
         } else if let Some(url) = visit.api.config().advertise_client_urls.first() {
@@ -90,11 +94,8 @@ fn quote(word: &[u8]) -> String {
             format!("'{}'", text.replace('\'', r"'\''"))
         }
         _ => {
-            let byte = |byte: &u8| match is_plain(byte) {
-                true => char::from(*byte).to_string(),
-                false => format!("\\x{byte:02x}"),
-            };
-            format!("$'{}'", word.iter().map(byte).collect::<String>())
+            let text = escape_except(word, |character| character == '\n');
+            format!("$'{}'", text.replace('\'', r"\'").replace('\n', r"\n"))
         }
     }
 }

@@ -8,7 +8,8 @@ use crate::{Result, Visit, layout};
 
 pub(crate) async fn page(visit: &Visit) -> Result<Response> {
     let action = Action::of(visit)?;
-    let Plan { title, subject, effect, command, elsewhere } = action.plan(visit).await?;
+    let Plan { title, subject, effect, mut command, elsewhere } = action.plan(visit).await?;
+    command.endpoint.clone_from(&elsewhere);
     let content = html! { section.card.dialog {
         h1 { (title) " " span.key { (subject) } }
         p { (effect) }

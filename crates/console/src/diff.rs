@@ -16,9 +16,16 @@ const SHOWN_LINES_MAX: usize = 1000;
 pub(crate) fn show(visit: &Visit, old: &[u8], new: &[u8]) -> Markup {
     let (old_value, new_value) = (Value::new(old), Value::new(new));
     let mut texts = (old_value.best(), new_value.best());
-    if texts.0 == texts.1 {
-        // Only the white space of a document has changed.
-        texts = (old_value.show(View::Text), new_value.show(View::Text));
+    // A view can hide a difference, such as one in the white space of a document.
+    for view in [View::Text, View::Hex] {
+        if texts.0 == texts.1 {
+            texts = (old_value.show(view), new_value.show(view));
+        }
+    }
+    if !old.is_empty() && texts.0.ends_with('\n') != texts.1.ends_with('\n') {
+        for text in [&mut texts.0, &mut texts.1].into_iter().filter(|text| text.ends_with('\n')) {
+            text.insert(text.len() - 1, '⏎');
+        }
     }
     let diff = TextDiff::configure().timeout(DIFF_TIME_MAX).diff_lines(&texts.0, &texts.1);
     let mut lines = Vec::new();

@@ -2,6 +2,9 @@
 
 use std::iter::Peekable;
 
+/// Indentation can make a document a hundred times as long.
+const TEXT_BYTES_MAX: usize = 512 << 10;
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Node {
     Text(String),
@@ -26,42 +29,73 @@ impl Node {
         }
     }
 
-    pub(crate) fn json(&self) -> String {
-        let block = |[open, close]: [char; 2], lines: Vec<String>| match lines.is_empty() {
-            true => format!("{open}{close}"),
-            false => format!("{open}\n  {}\n{close}", indent(&lines.join(",\n"))),
-        };
+    /// `None` if it would be too long.
+    pub(crate) fn json(&self) -> Option<String> {
+        let mut text = String::new();
+        self.write_json(&mut text, 0).map(|()| text)
+    }
+
+    /// `None` if it would be too long.
+    pub(crate) fn yaml(&self) -> Option<String> {
+        let mut text = String::new();
+        self.write_yaml(&mut text, 0).map(|()| text)
+    }
+
+    /// The items of a list, or the fields of a map with their names.
+    fn children(&self) -> Vec<(Option<&str>, &Node)> {
         match self {
-            Node::Text(text) => quoted(text),
-            Node::Literal(literal) => literal.clone(),
-            Node::List(items) => block(['[', ']'], items.iter().map(Node::json).collect()),
-            Node::Map(fields) => {
-                let field =
-                    |(name, node): &(String, Node)| format!("{}: {}", quoted(name), node.json());
-                block(['{', '}'], fields.iter().map(field).collect())
-            }
+            Node::List(items) => items.iter().map(|item| (None, item)).collect(),
+            Node::Map(fields) => fields.iter().map(|(name, node)| (Some(&**name), node)).collect(),
+            Node::Text(_) | Node::Literal(_) => Vec::new(),
         }
     }
 
-    pub(crate) fn yaml(&self) -> String {
-        let field = |(name, node): &(String, Node)| {
-            let space = if node.is_nested() { "\n  " } else { " " };
-            format!("{}:{space}{}", yaml_text(name), indent(&node.yaml()))
+    fn write_json(&self, text: &mut String, depth: usize) -> Option<()> {
+        let (open, close) = match self {
+            Node::Text(own) => (quoted(own), ""),
+            Node::Literal(literal) => (literal.clone(), ""),
+            Node::List(_) => ("[".to_owned(), "]"),
+            Node::Map(_) => ("{".to_owned(), "}"),
         };
-        let lines: Vec<String> = match self {
-            Node::Text(text) => return yaml_text(text),
-            Node::List(items) if self.is_nested() => {
-                items.iter().map(|item| format!("- {}", indent(&item.yaml()))).collect()
+        text.push_str(&open);
+        for (index, (name, child)) in self.children().into_iter().enumerate() {
+            text.extend((index > 0).then_some(','));
+            new_line(text, depth + 1)?;
+            text.extend(name.map(|name| quoted(name) + ": "));
+            child.write_json(text, depth + 1)?;
+        }
+        if self.is_nested() {
+            new_line(text, depth)?;
+        }
+        text.push_str(close);
+        Some(())
+    }
+
+    fn write_yaml(&self, text: &mut String, depth: usize) -> Option<()> {
+        match self {
+            Node::Text(own) => text.push_str(&yaml_text(own)),
+            _ if !self.is_nested() => self.write_json(text, depth)?,
+            _ => {}
+        }
+        for (index, (name, child)) in self.children().into_iter().enumerate() {
+            if index > 0 {
+                new_line(text, depth)?;
             }
-            Node::Map(fields) if self.is_nested() => fields.iter().map(field).collect(),
-            _ => return self.json(),
-        };
-        lines.join("\n")
+            text.push_str(&name.map_or_else(|| "-".to_owned(), |name| yaml_text(name) + ":"));
+            match name.is_some() && child.is_nested() {
+                true => new_line(text, depth + 1)?,
+                false => text.push(' '),
+            }
+            child.write_yaml(text, depth + 1)?;
+        }
+        Some(())
     }
 }
 
-fn indent(lines: &str) -> String {
-    lines.replace('\n', "\n  ")
+fn new_line(text: &mut String, depth: usize) -> Option<()> {
+    text.push('\n');
+    text.extend(std::iter::repeat_n("  ", depth));
+    (text.len() <= TEXT_BYTES_MAX).then_some(())
 }
 
 fn quoted(text: &str) -> String {
@@ -127,9 +161,13 @@ fn order_and_digits_are_kept() {
         br#"{"z":[1.50,{"a":"no","b":[]}],"big":123456789012345678901234567890,"q":"\"]: \\"}"#;
     let node = Node::from_json(json).expect("valid");
     let yaml = "z:\n  - 1.50\n  - a: \"no\"\n    b: []\nbig: 123456789012345678901234567890\nq: \"\\\"]: \\\\\"";
-    assert_eq!(node.yaml(), yaml);
-    assert!(node.json().starts_with("{\n  \"z\": [\n    1.50,\n"));
-    assert_eq!(Node::from_json(node.json().as_bytes()), Some(node));
+    assert_eq!(node.yaml().as_deref(), Some(yaml));
+    let json = node.json().expect("short");
+    assert!(json.starts_with("{\n  \"z\": [\n    1.50,\n"));
+    assert_eq!(Node::from_json(json.as_bytes()), Some(node));
     assert_eq!(Node::from_json(b"{\"a\":}"), None);
     assert_eq!(Node::from_json("[".repeat(100_000).as_bytes()), None);
+    let deep = format!("{}{}0{}", "[".repeat(100), "0,".repeat(10_000), "]".repeat(100));
+    let deep = Node::from_json(deep.as_bytes()).expect("valid");
+    assert_eq!([deep.json(), deep.yaml()], [None, None]);
 }

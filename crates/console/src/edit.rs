@@ -105,6 +105,13 @@ async fn review_or_save(visit: &Visit, draft: &mut Draft) -> Result<Option<Revie
         }
     }
     let current = listing::get(visit, &key, 0).await?.unwrap_or_default();
+    if current.mod_revision != 0 && draft.base == 0 && !visit.has("key") {
+        let why = visit.t(
+            "This key exists already. Choose another name, or edit it on its page.",
+            "此键已存在。请换一个名称，或在它的页面上编辑。",
+        );
+        return Err(Problem::refused(why));
+    }
     let problem =
         (current.mod_revision != draft.base).then(|| conflict(visit, draft.base, &current));
     draft.base = current.mod_revision;
@@ -173,10 +180,10 @@ fn form(visit: &Visit, draft: &Draft, review: &Review) -> Response {
         @if let Some(difference) = &review.difference {
             section.card { h2 { (visit.t("What will change", "将要进行的更改")) } (difference) }
         }
-        form.card.editor method="post" action=(visit.link_here(&[("restore", "")])) {
+        form #editor .card data-unsaved[!visit.text("step").is_empty()] method="post" action=(visit.link_here(&[("restore", "")])) {
             input type="hidden" name="base" value=(draft.base);
             div.fields {
-                label.wide { (visit.t("Key", "键")) input.key name="key" value=(draft.key) required readonly[!is_new] autofocus[is_new]; }
+                label.wide { (visit.t("Key", "键")) input.key name="key" value=(draft.key) required readonly[visit.has("key")] autofocus[!visit.has("key")]; }
                 label { (visit.t("Notation", "表示法")) select name="notation" { @for notation in Notation::ALL {
                     option selected[notation == draft.notation] { (notation.name()) }
                 } } }

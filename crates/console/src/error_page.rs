@@ -23,6 +23,7 @@ pub(crate) fn page(visit: &Visit, problem: &Problem) -> Response {
             @if visit.has("at") {
                 a.button href=(visit.link_here(&[("at", "")])) { (visit.t("Back to now", "回到当前")) }
             }
+            button type="button" data-back { (visit.t("Back", "返回")) }
             a.button href="/ui/" { (visit.t("To the overview", "返回概览")) }
         }
     };

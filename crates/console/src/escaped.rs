@@ -8,8 +8,17 @@ pub(crate) fn is_hidden(character: char) -> bool {
         || matches!(character, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}')
 }
 
+/// A longer key does not fit into a URL. Lists show only its beginning, which is no link.
+pub(crate) const LINKED_KEY_BYTES_MAX: usize = 2048;
+
 pub(crate) fn escape(bytes: &[u8]) -> String {
-    escape_except(bytes, |_| false)
+    let text = escape_except(bytes, |_| false);
+    text.strip_suffix(' ').map_or_else(|| text.clone(), |start| format!(r"{start}\x20"))
+}
+
+/// As much of a key as a list needs: enough to tell that it is too long.
+pub(crate) fn cut(key: &[u8]) -> &[u8] {
+    &key[..key.len().min(LINKED_KEY_BYTES_MAX + 1)]
 }
 
 /// Leaves the characters with `is_kept` as they are.
@@ -61,6 +70,7 @@ pub(crate) fn hex_byte(high: u8, low: u8) -> Option<u8> {
 #[test]
 fn every_key_comes_back() {
     assert_eq!(escape(b"a\xff\n\\x41 \xe2\x80\xae\xe9\x94\xae"), r"a\xff\x0a\\x41 \xe2\x80\xae键");
+    assert_eq!(escape(b"a b "), r"a b\x20");
     for (first, second) in (0..=255).flat_map(|first| (0..=255).map(move |second| (first, second)))
     {
         let key = [first, second, b'4', b'1'];

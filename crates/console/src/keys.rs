@@ -6,7 +6,7 @@ use bytes::Bytes;
 use maud::{Markup, html};
 
 use crate::command::Command;
-use crate::escaped::escape;
+use crate::escaped::{cut, escape};
 use crate::layout::{self, count};
 use crate::listing::{self, Entry, Listing, Scope};
 use crate::{Problem, Result, Visit, users};
@@ -90,26 +90,28 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
         Err(problem) => return Err(problem),
     };
     let (title, prefix_text) = (visit.t("Keys", "键"), escape(&prefix));
+    // These apply to the prefix, and would ignore a search.
+    let has_all = !is_search && status.is_success();
     let content = html! {
         div.title {
             h1 { (title) }
             div.actions {
                 @if visit.is_writable() && tree.revision == 0 {
                     a.button.primary href=(visit.link("edit", &[("prefix", &prefix_text)])) { (visit.t("New key", "新建键")) }
-                    @if !prefix.is_empty() {
+                    @if has_all && !prefix.is_empty() {
                         a.button.danger href=(visit.link("confirm", &[("action", "delete-prefix"), ("key", &prefix_text)])) {
                             (visit.t("Delete all", "全部删除"))
                         }
                     }
                 }
-                a.button href=(tree.link("export", "prefix", &prefix)) download { (visit.t("Export", "导出")) }
+                @if has_all { a.button href=(tree.link("export", "prefix", &prefix)) download { (visit.t("Export", "导出")) } }
             }
         }
         (search_form(&tree))
         (tree.path(&prefix))
         (found)
         (Command::new("get --prefix --keys-only").at(tree.revision).operand(&prefix).show(visit))
-        @if tree.revision == 0 { (Command::new("export").operand(&prefix).show(visit)) }
+        @if has_all && tree.revision == 0 { (Command::new("export").operand(&prefix).show(visit)) }
     };
     Ok(layout::with_status(status, layout::page(visit, title, content)))
 }
@@ -131,17 +133,20 @@ fn search_form(tree: &Tree<'_>) -> Markup {
 
 fn entries(tree: &Tree<'_>, prefix: &[u8], listing: &Listing, is_search: bool) -> Markup {
     let visit = tree.visit;
-    let name = |key: &[u8]| escape(if key == prefix { key } else { &key[prefix.len()..] });
+    let link = |class, page, parameter, key: &[u8]| {
+        let name = key.strip_prefix(prefix).filter(|name| !name.is_empty()).unwrap_or(key);
+        layout::key_link(class, key, name, || tree.link(page, parameter, key))
+    };
     let rows = html! { @for entry in &listing.entries { tr { @match entry {
         Entry::Folder(folder, keys) => {
-            td { a.key.folder href=(tree.link("keys", "prefix", folder)) { (name(folder)) } }
+            td { (link("folder", "keys", "prefix", folder)) }
             td.muted colspan="3" { @if let Some(keys) = keys {
                 (count(keys)) (visit.t(if *keys == 1 { " key" } else { " keys" }, " 个键"))
             } }
         }
         Entry::Key(kv, preview) => {
             td {
-                a.key.file href=(tree.link("key", "key", &kv.key)) { (name(&kv.key)) }
+                (link("file", "key", "key", &kv.key))
                 @if kv.lease != 0 { " " span.badge { (visit.t("lease", "租约")) } }
             }
             td.preview { (preview.text) }
@@ -163,8 +168,8 @@ fn entries(tree: &Tree<'_>, prefix: &[u8], listing: &Listing, is_search: bool) -
         }
         p.actions {
             @if let Some(next) = &listing.next {
-                a.button href=(visit.link_here(&[("from", &escape(next))])) {
-                    @if is_search { (visit.t("Search on", "继续搜索")) } @else { (visit.t("Next page", "下一页")) }
+                a.button href=(visit.link_here(&[("from", &escape(cut(next)))])) {
+                    @if is_search { (visit.t("Continue the search", "继续搜索")) } @else { (visit.t("Next page", "下一页")) }
                 }
             }
             @if is_search { span.muted { (visit.t("Keys searched: ", "已搜索的键：")) (count(listing.searched)) } }

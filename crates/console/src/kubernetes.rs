@@ -9,6 +9,7 @@ use crate::document::Node;
 use crate::escaped::{escape, is_hidden};
 
 const DEPTH_MAX: usize = 24;
+const NAME_BYTES_MAX: usize = 253;
 
 #[derive(Clone, Copy)]
 enum Field<'a> {
@@ -22,6 +23,8 @@ enum Shape {
     Unknown,
     Text,
     Time,
+    /// Bookkeeping, of which only the size is shown.
+    Size,
     /// An entry of a map.
     Entry,
     Message(Schema),
@@ -44,16 +47,58 @@ const METADATA: (u32, &str, Shape) = (
         (9, "deletionTimestamp", Shape::Time),
         (11, "labels", Shape::Entry),
         (12, "annotations", Shape::Entry),
-        (13, "ownerReferences", Shape::Unknown),
+        (13, "ownerReferences", Shape::Message(OWNER)),
         (14, "finalizers", Shape::Text),
-        (17, "managedFields", Shape::Unknown),
+        (17, "managedFields", Shape::Size),
     ]),
 );
+
+const OWNER: Schema = &[
+    (1, "kind", Shape::Text),
+    (3, "name", Shape::Text),
+    (4, "uid", Shape::Text),
+    (5, "apiVersion", Shape::Text),
+];
+
+const CONTAINER: Schema = &[
+    (1, "name", Shape::Text),
+    (2, "image", Shape::Text),
+    (3, "command", Shape::Text),
+    (4, "args", Shape::Text),
+    (6, "ports", Shape::Unknown),
+    (7, "env", Shape::Unknown),
+    (8, "resources", Shape::Unknown),
+    (9, "volumeMounts", Shape::Unknown),
+    (14, "imagePullPolicy", Shape::Text),
+];
+
+const POD_SPEC: Schema = &[
+    (1, "volumes", Shape::Unknown),
+    (2, "containers", Shape::Message(CONTAINER)),
+    (3, "restartPolicy", Shape::Text),
+    (6, "dnsPolicy", Shape::Text),
+    (7, "nodeSelector", Shape::Entry),
+    (8, "serviceAccountName", Shape::Text),
+    (10, "nodeName", Shape::Text),
+    (20, "initContainers", Shape::Message(CONTAINER)),
+];
+
+const POD_STATUS: Schema = &[
+    (1, "phase", Shape::Text),
+    (2, "conditions", Shape::Unknown),
+    (5, "hostIP", Shape::Text),
+    (6, "podIP", Shape::Text),
+];
 
 fn schema(kind: &str) -> Schema {
     match kind {
         "ConfigMap" => &[METADATA, (2, "data", Shape::Entry), (3, "binaryData", Shape::Entry)],
         "Secret" => &[METADATA, (2, "data", Shape::Entry), (3, "type", Shape::Text)],
+        "Pod" => &[
+            METADATA,
+            (2, "spec", Shape::Message(POD_SPEC)),
+            (3, "status", Shape::Message(POD_STATUS)),
+        ],
         "CronJob"
         | "DaemonSet"
         | "Deployment"
@@ -64,7 +109,6 @@ fn schema(kind: &str) -> Schema {
         | "Node"
         | "PersistentVolume"
         | "PersistentVolumeClaim"
-        | "Pod"
         | "ReplicaSet"
         | "Service"
         | "StatefulSet" => &[METADATA, (2, "spec", Shape::Unknown), (3, "status", Shape::Unknown)],
@@ -81,6 +125,16 @@ pub(crate) fn decode(value: &[u8]) -> Option<Node> {
     let head = [("apiVersion", version), ("kind", kind)];
     let head = head.map(|(name, text)| (name.to_owned(), Node::Text(text)));
     Some(Node::Map(head.into_iter().chain(content).collect()))
+}
+
+/// The kind and the name of an object.
+pub(crate) fn summary(value: &[u8]) -> Option<String> {
+    let at = |path: &[u32]| {
+        let step = |bytes, number: &u32| bytes_of(&fields(bytes)?, *number);
+        let found = path.iter().try_fold(value.strip_prefix(b"k8s\0")?, step)?;
+        Some(escape(&found[..found.len().min(NAME_BYTES_MAX)]))
+    };
+    Some(format!("{} {}", at(&[1, 2])?, at(&[2, 1, 1])?))
 }
 
 /// `None` if the bytes are no message. Kubernetes has no fields of fixed width.
@@ -153,6 +207,7 @@ fn node(field: Field<'_>, shape: Shape, depth: usize) -> Node {
             let time = std::time::UNIX_EPOCH + std::time::Duration::from_secs(*seconds);
             Node::Text(humantime::format_rfc3339_seconds(time).to_string())
         }
+        (Shape::Size, _) => Node::Text(interop::size(bytes.len() as u64)),
         _ => text(bytes),
     }
 }
@@ -168,8 +223,9 @@ fn an_object_shows_its_kind_name_and_fields_and_a_damaged_one_does_not_panic() {
     let value = [b"k8s\0".to_vec(), pair(&pair(b"v1", b"Pod"), &object)].concat();
     let expected = "apiVersion: v1\nkind: Pod\nmetadata:\n  name: web\n  \
                     creationTimestamp: \"1970-01-01T00:01:00Z\"\n  labels:\n    app: shop\n\
-                    spec:\n  field2:\n    field1: main\n    field2: nginx:1";
-    assert_eq!(decode(&value).expect("an object").yaml(), expected);
+                    spec:\n  containers:\n    name: main\n    image: nginx:1";
+    assert_eq!(decode(&value).expect("an object").yaml().as_deref(), Some(expected));
+    assert_eq!(summary(&value).as_deref(), Some("Pod web"));
     for place in 0..value.len() {
         assert_eq!(decode(&value[..place]), None);
         for byte in 0..=255 {

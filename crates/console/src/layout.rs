@@ -1,10 +1,13 @@
 //! The frame of all pages, and the parts that several of them have.
 
+use api::memory_budget::MemoryReservation;
 use axum::response::{Html, IntoResponse as _, Redirect, Response};
+use bytes::Bytes;
 use http::StatusCode;
 use maud::{DOCTYPE, Markup, html};
 
-use crate::Visit;
+use crate::escaped::{LINKED_KEY_BYTES_MAX, escape};
+use crate::{Visit, value};
 
 /// A page of the navigation.
 struct Section {
@@ -48,7 +51,23 @@ pub(crate) fn page(visit: &Visit, title: &str, content: Markup) -> Response {
             }
         }
     };
-    Html(page.into_string()).into_response()
+    let page = page.into_string();
+    match visit.caller.memory().hold(page.len() as u64) {
+        Ok(_memory) => Html(Bytes::from_owner(Charged { page, _memory })).into_response(),
+        Err(error) => (StatusCode::SERVICE_UNAVAILABLE, error.text()).into_response(),
+    }
+}
+
+/// A page that counts as memory of its connection until it is sent.
+struct Charged {
+    page: String,
+    _memory: MemoryReservation,
+}
+
+impl AsRef<[u8]> for Charged {
+    fn as_ref(&self) -> &[u8] {
+        self.page.as_bytes()
+    }
 }
 
 fn sidebar(visit: &Visit) -> Markup {
@@ -60,9 +79,12 @@ fn sidebar(visit: &Visit) -> Markup {
                 p.scope { (visit.t("Keyspace", "键空间")) " " strong { (name) } }
             }
             nav aria-label=(visit.t("Pages", "页面")) {
-                @for section in &SECTIONS {
+                // The list of keyspaces is a page of `default`, which a tenant's port or certificate does not reach.
+                @let is_tenant = visit.caller.notes.tenant().is_some() && !visit.has("keyspace");
+                @for section in SECTIONS.iter().filter(|it| it.page != "keyspaces" || !is_tenant) {
                     @let is_current = section.page == page || section.others.contains(&page);
-                    a href=(visit.link(section.page, &[])) data-shortcut=(section.shortcut)
+                    @let url = if section.page == "keyspaces" { "/ui/keyspaces".to_owned() } else { visit.link(section.page, &[]) };
+                    a href=(url) data-shortcut=(section.shortcut)
                         aria-current=[is_current.then_some("page")] {
                         (visit.t(section.english, section.chinese))
                     }
@@ -99,7 +121,7 @@ fn shortcuts(visit: &Visit) -> Markup {
 }
 
 pub(crate) fn with_status(status: StatusCode, response: Response) -> Response {
-    (status, response).into_response()
+    if response.status() == StatusCode::OK { (status, response).into_response() } else { response }
 }
 
 pub(crate) fn redirect(url: &str) -> Response {
@@ -126,6 +148,20 @@ pub(crate) fn table(headings: &[&str], rows: Markup) -> Markup {
             tbody { (rows) }
         } }
     }
+}
+
+/// A link to a key, or to a folder. `name` is its end, and `url` is not called if the key is too long.
+pub(crate) fn key_link(
+    class: &str,
+    key: &[u8],
+    name: &[u8],
+    url: impl FnOnce() -> String,
+) -> Markup {
+    html! { @if key.len() > LINKED_KEY_BYTES_MAX {
+        span class={ "key " (class) } { (value::preview(name)) }
+    } @else {
+        a class={ "key " (class) } href=(url()) { (escape(name)) }
+    } }
 }
 
 /// Says that there is nothing to show, and how to change that.

@@ -68,8 +68,8 @@ pub(crate) async fn find(visit: &Visit) -> Result<node::messages::LeaseInfo> {
 pub(crate) async fn show(visit: &Visit) -> Result<Response> {
     let (lease, id) = (find(visit).await?, format!("{:x}", visit.id()?));
     let skip: usize = visit.number("skip")?.unwrap_or(0);
-    let rows = html! { @for key in lease.keys.iter().skip(skip).take(PAGE_KEYS).map(|key| escape(key)) {
-        tr { td { a.key.file href=(visit.link("key", &[("key", &key)])) { (key) } } }
+    let rows = html! { @for key in lease.keys.iter().skip(skip).take(PAGE_KEYS) {
+        tr { td { (layout::key_link("file", key, key, || visit.link("key", &[("key", &escape(key))]))) } }
     } };
     let title = visit.t("Lease", "租约");
     let content = html! {

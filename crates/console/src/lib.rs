@@ -38,7 +38,7 @@ mod watch;
 
 use std::sync::Arc;
 
-use api::{Api, EtcdError};
+use api::Api;
 use axum::Router;
 use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};
@@ -109,12 +109,14 @@ async fn page(visit: &Visit, method: &Method, stopping: CancellationToken) -> Re
         return Err(Problem::refused(why));
     }
     match (method.as_str(), visit.page.as_str()) {
-        ("GET", "login") => Ok(login::form(visit, None)),
-        ("POST", "login") => login::log_in(visit).await,
-        ("POST", "logout") => Ok(login::log_out(visit)),
+        ("GET", "login") => return Ok(login::form(visit, None)),
+        ("POST", "login") => return login::log_in(visit).await,
+        ("POST", "logout") => return Ok(login::log_out(visit)),
         // This one keeps the text of a visitor whose login has ended.
-        ("POST", "edit") => Ok(edit::submit(visit).await),
-        _ if visit.needs_login() => Err(EtcdError::UserEmpty.into()),
+        ("POST", "edit") => return Ok(edit::submit(visit).await),
+        _ => visit.api.check_identity(&visit.caller).await?,
+    }
+    match (method.as_str(), visit.page.as_str()) {
         ("GET", "") => overview::page(visit).await,
         ("GET", "keys") => keys::page(visit).await,
         ("GET", "key") => key::page(visit).await,

@@ -11,6 +11,7 @@ use metastore_proto::etcdserverpb as pb;
 use metastore_proto::mvccpb::KeyValue;
 use prost::Message as _;
 
+use crate::escaped::cut;
 use crate::{Result, Visit};
 
 const PAGE_ENTRIES: usize = 100;
@@ -111,10 +112,11 @@ impl Scope {
                     Bytes::copy_from_slice(&kv.key[..self.prefix.len() + end + separator.len()])
                 });
                 listing.entries.push(match &open_folder {
-                    Some(folder) if self.revision == 0 => {
-                        Entry::Folder(folder.clone(), Some(count(visit, folder, true).await?))
-                    }
-                    Some(folder) => Entry::Folder(folder.clone(), None),
+                    Some(folder) if self.revision == 0 => Entry::Folder(
+                        Bytes::copy_from_slice(cut(folder)),
+                        Some(count(visit, folder, true).await?),
+                    ),
+                    Some(folder) => Entry::Folder(Bytes::copy_from_slice(cut(folder)), None),
                     None => key_entry(kv),
                 });
             }
@@ -166,7 +168,7 @@ impl Scope {
 fn key_entry(mut kv: KeyValue) -> Entry {
     let value = std::mem::take(&mut kv.value);
     // A part of the record would keep all of it in memory.
-    kv.key = Bytes::copy_from_slice(&kv.key);
+    kv.key = Bytes::copy_from_slice(cut(&kv.key));
     Entry::Key(kv, Preview { text: crate::value::preview(&value), value_bytes: value.len() as u64 })
 }
 

@@ -76,12 +76,12 @@ impl Members {
                     @if let Some(ms) = progress.lag_ms { ", " (count(ms)) " ms" }
                 },
             } }
-            td.key.muted { (member.client_urls.join(" ")) }
+            td.key.muted.address { (member.client_urls.join(" ")) }
             @if heading.is_some() { td { div.actions { (actions(member)) } } }
         } } };
         let headings = visit.t(
             ["Region", "Member", "Role", "Lag", "Address"],
-            ["区域", "成员", "角色", "延迟", "地址"],
+            ["区域", "成员", "角色", "同步状态", "地址"],
         );
         let headings: Vec<&str> =
             headings.into_iter().skip(usize::from(!has_regions)).chain(heading).collect();

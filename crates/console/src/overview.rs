@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use api::MemberStatus;
+use api::{EtcdError, MemberStatus};
 use axum::response::Response;
 use interop::findings::{CALLS, Finding, Findings, SINGLE_CALLS, SYNCS};
 use interop::metrics::Metrics;
@@ -15,7 +15,7 @@ use crate::command::Command;
 use crate::escaped::escape;
 use crate::layout::{self, count};
 use crate::members::{Members, is_voter};
-use crate::{Result, Visit};
+use crate::{Problem, Result, Visit};
 
 const SLOW_CALLS_SHOWN: usize = 8;
 const PREFIXES_SHOWN: usize = 8;
@@ -64,31 +64,31 @@ fn verdict(visit: &Visit, status: &MemberStatus, members: Option<&Members>) -> M
     let spare = members.map(|members| members.spare(is_voter));
     let is_degraded =
         members.is_some_and(|it| it.0.members.iter().any(|member| member.progress.is_none()));
-    let (class, state) = match spare {
-        Some(None) => ("bad", visit.t("No quorum", "没有法定人数")),
-        _ if status.node.leader == 0 => ("bad", visit.t("No leader", "没有领导者")),
-        _ if !alarms.is_empty() => ("bad", visit.t("An alarm refuses writes", "告警正在阻止写入")),
-        _ if is_degraded => ("warn", visit.t("Degraded", "已降级")),
-        _ => ("good", visit.t("Healthy", "健康")),
-    };
-    let survives = match spare {
-        None => String::new(),
-        Some(None) => visit
-            .t(
-                ": start the missing members, or run metastorectl recover",
-                "：请启动缺失的成员，或运行 metastorectl recover",
-            )
+    let survives = spare.flatten().map(|spare| match spare {
+        0 => visit
+            .t(", and does not survive the loss of a voter", "，无法承受失去任何投票者")
             .to_owned(),
-        Some(Some(0)) => visit
-            .t(", but does not survive the loss of a voter", "，但无法承受失去任何投票者")
-            .to_owned(),
-        Some(Some(1)) => {
-            visit.t(", survives the loss of one member", "，可承受失去一个成员").to_owned()
-        }
-        Some(Some(spare)) => visit.t(
+        1 => visit.t(", survives the loss of one member", "，可承受失去一个成员").to_owned(),
+        _ => visit.t(
             format!(", survives the loss of {spare} members"),
             format!("，可承受失去 {spare} 个成员"),
         ),
+    });
+    let (class, state, survives) = match spare {
+        Some(None) => {
+            let english = "No quorum: start the missing members, or run metastorectl recover";
+            (
+                "bad",
+                visit.t(english, "没有法定人数：请启动缺失的成员，或运行 metastorectl recover"),
+                None,
+            )
+        }
+        _ if status.node.leader == 0 => ("bad", visit.t("No leader", "没有领导者"), None),
+        _ if !alarms.is_empty() => {
+            ("bad", visit.t("An alarm stops writes", "告警正在阻止写入"), None)
+        }
+        _ if is_degraded => ("warn", visit.t("Degraded", "已降级"), survives),
+        _ => ("good", visit.t("Healthy", "健康"), survives),
     };
     let of_regions =
         members.filter(|_| matches!(spare, Some(Some(_)))).and_then(Members::vital_regions);
@@ -102,12 +102,16 @@ fn verdict(visit: &Visit, status: &MemberStatus, members: Option<&Members>) -> M
         ),
     });
     html! {
-        h1 class={ "verdict " (class) } { (state) (survives) }
+        h1 class={ "verdict " (class) } { (state) (survives.unwrap_or_default()) }
         @if let Some(sentence) = of_regions { p.muted { (sentence) } }
         @for alarm in &alarms {
             p.notice.bad {
                 strong { (alarm.alarm) } " "
-                (visit.t("Remove the cause, then run metastorectl alarm disarm.", "请排除原因，然后运行 metastorectl alarm disarm。"))
+                @if alarm.alarm.to_string() == "NOSPACE" {
+                    (Problem::from(EtcdError::NoSpace).text(visit.is_chinese))
+                } @else {
+                    (visit.t("A member has other data than the rest: see docs/repair.md.", "有成员的数据与其他成员不一致：请参阅 docs/repair.md。"))
+                }
             }
         }
     }
@@ -135,7 +139,7 @@ fn charts(visit: &Visit, metrics: &Metrics) -> Markup {
         "syncs": metrics.buckets(SYNCS, ""),
     });
     let charts = [
-        ("rate", visit.t("Requests a second", "每秒请求数")),
+        ("rate", visit.t("Requests per second", "每秒请求数")),
         ("latency", visit.t("Request latency, p99", "请求延迟 p99")),
         ("sync", visit.t("Log sync, p99", "日志同步 p99")),
     ];
@@ -143,7 +147,7 @@ fn charts(visit: &Visit, metrics: &Metrics) -> Markup {
         div #counters data-live data-counters=(counters) hidden {}
         div.charts { @for (id, name) in charts {
             figure.card id=(id) {
-                figcaption { (name) output { (visit.t("measuring…", "测量中…")) } }
+                figcaption { (name) small data-peak=(visit.t("peak", "峰值")) {} output { (visit.t("measuring…", "测量中…")) } }
                 svg viewBox="0 0 300 64" preserveAspectRatio="none" aria-hidden="true" { polygon {} polyline {} }
             }
         } }
@@ -209,7 +213,7 @@ fn slow_calls(visit: &Visit) -> Markup {
     let calls = visit.api.slow_calls(&visit.caller);
     let ms = |time: Duration| format!("{:.1} ms", time.as_secs_f64() * 1000.0);
     let rows = html! { @for call in calls.iter().take(SLOW_CALLS_SHOWN) { tr {
-        td { (call.path.rsplit('/').next().unwrap_or_default()) }
+        td.key { (call.path.trim_start_matches("/etcdserverpb.")) }
         td.preview { (call.keys) }
         td { @for stage in &call.stages { span.badge { (stage.stage) " " (ms(stage.duration())) } " " } }
         td.number { (ms(call.answered)) }

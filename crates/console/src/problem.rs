@@ -90,9 +90,13 @@ impl Problem {
                 "The quota is used up. Delete keys, compact, and run metastorectl alarm disarm.",
                 "配额已用尽。请删除键并压缩，然后运行 metastorectl alarm disarm。",
             ),
+            EtcdError::Unhealthy | EtcdError::LearnerNotReady => (
+                "Nothing was changed: a member is down, behind, or has only just connected. Try again in a few seconds.",
+                "未做任何更改：有成员已停止、落后或刚刚连接。请几秒后重试。",
+            ),
             _ if error.row().0 == Code::Unavailable => (
-                "The cluster cannot serve this now; a change may still have been made. See the overview, then try again.",
-                "集群目前无法处理此请求，但更改可能已经生效。请查看概览后重试。",
+                "The cluster cannot serve this now. See the overview. If you have sent a change, check whether it was made.",
+                "集群目前无法处理此请求。请查看概览。如果您提交了更改，请确认它是否已生效。",
             ),
             _ => ("The member has refused the request.", "成员拒绝了此请求。"),
         };

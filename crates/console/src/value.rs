@@ -59,12 +59,13 @@ impl Value<'_> {
 
     pub(crate) fn show(&self, view: View) -> String {
         let shown = &self.bytes[..self.bytes.len().min(SHOWN_BYTES_MAX)];
-        match (view, &self.document) {
-            (View::Json, Some(document)) => visible(document.json().as_bytes()),
-            (View::Yaml, Some(document)) => visible(document.yaml().as_bytes()),
-            (View::Hex, _) => dump(shown),
-            _ => visible(shown),
-        }
+        let formatted = match view {
+            View::Json => self.document.as_ref().and_then(Node::json),
+            View::Yaml => self.document.as_ref().and_then(Node::yaml),
+            View::Hex => return dump(shown),
+            View::Text => None,
+        };
+        visible(formatted.as_ref().map_or(shown, String::as_bytes))
     }
 
     pub(crate) fn best(&self) -> String {
@@ -79,6 +80,9 @@ pub(crate) fn visible(bytes: &[u8]) -> String {
 
 /// The beginning, in one line.
 pub(crate) fn preview(bytes: &[u8]) -> String {
+    if let Some(summary) = kubernetes::summary(bytes) {
+        return preview(summary.as_bytes());
+    }
     let mut end = bytes.len().min(PREVIEW_BYTES);
     // A character has up to three continuation bytes.
     while end > PREVIEW_BYTES - 3 && bytes.get(end).is_some_and(|byte| byte >> 6 == 0b10) {

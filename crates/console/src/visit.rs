@@ -27,6 +27,12 @@ const FORM_TIMEOUT: Duration = Duration::from_secs(60);
 /// A byte of a value takes up to six in a form: a line feed is sent as `%0D%0A`.
 const FORM_BYTES_PER_VALUE_BYTE: usize = 6;
 
+/// The size of a form without a value.
+const SMALL_FORM_BYTES_MAX: usize = 64 << 10;
+/// A form is received, decoded, compared and shown again.
+const FORM_COPIES: u64 = 4;
+const FIELDS_MAX: usize = 32;
+
 pub(crate) struct Visit {
     /// That of the keyspace, after [`Visit::enter`].
     pub(crate) api: Arc<Api>,
@@ -57,7 +63,7 @@ impl Visit {
             transport,
             headers: head.headers.clone(),
             is_chinese: false,
-            query: form_urlencoded::parse(query).into_owned().collect(),
+            query: form_urlencoded::parse(query).into_owned().take(FIELDS_MAX).collect(),
             form: BTreeMap::new(),
             is_get: head.method == Method::GET,
             form_memory: None,
@@ -129,7 +135,9 @@ impl Visit {
     }
 
     pub(crate) async fn read_form(&mut self, mut body: Body) -> Result<()> {
-        let bytes_max = (self.api.config().limits.request_bytes + 4096) * FORM_BYTES_PER_VALUE_BYTE;
+        let value_bytes =
+            if self.page == "edit" { self.api.config().limits.request_bytes } else { 0 };
+        let bytes_max = value_bytes * FORM_BYTES_PER_VALUE_BYTE + SMALL_FORM_BYTES_MAX;
         let (mut memory, mut form) = (self.caller.memory().take()?, Vec::new());
         let deadline = tokio::time::Instant::now() + FORM_TIMEOUT;
         while let Some(frame) =
@@ -140,16 +148,17 @@ impl Visit {
             if form.len() + data.len() > bytes_max {
                 return Err(EtcdError::RequestTooLarge.into());
             }
-            memory.charge(data.len() as u64)?;
+            memory.charge(data.len() as u64 * FORM_COPIES)?;
             form.extend_from_slice(&data);
         }
-        self.form = form_urlencoded::parse(&form).into_owned().collect();
+        self.form = form_urlencoded::parse(&form).into_owned().take(FIELDS_MAX).collect();
+        // As hex, a byte takes three characters.
+        if self.text("text").len() > 4 * value_bytes {
+            self.form.clear();
+            return Err(EtcdError::RequestTooLarge.into());
+        }
         self.form_memory = Some(memory);
         Ok(())
-    }
-
-    pub(crate) fn needs_login(&self) -> bool {
-        self.api.is_auth_enabled() && self.caller.token.is_none() && self.user.is_none()
     }
 
     pub(crate) fn is_writable(&self) -> bool {
@@ -205,7 +214,7 @@ impl Visit {
         }
         let time = humantime::parse_rfc3339_weak(text).ok();
         let since = |time| SystemTime::now().duration_since(time).unwrap_or_default();
-        let Some(ago) = time.map(since).or_else(|| humantime::parse_duration(text).ok()) else {
+        let Some(ago) = time.map(since).or_else(|| interop::duration::parse(text).ok()) else {
             return Err(Problem::invalid(self.t(
                 "“As of” takes a revision (42), an age (5m) or a time in UTC (2030-01-31 12:00:00).",
                 "“时间点”可以是修订号（42）、距今时长（5m）或 UTC 时间（2030-01-31 12:00:00）。",

@@ -6,8 +6,9 @@
 use std::convert::Infallible;
 use std::future::poll_fn;
 use std::sync::Arc;
+use std::time::Duration;
 
-use api::AuthorizedWatch;
+use api::{Api, AuthorizedWatch};
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
@@ -21,11 +22,14 @@ use metastore_proto::mvccpb::event::EventType;
 use prost::Message as _;
 use serde_json::json;
 use state::watch::{Outbox, WatchCreate, WatchRequest};
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::command::Command;
-use crate::escaped::escape;
+use crate::escaped::{cut, escape};
 use crate::{Problem, Result, Visit, guard, layout, listing, value};
+
+const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 const OUTBOX_BYTES: usize = 64 << 10;
 const OUTBOX_RESPONSES: usize = 64;
@@ -105,6 +109,7 @@ async fn open(visit: &Visit) -> Result<(Changes, i64)> {
         ..Default::default()
     };
     let mut changes = Changes {
+        api: Arc::clone(&visit.api),
         watch: AuthorizedWatch::open(Arc::clone(&visit.api), visit.caller.clone())?,
         outbox: Outbox::new(OUTBOX_BYTES, OUTBOX_RESPONSES),
         part: visit.bytes("part"),
@@ -116,6 +121,7 @@ async fn open(visit: &Visit) -> Result<(Changes, i64)> {
 }
 
 struct Changes {
+    api: Arc<Api>,
     watch: AuthorizedWatch,
     outbox: Outbox,
     /// The filter.
@@ -130,10 +136,12 @@ impl Changes {
     async fn next(&mut self) -> (String, bool) {
         while self.outbox.is_empty() {
             tokio::task::yield_now().await;
-            if let Err(error) =
-                poll_fn(|context| self.watch.poll_step(context, &mut self.outbox)).await
-            {
-                return (failure(error.text()), false);
+            let step = poll_fn(|context| self.watch.poll_step(context, &mut self.outbox));
+            match timeout(LEADER_CHECK_INTERVAL, step).await {
+                Ok(Err(error)) => return (failure(error.text()), false),
+                // A member that is cut off would look like a quiet cluster. The page connects again.
+                Err(_) if !self.api.has_leader() => return (String::new(), false),
+                Ok(Ok(())) | Err(_) => {}
             }
         }
         let mut text = String::new();
@@ -165,7 +173,7 @@ impl Changes {
             json!({
                 "revision": kv.mod_revision,
                 "isDelete": event.r#type() == EventType::Delete,
-                "key": escape(&kv.key),
+                "key": escape(cut(&kv.key)),
                 "value": value::preview(&kv.value),
             })
         })

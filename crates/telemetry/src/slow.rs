@@ -129,12 +129,12 @@ pub struct SlowCall<'a> {
 
 /// Logs a unary call that took too long.
 pub fn unary(call: &SlowCall<'_>) {
-    // A client chooses the length of any other path.
-    if METRICS.is_call(call.path) {
+    // The console would list its own pages.
+    if !call.path.starts_with("/ui") {
         recent_slow::note(RecentCall {
             begun: call.begun,
             answered: call.answered,
-            path: call.path.to_owned(),
+            path: shown(call.path.as_bytes()).to_string(),
             keys: call.request_content.clone().unwrap_or_default(),
             stages: call.stages.clone(),
             keyspace: call.keyspace.map(str::to_owned),

@@ -221,7 +221,7 @@ pub(super) const SECURITY: &[Flag] = &[
     works("cert-expiry-warning", Duration, "336h", "Time before the end of a certificate from which the log has a daily warning."),
     works("cipher-suites", Sequence, "", "Allowed cipher suites of TLS 1.2, with Go's names. Those of TLS 1.3 are always allowed."),
     works("cors", Texts, "*", "Allowed origins of web pages. * allows all."),
-    works("host-whitelist", Texts, "*", "Host names by which HTTP requests without TLS may address this member. * allows all."),
+    works("host-whitelist", Texts, "*", "Host names by which HTTP requests without TLS may address this member. * allows all, except for the console."),
     works("tls-min-version", Text, "TLS1.2", "Minimum TLS version: TLS1.2 or TLS1.3."),
     works("tls-max-version", Text, "", "Maximum TLS version: TLS1.2 or TLS1.3."),
 ];
