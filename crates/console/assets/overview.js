@@ -59,7 +59,7 @@ function plot(id, value, format) {
   element(`#${id} polygon`).setAttribute("points", `0,${HEIGHT} ${points.join(" ")} ${WIDTH},${HEIGHT}`);
   element(`#${id} output`).textContent = format(value);
   const peak = element(`#${id} [data-peak]`);
-  peak.textContent = `${peak.dataset.peak} ${format(Math.max(...values))} / ${((values.length - 1) * INTERVAL_MS) / 1000} s`;
+  peak.textContent = `${((values.length - 1) * INTERVAL_MS) / 1000} s · ${peak.dataset.peak} ${format(Math.max(...values))}`;
 }
 
 /**
