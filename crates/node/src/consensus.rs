@@ -60,6 +60,7 @@ mod catch_up;
 mod clock;
 mod committed;
 mod failover;
+mod first_write;
 mod force_new_cluster;
 mod forwarding;
 mod history;
@@ -72,6 +73,7 @@ mod pipeline;
 mod preference;
 mod proposals;
 pub mod queues;
+mod raft_messages;
 mod raft_storage;
 mod readies;
 mod reads;
@@ -80,6 +82,7 @@ mod removed_members;
 mod replacement;
 mod restart;
 mod retention;
+mod status;
 pub mod timeouts;
 mod unlogged_time;
 mod wire;
@@ -89,28 +92,24 @@ use std::collections::{BTreeMap, VecDeque};
 use std::mem::take;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use raft::{RawNode, StateRole};
 use state::mutants::{self, Mutant};
 use state::view::Tables;
-use state::{ClusterTime, LogIndex, MemberId, Term};
+use state::{LogIndex, Term};
 
-use crate::identity::Outdated;
-use crate::messages::{
-    ConsensusInput, ConsensusOutput, EntryId, Fatal, ProposalError, RaftStatus, SegmentId,
-};
+use crate::messages::{ConsensusInput, ConsensusOutput, EntryId, Fatal, ProposalError, RaftStatus};
 use crate::peer::ToConsensus;
-use crate::wal::{LogRecord, Writer};
+use crate::wal::Writer;
 
-use admit::Inadmissible;
 pub use clock::Clock;
 use committed::CommittedWork;
+use first_write::FirstWrite;
 use forwarding::Unconfirmed;
 use history::PendingProofs;
 use leadership::{DiskWatch, Responsive};
 use levels::PeerLevels;
 pub use open::{Config, EngineState, OpenError, bootstrap, encode_members, join, restored};
-use pipeline::{InFlight, Pipeline};
+use pipeline::Pipeline;
 use preference::Preference;
 use proposals::Proposals;
 use raft_storage::RaftStorage;
@@ -119,7 +118,6 @@ use removed_members::RemovedMembers;
 use replacement::Replacement;
 pub use restart::Restart;
 use unlogged_time::UnloggedTime;
-use wire::MessageType;
 use writes::release;
 
 type Emit<'a> = &'a mut dyn FnMut(ConsensusOutput);
@@ -191,23 +189,6 @@ pub struct Consensus {
     ticks_as_leader: usize,
     /// The status that was reported last.
     status: Option<RaftStatus>,
-}
-
-/// The first write of this start. Until it is durable, nothing else happens.
-#[derive(Debug)]
-enum FirstWrite {
-    /// The disk has not been asked for it.
-    Due {
-        log_record: Box<LogRecord>,
-        /// The last record that is known to be durable.
-        synced_through: u64,
-        /// Segments that are no longer needed once this write is durable.
-        unused_segments: Vec<SegmentId>,
-    },
-    InFlight {
-        unused_segments: Vec<SegmentId>,
-    },
-    Durable,
 }
 
 impl std::fmt::Debug for Consensus {
@@ -307,69 +288,6 @@ impl Consensus {
     pub fn last_entry(&self) -> EntryId {
         let log = &self.raw.raft.raft_log;
         EntryId { index: LogIndex(log.last_index()), term: Term(log.last_term()) }
-    }
-
-    /// This member's status now.
-    pub fn status(&self) -> RaftStatus {
-        let raft = &self.raw.raft;
-        // Before the first write is durable no election can have been won.
-        let is_leader = raft.state == StateRole::Leader && !self.is_retired;
-        RaftStatus {
-            term: Term(raft.term),
-            leader: (raft.leader_id != 0 && !self.is_retired).then_some(MemberId(raft.leader_id)),
-            is_leader,
-            sole_member: self
-                .alone_since
-                .is_some_and(|since| self.applied >= since || mutants::is(Mutant::AloneTooEarly)),
-            committed: LogIndex(raft.raft_log.committed),
-        }
-    }
-
-    /// Asks for the first write, and keeps all other inputs waiting until it is durable.
-    fn finish_first_write(&mut self, inbox: &mut VecDeque<ConsensusInput>, emit: Emit<'_>) -> bool {
-        match &mut self.first_write {
-            FirstWrite::Durable => return true,
-            FirstWrite::Due { log_record, synced_through, unused_segments } => {
-                let (log_record, synced_through) = (take(&mut **log_record), *synced_through);
-                let unused_segments = take(unused_segments);
-                self.first_write = FirstWrite::InFlight { unused_segments };
-                self.pipeline.last_required_record = synced_through + 1;
-                let oldest = log_record.oldest;
-                let write = self.writer.append(log_record, synced_through);
-                self.pipeline.in_flight.push_back(InFlight {
-                    write: write.number,
-                    ready: 0,
-                    record: self.writer.last_number(),
-                    synced_through,
-                    commit: self.writer.hard().commit,
-                    oldest,
-                });
-                emit(ConsensusOutput::Append(write));
-                if mutants::is(Mutant::FirstWriteNotAwaited) {
-                    self.first_write = FirstWrite::Durable;
-                    return true;
-                }
-            }
-            FirstWrite::InFlight { .. } => {}
-        }
-        let is_persisted =
-            |input: &ConsensusInput| matches!(input, ConsensusInput::Persisted { .. });
-        let Some(at) = inbox.iter().position(is_persisted) else {
-            // Ticks are of no use later; everything else waits.
-            inbox.retain(|input| !matches!(input, ConsensusInput::Tick));
-            return false;
-        };
-        if let Some(ConsensusInput::Persisted { number }) = inbox.remove(at) {
-            let write = self.pipeline.persisted(number);
-            release(&write, emit);
-        }
-        if let FirstWrite::InFlight { unused_segments: segments } =
-            std::mem::replace(&mut self.first_write, FirstWrite::Durable)
-            && !segments.is_empty()
-        {
-            emit(ConsensusOutput::Discard { segments });
-        }
-        true
     }
 
     fn take_input(&mut self, input: ConsensusInput, emit: Emit<'_>) -> Result<(), Fatal> {
@@ -480,71 +398,6 @@ impl Consensus {
         self.raw.tick();
     }
 
-    fn take_raft_message(&mut self, from: MemberId, bytes: &Bytes) -> Result<(), Fatal> {
-        let message = wire::decode(bytes).ok().filter(|message| message.from == from.0);
-        let Some(mut message) = message else {
-            self.invalid_messages += 1;
-            tracing::debug!(%from, "dropped a message that cannot be decoded, or names another sender");
-            return Ok(());
-        };
-        let kind = message.get_msg_type();
-        if self.is_campaign_unsafe() && kind == MessageType::MsgTimeoutNow {
-            return Ok(());
-        }
-        if self.is_of_other_lineage(&message) {
-            return Ok(());
-        }
-        if self.is_of_other_history(from) || self.is_too_old(from) {
-            self.note_unknown_member(from);
-            return Ok(());
-        }
-        match admit::admit(&self.raw.raft, &message) {
-            Ok(()) => {}
-            Err(Inadmissible::LogLost) => {
-                let (last, known) = (self.last_entry().index, LogIndex(message.commit));
-                return Err(
-                    Outdated::LostEntries { member: self.config.member, last, known }.into()
-                );
-            }
-            Err(error) => {
-                self.invalid_messages += 1;
-                tracing::debug!(%from, "dropped a message: {error}");
-                return Ok(());
-            }
-        }
-        if kind == MessageType::MsgAppend && self.is_backlog_full() {
-            return Ok(());
-        }
-        let is_empty_append = kind == MessageType::MsgAppend && message.entries.is_empty();
-        match kind {
-            MessageType::MsgAppend => self.leave_out_new_entries(&mut message),
-            MessageType::MsgHeartbeat => self.unlogged_time.leader_is_active(),
-            MessageType::MsgReadIndex => self.reads.make_context_unique(&mut message),
-            _ => {}
-        }
-        self.note_unknown_member(MemberId(message.from));
-        self.responsive.insert(from);
-        self.cancel_snapshot_request(&message);
-        if kind == MessageType::MsgReadIndex && self.confirm_with_sender(&mut message) {
-            return Ok(());
-        }
-        let (committed, sent) = (self.raw.raft.raft_log.committed, self.raw.raft.msgs.len());
-        if let Err(error) = self.raw.step(message) {
-            tracing::debug!("raft declined a message: {error}");
-        }
-        if self.raw.raft.leader_id == from.0
-            && matches!(kind, MessageType::MsgHeartbeat | MessageType::MsgAppend)
-        {
-            self.leaderless_ticks = Some(0);
-        }
-        // The leader has only announced a commit, and a response would only wake it. If it lacks an acknowledgement, it
-        // repeats the message after the next heartbeat; that one commits nothing new, and gets its response.
-        if is_empty_append && self.raw.raft.raft_log.committed > committed {
-            self.raw.raft.msgs.truncate(sent);
-        }
-        Ok(())
-    }
-
     /// A lone voter needs no election timeout.
     fn campaign_alone(&mut self) {
         let raft = &self.raw.raft;
@@ -578,38 +431,5 @@ impl Consensus {
             }
             _ => {}
         }
-    }
-
-    fn report(&mut self, emit: Emit<'_>) {
-        let raft = &self.raw.raft;
-        let is_alone = raft.state == StateRole::Leader
-            && !self.is_retired
-            && self.is_alone()
-            && raft.commit_to_current_term();
-        // Whatever another member has acknowledged before is in the log up to here.
-        let committed = raft.raft_log.committed;
-        self.alone_since = is_alone.then(|| self.alone_since.unwrap_or(committed));
-        let status = self.status();
-        self.note_leadership(status.is_leader);
-        if self.status != Some(status) {
-            self.status = Some(status);
-            emit(ConsensusOutput::RaftStatus(status));
-        }
-    }
-
-    /// A new leader continues from its log, not from its own clock, which may have jumped or counted an outage. A follower needs
-    /// a running clock for its retries, so its clock jumps ahead to the time in the log.
-    fn note_leadership(&mut self, is_leader: bool) {
-        let log_time = self.raw.raft.store().last_time();
-        if is_leader && !self.was_leader && !mutants::is(Mutant::LeaderKeepsOwnClock) {
-            let now = log_time.0.saturating_add(self.unlogged_time.counted_ms());
-            self.clock.continue_from(ClusterTime(now));
-        } else if self.clock.now() < log_time {
-            self.clock.continue_from(log_time);
-        }
-        if is_leader {
-            self.unlogged_time.leader_is_active();
-        }
-        self.was_leader = is_leader;
     }
 }

@@ -1,0 +1,77 @@
+//! The way of another member's message into raft. What raft must not see is dropped here.
+
+use bytes::Bytes;
+use state::{LogIndex, MemberId};
+
+use super::Consensus;
+use super::admit::{self, Inadmissible};
+use super::wire::{self, MessageType};
+use crate::identity::Outdated;
+use crate::messages::Fatal;
+
+impl Consensus {
+    pub(super) fn take_raft_message(&mut self, from: MemberId, bytes: &Bytes) -> Result<(), Fatal> {
+        let message = wire::decode(bytes).ok().filter(|message| message.from == from.0);
+        let Some(mut message) = message else {
+            self.invalid_messages += 1;
+            tracing::debug!(%from, "dropped a message that cannot be decoded, or names another sender");
+            return Ok(());
+        };
+        let kind = message.get_msg_type();
+        if self.is_campaign_unsafe() && kind == MessageType::MsgTimeoutNow {
+            return Ok(());
+        }
+        if self.is_of_other_lineage(&message) {
+            return Ok(());
+        }
+        if self.is_of_other_history(from) || self.is_too_old(from) {
+            self.note_unknown_member(from);
+            return Ok(());
+        }
+        match admit::admit(&self.raw.raft, &message) {
+            Ok(()) => {}
+            Err(Inadmissible::LogLost) => {
+                let (last, known) = (self.last_entry().index, LogIndex(message.commit));
+                return Err(
+                    Outdated::LostEntries { member: self.config.member, last, known }.into()
+                );
+            }
+            Err(error) => {
+                self.invalid_messages += 1;
+                tracing::debug!(%from, "dropped a message: {error}");
+                return Ok(());
+            }
+        }
+        if kind == MessageType::MsgAppend && self.is_backlog_full() {
+            return Ok(());
+        }
+        let is_empty_append = kind == MessageType::MsgAppend && message.entries.is_empty();
+        match kind {
+            MessageType::MsgAppend => self.leave_out_new_entries(&mut message),
+            MessageType::MsgHeartbeat => self.unlogged_time.leader_is_active(),
+            MessageType::MsgReadIndex => self.reads.make_context_unique(&mut message),
+            _ => {}
+        }
+        self.note_unknown_member(MemberId(message.from));
+        self.responsive.insert(from);
+        self.cancel_snapshot_request(&message);
+        if kind == MessageType::MsgReadIndex && self.confirm_with_sender(&mut message) {
+            return Ok(());
+        }
+        let (committed, sent) = (self.raw.raft.raft_log.committed, self.raw.raft.msgs.len());
+        if let Err(error) = self.raw.step(message) {
+            tracing::debug!("raft declined a message: {error}");
+        }
+        if self.raw.raft.leader_id == from.0
+            && matches!(kind, MessageType::MsgHeartbeat | MessageType::MsgAppend)
+        {
+            self.leaderless_ticks = Some(0);
+        }
+        // The leader has only announced a commit, and a response would only wake it. If it lacks an acknowledgement, it
+        // repeats the message after the next heartbeat; that one commits nothing new, and gets its response.
+        if is_empty_append && self.raw.raft.raft_log.committed > committed {
+            self.raw.raft.msgs.truncate(sent);
+        }
+        Ok(())
+    }
+}
