@@ -150,8 +150,8 @@ impl Api {
         request: own_pb::KeyspaceRestoreFinishRequest,
     ) -> KeyspaceReply {
         self.prepare_keyspace_call(caller).await?;
-        let finish =
-            FinishRestore { keyspace: request.id, parts: request.parts, follows: request.follow };
+        let own_pb::KeyspaceRestoreFinishRequest { id, parts, follow, only_if_unused } = request;
+        let finish = FinishRestore { keyspace: id, parts, follows: follow, only_if_unused };
         self.change_keyspace(caller, KeyspaceOperation::FinishRestore(finish)).await
     }
 

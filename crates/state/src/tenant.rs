@@ -135,6 +135,15 @@ impl Tenant {
         BASE_BYTES + history + leases + self.auth_bytes
     }
 
+    /// Whether replacing it loses nothing. Commands of the entry being applied count.
+    pub(crate) fn is_unused(&self) -> bool {
+        let Keyspace { revision, leases, tables, .. } = &self.keyspace;
+        *revision <= Revision::FIRST
+            && leases.is_empty()
+            && tables.auth.user_names().chain(tables.auth.role_names()).next().is_none()
+            && tables.alarms.iter().next().is_none()
+    }
+
     /// Applies a command. Returns no reply if a later command brings it.
     pub(crate) fn apply(
         &mut self,

@@ -16,7 +16,7 @@ use crate::complete;
 use crate::failure::Failure;
 use crate::output::Format;
 pub(super) use etcd_file::{Digest, EtcdFile};
-pub(super) use restore::UnfinishedRestore;
+pub(super) use restore::{Ending, UnfinishedRestore};
 use settings::Settings;
 
 /// The keyspace of clients that name none.

@@ -176,4 +176,7 @@ pub struct FinishRestore {
     /// It takes only the changes of another store, see [`AlarmType::FOLLOWING`](crate::outcome::AlarmType::FOLLOWING).
     #[prost(bool, tag = "3")]
     pub follows: bool,
+    /// It is rejected if the keyspace of the same name holds anything.
+    #[prost(bool, tag = "4")]
+    pub only_if_unused: bool,
 }

@@ -96,12 +96,18 @@ impl Tenants {
         finish: &FinishRestore,
     ) -> Result<Managed, EngineError> {
         let (id, catalog) = (KeyspaceId(finish.keyspace), Arc::clone(&default.tables.catalog));
+        let replaced = self.all.get(&id).and_then(|tenant| catalog.id_of(&tenant.definition.name));
+        let loses_data =
+            replaced.and_then(|id| self.all.get(&id)).is_some_and(|it| !it.is_unused());
         let Some(tenant) = self.begin_change(id, default) else {
             return Ok(Err(Refusal::KeyspaceNotFound));
         };
         let definition = Arc::clone(&tenant.definition);
         if !definition.is_restoring {
             return Ok(Ok(definition));
+        }
+        if finish.only_if_unused && loses_data {
+            return Ok(Err(Refusal::KeyspaceExists));
         }
         if !tenant.can_finish_restore(finish) {
             return Ok(Err(Refusal::BadRestore));
@@ -111,7 +117,7 @@ impl Tenants {
         }
         tenant.finish_restore(&*engine.view().keyspace(id), finish.follows)?;
         self.restored.push(id);
-        if let Some(replaced) = catalog.id_of(&definition.name) {
+        if let Some(replaced) = replaced {
             self.delete(default, replaced);
         }
         Ok(Ok(self.redefine(

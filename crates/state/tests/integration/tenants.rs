@@ -313,7 +313,7 @@ fn a_restore_takes_its_parts_once_and_in_order_and_then_replaces_the_keyspace() 
             KeyspaceOperation::FinishRestore(FinishRestore {
                 keyspace: id.0,
                 parts,
-                follows: false,
+                ..FinishRestore::default()
             })
         };
         let rows = RestorePart { compacted: Some(4), leases: vec![grant(7)], ..part(id, 0, &[]) };
@@ -356,6 +356,30 @@ fn a_restore_takes_its_parts_once_and_in_order_and_then_replaces_the_keyspace() 
     });
     assert_eq!(outcomes[0], outcomes[1]);
     assert_eq!((outcomes[0].0.compact_revision, outcomes[0].0.store_revision), (4, 7));
+}
+
+#[test]
+fn a_restore_for_an_unused_keyspace_loses_no_write_of_its_own_entry() {
+    let add_user = AuthOperation::AddUser(AddUser { name: "ada".to_owned(), ..AddUser::default() });
+    let add_user = Operation::Auth(Auth { operation: Some(add_user) });
+    for write in
+        [None, Some(put("a", "1", 0)), Some(Operation::LeaseGrant(grant(7))), Some(add_user)]
+    {
+        let mut member = Member::new();
+        let old = member.create(named("one"));
+        let begin = BeginRestore { configure: named("one"), replaces: true };
+        let new = member.manage(KeyspaceOperation::BeginRestore(begin)).expect("it may replace");
+        member.manage(KeyspaceOperation::RestorePart(part(new, 0, &[]))).expect("the first part");
+        let finish =
+            FinishRestore { keyspace: new.0, parts: 1, follows: true, only_if_unused: true };
+        let expected =
+            if write.is_some() { (Some(Refusal::KeyspaceExists), old) } else { (None, new) };
+        let mut entry = Vec::from_iter(write.map(|write| write.in_keyspace(old)));
+        entry.push(KeyspaceOperation::FinishRestore(finish).into());
+        let refusal = member.harness.apply_all(entry).pop().expect("a reply").result.err();
+        let serving = member.harness.state.tables().catalog.id_of("one").expect("one of them");
+        assert_eq!((refusal, serving), expected);
+    }
 }
 
 #[test]

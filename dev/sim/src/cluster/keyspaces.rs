@@ -98,7 +98,11 @@ impl Cluster {
             (Some(_), _) if removes => KeyspaceOperation::CancelRestore(name),
             (Some(Restore { id, parts: RESTORE_PARTS }), _) => {
                 self.report.rare.add(Rare::KeyspaceRestored);
-                let finish = FinishRestore { keyspace: id.0, parts: RESTORE_PARTS, follows: false };
+                let finish = FinishRestore {
+                    keyspace: id.0,
+                    parts: RESTORE_PARTS,
+                    ..FinishRestore::default()
+                };
                 KeyspaceOperation::FinishRestore(finish)
             }
             (Some(restore), _) => KeyspaceOperation::RestorePart(next_part(restore)),

@@ -70,8 +70,15 @@ impl Restore {
             sent = restore.send(file) => sent,
             _ = signal::ctrl_c() => Err(Failure::error("interrupted")),
         };
-        restore.end(sent, self.follow).await
+        restore.end(sent, Ending { follow: self.follow, only_if_unused: false }).await
     }
+}
+
+/// How a restored keyspace replaces the old one; see [`own_pb::KeyspaceRestoreFinishRequest`].
+#[derive(Clone, Copy)]
+pub(in crate::command) struct Ending {
+    pub(in crate::command) follow: bool,
+    pub(in crate::command) only_if_unused: bool,
 }
 
 /// A keyspace that no client reaches yet.
@@ -121,10 +128,10 @@ impl<'a> UnfinishedRestore<'a> {
     pub(in crate::command) async fn end(
         self,
         sent: Result<(), Failure>,
-        follow: bool,
+        ending: Ending,
     ) -> Result<own_pb::Keyspace, Failure> {
         let finished = match sent {
-            Ok(()) => self.finish(follow).await,
+            Ok(()) => self.finish(ending).await,
             Err(failure) => Err(failure),
         };
         // After `DISCARDED`, an unfinished restore of this name belongs to another program.
@@ -140,15 +147,18 @@ impl<'a> UnfinishedRestore<'a> {
         finished
     }
 
-    async fn finish(&self, follow: bool) -> Result<own_pb::Keyspace, Failure> {
-        let request =
-            own_pb::KeyspaceRestoreFinishRequest { id: self.id, parts: self.parts_count, follow };
+    async fn finish(&self, ending: Ending) -> Result<own_pb::Keyspace, Failure> {
+        let (id, parts, Ending { follow, only_if_unused }) = (self.id, self.parts_count, ending);
+        let request = own_pb::KeyspaceRestoreFinishRequest { id, parts, follow, only_if_unused };
         let rpc = Rpc::repeatable("RestoreFinish");
         let send = send!(KeyspacesClient.keyspace_restore_finish);
         match retry(|| self.client.call(rpc, request, send)).await {
             Ok(response) => keyspace_of(Ok(response)),
             Err(error) if error.is_temporary() => Err(Failure::from(error)
                 .advise("The restore may have finished: see the revision in `keyspace list`.")),
+            Err(error) if error.reason() == Some(Reason::KeyspaceExists) => {
+                Err(Failure::error(format!("a client has written to the keyspace {}", self.name)))
+            }
             Err(error) => Err(failed_step(error)),
         }
     }

@@ -18,7 +18,7 @@ use super::alarm::{FOLLOWING, has_alarm};
 use super::ends::{check_other_cluster, check_snapshot_source};
 use super::{newest_revision, snapshot};
 use crate::cluster::Context;
-use crate::command::keyspace::{self, DEFAULT, Digest, EtcdFile, UnfinishedRestore};
+use crate::command::keyspace::{self, DEFAULT, Digest, Ending, EtcdFile, UnfinishedRestore};
 use crate::failure::Failure;
 use crate::input;
 use crate::output::print_line;
@@ -115,18 +115,10 @@ impl Fill<'_> {
         let (name, settings) = (self.name, own_pb::KeyspaceSettings::default());
         // It keeps the settings of the keyspace that it replaces.
         let mut restore = UnfinishedRestore::begin(&self.admin, name, settings, true).await?;
-        let sent = async {
-            restore.send(file).await?;
-            // The old keyspace has served its clients meanwhile.
-            match keyspace::find(&self.admin, name).await? {
-                Some(old) if !is_unused(&old) => {
-                    Err(Failure::error(format!("a client has written to the keyspace {name}")))
-                }
-                _ => Ok(()),
-            }
-        };
-        let sent = sent.await;
-        let revision = restore.end(sent, true).await?.revision;
+        let sent = restore.send(file).await;
+        // The old keyspace has served its clients meanwhile.
+        let ending = Ending { follow: true, only_if_unused: true };
+        let revision = restore.end(sent, ending).await?.revision;
         // A member that is behind does not know the new keyspace. One that is down gets no requests.
         let catch_up =
             async |endpoint: &String| self.context.connect_one(endpoint).await?.check_read().await;
