@@ -113,7 +113,7 @@ fn build(mut settings: Settings) -> Result<Loaded, InvalidConfig> {
         adopt_etcd_data: path(&settings, "adopt-etcd-data"),
         rebuild: settings.switch("rebuild"),
         region: region(&settings)?,
-        rejoin: Url::parse_list(settings.text("rejoin")).map_err(InvalidConfig::Rejoin)?,
+        rejoin: rejoin(&settings)?,
         comparisons: comparisons(&settings),
         downgrade_check: positive(&settings, "downgrade-check-time").unwrap_or(DOWNGRADE_CHECK),
         log: log_files(&mut settings)?,
@@ -158,6 +158,14 @@ fn region(settings: &Settings) -> Result<String, InvalidConfig> {
         name if name.is_empty() || is_region_name(name) => Ok(name.to_owned()),
         name => Err(InvalidConfig::Region(name.to_owned())),
     }
+}
+
+fn rejoin(settings: &Settings) -> Result<Vec<Url>, InvalidConfig> {
+    let urls = Url::parse_list(settings.text("rejoin")).map_err(InvalidConfig::Rejoin)?;
+    if !urls.is_empty() && settings.switch("force-new-cluster") {
+        return Err(InvalidConfig::RejoinAlone);
+    }
+    Ok(urls)
 }
 
 fn timeouts(settings: &Settings) -> Result<Timeouts, InvalidConfig> {

@@ -74,6 +74,10 @@ pub enum InvalidConfig {
     Region(String),
     #[error("--rejoin needs the peer URLs of running members")]
     Rejoin(#[source] UrlError),
+    #[error(
+        "--rejoin returns to other members, and --force-new-cluster removes them: set only one"
+    )]
+    RejoinAlone,
     /// The setting is not available, and ignoring it would be unsafe.
     #[error("{setting} cannot be used with this version: {why}")]
     Unsafe { setting: String, why: &'static str },

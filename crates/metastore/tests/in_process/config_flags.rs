@@ -390,6 +390,14 @@ fn inconsistent_settings_exit_with_code_1_and_the_message_of_etcd() {
 }
 
 #[test]
+fn a_member_cannot_both_rejoin_and_continue_alone() {
+    let line = "metastore --rejoin http://127.0.0.1:7777";
+    assert_eq!(started(line, &[]).config.rejoin.len(), 1);
+    let (code, message) = refused(&format!("{line} --force-new-cluster"), &[]);
+    assert!(code == 1 && message.ends_with("set only one"), "{code}: {message}");
+}
+
+#[test]
 fn a_command_line_with_an_unknown_flag_exits_with_code_2_and_the_usage() {
     for line in ["metastore --bogus", "etcd --bogus"] {
         let Outcome::Print { stdout, stderr, code } = outcome(line, &[]) else {
