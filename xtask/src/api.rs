@@ -111,6 +111,9 @@ fn write_call(
     for Part { message: name, is_stream } in [request, response] {
         let message = schema.message(name).with_context(|| name.clone())?;
         let title = format!("{}**{name}**", if *is_stream { "stream " } else { "" });
+        if !is_stream && message.fields.iter().all(is_header) {
+            continue;
+        }
         if shown.insert(name.clone()) {
             *page += &fields(schema, message, &title);
         } else {
@@ -126,32 +129,35 @@ fn write_call(
         *page += &wrapped(&format!("- *{code}*: `{}`", texts.join("`, `")), "  ");
     }
     if !call.example.is_empty() {
-        write!(page, "\n```console\n{}```\n", call.example)?;
+        page.truncate(page.trim_end().len());
+        write!(page, "\n\n```console\n{}```\n", call.example)?;
     }
     Ok(())
 }
 
 /// A list item for a message. Fields that follow each other and have the same comment share a line.
 fn fields(schema: &Schema, message: &Message, title: &str) -> String {
-    if message.fields.is_empty() {
+    let fields: Vec<&Field> = message.fields.iter().filter(|field| !is_header(field)).collect();
+    if fields.is_empty() {
         return format!("- {title}: none\n");
     }
-    let list = |fields: &[Field]| {
-        let each = fields.iter().map(|field| match field.name.as_str() {
-            // The introduction names its type.
-            "header" => "`header`".to_owned(),
-            name => format!("`{name}` {}", schema.kind(field)),
-        });
+    let list = |fields: &[&Field]| {
+        let each = fields.iter().map(|field| format!("`{}` {}", field.name, schema.kind(field)));
         each.collect::<Vec<_>>().join("; ")
     };
-    let plain_count = message.fields.iter().take_while(|field| field.comment.is_empty()).count();
-    let (plain, others) = message.fields.split_at(plain_count);
+    let plain_count = fields.iter().take_while(|field| field.comment.is_empty()).count();
+    let (plain, others) = fields.split_at(plain_count);
     let mut text = wrapped(format!("- {title}: {}", list(plain)).trim_end(), "  ");
     for group in others.chunk_by(|one, next| one.comment == next.comment) {
         let item = format!("  - {}: {}", list(group), group[0].comment);
         text += &wrapped(item.trim_end_matches(": "), "    ");
     }
     text
+}
+
+/// The introduction says which responses have it.
+fn is_header(field: &Field) -> bool {
+    field.name == "header"
 }
 
 /// Breaks a text into lines, but not within backticks: readers search for the texts of errors.

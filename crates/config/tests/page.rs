@@ -1,16 +1,13 @@
-//! The tables of `docs/configuration.md` are generated from the table of flags. Each stands between two marks:
+//! The tables of `docs/configuration.md` are generated from the table of flags. Each follows a mark, and ends at an empty line:
 //!
 //! ```text
 //! <!-- table: Clustering -->
-//! <!-- end of table -->
 //! ```
 //!
 //! `UPDATE_GOLDENFILES=1 cargo test -p config --test page` rewrites them, and leaves the rest of the page as it is.
 
 use config::flags::{self, Flag, FlagSupport, GROUPS, RETIRED};
 use config::{GATES, GateSupport, Stage};
-
-const END: &str = "<!-- end of table -->\n";
 
 struct Table {
     title: &'static str,
@@ -32,23 +29,23 @@ fn the_configuration_page_is_up_to_date() {
 }
 
 #[test]
-fn only_tables_are_replaced_and_each_needs_its_marks() {
+fn only_tables_are_replaced_and_each_needs_its_mark() {
     let tables = [Table { title: "A", text: "new\n".to_owned() }];
-    let page = |table| format!("before\n<!-- table: A -->\n{table}{END}after\n");
-    assert_eq!(with_tables(&page("old\n"), &tables), Ok(page("\nnew\n\n")));
-    for wrong in ["", "<!-- table: A -->\n", &page("").repeat(2), &page("").replace('A', "B")] {
+    let page = |table| format!("before\n<!-- table: A -->\n{table}\nafter\n\nlast\n");
+    assert_eq!(with_tables(&page("old\nolder\n"), &tables), Ok(page("new\n")));
+    for wrong in ["", &page("old\n").repeat(2), &page("old\n").replace('A', "B")] {
         with_tables(wrong, &tables).expect_err(wrong);
     }
 }
 
-/// The page with these tables between their marks.
+/// The page with these tables after their marks.
 fn with_tables(page: &str, tables: &[Table]) -> Result<String, String> {
     let mut page = page.to_owned();
     for Table { title, text } in tables {
         let begin = format!("<!-- table: {title} -->\n");
         let (before, rest) = page.split_once(&begin).ok_or(format!("the page lacks {begin}"))?;
-        let (_, after) = rest.split_once(END).ok_or(format!("no end after {begin}"))?;
-        page = format!("{before}{begin}\n{text}\n{END}{after}");
+        let after = rest.find("\n\n").map_or("", |end| &rest[end + 1..]);
+        page = format!("{before}{begin}{text}{after}");
     }
     match page.matches("<!-- table: ").count() {
         count if count == tables.len() => Ok(page),
@@ -65,9 +62,9 @@ fn tables() -> Vec<Table> {
                 "" => String::new(),
                 mark => format!(" *({mark})*"),
             };
-            format!("| `--{}` | {} | {}{mark} |\n", flag.name, code(flag.default), flag.help)
+            format!("| {} | {}{mark} |\n", with_default(flag), flag.help)
         };
-        table(title, "| flag | default | what it does |", flags.iter().map(row))
+        table(title, "| flag, with its default | what it does |", flags.iter().map(row))
     });
     let gates = GATES.iter().map(|gate| {
         let support = match gate.support {
@@ -77,12 +74,30 @@ fn tables() -> Vec<Table> {
         };
         format!("| `{}` | `{}` | {support} |\n", gate.name, gate.stage == Stage::Beta)
     });
-    let former = RETIRED.iter().map(|flag| format!("| `--{}` | {} |\n", flag.name, support(flag)));
     let others = [
         table("Feature gates", "| gate | default | |", gates),
-        table("Former flags", "| flag | |", former),
+        table("Former flags", "| flags | |", former_flags().into_iter()),
     ];
     groups.chain(others).collect()
+}
+
+/// One row for all flags with the same effect.
+fn former_flags() -> Vec<String> {
+    let mut rows: Vec<(Vec<String>, String)> = Vec::new();
+    for flag in RETIRED {
+        let effect = match flag.support {
+            FlagSupport::Renamed(name) if flag.name.strip_prefix("experimental-") == Some(name) => {
+                "warned: sets the flag without `experimental-`".to_owned()
+            }
+            _ => support(flag),
+        };
+        let name = format!("`--{}`", flag.name);
+        match rows.iter_mut().find(|(_, other)| *other == effect) {
+            Some((names, _)) => names.push(name),
+            None => rows.push((vec![name], effect)),
+        }
+    }
+    rows.iter().map(|(names, effect)| format!("| {} | {effect} |\n", names.join(", "))).collect()
 }
 
 fn table(title: &'static str, head: &str, rows: impl Iterator<Item = String>) -> Table {
@@ -104,7 +119,7 @@ fn support(flag: &Flag) -> String {
     }
 }
 
-fn code(text: &str) -> String {
-    assert!(!text.contains(['|', '`']), "{text} would break the table");
-    if text.is_empty() { String::new() } else { format!("`{text}`") }
+fn with_default(Flag { name, default, .. }: &Flag) -> String {
+    assert!(!default.contains(['|', '`']), "{default} would break the table");
+    if default.is_empty() { format!("`--{name}`") } else { format!("`--{name}={default}`") }
 }

@@ -41,22 +41,36 @@ const SECTIONS: [(&str, &str); 11] = [
 ];
 
 /// The page has rows with these words only if they miss their target.
-const MINOR_ROWS: [&str; 15] = [
-    "streams: 100",
+const MINOR_ROWS: &[&str] = &[
+    "overwrites of",
+    "new watchers",
+    "keys, unary",
+    "in pages of",
     "a watch of everything",
-    "a list in pages of",
     "a streamed list of everything",
-    "beside physical",
-    "failed health checks",
+    "revisions back",
+    "held by a watcher",
+    "while lists of",
+    "put/s beside",
+    "p99 of other puts",
+    "p99 of puts during",
     "hashes of",
+    "failed health checks",
+    "keep-alives of",
+    "connections",
+    "TLS handshakes",
+    "cancelled at once",
+    "with headers of",
+    "over HTTP/1.1",
+    "memory for a snapshot",
     "peak resident memory after loading",
     "peak resident memory after listing",
-    "peak resident memory after a start after",
+    "peak resident memory after a start",
     "counting all keys",
     "compaction of a tenth",
     "a get of a random key",
     "the first start",
-    "keep-alives of",
+    "start after a stop",
 ];
 
 #[derive(clap::Args, Clone, Debug)]
@@ -117,7 +131,7 @@ pub(crate) fn run(options: &Options, runtime: &Runtime, out: &mut dyn Write) -> 
         progress.next(name);
         let mut output = Vec::new();
         crate::run(options.command(line, etcd), &mut output).with_context(|| name.to_string())?;
-        let table = compact::compact(&String::from_utf8(output)?, &MINOR_ROWS);
+        let table = compact::compact(&String::from_utf8(output)?, MINOR_ROWS);
         write(name, &table)?;
         if options.keep_others {
             summary += &table;

@@ -1,6 +1,6 @@
 //! The allowed dependencies between our crates.
 //!
-//! A new dependency changes the architecture: it needs an entry here and in `ARCHITECTURE.md`.
+//! A new dependency changes the architecture: it needs an entry here, and must point down the table in `ARCHITECTURE.md`.
 
 use super::Violation;
 use super::tree::Tree;
