@@ -168,7 +168,7 @@ impl Monitor {
         let is_due = interval.is_some_and(|interval| self.last.elapsed() >= interval);
         if handle.members().len() > 1 && (is_news || is_due && handle.leads()) {
             self.last = Instant::now();
-            let applied = handle.published().applied;
+            let (applied, earlier_alarms) = (handle.published().applied, handle.alarms());
             let verdict =
                 compare_since(handle, if is_news { LogIndex(0) } else { self.same_until }).await?;
             if verdict == Verdict::Same {
@@ -189,7 +189,7 @@ impl Monitor {
             }
             if handle.leads() {
                 for member in differing {
-                    raise_alarm(handle, member).await;
+                    raise_alarm(handle, member, &earlier_alarms).await;
                 }
             }
         }
@@ -209,13 +209,15 @@ fn fence(handle: &MemberHandle) {
     }
 }
 
-async fn raise_alarm(handle: &MemberHandle, member: MemberId) {
+/// An alarm of `earlier_alarms`, from before the comparison, is left to the next one: the member may have been rebuilt since it
+/// responded.
+async fn raise_alarm(handle: &MemberHandle, member: MemberId, earlier_alarms: &[AlarmMember]) {
     const RAISE: i32 = 1;
     let is_raised = |active: &AlarmMember| {
         // Perhaps only the members differ that have an alarm, and the others are down. Writes are refused in any case.
         active.alarm == AlarmType::CORRUPT && (active.member == member || member == NOBODY)
     };
-    if handle.alarms().iter().any(is_raised) {
+    if handle.alarms().iter().chain(earlier_alarms).any(is_raised) {
         return;
     }
     if member == NOBODY {

@@ -409,7 +409,7 @@ impl Running {
     /// The core thread has ended.
     pub async fn become_ready(&self, config: &Config) -> Result<()> {
         let publish = Operation::Publish(publish(config, self.handle.member_id()));
-        let publishing = self.until_applied(config, publish);
+        let publishing = self.until_applied(publish);
         if self.handle.is_standby() && self.handle.own_row().is_some_and(|own| own.has_started()) {
             // It serves its old data even if it is cut off. The applier publishes it when there is a leader.
             return timeout(2 * config.raft.election, publishing).await.unwrap_or(Ok(()));
@@ -419,18 +419,18 @@ impl Running {
         if self.handle.status().cluster_version.is_none() {
             upgrade::start_at_highest_level(&self.handle).await;
             if let Some(version) = cluster_version::correction(&self.handle) {
-                self.until_applied(config, version).await?;
+                self.until_applied(version).await?;
             }
         }
         Ok(())
     }
 
-    /// Proposes until it is applied: applying it twice does no harm, and there may be no connection to the leader
-    /// yet.
-    async fn until_applied(&self, config: &Config, operation: Operation) -> Result<()> {
+    /// Proposes until it is applied: applying it twice does no harm. There may be no connection to the leader
+    /// yet, and an election or a snapshot can hide the outcome of an attempt.
+    pub(crate) async fn until_applied(&self, operation: Operation) -> Result<()> {
         loop {
             let proposed = self.handle.propose(operation.clone());
-            match timeout(2 * config.raft.election, proposed).await {
+            match timeout(2 * self.handle.config().raft.election, proposed).await {
                 Ok(Ok(_)) => return Ok(()),
                 Ok(Err(reason)) => tracing::debug!(%reason, "not ready yet"),
                 Err(_) => tracing::debug!("not ready yet, trying again"),

@@ -44,9 +44,9 @@ pub async fn replace_data(member: &Running) -> Result<()> {
     if handle.has_corrupt_alarm()
         && let Verdict::Same | Verdict::Incomplete = compare(handle).await?
     {
-        let (member, alarm) = (handle.member_id().0, AlarmType::CORRUPT.number());
-        let clear = Operation::Alarm(Alarm { action: CLEAR, member, alarm, is_disk: false });
-        handle.propose(clear).await.context("clear the alarm CORRUPT of this member")?;
+        let (own, alarm) = (handle.member_id().0, AlarmType::CORRUPT.number());
+        let clear = Operation::Alarm(Alarm { action: CLEAR, member: own, alarm, is_disk: false });
+        member.until_applied(clear).await.context("clear the alarm CORRUPT of this member")?;
     }
     Ok(())
 }

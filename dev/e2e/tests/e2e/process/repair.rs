@@ -45,6 +45,37 @@ async fn a_member_whose_data_differs_is_found_and_rebuilt() {
     assert_eq!(trio.get(2, "key").await.expect("it serves"), "newer");
 }
 
+#[tokio::test]
+async fn a_rebuild_clears_its_alarm_although_the_first_attempt_fails() {
+    let mut trio = Trio::start();
+    trio.put(0, "key", "right").await;
+    trio.read(2, "key").await;
+    trio.stop(2);
+    replace_in_log(&trio.data_dir(2), b"right", b"wrong");
+    trio.serve(2, &[]);
+    trio.wait_for_line(2, "the data of this member differs from that of the majority");
+    trio.wait_for_line(2, "alarm raised");
+    trio.stop(2);
+    trio.lead(0).await;
+
+    // The comparison after the replacement waits for this member, which leaves the time to pause the leader.
+    trio.member(1).pause();
+    trio.with_flags(2, &["--rebuild", "--log-level=debug"]).spawn();
+    trio.wait_for_line(2, "replaced the data of this member");
+    trio.member(0).pause();
+    let mut is_replaced = false;
+    trio.member(2).process().wait_for_match("a failed attempt", |line| {
+        is_replaced |= line.contains("replaced the data of this member");
+        is_replaced && line.contains("not ready yet")
+    });
+    trio.member(0).resume();
+    trio.member(1).resume();
+
+    trio.member(2).wait_until_ready();
+    assert_eq!(trio.get(2, "key").await.expect("it serves"), "right");
+    trio.put(2, "key", "newer").await;
+}
+
 /// Each change is made through the gateway. One member then finds other bytes in its log.
 #[tokio::test]
 async fn other_roles_leases_and_compactions_are_found_as_well() {

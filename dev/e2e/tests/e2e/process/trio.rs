@@ -36,7 +36,7 @@ impl Trio {
     }
 
     /// A member whose next run has these flags in addition.
-    fn with_flags(&mut self, at: usize, flags: &[&str]) -> &mut Member {
+    pub(crate) fn with_flags(&mut self, at: usize, flags: &[&str]) -> &mut Member {
         self.0[at].set_flags(&[&FLAGS, flags].concat())
     }
 
@@ -65,6 +65,10 @@ impl Trio {
 
     pub(crate) fn kill(&mut self, at: usize) {
         self.0[at].kill();
+    }
+
+    pub(crate) fn member(&mut self, at: usize) -> &mut Member {
+        &mut self.0[at]
     }
 
     /// Stops a member from running while `work` looks at its files.
