@@ -32,11 +32,11 @@
 # Milliseconds without a heartbeat before an election; at least 5 heartbeats, at most 50000.
 #election-timeout: 1000
 
-# Time after which a write or a linearizable read fails, and that a stop waits for requests. 0s means
-# 5s and two election timeouts, as in etcd.
+# Time after which a write or a linearizable read fails, and that a shutdown waits for requests. 0s
+# means 5s and two election timeouts, as in etcd.
 #request-timeout: "0s"
 
-# Shorten the first election after a start. A single member does not wait for one.
+# Shorten the first election after startup. A single member does not wait for one.
 #initial-election-tick-advance: true
 
 # URLs to listen on for other members.
@@ -87,7 +87,7 @@
 # Time for which a member that joins a cluster waits for the response of another member.
 #join-timeout: "10s"
 
-# Time for which a stop waits for the disk after the last request. After that, the next start
+# Time for which a shutdown waits for the disk after the last request. After that, the next startup
 # recovers as after a crash. systemd and Kubernetes have limits of their own, which must be longer.
 #stop-timeout: "30s"
 
@@ -124,7 +124,7 @@
 # Time after which that command is killed.
 #encryption-key-command-timeout: "30s"
 
-# Time between two runs of that command, which find a new key.
+# Time between runs of that command, which find a new key.
 #encryption-key-command-interval: "10m0s"
 
 # Size of a log file. Files are preallocated.
@@ -165,7 +165,7 @@
 # Directory, or s3://bucket/path, for scheduled backups. Empty: none.
 #backup-store: ""
 
-# Time between two full backups.
+# Time between full backups.
 #backup-interval: "24h0m0s"
 
 # Number of full backups to keep, with the increments after them. 0 means all.
@@ -174,8 +174,8 @@
 # Time for which every revision can be restored. Older backups are deleted. 0s: no limit.
 #backup-keep-for: "0s"
 
-# Time between two backups of what has changed. With them, any revision can be restored. 0s: only
-# full backups.
+# Time between backups of what has changed. With them, any revision can be restored. 0s: only full
+# backups.
 #backup-increment-interval: "10s"
 
 # Longest time for which compacted revisions stay in the data until they are in a backup.
@@ -303,10 +303,10 @@
 # URLs of this member for other members.
 #initial-advertise-peer-urls: "http://localhost:2380"
 
-# Members that bootstrap the cluster, as name=url. Only the first start uses it.
+# Members that bootstrap the cluster, as name=url. Only the first startup uses it.
 #initial-cluster: "default=http://localhost:2380"
 
-# Bootstrap a new cluster, or join an existing one. Only the first start uses it.
+# Bootstrap a new cluster, or join an existing one. Only the first startup uses it.
 #initial-cluster-state: "new"
 
 # Text that makes the ids of the cluster and its members unique.
@@ -327,7 +327,7 @@
 # Timeout of requests to the discovery service.
 #discovery-request-timeout: "5s"
 
-# Time between two pings to the discovery service.
+# Time between pings to the discovery service.
 #discovery-keepalive-time: "2s"
 
 # Time to wait for the response to such a ping.
@@ -345,7 +345,7 @@
 # Key of that certificate.
 #discovery-key: ""
 
-# Authorities that sign the certificate of the discovery service.
+# CAs that sign the certificate of the discovery service.
 #discovery-cacert: ""
 
 # User, or user:password, of the discovery service.
@@ -392,7 +392,7 @@
 # Host names and IP addresses, one of which a client certificate must contain.
 #client-cert-allowed-hostname: ""
 
-# Authorities that sign client certificates, which are then required.
+# CAs that sign client certificates, which are then required.
 #trusted-ca-file: ""
 
 # Use a generated certificate for clients.
@@ -413,7 +413,7 @@
 # Key of that certificate.
 #peer-client-key-file: ""
 
-# Authorities that sign certificates of members, which are then required.
+# CAs that sign certificates of members, which are then required.
 #peer-trusted-ca-file: ""
 
 # Common names, one of which the certificate of a member must have.
@@ -497,7 +497,7 @@
 # URLs to listen on for metrics and health checks only.
 #listen-metrics-urls: ""
 
-# Time of a sync above which the self-test at the start reports a slow disk.
+# Time of a sync above which the self-test at startup reports a slow disk.
 #warning-sync-duration: "10ms"
 
 # Time without progress after which the flight record is written; at least an election timeout. 0s:
@@ -554,18 +554,17 @@
 
 # --- Features ------------------------------------------------------------
 
-# Time between two comparisons of the data of all members. 0s disables them.
+# Time between comparisons of the data of all members. 0s disables them.
 #corrupt-check-time: "1m0s"
 
 # The same for the feature gate CompactHashCheck; the shorter time counts.
 #compact-hash-check-time: "1m0s"
 
-# Versions that a compaction removes between two pauses, rounded up to a multiple of 128. 0 means not
-# set. If only --compaction-sleep-interval is set, the limit is 1000. If neither is set, a compaction
-# pauses only for requests.
+# Versions that a compaction removes between two pauses, rounded up to a multiple of 128. 0 means
+# 1000 with --compaction-sleep-interval; without either, a compaction pauses only for requests.
 #compaction-batch-limit: 0
 
-# Time between two progress notifications to an idle watcher.
+# Time between progress notifications to an idle watcher.
 #watch-progress-notify-interval: "10m0s"
 
 # Time after which applying a command is logged as slow.
@@ -574,11 +573,10 @@
 # Maximum number of learners in a cluster.
 #max-learners: 1
 
-# Pause of a compaction after each --compaction-batch-limit versions. 0s means not set. If only
-# --compaction-batch-limit is set, the pause is 10ms.
+# Pause of a compaction after each --compaction-batch-limit versions. 0s means 10ms if that is set.
 #compaction-sleep-interval: "0s"
 
-# Time between two checks whether a downgrade changes the version of the cluster.
+# Time between checks whether a downgrade changes the version of the cluster.
 #downgrade-check-time: "5s"
 
 # --- Unsafe features ------------------------------------------------------------

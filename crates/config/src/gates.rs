@@ -37,7 +37,7 @@ pub enum GateSupport {
 #[rustfmt::skip] // One gate, one row.
 pub const GATES: [Gate; 9] = [
     Gate { name: "CompactHashCheck", stage: Stage::Alpha, support: Works("the data of the members is compared every `--compact-hash-check-time`") },
-    Gate { name: "FastLeaseKeepAlive", stage: Stage::Beta, support: Met("it selects one of two implementations in etcd with the same answers, and MetaStore has one") },
+    Gate { name: "FastLeaseKeepAlive", stage: Stage::Beta, support: Met("it selects one of two implementations in etcd with the same responses, and MetaStore has one") },
     Gate { name: "InitialCorruptCheck", stage: Stage::Alpha, support: Works("a member whose data differs does not start") },
     Gate { name: "LeaseCheckpoint", stage: Stage::Alpha, support: Met("a lease always keeps its remaining time when the leader changes") },
     Gate { name: "LeaseCheckpointPersist", stage: Stage::Alpha, support: Met("a lease always keeps its remaining time after a restart") },
