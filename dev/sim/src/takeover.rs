@@ -152,16 +152,16 @@ impl World {
     }
 
     fn look(&mut self, at: usize, other: usize) {
-        let (status, shown) = (self.status(other), self.processes[other].clone());
         let Process::Deciding(seen) = &mut self.processes[at] else { return };
+        let mut seen = std::mem::take(seen);
         seen.swapped.remove(&other);
-        match shown {
+        match self.processes[other] {
             Process::Deciding(_) | Process::Writing(_) if at != other => {
-                seen.swapped.insert(other, status);
+                seen.swapped.insert(other, self.status(other));
             }
             Process::Converted => {
                 let (active_level, highest_level) = (FormatLevel::HIGHEST, FormatLevel::HIGHEST);
-                let members = status.members.iter().map(not_yet_swapped).collect();
+                let members = self.status(other).members.iter().map(not_yet_swapped).collect();
                 seen.running = vec![ClusterReport {
                     cluster: CLUSTER,
                     members,
@@ -172,13 +172,14 @@ impl World {
             }
             _ => {}
         }
+        self.processes[at] = Process::Deciding(seen);
     }
 
     fn step(&mut self, at: usize) -> Result<(), String> {
-        self.processes[at] = match self.processes[at].clone() {
+        self.processes[at] = match &self.processes[at] {
             Process::Deciding(seen) => {
                 let swapped: Vec<Status> = seen.swapped.values().cloned().collect();
-                let seen = Seen { swapped, running: seen.running, etcd: Vec::new() };
+                let seen = Seen { swapped, running: seen.running.clone(), etcd: Vec::new() };
                 match next_step(&self.status(at), &seen) {
                     Step::Wait(_) | Step::Removed => return Ok(()),
                     Step::Record(Stage::Chose(chosen))
@@ -200,7 +201,7 @@ impl World {
                 }
                 Process::Converted
             }
-            other => other,
+            _ => return Ok(()),
         };
         Ok(())
     }

@@ -75,10 +75,8 @@ fn an_adoption_that_is_killed_at_any_step_continues() {
 #[test]
 fn a_takeover_that_is_killed_at_any_step_continues_and_keeps_etcd_from_starting() {
     at_every_step(|trial, step| {
-        // Without the zeros at the end of the log, the many copies are small.
         let (source, copy) = (trial.source.display(), trial.data_dir.display());
-        let script = format!("cp -r {source} {copy}; truncate -s 64K {copy}/member/wal/*");
-        shell(trial.tools.folder, &script);
+        shell(trial.tools.folder, &format!("cp -r {source} {copy}"));
         let is_killed = Running::serve(trial.kill_at(step, &mut trial.member()), PATIENCE).is_err();
         let has = |path: &str| trial.data_dir.join(path).exists();
         let is_complete = has(testkit::files::MANIFEST) && !has(FENCE);
@@ -126,6 +124,8 @@ fn at_every_step(kill: impl Fn(&Trial<'_>, usize) -> Option<usize>) {
         ports: PortBlock::reserve(),
         hash,
     };
+    // Without the zeros at the end of etcd's log, each of the many runs has less to copy and read.
+    shell(&trial.source, "truncate -s 64K member/wal/*");
     let before = checksums(&trial.source);
     let mut step = 1;
     while let Some(next) = kill(&trial, step) {
