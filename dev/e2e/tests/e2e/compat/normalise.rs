@@ -11,6 +11,7 @@
 //! | the remaining time of a lease | `remaining(…)`, `"ttl"`, `"TTL" : ` of `lease timetolive` | `_` |
 //! | raft term and index | headers, endpoint status | `_` |
 //! | the storage version in the first seconds | endpoint status | the later one |
+//! | one or two spaces in an alarm, by the build of etcd | endpoint status | one |
 //! | sizes on disk | endpoint status, snapshot log | `_` |
 //! | the width of a column | tables | one space, one line |
 //! | the order of members, of which one has a random id | `member add`, `ETCD_INITIAL_CLUSTER` | sorted |
@@ -82,6 +83,7 @@ impl Names {
             };
         }
         line = line.replace(STORAGE_VERSION_AT_START, STORAGE_VERSION);
+        line = line.replace("  alarm:", " alarm:");
         if let Some(members) = line.strip_prefix(INITIAL_CLUSTER) {
             let mut members: Vec<&str> = members.trim_end_matches('"').split(',').collect();
             members.sort_unstable();
@@ -222,6 +224,7 @@ fn values_that_differ_between_runs_are_replaced() {
             "E, 1, 3, 3, _, _, _, 2 GB, t, f, _, _, _, , , f",
         ),
         ("ETCD_INITIAL_CLUSTER=\"b=2,a=1\"", "ETCD_INITIAL_CLUSTER=\"a=1,b=2\""),
+        ("memberID:5  alarm:NOSPACE", "memberID:5 alarm:NOSPACE"),
         ("│ a  │   12µs │", "│ a │ 12µs │"),
         ("├────┼────┤", "├┼┤"),
         (
