@@ -4,7 +4,7 @@
 //! |---|---|
 //! | raft terms and indexes | every header, `Status` |
 //! | sizes in bytes | `Status` |
-//! | the storage version in the first seconds after a start | `Status` |
+//! | the storage version in the first seconds after a kill | `Status` |
 //! | the number of messages of a result | `RangeStream`, `Snapshot` |
 //! | the order of unordered lists | leases, keys of a lease, alarms |
 //! | spaces in the text form of an alarm | `Status.errors` |

@@ -42,14 +42,14 @@ impl Server {
     /// If it does not become ready. The error contains its log.
     pub fn start(binary: &Path, flags: &[String]) -> Result<Server> {
         let member = Setup::of(binary).constant_ids().without_log().flags(flags).try_start()?;
-        Ok(Server::new(member, None))
+        Server::new(member, None)
     }
 
     /// The same, with a free port at [`KEYSPACE_PORT_OFFSET`].
     pub(crate) fn start_with_spare_port(binary: &Path, flags: &[String]) -> Result<Server> {
         let ports = Arc::new(PortBlock::of(KEYSPACE_PORT_OFFSET + 1));
         let setup = Setup::of(binary).constant_ids().without_log().flags(flags);
-        Ok(Server::new(setup.ports(ports.port(0), ports.port(1)).try_start()?, Some(&ports)))
+        Server::new(setup.ports(ports.port(0), ports.port(1)).try_start()?, Some(&ports))
     }
 
     /// Starts the members of a new cluster, which are called `m1`, `m2`, `m3`, and waits until they are ready. On the
@@ -67,7 +67,7 @@ impl Server {
         let build = |index: &u16| setup(binary, ports, &all, *index).flags(flags).build();
         let mut members: Vec<Member> = all.iter().map(build).collect();
         serve_all(&mut members)?;
-        Ok(members.into_iter().map(|member| Server::new(member, Some(ports))).collect())
+        members.into_iter().map(|member| Server::new(member, Some(ports))).collect()
     }
 
     /// Starts a member that was added to a cluster of these other members. The indexes count from 0.
@@ -84,11 +84,12 @@ impl Server {
     ) -> Result<Server> {
         let setup = setup(binary, ports, &[others, &[index]].concat(), index);
         let member = setup.flags(["--initial-cluster-state=existing"]).flags(flags).try_start()?;
-        Ok(Server::new(member, Some(ports)))
+        Server::new(member, Some(ports))
     }
 
-    fn new(member: Member, ports: Option<&Arc<PortBlock>>) -> Server {
-        Server { address: member.client, member, _ports: ports.cloned() }
+    fn new(member: Member, ports: Option<&Arc<PortBlock>>) -> Result<Server> {
+        member.wait_for_versions()?;
+        Ok(Server { address: member.client, member, _ports: ports.cloned() })
     }
 
     /// Restarts it with the same data and addresses.

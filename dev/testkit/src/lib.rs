@@ -33,6 +33,7 @@ pub mod ports;
 mod process;
 pub mod programs;
 mod setup;
+mod versions;
 
 pub use authority::Authority;
 #[cfg(feature = "client")]

@@ -32,6 +32,7 @@ fn fastrand_bytes(count: usize) -> Vec<u8> {
 #[tokio::test]
 async fn a_member_reports_its_state() {
     let cluster = Cluster::single(&[]);
+    cluster[0].wait_for_versions().unwrap();
     let client = cluster.client().await;
     let revision = client.put("a", "1").await.unwrap().revision;
     let maintenance = client.maintenance();
