@@ -41,7 +41,8 @@ fn page(root: &Path) -> anyhow::Result<String> {
     let read = |path: &str| std::fs::read_to_string(root.join(path)).context(path.to_owned());
     let mut schema = Schema::default();
     for file in PROTO_FILES {
-        schema.read(&read(&format!("crates/metastore-proto/proto/{file}.proto"))?);
+        let path = format!("crates/metastore-proto/proto/{file}.proto");
+        schema.read(&path, &read(&path)?).context(path)?;
     }
     let codes = error_codes(&read("crates/api/src/error.rs")?);
     let calls = calls::parse(&read("xtask/src/api/calls.txt")?)?;
@@ -198,7 +199,8 @@ fn the_page_is_up_to_date() {
 #[test]
 fn a_call_without_a_description_is_an_error() {
     let mut schema = Schema::default();
-    schema.read("// Keys.\nservice KV {\n  rpc Put(PutRequest) returns (PutResponse) {}\n}\n");
+    let text = "// Keys.\nservice KV {\n  rpc Put(PutRequest) returns (PutResponse) {}\n}\n";
+    schema.read("kv.proto", text).expect("a valid file");
     let error = render(&schema, &[], &BTreeMap::new()).expect_err("Put is missing");
     assert!(error.to_string().contains("KV.Put"), "{error}");
 }

@@ -1,7 +1,19 @@
-//! Reads protocol files with their comments. It knows the form in which this project writes them: one item in a line, and
-//! comments above it.
+//! The services and messages of protocol files, with the comments above them. Names have no package, as on the page.
 
 use std::collections::{BTreeMap, BTreeSet};
+
+use protox::prost_reflect::prost_types::field_descriptor_proto::Label;
+use protox::prost_reflect::prost_types::{
+    DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto,
+    ServiceDescriptorProto,
+};
+
+// A comment is found by the path of its item: for each level, the number of a list in `descriptor.proto` and an index.
+const FILE_MESSAGES: i32 = 4;
+const FILE_SERVICES: i32 = 6;
+const MESSAGE_FIELDS: i32 = 2;
+const MESSAGE_ONEOFS: i32 = 8;
+const SERVICE_METHODS: i32 = 2;
 
 /// The services, messages and enums of all files.
 #[derive(Debug, Default)]
@@ -45,69 +57,62 @@ pub(super) struct Field {
     pub(super) comment: String,
 }
 
-/// The item whose lines are being read.
-enum Open {
-    Service(String),
-    Message,
-    Enum(String),
-    /// Only one of its fields is set.
-    OneOf {
-        comment: String,
-    },
-}
-
 impl Schema {
     /// Adds the items of a file.
-    pub(super) fn read(&mut self, text: &str) {
-        let mut open: Vec<Open> = Vec::new();
-        let mut comment = String::new();
-        for line in text.lines().map(str::trim) {
-            if let Some(part) = line.strip_prefix("//") {
-                comment = format!("{comment} {}", part.trim()).trim_start().to_owned();
-                continue;
-            }
-            let comment = std::mem::take(&mut comment);
-            let words: Vec<&str> = line.trim_end_matches("{}").split([' ', '(', ')']).collect();
-            match (words.as_slice(), open.last()) {
-                (["service", name, ..], _) => {
-                    self.services.insert((*name).to_owned(), comment);
-                    open.push(Open::Service((*name).to_owned()));
-                }
-                (["message", name, ..], _) => {
-                    let name = (*name).to_owned();
-                    self.messages.push(Message { name, comment, fields: Vec::new() });
-                    if !line.ends_with('}') {
-                        open.push(Open::Message);
-                    }
-                }
-                (["enum", name, ..], _) => open.push(Open::Enum((*name).to_owned())),
-                (["oneof", ..], _) => open.push(Open::OneOf { comment }),
-                (["}"], _) => drop(open.pop()),
-                (["rpc", name, rest @ ..], Some(Open::Service(service))) => {
-                    self.methods.insert(format!("{service}.{name}"), method(rest, comment));
-                }
-                ([value, "=", ..], Some(Open::Enum(name))) => {
-                    self.enums.entry(name.clone()).or_default().push((*value).to_owned());
-                }
-                (_, Some(Open::Message)) => self.add_field(line, comment),
-                (_, Some(Open::OneOf { comment })) if comment.is_empty() => {
-                    self.add_field(line, "One of these is set.".to_owned());
-                }
-                (_, Some(Open::OneOf { comment })) => self.add_field(line, comment.clone()),
-                _ => {}
-            }
+    pub(super) fn read(&mut self, name: &str, text: &str) -> Result<(), protox::Error> {
+        let file = protox::file::File::from_source(name, text)?;
+        let file = file.file_descriptor_proto();
+        for (index, service) in (0..).zip(&file.service) {
+            self.add_service(service, |path| comment(file, [FILE_SERVICES, index], path));
+        }
+        for (index, message) in (0..).zip(&file.message_type) {
+            self.add_message(message, |path| comment(file, [FILE_MESSAGES, index], path));
+            self.add_enums(&message.enum_type);
+        }
+        self.add_enums(&file.enum_type);
+        Ok(())
+    }
+
+    fn add_service(
+        &mut self,
+        service: &ServiceDescriptorProto,
+        comment: impl Fn(&[i32]) -> String,
+    ) {
+        self.services.insert(service.name().to_owned(), comment(&[]));
+        for (index, method) in (0..).zip(&service.method) {
+            let part = |name, is_stream| Part { message: without_package(name), is_stream };
+            let name = format!("{}.{}", service.name(), method.name());
+            let request = part(method.input_type(), method.client_streaming());
+            let response = part(method.output_type(), method.server_streaming());
+            let comment = comment(&[SERVICE_METHODS, index]);
+            self.methods.insert(name, Method { comment, request, response });
         }
     }
 
-    fn add_field(&mut self, line: &str, comment: String) {
-        let declaration = line.split_once(" = ").and_then(|(before, _)| before.rsplit_once(' '));
-        let (Some((kind, name)), Some(message)) = (declaration, self.messages.last_mut()) else {
-            return;
+    fn add_message(&mut self, message: &DescriptorProto, comment: impl Fn(&[i32]) -> String) {
+        let field = |(index, field): (i32, &FieldDescriptorProto)| {
+            // An optional field is the only one of a oneof that the file does not show.
+            let oneof = field.oneof_index.filter(|_| !field.proto3_optional());
+            let comment = match oneof.map(|oneof| comment(&[MESSAGE_ONEOFS, oneof])) {
+                Some(comment) if comment.is_empty() => "One of these is set.".to_owned(),
+                Some(comment) => comment,
+                None => comment(&[MESSAGE_FIELDS, index]),
+            };
+            let map = map_name(message, field);
+            let is_list = field.label() == Label::Repeated && map.is_none();
+            let kind = map.unwrap_or_else(|| type_name(field));
+            Field { name: field.name().to_owned(), is_list, kind, comment }
         };
-        let element = kind.strip_prefix("repeated ");
-        let (is_list, kind) = (element.is_some(), element.unwrap_or(kind));
-        let kind = without_package(kind);
-        message.fields.push(Field { name: name.to_owned(), is_list, kind, comment });
+        let fields = (0..).zip(&message.field).map(field).collect();
+        let name = message.name().to_owned();
+        self.messages.push(Message { name, comment: comment(&[]), fields });
+    }
+
+    fn add_enums(&mut self, enums: &[EnumDescriptorProto]) {
+        for each in enums {
+            let values = each.value.iter().map(|value| value.name().to_owned());
+            self.enums.insert(each.name().to_owned(), values.collect());
+        }
     }
 
     /// The type of a field as Markdown. Enums are shown by their values.
@@ -151,21 +156,27 @@ fn without_package(name: &str) -> String {
     name.rsplit('.').next().unwrap_or(name).to_owned()
 }
 
-/// The words after the name of a method, such as `PutRequest`, ``, `returns`, ``, `PutResponse`.
-fn method(words: &[&str], comment: String) -> Method {
-    let (mut is_stream, mut parts) = (false, Vec::new());
-    for word in words {
-        match *word {
-            "stream" => is_stream = true,
-            "" | "returns" => {}
-            message => {
-                parts.push(Part { message: without_package(message), is_stream });
-                is_stream = false;
-            }
-        }
+/// The comment above an item of the file or above a part of that item, in one line.
+fn comment(file: &FileDescriptorProto, item: [i32; 2], part: &[i32]) -> String {
+    let path = [&item, part].concat();
+    let mut locations = file.source_code_info.iter().flat_map(|info| &info.location);
+    let location = locations.find(|location| location.path == path);
+    let lines = location.map_or("", |location| location.leading_comments()).lines();
+    lines.map(str::trim).collect::<Vec<_>>().join(" ")
+}
+
+/// The type of a map. Its descriptor is a list of nested messages with a key and a value.
+fn map_name(message: &DescriptorProto, field: &FieldDescriptorProto) -> Option<String> {
+    let entry = message.nested_type.iter().find(|nested| nested.name() == field.type_name())?;
+    let types: Vec<String> = entry.field.iter().map(type_name).collect();
+    entry.options.as_ref()?.map_entry().then(|| format!("map<{}>", types.join(", ")))
+}
+
+fn type_name(field: &FieldDescriptorProto) -> String {
+    match &field.type_name {
+        Some(name) => without_package(name),
+        None => field.r#type().as_str_name().trim_start_matches("TYPE_").to_lowercase(),
     }
-    let response = parts.pop().expect("a method has an answer");
-    Method { comment, request: parts.pop().expect("a method has a request"), response }
 }
 
 #[test]
@@ -174,9 +185,10 @@ fn services_messages_and_their_comments_are_read() {
         // The file.\nsyntax = \"proto3\";\n\n// Keys.\nservice KV {\n  // Changes\n  // a key.\n  \
         rpc Watch(stream PutRequest) returns (PutResponse) {}\n}\n\n// ---- KV ----\n\nmessage PutRequest {\n  \
         enum Order {\n    UP = 0;\n    DOWN = 1;\n  }\n  Order order = 1;\n  // Both.\n  repeated a.Pair pairs = 2;\n  \
-        oneof either {\n    int64 one = 3;\n  }\n}\nmessage PutResponse {}\nmessage Pair {}\nmessage Unused {}\n";
+        oneof either {\n    int64 one = 3;\n  }\n  // Or none.\n  optional bool maybe = 4;\n  map<uint64, bytes> all = 5;\n}\n\
+        message PutResponse {}\nmessage Pair {}\nmessage Unused {}\n";
     let mut schema = Schema::default();
-    schema.read(text);
+    schema.read("kv.proto", text).expect("a valid file");
     assert_eq!(schema.services["KV"], "Keys.");
     let Method { comment, request, response } = &schema.methods["KV.Watch"];
     assert_eq!(comment, "Changes a key.");
@@ -190,6 +202,8 @@ fn services_messages_and_their_comments_are_read() {
         "order `UP`, `DOWN`",
         "pairs repeated [Pair](#pair) Both.",
         "one int64 One of these is set.",
+        "maybe bool Or none.",
+        "all map<uint64, bytes>",
     ];
     assert_eq!(shown.collect::<Vec<_>>(), expected);
     let inner: Vec<&str> =
