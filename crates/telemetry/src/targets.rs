@@ -1,7 +1,8 @@
 //! The targets that `--log-level` accepts, such as `server::peer`.
 //!
 //! Operators have these names in their configuration, so they do not follow the layout of the source. An event has the path
-//! of its module as its target, and [`PUBLIC_TARGETS`] translates it.
+//! of its module as its target, and [`FOLDERS`] and [`PUBLIC_TARGETS`] translate it. `targets.txt` lists the released targets, which a
+//! move must keep.
 
 use std::borrow::Cow;
 
@@ -14,6 +15,10 @@ use crate::{FATAL, PANIC};
 
 /// The targets whose events of every level are logged.
 const OURS: [&str; 5] = ["server", "node", "state", "storage", "metastore"];
+
+/// Modules whose names the targets of their children leave out: `member::startup::open` counts as `member::open`. The first
+/// match counts, so a folder stands before its parent.
+const FOLDERS: &[&str] = &[];
 
 /// A module and its public target. The first match counts, so a module stands before its crate.
 const PUBLIC_TARGETS: &[(&str, &str)] = &[
@@ -76,11 +81,21 @@ fn threshold(level: LogLevel) -> LevelFilter {
 }
 
 fn public_target(module: &str) -> Cow<'_, str> {
+    let module = without_folder(module);
     let translated = PUBLIC_TARGETS.iter().find_map(|(parent, target)| {
         let rest = module.strip_prefix(parent)?;
         (rest.is_empty() || rest.starts_with("::")).then(|| format!("{target}{rest}"))
     });
-    translated.map_or(Cow::Borrowed(module), Cow::Owned)
+    translated.map_or(module, Cow::Owned)
+}
+
+fn without_folder(module: &str) -> Cow<'_, str> {
+    let shortened = FOLDERS.iter().find_map(|folder| {
+        let child = module.strip_prefix(folder)?.strip_prefix("::")?;
+        let (name, _) = folder.split_once("::")?;
+        Some(format!("{name}::{child}"))
+    });
+    shortened.map_or(Cow::Borrowed(module), Cow::Owned)
 }
 
 #[test]
@@ -99,4 +114,42 @@ fn modules_have_the_targets_that_releases_have_documented() {
     ] {
         assert_eq!(public_target(module), target);
     }
+}
+
+#[test]
+fn each_released_target_belongs_to_a_module_that_logs() {
+    use std::path::Path;
+
+    /// Adds the public targets of the modules in `directory` that have an event.
+    fn collect(directory: &Path, parent: &str, targets: &mut Vec<String>) {
+        for entry in directory.read_dir().expect("a directory of sources") {
+            let path = entry.expect("an entry").path();
+            let module = match path.file_stem().and_then(|stem| stem.to_str()).expect("a name") {
+                "lib" | "main" => parent.to_owned(),
+                name => format!("{parent}::{name}"),
+            };
+            if path.is_dir() {
+                collect(&path, &module, targets);
+            } else if path.extension().is_some_and(|extension| extension == "rs") {
+                let source = std::fs::read_to_string(&path).expect("a source file");
+                let macros = ["trace!(", "debug!(", "info!(", "warn!(", "error!(", "event!("];
+                if macros.iter().any(|name| source.contains(name)) {
+                    targets.push(public_target(&module).into_owned());
+                }
+            }
+        }
+    }
+
+    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("it is in `crates`");
+    let mut targets = Vec::new();
+    for entry in crates.read_dir().expect("the crates") {
+        let entry = entry.expect("an entry");
+        let (sources, name) = (entry.path().join("src"), entry.file_name());
+        if sources.is_dir() {
+            collect(&sources, &name.to_string_lossy().replace('-', "_"), &mut targets);
+        }
+    }
+    let is_lost = |released: &&str| !targets.iter().any(|target| target == released);
+    let lost: Vec<&str> = include_str!("targets.txt").lines().filter(is_lost).collect();
+    assert!(lost.is_empty(), "no module logs to {lost:?}: translate the path of a moved one");
 }
