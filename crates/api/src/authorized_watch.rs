@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
-use member::watch_queue::{QueueItem, WatchQueue};
+use member::requests::watch_queue::{QueueItem, WatchQueue};
 use state::command::Principal;
 use state::watch::{
     CATCH_UP_BYTES_MAX, CATCH_UP_REVISIONS_MAX, FRAGMENT_OVERHEAD_BYTES, Outbox, Sender,

@@ -6,7 +6,7 @@
 //! Cancel ───────▶ the log
 //! ```
 //!
-//! The leader then lowers the version of the cluster ([`member::cluster_version`]), and snapshots are written for that version of etcd.
+//! The leader then lowers the version of the cluster ([`member::cluster::cluster_version`]), and snapshots are written for that version of etcd.
 
 use member::status::MEMBER_VERSION;
 use metastore_proto::etcdserverpb::DowngradeRequest;

@@ -10,7 +10,7 @@
 //! assert_eq!(text, "etcdserver: key is not provided");
 //! ```
 
-use member::replies::RequestError;
+use member::requests::replies::RequestError;
 use state::engine::EngineError;
 use state::mvcc::range::ReadError;
 use state::outcome::Refusal;

@@ -88,7 +88,7 @@ pub use upgrade::UpgradeStatus;
 
 use admission::{Admission, Budget, Pool, memory};
 use member::handle::{CurrentConfig, Header, MemberHandle};
-use member::revision_times::RevisionTimes;
+use member::maintenance::revision_times::RevisionTimes;
 use telemetry::metrics::METRICS;
 
 use crate::audit_log::{AuditError, AuditLog};

@@ -3,7 +3,7 @@
 use std::future::poll_fn;
 use std::sync::Arc;
 
-use member::watch_queue::{QueueItem, WatchQueue};
+use member::requests::watch_queue::{QueueItem, WatchQueue};
 use state::KeyRange;
 use state::watch::{HubInput, HubRequestId, StreamInput};
 

@@ -3,7 +3,7 @@
 //! The member keeps nothing between the two calls. It plans again, and compares the result with the confirmation.
 
 use bytes::Bytes;
-use member::recovery::{RecoveryFailed, Survey as Responses};
+use member::cluster::recovery::{RecoveryFailed, Survey as Responses};
 use metastore_proto::metastore::v1 as own_pb;
 use node::recovery::{NotRecoverable, Position, plan};
 use prost::Message as _;

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use http::HeaderValue;
+use member::cluster::progress::Progress;
+use member::cluster::recovery::Survey as Responses;
 use member::peer::timeout_advice;
-use member::progress::Progress;
-use member::recovery::Survey as Responses;
 use metastore_proto::metastore::v1 as own_pb;
 use metastore_proto::metastore::v1::region_member::Role;
 use node::placement::survived_failures;

@@ -1,7 +1,7 @@
 //! Calls that show and change settings of the running member.
 
 use config::{Changes, Config, LogLevels};
-use member::replies::RequestError;
+use member::requests::replies::RequestError;
 use tokio::sync::{mpsc, oneshot};
 
 use super::permissions::Maintenance;

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use admission::TenantAccount;
 use member::handle::MemberHandle;
-use member::messages::{ApplierMessage, CoreInput};
-use member::watch_queue::WatchQueue;
+use member::requests::messages::{ApplierMessage, CoreInput};
+use member::requests::watch_queue::WatchQueue;
 use state::command::Principal;
 use state::view::Reader;
 use state::watch::{HubInput, ReadPermission, StreamId};

@@ -13,7 +13,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use config::Config;
-use member::encryption_key;
+use member::startup::encryption_key;
 use state::ClusterId;
 use storage::data_dir::{DataDir, Location};
 use storage::etcd::EtcdDir;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use anyhow::Result;
-use member::encryption_key;
+use member::startup::encryption_key;
 use state::engine::EngineView;
 use state::{KeyspaceId, Revision};
 use storage::encryption::MasterKeys;

@@ -10,7 +10,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, ensure};
 use config::Config;
-use member::{directory, encryption_key, engines};
+use member::applier::engines;
+use member::startup::{directory, encryption_key};
 use sha1::{Digest as _, Sha1};
 use state::ClusterId;
 use state::catalog::Catalog;

@@ -13,10 +13,11 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use config::{Config, Engine, Url};
-use member::bootstrap::{self, Restarted};
+use member::applier::engines;
 use member::peer::dial::Dialer;
 use member::peer::takeover::{Announcement, Neighbor, observe};
-use member::{directory, encryption_key, engines};
+use member::startup::bootstrap::{self, Restarted};
+use member::startup::{directory, encryption_key};
 use node::takeover::{Seen, Stage, Status, Step, Wait, next_step, not_yet_swapped};
 use state::members::Member;
 use state::{EntryId, LogIndex, Term};

@@ -7,10 +7,25 @@
 //!   log disk ──┘            └──────────────┴──── Applied, Persisted ┘
 //! ```
 //!
-//! The task itself never waits for the disk or the data. [`core_thread`](crate::core_thread) says which thread runs it, and
+//! The task itself never waits for the disk or the data. [`core_thread`](core_thread) says which thread runs it, and
 //! how long other work can hold it up.
 //!
 //! This file decides nothing about the data or the log; the machines do.
+//!
+//! | file | job |
+//! |---|---|
+//! | [`core_thread`] | the thread of this task, and its standby |
+//! | `applier_runner` | decides whether a turn of the applier runs on that thread or on its own |
+//! | `ticker` | gives raft its ticks |
+//! | `log_reader` | reads old entries for members that are behind |
+//! | `entry_times`, `decisions` | feed the metrics and the flight recorder |
+
+pub(crate) mod applier_runner;
+pub mod core_thread;
+mod decisions;
+mod entry_times;
+pub(crate) mod log_reader;
+mod ticker;
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -37,22 +52,21 @@ use telemetry::traces::{self, SpanId};
 use tokio::sync::oneshot;
 use tokio::time::{Sleep, sleep_until};
 
-use crate::applier_loop::ApplierLoop;
-use crate::applier_runner::ApplierRunner;
-use crate::core_thread::{CoreRuntime, Errand, Errands};
-use crate::decisions;
-use crate::entry_times::EntryTimes;
+use crate::applier::applier_loop::ApplierLoop;
 use crate::error::CoreError;
 use crate::handle::MemberHandle;
-use crate::inbox::{CoreReceiver, InputSignal};
-use crate::log_reader::LogReader;
-use crate::messages::{ApplierMessage, CoreInput};
 use crate::peer::Peers;
-use crate::pending::DEADLINE_CHECK_INTERVAL;
-use crate::pending_reads::PendingReads;
-use crate::replies::{ReplyBatcher, RequestError};
+use crate::requests::inbox::{CoreReceiver, InputSignal};
+use crate::requests::messages::{ApplierMessage, CoreInput};
+use crate::requests::pending::DEADLINE_CHECK_INTERVAL;
+use crate::requests::pending_reads::PendingReads;
+use crate::requests::replies::{ReplyBatcher, RequestError};
 use crate::status::SharedStatus;
-use crate::ticker::Ticker;
+use applier_runner::ApplierRunner;
+use core_thread::{CoreRuntime, Errand, Errands};
+use entry_times::EntryTimes;
+use log_reader::LogReader;
+use ticker::Ticker;
 
 /// Inputs that one turn of the core thread takes together: bounds how long a turn holds up the
 /// answers of its first request.

@@ -31,13 +31,13 @@ use telemetry::stages::CommandTimes;
 use telemetry::traces::SpanId;
 use tokio::sync::{oneshot, watch};
 
-use crate::inbox::CoreSender;
-use crate::messages::{ApplierMessage, CoreInput};
 use crate::peer::Peers;
-use crate::replies::{ProposalReply, ReplySender, RequestError};
+use crate::requests::inbox::CoreSender;
+use crate::requests::messages::{ApplierMessage, CoreInput};
+use crate::requests::replies::{ProposalReply, ReplySender, RequestError};
+use crate::requests::submissions::submit;
+use crate::requests::timeout::Wait;
 use crate::status::{NodeStatus, SharedStatus};
-use crate::submissions::submit;
-use crate::timeout::Wait;
 
 /// The longest time that a change of the membership waits for a leader and a quorum. etcd has no limit but its client's.
 const MEMBER_CHANGE_MAX: Duration = Duration::from_secs(600);

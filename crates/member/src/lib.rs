@@ -1,54 +1,28 @@
-//! Runs the two machines of `node`, and carries out their outputs. [`open`] starts a member, [`core`] is its loop, [`handle`] is what
-//! requests use, and [`peer`] connects it to the others. What decides about data or membership is in `node`, not here.
+//! Runs the two machines of `node`, and carries out their outputs. What decides about data or membership is in `node`, not here.
+//!
+//! Other crates use a running member through its [`handle`]. A folder imports only those below it:
+//!
+//! | folder | job |
+//! |---|---|
+//! | [`startup`] | finds the identity and the data directory, and starts the member |
+//! | [`maintenance`] | background tasks for the data: compaction, comparison with other members |
+//! | [`cluster`] | versions, regions and recovery: what members tell each other outside of raft |
+//! | [`core`] | the thread that runs the consensus |
+//! | [`applier`] | runs the applier, and saves its state |
+//! | [`peer`] | the connections to other members |
+//! | [`requests`] | the queues between the requests and the two machines |
 
-pub mod bootstrap;
-pub mod directory;
-pub mod encryption_key;
-pub mod engines;
-pub mod open;
-
-mod applier_loop;
-mod applier_runner;
+pub mod applier;
+pub mod cluster;
 mod coarse_clock;
 pub mod core;
-pub mod core_thread;
-mod decisions;
-mod entry_times;
 pub mod error;
 pub mod handle;
-pub mod inbox;
-mod lease_counts;
-mod log_reader;
-pub mod messages;
-mod peer_inbox;
-mod pending;
-mod pending_reads;
-pub mod replies;
-pub mod status;
-pub mod submissions;
-mod table_changes;
-mod ticker;
-mod timeout;
-mod traced_commands;
-pub mod watch_queue;
-
+pub mod maintenance;
 pub mod peer;
-
-pub mod cluster_version;
-pub mod corruption;
-pub mod peer_routes;
-pub mod progress;
-pub mod rebuild;
-pub mod recovery;
-pub mod region;
-mod rejoin;
-pub mod revision_times;
-pub mod upgrade;
-
-mod compaction_times;
-pub mod compactor;
-pub mod state_saver;
-mod sweep_pace;
+pub mod requests;
+pub mod startup;
+pub mod status;
 
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

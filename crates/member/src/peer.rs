@@ -13,6 +13,16 @@
 //! sends entries again, and must not send commands again.
 //!
 //! The messages are opaque here; [`node::peer`] describes them.
+//!
+//! | file | job |
+//! |---|---|
+//! | [`dial`] | connects to a member |
+//! | `outgoing`, `lane_queue`, `lane_log` | the connections on which this member sends, their queues and their failures |
+//! | `incoming`, `peer_inbox` | receives, and charges the messages that wait |
+//! | `frames`, `compression`, `headers` | the bytes on the wire |
+//! | `snapshots` | sends and receives snapshots |
+//! | `requests`, `reports`, `hashes`, [`takeover`] | single requests, and what members ask each other with them |
+//! | `round_trips` | measures the distance to a member |
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU64;
@@ -47,18 +57,19 @@ pub(crate) mod incoming;
 mod lane_log;
 mod lane_queue;
 pub(crate) mod outgoing;
+mod peer_inbox;
 pub(crate) mod reports;
 pub(crate) mod requests;
 mod round_trips;
 mod snapshots;
 pub mod takeover;
 
-use crate::inbox::CoreSender;
-use crate::messages::CoreInput;
-use crate::peer_inbox::PeerInbox;
+use crate::requests::inbox::CoreSender;
+use crate::requests::messages::CoreInput;
 use dial::Dialer;
 pub use hashes::{HashError, digest_up_to};
 use outgoing::Link;
+use peer_inbox::PeerInbox;
 pub use reports::{MEMBERS_PATH, ReceivedReport, encode_report, read_report};
 pub(crate) use requests::get_once;
 pub use round_trips::timeout_advice;

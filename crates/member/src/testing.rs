@@ -22,12 +22,12 @@ use storage::data_dir::DataDir;
 use telemetry::shutdown::Shutdown;
 use tempfile::TempDir;
 
-use crate::directory;
 use crate::handle::{HandleParts, MemberHandle};
-use crate::inbox::{CoreReceiver, CoreSender};
-use crate::messages::{ApplierMessage, CoreInput};
-use crate::open::{self, Running};
-use crate::replies::{ReplyBatcher, RequestError};
+use crate::requests::inbox::{CoreReceiver, CoreSender};
+use crate::requests::messages::{ApplierMessage, CoreInput};
+use crate::requests::replies::{ReplyBatcher, RequestError};
+use crate::startup::directory;
+use crate::startup::open::{self, Running};
 use crate::status::SharedStatus;
 
 /// The id that etcd computes for a member with default flags.
@@ -72,7 +72,7 @@ impl TestMember {
         // The core thread of the member tells its own status, and not this one.
         status.set_cluster_time(running.handle.cluster_time());
         let relayed = Arc::new(Relayed::default());
-        let (core, inbox) = crate::inbox::channel();
+        let (core, inbox) = crate::requests::inbox::channel();
         let handle = MemberHandle::new(HandleParts {
             core,
             reader: running.handle.reader().clone(),

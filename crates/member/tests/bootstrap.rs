@@ -8,7 +8,7 @@
 //!                                                               after BORN a lost log is an error
 //! ```
 //!
-//! The tests call [`member::open`] in this process. The tests in `crash` kill the real process at
+//! The tests call [`member::startup::open`] in this process. The tests in `crash` kill the real process at
 //! these steps, and those in `storage` simulate power failures at each call of [`storage::log_start`].
 
 use std::fs;
@@ -16,9 +16,9 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use config::Config;
-use member::directory;
-use member::messages::CoreInput;
-use member::open::{self, Running};
+use member::requests::messages::CoreInput;
+use member::startup::directory;
+use member::startup::open::{self, Running};
 use node::consensus::{self, bootstrap};
 use prost::Message as _;
 use state::command::{Operation, Put};

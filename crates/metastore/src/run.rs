@@ -27,16 +27,15 @@ use config::{AutoCompaction, Config, Loaded, Program};
 use frontend::grpc::Services;
 use frontend::http::{self, Origins};
 use frontend::listen::{self, Frontend, ListenSettings, Routes};
+use member::cluster::peer_routes;
+use member::cluster::{cluster_version, region};
 use member::core::StopReason;
-use member::messages::CoreInput;
-use member::open::{self, Running};
+use member::maintenance::{compactor, corruption, revision_times};
 use member::peer::Peers;
-use member::peer_routes;
+use member::requests::messages::CoreInput;
+use member::startup::open::{self, Running};
+use member::startup::{directory, encryption_key, rebuild};
 use member::status::NodeStatus;
-use member::{
-    cluster_version, compactor, corruption, directory, encryption_key, rebuild, region,
-    revision_times,
-};
 use storage::data_dir::DataDir;
 use telemetry::flight::{self, FlightRecorder, Progress, Reason};
 use telemetry::shutdown::Shutdown;

@@ -14,8 +14,8 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
-use member::inbox::CoreSender;
-use member::messages::CoreInput;
+use member::requests::inbox::CoreSender;
+use member::requests::messages::CoreInput;
 use tokio::sync::oneshot;
 
 /// Messages to systemd in the time of its watchdog: a late one does no harm.
@@ -93,7 +93,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn only_a_core_thread_that_answers_is_reported_as_alive() {
         const PAUSE: Duration = Duration::from_secs(10);
-        let (core, inbox) = member::inbox::channel();
+        let (core, inbox) = member::requests::inbox::channel();
         let reports = Cell::new(0);
         let watching = watch(&core, PAUSE, || reports.set(reports.get() + 1));
         let answering = async {

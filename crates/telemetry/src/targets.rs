@@ -18,7 +18,14 @@ const OURS: [&str; 5] = ["server", "node", "state", "storage", "metastore"];
 
 /// Modules whose names the targets of their children leave out: `member::startup::open` counts as `member::open`. The first
 /// match counts, so a folder stands before its parent.
-const FOLDERS: &[&str] = &[];
+const FOLDERS: &[&str] = &[
+    "member::applier",
+    "member::cluster",
+    "member::core",
+    "member::maintenance",
+    "member::requests",
+    "member::startup",
+];
 
 /// A module and its public target. The first match counts, so a module stands before its crate.
 const PUBLIC_TARGETS: &[(&str, &str)] = &[
@@ -102,8 +109,9 @@ fn without_folder(module: &str) -> Cow<'_, str> {
 fn modules_have_the_targets_that_releases_have_documented() {
     for (module, target) in [
         ("member::peer::outgoing", "server::peer::outgoing"),
-        ("member::peer_inbox", "server::member::peer_inbox"),
-        ("member::bootstrap::join", "server::member::identity::join"),
+        ("member::core", "server::member::core"),
+        ("member::core::log_reader", "server::member::log_reader"),
+        ("member::startup::bootstrap::join", "server::member::identity::join"),
         ("member", "server::member"),
         ("api::audit", "server::api::audit"),
         ("api::audit_log::writer", "server::audit::writer"),

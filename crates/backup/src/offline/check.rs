@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use anyhow::{Context as _, Result, bail};
 use config::chain;
-use member::engines;
+use member::applier::engines;
 use node::wal::CheckedLog;
 use state::State;
 use state::alarms::Quota;

@@ -5,7 +5,7 @@
 
 use anyhow::{Context as _, Result};
 use interop::size;
-use member::engines;
+use member::applier::engines;
 use storage::data_dir::DataDirError;
 
 use super::StoppedMember;

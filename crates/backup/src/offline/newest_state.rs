@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
-use member::engines::{self, Installer, OpenEngine};
-use member::open::engine_state;
+use member::applier::engines::{self, Installer, OpenEngine};
+use member::startup::open::engine_state;
 use node::consensus::{self, Restart};
 use node::messages::EntryId;
 use node::replay::ReplayedState;

@@ -9,7 +9,7 @@ use admission::Pool;
 use admission::connections::ConnectionLimits;
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
-use member::core_thread::CoreRuntime;
+use member::core::core_thread::CoreRuntime;
 use telemetry::shutdown::Shutdown;
 use tokio::net::{TcpStream, UnixStream};
 use tokio::runtime::{Builder, Runtime};
@@ -153,11 +153,11 @@ impl Frontend {
 
 fn run_thread(runtime: Runtime, serving: Serving) {
     runtime.block_on(async {
-        member::replies::start_reply_task();
+        member::requests::replies::start_reply_task();
         serving.await;
     });
     // The clean-up of a lock request may have proposed a deletion.
-    member::submissions::flush();
+    member::requests::submissions::flush();
     // Work beside the runtime is not waited for: its client has gone.
     runtime.shutdown_background();
 }

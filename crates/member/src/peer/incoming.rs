@@ -35,7 +35,7 @@ use tls::MemberCertificate;
 use super::frames::FrameReader;
 use super::headers::{CLUSTER, FRAMED, FROM, PEER_URLS, REMOVAL, TO};
 use super::{PATH, Peers, hashes, parse, reports, snapshots};
-use crate::messages::CoreInput;
+use crate::requests::messages::CoreInput;
 
 /// The routes for other members.
 pub(crate) fn router(peers: Peers, further: Router<Peers>) -> Router {

@@ -5,7 +5,7 @@
 use anyhow::Context as _;
 use api::jwt::JwtTokens;
 use config::{Arguments, Config, ConfigError, Loaded, Notice, Program, Request};
-use member::encryption_key;
+use member::startup::encryption_key;
 use tls::TlsFiles;
 
 use super::{Outcome, refuse};

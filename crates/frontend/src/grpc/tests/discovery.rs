@@ -1,7 +1,7 @@
 //! A member as the discovery service of another cluster.
 
 use config::Config;
-use member::bootstrap::{FirstStart, Identity, identify};
+use member::startup::bootstrap::{FirstStart, Identity, identify};
 use metastore_proto::etcdserverpb::PutRequest;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 

@@ -1,0 +1,17 @@
+//! The shell around the applier of `node`: it carries out the outputs, and saves the state.
+//!
+//! | file | job |
+//! |---|---|
+//! | `applier_loop` | runs a turn, then sends its replies and watch events |
+//! | [`engines`] | opens the configured engine, and installs snapshots |
+//! | [`state_saver`] | saves the state while writes continue |
+//! | `sweep_pace` | limits the time for the removal of compacted versions |
+//! | `compaction_times`, `lease_counts`, `table_changes` | feed the metrics and the log |
+
+pub(crate) mod applier_loop;
+mod compaction_times;
+pub mod engines;
+mod lease_counts;
+pub mod state_saver;
+mod sweep_pace;
+mod table_changes;

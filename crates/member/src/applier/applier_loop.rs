@@ -1,0 +1,451 @@
+//! Runs the applier and carries out its outputs: replies to clients, events for watchers, saved states.
+//!
+//! ```text
+//! messages ─▶ Applier ─┬─▶ replies, watch queues
+//!                      ├─▶ messages to other members
+//!                      └─▶ inputs for the consensus
+//! between turns ─▶ save the state, remove old versions, check free space
+//! ```
+//!
+//! [`ApplierRunner`](crate::core::applier_runner::ApplierRunner) decides on which thread.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
+use admission::Busy;
+use node::applier::{Applier, ApplierOutputs, Garbage};
+use node::applier_timer::ApplierTimer;
+use node::consensus::Clock;
+use node::messages::{
+    ApplierInput, ApplierOutput, ConsensusInput, EntryId, Fatal, PeerLane, ReceivedSnapshot,
+};
+use state::members::Member;
+use state::outcome::{AlarmMember, AlarmType};
+use state::view::Tables;
+use state::watch::{StreamId, StreamInput};
+use state::{ClusterTime, KeyspaceId, LogIndex, MemberId};
+use telemetry::metrics::applied::ApplyTimes;
+use telemetry::metrics::data::signed;
+use telemetry::metrics::{Counted, METRICS};
+use telemetry::slow::SlowApply;
+use telemetry::stages::{LogTimes, Stage};
+
+use super::compaction_times::CompactionTimes;
+use super::engines::{self, Installer};
+use super::lease_counts::LeaseCounts;
+use super::state_saver::StateSaver;
+use super::sweep_pace::SweepPace;
+use super::table_changes;
+use crate::error::CoreError;
+use crate::handle::MemberHandle;
+use crate::peer::Peers;
+use crate::requests::messages::{ApplierMessage, SavedState};
+use crate::requests::pending::{DEADLINE_CHECK_INTERVAL, PendingRequests};
+use crate::requests::watch_queue::{WatchQueueLimits, WatchQueues};
+use crate::status::SharedStatus;
+
+/// The applier with everything that its outputs need.
+pub(crate) struct ApplierLoop {
+    applier: Applier,
+    timer: ApplierTimer,
+    inbox: VecDeque<ApplierInput>,
+    outputs: Outputs,
+    installer: Installer,
+    status: Arc<SharedStatus>,
+    member: MemberId,
+    /// The tables that were published last.
+    tables: Arc<Tables>,
+    /// The cluster time that was published last.
+    time: ClusterTime,
+    /// When to look for requests that have waited too long, and for free space on the disk.
+    next_check: Instant,
+    busy: Busy,
+    sweep_pace: SweepPace,
+    compaction_times: CompactionTimes,
+    /// The log disk cannot extend the log.
+    is_log_full: bool,
+    /// The lack of free space was logged.
+    is_disk_full: bool,
+    /// A snapshot of another member waits for the applier.
+    is_installing: bool,
+}
+
+/// Carries out the outputs of the applier.
+struct Outputs {
+    state_saver: StateSaver,
+    slow: SlowApply,
+    pending: PendingRequests,
+    streams: WatchQueues,
+    peers: Peers,
+    applied: LogIndex,
+    times: TurnTimes,
+    apply_times: ApplyTimes,
+    leases: LeaseCounts,
+    to_consensus: VecDeque<ConsensusInput>,
+}
+
+/// The times of the entries that a turn applies.
+#[derive(Debug, Default)]
+struct TurnTimes {
+    /// Those of the first entry.
+    log: Option<LogTimes>,
+    /// When the first command was answered: all changes have been published before.
+    applied: Option<Instant>,
+}
+
+impl TurnTimes {
+    /// The turn is done.
+    fn end(&mut self) {
+        if let TurnTimes { log: Some(log), applied: Some(applied) } = std::mem::take(self) {
+            METRICS.stages.observe(Stage::Apply, applied.saturating_duration_since(log.committed));
+        }
+    }
+}
+
+impl ApplierLoop {
+    /// The log may continue after a `missing_snapshot`, which cannot be loaded.
+    pub(crate) fn new(
+        applier: Applier,
+        clock: Clock,
+        missing_snapshot: Option<EntryId>,
+        state_saver: StateSaver,
+        installer: Installer,
+        handle: &MemberHandle,
+    ) -> ApplierLoop {
+        let (state, config, admission) = (applier.state(), handle.config(), handle.admission());
+        handle.status.set_cluster_time(state.time());
+        let mut applier_loop = ApplierLoop {
+            timer: ApplierTimer::new(clock),
+            inbox: missing_snapshot.map(ApplierInput::InstallFailed).into_iter().collect(),
+            outputs: Outputs {
+                state_saver,
+                slow: SlowApply::new(config.slow_apply),
+                pending: PendingRequests::default(),
+                streams: WatchQueues::new(WatchQueueLimits::new(&config, &admission.shares)),
+                peers: handle.peers.clone(),
+                applied: state.applied(),
+                times: TurnTimes::default(),
+                apply_times: ApplyTimes::default(),
+                leases: LeaseCounts::new(state.lease_count()),
+                to_consensus: VecDeque::new(),
+            },
+            installer,
+            status: Arc::clone(&handle.status),
+            member: handle.member_id(),
+            tables: Arc::clone(state.tables()),
+            time: state.time(),
+            next_check: Instant::now(),
+            busy: admission.busy.clone(),
+            sweep_pace: SweepPace::new(admission.busy.duty_cycle(), config.compaction_batches),
+            compaction_times: CompactionTimes::new(state),
+            is_log_full: false,
+            is_disk_full: false,
+            is_installing: false,
+            applier,
+        };
+        applier_loop.publish_members();
+        applier_loop.installer.record_level(applier_loop.tables.format_level);
+        applier_loop
+    }
+
+    /// Tells the peers and the handlers who the members are.
+    fn publish_members(&mut self) {
+        let members = &self.tables.members;
+        self.outputs.peers.set_members(members);
+        let own = members.get(self.member);
+        let is_standby = own.is_some_and(|own| own.is_standby);
+        self.status
+            .is_plain_learner
+            .store(own.is_some_and(Member::is_plain_learner), Ordering::Release);
+        self.status.set_standby(is_standby);
+    }
+
+    /// Takes the messages and lets the applier run; see [`ApplierTimer::begin_turn`] for `now_ms`.
+    ///
+    /// # Errors
+    /// The engine failed, or a committed entry cannot be read: the member must stop.
+    pub(crate) fn turn(
+        &mut self,
+        now_ms: u64,
+        clock: Clock,
+        messages: Vec<ApplierMessage>,
+    ) -> Result<(), CoreError> {
+        self.timer.set_clock(clock);
+        let now = self.timer.begin_turn(now_ms);
+        for message in messages {
+            self.take(message)?;
+        }
+        let begun = self.outputs.slow.begin();
+        self.outputs.streams.begin_turn(begun);
+        self.applier.turn(now, &mut self.inbox, &mut self.outputs)?;
+        let took = self.outputs.slow.end(begun, &self.applier.state().tables().catalog);
+        if begun.is_some() {
+            self.outputs.apply_times.end_turn(took);
+            METRICS.data.put_bytes.set(signed(self.applier.state().totals().put_bytes));
+        }
+        self.outputs.times.end();
+        let leases = self.applier.state().lease_count();
+        if std::mem::take(&mut self.is_installing) {
+            self.status.has_replaced_data.store(true, Ordering::Release);
+            self.outputs.leases = LeaseCounts::new(leases);
+        }
+        self.outputs.leases.end_turn(leases);
+        let time = self.applier.state().time();
+        if std::mem::replace(&mut self.time, time) != time {
+            self.status.set_cluster_time(time);
+        }
+        let applied = self.outputs.applied;
+        self.outputs.pending.release_reads(applied);
+        self.outputs.pending.send_replies();
+        if !Arc::ptr_eq(self.applier.state().tables(), &self.tables) {
+            self.tables_changed();
+        }
+        Ok(())
+    }
+
+    fn tables_changed(&mut self) {
+        let old = std::mem::replace(&mut self.tables, Arc::clone(self.applier.state().tables()));
+        table_changes::log(&old, &self.tables);
+        self.publish_members();
+        if old.format_level != self.tables.format_level {
+            self.installer.record_level(self.tables.format_level);
+        }
+        let Outputs { streams, pending, .. } = &mut self.outputs;
+        let auth = &self.tables.auth;
+        if !Arc::ptr_eq(&old.catalog, &self.tables.catalog) {
+            // A stream may no longer be led to its keyspace. After a snapshot, the users of any tenant may differ, too.
+            self.status.catalog_changes.send_replace(());
+            streams.permissions_changed(None, pending.batcher());
+        } else if (old.auth.is_enabled, old.auth.revision) != (auth.is_enabled, auth.revision) {
+            streams.permissions_changed(Some(KeyspaceId::DEFAULT), pending.batcher());
+        }
+        pending.send_replies();
+    }
+
+    /// Moves the inputs for the consensus into `inputs`; returns whether there were any.
+    pub(crate) fn take_consensus_inputs(&mut self, inputs: &mut VecDeque<ConsensusInput>) -> bool {
+        let any = !self.outputs.to_consensus.is_empty();
+        inputs.append(&mut self.outputs.to_consensus);
+        any
+    }
+
+    fn take(&mut self, message: ApplierMessage) -> Result<(), CoreError> {
+        let outputs = &mut self.outputs;
+        match message {
+            ApplierMessage::Input(input) => self.inbox.push_back(input),
+            ApplierMessage::Apply { entries, times } => {
+                self.busy.note();
+                outputs.state_saver.count(&entries);
+                outputs.slow.note(&entries);
+                outputs.times.log = outputs.times.log.or(times);
+                self.inbox.push_back(ApplierInput::Apply(entries));
+            }
+            ApplierMessage::Proposal { request, reply } => {
+                outputs.pending.add_proposal(request, reply);
+            }
+            ApplierMessage::Traced(traced) => outputs.pending.add_traced(traced),
+            ApplierMessage::Release(memory) => drop(memory),
+            ApplierMessage::Refused { request, why } => outputs.pending.refuse(request, why),
+            ApplierMessage::Query { request, principal, query, reply } => {
+                outputs.pending.add_query(request, reply);
+                self.inbox.push_back(ApplierInput::Query { request, principal, query });
+            }
+            ApplierMessage::ReadsConfirmed { index, replies } => {
+                outputs.pending.add_reads(index, replies);
+            }
+            ApplierMessage::OpenWatch { keyspace, stream, queue } => {
+                outputs.streams.open_in(keyspace, stream, queue)
+            }
+            ApplierMessage::Watch(keyspace, input) => {
+                outputs.streams.on_hub_input(&input);
+                self.inbox.push_back(ApplierInput::Watch(keyspace, input));
+            }
+            ApplierMessage::StateSaved(saved) => {
+                let saved = outputs.state_saver.finished(saved);
+                if let Some(SavedState { index, log_kept_after }) = saved {
+                    let input = ConsensusInput::StateSaved { index, log_kept_after };
+                    outputs.to_consensus.push_back(input);
+                }
+            }
+            ApplierMessage::FreeSpace(reply) => outputs.state_saver.free_space(reply),
+            ApplierMessage::Settings { quota, slow_apply } => {
+                outputs.slow.set_limit(slow_apply);
+                self.applier.set_quota(quota);
+            }
+            ApplierMessage::LogFull(is_full) => {
+                if self.is_log_full && !is_full {
+                    tracing::info!(
+                        "the log can grow again; the alarm NOSPACE stays until it is cleared"
+                    );
+                }
+                self.is_log_full = is_full;
+                self.check_free_space();
+            }
+            ApplierMessage::PrepareSnapshot => self.prepare_snapshot()?,
+            ApplierMessage::Install(entry) => self.install(entry)?,
+        }
+        Ok(())
+    }
+
+    /// Lets the peers send the present state to members that are far behind. If it cannot be read, this member stops:
+    /// another one can lead and send its own.
+    fn prepare_snapshot(&mut self) -> Result<(), Fatal> {
+        let state = self.applier.state();
+        let reader = state.reader();
+        // A view does not contain what is applied and not published.
+        let published = reader.published();
+        let entry = EntryId { index: published.applied, term: published.term };
+        let view = reader.engine_view();
+        let conf_state = engines::conf_state(&*view)?;
+        self.outputs.peers.offer_snapshot(entry, view);
+        self.outputs.to_consensus.push_back(ConsensusInput::SnapshotReady { entry, conf_state });
+        Ok(())
+    }
+
+    /// Replaces the data by a received snapshot. Meanwhile, readers use the old data.
+    fn install(&mut self, entry: EntryId) -> Result<(), CoreError> {
+        let begun = Instant::now();
+        let _running = Counted::new(&METRICS.data.installations_running);
+        let given_up = self.outputs.pending.time_out_all();
+        self.outputs.pending.send_replies();
+        self.inbox.push_back(ApplierInput::Withdrawn(given_up));
+        self.outputs.state_saver.end();
+        let Some(installed) = self.installer.install(entry).map_err(CoreError::Install)? else {
+            tracing::warn!(index = entry.index.0, "asking the leader for another snapshot");
+            self.inbox.push_back(ApplierInput::InstallFailed(entry));
+            return self.installer.discard(entry).map_err(CoreError::Install);
+        };
+        self.outputs.state_saver.replace(installed.save_method);
+        self.inbox.push_back(ApplierInput::Install(ReceivedSnapshot(installed.engine)));
+        self.is_installing = true;
+        let took = format!("{:?}", begun.elapsed());
+        tracing::info!(
+            index = entry.index.0,
+            took,
+            etcd = "applied snapshot",
+            "installed the snapshot of another member"
+        );
+        Ok(())
+    }
+
+    /// Raises the alarm, unless it is active, if the disk is too full for the log, or soon will be for the engine. An
+    /// operator may have cleared it too early.
+    fn check_free_space(&mut self) {
+        if !self.is_log_full && self.outputs.state_saver.has_room() {
+            self.is_disk_full = false;
+            return;
+        }
+        let tables = self.applier.state().tables();
+        let alarm = AlarmMember { member: self.member, alarm: AlarmType::NO_SPACE };
+        if tables.alarms.is_out_of_space(&tables.members) || tables.alarms.contains(alarm) {
+            return;
+        }
+        if !std::mem::replace(&mut self.is_disk_full, true) {
+            let files = if self.is_log_full { "log" } else { "engine" };
+            tracing::warn!(
+                files,
+                "no room on the disk: this member falls behind; without a majority that has room, writes that grow the data are \
+                 refused"
+            );
+        }
+        self.inbox.push_back(ApplierInput::DiskFull);
+    }
+
+    /// Transfers the leadership to a member that has free space.
+    fn transfer_leadership_if_disk_full(&mut self) {
+        let tables = self.applier.state().tables();
+        let leads = self.status.leader.load(Ordering::Acquire) == self.member.0;
+        if self.is_disk_full && leads && !tables.alarms.is_out_of_space(&tables.members) {
+            self.outputs.to_consensus.push_back(ConsensusInput::Transfer(None));
+        }
+    }
+
+    /// Does the work after a turn: begins to save the state, looks for requests that have waited too long.
+    pub(crate) fn maintain(&mut self) {
+        self.outputs.state_saver.maybe_begin(self.applier.state());
+        let now = Instant::now();
+        if now >= self.next_check {
+            // Less than the time between two turns of an idle member, so that each of those checks.
+            self.next_check = now + DEADLINE_CHECK_INTERVAL / 2;
+            let withdrawn = self.outputs.pending.expire(now);
+            if !withdrawn.is_empty() {
+                self.inbox.push_back(ApplierInput::Withdrawn(withdrawn));
+            }
+            self.check_free_space();
+            self.transfer_leadership_if_disk_full();
+            self.outputs.streams.update_metrics();
+        } else if self.is_log_full || self.outputs.state_saver.is_room_check_due() {
+            self.check_free_space();
+        }
+    }
+
+    /// When [`ApplierLoop::sweep`] goes on; `None` if its last call has found no garbage.
+    pub(crate) fn sweep_due(&self) -> Option<Instant> {
+        self.sweep_pace.due()
+    }
+
+    /// Whether there is garbage that [`ApplierLoop::sweep`] has not found yet.
+    pub(crate) fn has_new_garbage(&self) -> bool {
+        self.sweep_due().is_none() && self.applier.garbage() != Garbage::None
+    }
+
+    /// Removes some garbage if it is time.
+    ///
+    /// # Errors
+    /// The engine failed.
+    pub(crate) fn sweep(&mut self) -> Result<(), CoreError> {
+        let begun = Instant::now();
+        let Some(run) = self.sweep_pace.begin(begun, self.applier.garbage()) else {
+            return Ok(());
+        };
+        loop {
+            self.applier.sweep(&mut self.outputs)?;
+            let now = Instant::now();
+            if !self.sweep_pace.step(&run, now, self.applier.garbage()) {
+                self.sweep_pace.end(&run, now, self.applier.garbage());
+                break;
+            }
+        }
+        self.compaction_times.swept(self.applier.state(), begun);
+        self.outputs.pending.send_replies();
+        Ok(())
+    }
+}
+
+impl ApplierOutputs for Outputs {
+    fn emit(&mut self, output: ApplierOutput) {
+        match output {
+            ApplierOutput::CommandReply(reply) => {
+                let applied = *self.times.applied.get_or_insert_with(Instant::now);
+                self.leases.applied(&reply.result);
+                self.apply_times.applied(&reply.result);
+                self.pending.applied(reply, self.times.log, applied);
+            }
+            ApplierOutput::QueryReply(request, reply) => self.pending.answered(request, reply),
+            ApplierOutput::Send { to, message } => self.peers.send(to, PeerLane::Control, message),
+            ApplierOutput::PermissionsChanged(keyspace) => {
+                self.streams.permissions_changed(Some(keyspace), self.pending.batcher());
+            }
+            ApplierOutput::Discard(tenants) => {
+                // Without a thread they are dropped here.
+                let _ = telemetry::low_priority::spawn("discard", move || drop(tenants));
+            }
+            ApplierOutput::Consensus(input) => {
+                if let ConsensusInput::Applied { index } = input {
+                    self.applied = index;
+                }
+                self.to_consensus.push_back(input);
+            }
+        }
+    }
+
+    fn deliver(&mut self, stream: StreamId, input: StreamInput) -> bool {
+        self.streams.push(stream, input, self.pending.batcher())
+    }
+
+    fn mark_lagging(&mut self, stream: StreamId, input: StreamInput) {
+        self.streams.mark_lagging(stream, input, self.pending.batcher());
+    }
+}

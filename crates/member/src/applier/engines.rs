@@ -1,0 +1,369 @@
+//! Opens the engine that the configuration names, with the [`SaveMethod`] that saves its state.
+//!
+//! | engine | where its state is after the process has ended | saved by |
+//! |---|---|---|
+//! | memory | in a snapshot file and the log after it | writing the next snapshot file |
+//! | rocksdb | in its own files and the log after their flush | flushing |
+//!
+//! Only this file knows which engine is in use. The rest of the member has an [`Engine`] and a [`SaveMethod`].
+
+use std::sync::Arc;
+
+use anyhow::{Result, bail};
+use bytes::Bytes;
+use config::Config;
+use node::messages::EntryId;
+use node::snapshots::{LoadError, load};
+use state::checkpoint::restore;
+use state::engine::memory::MemoryEngine;
+use state::engine::{Engine, EngineError, EngineView};
+use state::schema::{Table, meta};
+use state::{ClusterId, FormatLevel};
+use storage::data_dir::DataDir;
+use storage::files::FileError;
+use storage::snapshots::{SnapshotFiles, SnapshotName};
+
+use super::state_saver::{SaveMethod, SnapshotMethod};
+
+/// Bytes of a snapshot file read at a time.
+const SNAPSHOT_READ_BYTES: usize = 1 << 20;
+
+/// An engine with what the data directory held for it.
+pub struct OpenEngine {
+    pub engine: Box<dyn Engine>,
+    /// Saves its state.
+    pub save_method: Arc<dyn SaveMethod>,
+    /// The last entry of the state that is used if the one in the engine cannot be read the next time.
+    pub older: Option<EntryId>,
+    /// Snapshots that cannot be read: to be renamed once the log is found to reach back far enough
+    /// without them.
+    pub damaged: Vec<SnapshotName>,
+}
+
+/// The name of the engine, in the configuration and in the manifest of the data directory.
+pub fn name(engine: config::Engine) -> &'static str {
+    match engine {
+        config::Engine::Memory => "memory",
+        #[cfg(feature = "rocksdb")]
+        config::Engine::RocksDb => "rocksdb",
+    }
+}
+
+/// Opens the engine with what `data_dir` holds for it.
+///
+/// # Errors
+/// What it holds is damaged, belongs to another member, or cannot be read.
+pub fn open(config: &Config, data_dir: &DataDir) -> Result<OpenEngine> {
+    match config.engine {
+        config::Engine::Memory => open_memory(config, data_dir),
+        #[cfg(feature = "rocksdb")]
+        config::Engine::RocksDb => rocks::open(config, data_dir),
+    }
+}
+
+/// Replaces the state of the engine by snapshots that other members have sent.
+pub struct Installer {
+    config: Config,
+    data_dir: Arc<DataDir>,
+}
+
+impl Installer {
+    pub fn new(config: Config, data_dir: Arc<DataDir>) -> Installer {
+        Installer { config, data_dir }
+    }
+
+    /// Opens an engine with the received snapshot at `entry`, and with nothing else. From then on startup begins with it. The
+    /// previous engine is not touched: readers may still use it. Returns `None` if the snapshot is missing or damaged.
+    ///
+    /// # Errors
+    /// The disk or the new engine fails.
+    pub fn install(&self, entry: EntryId) -> Result<Option<OpenEngine>> {
+        let (files, name) = (SnapshotFiles::of(&self.data_dir)?, SnapshotName::from(entry));
+        let file = files.path_of(name).display().to_string();
+        if !files.has_received(name)? && !files.list()?.contains(&name) {
+            tracing::error!(file, "the snapshot that the log continues after is missing");
+            return Ok(None);
+        }
+        files.adopt(name)?;
+        let installed = match self.config.engine {
+            config::Engine::Memory => install_memory(&self.config, &self.data_dir, files, entry),
+            #[cfg(feature = "rocksdb")]
+            config::Engine::RocksDb => rocks::install(&self.config, &self.data_dir, &files, entry),
+        };
+        installed.map(Some).or_else(|error| match error.downcast_ref::<LoadError<FileError>>() {
+            Some(LoadError::Damaged(_) | LoadError::Other { .. }) => {
+                tracing::error!(
+                    file,
+                    "the snapshot that the log continues after cannot be loaded: {error:#}"
+                );
+                Ok(None)
+            }
+            Some(LoadError::Engine(_)) | None => Err(error),
+        })
+    }
+
+    /// Frees the space of a snapshot that cannot be installed.
+    ///
+    /// # Errors
+    /// It cannot be removed.
+    pub fn discard(&self, entry: EntryId) -> Result<()> {
+        Ok(SnapshotFiles::of(&self.data_dir)?.discard(entry.into())?)
+    }
+
+    /// Lets programs that cannot read this format level reject the data directory. After a failure, the next startup tries again.
+    pub fn record_level(&self, level: FormatLevel) {
+        if let Err(error) = self.data_dir.raise_level(level) {
+            let error = anyhow::Error::new(error);
+            tracing::warn!("failed to record the format level in the manifest: {error:#}");
+        }
+    }
+}
+
+fn install_memory(
+    config: &Config,
+    data_dir: &DataDir,
+    files: SnapshotFiles,
+    entry: EntryId,
+) -> Result<OpenEngine> {
+    let cluster = data_dir.stamp().cluster;
+    let mut engine = Box::new(MemoryEngine::new());
+    load_file(&files, cluster, entry, &mut *engine)?;
+    let log_bytes_min = config.log.snapshot_after_bytes;
+    let save_method = Arc::new(SnapshotMethod::new(Arc::new(files), cluster, log_bytes_min));
+    Ok(OpenEngine { engine, save_method, older: None, damaged: Vec::new() })
+}
+
+/// See [`load`].
+fn load_file(
+    files: &SnapshotFiles,
+    cluster: ClusterId,
+    entry: EntryId,
+    engine: &mut dyn Engine,
+) -> Result<()> {
+    let mut file = files.read(entry.into())?;
+    let next: &mut dyn FnMut() -> Result<_, FileError> = &mut || file.chunk(SNAPSHOT_READ_BYTES);
+    Ok(load(cluster, entry, next, engine)?)
+}
+
+/// Voters and learners as of a state.
+///
+/// # Errors
+/// The engine failed.
+pub fn conf_state(view: &dyn EngineView) -> Result<Bytes, EngineError> {
+    Ok(view.get(Table::Meta, meta::CONF_STATE)?.unwrap_or_default())
+}
+
+/// Fills the engine from the newest snapshot that can be read. Whether the log reaches back to it is
+/// found when the log is replayed.
+fn open_memory(config: &Config, data_dir: &DataDir) -> Result<OpenEngine> {
+    let cluster = data_dir.stamp().cluster;
+    let snapshots = Arc::new(SnapshotFiles::of(data_dir)?);
+    let log_bytes_min = config.log.snapshot_after_bytes;
+    let save_method = Arc::new(SnapshotMethod::new(Arc::clone(&snapshots), cluster, log_bytes_min));
+    let mut damaged = Vec::new();
+    let mut names = snapshots.list()?.into_iter();
+    while let Some(name) = names.next() {
+        let mut file = snapshots.read(name)?;
+        let mut engine = Box::new(MemoryEngine::new());
+        match restore(&mut || file.chunk(SNAPSHOT_READ_BYTES), &mut *engine) {
+            Ok(header) if header.cluster != cluster => {
+                bail!("{} belongs to {}", snapshots.path_of(name).display(), header.cluster)
+            }
+            Ok(_) => {
+                // Before the first snapshot there was the empty state.
+                let older = names.next().map_or(EntryId::default(), |name| EntryId {
+                    index: name.index,
+                    term: name.term,
+                });
+                return Ok(OpenEngine { save_method, engine, older: Some(older), damaged });
+            }
+            Err(error) => {
+                let error = anyhow::Error::new(error);
+                let file = snapshots.path_of(name).display().to_string();
+                tracing::error!(file, "snapshot is damaged, trying the one before: {error:#}");
+                damaged.push(name);
+            }
+        }
+    }
+    Ok(OpenEngine { save_method, engine: Box::new(MemoryEngine::new()), older: None, damaged })
+}
+
+#[cfg(feature = "rocksdb")]
+mod rocks {
+    use std::path::{Path, PathBuf};
+    use std::sync::Arc;
+    use std::sync::atomic::AtomicBool;
+
+    use admission::open_files::FileShares;
+    use anyhow::Result;
+    use config::Config;
+    use node::messages::EntryId;
+    use state::engine::EngineError;
+    use storage::data_dir::DataDir;
+    use storage::rocks::{Compression, Flusher, OpenError, Owner, RocksEngine, RocksOptions};
+    use storage::snapshots::SnapshotFiles;
+    use telemetry::metrics::METRICS;
+    use telemetry::metrics::data::{EngineMetrics, MeasuredEngine, signed};
+
+    use super::OpenEngine;
+    use crate::applier::state_saver::{AppliedState, SaveMethod};
+    use crate::requests::messages::SavedState;
+
+    /// Deleted versions in the memory of RocksDB before it is flushed. Readers of the history skip each of them, which
+    /// takes 10 ms for this many.
+    const UNFLUSHED_DELETIONS_MAX: u64 = 100_000;
+
+    /// Free disk space that RocksDB needs, in write buffers: one that is being flushed, one that fills meanwhile, and
+    /// one for writes before the next check.
+    const FREE_SPACE_BUFFERS: u64 = 3;
+
+    pub(crate) fn open(config: &Config, data_dir: &DataDir) -> Result<OpenEngine> {
+        // Nobody has opened them since the start.
+        data_dir.remove_old_rocksdb()?;
+        let opened = open_in(config, data_dir, data_dir.rocksdb()?)?;
+        // A crash at the end of an installation leaves its file.
+        SnapshotFiles::of(data_dir)?.remove_through(opened.engine.durable_index())?;
+        Ok(opened)
+    }
+
+    /// Fills a new folder from a snapshot file, which is not needed after that.
+    pub(crate) fn install(
+        config: &Config,
+        data_dir: &DataDir,
+        files: &SnapshotFiles,
+        entry: EntryId,
+    ) -> Result<OpenEngine> {
+        let folder = data_dir.new_rocksdb(entry.index, |folder| -> Result<()> {
+            let mut engine = open_engine(config, data_dir, folder)?;
+            super::load_file(files, data_dir.stamp().cluster, entry, &mut engine)?;
+            engine.flusher().flush()?;
+            Ok(())
+        })?;
+        files.keep_newest(0)?;
+        open_in(config, data_dir, folder)
+    }
+
+    fn open_engine(
+        config: &Config,
+        data_dir: &DataDir,
+        path: &Path,
+    ) -> Result<RocksEngine, OpenError> {
+        let stamp = data_dir.stamp();
+        let owner = Owner { cluster: stamp.cluster, member: stamp.member };
+        let settings = config.rocksdb;
+        let options = RocksOptions {
+            cache_bytes: settings.cache_bytes,
+            write_buffer_bytes: settings.write_buffer_bytes,
+            bloom_bits: settings.bloom_bits,
+            compression: match settings.compression {
+                config::Compression::None => Compression::None,
+                config::Compression::Lz4 => Compression::Lz4,
+                config::Compression::Zstd => Compression::Zstd,
+            },
+            background_jobs: settings.background_jobs,
+            open_files: FileShares::new(config).tables,
+            ..RocksOptions::default()
+        };
+        RocksEngine::open_with(path, &options, owner, data_dir.keys())
+    }
+
+    fn open_in(config: &Config, data_dir: &DataDir, path: PathBuf) -> Result<OpenEngine> {
+        let engine = open_engine(config, data_dir, &path)?;
+        let save_method = Arc::new(FlushMethod {
+            flusher: engine.flusher(),
+            log_bytes_min: config.log.snapshot_after_bytes,
+            path,
+            garbage_bytes_max: config.rocksdb.write_buffer_bytes,
+            free_bytes_min: config.rocksdb.write_buffer_bytes.saturating_mul(FREE_SPACE_BUFFERS),
+        });
+        METRICS.data.engine.set_engine(Arc::<FlushMethod>::downgrade(&save_method));
+        Ok(OpenEngine { engine: Box::new(engine), save_method, older: None, damaged: Vec::new() })
+    }
+
+    /// Flushes the engine: what it holds is then in its own files.
+    struct FlushMethod {
+        flusher: Flusher,
+        log_bytes_min: u64,
+        path: PathBuf,
+        /// A flush is due with this much garbage in files, even if the log does not grow.
+        garbage_bytes_max: u64,
+        free_bytes_min: u64,
+    }
+
+    impl SaveMethod for FlushMethod {
+        /// Independent of the size of the data: a flush writes only what is new.
+        fn due_bytes(&self, _saved_bytes: u64, _data_bytes: u64) -> u64 {
+            let is_due = self.flusher.unflushed_deletions() >= UNFLUSHED_DELETIONS_MAX
+                || self.flusher.unflushed_garbage_bytes() >= self.garbage_bytes_max;
+            if is_due { 0 } else { self.log_bytes_min }
+        }
+
+        fn save(&self, state: AppliedState, _is_cancelled: &AtomicBool) -> Result<SavedState> {
+            // The flush may write deletions that are newer than this view. The compaction that they cause would keep their values.
+            drop(state);
+            let index = self.flusher.flush()?;
+            Ok(SavedState { index, log_kept_after: index })
+        }
+
+        /// RocksDB removes old versions from its files after their deletion has been flushed.
+        fn frees_space(&self) -> bool {
+            self.flusher.unflushed_deletions() > 0
+        }
+
+        fn has_room_to_save(&self) -> bool {
+            self.has_free_bytes(self.flusher.unflushed_bytes())
+        }
+
+        fn compact(&self) -> Result<(), EngineError> {
+            if !self.has_room_to_save() {
+                let source = std::io::ErrorKind::StorageFull.into();
+                return Err(EngineError::Storage { operation: "compact", source });
+            }
+            self.flusher.compact()
+        }
+
+        /// Without a flush, the next startup replays the log since the last one.
+        fn close(&self) {
+            if self.has_room_to_save()
+                && let Err(error) = self.flusher.flush()
+            {
+                tracing::warn!(
+                    error = &error as &dyn std::error::Error,
+                    "failed to flush RocksDB at shutdown"
+                );
+            }
+        }
+
+        fn discard(&self) {
+            self.flusher.discard();
+        }
+
+        /// RocksDB refuses every write after one of its flushes has failed, so the data must stop growing
+        /// while there is still room for what is in memory.
+        fn has_room(&self) -> bool {
+            self.has_free_bytes(self.free_bytes_min)
+        }
+    }
+
+    impl FlushMethod {
+        fn has_free_bytes(&self, bytes: u64) -> bool {
+            let disk = rustix::fs::statvfs(&self.path);
+            disk.is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) >= bytes)
+        }
+    }
+
+    impl MeasuredEngine for FlushMethod {
+        fn measure(&self) {
+            let activity = self.flusher.activity();
+            METRICS.data.set_memory("value_cache", activity.value_cache_bytes);
+            METRICS.data.set_memory("block_cache", activity.block_cache_bytes);
+            let EngineMetrics {
+                compaction_backlog_bytes, compactions, flushes, stops_writes, ..
+            } = &METRICS.data.engine;
+            compaction_backlog_bytes.set(signed(activity.compaction_backlog_bytes));
+            compactions.set(signed(activity.compactions));
+            flushes.set(signed(activity.flushes));
+            stops_writes.set(i64::from(activity.stops_writes));
+        }
+    }
+}

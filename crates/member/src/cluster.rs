@@ -1,0 +1,19 @@
+//! What a running member asks and tells the others outside of raft, and the tasks that concern the whole cluster.
+//!
+//! | file | job |
+//! |---|---|
+//! | [`peer_routes`] | all paths that it serves to other members |
+//! | [`cluster_version`] | decides the version of the cluster, as etcd does |
+//! | [`upgrade`] | asks for the format levels of the members |
+//! | [`region`] | publishes the region, and measures the age of a standby's data |
+//! | [`progress`] | the requests that need no quorum |
+//! | [`recovery`] | forms a new quorum of the members that respond |
+//! | `rejoin_request` | adds a standby for a member that a recovery has lost |
+
+pub mod cluster_version;
+pub mod peer_routes;
+pub mod progress;
+pub mod recovery;
+pub mod region;
+pub(crate) mod rejoin_request;
+pub mod upgrade;

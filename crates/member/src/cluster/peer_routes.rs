@@ -1,0 +1,12 @@
+//! The paths that a running member serves to other members.
+
+use axum::Router;
+
+use super::{progress, rejoin_request};
+use crate::handle::MemberHandle;
+use crate::peer;
+
+pub fn router(handle: MemberHandle) -> Router {
+    let of_members = peer::incoming::router(handle.peers.clone(), progress::router(handle.clone()));
+    of_members.merge(rejoin_request::router(handle))
+}

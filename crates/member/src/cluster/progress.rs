@@ -1,0 +1,156 @@
+//! The requests between members that need no quorum: how far is another member, and a recovery for it.
+//!
+//! ```text
+//! GET  …/progress    ─▶ Progress
+//! POST …/recovery    a Recovery ─▶ Progress after it
+//! ```
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use axum::Router;
+use axum::extract::State;
+use axum::routing::{get, post};
+use bytes::Bytes;
+use http::{HeaderMap, Response, StatusCode};
+use http_body_util::{BodyExt as _, Limited};
+use hyper::body::Incoming;
+use node::messages::ConsensusInput;
+use node::recovery::Position;
+use prost::Message;
+use state::recovery::Recovery;
+use state::{KeyspaceId, MemberId};
+use tokio::sync::oneshot;
+
+use crate::handle::MemberHandle;
+use crate::peer::incoming::{Refusal, sender};
+use crate::peer::reports::MEMBER_LIST_BYTES_MAX;
+use crate::peer::{PATH, Peers};
+use crate::requests::messages::CoreInput;
+
+/// How long a member waits for a response, at least. One that is slower counts as lost.
+const RESPONSE_WAIT_MIN: Duration = Duration::from_secs(2);
+
+/// What a member tells an operator about itself.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Progress {
+    #[prost(message, required, tag = "1")]
+    pub position: Position,
+    /// The revision of `default`.
+    #[prost(int64, tag = "2")]
+    pub revision: i64,
+    /// The sum of the revisions of all keyspaces.
+    #[prost(int64, tag = "3")]
+    pub revision_sum: i64,
+    #[prost(uint64, tag = "4")]
+    pub applied: u64,
+    /// The cluster time of that entry.
+    #[prost(uint64, tag = "5")]
+    pub applied_ms: u64,
+    /// The cluster time now.
+    #[prost(uint64, tag = "6")]
+    pub now_ms: u64,
+    /// See [`MemberInfo::data_age`](crate::handle::MemberInfo::data_age).
+    #[prost(uint64, optional, tag = "7")]
+    pub data_age_ms: Option<u64>,
+    #[prost(btree_map = "uint64, uint64", tag = "8")]
+    pub round_trips_us: BTreeMap<u64, u64>,
+    #[prost(uint64, tag = "9")]
+    pub election_ms: u64,
+    /// Its data is known to differ from that of the others.
+    #[prost(bool, tag = "10")]
+    pub is_corrupt: bool,
+}
+
+pub(crate) fn router(handle: MemberHandle) -> Router<Peers> {
+    let progress = async |State(handle): State<MemberHandle>, headers: HeaderMap| {
+        sender(&handle.peers, &headers)?;
+        encode(own_progress(&handle).await)
+    };
+    let recovery = async |State(handle): State<MemberHandle>, headers: HeaderMap, body: Bytes| {
+        let from = sender(&handle.peers, &headers)?;
+        let recovery = Recovery::decode(body)
+            .map_err(|error| (StatusCode::BAD_REQUEST, format!("{error}\n")))?;
+        encode(take_part(&handle, from, recovery).await)
+    };
+    Router::new()
+        .route(&format!("{PATH}/progress"), get(progress))
+        .route(&format!("{PATH}/recovery"), post(recovery))
+        .with_state(handle)
+}
+
+fn encode(progress: Result<Progress>) -> Result<Vec<u8>, Refusal> {
+    let progress =
+        progress.map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, format!("{error:#}\n")))?;
+    Ok(progress.encode_to_vec())
+}
+
+/// Asks a member, which may be this one.
+pub(crate) async fn progress_of(handle: &MemberHandle, member: MemberId) -> Result<Progress> {
+    match member == handle.member_id() {
+        true => own_progress(handle).await,
+        false => ask(handle, member, "progress", None).await,
+    }
+}
+
+/// Gives a recovery to a member, which may be this one. A second one has no effect.
+pub(crate) async fn send(
+    handle: &MemberHandle,
+    member: MemberId,
+    recovery: &Recovery,
+) -> Result<Progress> {
+    match member == handle.member_id() {
+        true => take_part(handle, member, recovery.clone()).await,
+        false => ask(handle, member, "recovery", Some(recovery.encode_to_vec().into())).await,
+    }
+}
+
+async fn ask(
+    handle: &MemberHandle,
+    member: MemberId,
+    name: &str,
+    body: Option<Bytes>,
+) -> Result<Progress> {
+    let read = async |response: Response<Incoming>| {
+        ensure!(response.status() == StatusCode::OK, "the status is {}", response.status());
+        let body = Limited::new(response.into_body(), MEMBER_LIST_BYTES_MAX).collect().await;
+        Ok(Progress::decode(body.map_err(anyhow::Error::from_boxed)?.to_bytes())?)
+    };
+    let patience = RESPONSE_WAIT_MIN.max(2 * handle.config().raft.election);
+    handle.peers.exchange(member, &format!("{PATH}/{name}"), body, patience, read).await
+}
+
+async fn take_part(handle: &MemberHandle, from: MemberId, recovery: Recovery) -> Result<Progress> {
+    // Only those of the source get into the log.
+    let recovery = Arc::new(Recovery { kept_revisions: revisions(handle), ..recovery });
+    handle.send(CoreInput::Consensus([ConsensusInput::Recovery { from, recovery }].into()))?;
+    own_progress(handle).await
+}
+
+fn revisions(handle: &MemberHandle) -> BTreeMap<u32, i64> {
+    let keyspaces = handle.keyspaces().into_iter();
+    keyspaces.map(|it| (it.keyspace().0, it.reader().revision().0)).collect()
+}
+
+async fn own_progress(handle: &MemberHandle) -> Result<Progress> {
+    let (reply, position) = oneshot::channel();
+    handle.send(CoreInput::Position(reply))?;
+    let position = position.await?;
+    let (published, revisions) = (handle.published(), revisions(handle));
+    let narrow = |number: u128| u64::try_from(number).unwrap_or(u64::MAX);
+    let round_trips = handle.peers.round_trips().into_iter();
+    Ok(Progress {
+        position,
+        revision: revisions[&KeyspaceId::DEFAULT.0],
+        revision_sum: revisions.into_values().fold(0, i64::saturating_add),
+        applied: published.applied.0,
+        applied_ms: published.time.0,
+        now_ms: handle.cluster_time().0,
+        data_age_ms: handle.data_age().map(|age| narrow(age.as_millis())),
+        round_trips_us: round_trips.map(|(id, time)| (id.0, narrow(time.as_micros()))).collect(),
+        election_ms: narrow(handle.config().raft.election.as_millis()),
+        is_corrupt: handle.is_fenced() || handle.has_corrupt_alarm(),
+    })
+}

@@ -1,0 +1,53 @@
+//! Asks the members for their format levels, and starts a new cluster at the highest one. [`node::upgrade`] decides.
+
+use futures_util::future::join_all;
+use node::upgrade::{Levels, NotFinalizable};
+use state::FormatLevel;
+use state::command::Operation;
+use tokio::sync::Semaphore;
+
+use crate::handle::MemberHandle;
+use crate::requests::replies::RequestError;
+
+/// The active level as this member has applied it, and what each member reads now.
+pub async fn levels(handle: &MemberHandle) -> Levels {
+    // Each round opens a connection to every member, so clients must not start any number of them.
+    static ROUND: Semaphore = Semaphore::const_new(1);
+    let _permit = ROUND.acquire().await.expect("it is never closed");
+    let own = handle.own_report();
+    let members = own.members.iter().map(|member| member.member_id()).map(async |member| {
+        let highest = match member == handle.member_id() {
+            true => Some(FormatLevel::HIGHEST),
+            false => handle.peers.report_of(member).await.map(|report| report.highest_level),
+        };
+        (member, highest)
+    });
+    Levels { active: own.active_level, members: join_all(members).await.into_iter().collect() }
+}
+
+/// Raises the level of a cluster that has just been created. If some of its members have not started yet, a task goes on trying.
+/// A cluster that is created with an older member stays at its level until the operator finalizes.
+pub(crate) async fn start_at_highest_level(handle: &MemberHandle) {
+    if try_raise_level(handle).await {
+        return;
+    }
+    let handle = handle.clone();
+    tokio::spawn(async move {
+        while !handle.has_stopped() && !try_raise_level(&handle).await {
+            let pause = handle.config().raft.election;
+            tokio::time::sleep(pause).await;
+        }
+    });
+}
+
+/// Tries once; returns whether another attempt is pointless.
+async fn try_raise_level(handle: &MemberHandle) -> bool {
+    match levels(handle).await.finalize() {
+        Ok(None) | Err(NotFinalizable::Older { .. }) => true,
+        Err(NotFinalizable::Silent(_)) => false,
+        Ok(Some(raise)) => {
+            let applied = handle.propose(Operation::RaiseLevel(raise)).await;
+            matches!(applied, Ok(_) | Err(RequestError::Stopped))
+        }
+    }
+}

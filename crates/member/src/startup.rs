@@ -1,0 +1,17 @@
+//! Everything between the settings and a running member.
+//!
+//! | file | job |
+//! |---|---|
+//! | [`open`] | opens the data directory, and starts the core thread |
+//! | [`directory`] | finds, creates and locks the data directory |
+//! | [`bootstrap`] | the ids of the first start: from the flags, DNS, a discovery service, or a running cluster |
+//! | [`encryption_key`] | reads the operator's key |
+//! | `rejoin` | `--rejoin`: returns as a standby after a recovery |
+//! | [`rebuild`] | `--rebuild`: replaces the data by that of the leader |
+
+pub mod bootstrap;
+pub mod directory;
+pub mod encryption_key;
+pub mod open;
+pub mod rebuild;
+pub(crate) mod rejoin;

@@ -1,0 +1,125 @@
+//! Finds, creates and locks the data directory of a member.
+//!
+//! ```text
+//! prepare ─┬▶ there is one: lock it ─────────────────────────┬▶ bind addresses ─▶ lock ─▶ open the member
+//!          └▶ there is none: ask the other members who it is ┘
+//! ```
+//!
+//! A new member asks before it binds its addresses. Members that start at the same time would otherwise wait for each
+//! other: a bound address accepts connections, but no request is answered yet.
+
+use anyhow::{Context as _, Result, bail, ensure};
+use bytes::Bytes;
+use config::Config;
+use node::consensus;
+use node::messages::LogWrite;
+use prost::Message;
+use state::FormatLevel;
+use state::members::Member;
+use storage::data_dir::{DataDir, Layout, Location, Stamp};
+use storage::encryption::MasterKeys;
+
+use super::bootstrap::{self, FirstStart, Identity};
+use super::{encryption_key, rejoin};
+use crate::applier::engines;
+
+/// A member before its addresses are bound.
+#[derive(Debug)]
+pub enum Prepared {
+    Existing(DataDir),
+    New {
+        identity: Identity,
+        /// To encrypt the new directory with.
+        master: Option<MasterKeys>,
+    },
+}
+
+/// A locked data directory.
+#[derive(Debug)]
+pub struct MemberDir {
+    pub data_dir: DataDir,
+    /// `None` if the member has been started before.
+    pub first_start: Option<FirstStart>,
+}
+
+/// Locks the data directory, or finds out who the member is if it has none.
+///
+/// # Errors
+/// The directory is in use, outdated or not that of this member, the encryption key is missing or wrong, or the member cannot bootstrap or
+/// join a cluster.
+pub fn prepare(config: &Config) -> Result<Prepared> {
+    let master = encryption_key::read(config.encryption_key.as_ref())?;
+    if !config.rejoin.is_empty() {
+        rejoin::set_aside_if_superseded(config, master.as_ref()).context("--rejoin")?;
+    }
+    let Some(Stamp { cluster, member, .. }) = DataDir::stamp_of(&config.data_dir)? else {
+        return Ok(Prepared::New { identity: identify(config)?, master });
+    };
+    DataDir::reject_shared_log(location(config))?;
+    // The flags that bootstrap a cluster count only for the first start.
+    let stamp = Stamp::new(engines::name(config.engine), cluster, member);
+    let data_dir = DataDir::open_at(location(config), Layout::Member, &stamp, master.as_ref())?;
+    if let Some(reason) = data_dir.outdated()?.filter(|_| !config.force_new_cluster) {
+        bail!("an earlier run with {} has found that {reason}", config.data_dir.display());
+    }
+    Ok(Prepared::Existing(data_dir))
+}
+
+fn identify(config: &Config) -> Result<Identity> {
+    if config.rejoin.is_empty() {
+        Ok(bootstrap::identify(config)?)
+    } else {
+        rejoin::identify(config)
+    }
+}
+
+impl Prepared {
+    /// Creates the directory if there is none.
+    ///
+    /// # Errors
+    /// It cannot be created.
+    pub fn lock(self, config: &Config) -> Result<MemberDir> {
+        match self {
+            Prepared::Existing(data_dir) => Ok(MemberDir { data_dir, first_start: None }),
+            Prepared::New { identity: Identity { cluster, member, start }, master } => {
+                let stamp = Stamp::new(engines::name(config.engine), cluster, member);
+                // Until its cluster is finalized, it can be rolled back to a release that knows only the flat layout.
+                let is_flat = start == FirstStart::Join(FormatLevel::FIRST);
+                let layout = if is_flat { Layout::Flat } else { Layout::Member };
+                let data_dir = DataDir::open_at(location(config), layout, &stamp, master.as_ref())?;
+                Ok(MemberDir { data_dir, first_start: Some(start) })
+            }
+        }
+    }
+}
+
+/// `--data-dir` and `--wal-dir`.
+pub fn location(config: &Config) -> Location<'_> {
+    Location { path: &config.data_dir, log_folder: config.log_dir.as_deref() }
+}
+
+/// The first write to the log of a new member. `salt` differs from start to start.
+pub(crate) fn first_write(
+    config: &Config,
+    consensus: &consensus::Config,
+    first_start: Option<FirstStart>,
+    salt: u32,
+) -> Result<LogWrite> {
+    let start = match first_start {
+        Some(start) => start,
+        // The first start was interrupted after it had created the directory.
+        None => {
+            let identity = identify(config)?;
+            ensure!(
+                (identity.cluster, identity.member) == (consensus.cluster, consensus.member),
+                "the first start of this member was interrupted, and the flags --initial-* have changed since: \
+                 start it with the earlier flags, or with a new data directory"
+            );
+            identity.start
+        }
+    };
+    let FirstStart::Bootstrap(members) = start else { return Ok(consensus::join(consensus, salt)) };
+    let row = |member: &Member| (member.member_id(), Bytes::from(member.encode_to_vec()));
+    let rows: Vec<_> = members.iter().map(row).collect();
+    Ok(consensus::bootstrap(consensus, salt, &rows))
+}
