@@ -1,5 +1,11 @@
-//! Backups: the scheduled ones of a running member ([`archive`]), the commands for the files of a stopped one ([`offline`]), the
-//! [`Takeover`] of etcd's data directory, and these:
+//! Backups, restores, and the files of members that do not run.
+//!
+//! | folder | job |
+//! |---|---|
+//! | [`archive`] | the scheduled backups of a running member |
+//! | [`offline`] | the commands for the data directory of a stopped member |
+//! | `takeover` | starts a member with etcd's data directory: [`Takeover`] |
+//! | `snapshot` | the commands that read a backup, which are these: |
 //!
 //! ```text
 //! metastore snapshot status  FILE                     what is in it
@@ -14,38 +20,23 @@
 //!
 //! Flags, output and exit codes are those of `etcdutl`, and the program can be called by this name. Files may come from etcd 3.4 to 3.7 or from MetaStore.
 
-mod adopt;
 pub mod archive;
-mod archived;
 mod arguments;
-mod etcd_member;
 mod etcdutl_log;
-mod export;
-mod hash;
-mod keyspaces;
-mod log_request;
-mod migrate;
 pub mod offline;
-mod opened;
-mod progress;
-mod replay;
-mod restore;
-mod snapshot_file;
-mod source;
-mod status;
+mod snapshot;
 mod takeover;
-mod write_out;
 
 use std::io::Write as _;
 
 use config::ETCD_VERSION;
 
 use arguments::{Arguments, BadArguments};
-use write_out::UnsupportedFormat;
+use snapshot::write_out::UnsupportedFormat;
 
-pub use adopt::adopt_etcd_data;
 pub use arguments::command_first;
 pub use takeover::Takeover;
+pub use takeover::adopt::adopt_etcd_data;
 
 /// The exit codes of a command that was called in a wrong way, as in etcd's tools.
 const BAD_ARGUMENTS: u8 = 128;
@@ -86,18 +77,18 @@ fn run_command(words: &[String]) -> anyhow::Result<String> {
         return Ok(USAGE.to_owned());
     }
     let command = match &words[..] {
-        ["snapshot", "status", ..] => status::run,
-        ["snapshot", "restore", ..] => restore::restore_snapshot,
-        ["snapshot", "list", ..] => archived::list,
-        ["snapshot", "export", ..] => export::run,
-        ["hashkv", ..] => hash::run,
-        ["import", ..] => restore::import,
+        ["snapshot", "status", ..] => snapshot::status::run,
+        ["snapshot", "restore", ..] => snapshot::restore::restore_snapshot,
+        ["snapshot", "list", ..] => snapshot::archived::list,
+        ["snapshot", "export", ..] => snapshot::export::run,
+        ["hashkv", ..] => snapshot::hash::run,
+        ["import", ..] => snapshot::restore::import,
         // Only `etcdutl` has these.
         ["version"] => {
             let api_version = ETCD_VERSION.rsplit_once('.').map_or(ETCD_VERSION, |(api, _)| api);
             return Ok(format!("etcdutl version: {ETCD_VERSION}\nAPI version: {api_version}\n"));
         }
-        ["migrate", ..] => migrate::run,
+        ["migrate", ..] => offline::migrate::run,
         ["completion", ..] => arguments::completion,
         _ => return Err(BadArguments(format!("unknown command\n{USAGE}")).into()),
     };

@@ -16,6 +16,7 @@ mod defrag;
 mod dump_log;
 mod log_files;
 mod lost_writes;
+pub(crate) mod migrate;
 mod newest_state;
 mod repair;
 

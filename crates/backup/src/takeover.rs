@@ -7,6 +7,10 @@
 //!
 //! Damaged files and a small disk are found before the fence, while etcd can still run. A sole voter is a majority by itself. The
 //! process may be killed at any point.
+//!
+//! [`adopt`] copies the data of an etcd in another directory instead, and leaves that directory unchanged.
+
+pub(crate) mod adopt;
 
 use std::fs::File;
 use std::time::Duration;
@@ -29,11 +33,11 @@ use tokio::runtime::Builder;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
-use super::adopt::reject_adopted;
-use super::etcd_member::{self, EtcdMember};
-use super::opened::Opened;
-use super::progress::Reporter;
-use super::restore::salt;
+use crate::snapshot::etcd_member::{self, EtcdMember};
+use crate::snapshot::opened::Opened;
+use crate::snapshot::progress::Reporter;
+use crate::snapshot::restore::salt;
+use adopt::reject_adopted;
 
 /// The segments that a new log allocates: the first one and its spares.
 const LOG_SEGMENTS_COUNT: u64 = 4;

@@ -19,6 +19,8 @@ const OURS: [&str; 5] = ["server", "node", "state", "storage", "metastore"];
 /// Modules whose names the targets of their children leave out: `member::startup::open` counts as `member::open`. The first
 /// match counts, so a folder stands before its parent.
 const FOLDERS: &[&str] = &[
+    "backup::snapshot",
+    "backup::takeover",
     "member::applier",
     "member::cluster",
     "member::core",

@@ -20,7 +20,7 @@ use storage::etcd::EtcdImage;
 use super::StoppedMember;
 use super::newest_state::newest_state;
 use crate::arguments::Arguments;
-use crate::snapshot_file;
+use crate::snapshot::snapshot_file;
 
 pub(super) fn run(arguments: &Arguments) -> Result<String> {
     let file = Path::new(arguments.only_file("repair")?);

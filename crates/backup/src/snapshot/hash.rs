@@ -11,10 +11,10 @@ use state::mvcc::hash::hash_kv;
 use state::{ClusterId, State};
 use storage::restore::{Backup, Digest};
 
-use super::arguments::Arguments;
 use super::keyspaces;
 use super::opened::master_keys;
 use super::write_out::{Column, Format};
+use crate::arguments::Arguments;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -24,7 +24,7 @@ struct Hash {
     compact_revision: i64,
 }
 
-pub(super) fn run(arguments: &Arguments) -> Result<String> {
+pub(crate) fn run(arguments: &Arguments) -> Result<String> {
     let [file] = arguments.files() else {
         // Not with the exit code of the other commands.
         bail!("accepts 1 arg(s), received {}: name one FILE", arguments.files().len());

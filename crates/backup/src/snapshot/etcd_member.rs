@@ -21,18 +21,18 @@ use super::replay::replay;
 
 /// What the files say about the member and its cluster.
 #[derive(Clone, Debug)]
-pub(super) struct EtcdMember {
-    pub(super) status: Status,
+pub(crate) struct EtcdMember {
+    pub(crate) status: Status,
     /// With those that were removed.
-    pub(super) members: EtcdMembers,
+    pub(crate) members: EtcdMembers,
     /// The last entry in the database or the log.
-    pub(super) index: LogIndex,
+    pub(crate) index: LogIndex,
     /// Requests in the log after its commit index.
     uncommitted_count: usize,
 }
 
 /// Reads all data. The caller holds the lock.
-pub(super) fn open(
+pub(crate) fn open(
     etcd: EtcdDir<'_>,
     learners_max: usize,
     report: &mut dyn FnMut(Progress),
@@ -86,7 +86,7 @@ fn open_database(
 }
 
 /// Adds what to do if a copy cannot be made because of the log.
-pub(super) fn with_advice(error: anyhow::Error) -> anyhow::Error {
+pub(crate) fn with_advice(error: anyhow::Error) -> anyhow::Error {
     let advice = match error.downcast_ref() {
         None => return error,
         Some(LogError::Io { .. } | LogError::NoFiles { .. }) => {

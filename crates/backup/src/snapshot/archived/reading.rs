@@ -13,7 +13,7 @@ use tokio::runtime::Runtime;
 use super::contents::Contents;
 use super::time;
 use crate::archive::store::BackupStore;
-use crate::opened::{Copies, Opened};
+use crate::snapshot::opened::{Copies, Opened};
 
 pub(super) struct Reading<'a> {
     runtime: Runtime,

@@ -6,12 +6,12 @@ use anyhow::{Result, bail};
 use config::ETCD_VERSION;
 use storage::data_dir::{DataDir, DataDirError};
 
-use super::arguments::{Arguments, BadArguments};
+use crate::arguments::{Arguments, BadArguments};
 
 /// The oldest version of whose files etcdutl knows the format.
 const TARGET_MIN: (u32, u32) = (3, 5);
 
-pub(super) fn run(arguments: &Arguments) -> Result<String> {
+pub(crate) fn run(arguments: &Arguments) -> Result<String> {
     arguments.refuse_files()?;
     let required = |name: &str| {
         let value = arguments.get(name);

@@ -19,13 +19,13 @@ use storage::etcd::EtcdDir;
 use storage::restore::{Backup, Digest, Progress};
 
 use super::archived::Archive;
-use super::arguments::{Arguments, BadArguments, STORE_FLAGS};
 use super::etcd_member;
 use super::opened::Opened;
 use crate::archive::store;
+use crate::arguments::{Arguments, BadArguments, STORE_FLAGS};
 
 #[derive(Debug)]
-pub(super) enum Source {
+pub(crate) enum Source {
     Snapshot(PathBuf),
     EtcdDataDir {
         data_dir: PathBuf,
@@ -37,7 +37,7 @@ pub(super) enum Source {
 
 impl Source {
     /// The file or store that a word of the command line names.
-    pub(super) fn at(address: &str, arguments: &Arguments) -> Result<Source, BadArguments> {
+    pub(crate) fn at(address: &str, arguments: &Arguments) -> Result<Source, BadArguments> {
         if store::is_store(address) && !DataDir::is_home(Path::new(address)) {
             return Ok(Source::Archive(Archive::new(address, arguments)?));
         }
@@ -52,7 +52,7 @@ impl Source {
     }
 
     /// The source that the flags of `import` name.
-    pub(super) fn named(arguments: &Arguments) -> Result<Source, BadArguments> {
+    pub(crate) fn named(arguments: &Arguments) -> Result<Source, BadArguments> {
         arguments.refuse_files()?;
         match (arguments.get("from-snapshot"), arguments.get("from-data-dir")) {
             (Some(file), None) => Source::at(file, arguments),
@@ -68,7 +68,7 @@ impl Source {
 
     /// Opens the backup, which reads all of it, with a key if it is encrypted. Copies that are necessary are put beside
     /// `new_data_dir`.
-    pub(super) fn open(
+    pub(crate) fn open(
         &self,
         digest: Digest,
         master: Option<&MasterKeys>,

@@ -10,10 +10,10 @@ use std::fmt::Display;
 use interop::Table;
 use serde::Serialize;
 
-use super::arguments::Arguments;
+use crate::arguments::Arguments;
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Format {
+pub(crate) enum Format {
     Simple,
     Json,
     Table,
@@ -23,35 +23,35 @@ pub(super) enum Format {
 /// The command has no such format.
 #[derive(Debug, thiserror::Error)]
 #[error("{0} not supported as output format")]
-pub(super) struct UnsupportedFormat(String);
+pub(crate) struct UnsupportedFormat(String);
 
 /// One of the values of a result.
-pub(super) struct Column {
+pub(crate) struct Column {
     /// Its name in a table.
-    pub(super) title: &'static str,
+    pub(crate) title: &'static str,
     /// Its name in the format `fields`.
-    pub(super) field: &'static str,
+    pub(crate) field: &'static str,
     /// For people.
-    pub(super) text: String,
+    pub(crate) text: String,
     /// In the format `fields`.
-    pub(super) value: String,
+    pub(crate) value: String,
 }
 
 impl Column {
     /// A value that is the same in all formats.
-    pub(super) fn new(title: &'static str, field: &'static str, value: impl Display) -> Column {
+    pub(crate) fn new(title: &'static str, field: &'static str, value: impl Display) -> Column {
         let value = value.to_string();
         Column { title, field, text: value.clone(), value }
     }
 
     /// Another text for people.
-    pub(super) fn shown_as(self, text: String) -> Column {
+    pub(crate) fn shown_as(self, text: String) -> Column {
         Column { text, ..self }
     }
 }
 
 impl Format {
-    pub(super) fn of(arguments: &Arguments) -> Result<Format, UnsupportedFormat> {
+    pub(crate) fn of(arguments: &Arguments) -> Result<Format, UnsupportedFormat> {
         match arguments.get("write-out").unwrap_or("simple") {
             "simple" => Ok(Format::Simple),
             "json" => Ok(Format::Json),
@@ -62,7 +62,7 @@ impl Format {
     }
 
     /// The text of a result. `json` has the same values.
-    pub(super) fn text<const N: usize>(
+    pub(crate) fn text<const N: usize>(
         self,
         columns: [Column; N],
         json: &impl Serialize,

@@ -23,18 +23,18 @@ use storage::restore::{
     BackupFormat, Digest, NewMember, Progress, RestoredState, RevisionBump, restore,
 };
 
-use super::arguments::{Arguments, BadArguments, KEY_FLAGS, MEMBER_FLAGS};
 use super::keyspaces::require_tenants;
 use super::opened::Opened;
 use super::progress::Reporter;
 use super::replay::Replayed;
 use super::source::Source;
+use crate::arguments::{Arguments, BadArguments, KEY_FLAGS, MEMBER_FLAGS};
 
-pub(super) fn restore_snapshot(arguments: &Arguments) -> Result<String> {
+pub(crate) fn restore_snapshot(arguments: &Arguments) -> Result<String> {
     run(arguments, &Source::at(arguments.only_file("snapshot restore")?, arguments)?)
 }
 
-pub(super) fn import(arguments: &Arguments) -> Result<String> {
+pub(crate) fn import(arguments: &Arguments) -> Result<String> {
     run(arguments, &Source::named(arguments)?)
 }
 
@@ -61,16 +61,16 @@ fn run(arguments: &Arguments, source: &Source) -> Result<String> {
 
 /// How a data directory is made of a backup.
 #[derive(Clone, Copy)]
-pub(super) struct Plan<'a> {
-    pub(super) master: Option<&'a MasterKeys>,
-    pub(super) bump: RevisionBump,
-    pub(super) purpose: Purpose,
-    pub(super) is_dry_run: bool,
+pub(crate) struct Plan<'a> {
+    pub(crate) master: Option<&'a MasterKeys>,
+    pub(crate) bump: RevisionBump,
+    pub(crate) purpose: Purpose,
+    pub(crate) is_dry_run: bool,
 }
 
 /// What the new cluster begins with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Purpose {
+pub(crate) enum Purpose {
     /// It serves clients.
     Serve,
     /// It takes only the changes of the old cluster until the cut-over.
@@ -78,7 +78,7 @@ pub(super) enum Purpose {
 }
 
 /// Creates the data directory of this configuration unless `is_dry_run`, and returns lines about it.
-pub(super) fn write_data_dir(
+pub(crate) fn write_data_dir(
     config: &Config,
     opened: &Opened,
     Plan { master, bump, purpose, is_dry_run }: Plan<'_>,
@@ -114,7 +114,7 @@ pub(super) fn write_data_dir(
 }
 
 /// Differs from log to log.
-pub(super) fn salt() -> u32 {
+pub(crate) fn salt() -> u32 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().subsec_nanos()
 }
 
@@ -177,7 +177,7 @@ fn refuse_low_bump(bump: RevisionBump, state: &RestoredState, opened: &Opened) -
     Ok(())
 }
 
-pub(super) fn cluster_id(
+pub(crate) fn cluster_id(
     computed: ClusterId,
     opened: &Opened,
     bump: RevisionBump,

@@ -13,12 +13,12 @@ use state::engine::EngineError;
 /// Returns the next bytes, and `None` at the end.
 type Chunks<'a> = &'a mut dyn FnMut() -> Result<Option<Bytes>, EngineError>;
 
-pub(super) fn reject_existing(path: &Path) -> Result<()> {
+pub(crate) fn reject_existing(path: &Path) -> Result<()> {
     ensure!(!path.exists(), "{} exists already", path.display());
     Ok(())
 }
 
-pub(super) fn write(path: &Path, next: Chunks<'_>) -> Result<()> {
+pub(crate) fn write(path: &Path, next: Chunks<'_>) -> Result<()> {
     reject_existing(path)?;
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(format!(".{}.part", std::process::id()));

@@ -13,28 +13,28 @@ use state::{KeyspaceId, Revision};
 use storage::encryption::MasterKeys;
 use storage::restore::Backup;
 
-use super::arguments::{Arguments, KEY_FLAGS};
 use super::replay::Replayed;
+use crate::arguments::{Arguments, KEY_FLAGS};
 
 /// An open backup.
-pub(super) struct Opened {
-    pub(super) backup: Backup,
+pub(crate) struct Opened {
+    pub(crate) backup: Backup,
     /// The same with the log, if it has more than the backup.
-    pub(super) replayed: Option<Replayed>,
+    pub(crate) replayed: Option<Replayed>,
     /// What the source may lack, or contain wrongly.
-    pub(super) warning: Option<String>,
+    pub(crate) warning: Option<String>,
     /// Keeps etcd from starting while its database is read.
-    pub(super) _lock: Option<File>,
+    pub(crate) _lock: Option<File>,
     /// Files that were copied from S3. They are deleted with this value.
-    pub(super) _copies: Option<Copies>,
+    pub(crate) _copies: Option<Copies>,
     /// When the state was current, if the source says it.
-    pub(super) as_of: Option<SystemTime>,
+    pub(crate) as_of: Option<SystemTime>,
     /// The newest revision of each keyspace in the old cluster, if the source says it.
-    pub(super) newest: BTreeMap<KeyspaceId, Revision>,
+    pub(crate) newest: BTreeMap<KeyspaceId, Revision>,
 }
 
 impl Opened {
-    pub(super) fn new(backup: Backup) -> Opened {
+    pub(crate) fn new(backup: Backup) -> Opened {
         Opened {
             backup,
             replayed: None,
@@ -46,30 +46,30 @@ impl Opened {
         }
     }
 
-    pub(super) fn warn(&mut self, text: &str) {
+    pub(crate) fn warn(&mut self, text: &str) {
         let earlier = self.warning.take().map(|earlier| earlier + "\nwarning: ");
         self.warning = Some(earlier.unwrap_or_default() + text);
     }
 
     /// The end of a line that says when the state was current, if that is known.
-    pub(super) fn as_of_text(&self) -> String {
+    pub(crate) fn as_of_text(&self) -> String {
         let as_of = self.as_of.map(humantime::format_rfc3339_seconds);
         as_of.map_or(String::new(), |time| format!(", as of {time}"))
     }
 
-    pub(super) fn warning_lines(&self) -> String {
+    pub(crate) fn warning_lines(&self) -> String {
         self.warning.as_ref().map_or(String::new(), |text| format!("warning: {text}\n"))
     }
 
     /// All data of the source.
-    pub(super) fn view(&self) -> Arc<dyn EngineView> {
+    pub(crate) fn view(&self) -> Arc<dyn EngineView> {
         let replayed = self.replayed.as_ref().map(|replayed| &replayed.view);
         Arc::clone(replayed.unwrap_or(&self.backup.view))
     }
 }
 
 /// A folder with copies of backups, which is deleted with this value.
-pub(super) struct Copies(pub(super) PathBuf);
+pub(crate) struct Copies(pub(crate) PathBuf);
 
 impl Drop for Copies {
     fn drop(&mut self) {
@@ -79,6 +79,6 @@ impl Drop for Copies {
 }
 
 /// The keys for encrypted backups, if there are any.
-pub(super) fn master_keys(arguments: &Arguments) -> Result<Option<MasterKeys>> {
+pub(crate) fn master_keys(arguments: &Arguments) -> Result<Option<MasterKeys>> {
     encryption_key::read(arguments.config(&KEY_FLAGS, &[])?.config.encryption_key.as_ref())
 }

@@ -10,10 +10,10 @@ use state::engine::EngineView;
 use storage::archive::lacks_tenants;
 use storage::single_keyspace::single_keyspace;
 
-use super::arguments::Arguments;
+use crate::arguments::Arguments;
 
 /// The keyspace of this name, as a state of its own.
-pub(super) fn select(view: Arc<dyn EngineView>, name: &str) -> Result<Arc<dyn EngineView>> {
+pub(crate) fn select(view: Arc<dyn EngineView>, name: &str) -> Result<Arc<dyn EngineView>> {
     let catalog = Catalog::read(&*view)?;
     let id = catalog.id_of(name).ok_or_else(|| unknown_keyspace(name, tenant_names(&catalog)))?;
     if id.is_default() {
@@ -24,7 +24,7 @@ pub(super) fn select(view: Arc<dyn EngineView>, name: &str) -> Result<Arc<dyn En
 }
 
 /// The keyspace that `--keyspace` names. Without the flag it is `default`, and stderr says so if there are others.
-pub(super) fn described(
+pub(crate) fn described(
     view: Arc<dyn EngineView>,
     arguments: &Arguments,
 ) -> Result<Arc<dyn EngineView>> {
@@ -45,7 +45,7 @@ pub(super) fn described(
 }
 
 /// Rejects one of the scheduled backups of `default`, in which the tenants look empty.
-pub(super) fn require_tenants(view: &dyn EngineView) -> Result<()> {
+pub(crate) fn require_tenants(view: &dyn EngineView) -> Result<()> {
     ensure!(
         !lacks_tenants(view)?,
         "this scheduled backup has only the data of the keyspace default: name the store that it belongs to"
@@ -53,7 +53,7 @@ pub(super) fn require_tenants(view: &dyn EngineView) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn unknown_keyspace<'a>(name: &str, tenants: impl Iterator<Item = &'a str>) -> Error {
+pub(crate) fn unknown_keyspace<'a>(name: &str, tenants: impl Iterator<Item = &'a str>) -> Error {
     anyhow!("there is no backup of the keyspace {name:?}, but of: {}", list(tenants))
 }
 

@@ -27,16 +27,16 @@ use storage::encryption::MasterKeys;
 use storage::restore::Progress;
 use tokio::runtime::{Builder, Runtime};
 
-use super::arguments::{Arguments, BadArguments};
 use super::keyspaces::unknown_keyspace;
 use super::opened::Opened;
 use crate::archive::store::BackupStore;
+use crate::arguments::{Arguments, BadArguments};
 use contents::Contents;
 use reading::Reading;
 
 /// A moment in a store of scheduled backups.
 #[derive(Debug)]
-pub(super) struct Archive {
+pub(crate) struct Archive {
     address: String,
     /// Necessary if the store has backups of several clusters.
     cluster: Option<ClusterId>,
@@ -45,7 +45,7 @@ pub(super) struct Archive {
 }
 
 impl Archive {
-    pub(super) fn new(address: &str, arguments: &Arguments) -> Result<Archive, BadArguments> {
+    pub(crate) fn new(address: &str, arguments: &Arguments) -> Result<Archive, BadArguments> {
         let moment = match (arguments.get("revision"), arguments.get("time")) {
             (None, None) => Moment::Newest,
             (Some(text), None) => match text.parse() {
@@ -62,7 +62,7 @@ impl Archive {
     }
 
     /// Reads and checks everything that the whole cluster needs at the moment. Copies from S3 are put beside `target`.
-    pub(super) fn open(
+    pub(crate) fn open(
         &self,
         master: Option<&MasterKeys>,
         target: &Path,
@@ -128,7 +128,7 @@ impl Archive {
     }
 
     /// The same for one keyspace. Of several that have had this name, it is the last one with a backup of the moment.
-    pub(super) fn open_keyspace(
+    pub(crate) fn open_keyspace(
         &self,
         name: &str,
         master: Option<&MasterKeys>,
@@ -189,7 +189,7 @@ fn timeouts(arguments: &Arguments) -> Result<StoreTimeouts, BadArguments> {
 }
 
 /// `metastore snapshot list`: what can be restored, keyspace by keyspace.
-pub(super) fn list(arguments: &Arguments) -> Result<String> {
+pub(crate) fn list(arguments: &Arguments) -> Result<String> {
     let store = BackupStore::open(arguments.only_file("snapshot list")?, timeouts(arguments)?)?;
     let runtime = runtime()?;
     let contents = runtime.block_on(Contents::read(&store))?;

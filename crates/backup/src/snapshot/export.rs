@@ -9,13 +9,13 @@ use state::checkpoint::CheckpointHeader;
 use storage::etcd::EtcdImage;
 use storage::restore::{Digest, Progress};
 
-use super::arguments::{Arguments, BadArguments};
 use super::opened::master_keys;
 use super::progress::Reporter;
 use super::source::Source;
 use super::{keyspaces, snapshot_file};
+use crate::arguments::{Arguments, BadArguments};
 
-pub(super) fn run(arguments: &Arguments) -> Result<String> {
+pub(crate) fn run(arguments: &Arguments) -> Result<String> {
     let [source, target] = arguments.files() else {
         let message = "snapshot export requires exactly two arguments: FILE or STORE, and OUT";
         return Err(BadArguments(message.to_owned()).into());

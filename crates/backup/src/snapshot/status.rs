@@ -13,10 +13,10 @@ use state::{ClusterId, Revision, Version};
 use storage::etcd::EtcdStatus;
 use storage::restore::{Backup, Digest};
 
-use super::arguments::Arguments;
 use super::keyspaces;
 use super::opened::master_keys;
 use super::write_out::{Column, Format};
+use crate::arguments::Arguments;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -28,7 +28,7 @@ struct Status {
     version: String,
 }
 
-pub(super) fn run(arguments: &Arguments) -> Result<String> {
+pub(crate) fn run(arguments: &Arguments) -> Result<String> {
     let file = arguments.only_file("snapshot status")?;
     let format = Format::of(arguments)?;
     let master = master_keys(arguments)?;

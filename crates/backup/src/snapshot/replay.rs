@@ -25,17 +25,17 @@ use super::log_request::command;
 const REPLAY_ENTRIES_PER_TURN: usize = 1000;
 
 /// The database with the changes of a log.
-pub(super) struct Replayed {
-    pub(super) view: Arc<dyn EngineView>,
-    pub(super) requests: usize,
-    pub(super) last_entry: u64,
+pub(crate) struct Replayed {
+    pub(crate) view: Arc<dyn EngineView>,
+    pub(crate) requests: usize,
+    pub(crate) last_entry: u64,
 }
 
 /// Applies these entries; `None` if none of them changes data.
 ///
 /// # Errors
 /// An entry cannot be read, or this release does not know its request.
-pub(super) fn replay(
+pub(crate) fn replay(
     database: Arc<dyn EngineView>,
     entries: &[LogEntry],
     report: &mut dyn FnMut(Progress),

@@ -16,7 +16,7 @@ const TERMINAL_INTERVAL: Duration = Duration::from_secs(1);
 const FILE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Writes lines about the steps of the work.
-pub(super) struct Reporter {
+pub(crate) struct Reporter {
     write: fn(&str),
     interval: Duration,
     /// `None` before the first step.
@@ -32,7 +32,7 @@ struct Step {
 
 impl Reporter {
     /// For a command.
-    pub(super) fn to_stderr() -> Reporter {
+    pub(crate) fn to_stderr() -> Reporter {
         let is_terminal = std::io::stderr().is_terminal();
         let interval = if is_terminal { TERMINAL_INTERVAL } else { FILE_INTERVAL };
         // An error means that nobody reads it any more.
@@ -41,11 +41,11 @@ impl Reporter {
     }
 
     /// For a member that starts. Its standard error may be a log in JSON.
-    pub(super) fn to_log() -> Reporter {
+    pub(crate) fn to_log() -> Reporter {
         Reporter { write: |text| tracing::info!("{text}"), interval: FILE_INTERVAL, step: None }
     }
 
-    pub(super) fn report(&mut self, progress: Progress) {
+    pub(crate) fn report(&mut self, progress: Progress) {
         if let Some(text) = self.line(progress, Instant::now()) {
             (self.write)(&text);
         }

@@ -103,7 +103,7 @@ const OLD_METHODS: &[&[u8]] = &[b"PUT", b"POST", b"GET", b"QGET", b"DELETE", b"S
 ///
 /// # Errors
 /// The request is damaged, or this release does not know it.
-pub(super) fn command(request: &Bytes) -> Result<Option<Command>> {
+pub(crate) fn command(request: &Bytes) -> Result<Option<Command>> {
     if !changes_data(request)? {
         return Ok(None);
     }

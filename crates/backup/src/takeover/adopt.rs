@@ -19,9 +19,9 @@ use storage::data_dir::{DataDir, Location};
 use storage::etcd::EtcdDir;
 use storage::restore::RevisionBump;
 
-use super::etcd_member;
-use super::progress::Reporter;
-use super::restore::{Plan, Purpose, cluster_id, write_data_dir};
+use crate::snapshot::etcd_member;
+use crate::snapshot::progress::Reporter;
+use crate::snapshot::restore::{Plan, Purpose, cluster_id, write_data_dir};
 
 /// Creates the data directory if the configuration names an etcd and there is none yet.
 ///
@@ -105,7 +105,7 @@ fn reject_newer_data(config: &Config, etcd: EtcdDir<'_>, adopted: ClusterId) -> 
 }
 
 /// Rejects the takeover of a directory whose data lives on in another one.
-pub(super) fn reject_adopted(etcd: EtcdDir<'_>) -> Result<()> {
+pub(crate) fn reject_adopted(etcd: EtcdDir<'_>) -> Result<()> {
     // Releases without fences recommend this place.
     let usual = etcd.0.path.join("metastore");
     let has_member = |path: &Path| DataDir::stamp_of(path).is_ok_and(|stamp| stamp.is_some());
