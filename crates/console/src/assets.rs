@@ -5,7 +5,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use axum::response::{IntoResponse as _, Response};
 use http::{HeaderMap, StatusCode, header};
 
-use crate::guard;
+use crate::session::guard;
 
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 

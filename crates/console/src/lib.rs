@@ -5,36 +5,19 @@
 //!            host, origin                                               └▶ Markup or Problem ─▶ layout
 //! ```
 //!
+//! | folder | job |
+//! |---|---|
+//! | `pages` | one file for each page, and the parts that they share |
+//! | `session` | the guard, the visit and its cookies |
+//! | `formats` | keys and values as text |
+//!
 //! `maud` escapes all text. `GET` changes nothing. The modules in `assets` only keep pages live, and add keyboard shortcuts.
 
-mod action;
 mod assets;
-mod command;
-mod confirm;
-mod cookies;
-mod diff;
-mod document;
-mod download;
-mod edit;
-mod error_page;
-mod escaped;
-mod guard;
-mod key;
-mod keys;
-mod keyspaces;
-mod kubernetes;
-mod layout;
-mod leases;
-mod listing;
-mod login;
-mod members;
-mod operations;
-mod overview;
+mod formats;
+mod pages;
 mod problem;
-mod users;
-mod value;
-mod visit;
-mod watch;
+mod session;
 
 use std::sync::Arc;
 
@@ -47,7 +30,7 @@ use http::Method;
 use tokio_util::sync::CancellationToken;
 
 use problem::{Problem, Result};
-use visit::Visit;
+use session::visit::Visit;
 
 /// How the requests of a router arrive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,13 +41,13 @@ pub enum Transport {
 
 /// The paths under `/ui`, if the console is on. `stopping` ends the streams of the watch page.
 pub fn router(api: &Arc<Api>, transport: Transport, stopping: CancellationToken) -> Router {
-    if guard::Access::of(&api.config()) == guard::Access::Off {
+    if session::guard::Access::of(&api.config()) == session::guard::Access::Off {
         return Router::new();
     }
     let api = Arc::clone(api);
     let handler = any(async move |request: Request| {
         let mut response = respond(api, transport, stopping, request).await;
-        guard::add_headers(response.headers_mut());
+        session::guard::add_headers(response.headers_mut());
         response
     });
     Router::new()
@@ -79,7 +62,7 @@ async fn respond(
     stopping: CancellationToken,
     request: Request,
 ) -> Response {
-    if let Err(refusal) = guard::check_sender(&api.config(), transport, &request) {
+    if let Err(refusal) = session::guard::check_sender(&api.config(), transport, &request) {
         return refusal.into_response();
     }
     if let Some(asset) = assets::find(request.uri().path(), request.headers()) {
@@ -95,7 +78,7 @@ async fn respond(
         page(&visit, &head.method, stopping).await
     };
     let response = response.await;
-    let mut response = response.unwrap_or_else(|problem| error_page::page(&visit, &problem));
+    let mut response = response.unwrap_or_else(|problem| pages::error_page::page(&visit, &problem));
     visit.keep_preferences(response.headers_mut());
     response
 }
@@ -109,30 +92,30 @@ async fn page(visit: &Visit, method: &Method, stopping: CancellationToken) -> Re
         return Err(Problem::refused(why));
     }
     match (method.as_str(), visit.page.as_str()) {
-        ("GET", "login") => return Ok(login::form(visit, None)),
-        ("POST", "login") => return login::log_in(visit).await,
-        ("POST", "logout") => return Ok(login::log_out(visit)),
+        ("GET", "login") => return Ok(pages::login::form(visit, None)),
+        ("POST", "login") => return pages::login::log_in(visit).await,
+        ("POST", "logout") => return Ok(pages::login::log_out(visit)),
         // This one keeps the text of a visitor whose login has ended.
-        ("POST", "edit") => return Ok(edit::submit(visit).await),
+        ("POST", "edit") => return Ok(pages::edit::submit(visit).await),
         _ => visit.api.check_identity(&visit.caller).await?,
     }
     match (method.as_str(), visit.page.as_str()) {
-        ("GET", "") => overview::page(visit).await,
-        ("GET", "keys") => keys::page(visit).await,
-        ("GET", "key") => key::page(visit).await,
-        ("GET", "edit") => edit::page(visit).await,
-        ("GET", "export") => download::export(visit).await,
-        ("GET", "value") => download::value(visit).await,
-        ("POST", "snapshot") => download::snapshot(visit).await,
-        ("GET", "watch") => Ok(watch::page(visit)),
-        ("GET", "events") => watch::events(visit, stopping).await,
-        ("GET", "leases") => leases::list(visit).await,
-        ("GET", "lease") => leases::show(visit).await,
-        ("GET", "users") => users::page(visit).await,
-        ("GET", "keyspaces") => keyspaces::page(visit).await,
-        ("GET", "operations") => operations::page(visit).await,
-        ("GET", "confirm") => confirm::page(visit).await,
-        ("POST", "confirm") => confirm::submit(visit).await,
+        ("GET", "") => pages::overview::page(visit).await,
+        ("GET", "keys") => pages::keys::page(visit).await,
+        ("GET", "key") => pages::key::page(visit).await,
+        ("GET", "edit") => pages::edit::page(visit).await,
+        ("GET", "export") => pages::download::export(visit).await,
+        ("GET", "value") => pages::download::value(visit).await,
+        ("POST", "snapshot") => pages::download::snapshot(visit).await,
+        ("GET", "watch") => Ok(pages::watch::page(visit)),
+        ("GET", "events") => pages::watch::events(visit, stopping).await,
+        ("GET", "leases") => pages::leases::list(visit).await,
+        ("GET", "lease") => pages::leases::show(visit).await,
+        ("GET", "users") => pages::users::page(visit).await,
+        ("GET", "keyspaces") => pages::keyspaces::page(visit).await,
+        ("GET", "operations") => pages::operations::page(visit).await,
+        ("GET", "confirm") => pages::confirm::page(visit).await,
+        ("POST", "confirm") => pages::confirm::submit(visit).await,
         _ => Err(Problem::not_found(visit.t("There is no such page.", "没有这个页面。"))),
     }
 }

@@ -5,11 +5,12 @@ use axum::response::Response;
 use maud::{Markup, html};
 use metastore_proto::mvccpb::KeyValue;
 
-use crate::command::Command;
-use crate::escaped::escape;
-use crate::keys::Tree;
-use crate::value::{SHOWN_BYTES_MAX, Value, View};
-use crate::{Problem, Result, Visit, diff, layout, listing};
+use super::command::Command;
+use super::keys::Tree;
+use super::{diff, layout, listing};
+use crate::formats::escaped::escape;
+use crate::formats::value::{SHOWN_BYTES_MAX, Value, View};
+use crate::{Problem, Result, Visit};
 
 /// A page of the history ends after so many versions, or bytes of them.
 const VERSIONS_MAX: usize = 10;

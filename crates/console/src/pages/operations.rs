@@ -1,12 +1,13 @@
-//! Changes of the members, compaction and snapshots. Each change leads to [`confirm`](crate::confirm) first.
+//! Changes of the members, compaction and snapshots. Each change leads to [`confirm`](super::confirm) first.
 
 use axum::response::Response;
 use maud::{Markup, html};
 use metastore_proto::metastore::v1::RegionMember;
 
-use crate::command::Command;
-use crate::members::{Members, is_voter};
-use crate::{Result, Visit, layout};
+use super::command::Command;
+use super::layout;
+use super::members::{Members, is_voter};
+use crate::{Result, Visit};
 
 pub(crate) async fn page(visit: &Visit) -> Result<Response> {
     let members = match visit.api.keyspace().is_default() {

@@ -7,7 +7,9 @@ use maud::html;
 use metastore_proto::etcdserverpb as pb;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-use crate::{Problem, Result, Visit, cookies, layout};
+use super::layout;
+use crate::session::cookies;
+use crate::{Problem, Result, Visit};
 
 /// The login form. After the login, the visitor returns to the page that was asked for.
 pub(crate) fn form(visit: &Visit, error: Option<&str>) -> Response {

@@ -5,8 +5,8 @@
 use bytes::Buf as _;
 use prost::encoding::{WireType, decode_key, decode_varint};
 
-use crate::document::Node;
-use crate::escaped::{escape, is_hidden};
+use super::document::Node;
+use super::escaped::{escape, is_hidden};
 
 const DEPTH_MAX: usize = 24;
 const NAME_BYTES_MAX: usize = 253;

@@ -25,9 +25,12 @@ use state::watch::{Outbox, WatchCreate, WatchRequest};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use crate::command::Command;
-use crate::escaped::{cut, escape};
-use crate::{Problem, Result, Visit, guard, layout, listing, value};
+use super::command::Command;
+use super::{layout, listing};
+use crate::formats::escaped::{cut, escape};
+use crate::formats::value;
+use crate::session::guard;
+use crate::{Problem, Result, Visit};
 
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 

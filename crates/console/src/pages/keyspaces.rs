@@ -3,9 +3,9 @@
 use axum::response::Response;
 use maud::html;
 
-use crate::command::Command;
-use crate::layout::{self, count};
-use crate::visit::url;
+use super::command::Command;
+use super::layout::{self, count};
+use crate::session::visit::url;
 use crate::{Result, Visit};
 
 pub(crate) async fn page(visit: &Visit) -> Result<Response> {

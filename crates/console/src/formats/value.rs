@@ -2,9 +2,9 @@
 
 use std::fmt::Write as _;
 
-use crate::document::Node;
-use crate::escaped::{escape_except, hex_byte, is_hidden};
-use crate::kubernetes;
+use super::document::Node;
+use super::escaped::{escape_except, hex_byte, is_hidden};
+use super::kubernetes;
 
 /// A page shows no more of a value, and formats no larger one.
 pub(crate) const SHOWN_BYTES_MAX: usize = 256 << 10;

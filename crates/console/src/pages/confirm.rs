@@ -1,10 +1,11 @@
-//! Asks before a change, and reports it afterwards. [`action`](crate::action) knows the changes.
+//! Asks before a change, and reports it afterwards. [`action`](super::action) knows the changes.
 
 use axum::response::Response;
 use maud::html;
 
-use crate::action::{Action, Plan};
-use crate::{Result, Visit, layout};
+use super::action::{Action, Plan};
+use super::layout;
+use crate::{Result, Visit};
 
 pub(crate) async fn page(visit: &Visit) -> Result<Response> {
     let action = Action::of(visit)?;

@@ -11,9 +11,10 @@ use state::KeyRange;
 use state::auth::ROOT;
 use state::command::auth::Permission;
 
-use crate::command::Command;
-use crate::escaped::escape;
-use crate::{Result, Visit, layout};
+use super::command::Command;
+use super::layout;
+use crate::formats::escaped::escape;
+use crate::{Result, Visit};
 
 /// The roles of each user.
 type Users = Vec<(String, Vec<String>)>;

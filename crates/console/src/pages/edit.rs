@@ -14,10 +14,11 @@ use metastore_proto::etcdserverpb::compare::{CompareResult, CompareTarget, Targe
 use metastore_proto::etcdserverpb::request_op::Request;
 use metastore_proto::mvccpb::KeyValue;
 
-use crate::command::Command;
-use crate::escaped::{escape, unescape};
-use crate::value::Notation;
-use crate::{Problem, Result, Visit, diff, layout, listing};
+use super::command::Command;
+use super::{diff, layout, listing};
+use crate::formats::escaped::{escape, unescape};
+use crate::formats::value::Notation;
+use crate::{Problem, Result, Visit};
 
 /// A longer value is not part of the command that is shown.
 const COMMAND_VALUE_BYTES_MAX: usize = 400;

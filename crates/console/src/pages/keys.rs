@@ -5,11 +5,12 @@ use axum::response::Response;
 use bytes::Bytes;
 use maud::{Markup, html};
 
-use crate::command::Command;
-use crate::escaped::{cut, escape};
-use crate::layout::{self, count};
-use crate::listing::{self, Entry, Listing, Scope};
-use crate::{Problem, Result, Visit, users};
+use super::command::Command;
+use super::layout::{self, count};
+use super::listing::{self, Entry, Listing, Scope};
+use super::users;
+use crate::formats::escaped::{cut, escape};
+use crate::{Problem, Result, Visit};
 
 /// A path shows no more folders: each of their links repeats those before it.
 const CRUMBS_MAX: usize = 16;

@@ -4,10 +4,11 @@ use maud::{Markup, html};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::request_op::Request;
 
-use crate::command::Command;
-use crate::layout::count;
-use crate::members::{self, Members, is_voter};
-use crate::{Problem, Result, Visit, edit, leases, listing};
+use super::command::Command;
+use super::layout::count;
+use super::members::{self, Members, is_voter};
+use super::{edit, leases, listing};
+use crate::{Problem, Result, Visit};
 
 /// The parameters of the visit say what it applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

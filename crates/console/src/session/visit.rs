@@ -15,8 +15,10 @@ use http_body_util::BodyExt as _;
 use percent_encoding::percent_decode_str;
 use url::form_urlencoded;
 
-use crate::guard::{self, Access};
-use crate::{Problem, Result, Transport, cookies, escaped};
+use super::cookies;
+use super::guard::{self, Access};
+use crate::formats::escaped;
+use crate::{Problem, Result, Transport};
 
 /// Each preference and its values.
 const PREFERENCES: [(&str, [&str; 2]); 2] = [("lang", ["en", "zh"]), ("theme", ["light", "dark"])];

@@ -3,7 +3,8 @@
 use axum::response::Response;
 use maud::html;
 
-use crate::{Problem, Visit, layout, login};
+use super::{layout, login};
+use crate::{Problem, Visit};
 
 pub(crate) fn page(visit: &Visit, problem: &Problem) -> Response {
     if problem.needs_login() {

@@ -6,8 +6,9 @@ use bytes::Bytes;
 use http::StatusCode;
 use maud::{DOCTYPE, Markup, html};
 
-use crate::escaped::{LINKED_KEY_BYTES_MAX, escape};
-use crate::{Visit, value};
+use crate::Visit;
+use crate::formats::escaped::{LINKED_KEY_BYTES_MAX, escape};
+use crate::formats::value;
 
 /// A page of the navigation.
 struct Section {

@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use metastore_proto::metastore::v1::region_member::Role;
 use metastore_proto::metastore::v1::{RegionMember, RegionStatusRequest, RegionStatusResponse};
 
-use crate::layout::{self, count};
+use super::layout::{self, count};
 use crate::{Problem, Result, Visit};
 
 pub(crate) struct Members(pub(crate) RegionStatusResponse);

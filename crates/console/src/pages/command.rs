@@ -2,8 +2,9 @@
 
 use maud::{Markup, html};
 
-use crate::escaped::{escape_except, is_hidden};
-use crate::{Visit, guard};
+use crate::Visit;
+use crate::formats::escaped::{escape_except, is_hidden};
+use crate::session::guard;
 
 pub(crate) struct Command {
     /// The name of the command and its flags.

@@ -5,9 +5,9 @@ use futures_util::future::try_join_all;
 use maud::{Markup, html};
 use metastore_proto::etcdserverpb as pb;
 
-use crate::command::Command;
-use crate::escaped::escape;
-use crate::layout::{self, count};
+use super::command::Command;
+use super::layout::{self, count};
+use crate::formats::escaped::escape;
 use crate::{Problem, Result, Visit};
 
 const PAGE_LEASES: usize = 50;

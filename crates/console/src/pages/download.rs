@@ -9,7 +9,7 @@ use futures_util::stream::try_unfold;
 use http::header;
 use tonic::Status;
 
-use crate::listing::{self, Scope};
+use super::listing::{self, Scope};
 use crate::{Problem, Result, Visit};
 
 const EXPORT_STEP_BYTES: usize = 64 << 10;

@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use similar::{ChangeTag, TextDiff};
 
 use crate::Visit;
-use crate::value::{Value, View};
+use crate::formats::value::{Value, View};
 
 /// After this time the difference is completed coarsely: the thread serves other connections, too.
 const DIFF_TIME_MAX: Duration = Duration::from_millis(10);
@@ -47,7 +47,7 @@ pub(crate) fn show(visit: &Visit, old: &[u8], new: &[u8]) -> Markup {
                     None => span.muted { "⋯" },
                 }
             } }
-            @if lines.len() >= SHOWN_LINES_MAX || old.len().max(new.len()) > crate::value::SHOWN_BYTES_MAX {
+            @if lines.len() >= SHOWN_LINES_MAX || old.len().max(new.len()) > crate::formats::value::SHOWN_BYTES_MAX {
                 p.muted { (visit.t("Only the beginning is compared.", "仅比较了开头部分。")) }
             }
         }

@@ -11,10 +11,10 @@ use maud::{Markup, html};
 use prometheus::TextEncoder;
 use telemetry::metrics::METRICS;
 
-use crate::command::Command;
-use crate::escaped::escape;
-use crate::layout::{self, count};
-use crate::members::{Members, is_voter};
+use super::command::Command;
+use super::layout::{self, count};
+use super::members::{Members, is_voter};
+use crate::formats::escaped::escape;
 use crate::{Problem, Result, Visit};
 
 const SLOW_CALLS_SHOWN: usize = 8;
@@ -160,7 +160,7 @@ fn findings(visit: &Visit, status: &MemberStatus, members: &Members, metrics: &M
     findings.of_size(status.node.db_size.cast_signed(), visit.api.quota_status());
     findings.of_lag(0, status.node.committed.saturating_sub(status.node.applied));
     findings.of_metrics(metrics);
-    let names: Vec<String> = members.0.members.iter().map(crate::members::name).collect();
+    let names: Vec<String> = members.0.members.iter().map(super::members::name).collect();
     let progress = members.0.members.iter().map(|member| member.progress.as_ref());
     let newest = progress.clone().flatten().map(|it| it.last_index).max().unwrap_or(0);
     for (name, progress) in names.iter().zip(progress) {

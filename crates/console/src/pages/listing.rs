@@ -11,7 +11,7 @@ use metastore_proto::etcdserverpb as pb;
 use metastore_proto::mvccpb::KeyValue;
 use prost::Message as _;
 
-use crate::escaped::cut;
+use crate::formats::escaped::cut;
 use crate::{Result, Visit};
 
 const PAGE_ENTRIES: usize = 100;
@@ -169,7 +169,10 @@ fn key_entry(mut kv: KeyValue) -> Entry {
     let value = std::mem::take(&mut kv.value);
     // A part of the record would keep all of it in memory.
     kv.key = Bytes::copy_from_slice(cut(&kv.key));
-    Entry::Key(kv, Preview { text: crate::value::preview(&value), value_bytes: value.len() as u64 })
+    Entry::Key(
+        kv,
+        Preview { text: crate::formats::value::preview(&value), value_bytes: value.len() as u64 },
+    )
 }
 
 /// The place of the first `part`, which is never found if it is empty.

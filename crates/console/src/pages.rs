@@ -1,0 +1,30 @@
+//! The pages, with one file for each, and the parts that they share.
+//!
+//! | files | job |
+//! |---|---|
+//! | [`overview`], [`operations`], [`keyspaces`] | the cluster |
+//! | [`keys`], [`key`], [`edit`], [`watch`], [`leases`], [`download`] | the data |
+//! | [`users`], [`login`] | users and roles |
+//! | [`confirm`], `action` | the changes that need a confirmation |
+//! | [`error_page`] | the page for a problem |
+//! | `layout`, `command`, `diff`, `listing`, `members` | the shared parts: the frame, the equivalent command, differences, lists of keys, the table of members |
+
+mod action;
+mod command;
+pub(crate) mod confirm;
+mod diff;
+pub(crate) mod download;
+pub(crate) mod edit;
+pub(crate) mod error_page;
+pub(crate) mod key;
+pub(crate) mod keys;
+pub(crate) mod keyspaces;
+mod layout;
+pub(crate) mod leases;
+mod listing;
+pub(crate) mod login;
+mod members;
+pub(crate) mod operations;
+pub(crate) mod overview;
+pub(crate) mod users;
+pub(crate) mod watch;
