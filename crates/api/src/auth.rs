@@ -17,21 +17,8 @@ use state::command::{Operation, Principal, User};
 use super::identity::TOKEN_RENEWALS_PER_LIFETIME;
 use super::passwords::{self, new_token};
 use super::permissions::{AuthRead, AuthStatus, PasswordHash};
-use super::{Api, Caller, EtcdError, Reply, Result, Token};
+use super::{Api, AuthState, Caller, EtcdError, Reply, Result, Token};
 use crate::audit_log::Action;
-
-/// Whether authentication is on, and how often users and roles have changed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct AuthState {
-    pub is_enabled: bool,
-    pub revision: u64,
-}
-
-impl AuthState {
-    pub(super) fn of(auth: &Auth) -> AuthState {
-        AuthState { is_enabled: auth.is_enabled, revision: auth.revision }
-    }
-}
 
 impl Api {
     /// Turns authentication on or off.

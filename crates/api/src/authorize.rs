@@ -14,14 +14,14 @@
 use std::num::NonZeroU32;
 
 use state::KeyspaceId;
-use state::auth::needs;
+use state::auth::{Auth, needs};
 use state::command::{Operation, Principal};
 use state::lease::Leases;
 use state::outcome::Refusal;
 use telemetry::metrics::METRICS;
 
 use super::permissions::RequiresPermission;
-use super::{Api, AuthState, Caller, EtcdError, Result};
+use super::{Api, Caller, EtcdError, Result};
 
 /// A request whose caller may do what it asks for. For a command it proves only who the caller is: [`Api::check_command`] and the
 /// state machine check the permission.
@@ -32,6 +32,19 @@ pub(super) struct Authorized<T> {
     principal: Principal,
     /// Equal states give everybody the same permissions.
     checked_with: AuthState,
+}
+
+/// Whether authentication is on, and how often users and roles have changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AuthState {
+    pub is_enabled: bool,
+    pub revision: u64,
+}
+
+impl AuthState {
+    pub(super) fn of(auth: &Auth) -> AuthState {
+        AuthState { is_enabled: auth.is_enabled, revision: auth.revision }
+    }
 }
 
 impl Api {

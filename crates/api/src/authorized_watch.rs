@@ -17,7 +17,8 @@ use telemetry::metrics::METRICS;
 use tokio::time::Sleep;
 
 use super::memory_budget::MemoryReservation;
-use super::watch::{HubSubscription, WatchContext};
+use super::subscription::HubSubscription;
+use super::watch::WatchContext;
 use super::{Api, Caller, EtcdError, Result};
 
 /// Keys of a watcher above this size are charged to its connection.

@@ -53,6 +53,7 @@ mod settings;
 mod size;
 mod snapshot;
 mod store;
+mod subscription;
 mod token;
 mod upgrade;
 pub mod validate;
@@ -67,7 +68,7 @@ use state::outcome::Outcome;
 use tokio::sync::{SetOnce, mpsc};
 use tokio_util::sync::CancellationToken;
 
-pub use auth::AuthState;
+pub use authorize::AuthState;
 pub use authorized_watch::AuthorizedWatch;
 pub use batch::BatchOutcome;
 pub use caller::Caller;

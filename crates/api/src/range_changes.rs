@@ -7,7 +7,7 @@ use member::requests::watch_queue::{QueueItem, WatchQueue};
 use state::KeyRange;
 use state::watch::{HubInput, HubRequestId, StreamInput};
 
-use super::watch::HubSubscription;
+use super::subscription::HubSubscription;
 use super::{Api, Result};
 
 /// The changes of a range of keys, without their content.

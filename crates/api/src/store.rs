@@ -34,7 +34,7 @@ use telemetry::stages::RequestTimes;
 
 use super::authorize::Authorized;
 use super::permissions::{AnyUser, AuthRead, Maintenance, OverQuota, ReadsKeys, Survey};
-use super::watch::HubSubscription;
+use super::subscription::HubSubscription;
 use super::{Caller, EtcdError, Reply, Result};
 
 /// How long the member waits for a write of a lock request that has timed out, to undo it: longer than most outages.
