@@ -1,4 +1,8 @@
 //! Records requests in the audit log, and describes commands for it.
+//!
+//! [`log`] has the file: its lines, its writer, and the check of its chain of hashes.
+
+pub mod log;
 
 use std::sync::Arc;
 
@@ -8,7 +12,7 @@ use state::command::keyspace::KeyspaceOperation;
 use state::command::{Operation, Principal, Range, Txn, TxnOperation};
 
 use super::{Api, Caller, EtcdError, Result};
-use crate::audit_log::{Access, Action, AuditLog};
+use log::{Access, Action, AuditLog};
 
 impl Api {
     /// Refuses a request that cannot be recorded, if `--audit-log-on-failure` is `refuse`.

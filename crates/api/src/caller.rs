@@ -3,6 +3,8 @@
 //! The connection creates a [`Caller`] for each request, from the headers. Authorization finds the user with it, and the
 //! audit log and the log of slow requests name its address.
 
+pub(crate) mod token;
+
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::AtomicBool;
@@ -17,10 +19,10 @@ use telemetry::stages::RequestTimes;
 use telemetry::trace_context::TraceContext;
 use telemetry::traces::SpanId;
 
-use super::login_queue::ConnectionLogins;
-use super::memory_budget::MemoryBudget;
-use super::token::{FirstToken, Token};
 use crate::header_names;
+use crate::limits::login_queue::ConnectionLogins;
+use crate::limits::memory_budget::MemoryBudget;
+use token::{FirstToken, Token};
 
 /// Cheap to clone and to move: what few requests have is boxed.
 #[derive(Clone, Debug)]
@@ -31,7 +33,7 @@ pub struct Caller {
     pub keyspace: Option<Arc<String>>,
     /// The accounts of its tenant, once [`Api::route`](crate::Api::route) has found one.
     pub tenant_memory: Option<MemoryBudget>,
-    /// The token of a user, if the request has one. `api/identity.rs` verifies it.
+    /// The token of a user, if the request has one. `access/identity.rs` verifies it.
     pub token: Option<Arc<Token>>,
     /// The certificate of the connection does not tell who has sent it: the JSON gateway of another server passes it on, or a
     /// browser sends it for a page of another origin.

@@ -9,55 +9,29 @@
 //! are decided here, once. The gRPC adapter checks only what precedes decoding: headers, sizes, and the methods of a learner.
 //! JSON and REST share these checks, because they call it.
 //!
-//! For example `put` without a key: the quota has room, [`validate::put`] says
+//! For example `put` without a key: the quota has room, [`calls::keyspace::validate::put`] says
 //! [`EtcdError::EmptyKey`], and every adapter tells its client `etcdserver: key is not provided`.
 //!
 //! It does not know sockets or encodings. Of the headers, [`Caller`] contains what identifies the client.
+//!
+//! A folder imports only those below it:
+//!
+//! | folder | job |
+//! |---|---|
+//! | [`calls`] | the calls of a keyspace, and those of the cluster |
+//! | `tenancy` | which keyspace a request reaches |
+//! | [`access`] | who sends it and what they may do; the only way to the data |
+//! | [`audit`] | the record of who did what |
+//! | [`limits`] | the memory and the size of requests, and the queue of logins |
 
-mod audit;
-pub mod audit_log;
-mod auth;
-mod authorize;
-mod authorized_watch;
-mod batch;
+pub mod access;
+pub mod audit;
 pub mod caller;
-mod cluster;
-mod downgrade;
-mod election;
+pub mod calls;
 pub mod error;
-mod gauges;
 pub mod header_names;
-mod health;
-mod identity;
-pub mod jwt;
-mod keyspace_gauges;
-mod keyspace_settings;
-mod keyspaces;
-mod kv;
-mod lease;
-mod list;
-mod list_pace;
-mod lock;
-mod lock_queue;
-mod login_queue;
-mod maintenance;
-pub mod memory_budget;
-mod passwords;
-mod permissions;
-mod range_changes;
-mod read;
-mod recovery;
-mod regions;
-mod routing;
-mod settings;
-mod size;
-mod snapshot;
-mod store;
-mod subscription;
-mod token;
-mod upgrade;
-pub mod validate;
-mod watch;
+pub mod limits;
+mod tenancy;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
@@ -68,38 +42,39 @@ use state::outcome::Outcome;
 use tokio::sync::{SetOnce, mpsc};
 use tokio_util::sync::CancellationToken;
 
-pub use authorize::AuthState;
-pub use authorized_watch::AuthorizedWatch;
-pub use batch::BatchOutcome;
+pub use access::authorize::AuthState;
 pub use caller::Caller;
-pub use cluster::AddedMember;
-pub use election::LeaderObserver;
+pub use caller::token::Token;
+pub use calls::cluster::gauges::{Gauge, GaugeValue};
+pub use calls::cluster::keyspaces::KeyspaceError;
+pub use calls::cluster::members::AddedMember;
+pub use calls::cluster::recovery::RecoverError;
+pub use calls::cluster::settings::{ReloadError, SettingsRequest};
+pub use calls::cluster::upgrade::UpgradeStatus;
+pub use calls::keyspace::authorized_watch::AuthorizedWatch;
+pub use calls::keyspace::batch::BatchOutcome;
+pub use calls::keyspace::election::LeaderObserver;
+pub use calls::keyspace::lease::GrantedLease;
+pub use calls::keyspace::list::{List, WHOLE_LIST_BYTES};
+pub use calls::keyspace::maintenance::MemberStatus;
+pub use calls::keyspace::snapshot::{SnapshotPart, SnapshotReader};
 pub use error::{EtcdError, Result};
-pub use gauges::{Gauge, GaugeValue};
-pub use keyspace_settings::PortCheck;
-pub use keyspaces::KeyspaceError;
-pub use lease::GrantedLease;
-pub use list::{List, WHOLE_LIST_BYTES};
-pub use maintenance::MemberStatus;
-pub use recovery::RecoverError;
-pub use settings::{ReloadError, SettingsRequest};
-pub use snapshot::{SnapshotPart, SnapshotReader};
-pub use token::Token;
-pub use upgrade::UpgradeStatus;
+pub use tenancy::keyspace_settings::PortCheck;
 
 use admission::{Admission, Budget, Pool, memory};
 use member::handle::{CurrentConfig, Header, MemberHandle};
 use member::maintenance::revision_times::RevisionTimes;
 use telemetry::metrics::METRICS;
 
-use crate::audit_log::{AuditError, AuditLog};
-use crate::jwt::JwtTokens;
-use authorize::Authorized;
-use identity::TokenRenewals;
-use passwords::Passwords;
-use permissions::{OverQuota, RequiresPermission as _};
-use routing::{Tenancy, TenantApis};
-use store::AuthorizedStore;
+use access::authorize::Authorized;
+use access::identity::TokenRenewals;
+use access::jwt::JwtTokens;
+use access::passwords::Passwords;
+use access::permissions::{OverQuota, RequiresPermission as _};
+use access::store::AuthorizedStore;
+use audit::log::{AuditError, AuditLog};
+use limits::{memory_budget, size};
+use tenancy::routing::{Tenancy, TenantApis};
 
 /// Threads for snapshots and hashes: one that waits for its client takes none, see `snapshot`.
 const SCAN_THREADS: usize = 4;

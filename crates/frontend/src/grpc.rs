@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use api::memory_budget::MemoryPriority;
+use api::limits::memory_budget::MemoryPriority;
 use api::{Api, Caller, EtcdError, header_names};
 use bytes::Bytes;
 use futures_util::poll;

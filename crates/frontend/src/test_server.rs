@@ -4,7 +4,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use api::Api;
-use api::jwt::JwtTokens;
+use api::access::jwt::JwtTokens;
 use config::Config;
 use member::testing::TestMember;
 

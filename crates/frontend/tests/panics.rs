@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use api::memory_budget::MemoryBudget;
+use api::limits::memory_budget::MemoryBudget;
 use axum::Router;
 use config::{Config, Program};
 use frontend::listen::{Bound, Endpoint, Frontend, ListenSettings, Routes};

@@ -22,7 +22,7 @@ mod settings;
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
-use api::audit_log::verify;
+use api::audit::log::verify;
 use backup::command_first;
 use config::{Config, ConfigError, Loaded, Program, Request, UsageError, chain, help};
 use telemetry::line;

@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 use admission::memory;
 use anyhow::{Context as _, Result};
 use api::Api;
-use api::jwt::JwtTokens;
+use api::access::jwt::JwtTokens;
 use backup::{Takeover, archive};
 use config::{AutoCompaction, Config, Loaded, Program};
 use frontend::grpc::Services;

@@ -19,6 +19,11 @@ const OURS: [&str; 5] = ["server", "node", "state", "storage", "metastore"];
 /// Modules whose names the targets of their children leave out: `member::startup::open` counts as `member::open`. The first
 /// match counts, so a folder stands before its parent.
 const FOLDERS: &[&str] = &[
+    "api::access",
+    "api::calls::cluster",
+    "api::calls::keyspace",
+    "api::limits",
+    "api::tenancy",
     "backup::snapshot",
     "backup::takeover",
     "member::applier",
@@ -32,7 +37,7 @@ const FOLDERS: &[&str] = &[
 /// A module and its public target. The first match counts, so a module stands before its crate.
 const PUBLIC_TARGETS: &[(&str, &str)] = &[
     ("admission", "server"),
-    ("api::audit_log", "server::audit"),
+    ("api::audit::log", "server::audit"),
     ("api::jwt", "server::jwt"),
     ("api", "server::api"),
     ("backup::archive", "server::archive"),
@@ -116,7 +121,9 @@ fn modules_have_the_targets_that_releases_have_documented() {
         ("member::startup::bootstrap::join", "server::member::identity::join"),
         ("member", "server::member"),
         ("api::audit", "server::api::audit"),
-        ("api::audit_log::writer", "server::audit::writer"),
+        ("api::access::jwt", "server::jwt"),
+        ("api::calls::cluster::settings", "server::api::settings"),
+        ("api::audit::log::writer", "server::audit::writer"),
         ("frontend::listen::connection", "server::listen::connection"),
         ("metastore::run", "server::run"),
         ("metastore_client::retry", "metastore_client::retry"),

@@ -2,7 +2,7 @@
 //!
 //! The first byte is the type of the message.
 
-use api::validate;
+use api::calls::keyspace::validate;
 use bytes::Bytes;
 use metastore_proto::etcdserverpb as pb;
 use prost::Message;

@@ -8,7 +8,8 @@
 //! data. A field that is not known here may: it is an error.
 
 use anyhow::{Context as _, Result, anyhow, bail};
-use api::{EtcdError, validate};
+use api::EtcdError;
+use api::calls::keyspace::validate;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;

@@ -1,6 +1,6 @@
 //! The frame of all pages, and the parts that several of them have.
 
-use api::memory_budget::MemoryReservation;
+use api::limits::memory_budget::MemoryReservation;
 use axum::response::{Html, IntoResponse as _, Redirect, Response};
 use bytes::Bytes;
 use http::StatusCode;

@@ -131,7 +131,7 @@ struct Changes {
     part: Bytes,
     /// The text for a watch that is behind the compaction.
     compacted: String,
-    _memory: api::memory_budget::MemoryReservation,
+    _memory: api::limits::memory_budget::MemoryReservation,
 }
 
 impl Changes {

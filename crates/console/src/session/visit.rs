@@ -5,7 +5,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use api::memory_budget::MemoryReservation;
+use api::limits::memory_budget::MemoryReservation;
 use api::{Api, Caller, EtcdError, Token};
 use axum::body::Body;
 use bytes::Bytes;

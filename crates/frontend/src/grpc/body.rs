@@ -16,7 +16,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use admission::hold;
-use api::memory_budget::{MemoryBudget, MemoryReservation};
+use api::limits::memory_budget::{MemoryBudget, MemoryReservation};
 use api::{EtcdError, header_names};
 use bytes::{BufMut, Bytes, BytesMut};
 use http::{HeaderMap, HeaderName, HeaderValue};

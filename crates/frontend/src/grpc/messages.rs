@@ -12,7 +12,7 @@ use std::io::Read;
 use std::pin::Pin;
 
 use api::EtcdError;
-use api::memory_budget::MemoryReservation;
+use api::limits::memory_budget::MemoryReservation;
 use bytes::{Buf, Bytes, BytesMut};
 use flate2::read::GzDecoder;
 use prost::Message;
@@ -249,7 +249,7 @@ fn wrong_count(received: &str) -> Status {
 mod tests {
     use std::convert::Infallible;
 
-    use api::memory_budget::MemoryBudget;
+    use api::limits::memory_budget::MemoryBudget;
     use futures_util::FutureExt as _;
     use http_body::Frame;
     use http_body_util::StreamBody;

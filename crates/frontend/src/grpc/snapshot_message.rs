@@ -7,7 +7,7 @@
 //! A copy would move page-aligned data by a few bytes, which takes a second for each gigabyte on some processors of AMD.
 
 use api::SnapshotPart;
-use api::memory_budget::MemoryBudget;
+use api::limits::memory_budget::MemoryBudget;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use metastore_proto::etcdserverpb::SnapshotResponse;

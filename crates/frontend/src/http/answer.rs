@@ -1,7 +1,7 @@
 //! A call of a gRPC service in this process, and the messages of its answer.
 
 use admission::Reservation;
-use api::memory_budget::MemoryBudget;
+use api::limits::memory_budget::MemoryBudget;
 use api::{Caller, EtcdError};
 use bytes::{Buf as _, Bytes, BytesMut};
 use http::{HeaderMap, HeaderValue, Method, Uri, header};

@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 use admission::hold;
 use api::caller::{Connection, RequestNotes};
-use api::memory_budget::MemoryBudget;
+use api::limits::memory_budget::MemoryBudget;
 use api::{Caller, header_names};
 use axum::body::Body;
 use axum::extract::Request;

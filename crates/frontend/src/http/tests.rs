@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 
 use api::caller::{Connection, RemoteAddress};
-use api::memory_budget::MemoryBudget;
+use api::limits::memory_budget::MemoryBudget;
 use axum::body::to_bytes;
 use futures_util::{StreamExt as _, stream};
 use http::HeaderMap;

@@ -20,7 +20,7 @@ use std::time::Duration;
 use admission::connections::ConnectionSlot;
 use admission::{Admission, Pool};
 use api::caller::{Caller, Connection, RemoteAddress, WayIn};
-use api::memory_budget::MemoryBudget;
+use api::limits::memory_budget::MemoryBudget;
 use bytes::Bytes;
 use config::Limits;
 use futures_util::FutureExt as _;

@@ -108,7 +108,7 @@ mod tests {
                 wait.await.expect_err("the client has not said enough");
                 far.write_all(&[*byte]).await.expect("there is room");
             }
-            let address = api::memory_budget::MemoryBudget::default().client().clone();
+            let address = api::limits::memory_budget::MemoryBudget::default().client().clone();
             let limits = config::Config::from_flags(&[]).expect("valid").config.limits;
             let mut opened =
                 ClientSocket::new(opened.await.expect("it has begun"), address, &limits);

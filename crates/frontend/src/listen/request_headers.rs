@@ -7,7 +7,7 @@
 //! library gets a higher limit than `--max-header-bytes`, and the member refuses and counts the requests in between.
 
 use api::EtcdError;
-use api::memory_budget::{MemoryBudget, MemoryPriority, MemoryReservation};
+use api::limits::memory_budget::{MemoryBudget, MemoryPriority, MemoryReservation};
 use http::{Request, StatusCode, Version, header};
 use telemetry::metrics::METRICS;
 use tonic::Status;

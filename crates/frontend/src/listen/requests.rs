@@ -11,7 +11,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
-use api::memory_budget::MemoryReservation;
+use api::limits::memory_budget::MemoryReservation;
 use api::{Caller, header_names};
 use bytes::{Buf, Bytes};
 use http::{HeaderMap, Response};
@@ -202,7 +202,7 @@ mod tests {
     use std::sync::Arc;
 
     use api::caller::{Connection, RemoteAddress};
-    use api::memory_budget::MemoryBudget;
+    use api::limits::memory_budget::MemoryBudget;
     use http_body_util::{BodyExt as _, Full};
     use prost_reflect::{DescriptorPool, MethodDescriptor};
 

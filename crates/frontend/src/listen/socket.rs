@@ -167,7 +167,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for ClientSocket<S> {
 
 #[tokio::test(start_paused = true)]
 async fn a_flood_is_read_at_the_allowed_rate_and_other_connections_at_once() {
-    let address = Arc::clone(api::memory_budget::MemoryBudget::default().client());
+    let address = Arc::clone(api::limits::memory_budget::MemoryBudget::default().client());
     let config = config::Config::from_flags(&["--max-useless-frames-per-second=1000"]);
     let limits = config.expect("valid").config.limits;
     let seconds_to_read = async |frame: &[u8], count: usize| {

@@ -187,7 +187,10 @@ async fn a_panic_fails_its_own_http_request_only() {
     let config = config::Config::from_flags(&[]).expect("the defaults").config;
     let settings = ListenSettings {
         threads: 1,
-        ..ListenSettings::new(&config, api::memory_budget::MemoryBudget::default().admission())
+        ..ListenSettings::new(
+            &config,
+            api::limits::memory_budget::MemoryBudget::default().admission(),
+        )
     };
     let bound = bind(([127, 0, 0, 1], 0)).expect("a free port");
     let port = bound.port().expect("a port");

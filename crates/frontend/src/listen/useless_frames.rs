@@ -13,7 +13,7 @@
 
 use std::time::{Duration, Instant};
 
-use api::memory_budget::USUAL_HEADER_BYTES;
+use api::limits::memory_budget::USUAL_HEADER_BYTES;
 
 use super::frames::{FrameHead, FrameSplitter, HEADERS, PADDED, Piece};
 

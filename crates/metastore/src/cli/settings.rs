@@ -3,7 +3,7 @@
 //! Both take the flags and variables of a start.
 
 use anyhow::Context as _;
-use api::jwt::JwtTokens;
+use api::access::jwt::JwtTokens;
 use config::{Arguments, Config, ConfigError, Loaded, Notice, Program, Request};
 use member::startup::encryption_key;
 use tls::TlsFiles;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::Api;
 use api::caller::{Caller, Connection, RemoteAddress};
-use api::memory_budget::MemoryBudget;
+use api::limits::memory_budget::MemoryBudget;
 use http::{HeaderMap, Method, Uri};
 use http_body_util::Full;
 use prost::Message;

@@ -6,7 +6,7 @@
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 
-use api::memory_budget::MemoryReservation;
+use api::limits::memory_budget::MemoryReservation;
 use axum::body::Body;
 use bytes::{Buf, Bytes, BytesMut};
 use http_body::Frame;
@@ -233,7 +233,7 @@ fn the_end_of_an_object_is_found_although_it_arrives_in_parts() {
 
 #[tokio::test]
 async fn the_requests_of_a_stream_do_not_add_up() {
-    let memory = api::memory_budget::MemoryBudget::default();
+    let memory = api::limits::memory_budget::MemoryBudget::default();
     let route = super::routes::find("/v3/lease/keepalive").expect("a path");
     let body = Body::from(r#"{"ID":"7"}"#.repeat(1000));
     let mut requests = Requests::new(route, body, 1 << 20, memory.take().expect("room"));

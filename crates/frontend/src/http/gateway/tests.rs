@@ -4,7 +4,7 @@ mod conversions;
 
 use api::Api;
 use api::caller::RemoteAddress;
-use api::memory_budget::MemoryBudget;
+use api::limits::memory_budget::MemoryBudget;
 use http_body_util::{BodyExt as _, Full};
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;

@@ -21,7 +21,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use api::EtcdError;
-use api::memory_budget::MemoryReservation;
+use api::limits::memory_budget::MemoryReservation;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};

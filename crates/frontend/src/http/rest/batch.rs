@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use admission::hold;
-use api::memory_budget::MemoryReservation;
+use api::limits::memory_budget::MemoryReservation;
 use axum::extract::Request;
 use axum::response::IntoResponse as _;
 use base64::Engine as _;

@@ -1,6 +1,6 @@
 //! Calls of the gRPC services in this process.
 
-use api::memory_budget::MemoryReservation;
+use api::limits::memory_budget::MemoryReservation;
 use api::{Caller, Token};
 use bytes::Bytes;
 use http::{HeaderValue, Uri};

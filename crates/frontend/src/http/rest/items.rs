@@ -1,7 +1,7 @@
 //! Answers in JSON, and key-values as their items.
 
 use admission::hold;
-use api::memory_budget::MemoryReservation;
+use api::limits::memory_budget::MemoryReservation;
 use axum::response::{IntoResponse as _, Response};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -91,7 +91,7 @@ pub(super) fn charged(body: Bytes, mut reservation: MemoryReservation) -> Result
 
 #[tokio::test]
 async fn a_long_list_is_written_on_another_thread() {
-    let memory = api::memory_budget::MemoryBudget::default();
+    let memory = api::limits::memory_budget::MemoryBudget::default();
     let connection = std::thread::current().id();
     for (value_bytes, is_elsewhere) in [(1, false), (INLINE_BYTES_MAX, true)] {
         let (writer, written_by) = std::sync::mpsc::channel();

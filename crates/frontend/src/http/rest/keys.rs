@@ -1,7 +1,7 @@
 //! `/kv/KEY`: one key as a plain body, and lists of keys as JSON.
 
 use api::EtcdError;
-use api::memory_budget::MemoryReservation;
+use api::limits::memory_budget::MemoryReservation;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::IntoResponse as _;

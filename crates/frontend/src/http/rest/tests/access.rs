@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::Api;
 use api::caller::{Caller, Connection, RemoteAddress};
-use api::memory_budget::MemoryBudget;
+use api::limits::memory_budget::MemoryBudget;
 use axum::body::Body;
 use config::{Config, RestAccess};
 use http::HeaderMap;

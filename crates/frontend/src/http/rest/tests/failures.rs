@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api::caller::{Connection, RemoteAddress};
-use api::memory_budget::MemoryBudget;
+use api::limits::memory_budget::MemoryBudget;
 use api::{Api, Caller};
 use futures_util::future::join_all;
 use state::command::{Compact, Operation};

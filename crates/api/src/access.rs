@@ -1,0 +1,22 @@
+//! Who sends a request, and whether they may. No request reaches the data without passing here.
+//!
+//! ```text
+//! Caller ─▶ identity ─▶ authorize, with permissions ─▶ Authorized<request> ─▶ store
+//! ```
+//!
+//! | file | job |
+//! |---|---|
+//! | `identity` | finds the user of a token or a certificate |
+//! | `passwords`, [`jwt`] | check passwords, and sign and verify tokens |
+//! | `permissions` | what each kind of request needs |
+//! | `authorize` | checks it, together with the rate of requests |
+//! | `store` | the data, for authorized requests only |
+//! | `subscription` | the changes of the data, for one watch stream |
+
+pub(crate) mod authorize;
+pub(crate) mod identity;
+pub mod jwt;
+pub(crate) mod passwords;
+pub(crate) mod permissions;
+pub(crate) mod store;
+pub(crate) mod subscription;

@@ -1,0 +1,131 @@
+//! Finds the user who sends a request.
+//!
+//! ```text
+//! simple token ─▶ SHA-256 ─▶ table of tokens ─▶ user
+//! JSON web token ─▶ signature ─▶ user
+//! no token, --client-cert-auth ─▶ common name of the certificate ─▶ user
+//! ```
+//!
+//! Each of them proves a user only in its own keyspace. A certificate belongs to the tenant that has its common name, or else to
+//! `default`.
+//!
+//! Another member may have issued a simple token a moment ago. So an unknown one is looked up again after a read barrier.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use state::ClusterTime;
+use state::auth::Auth;
+use state::command::auth::{self, AuthOperation, RenewTokens};
+use state::command::{Operation, Principal, User};
+use state::view::Published;
+
+use super::permissions::LongWait;
+use crate::{Api, Caller, EtcdError, Result, Token};
+
+/// A token in use is renewed after this part of its lifetime, so that the log gets few commands.
+pub(crate) const TOKEN_RENEWALS_PER_LIFETIME: u64 = 8;
+
+/// Tokens whose renewal is on its way to the log.
+pub(crate) type TokenRenewals = Arc<Mutex<BTreeSet<Bytes>>>;
+
+impl Api {
+    /// Returns the user of a request, or none if the request names none or authentication is off.
+    pub(crate) async fn identify(&self, caller: &Caller) -> Result<Principal> {
+        match self.identify_now(caller) {
+            Err(EtcdError::InvalidAuthToken) if self.jwt.is_none() => {
+                self.store.read_barrier().await?;
+                self.identify_now(caller)
+            }
+            identified => identified,
+        }
+    }
+
+    /// The same without waiting. A token that another member has just issued may be unknown.
+    pub(crate) fn identify_now(&self, caller: &Caller) -> Result<Principal> {
+        self.store.inspect(|published| self.identify_by(published, caller))
+    }
+
+    fn identify_by(&self, published: &Published, caller: &Caller) -> Result<Principal> {
+        let auth = &published.tables.auth;
+        if !auth.is_enabled {
+            return Ok(Principal::Client(None));
+        }
+        if let Some(principal) = &caller.identified {
+            return Ok(auth.identify_again(principal)?);
+        }
+        let name = match (&caller.token, &self.jwt) {
+            (Some(token), Some(jwt)) => {
+                let user = jwt
+                    .verify(self.tenant_cluster_id(), token.text())
+                    .ok_or(EtcdError::InvalidAuthToken)?;
+                let is_outdated = user.auth_revision < auth.revision;
+                let principal = Principal::Client(Some(user));
+                if is_outdated {
+                    // Nobody can take a signature back. But it must not outlive its user or its password.
+                    auth.identify_again(&principal)?;
+                }
+                return Ok(principal);
+            }
+            (Some(token), None) => {
+                let now = self.store.cluster_time().max(published.time);
+                Some(self.user_of_token(auth, token, now)?)
+            }
+            (None, _) if caller.ignores_certificate => None,
+            (None, _) => caller.connection.certificate.clone().filter(|name| {
+                published
+                    .definition
+                    .as_ref()
+                    .is_none_or(|it| it.settings.common_names.contains(name))
+            }),
+        };
+        Ok(Principal::Client(name.map(|name| User { name, auth_revision: auth.revision })))
+    }
+
+    fn user_of_token(&self, auth: &Auth, token: &Token, now: ClusterTime) -> Result<String> {
+        let digest = token.digest();
+        let stored = auth.tokens.get(digest).ok_or(EtcdError::InvalidAuthToken)?;
+        let left_ms = stored.deadline_ms.saturating_sub(now.0);
+        if left_ms == 0 {
+            // The state machine removes it with the next command.
+            return Err(EtcdError::InvalidAuthToken);
+        }
+        if stored.ttl_ms - left_ms.min(stored.ttl_ms) >= stored.ttl_ms / TOKEN_RENEWALS_PER_LIFETIME
+        {
+            self.renew_token(Bytes::copy_from_slice(digest));
+        }
+        Ok(stored.user.clone())
+    }
+
+    /// Stores the user in the caller before a long wait, during which the token may expire.
+    pub async fn with_principal(&self, caller: Caller) -> Result<Caller> {
+        let (_, principal) = self.authorize(&caller, LongWait).await?.into_parts();
+        Ok(Caller { identified: Some(Box::new(principal)), ..caller })
+    }
+
+    /// Fails if the caller has neither a valid token nor a certificate, although it needs one.
+    pub async fn check_identity(&self, caller: &Caller) -> Result<()> {
+        match self.identify(caller).await? {
+            Principal::Client(None) if self.is_auth_enabled() => Err(EtcdError::UserEmpty),
+            _ => Ok(()),
+        }
+    }
+
+    /// Puts the renewal of a token into the log, unless one is on its way. No client waits for it: the next use of the token
+    /// tries again.
+    fn renew_token(&self, digest: Bytes) {
+        let renewals = Arc::clone(&self.renewals);
+        if !renewals.lock().insert(digest.clone()) {
+            return;
+        }
+        let renew = AuthOperation::RenewTokens(RenewTokens { digests: vec![digest.clone()] });
+        let renew = Operation::Auth(auth::Auth { operation: Some(renew) });
+        let proposed = self.store.propose_as_member(renew);
+        tokio::spawn(async move {
+            let _ = proposed.await;
+            renewals.lock().remove(&digest);
+        });
+    }
+}

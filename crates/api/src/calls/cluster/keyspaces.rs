@@ -1,0 +1,246 @@
+//! Creates, shows, changes, restores and deletes keyspaces. Only root of `default` may.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use admission::memory;
+use metastore_proto::metastore::v1 as own_pb;
+use prost::Message as _;
+use state::catalog::{DEFAULT_NAME, Definition};
+use state::command::keyspace::{
+    BeginRestore, Configure, FinishRestore, KeyspaceOperation, RestorePart,
+};
+use state::outcome::Outcome;
+use state::{FormatLevel, KeyspaceId};
+use storage::etcd::add_to_restore;
+use tonic::Status;
+
+use crate::access::permissions::Maintenance;
+use crate::caller::WayIn;
+use crate::limits::memory_budget;
+use crate::tenancy::keyspace_settings::{self, PortCheck};
+use crate::tenancy::routing::tenant_url;
+use crate::{Api, Caller, EtcdError, Reply, mismatched};
+
+/// Why a call about keyspaces has failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum KeyspaceError {
+    Refused(EtcdError),
+    /// What is wrong with the request.
+    Invalid(String),
+}
+
+type Result<T> = std::result::Result<T, KeyspaceError>;
+type KeyspaceReply = Result<Reply<own_pb::Keyspace>>;
+
+impl From<EtcdError> for KeyspaceError {
+    fn from(error: EtcdError) -> KeyspaceError {
+        KeyspaceError::Refused(error)
+    }
+}
+
+impl From<KeyspaceError> for Status {
+    fn from(error: KeyspaceError) -> Status {
+        match error {
+            KeyspaceError::Refused(error) => error.into(),
+            KeyspaceError::Invalid(why) => Status::invalid_argument(format!("metastore: {why}")),
+        }
+    }
+}
+
+impl Api {
+    pub async fn keyspace_create(
+        &self,
+        caller: &Caller,
+        request: own_pb::KeyspaceCreateRequest,
+        check_port: PortCheck,
+    ) -> KeyspaceReply {
+        let configure = self.configure(caller, request.name, request.settings, check_port).await?;
+        self.change_keyspace(caller, KeyspaceOperation::Create(configure)).await
+    }
+
+    pub async fn keyspace_update(
+        &self,
+        caller: &Caller,
+        request: own_pb::KeyspaceUpdateRequest,
+        check_port: PortCheck,
+    ) -> KeyspaceReply {
+        let configure = self.configure(caller, request.name, request.settings, check_port).await?;
+        self.change_keyspace(caller, KeyspaceOperation::Update(configure)).await
+    }
+
+    pub async fn keyspace_delete(
+        &self,
+        caller: &Caller,
+        request: own_pb::KeyspaceDeleteRequest,
+    ) -> KeyspaceReply {
+        self.prepare_keyspace_call(caller).await?;
+        let operation = match request {
+            _ if request.name == DEFAULT_NAME => {
+                return Err(KeyspaceError::Invalid("`default` cannot be deleted".to_owned()));
+            }
+            own_pb::KeyspaceDeleteRequest { name, only_restore: true } => {
+                KeyspaceOperation::CancelRestore(name)
+            }
+            own_pb::KeyspaceDeleteRequest { name, .. } => KeyspaceOperation::Delete(name),
+        };
+        self.change_keyspace(caller, operation).await
+    }
+
+    /// `default` comes first, then the others by name.
+    pub async fn keyspace_list(&self, caller: &Caller) -> Result<Reply<Vec<own_pb::Keyspace>>> {
+        self.prepare_keyspace_call(caller).await?;
+        let catalog = self.store.catalog();
+        let mut tenants: Vec<Arc<Definition>> = catalog.tenants().cloned().collect();
+        tenants.sort_by(|a, b| a.name.cmp(&b.name));
+        let all = catalog.get(KeyspaceId::DEFAULT).into_iter().chain(tenants);
+        Ok(self.reply(all.map(|definition| self.describe(&definition)).collect()))
+    }
+
+    pub async fn keyspace_get(
+        &self,
+        caller: &Caller,
+        request: own_pb::KeyspaceGetRequest,
+    ) -> KeyspaceReply {
+        self.prepare_keyspace_call(caller).await?;
+        let catalog = self.store.catalog();
+        let serving = catalog.id_of(&request.name).and_then(|id| catalog.get(id));
+        let definition = serving.or_else(|| catalog.restoring(&request.name).cloned());
+        Ok(self.reply(self.describe(&*definition.ok_or(EtcdError::KeyspaceNotFound)?)))
+    }
+
+    pub async fn keyspace_restore_begin(
+        &self,
+        caller: &Caller,
+        request: own_pb::KeyspaceRestoreBeginRequest,
+        check_port: PortCheck,
+    ) -> KeyspaceReply {
+        let configure = self.configure(caller, request.name, request.settings, check_port).await?;
+        if configure.name == DEFAULT_NAME {
+            let why = "`default` is restored with its cluster: see `metastore snapshot restore`";
+            return Err(KeyspaceError::Invalid(why.to_owned()));
+        }
+        let begin = BeginRestore { configure, replaces: request.replace };
+        self.change_keyspace(caller, KeyspaceOperation::BeginRestore(begin)).await
+    }
+
+    pub async fn keyspace_restore_part(
+        &self,
+        caller: &Caller,
+        request: own_pb::KeyspaceRestorePartRequest,
+    ) -> KeyspaceReply {
+        let _ = self.authorize(caller, Maintenance::KEYSPACES).await?;
+        if memory::is_scarce() {
+            return Err(memory_budget::no_memory().into());
+        }
+        // Without the alarm, which would stop the writes of all keyspaces.
+        if !self.store.quota_available(2 * request.encoded_len() as u64) {
+            return Err(EtcdError::NoSpace.into());
+        }
+        let mut part =
+            RestorePart { keyspace: request.id, number: request.number, ..RestorePart::default() };
+        for own_pb::EtcdEntry { bucket, key, value } in request.entries {
+            add_to_restore(&mut part, &bucket, &key, value).ok_or(EtcdError::BadRestore)?;
+        }
+        self.change_keyspace(caller, KeyspaceOperation::RestorePart(part)).await
+    }
+
+    pub async fn keyspace_restore_finish(
+        &self,
+        caller: &Caller,
+        request: own_pb::KeyspaceRestoreFinishRequest,
+    ) -> KeyspaceReply {
+        self.prepare_keyspace_call(caller).await?;
+        let own_pb::KeyspaceRestoreFinishRequest { id, parts, follow, only_if_unused } = request;
+        let finish = FinishRestore { keyspace: id, parts, follows: follow, only_if_unused };
+        self.change_keyspace(caller, KeyspaceOperation::FinishRestore(finish)).await
+    }
+
+    /// Waits for the newest catalog, and checks the permission before anything else.
+    async fn prepare_keyspace_call(&self, caller: &Caller) -> Result<()> {
+        self.store.read_barrier().await.map_err(EtcdError::from)?;
+        let _ = self.authorize(caller, Maintenance::KEYSPACES).await?;
+        Ok(())
+    }
+
+    async fn configure(
+        &self,
+        caller: &Caller,
+        name: String,
+        settings: Option<own_pb::KeyspaceSettings>,
+        check_port: PortCheck,
+    ) -> Result<Configure> {
+        self.prepare_keyspace_call(caller).await?;
+        let configure =
+            keyspace_settings::configure(name, settings).map_err(KeyspaceError::Invalid)?;
+        let cluster = self.store.inspect_cluster(|cluster| Arc::clone(&cluster.tables));
+        let check_port = |offset| check_port(&self.config(), offset);
+        let checked = keyspace_settings::check_routes(
+            &configure,
+            &cluster,
+            &caller.connection.way_in,
+            check_port,
+        );
+        checked.map(|()| configure).map_err(KeyspaceError::Invalid)
+    }
+
+    async fn change_keyspace(
+        &self,
+        caller: &Caller,
+        operation: KeyspaceOperation,
+    ) -> KeyspaceReply {
+        if self.store.inspect_cluster(|cluster| cluster.tables.format_level)
+            < FormatLevel::KEYSPACES
+        {
+            return Err(EtcdError::KeyspacesInactive.into());
+        }
+        let Reply { header, outcome } = self.propose(caller, operation.into(), 0).await?;
+        let Outcome::Keyspace(definition) = outcome else { mismatched(&outcome) };
+        Ok(Reply { header, outcome: self.describe(&definition) })
+    }
+
+    /// A deleted keyspace has only its definition.
+    fn describe(&self, definition: &Definition) -> own_pb::Keyspace {
+        let Definition { id, name, settings, is_restoring } = definition.clone();
+        let members = self.store.inspect_cluster(|cluster| Arc::clone(&cluster.tables));
+        // A client that knows only the server name must use it.
+        let server_name =
+            settings.server_names.first().filter(|_| id != 0 && settings.port_offset == 0);
+        let way_in = WayIn { server_name: server_name.cloned(), ..WayIn::default() };
+        let urls = members.members.iter().flat_map(|member| &member.client_urls);
+        let mut client_urls: Vec<String> =
+            urls.filter_map(|url| tenant_url(url, &settings, &way_in)).collect();
+        client_urls.dedup();
+        let settings = own_pb::KeyspaceSettings {
+            quota_bytes: Some(settings.quota_bytes),
+            port_offset: Some(settings.port_offset),
+            server_names: Some(own_pb::KeyspaceNames { names: settings.server_names }),
+            client_cns: Some(own_pb::KeyspaceNames { names: settings.common_names }),
+            max_requests_per_second: Some(settings.requests_per_second_max),
+            max_watches: Some(settings.watches_max),
+            max_leases: Some(settings.leases_max),
+        };
+        let keyspace = own_pb::Keyspace {
+            id,
+            name,
+            settings: Some(settings),
+            is_restoring,
+            client_urls,
+            ..Default::default()
+        };
+        let Some(store) = self.store.in_keyspace(KeyspaceId(id)) else { return keyspace };
+        let (header, published) = (store.header(), store.published());
+        let alarms: BTreeSet<String> =
+            published.tables.alarms.iter().map(|it| it.alarm.to_string()).collect();
+        own_pb::Keyspace {
+            cluster_id: header.cluster_id,
+            revision: header.revision,
+            size_bytes: published.size.total_bytes,
+            keys: store.count_keys(&state::KeyRange::all()),
+            leases: published.leases as u64,
+            alarms: alarms.into_iter().collect(),
+            is_auth_enabled: published.tables.auth.is_enabled,
+            ..keyspace
+        }
+    }
+}

@@ -1,0 +1,173 @@
+//! The call `Recover`: plans a new quorum of the members that respond, and carries out a plan that the operator has confirmed.
+//!
+//! The member keeps nothing between the two calls. It plans again, and compares the result with the confirmation.
+
+use bytes::Bytes;
+use member::cluster::recovery::{RecoveryFailed, Survey as Responses};
+use metastore_proto::metastore::v1 as own_pb;
+use node::recovery::{NotRecoverable, Position, plan};
+use prost::Message as _;
+use state::recovery::Recovery;
+use state::{FormatLevel, MemberId};
+use tonic::Status;
+
+use super::regions::region_members;
+use crate::access::permissions::Survey;
+use crate::{Api, Caller, EtcdError, Reply};
+
+/// The revisions that each keyspace skips, as etcd's manual advises for a restore: 11 days of 1,000 writes a second on the old side.
+const BUMP_DEFAULT: i64 = 1_000_000_000;
+/// Revisions must stay below 2^53 after some recoveries, for clients that read them as floating-point numbers.
+const BUMP_MAX: i64 = 1_000_000_000_000_000;
+
+#[derive(Debug, thiserror::Error)]
+pub enum RecoverError {
+    #[error("{}", .0.text())]
+    Etcd(EtcdError),
+    #[error(
+        "without users, it must be asked for on the machine of a member, or at a peer port with a peer certificate"
+    )]
+    NotTrusted,
+    #[error("the revisions to skip must be between 1 and {BUMP_MAX}")]
+    Bump,
+    #[error("{why}{}", earlier_recovery(*.epoch))]
+    NotRecoverable { why: NotRecoverable, epoch: u64 },
+    #[error("the members or their logs have changed since the plan: run the command again")]
+    PlanChanged,
+    #[error(transparent)]
+    Failed(#[from] RecoveryFailed),
+}
+
+/// For an operator who repeats a command that was interrupted.
+fn earlier_recovery(epoch: u64) -> String {
+    match epoch {
+        0 => String::new(),
+        _ => format!(" (an earlier recovery has begun epoch {epoch})"),
+    }
+}
+
+impl From<EtcdError> for RecoverError {
+    fn from(error: EtcdError) -> RecoverError {
+        RecoverError::Etcd(error)
+    }
+}
+
+impl From<RecoverError> for Status {
+    fn from(error: RecoverError) -> Status {
+        let text = format!("etcdserver: no recovery: {error}");
+        match error {
+            RecoverError::Etcd(error) => error.into(),
+            RecoverError::NotTrusted => Status::permission_denied(text),
+            RecoverError::Bump => Status::invalid_argument(text),
+            RecoverError::Failed(RecoveryFailed::NotConfirmed) => {
+                Status::failed_precondition(format!("etcdserver: unfinished recovery: {error}"))
+            }
+            _ => Status::failed_precondition(text),
+        }
+    }
+}
+
+impl Api {
+    pub async fn recover(
+        &self,
+        caller: &Caller,
+        request: own_pb::RecoverRequest,
+    ) -> Result<Reply<own_pb::RecoverResponse>, RecoverError> {
+        let own_pb::RecoverRequest { credentials, confirmation, bump_revision } = request;
+        let caller = self.with_credentials(caller, credentials).await?;
+        let connection = &caller.connection;
+        let is_trusted = self.is_auth_enabled()
+            || connection.has_peer_certificate
+            || connection.remote_address.is_local();
+        let is_confirmed = !confirmation.is_empty();
+        let permission =
+            self.authorize(&caller, Survey::Recover { is_trusted, is_confirmed }).await;
+        let permission = permission
+            .map_err(|error| if is_trusted { error.into() } else { RecoverError::NotTrusted })?;
+        let bump = if bump_revision == 0 { BUMP_DEFAULT } else { bump_revision };
+        if !(1..=BUMP_MAX).contains(&bump) {
+            return Err(RecoverError::Bump);
+        }
+        let responses = self.store.survey(&permission).await;
+        // Wrong data must not become that of the cluster.
+        let positions = responses.values().map(|it| Position {
+            is_leaving: it.position.is_leaving || it.is_corrupt,
+            ..it.position.clone()
+        });
+        let epoch = responses.values().map(|it| it.position.epoch).max().unwrap_or(0);
+        let planned = plan(&positions.collect::<Vec<_>>());
+        let planned = planned.map_err(|why| RecoverError::NotRecoverable { why, epoch })?;
+        let recovery = Recovery { bump, ..planned };
+        let response = own_pb::RecoverResponse {
+            is_done: is_confirmed,
+            ..self.describe_plan(&recovery, &responses)
+        };
+        if is_confirmed {
+            if confirmation != response.confirmation {
+                return Err(RecoverError::PlanChanged);
+            }
+            self.store.recover(&permission, recovery).await??;
+        }
+        Ok(self.reply(response))
+    }
+
+    fn describe_plan(&self, recovery: &Recovery, responses: &Responses) -> own_pb::RecoverResponse {
+        let tables = &self.store.published().tables;
+        let source = &responses[&MemberId(recovery.source)].position;
+        let mut warnings = Vec::new();
+        if tables.format_level < FormatLevel::REGIONS {
+            let level = FormatLevel::REGIONS;
+            warnings.push(format!(
+                "This activates format level {level}. A member of an older release counts as lost."
+            ));
+        }
+        let confirmation = [
+            &recovery.encode_to_vec()[..],
+            &source.last.to_be_bytes(),
+            &source.last_term().0.to_be_bytes(),
+        ];
+        own_pb::RecoverResponse {
+            header: None,
+            members: region_members(tables, responses),
+            source: recovery.source,
+            survivors: recovery.survivors.keys().copied().collect(),
+            epoch: recovery.epoch,
+            bump_revision: recovery.bump,
+            confirmation: Bytes::from(confirmation.concat()),
+            is_done: false,
+            warnings,
+        }
+    }
+}
+
+#[tokio::test]
+async fn without_users_only_this_machine_and_peers_may_recover() {
+    use std::sync::Arc;
+
+    use crate::caller::{Connection, RemoteAddress};
+
+    let member = member::testing::TestMember::start().await;
+    let api = Api::new(member.handle.clone(), None).expect("threads");
+    let tcp = |address: &str| RemoteAddress::Tcp(address.parse().expect("an address"));
+    for (address, is_peer, is_trusted) in [
+        (tcp("192.0.2.1:1"), false, false),
+        (tcp("192.0.2.1:1"), true, true),
+        (tcp("127.0.0.1:1"), false, true),
+        (tcp("[::ffff:127.0.0.1]:1"), false, true),
+        (RemoteAddress::Local, false, true),
+    ] {
+        // The certificate of a client proves nothing.
+        let connection = Connection::new(address, Some("root".to_owned()), Default::default())
+            .with_peer_certificate(is_peer);
+        let caller = Caller::new(Arc::new(connection), &http::HeaderMap::new());
+        let request = own_pb::RecoverRequest { bump_revision: -1, ..Default::default() };
+        let error = api.recover(&caller, request).await.expect_err("a wrong bump");
+        assert!(
+            matches!(
+                (&error, is_trusted),
+                (RecoverError::Bump, true) | (RecoverError::NotTrusted, false)
+            ),
+            "{address}: {error}"
+        );
+    }
+}

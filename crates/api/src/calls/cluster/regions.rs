@@ -1,0 +1,165 @@
+//! Where the members are, how far they lag, and the region in which the leader should be.
+
+use std::time::Duration;
+
+use http::HeaderValue;
+use member::cluster::progress::Progress;
+use member::cluster::recovery::Survey as Responses;
+use member::peer::timeout_advice;
+use metastore_proto::metastore::v1 as own_pb;
+use metastore_proto::metastore::v1::region_member::Role;
+use node::placement::survived_failures;
+use state::command::Operation;
+use state::members::Member;
+use state::placement::Placement;
+use state::view::Tables;
+use state::{FormatLevel, MemberId};
+
+use crate::access::permissions::{Maintenance, Survey};
+use crate::{Api, Caller, EtcdError, Reply, Result};
+
+impl Api {
+    /// Asks all members. It needs no quorum, so the list of members may be old.
+    pub async fn region_status(
+        &self,
+        caller: &Caller,
+        request: own_pb::RegionStatusRequest,
+    ) -> Result<Reply<own_pb::RegionStatusResponse>> {
+        let caller = self.with_credentials(caller, request.credentials).await?;
+        let permission = self.authorize(&caller, Survey::RegionStatus).await?;
+        let responses = self.store.survey(&permission).await;
+        let tables = &self.store.published().tables;
+        let members: Vec<Member> = tables.members.iter().cloned().collect();
+        Ok(self.reply(own_pb::RegionStatusResponse {
+            header: None,
+            members: region_members(tables, &responses),
+            leader: self.store.status().leader,
+            preferred_region: tables.preferred_region.clone(),
+            epoch: tables.recoveries.epoch(),
+            survives: survived_failures(&members, |member| {
+                responses.contains_key(&member.member_id())
+            }),
+            warnings: warnings(tables, &responses, &self.config().region),
+        }))
+    }
+
+    /// Sets the region to which the leadership returns; none if the name is empty.
+    pub async fn region_prefer(
+        &self,
+        caller: &Caller,
+        request: own_pb::RegionPreferRequest,
+    ) -> Result<Reply<()>> {
+        let _ = self.authorize(caller, Maintenance::REGIONS).await?;
+        self.store.read_barrier().await?;
+        self.require_level(FormatLevel::REGIONS).await?;
+        let region = request.region;
+        let has_member =
+            self.store.published().tables.members.iter().any(|member| member.region == region);
+        if !has_member && !region.is_empty() {
+            return Err(EtcdError::RegionNotFound);
+        }
+        let placement = Operation::Placement(Placement { member: None, region });
+        Ok(Reply { header: self.propose(caller, placement, 0).await?.header, outcome: () })
+    }
+
+    /// Fails unless the format level of regions is active, if `level` is that one.
+    pub(crate) async fn require_level(&self, level: FormatLevel) -> Result<()> {
+        let is_active =
+            || self.store.inspect_cluster(|cluster| cluster.tables.format_level) >= level;
+        if !is_active() {
+            // Another member may have raised it a moment ago.
+            self.store.read_barrier().await?;
+        }
+        if is_active() { Ok(()) } else { Err(EtcdError::RegionsInactive) }
+    }
+
+    /// The value of [`DATA_AGE`](crate::header_names::DATA_AGE), which only a standby sends.
+    pub fn data_age_header(&self) -> Option<HeaderValue> {
+        self.store.is_standby().then(|| match self.store.data_age() {
+            Some(age) => u64::try_from(age.as_millis()).unwrap_or(u64::MAX).into(),
+            None => HeaderValue::from_static("unknown"),
+        })
+    }
+}
+
+pub(crate) fn region_members(tables: &Tables, responses: &Responses) -> Vec<own_pb::RegionMember> {
+    let region_member = |member: &Member| own_pb::RegionMember {
+        id: member.id,
+        name: member.name.clone(),
+        region: member.region.clone(),
+        role: i32::from(match (member.is_standby, member.is_learner) {
+            (true, _) => Role::Standby,
+            (false, true) => Role::Learner,
+            (false, false) => Role::Voter,
+        }),
+        client_urls: member.client_urls.clone(),
+        progress: responses.get(&member.member_id()).map(|own| progress(own, responses)),
+    };
+    tables.members.iter().map(region_member).collect()
+}
+
+fn progress(own: &Progress, responses: &Responses) -> own_pb::MemberProgress {
+    let newest = responses.values().max_by_key(|other| other.applied).unwrap_or(own);
+    // Without a leader, nobody here knows what has been written elsewhere.
+    let behind_newest_ms =
+        newest.position.hears_leader.then(|| match own.applied == newest.applied {
+            true => {
+                newest.data_age_ms.filter(|_| !has_voter_at(newest.applied, responses)).unwrap_or(0)
+            }
+            false => newest.now_ms.saturating_sub(own.applied_ms),
+        });
+    own_pb::MemberProgress {
+        revision: own.revision,
+        lag_revisions: newest.revision_sum.saturating_sub(own.revision_sum).max(0),
+        lag_ms: behind_newest_ms.into_iter().chain(own.data_age_ms).min(),
+        leaderless_ms: own.position.leaderless_ms,
+        last_index: own.position.last,
+        last_term: own.position.last_term().0,
+        round_trips_us: own.round_trips_us.clone().into_iter().collect(),
+    }
+}
+
+fn has_voter_at(applied: u64, responses: &Responses) -> bool {
+    responses
+        .values()
+        .any(|it| it.applied == applied && it.position.voters.contains(&it.position.member))
+}
+
+/// `own_region` is the flag of this member.
+fn warnings(tables: &Tables, responses: &Responses, own_region: &str) -> Vec<String> {
+    let mut warnings = Vec::new();
+    let name = |id: u64| {
+        let member = tables.members.get(MemberId(id)).filter(|member| member.has_started());
+        member.map_or_else(|| format!("{id:x}"), |member| member.name.clone())
+    };
+    // The advice for the longest round trip covers the others.
+    let links = responses.iter().flat_map(|(from, progress)| {
+        let election = Duration::from_millis(progress.election_ms);
+        progress
+            .round_trips_us
+            .iter()
+            .map(move |(to, us)| (Duration::from_micros(*us), from.0, *to, election))
+    });
+    let advised = links.filter_map(|(time, from, to, election)| {
+        Some((time, from, to, timeout_advice(election, time)?))
+    });
+    if let Some((_, from, to, advice)) = advised.max() {
+        warnings.push(format!("Between {} and {}, {advice}.", name(from), name(to)));
+    }
+    let has_regions = tables.members.iter().any(|member| !member.region.is_empty());
+    let unplaced = tables
+        .members
+        .iter()
+        .filter(|member| has_regions && member.has_started() && member.region.is_empty());
+    warnings.extend(unplaced.map(|member| format!("{} has no --region.", member.name)));
+    let preferred = &tables.preferred_region;
+    if !preferred.is_empty()
+        && !tables.members.iter().any(|member| !member.is_learner && member.region == *preferred)
+    {
+        warnings.push(format!("The preferred region {preferred} has no voter."));
+    }
+    if !own_region.is_empty() && tables.format_level < FormatLevel::REGIONS {
+        warnings.push("--region has no effect before `metastorectl upgrade finalize`.".to_owned());
+    }
+    warnings
+}

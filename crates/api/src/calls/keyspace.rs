@@ -1,0 +1,31 @@
+//! The calls that every keyspace has.
+//!
+//! | file | job |
+//! |---|---|
+//! | `kv`, `batch` | reads and writes of keys |
+//! | [`validate`] | checks their requests in etcd's order |
+//! | `read`, `list`, `list_pace` | read without holding up a thread, and long lists in steps |
+//! | `lease` | leases |
+//! | `watch`, `authorized_watch` | watch streams |
+//! | `lock`, `election`, `lock_queue`, `range_changes` | locks and elections, and how they wait |
+//! | `auth` | users, roles and logins |
+//! | `maintenance`, `snapshot` | status, alarms, hashes and snapshots |
+//! | `health` | what health checks ask |
+
+mod auth;
+pub(crate) mod authorized_watch;
+pub(crate) mod batch;
+pub(crate) mod election;
+mod health;
+mod kv;
+pub(crate) mod lease;
+pub(crate) mod list;
+mod list_pace;
+mod lock;
+mod lock_queue;
+pub(crate) mod maintenance;
+mod range_changes;
+mod read;
+pub(crate) mod snapshot;
+pub mod validate;
+mod watch;

@@ -1,0 +1,283 @@
+//! Users, roles and permissions, and the tokens that clients get for a password.
+//!
+//! Changes go through the log, and the state machine checks them ([`state::auth`]). Lists are read after a read barrier.
+
+use bytes::Bytes;
+use config::AuditLevel;
+use metastore_proto::etcdserverpb as pb;
+use metastore_proto::metastore::v1::Credentials;
+use prost::Message;
+use state::auth::{Auth, ROOT, RoleRow, UserRow};
+use state::command::auth::{
+    self, AddUser, AuthOperation, ChangePassword, GrantPermission, IssueToken, Permission,
+    RevokePermission, UserRole,
+};
+use state::command::{Operation, Principal, User};
+
+use crate::access::identity::TOKEN_RENEWALS_PER_LIFETIME;
+use crate::access::passwords::{self, new_token};
+use crate::access::permissions::{AuthRead, AuthStatus, PasswordHash};
+use crate::audit::log::Action;
+use crate::{Api, AuthState, Caller, EtcdError, Reply, Result, Token};
+
+impl Api {
+    /// Turns authentication on or off.
+    pub async fn auth_enable(&self, caller: &Caller, enable: bool) -> Result<Reply<()>> {
+        self.change_auth(caller, AuthOperation::Enable(enable), 0).await
+    }
+
+    pub async fn auth_status(&self, caller: &Caller) -> Result<Reply<AuthState>> {
+        self.store.read_barrier().await?;
+        let _ = self.authorize(caller, AuthStatus).await?;
+        Ok(self.reply(AuthState::of(&self.store.published().tables.auth)))
+    }
+
+    /// Checks a password and issues a token.
+    pub async fn authenticate(
+        &self,
+        caller: &Caller,
+        request: pb::AuthenticateRequest,
+    ) -> Result<Reply<String>> {
+        let action = || Action::new(AuditLevel::Admin, "Authenticate").on([&request.name]);
+        self.check_audit(action)?;
+        let record = self.begin_audit(caller, None, action());
+        let token = self.issue_token(caller, request).await;
+        record.end(token.as_ref().map(|reply| reply.header.revision).map_err(|error| *error));
+        token
+    }
+
+    async fn issue_token(
+        &self,
+        caller: &Caller,
+        request: pb::AuthenticateRequest,
+    ) -> Result<Reply<String>> {
+        self.check_rate(&Principal::Client(None))?;
+        let pb::AuthenticateRequest { name, password } = request;
+        loop {
+            self.store.read_barrier().await?;
+            self.check_route(caller)?;
+            let published = self.store.published();
+            let auth = &published.tables.auth;
+            if !auth.is_enabled {
+                return Err(EtcdError::AuthNotEnabled);
+            }
+            self.check_password(caller, auth, &name, &password).await?;
+            if let Some(jwt) = &self.jwt {
+                let user = User { name, auth_revision: auth.revision };
+                let token =
+                    jwt.issue(self.tenant_cluster_id(), user).ok_or(EtcdError::VerifyOnlyKey)?;
+                return Ok(self.reply(token));
+            }
+            let token = new_token()?;
+            let ttl_ms =
+                u64::try_from(self.config().auth.token_ttl.as_millis()).unwrap_or(u64::MAX);
+            let issue = IssueToken {
+                digest: Bytes::copy_from_slice(Token::new(token.as_bytes()).digest()),
+                user: name.clone(),
+                // Not every use renews a token, so its lifetime includes the interval between renewals.
+                ttl_ms: ttl_ms.saturating_add(ttl_ms.div_ceil(TOKEN_RENEWALS_PER_LIFETIME - 1)),
+                auth_revision: auth.revision,
+            };
+            let issue = AuthOperation::IssueToken(issue);
+            let issue = Operation::Auth(auth::Auth { operation: Some(issue) });
+            match self.store.propose_as_member(issue).await {
+                Ok(reply) => return Ok(Reply { header: reply.header, outcome: token }),
+                // A password or a role has changed since the check.
+                Err(EtcdError::AuthOldRevision) => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    async fn check_password(
+        &self,
+        caller: &Caller,
+        auth: &Auth,
+        name: &str,
+        password: &str,
+    ) -> Result<()> {
+        let user = auth.user(name).map(|user| &user.row);
+        // Wrong passwords for the `root` of one keyspace must not delay that of another.
+        let account = format!("{}/{name}", self.keyspace().0);
+        self.passwords.check(&caller.connection, &account, user, password).await
+    }
+
+    /// Identifies the caller by a password, with the users that this member knows. That needs no quorum, unlike a token.
+    pub(crate) async fn with_credentials(
+        &self,
+        caller: &Caller,
+        credentials: Option<Credentials>,
+    ) -> Result<Caller> {
+        let auth = &self.store.published().tables.auth;
+        let Some(Credentials { user: name, password }) = credentials.filter(|_| auth.is_enabled)
+        else {
+            return Ok(caller.clone());
+        };
+        self.check_rate(&Principal::Client(None))?;
+        self.check_password(caller, auth, &name, &password).await.inspect_err(|error| {
+            let action = || Action::new(AuditLevel::Admin, "Authenticate").on([&name]);
+            self.audit_request(caller, None, action, Err(*error));
+        })?;
+        let principal = Principal::Client(Some(User { name, auth_revision: auth.revision }));
+        Ok(Caller { identified: Some(Box::new(principal)), ..caller.clone() })
+    }
+
+    pub async fn user_add(
+        &self,
+        caller: &Caller,
+        request: pb::AuthUserAddRequest,
+    ) -> Result<Reply<()>> {
+        let request_bytes = request.encoded_len();
+        let has_no_password = request.options.is_some_and(|options| options.no_password);
+        let caller = &self.check_root(caller, "UserAdd").await?;
+        let password_hash = match has_no_password {
+            true => String::new(),
+            // A migration knows only the hash. Otherwise it is ignored, as in etcd.
+            false if self.store.is_following() && !request.hashed_password.is_empty() => {
+                passwords::read_hash(&request.hashed_password)
+            }
+            false => self.passwords.hash(request.password).await?,
+        };
+        let add = AddUser { name: request.name, password_hash, has_no_password };
+        self.change_auth(caller, AuthOperation::AddUser(add), request_bytes).await
+    }
+
+    pub async fn user_change_password(
+        &self,
+        caller: &Caller,
+        request: pb::AuthUserChangePasswordRequest,
+    ) -> Result<Reply<()>> {
+        let request_bytes = request.encoded_len();
+        let caller = &self.check_root(caller, "UserChangePassword").await?;
+        let password_hash = match request.password.is_empty() {
+            true => passwords::read_hash(&request.hashed_password),
+            false => self.passwords.hash(request.password).await?,
+        };
+        let change = ChangePassword { user: request.name, password_hash };
+        self.change_auth(caller, AuthOperation::ChangePassword(change), request_bytes).await
+    }
+
+    /// Hashing takes long: only those who may set passwords make the member do it.
+    async fn check_root(&self, caller: &Caller, call: &'static str) -> Result<Caller> {
+        if self.is_auth_enabled() {
+            // Another member may have granted the role a moment ago, or have turned authentication off.
+            self.store.read_barrier().await?;
+        }
+        let _ = self.authorize(caller, PasswordHash(call)).await?;
+        self.with_principal(caller.clone()).await
+    }
+
+    pub async fn user_delete(&self, caller: &Caller, name: String) -> Result<Reply<()>> {
+        let request_bytes = name.len();
+        self.change_auth(caller, AuthOperation::DeleteUser(name), request_bytes).await
+    }
+
+    /// The roles of a user, sorted.
+    pub async fn user_get(
+        &self,
+        caller: &Caller,
+        request: pb::AuthUserGetRequest,
+    ) -> Result<Reply<UserRow>> {
+        let auth = self.read_auth(caller, AuthRead::User(&request.name)).await?;
+        Ok(self.reply(auth.user(&request.name).ok_or(EtcdError::UserNotFound)?.row.clone()))
+    }
+
+    /// The names of all users, sorted.
+    pub async fn user_list(&self, caller: &Caller) -> Result<Reply<Vec<String>>> {
+        let auth = self.read_auth(caller, AuthRead::UserList).await?;
+        Ok(self.reply(auth.user_names().map(str::to_owned).collect()))
+    }
+
+    pub async fn user_grant_role(
+        &self,
+        caller: &Caller,
+        request: pb::AuthUserGrantRoleRequest,
+    ) -> Result<Reply<()>> {
+        let request_bytes = request.encoded_len();
+        let grant = UserRole { user: request.user, role: request.role };
+        self.change_auth(caller, AuthOperation::GrantRole(grant), request_bytes).await
+    }
+
+    pub async fn user_revoke_role(
+        &self,
+        caller: &Caller,
+        request: pb::AuthUserRevokeRoleRequest,
+    ) -> Result<Reply<()>> {
+        let request_bytes = request.encoded_len();
+        let revoke = UserRole { user: request.name, role: request.role };
+        self.change_auth(caller, AuthOperation::RevokeRole(revoke), request_bytes).await
+    }
+
+    pub async fn role_add(&self, caller: &Caller, name: String) -> Result<Reply<()>> {
+        let request_bytes = name.len();
+        self.change_auth(caller, AuthOperation::AddRole(name), request_bytes).await
+    }
+
+    pub async fn role_delete(&self, caller: &Caller, name: String) -> Result<Reply<()>> {
+        let request_bytes = name.len();
+        self.change_auth(caller, AuthOperation::DeleteRole(name), request_bytes).await
+    }
+
+    /// The permissions of a role, sorted by key.
+    pub async fn role_get(
+        &self,
+        caller: &Caller,
+        request: pb::AuthRoleGetRequest,
+    ) -> Result<Reply<RoleRow>> {
+        let auth = self.read_auth(caller, AuthRead::Role(&request.role)).await?;
+        let role = auth.role(&request.role).ok_or(EtcdError::RoleNotFound)?;
+        if request.role != ROOT {
+            return Ok(self.reply(role.row.clone()));
+        }
+        let all = Permission { kind: 2, key: Bytes::new(), range_end: vec![0].into() };
+        Ok(self.reply(RoleRow { permissions: vec![all] }))
+    }
+
+    /// The names of all roles, sorted.
+    pub async fn role_list(&self, caller: &Caller) -> Result<Reply<Vec<String>>> {
+        let auth = self.read_auth(caller, AuthRead::RoleList).await?;
+        Ok(self.reply(auth.role_names().map(str::to_owned).collect()))
+    }
+
+    pub async fn role_grant_permission(
+        &self,
+        caller: &Caller,
+        request: pb::AuthRoleGrantPermissionRequest,
+    ) -> Result<Reply<()>> {
+        let request_bytes = request.encoded_len();
+        let permission = request.perm.map(|given| Permission {
+            kind: given.perm_type,
+            key: given.key,
+            range_end: given.range_end,
+        });
+        let grant = GrantPermission { role: request.name, permission };
+        self.change_auth(caller, AuthOperation::GrantPermission(grant), request_bytes).await
+    }
+
+    pub async fn role_revoke_permission(
+        &self,
+        caller: &Caller,
+        request: pb::AuthRoleRevokePermissionRequest,
+    ) -> Result<Reply<()>> {
+        let request_bytes = request.encoded_len();
+        let pb::AuthRoleRevokePermissionRequest { role, key, range_end } = request;
+        let revoke = RevokePermission { role, key, range_end };
+        self.change_auth(caller, AuthOperation::RevokePermission(revoke), request_bytes).await
+    }
+
+    async fn read_auth(&self, caller: &Caller, read: AuthRead<'_>) -> Result<Auth> {
+        self.store.read_barrier().await?;
+        Ok(self.store.users_and_roles(&self.authorize(caller, read).await?))
+    }
+
+    async fn change_auth(
+        &self,
+        caller: &Caller,
+        operation: AuthOperation,
+        request_bytes: usize,
+    ) -> Result<Reply<()>> {
+        let change = Operation::Auth(auth::Auth { operation: Some(operation) });
+        let Reply { header, .. } = self.propose(caller, change, request_bytes).await?;
+        Ok(Reply { header, outcome: () })
+    }
+}

@@ -1,0 +1,251 @@
+//! One watch stream. An adapter cannot read its events or the history: it gets only the responses of authorized watchers.
+
+use std::collections::BTreeMap;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::{Duration, Instant};
+
+use member::requests::watch_queue::{QueueItem, WatchQueue};
+use state::command::Principal;
+use state::watch::{
+    CATCH_UP_BYTES_MAX, CATCH_UP_REVISIONS_MAX, FRAGMENT_OVERHEAD_BYTES, Outbox, Sender,
+    StreamConfig, StreamId, WatchCreate, WatchRequest, WatchStream,
+};
+use state::{ClusterId, MemberId, Term};
+use telemetry::metrics::METRICS;
+use tokio::time::Sleep;
+
+use super::watch::WatchContext;
+use crate::access::subscription::HubSubscription;
+use crate::limits::memory_budget::MemoryReservation;
+use crate::{Api, Caller, EtcdError, Result};
+
+/// Keys of a watcher above this size are charged to its connection.
+const UNCHARGED_KEY_BYTES_MAX: usize = 512;
+
+/// One of so many steps with events is timed. A change may reach thousands of streams, and each would read the clock twice.
+const STEPS_PER_SAMPLE: u32 = 64;
+
+pub struct AuthorizedWatch {
+    api: Arc<Api>,
+    caller: Caller,
+    /// The user, as identified at the last request.
+    principal: Principal,
+    /// The permissions for which all watchers were checked.
+    context: WatchContext,
+    subscription: HubSubscription,
+    stream: WatchStream,
+    queue: Arc<WatchQueue>,
+    /// The memory of large keys, by the id of their watcher. Kept until the client cancels it.
+    large_keys: BTreeMap<i64, MemoryReservation>,
+    opened: Instant,
+    /// Wakes the task for the next progress notification.
+    timer: Option<Pin<Box<Sleep>>>,
+    /// Steps that have sent events.
+    steps: u32,
+}
+
+impl AuthorizedWatch {
+    /// Opens a stream without watchers.
+    pub fn open(api: Arc<Api>, caller: Caller) -> Result<AuthorizedWatch> {
+        let queue = Arc::new(WatchQueue::of_current_thread());
+        let subscription = api.open_watch(Arc::clone(&queue))?;
+        let stream = subscription.stream();
+        let (config, header) = (api.config(), api.header());
+        let config = StreamConfig {
+            stream,
+            sender: Sender {
+                cluster: ClusterId(header.cluster_id),
+                member: MemberId(header.member_id),
+                term: Term(header.raft_term),
+            },
+            fragment_bytes: config.limits.request_bytes + FRAGMENT_OVERHEAD_BYTES,
+            progress_period_ms: progress_period_ms(config.watch_progress_interval, stream),
+            catch_up_revisions_max: CATCH_UP_REVISIONS_MAX,
+            catch_up_bytes_max: CATCH_UP_BYTES_MAX,
+        };
+        Ok(AuthorizedWatch {
+            principal: Principal::Client(None),
+            context: api.watch_context(),
+            api,
+            caller,
+            subscription,
+            stream: WatchStream::new(config, 0),
+            queue,
+            large_keys: BTreeMap::new(),
+            opened: Instant::now(),
+            timer: None,
+            steps: 0,
+        })
+    }
+
+    /// Creates or cancels a watcher, or asks for progress.
+    pub fn request(&mut self, request: WatchRequest, outbox: &mut Outbox) -> Result<()> {
+        let begun = Instant::now();
+        self.check_fence()?;
+        self.api.check_route(&self.caller)?;
+        self.check_permissions(outbox);
+        let mut rights = self.api.watch_rights(&self.caller);
+        let mut memory = None;
+        match &request {
+            WatchRequest::Create(create) => match self.reserve(create) {
+                Ok(reserved) => memory = reserved,
+                Err(error) => rights.principal = Err(error),
+            },
+            WatchRequest::Cancel { watch_id } => drop(self.large_keys.remove(watch_id)),
+            WatchRequest::Progress => {}
+        }
+        let created = self.stream.request(request, self.subscription.reader(), &rights, outbox);
+        self.large_keys.extend(created.zip(memory));
+        if let Ok(principal) = rights.principal {
+            self.principal = principal;
+        }
+        METRICS.watches.requests.observe(begun.elapsed().as_secs_f64());
+        self.tell_hub()
+    }
+
+    /// Waits for events or the time of a progress notification, and runs one step of the stream.
+    pub fn poll_step(
+        &mut self,
+        context: &mut Context<'_>,
+        outbox: &mut Outbox,
+    ) -> Poll<Result<()>> {
+        self.check_fence()?;
+        if !self.has_work() && self.poll_tick(context).is_pending() {
+            match ready!(self.queue.poll_pop(context)) {
+                QueueItem::Input(input) => self.stream.receive(input),
+                QueueItem::PermissionsChanged => self.api.check_route(&self.caller)?,
+            }
+        }
+        Poll::Ready(self.step(outbox))
+    }
+
+    /// Whether the last step has left something for the next one.
+    pub fn has_work(&self) -> bool {
+        self.stream.has_work(self.subscription.reader())
+    }
+
+    /// Whether new events wait for a step.
+    pub fn has_events(&self) -> bool {
+        !self.queue.is_empty()
+    }
+
+    /// Checks the limits for one more watcher, and reserves the memory of its range if that is large.
+    fn reserve(&self, create: &WatchCreate) -> Result<Option<MemoryReservation>> {
+        self.subscription.check_limits()?;
+        let bytes = create.key.len() + create.range_end.len();
+        let memory = self.caller.memory();
+        (bytes > UNCHARGED_KEY_BYTES_MAX).then(|| memory.hold(bytes as u64)).transpose()
+    }
+
+    fn check_fence(&self) -> Result<()> {
+        if self.api.is_fenced() { Err(EtcdError::Corrupt) } else { Ok(()) }
+    }
+
+    fn step(&mut self, outbox: &mut Outbox) -> Result<()> {
+        self.check_permissions(outbox);
+        let (responses, events) = (outbox.count(), outbox.events_count());
+        let begun = self.steps.is_multiple_of(STEPS_PER_SAMPLE).then(Instant::now);
+        let done = self.stream.step(self.subscription.reader(), outbox);
+        done.map_err(EtcdError::from)?;
+        if outbox.count() > responses && self.api.watch_context().auth != self.context.auth {
+            // The step may have read changes that were made after a permission was revoked.
+            outbox.take();
+            return Err(EtcdError::PermissionsChanged);
+        }
+        if self.api.tenancy.is_some()
+            && let Err(error) = self.api.check_route(&self.caller)
+        {
+            // The same for a name that the tenant has lost.
+            outbox.take();
+            return Err(error);
+        }
+        self.count_events(outbox.events_count() - events, begun);
+        self.tell_hub()
+    }
+
+    /// A step has sent so many events. It has `begun` at that time if it is one of the sample.
+    fn count_events(&mut self, events: usize, begun: Option<Instant>) {
+        if events == 0 {
+            return;
+        }
+        self.steps = self.steps.wrapping_add(1);
+        METRICS.watches.events.inc_by(events as u64);
+        if let Some(begun) = begun {
+            let seconds = begun.elapsed().as_secs_f64();
+            METRICS.watches.event_steps.observe(seconds);
+            METRICS.watches.event_steps_per_event.observe(seconds / events as f64);
+        }
+    }
+
+    /// Ends the watchers that are no longer permitted. A change of permissions is published before later events are
+    /// queued, so this check sees it before the stream sends them.
+    fn check_permissions(&mut self, outbox: &mut Outbox) {
+        let context = self.api.watch_context();
+        self.stream.set_term(context.term);
+        if context.auth != self.context.auth {
+            let rights = self.api.watch_rights_again(&self.principal);
+            let reader = self.subscription.reader();
+            self.stream.check_permissions(&rights, reader, outbox);
+        }
+        self.context = context;
+    }
+
+    fn poll_tick(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        let Some(tick_ms) = self.stream.next_tick_ms() else { return Poll::Pending };
+        let due = (self.opened + Duration::from_millis(tick_ms)).into();
+        let timer = self.timer.get_or_insert_with(|| Box::pin(tokio::time::sleep_until(due)));
+        if timer.deadline() != due {
+            timer.as_mut().reset(due);
+        }
+        ready!(timer.as_mut().poll(context));
+        let begun = Instant::now();
+        self.stream.tick(elapsed_ms(self.opened));
+        METRICS.watches.progress_steps.observe(begun.elapsed().as_secs_f64());
+        Poll::Ready(())
+    }
+
+    fn tell_hub(&mut self) -> Result<()> {
+        self.subscription.set_watches(self.stream.watcher_count());
+        for input in self.stream.take_hub_inputs() {
+            self.subscription.send(input)?;
+        }
+        Ok(())
+    }
+}
+
+impl Drop for AuthorizedWatch {
+    fn drop(&mut self) {
+        for input in self.stream.close() {
+            // A core thread that is gone has no hub either.
+            let _ = self.subscription.send(input);
+        }
+    }
+}
+
+fn elapsed_ms(since: Instant) -> u64 {
+    u64::try_from(since.elapsed().as_millis()).expect("runs for less than 2^64 ms")
+}
+
+/// The interval and up to a tenth more, so that streams that were opened together do not send at the same time.
+fn progress_period_ms(interval: Duration, stream: StreamId) -> u64 {
+    // Spreads consecutive numbers over 0..1024: Fibonacci hashing.
+    let spread = stream.0.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 54;
+    let interval_ms = u64::try_from(interval.as_millis()).unwrap_or(u64::MAX);
+    interval_ms.saturating_add(interval_ms / 10 * spread / 1024)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn streams_speak_at_different_times_but_at_most_a_tenth_late() {
+        let period = |stream| progress_period_ms(Duration::from_secs(600), StreamId(stream));
+        let periods: Vec<u64> = (1..=100).map(period).collect();
+        assert!(periods.iter().all(|period| (600_000..=660_000).contains(period)), "{periods:?}");
+        let distinct: std::collections::BTreeSet<&u64> = periods.iter().collect();
+        assert!(distinct.len() > 90, "{} of 100 differ", distinct.len());
+    }
+}

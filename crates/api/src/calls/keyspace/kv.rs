@@ -1,0 +1,238 @@
+//! Reads and writes of keys.
+
+use bytes::Bytes;
+use config::Limits;
+use metastore_proto::etcdserverpb::request_op::Request;
+use metastore_proto::etcdserverpb::{
+    CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest,
+};
+use node::messages::Query;
+use prost::Message;
+use state::command::keyspace::DeleteInSteps;
+use state::command::{Compact, DeleteRange, Operation, Principal, Replay};
+use state::outcome::{DeleteOutcome, Outcome, PutOutcome, RangeOutcome, TxnOutcome, TxnResponse};
+use telemetry::metrics::METRICS;
+
+use super::list_pace::{ListCost, has_scan};
+use super::validate::{self, TXN_OPS_FACTOR, TxnKind, TxnOpsMax};
+use crate::caller::RequestNotes;
+use crate::{Api, Caller, EtcdError, List, Reply, Result, mismatched};
+
+/// A tenant deletes more keys in steps of this many, which take a few milliseconds each.
+const DELETED_KEYS_PER_STEP: u32 = 4096;
+
+/// Counts a transaction and its steps, as etcd does.
+fn count(outcome: &TxnOutcome) {
+    METRICS.requests.txns.inc();
+    for response in &outcome.responses {
+        match response {
+            TxnResponse::Range(_) => METRICS.requests.ranges.inc(),
+            TxnResponse::Put(_) => METRICS.requests.puts.inc(),
+            TxnResponse::DeleteRange(_) => METRICS.requests.deletes.inc(),
+            TxnResponse::Txn(inner) => count(inner),
+        }
+    }
+}
+
+impl Api {
+    /// Reads the keys of a range.
+    ///
+    /// # Errors
+    /// See [`EtcdError`]. This is the same for all calls.
+    pub async fn range(
+        &self,
+        caller: &Caller,
+        request: RangeRequest,
+    ) -> Result<Reply<RangeOutcome>> {
+        caller.notes.set_range(&request.key, &request.range_end);
+        let range = validate::range(request)?;
+        if !range.serializable {
+            self.read_barrier(caller).await?;
+        }
+        let range = self.authorize(caller, range).await?;
+        let outcome = self.read(caller, &range).await?;
+        self.recheck_permission(&range)?;
+        METRICS.requests.ranges.inc();
+        // The header has the revision of the store, even if the request reads an older one.
+        Ok(Reply { header: self.store.header_of_read(outcome.revision), outcome })
+    }
+
+    /// Reads the keys of a range step by step, in constant memory.
+    pub async fn range_stream(&self, caller: &Caller, request: RangeRequest) -> Result<List> {
+        let range = validate::range_stream(request)?;
+        if !range.serializable {
+            self.read_barrier(caller).await?;
+        }
+        let range = self.authorize(caller, range).await?;
+        let list = self.list(caller, &range).await?;
+        // From here on the list shows one view of the data.
+        self.recheck_permission(&range)?;
+        Ok(list)
+    }
+
+    pub async fn put(&self, caller: &Caller, request: PutRequest) -> Result<Reply<PutOutcome>> {
+        caller.notes.set_range(&request.key, &Bytes::new());
+        let request_bytes = request.encoded_len();
+        let operation = || validate::put(request.clone()).map(Operation::Put);
+        self.check_quota(caller, validate::put_cost(&request), operation).await?;
+        let put = Operation::Put(validate::put(request)?);
+        let Reply { header, outcome } = self.propose(caller, put, request_bytes).await?;
+        let Outcome::Put(outcome) = outcome else { mismatched(&outcome) };
+        METRICS.requests.puts.inc();
+        Ok(Reply { header: header.at(outcome.revision), outcome })
+    }
+
+    pub async fn delete_range(
+        &self,
+        caller: &Caller,
+        request: DeleteRangeRequest,
+    ) -> Result<Reply<DeleteOutcome>> {
+        caller.notes.set_range(&request.key, &request.range_end);
+        let request_bytes = request.encoded_len();
+        let delete = validate::delete_range(request)?;
+        let Reply { header, outcome } = match self.is_deleted_in_steps(&delete) {
+            true => Box::pin(self.delete_in_steps(caller, delete, request_bytes)).await?,
+            false => self.propose(caller, Operation::DeleteRange(delete), request_bytes).await?,
+        };
+        let Outcome::DeleteRange(outcome) = outcome else { mismatched(&outcome) };
+        METRICS.requests.deletes.inc();
+        Ok(Reply { header: header.at(outcome.revision), outcome })
+    }
+
+    fn is_deleted_in_steps(&self, delete: &DeleteRange) -> bool {
+        self.tenancy.is_some()
+            && self.store.count_keys(&delete.keys()) > DELETED_KEYS_PER_STEP.into()
+    }
+
+    /// Only the client limits how long this takes.
+    async fn delete_in_steps(
+        &self,
+        caller: &Caller,
+        delete: DeleteRange,
+        request_bytes: usize,
+    ) -> Result<Reply<Outcome>> {
+        let DeleteRange { key, range_end, prev_kv } = delete;
+        let delete =
+            DeleteInSteps { key, range_end, keys_per_step: DELETED_KEYS_PER_STEP, prev_kv };
+        let caller = Caller { awaits_late_outcome: true, ..caller.clone() };
+        self.propose(&caller, Operation::DeleteInSteps(delete), request_bytes).await
+    }
+
+    /// Evaluates the conditions, then executes one of two lists of operations.
+    pub async fn txn(&self, caller: &Caller, request: TxnRequest) -> Result<Reply<TxnOutcome>> {
+        self.txn_with_limit(caller, request, self.txn_ops_max(caller)).await
+    }
+
+    /// No valid request has more operations, conditions or keys. Adapters count them before they decode a large request.
+    pub fn request_fields_max(&self, caller: &Caller) -> usize {
+        // Conditions and the branches that are not executed do not count for the limit on operations.
+        self.txn_ops_max(caller)
+            .total
+            .saturating_mul(TXN_OPS_FACTOR)
+            .max(2 * self.config().limits.batch_keys)
+    }
+
+    fn txn_ops_max(&self, caller: &Caller) -> TxnOpsMax {
+        match caller.replay_revision {
+            // The end of a lease, for example, may delete many keys at one revision.
+            Some(_) if self.store.is_following() && self.is_authenticated(caller) => {
+                usize::MAX.into()
+            }
+            _ => {
+                let Limits { txn_ops: list, txn_total_ops, .. } = self.config().limits;
+                txn_total_ops.map_or(list.into(), |total| TxnOpsMax { list, total: total.get() })
+            }
+        }
+    }
+
+    /// Whether the caller is a user, or there are no users.
+    fn is_authenticated(&self, caller: &Caller) -> bool {
+        !self.is_auth_enabled()
+            || matches!(self.identify_now(caller), Ok(Principal::Client(Some(_))))
+    }
+
+    /// Like [`Api::txn`], with another limit.
+    pub(crate) async fn txn_with_limit(
+        &self,
+        caller: &Caller,
+        request: TxnRequest,
+        ops_max: TxnOpsMax,
+    ) -> Result<Reply<TxnOutcome>> {
+        note_first_range(&request, &caller.notes);
+        let request_bytes = request.encoded_len();
+        let _memory = caller.memory().hold(validate::txn_memory_bytes(&request) as u64)?;
+        let operation = || validate::txn(request.clone(), ops_max).map(Operation::Txn);
+        self.check_quota(caller, validate::txn_cost(&request), operation).await?;
+        let txn = validate::txn(request, ops_max).inspect_err(|error| {
+            if *error == EtcdError::TooManyOps {
+                METRICS.refused("txn_ops");
+            }
+        })?;
+        let (kind, has_scan) = (validate::txn_kind(&txn), has_scan(&txn));
+        if kind != TxnKind::Writes {
+            let timer = METRICS.requests.read_only_txn_times.start();
+            if kind == TxnKind::Reads {
+                self.read_barrier(caller).await?;
+            }
+            let txn = self.authorize(caller, txn).await?;
+            let outcome = self.read_txn(&txn).await?;
+            self.recheck_permission(&txn)?;
+            self.pause_after(caller, txn.principal(), ListCost::of_txn(&outcome, has_scan)).await?;
+            count(&outcome);
+            timer.succeeded();
+            return Ok(Reply { header: self.header().at(outcome.revision), outcome });
+        }
+        let operation = match caller.replay_revision {
+            // Members of older releases cannot read a replay. Only a cluster that follows another one has none
+            // of them.
+            Some(_) if !self.store.is_following() => return Err(EtcdError::NotFollowing),
+            Some(revision) => Operation::Replay(Replay { revision, txn: Some(txn) }),
+            None => Operation::Txn(txn),
+        };
+        let timer = METRICS.requests.txn_times.start();
+        let (header, outcome) = match self.propose(caller, operation, request_bytes).await? {
+            Reply { header, outcome: Outcome::Txn(outcome) } => (header, outcome),
+            Reply { outcome, .. } => mismatched(&outcome),
+        };
+        count(&outcome);
+        timer.succeeded();
+        let cost = ListCost::of_txn(&outcome, has_scan);
+        if cost.is_paced()
+            && let Ok(principal) = self.identify_now(caller)
+        {
+            // It was executed, so the client gets the answer even if there is no memory for a pause.
+            let _ = self.pause_after(caller, &principal, cost).await;
+        }
+        Ok(Reply { header: header.at(outcome.revision), outcome })
+    }
+
+    /// Makes revisions below this one unreadable, and removes their data.
+    pub async fn compact(&self, caller: &Caller, request: CompactionRequest) -> Result<Reply<()>> {
+        let request_bytes = request.encoded_len();
+        let CompactionRequest { revision, physical } = request;
+        let compact = Operation::Compact(Compact { revision });
+        let compacted = self.propose(caller, compact, request_bytes).await;
+        // Even if the revision is already compacted, the call waits until the data is removed, and
+        // then fails.
+        if physical && matches!(compacted, Ok(_) | Err(EtcdError::Compacted)) {
+            self.store.query(self.authorize(caller, Query::AwaitSweep).await?).await?;
+        }
+        Ok(Reply { header: compacted?.header, outcome: () })
+    }
+}
+
+/// Notes the first key of a transaction for the log of slow requests: that of its first comparison, or of its first step.
+fn note_first_range(txn: &TxnRequest, notes: &RequestNotes) {
+    if let Some(compare) = txn.compare.first() {
+        return notes.set_range(&compare.key, &compare.range_end);
+    }
+    match txn.success.first().and_then(|op| op.request.as_ref()) {
+        Some(Request::RequestRange(range)) => notes.set_range(&range.key, &range.range_end),
+        Some(Request::RequestPut(put)) => notes.set_range(&put.key, &Bytes::new()),
+        Some(Request::RequestDeleteRange(delete)) => {
+            notes.set_range(&delete.key, &delete.range_end)
+        }
+        Some(Request::RequestTxn(txn)) => note_first_range(txn, notes),
+        None => {}
+    }
+}

@@ -1,0 +1,161 @@
+//! A long list of keys, step by step, from one view of the data.
+
+use std::vec::IntoIter;
+
+use admission::{Pool, Reservation, memory};
+use bytes::Bytes;
+use member::handle::Header;
+use state::command::Range;
+use state::mvcc::range::{RangeChunk, RangeCursor, in_key_order};
+use state::outcome::RangeOutcome;
+
+use super::list_pace::{ListCost, ListPace};
+use crate::access::authorize::Authorized;
+use crate::limits::memory_budget::no_memory;
+use crate::{Api, Caller, EtcdError, Result};
+
+/// Lists with up to this many bytes of key-values are encoded at once.
+pub const WHOLE_LIST_BYTES: usize = 512 << 10;
+
+/// Bytes of a list that is served although memory is scarce.
+const SCARCE_LIST_BYTES_MAX: u64 = 64 << 10;
+
+pub struct List {
+    header: Header,
+    source: Source,
+    threads: Pool,
+    pace: Option<ListPace>,
+}
+
+/// Where the keys come from.
+enum Source {
+    /// From the index, in its order. `None` while a step runs, and after a step that was abandoned.
+    Cursor(Option<Box<RangeCursor>>),
+    /// From an answer that had to be sorted as a whole.
+    Sorted { kvs: IntoIter<Bytes>, totals: RangeOutcome, _memory: Reservation },
+}
+
+impl Api {
+    /// Holds the memory of a list until it has been sent. A small one is encoded at once, and then belongs to the memory of its
+    /// request: a client that reads a large one slowly must not keep others from small ones.
+    ///
+    /// # Errors
+    /// Memory is scarce, or other clients read their lists too slowly.
+    pub fn hold_list(&self, list: &RangeOutcome) -> Result<Option<Reservation>> {
+        let is_large = list.kvs.iter().map(Bytes::len).sum::<usize>() > WHOLE_LIST_BYTES;
+        let bytes = self.list_bytes(&list.kvs);
+        if is_large {
+            self.hold_list_bytes(bytes).map(Some)
+        } else {
+            check_memory(bytes).map(|()| None)
+        }
+    }
+
+    pub(crate) fn hold_list_bytes(&self, bytes: u64) -> Result<Reservation> {
+        check_memory(bytes)?;
+        self.hold_answer(bytes)
+    }
+
+    /// The memory that a list takes. With an engine that keeps all values in memory, that is only a pointer to each.
+    pub(crate) fn list_bytes(&self, kvs: &[Bytes]) -> u64 {
+        let copies = match self.store.keeps_values_resident() {
+            true => 0,
+            false => kvs.iter().map(Bytes::len).sum(),
+        };
+        (size_of_val(kvs) + copies) as u64
+    }
+
+    /// Holds the memory of a large answer, which has copies of all values, until it has been sent.
+    ///
+    /// # Errors
+    /// Other clients read their answers too slowly.
+    pub fn hold_answer(&self, bytes: u64) -> Result<Reservation> {
+        let lists =
+            self.tenancy.as_ref().map_or(&self.admission.lists, |tenancy| &tenancy.account.lists);
+        lists.overdraw(bytes).ok_or_else(no_memory)
+    }
+
+    /// Begins a list.
+    pub(crate) async fn list(&self, caller: &Caller, request: &Authorized<Range>) -> Result<List> {
+        if !in_key_order(request.request()) {
+            let mut totals = self.read(caller, request).await?;
+            let memory = self.hold_list_bytes(self.list_bytes(&totals.kvs))?;
+            let kvs = std::mem::take(&mut totals.kvs).into_iter();
+            let source = Source::Sorted { kvs, totals, _memory: memory };
+            let threads = self.readers.clone();
+            return Ok(List { header: self.header(), source, threads, pace: None });
+        }
+        let cursor = RangeCursor::open(self.store.reader(request), request.request().clone())?;
+        Ok(self.list_from(caller, cursor, request))
+    }
+
+    pub(crate) fn list_from(
+        &self,
+        caller: &Caller,
+        cursor: RangeCursor,
+        request: &Authorized<Range>,
+    ) -> List {
+        let (source, pace) =
+            (Source::Cursor(Some(Box::new(cursor))), self.list_pace(caller, request.principal()));
+        List { header: self.header(), source, threads: self.readers.clone(), pace }
+    }
+}
+
+impl List {
+    /// The header of the answer; its revision comes with the last chunk.
+    pub fn header(&self) -> Header {
+        self.header
+    }
+
+    /// About `bytes_max` bytes more, or fewer; the last chunk has the totals.
+    ///
+    /// # Errors
+    /// The storage failed.
+    pub async fn next(&mut self, bytes_max: usize) -> Result<RangeChunk> {
+        let place = match &mut self.source {
+            Source::Cursor(cursor) => cursor,
+            Source::Sorted { kvs, totals, .. } => return Ok(next_sorted(kvs, totals, bytes_max)),
+        };
+        let Some(mut cursor) = place.take() else { return Err(EtcdError::StorageFailed) };
+        let (cursor, chunk) = if cursor.has_short_steps() {
+            let chunk = cursor.next(bytes_max);
+            (cursor, chunk)
+        } else {
+            let step = move |_| {
+                let chunk = cursor.next(bytes_max);
+                (cursor, chunk)
+            };
+            self.threads.run(step).await?
+        };
+        let chunk = chunk?;
+        if let Some(pace) = &self.pace {
+            pace.pause_after(ListCost::of_kvs(&chunk.kvs)).await?;
+        }
+        *place = Some(cursor);
+        Ok(chunk)
+    }
+}
+
+/// Refuses a large list while the memory of the process is scarce.
+fn check_memory(list_bytes: u64) -> Result<()> {
+    if list_bytes > SCARCE_LIST_BYTES_MAX && memory::is_scarce() {
+        return Err(no_memory());
+    }
+    Ok(())
+}
+
+fn next_sorted(
+    kvs: &mut IntoIter<Bytes>,
+    totals: &mut RangeOutcome,
+    bytes_max: usize,
+) -> RangeChunk {
+    let mut chunk = RangeChunk::default();
+    let mut bytes = 0;
+    while bytes < bytes_max {
+        let Some(kv) = kvs.next() else { break };
+        bytes += kv.len();
+        chunk.kvs.push(kv);
+    }
+    chunk.end = (kvs.len() == 0).then(|| std::mem::take(totals));
+    chunk
+}

@@ -1,0 +1,258 @@
+//! A copy of the member's data, with its checksum at the end.
+//!
+//! ```text
+//! etcd's database ─┬▶ parts of 32 KiB ─▶ SHA-256 ─▶ adapter ─▶ client
+//! or checkpoint    ┘   65536, 32768, 0    0          remaining_bytes
+//! ```
+//!
+//! Tools append all parts to a file and take it for whole if its size is a multiple of 512, which that of
+//! both formats is, plus the 32 bytes of the checksum. While the client takes some parts the next are read on
+//! a thread for scans; a client that reads nothing keeps no thread.
+//!
+//! etcd's format needs a first pass that computes the layout of the file (*measuring*).
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use admission::{DutyCycle, Pool, Running};
+use bytes::{Bytes, BytesMut};
+use config::SnapshotFormat;
+use sha2::{Digest, Sha256};
+use state::ClusterId;
+use state::checkpoint::CheckpointWriter;
+use state::engine::{EngineError, EngineView};
+use state::view::ReadBudget;
+use storage::etcd::EtcdImage;
+use telemetry::metrics::METRICS;
+
+use crate::{EtcdError, Result};
+
+/// Bytes of data in one message of a snapshot; etcd's number.
+const SNAPSHOT_MESSAGE_BYTES: usize = 32 << 10;
+
+/// Bytes of a snapshot that are read at a time, while the client takes those before: hides the time of a
+/// hand-over between threads.
+const SNAPSHOT_STEP_BYTES: usize = 512 << 10;
+
+/// The longest time of one step of measuring a snapshot that counts as work. More is waiting for the disk or a processor.
+const SNAPSHOT_STEP_TIME_MAX: Duration = Duration::from_millis(1);
+
+/// Clients tell a snapshot with a checksum by its size: the data is a multiple of this, and the 32
+/// bytes of the checksum follow.
+const SNAPSHOT_BLOCK_BYTES: u64 = 512;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SnapshotPart {
+    /// The bytes: data, or in the last part its checksum.
+    pub bytes: Bytes,
+    /// Bytes of data after this part.
+    pub remaining_bytes: u64,
+}
+
+/// A snapshot that is being read.
+pub struct SnapshotReader {
+    threads: Pool,
+    /// The chunks that are being read; `None` once the last ones are.
+    step: Option<Running<Result<Step, EngineError>>>,
+    /// Read and in no part yet.
+    chunks: VecDeque<Bytes>,
+    /// `None` once the data has ended.
+    cutter: Option<Cutter>,
+    begun: Instant,
+}
+
+/// What one step has read.
+struct Step {
+    chunks: VecDeque<Bytes>,
+    /// `None` at the end.
+    rest: Option<Content>,
+}
+
+impl SnapshotReader {
+    pub(crate) async fn open(
+        view: Arc<dyn EngineView>,
+        cluster: ClusterId,
+        format: SnapshotFormat,
+        threads: Pool,
+        duty_cycle: DutyCycle,
+    ) -> Result<SnapshotReader> {
+        let begun = Instant::now();
+        let open = move |budget| -> Result<(u64, Content), EngineError> {
+            match format {
+                SnapshotFormat::Etcd => {
+                    let pause = pause_between_steps(duty_cycle, budget);
+                    let mut image = EtcdImage::in_steps(view, pause)?;
+                    Ok((image.total_bytes(), Box::new(move || image.next_chunk())))
+                }
+                SnapshotFormat::MetaStore => {
+                    let mut checkpoint = CheckpointWriter::new(view, cluster)?;
+                    Ok((checkpoint.total_bytes(), Box::new(move || checkpoint.next_chunk())))
+                }
+            }
+        };
+        let (total_bytes, content) = threads.run(open).await??;
+        let cutter = Some(Cutter::new(total_bytes));
+        let step = Some(threads.start(|_| read_step(content)));
+        Ok(SnapshotReader { threads, step, chunks: VecDeque::new(), cutter, begun })
+    }
+
+    /// The next part; none after the checksum.
+    ///
+    /// # Errors
+    /// The storage failed: the copy is not whole.
+    pub async fn next(&mut self) -> Result<Option<SnapshotPart>> {
+        while let Some(cutter) = &mut self.cutter {
+            if let Some(part) = cutter.cut(&mut self.chunks) {
+                return Ok(Some(part));
+            }
+            let Some(step) = &mut self.step else {
+                METRICS.maintenance.snapshots.observe(self.begun.elapsed().as_secs_f64());
+                return self.cutter.take().map(Cutter::finish).transpose().map_err(log_read_error);
+            };
+            let step = step.finish().await;
+            self.step = None;
+            let Step { chunks, rest } = step?.map_err(log_read_error)?;
+            self.chunks = chunks;
+            self.step = rest.map(|content| self.threads.start(|_| read_step(content)));
+        }
+        Ok(None)
+    }
+}
+
+/// What runs between the steps of measuring etcd's format. It pauses if other requests have arrived, and fails if the client has left.
+fn pause_between_steps(
+    mut duty_cycle: DutyCycle,
+    budget: Arc<ReadBudget>,
+) -> impl FnMut() -> Result<(), EngineError> {
+    let mut resumed = Instant::now();
+    move || {
+        std::thread::sleep(duty_cycle.pause_after(resumed.elapsed().min(SNAPSHOT_STEP_TIME_MAX)));
+        resumed = Instant::now();
+        budget.check()
+    }
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "for `map_err`")]
+fn log_read_error(error: EngineError) -> EtcdError {
+    let error: &dyn std::error::Error = &error;
+    tracing::error!(error, "failed to read a snapshot for a client");
+    EtcdError::SnapshotCut
+}
+
+/// Returns the next chunk of the data, in either format.
+type Content = Box<dyn FnMut() -> Result<Option<Bytes>, EngineError> + Send>;
+
+fn read_step(mut content: Content) -> Result<Step, EngineError> {
+    let (mut chunks, mut bytes) = (VecDeque::new(), 0);
+    while bytes < SNAPSHOT_STEP_BYTES {
+        let Some(chunk) = content()? else { return Ok(Step { chunks, rest: None }) };
+        bytes += chunk.len();
+        chunks.push_back(chunk);
+    }
+    Ok(Step { chunks, rest: Some(content) })
+}
+
+/// Cuts the data into parts, and hashes each just before it is sent: then its bytes come into the cache of one processor only.
+struct Cutter {
+    /// Bytes that are in no part yet.
+    remaining_bytes: u64,
+    /// The beginning of a part that spans chunks. Only such parts are copied.
+    buffer: BytesMut,
+    digest: Sha256,
+}
+
+impl Cutter {
+    fn new(total_bytes: u64) -> Cutter {
+        assert!(
+            total_bytes.is_multiple_of(SNAPSHOT_BLOCK_BYTES),
+            "a snapshot of {total_bytes} bytes hides the checksum behind it"
+        );
+        Cutter { remaining_bytes: total_bytes, buffer: BytesMut::new(), digest: Sha256::new() }
+    }
+
+    /// Takes the next part from the chunks; `None` if they end before it.
+    fn cut(&mut self, chunks: &mut VecDeque<Bytes>) -> Option<SnapshotPart> {
+        let remaining_bytes = usize::try_from(self.remaining_bytes).unwrap_or(usize::MAX);
+        let part_bytes = remaining_bytes.min(SNAPSHOT_MESSAGE_BYTES);
+        loop {
+            chunks.retain(|chunk| !chunk.is_empty());
+            let chunk = chunks.front_mut()?;
+            assert!(part_bytes > 0, "a snapshot knows how long it is");
+            let piece = chunk.split_to(chunk.len().min(part_bytes - self.buffer.len()));
+            if piece.len() == part_bytes {
+                return Some(self.part(piece));
+            }
+            self.buffer.reserve(part_bytes - self.buffer.len());
+            self.buffer.extend_from_slice(&piece);
+            if self.buffer.len() == part_bytes {
+                let bytes = self.buffer.split().freeze();
+                return Some(self.part(bytes));
+            }
+        }
+    }
+
+    fn part(&mut self, bytes: Bytes) -> SnapshotPart {
+        self.digest.update(&bytes);
+        self.remaining_bytes -= bytes.len() as u64;
+        SnapshotPart { bytes, remaining_bytes: self.remaining_bytes }
+    }
+
+    /// The checksum: only if the data is whole.
+    fn finish(self) -> Result<SnapshotPart, EngineError> {
+        if self.remaining_bytes > 0 {
+            return Err(EngineError::Interrupted);
+        }
+        let bytes = Bytes::copy_from_slice(&self.digest.finalize());
+        Ok(SnapshotPart { bytes, remaining_bytes: 0 })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_data_is_followed_by_its_checksum() {
+        let data = [(1, 70_000), (2, 3), (3, 0), (4, 653)].map(|(byte, len)| vec![byte; len]);
+        let whole = data.concat();
+        let total_bytes = whole.len() as u64;
+        let mut cutter = Cutter::new(total_bytes);
+        let mut sent = Vec::new();
+        for chunk in data {
+            let mut chunks = VecDeque::from([chunk.into()]);
+            while let Some(part) = cutter.cut(&mut chunks) {
+                sent.extend_from_slice(&part.bytes);
+                assert!(part.bytes.len() <= 32_768, "a part of {} bytes", part.bytes.len());
+                assert_eq!(part.remaining_bytes, total_bytes - sent.len() as u64);
+            }
+        }
+        assert_eq!(sent, whole);
+        let checksum = cutter.finish().expect("the data is whole");
+        assert_eq!(checksum.remaining_bytes, 0);
+        assert_eq!(checksum.bytes[..], Sha256::digest(&sent)[..]);
+    }
+
+    #[test]
+    fn a_copy_that_ends_early_never_looks_whole() {
+        let mut cutter = Cutter::new(70_144);
+        let mut chunks = VecDeque::from([vec![1; 70_143].into()]);
+        while cutter.cut(&mut chunks).is_some() {}
+        cutter.finish().expect_err("a byte is missing");
+    }
+
+    #[test]
+    fn measuring_pauses_for_other_requests_and_ends_when_its_client_leaves() {
+        let (busy, budget) = (admission::Busy::default(), Arc::new(ReadBudget::until_cancelled()));
+        let mut between_steps = pause_between_steps(busy.duty_cycle(), Arc::clone(&budget));
+        let begun = Instant::now();
+        while begun.elapsed() < SNAPSHOT_STEP_TIME_MAX {
+            busy.note();
+        }
+        busy.note();
+        between_steps().expect("the client waits");
+        assert!(begun.elapsed() >= 4 * SNAPSHOT_STEP_TIME_MAX);
+        budget.cancel();
+        between_steps().expect_err("the client has left");
+    }
+}

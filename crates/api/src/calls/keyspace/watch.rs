@@ -1,0 +1,100 @@
+//! Subscribes watch streams to the hub, and checks what they may watch.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use member::requests::watch_queue::WatchQueue;
+use state::command::Principal;
+use state::watch::{ReadPermission, StreamId};
+use state::{KeyRange, Term};
+
+use crate::access::permissions::RequiresPermission as _;
+use crate::access::subscription::HubSubscription;
+use crate::{Api, AuthState, Caller, EtcdError, Result};
+
+impl Api {
+    /// Opens a watch stream whose events arrive in `queue`.
+    ///
+    /// # Errors
+    /// The member is stopping.
+    pub(crate) fn open_watch(&self, queue: Arc<WatchQueue>) -> Result<HubSubscription> {
+        let stream = StreamId(self.last_stream.fetch_add(1, Ordering::Relaxed) + 1);
+        let tenant = self.tenancy.as_ref().map(|tenancy| Arc::clone(&tenancy.account));
+        self.store.subscribe(stream, queue, Arc::clone(&self.watches), tenant)
+    }
+
+    /// Waits until this member knows the token of `caller`, which another member may have issued a moment ago. An invalid
+    /// token fails only the watchers.
+    ///
+    /// # Errors
+    /// There is no leader to ask.
+    pub async fn prepare_watch(&self, caller: &Caller) -> Result<()> {
+        match self.identify(caller).await {
+            Ok(_) | Err(EtcdError::InvalidAuthToken) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// The permissions of `caller` for new watchers.
+    pub(crate) fn watch_rights<'a>(&'a self, caller: &'a Caller) -> WatchRights<'a> {
+        WatchRights { api: self, principal: self.identify_now(caller), creator: Some(caller) }
+    }
+
+    /// The permissions of a client after users or roles have changed. `principal` was identified before that.
+    pub(crate) fn watch_rights_again(&self, principal: &Principal) -> WatchRights<'_> {
+        let principal = self.store.published().tables.auth.identify_again(principal);
+        WatchRights { api: self, principal: principal.map_err(EtcdError::from), creator: None }
+    }
+
+    /// The term for the headers of watch responses, and the state of authentication on which they depend.
+    pub(crate) fn watch_context(&self) -> WatchContext {
+        let cluster_term =
+            self.tenancy.as_ref().map(|_| self.store.inspect_cluster(|cluster| cluster.term));
+        self.store.inspect(|published| WatchContext {
+            term: cluster_term.unwrap_or(published.term),
+            auth: AuthState::of(&published.tables.auth),
+        })
+    }
+}
+
+/// See [`Api::watch_context`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct WatchContext {
+    pub(crate) term: Term,
+    pub(crate) auth: AuthState,
+}
+
+/// See [`Api::watch_rights`].
+pub(crate) struct WatchRights<'a> {
+    api: &'a Api,
+    /// The user, or why the client could not be identified.
+    pub(crate) principal: Result<Principal>,
+    /// The caller that creates a watcher, for the audit log. `None` if existing watchers are checked again.
+    creator: Option<&'a Caller>,
+}
+
+impl ReadPermission for WatchRights<'_> {
+    fn check(&self, range: &KeyRange) -> Result<(), String> {
+        self.authorize(range).map_err(|error| {
+            let (code, text) = error.row();
+            format!("rpc error: code = {code:?} desc = {text}")
+        })
+    }
+}
+
+impl WatchRights<'_> {
+    fn authorize(&self, range: &KeyRange) -> Result<()> {
+        if self.creator.is_some() {
+            self.api.check_audit(|| range.action())?;
+            self.api.check_rate(self.principal.as_ref().unwrap_or(&Principal::Client(None)))?;
+        }
+        let authorize = |principal| self.api.authorize_principal(principal, range.clone());
+        let authorized = self.principal.clone().and_then(authorize);
+        let authorized = authorized.map(|_| self.api.header().revision);
+        if let Some(caller) = self.creator {
+            let principal = self.principal.as_ref().ok();
+            self.api.audit_request(caller, principal, || range.action(), authorized);
+        }
+        authorized.map(drop)
+    }
+}

@@ -1,0 +1,249 @@
+//! Charges requests and responses to the budgets of their connection.
+//!
+//! ```text
+//! request ─▶ take ─▶ charge(bytes) … ─┬─ fits ──▶ handled, sent ─▶ dropped: the bytes are free again
+//!                                     └─ full ──▶ "too many requests"
+//! ```
+
+use std::sync::Arc;
+
+use admission::{Admission, Budget, Client, Reservation, Shares, TenantAccount};
+use telemetry::metrics::METRICS;
+
+use crate::error::{EtcdError, Result};
+
+/// Bytes of headers that honest clients need: the longest token, and some more.
+pub const USUAL_HEADER_BYTES: u32 = 10 << 10;
+
+/// Charged for each request on top of its own bytes: about what its stream, its task and its answer take.
+const REQUEST_OVERHEAD_BYTES: u64 = 4 << 10;
+
+/// Each connection may use so much for health checks and keep-alives when its other requests are rejected, whatever others do: four
+/// streams, and the headers with a long token.
+const LIVENESS_BYTES_MAX: u64 = 4 * REQUEST_OVERHEAD_BYTES + USUAL_HEADER_BYTES as u64;
+
+/// A response of up to so many bytes is sent even above the budget.
+const SMALL_RESPONSE_BYTES_MAX: u64 = 16 << 10;
+
+/// The accounts of one connection. Clones share them.
+#[derive(Clone, Debug)]
+pub struct MemoryBudget(Arc<Accounts>);
+
+#[derive(Debug)]
+struct Accounts {
+    admission: Arc<Admission>,
+    client: Arc<Client>,
+    requests: Budget,
+    liveness: Budget,
+}
+
+/// The memory of one request, released when dropped.
+#[derive(Debug)]
+pub struct MemoryReservation {
+    requests: Reservation,
+    /// With [`MemoryPriority::Liveness`]: what has not fitted into `requests`.
+    liveness: Option<Reservation>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MemoryPriority {
+    Normal,
+    /// A health check or a stream of keep-alives. It gets a little memory even if the budget for requests is used up.
+    Liveness,
+}
+
+impl MemoryPriority {
+    /// The priority of a request with this path.
+    pub fn of_path(path: &str) -> MemoryPriority {
+        match path {
+            "/grpc.health.v1.Health/Check" | "/etcdserverpb.Lease/LeaseKeepAlive" => {
+                MemoryPriority::Liveness
+            }
+            _ => MemoryPriority::Normal,
+        }
+    }
+}
+
+/// The only connection of a member with default flags.
+impl Default for MemoryBudget {
+    fn default() -> MemoryBudget {
+        let config = config::Config::from_flags(&[]).expect("the defaults are valid").config;
+        let admission = Arc::new(Admission::new(Shares::new(&config.limits)));
+        MemoryBudget::new(&admission, admission.clients.at(0, None))
+    }
+}
+
+impl MemoryBudget {
+    /// The accounts of a new connection of this client.
+    pub fn new(admission: &Arc<Admission>, client: Arc<Client>) -> MemoryBudget {
+        MemoryBudget(Arc::new(Accounts {
+            admission: Arc::clone(admission),
+            requests: client.requests.child_up_to(admission.shares.connection_requests),
+            liveness: Budget::new(LIVENESS_BYTES_MAX),
+            client,
+        }))
+    }
+
+    /// The accounts that all connections of a tenant share.
+    pub fn of_tenant(admission: &Arc<Admission>, tenant: &TenantAccount) -> MemoryBudget {
+        MemoryBudget(Arc::new(Accounts {
+            admission: Arc::clone(admission),
+            requests: tenant.client.requests.clone(),
+            liveness: admission.liveness.child(),
+            client: Arc::clone(&tenant.client),
+        }))
+    }
+
+    pub fn admission(&self) -> &Arc<Admission> {
+        &self.0.admission
+    }
+
+    pub fn client(&self) -> &Arc<Client> {
+        &self.0.client
+    }
+
+    /// Takes what any request needs; its bytes are charged as they arrive.
+    ///
+    /// # Errors
+    /// [`EtcdError::TooManyRequests`] if the budget is used up. This is the same for all methods.
+    pub fn take(&self) -> Result<MemoryReservation> {
+        self.take_with(MemoryPriority::Normal)
+    }
+
+    pub fn take_with(&self, priority: MemoryPriority) -> Result<MemoryReservation> {
+        self.0.admission.busy.note();
+        self.hold_with(priority, REQUEST_OVERHEAD_BYTES)
+    }
+
+    /// Takes `bytes` for a part of a request or a response.
+    pub fn hold(&self, bytes: u64) -> Result<MemoryReservation> {
+        self.hold_with(MemoryPriority::Normal, bytes)
+    }
+
+    pub fn hold_with(&self, priority: MemoryPriority, bytes: u64) -> Result<MemoryReservation> {
+        let liveness = (priority == MemoryPriority::Liveness).then(|| self.0.liveness.empty());
+        let mut reservation = MemoryReservation { requests: self.0.requests.empty(), liveness };
+        reservation.charge(bytes)?;
+        Ok(reservation)
+    }
+
+    /// Holds the bytes of a message of a stream until it has been sent.
+    pub fn hold_stream(&self, bytes: u64) -> Result<Reservation> {
+        self.0.client.streams.overdraw(bytes).ok_or_else(no_memory)
+    }
+}
+
+impl MemoryReservation {
+    /// Takes `bytes` more.
+    ///
+    /// # Errors
+    /// [`EtcdError::TooManyRequests`] if the budget is used up: the request should fail now.
+    pub fn charge(&mut self, bytes: u64) -> Result<()> {
+        let fits = self.requests.grow(bytes)
+            || self.liveness.as_mut().is_some_and(|liveness| liveness.grow(bytes));
+        fits.then_some(()).ok_or_else(no_memory)
+    }
+
+    /// Charges the bytes of a response. Thousands of small requests may be admitted before their large responses exist.
+    ///
+    /// # Errors
+    /// [`EtcdError::Timeout`], because the request may have changed data.
+    pub fn charge_answer(&mut self, bytes: u64) -> Result<()> {
+        if bytes > SMALL_RESPONSE_BYTES_MAX {
+            return self.charge(bytes).map_err(|_| EtcdError::Timeout);
+        }
+        self.requests.force(bytes);
+        Ok(())
+    }
+
+    /// Releases the bytes of the last message, and keeps the fixed overhead.
+    pub fn message_handled(&mut self) {
+        self.release(u64::MAX);
+    }
+
+    /// Releases some of the bytes that were charged, and keeps the fixed overhead.
+    pub fn release(&mut self, bytes: u64) {
+        let held = self.requests.amount() + self.liveness.as_ref().map_or(0, Reservation::amount);
+        let bytes = bytes.min(held.saturating_sub(REQUEST_OVERHEAD_BYTES));
+        let released = self.liveness.as_mut().map_or(0, |liveness| liveness.release(bytes));
+        self.requests.release(bytes - released);
+    }
+}
+
+/// Counts a rejection for a lack of memory.
+pub(crate) fn no_memory() -> EtcdError {
+    METRICS.refused("memory");
+    EtcdError::TooManyRequests
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The only connection of a member whose budget for requests has this size.
+    fn budget(bytes: u64) -> MemoryBudget {
+        let memory = MemoryBudget::default();
+        memory.admission().requests.set_max(bytes);
+        memory
+    }
+
+    #[test]
+    fn a_full_budget_rejects_and_a_response_makes_room() {
+        let memory = budget(6 * REQUEST_OVERHEAD_BYTES);
+        let (first, second) = (memory.take().expect("room"), memory.take().expect("room"));
+        assert_eq!(memory.take().expect_err("full"), EtcdError::TooManyRequests);
+        drop(first);
+        drop((second, memory.take().expect("room again")));
+        assert_eq!(memory.admission().requests.taken(), 0);
+    }
+
+    #[test]
+    fn only_small_responses_are_sent_above_the_budget() {
+        let memory = budget(6 * REQUEST_OVERHEAD_BYTES);
+        let mut request = memory.take().expect("room");
+        assert_eq!(request.charge_answer(400 << 10), Err(EtcdError::Timeout));
+        assert_eq!(request.charge_answer(SMALL_RESPONSE_BYTES_MAX), Ok(()));
+    }
+
+    #[test]
+    fn each_connection_keeps_its_leases_alive_although_its_address_has_no_memory_left() {
+        let first = budget(1 << 20);
+        let connection = || MemoryBudget::new(first.admission(), Arc::clone(first.client()));
+        let flood: Vec<_> = std::iter::from_fn(|| connection().take().ok()).collect();
+        assert!(flood.len() > 100);
+        let all = |memory: MemoryBudget| -> Vec<_> {
+            std::iter::from_fn(|| memory.take_with(MemoryPriority::Liveness).ok()).collect()
+        };
+        for mut streams in [all(connection()), all(connection())] {
+            assert_eq!(streams.len() as u64, LIVENESS_BYTES_MAX / REQUEST_OVERHEAD_BYTES);
+            for _ in 0..1000 {
+                streams[0].charge(100).expect("room for a keep-alive");
+                streams[0].message_handled();
+            }
+        }
+    }
+
+    #[test]
+    fn an_address_that_does_not_read_its_streams_leaves_room_for_others_and_for_requests() {
+        let memory = MemoryBudget::default();
+        let admission = memory.admission();
+        admission.streams.set_max(512 << 20);
+        let held: Vec<_> = (0..5000).map_while(|_| memory.hold_stream(512 << 10).ok()).collect();
+        assert_eq!(held.len(), 513, "half of all, and the message that goes beyond");
+        let other =
+            MemoryBudget::new(admission, admission.clients.at(0, Some([10, 0, 0, 7].into())));
+        let _also = [(); 10].map(|()| other.hold_stream(512 << 10).expect("there is room"));
+        memory.take().expect("requests have their own budget");
+    }
+
+    #[test]
+    fn the_messages_of_a_stream_are_charged_one_by_one() {
+        let memory = budget(4 * REQUEST_OVERHEAD_BYTES);
+        let mut stream = memory.take().expect("room");
+        for _ in 0..100 {
+            stream.charge(100).expect("room for one message");
+            stream.message_handled();
+        }
+        assert_eq!(memory.admission().requests.taken(), REQUEST_OVERHEAD_BYTES);
+    }
+}

@@ -1,0 +1,248 @@
+//! Finds the keyspace of a request, before its user.
+//!
+//! | way in | leads to |
+//! |---|---|
+//! | port, server name or common name of a tenant | that tenant |
+//! | the header `x-metastore-keyspace` | the keyspace of this name |
+//! | several that differ | [`EtcdError::KeyspaceConflict`] |
+//! | a name that a tenant has had, or an unknown one in the domain of the tenants | [`EtcdError::KeyspaceNotFound`] |
+//! | none of these | `default` |
+//!
+//! The catalog may change at any time, and this member may be behind. So each request is routed by itself, and again when it is
+//! authorized.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use admission::TenantAccount;
+use config::Url;
+use parking_lot::RwLock;
+use state::catalog::{Owner, Route, Settings};
+use state::members::Members;
+use state::view::Tables;
+use state::{FormatLevel, KeyspaceId};
+use tokio::sync::watch;
+
+use crate::caller::WayIn;
+use crate::limits::memory_budget::MemoryBudget;
+use crate::{Api, Caller, EtcdError, Result};
+
+/// The tenants that have had a request.
+pub(crate) type TenantApis = RwLock<HashMap<KeyspaceId, Arc<Api>>>;
+
+/// What only the [`Api`] of a tenant has.
+pub(crate) struct Tenancy {
+    pub(crate) name: Arc<str>,
+    pub(crate) account: Arc<TenantAccount>,
+    memory: MemoryBudget,
+}
+
+impl Api {
+    /// The calls in the keyspace of a request, which is charged to that keyspace from now on.
+    ///
+    /// # Errors
+    /// See the module. [`Api::route_when_known`] confirms an error.
+    pub fn route(self: &Arc<Api>, caller: &mut Caller) -> Result<Arc<Api>> {
+        let id = self.keyspace_of(caller)?;
+        if id == self.keyspace() {
+            return Ok(Arc::clone(self));
+        }
+        let known = self.tenants.read().get(&id).cloned();
+        let api = known.or_else(|| self.open_tenant(id)).ok_or(EtcdError::KeyspaceNotFound)?;
+        if let Some(Tenancy { name, memory, .. }) = &api.tenancy {
+            caller.notes.set_tenant(name);
+            caller.tenant_memory = Some(memory.clone());
+        }
+        Ok(api)
+    }
+
+    /// The same, but knows a keyspace that another member has created a moment ago.
+    ///
+    /// # Errors
+    /// See the module, or there is no leader to ask.
+    pub async fn route_when_known(self: &Arc<Api>, caller: &mut Caller) -> Result<Arc<Api>> {
+        if self.route(caller).is_err() {
+            let _memory = caller.memory().take()?;
+            self.until_ready_or_timeout().await?;
+            self.store.read_barrier().await?;
+        }
+        self.route(caller)
+    }
+
+    fn open_tenant(&self, id: KeyspaceId) -> Option<Arc<Api>> {
+        // The lock comes first: a tenant that is deleted after the look-up must be found by `forget_deleted_tenants`.
+        let mut tenants = self.tenants.write();
+        let store = self.store.in_keyspace(id)?;
+        let name =
+            store.inspect(|published| Some(published.definition.as_ref()?.name.as_str().into()))?;
+        let account = Arc::new(self.admission.tenant(id.0));
+        let memory = MemoryBudget::of_tenant(&self.admission, &account);
+        let api = || Arc::new(self.for_tenant(store, Tenancy { name, account, memory }));
+        Some(Arc::clone(tenants.entry(id).or_insert_with(api)))
+    }
+
+    /// Releases the last state of each deleted tenant. Runs until the member stops.
+    pub async fn forget_deleted_tenants(self: Arc<Api>) {
+        let mut changes = self.catalog_changes();
+        loop {
+            let catalog = self.store.catalog();
+            let is_deleted = |id: &KeyspaceId, api: &mut Arc<Api>| {
+                catalog.get(*id).is_none() && api.store.inspect(|published| published.is_deleted)
+            };
+            // They are dropped after the lock.
+            let deleted: Vec<_> = self.tenants.write().extract_if(is_deleted).collect();
+            tokio::task::spawn_blocking(move || drop(deleted));
+            if changes.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    pub fn keyspace(&self) -> KeyspaceId {
+        self.store.keyspace()
+    }
+
+    /// Differs between tenants, also those of other clusters. `default` has none.
+    pub(crate) fn tenant_cluster_id(&self) -> Option<u64> {
+        self.tenancy.as_ref().map(|_| self.store.header().cluster_id)
+    }
+
+    /// Tells when keyspaces have been created, changed or deleted.
+    pub fn catalog_changes(&self) -> watch::Receiver<()> {
+        self.store.catalog_changes()
+    }
+
+    /// What a member adds to its ports for clients, to listen for tenants.
+    pub fn port_offsets(&self) -> Vec<u16> {
+        self.store.catalog().port_offsets().filter_map(|offset| offset.try_into().ok()).collect()
+    }
+
+    /// Looks at the settings of this tenant. `default` has none.
+    pub(crate) fn setting<T>(&self, look: impl FnOnce(&Settings) -> T) -> Option<T> {
+        self.store.inspect(|published| published.definition.as_ref().map(|it| look(&it.settings)))
+    }
+
+    /// Fails unless the request still belongs to this keyspace.
+    pub(crate) fn check_route(&self, caller: &Caller) -> Result<()> {
+        // A tenant that a snapshot has removed still sees the catalog from before.
+        let is_deleted = || self.tenancy.is_some() && self.store.inspect(|it| it.is_deleted);
+        if self.keyspace_of(caller)? == self.keyspace() && !is_deleted() {
+            Ok(())
+        } else {
+            Err(EtcdError::KeyspaceChanged)
+        }
+    }
+
+    /// Whether a write may have reached this keyspace only because this member does not know yet where its connection leads.
+    pub(crate) fn must_confirm_route(&self, caller: &Caller) -> bool {
+        let connection = &caller.connection;
+        connection.way_in != WayIn::default()
+            && !connection.is_route_confirmed.load(Ordering::Relaxed)
+            && self.store.inspect_cluster(|cluster| cluster.tables.format_level)
+                >= FormatLevel::KEYSPACES
+    }
+
+    pub(crate) async fn confirm_route(&self, caller: &Caller) -> Result<()> {
+        self.store.read_barrier().await?;
+        caller.connection.is_route_confirmed.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    fn keyspace_of(&self, caller: &Caller) -> Result<KeyspaceId> {
+        let (way_in, name) = (&caller.connection.way_in, caller.keyspace.as_deref());
+        if name.is_none() && *way_in == WayIn::default() {
+            return Ok(KeyspaceId::DEFAULT);
+        }
+        self.store
+            .inspect_cluster(|cluster| resolve(&cluster.tables, way_in, name.map(String::as_str)))
+    }
+}
+
+fn resolve(cluster: &Tables, way_in: &WayIn, name: Option<&str>) -> Result<KeyspaceId> {
+    let WayIn { port_offset, server_name, common_name } = way_in;
+    let (catalog, mut found) = (&cluster.catalog, None);
+    let mut lead_to = |id| match found.replace(id) {
+        Some(other) if other != id => Err(EtcdError::KeyspaceConflict),
+        _ => Ok(()),
+    };
+    let port = (*port_offset != 0).then_some(Route::PortOffset((*port_offset).into()));
+    let names = [
+        server_name.as_deref().map(Route::ServerName),
+        common_name.as_deref().map(Route::CommonName),
+    ];
+    for route in port.into_iter().chain(names.into_iter().flatten()) {
+        match (catalog.owner(route), route) {
+            (Owner::Former, _) | (Owner::Nobody, Route::PortOffset(_)) => {
+                return Err(EtcdError::KeyspaceNotFound);
+            }
+            (Owner::Nobody | Owner::Keyspace(KeyspaceId::DEFAULT), _) => {}
+            (Owner::Keyspace(id), _) => lead_to(id)?,
+        }
+    }
+    if let Some(name) = name {
+        // A client that is bound to a tenant does not learn which others exist.
+        lead_to(catalog.id_of(name).unwrap_or(UNKNOWN))?;
+    }
+    let is_mistyped = |name: &String| {
+        catalog.is_in_domain_of_tenants(name)
+            && catalog.owner(Route::ServerName(name)) == Owner::Nobody
+            && !is_host_of_member(&cluster.members, name)
+    };
+    match found {
+        Some(UNKNOWN) => Err(EtcdError::KeyspaceNotFound),
+        Some(id) => Ok(id),
+        None if server_name.as_ref().is_some_and(is_mistyped) => Err(EtcdError::KeyspaceNotFound),
+        None => Ok(KeyspaceId::DEFAULT),
+    }
+}
+
+/// Stands for a name that no keyspace has. The ids of keyspaces never get so high.
+const UNKNOWN: KeyspaceId = KeyspaceId(u32::MAX);
+
+/// Whether a member advertises this name to its clients.
+pub(crate) fn is_host_of_member(members: &Members, name: &str) -> bool {
+    let urls = members
+        .iter()
+        .flat_map(|member| &member.client_urls)
+        .filter_map(|url| Url::parse(url).ok());
+    urls.into_iter().any(|url| url.host().is_some_and(|host| host.eq_ignore_ascii_case(name)))
+}
+
+/// The URL at which a client that has come by `way_in` reaches the same tenant on a member, if there is one.
+pub(crate) fn tenant_url(member_url: &str, settings: &Settings, way_in: &WayIn) -> Option<String> {
+    let server_name =
+        way_in.server_name.as_ref().filter(|name| settings.server_names.contains(name));
+    let port_offset = match server_name {
+        Some(_) => way_in.port_offset.into(),
+        None => settings.port_offset,
+    };
+    if server_name.is_none() && port_offset == 0 {
+        // Its certificate or its header leads it there.
+        return Some(member_url.to_owned());
+    }
+    let url = Url::parse(member_url).ok().filter(|url| url.is_tls() || server_name.is_none())?;
+    let (scheme, _) =
+        url.as_str().split_once("://").filter(|(scheme, _)| scheme.starts_with("http"))?;
+    let port = u16::try_from(u32::from(url.port()?) + port_offset).ok()?;
+    let host = server_name.map_or(url.address().rsplit_once(':')?.0, String::as_str);
+    Some(format!("{scheme}://{host}:{port}"))
+}
+
+#[test]
+fn the_urls_of_a_tenant_keep_the_way_in() {
+    let settings =
+        Settings { port_offset: 100, server_names: vec!["a.test".into()], ..Settings::default() };
+    let url = |url, port_offset, server_name: Option<&str>| {
+        let way_in =
+            WayIn { port_offset, server_name: server_name.map(str::to_owned), common_name: None };
+        tenant_url(url, &settings, &way_in).unwrap_or_default()
+    };
+    assert_eq!(url("http://[::1]:2379", 100, None), "http://[::1]:2479");
+    assert_eq!(url("https://m1:2379", 0, Some("m1")), "https://m1:2479");
+    assert_eq!(url("https://m1:2379", 0, Some("a.test")), "https://a.test:2379");
+    assert_eq!(url("https://m1:2379", 100, Some("a.test")), "https://a.test:2479");
+    // These would lead to `default`.
+    assert_eq!(url("http://m1:2379", 0, Some("a.test")), "");
+    assert_eq!(url("unix://socket:2379", 100, None), "");
+}
