@@ -10,10 +10,12 @@
 //! | `passwords`, [`jwt`] | check passwords, and sign and verify tokens |
 //! | `permissions` | what each kind of request needs |
 //! | `authorize` | checks it, together with the rate of requests |
-//! | `store` | the data, for authorized requests only |
+//! | `store` | the data of a keyspace, for authorized requests only |
+//! | `cluster_store` | the same for the membership, the leadership and the files |
 //! | `subscription` | the changes of the data, for one watch stream |
 
 pub(crate) mod authorize;
+pub(crate) mod cluster_store;
 pub(crate) mod identity;
 pub mod jwt;
 pub(crate) mod passwords;

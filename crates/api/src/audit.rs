@@ -11,13 +11,13 @@ use state::command::auth::AuthOperation;
 use state::command::keyspace::KeyspaceOperation;
 use state::command::{Operation, Principal, Range, Txn, TxnOperation};
 
-use super::{Api, Caller, EtcdError, Result};
+use super::{Caller, EtcdError, KeyspaceApi, Result};
 use log::{Access, Action, AuditLog};
 
-impl Api {
+impl KeyspaceApi {
     /// Refuses a request that cannot be recorded, if `--audit-log-on-failure` is `refuse`.
     pub(super) fn check_audit(&self, action: impl FnOnce() -> Action) -> Result<()> {
-        match &self.audit {
+        match &self.shared.audit {
             Some(audit) if audit.is_failing() && audit.must_refuse(action().level) => {
                 Err(EtcdError::NotAudited)
             }
@@ -47,7 +47,7 @@ impl Api {
         action: impl FnOnce() -> Action,
         result: Result<i64>,
     ) {
-        if let Some(audit) = &self.audit {
+        if let Some(audit) = &self.shared.audit {
             record(
                 audit,
                 action().in_keyspace(self.tenant_name()),
@@ -75,7 +75,7 @@ fn record(
 
 /// The record of a change whose result is not known yet.
 pub(super) struct PendingRecord<'a> {
-    api: &'a Api,
+    api: &'a KeyspaceApi,
     caller: &'a Caller,
     principal: Option<Principal>,
     /// `None` once it has been recorded.
@@ -99,7 +99,9 @@ impl PendingRecord<'_> {
 
 impl Drop for PendingRecord<'_> {
     fn drop(&mut self) {
-        let (Some(action), Some(audit)) = (self.action.take(), &self.api.audit) else { return };
+        let (Some(action), Some(audit)) = (self.action.take(), &self.api.shared.audit) else {
+            return;
+        };
         if audit.wants(action.level) {
             let left = "the client has left before the answer; the change may have been made";
             let action = action.in_keyspace(self.api.tenant_name());

@@ -1,9 +1,12 @@
 //! The API, independent of protocols: one method for each call, with validation and authorization.
 //!
 //! ```text
-//! gRPC, JSON ─▶ Api::put(caller, request) ─▶ Reply<PutOutcome> or EtcdError
-//!                   │ validate ─▶ authorize ─▶ AuthorizedStore ─▶ the running member
+//! gRPC, JSON ─▶ KeyspaceApi::put(caller, request) ─▶ Reply<PutOutcome> or EtcdError
+//!                           │ validate ─▶ authorize ─▶ AuthorizedStore ─▶ the running member
 //! ```
+//!
+//! [`KeyspaceApi`] has the calls of one keyspace. [`ClusterApi`] has those that only the cluster may make, and finds the keyspace
+//! of a request.
 //!
 //! An adapter reads the request and writes the response. The order of the checks, the error texts and what a caller may do
 //! are decided here, once. The gRPC adapter checks only what precedes decoding: headers, sizes, and the methods of a learner.
@@ -50,13 +53,13 @@ pub use calls::cluster::keyspaces::KeyspaceError;
 pub use calls::cluster::members::AddedMember;
 pub use calls::cluster::recovery::RecoverError;
 pub use calls::cluster::settings::{ReloadError, SettingsRequest};
-pub use calls::cluster::upgrade::UpgradeStatus;
 pub use calls::keyspace::authorized_watch::AuthorizedWatch;
 pub use calls::keyspace::batch::BatchOutcome;
 pub use calls::keyspace::election::LeaderObserver;
 pub use calls::keyspace::lease::GrantedLease;
 pub use calls::keyspace::list::{List, WHOLE_LIST_BYTES};
 pub use calls::keyspace::maintenance::MemberStatus;
+pub use calls::keyspace::members::UpgradeStatus;
 pub use calls::keyspace::snapshot::{SnapshotPart, SnapshotReader};
 pub use error::{EtcdError, Result};
 pub use tenancy::keyspace_settings::PortCheck;
@@ -67,6 +70,7 @@ use member::maintenance::revision_times::RevisionTimes;
 use telemetry::metrics::METRICS;
 
 use access::authorize::Authorized;
+use access::cluster_store::ClusterStore;
 use access::identity::TokenRenewals;
 use access::jwt::JwtTokens;
 use access::passwords::Passwords;
@@ -79,37 +83,51 @@ use tenancy::routing::{Tenancy, TenantApis};
 /// Threads for snapshots and hashes: one that waits for its client takes none, see `snapshot`.
 const SCAN_THREADS: usize = 4;
 
-/// All calls of a member in one keyspace. Adapters share that of `default`, which leads to the others with [`Api::route`].
-pub struct Api {
+/// What only the cluster may do: change its members, keyspaces, versions and settings. It also leads to each keyspace, with
+/// [`ClusterApi::route`].
+///
+/// The clients of a tenant can send these requests too. So each call takes the keyspace to which its request was routed, and
+/// authorizes it there: that keyspace identifies the user, counts the request, and writes the audit record. Only `default`
+/// permits it.
+pub struct ClusterApi {
+    store: ClusterStore,
+    default: Arc<KeyspaceApi>,
+    tenants: TenantApis,
+    /// `None` if the settings cannot change.
+    settings: Option<mpsc::Sender<SettingsRequest>>,
+}
+
+/// What the clients of one keyspace may call. It leads neither to another keyspace nor to the [`ClusterApi`].
+pub struct KeyspaceApi {
     store: AuthorizedStore,
     /// `None` for `default`.
     tenancy: Option<Tenancy>,
-    /// Empty for a tenant.
-    tenants: TenantApis,
+    /// The memory of lock requests that wait beyond their timeout.
+    late_lock_memory: Budget,
+    renewals: TokenRenewals,
+    shared: Arc<SharedResources>,
+}
+
+/// What a member has once, for all its keyspaces.
+struct SharedResources {
     admission: Arc<Admission>,
     /// Reads that take long, and those that wait for a disk.
     readers: Pool,
     /// Snapshots and hashes, which read all data: they must not occupy the `readers`.
     scans: Pool,
-    /// The memory of lock requests that wait beyond their timeout.
-    late_lock_memory: Budget,
     /// Ends the wait for locks: the member stops.
     draining: CancellationToken,
     /// Set when the member has joined its cluster and checked its data. Until then it serves only probes.
-    ready: Arc<SetOnce<()>>,
-    passwords: Arc<Passwords>,
-    audit: Option<Arc<AuditLog>>,
+    ready: SetOnce<()>,
+    passwords: Passwords,
+    audit: Option<AuditLog>,
     /// `None` if tokens are simple ones.
     jwt: Option<Arc<JwtTokens>>,
-    renewals: TokenRenewals,
-    /// `None` if the settings cannot change.
-    settings: Option<mpsc::Sender<SettingsRequest>>,
     /// The id of the watch stream that was opened last.
-    last_stream: Arc<AtomicU64>,
+    last_stream: AtomicU64,
     /// How many watchers the streams of all keyspaces have.
     watches: Arc<AtomicUsize>,
-    /// When revisions were written. As the revision itself, this needs no permission.
-    pub revision_times: Arc<RevisionTimes>,
+    revision_times: Arc<RevisionTimes>,
 }
 
 /// Why a member cannot serve requests.
@@ -129,62 +147,93 @@ pub struct Reply<T> {
     pub outcome: T,
 }
 
-impl Api {
-    /// The calls of the member behind `handle`. Without `jwt`, tokens are simple ones.
+impl ClusterApi {
+    /// The calls of the member behind `handle`, which is ready, and whose settings cannot change. Without `jwt`, tokens are
+    /// simple ones.
     ///
     /// # Errors
     /// See [`ApiError`].
-    pub fn new(handle: MemberHandle, jwt: Option<Arc<JwtTokens>>) -> Result<Api, ApiError> {
-        let audit = handle.config().audit.as_ref().map(AuditLog::open).transpose()?;
-        let admission = Arc::clone(handle.admission());
-        let auth = &handle.config().auth;
-        let passwords =
-            Passwords::new(auth.bcrypt_cost, auth.logins, admission.clients.password_threads())?;
-        let readers = Pool::new("reader", handle.config().threads.readers)?;
-        Ok(Api {
-            store: AuthorizedStore::new(handle),
+    pub fn new(handle: MemberHandle, jwt: Option<Arc<JwtTokens>>) -> Result<ClusterApi, ApiError> {
+        let cluster = ClusterApi::starting(handle, jwt, CancellationToken::new())?;
+        cluster.set_ready();
+        Ok(cluster)
+    }
+
+    /// The same for a member that starts: it is not ready before [`ClusterApi::set_ready`]. Requests that wait for that, or for
+    /// a lock, end when `draining` is cancelled.
+    ///
+    /// # Errors
+    /// See [`ApiError`].
+    pub fn starting(
+        handle: MemberHandle,
+        jwt: Option<Arc<JwtTokens>>,
+        draining: CancellationToken,
+    ) -> Result<ClusterApi, ApiError> {
+        let shared = Arc::new(SharedResources::new(&handle, jwt, draining)?);
+        let default = KeyspaceApi {
+            store: AuthorizedStore::new(handle.clone()),
             tenancy: None,
-            tenants: TenantApis::default(),
-            readers,
-            scans: Pool::new("scan", SCAN_THREADS)?,
-            late_lock_memory: admission.liveness.child(),
-            draining: CancellationToken::new(),
-            ready: Arc::new(SetOnce::new_with(Some(()))),
-            passwords: Arc::new(passwords),
-            audit: audit.map(Arc::new),
-            jwt,
+            late_lock_memory: shared.admission.liveness.child(),
             renewals: TokenRenewals::default(),
-            admission,
+            shared,
+        };
+        Ok(ClusterApi {
+            store: ClusterStore::new(handle),
+            default: Arc::new(default),
+            tenants: TenantApis::default(),
             settings: None,
-            last_stream: Arc::default(),
+        })
+    }
+
+    /// Releases the requests that wait for startup.
+    pub fn set_ready(&self) {
+        // An error says that it is ready already.
+        let _ = self.default.shared.ready.set(());
+    }
+
+    /// The calls of `default`, for the questions that precede routing. A request gets its keyspace from [`ClusterApi::route`].
+    pub fn default_keyspace(&self) -> &Arc<KeyspaceApi> {
+        &self.default
+    }
+
+    pub fn admission(&self) -> &Arc<Admission> {
+        self.store.admission()
+    }
+
+    pub fn config(&self) -> CurrentConfig {
+        self.store.config()
+    }
+}
+
+impl SharedResources {
+    fn new(
+        handle: &MemberHandle,
+        jwt: Option<Arc<JwtTokens>>,
+        draining: CancellationToken,
+    ) -> Result<SharedResources, ApiError> {
+        let (config, admission) = (handle.config(), Arc::clone(handle.admission()));
+        let password_threads = admission.clients.password_threads();
+        Ok(SharedResources {
+            audit: config.audit.as_ref().map(AuditLog::open).transpose()?,
+            passwords: Passwords::new(
+                config.auth.bcrypt_cost,
+                config.auth.logins,
+                password_threads,
+            )?,
+            readers: Pool::new("reader", config.threads.readers)?,
+            scans: Pool::new("scan", SCAN_THREADS)?,
+            admission,
+            draining,
+            ready: SetOnce::new(),
+            jwt,
+            last_stream: AtomicU64::default(),
             watches: Arc::default(),
             revision_times: Arc::default(),
         })
     }
+}
 
-    /// The calls in a tenant. It shares the threads and the logs of this one.
-    fn for_tenant(&self, store: AuthorizedStore, tenancy: Tenancy) -> Api {
-        Api {
-            store,
-            tenancy: Some(tenancy),
-            tenants: TenantApis::default(),
-            admission: Arc::clone(&self.admission),
-            readers: self.readers.clone(),
-            scans: self.scans.clone(),
-            late_lock_memory: self.late_lock_memory.child(),
-            draining: self.draining.clone(),
-            ready: Arc::clone(&self.ready),
-            passwords: Arc::clone(&self.passwords),
-            audit: self.audit.clone(),
-            jwt: self.jwt.clone(),
-            renewals: TokenRenewals::default(),
-            settings: None,
-            last_stream: Arc::clone(&self.last_stream),
-            watches: Arc::clone(&self.watches),
-            revision_times: Arc::clone(&self.revision_times),
-        }
-    }
-
+impl KeyspaceApi {
     /// A header with the current revision.
     pub fn header(&self) -> Header {
         self.store.header()
@@ -193,10 +242,6 @@ impl Api {
     /// A reply with the current revision.
     fn reply<T>(&self, outcome: T) -> Reply<T> {
         Reply { header: self.header(), outcome }
-    }
-
-    pub fn admission(&self) -> &Arc<Admission> {
-        &self.admission
     }
 
     pub fn config(&self) -> CurrentConfig {
@@ -215,6 +260,11 @@ impl Api {
     /// Whether this member knows a leader.
     pub fn has_leader(&self) -> bool {
         self.store.status().leader != 0
+    }
+
+    /// When revisions were written. As the revision itself, this needs no permission.
+    pub fn revision_times(&self) -> &Arc<RevisionTimes> {
+        &self.shared.revision_times
     }
 
     /// Refuses a request that would grow the data while memory is scarce, or beyond the quota.
@@ -286,7 +336,7 @@ impl Api {
         if self.check_command(&operation).is_err() {
             Box::pin(self.confirm_refusal(caller, &operation)).await?;
         }
-        match self.audit {
+        match self.shared.audit {
             None => self.store.propose(operation, caller).await,
             Some(_) => Box::pin(self.propose_audited(caller, operation)).await,
         }

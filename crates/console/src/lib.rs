@@ -1,7 +1,7 @@
 //! The web console: pages that are rendered on the server from calls of [`api`], with the rights of the visitor.
 //!
 //! ```text
-//! request ─▶ guard ─▶ Visit: caller, keyspace, parameters, language ─▶ a page ─▶ Api
+//! request ─▶ guard ─▶ Visit: caller, keyspace, parameters, language ─▶ a page ─▶ api
 //!            host, origin                                               └▶ Markup or Problem ─▶ layout
 //! ```
 //!
@@ -21,7 +21,7 @@ mod session;
 
 use std::sync::Arc;
 
-use api::Api;
+use api::ClusterApi;
 use axum::Router;
 use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};
@@ -40,7 +40,7 @@ pub enum Transport {
 }
 
 /// The paths under `/ui`, if the console is on. `stopping` ends the streams of the watch page.
-pub fn router(api: &Arc<Api>, transport: Transport, stopping: CancellationToken) -> Router {
+pub fn router(api: &Arc<ClusterApi>, transport: Transport, stopping: CancellationToken) -> Router {
     if session::guard::Access::of(&api.config()) == session::guard::Access::Off {
         return Router::new();
     }
@@ -57,7 +57,7 @@ pub fn router(api: &Arc<Api>, transport: Transport, stopping: CancellationToken)
 }
 
 async fn respond(
-    api: Arc<Api>,
+    api: Arc<ClusterApi>,
     transport: Transport,
     stopping: CancellationToken,
     request: Request,

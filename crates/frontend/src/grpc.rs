@@ -1,7 +1,7 @@
-//! The gRPC services of etcd: an adapter between HTTP/2 and [`Api`].
+//! The gRPC services of etcd: an adapter between HTTP/2 and the [`KeyspaceApi`] or the [`ClusterApi`].
 //!
 //! ```text
-//!  HTTP/2 request ─▶ Services::call ─▶ headers ─▶ method ─▶ message ─▶ Api::put(caller, request)
+//!  HTTP/2 request ─▶ Services::call ─▶ headers ─▶ method ─▶ message ─▶ KeyspaceApi::put(caller, request)
 //!                                                                          │
 //!                  GrpcBody ◀── response::put ◀── Reply or EtcdError ◀─────┘
 //! ```
@@ -13,7 +13,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use api::limits::memory_budget::MemoryPriority;
-use api::{Api, Caller, EtcdError, header_names};
+use api::{Caller, ClusterApi, EtcdError, KeyspaceApi, header_names};
 use bytes::Bytes;
 use futures_util::poll;
 use futures_util::stream::try_unfold;
@@ -39,8 +39,14 @@ use regions::METHODS_WITHOUT_QUORUM;
 use shutdown_stream::ShutdownStream;
 use stream_end::{LeaderLoss, StreamEnd};
 
-/// A unary method that calls a method of [`Api`], and converts its reply to the response.
+/// A unary method that calls a method of [`KeyspaceApi`], or one of [`ClusterApi`] if its name begins with `cluster.`, and
+/// converts its reply to the response.
 macro_rules! forward {
+    ($call:ident, cluster.$method:ident(request) => $response:expr) => {
+        $call.cluster_unary(async |cluster, api, caller, request| {
+            $crate::grpc::message($response(cluster.$method(&api, &caller, request).await?))
+        })
+    };
     ($call:ident, $method:ident(request) => $response:expr) => {
         $call.unary(async |api, caller, request| {
             $crate::grpc::message($response(api.$method(&caller, request).await?))
@@ -83,10 +89,10 @@ const GRPC_OVERHEAD_BYTES: usize = 512 << 10;
 /// A request of up to so many bytes cannot have too many fields: each takes two bytes at least.
 const UNCOUNTED_REQUEST_BYTES: usize = 32 << 10;
 
-/// All services. Cheap to clone: every call has its own.
+/// All services. Cheap to clone.
 #[derive(Clone)]
 pub struct Services {
-    api: Arc<Api>,
+    cluster: Arc<ClusterApi>,
     /// Shared, because the clone of a cancellation token takes a lock.
     leader_loss: Arc<LeaderLoss>,
 }
@@ -97,9 +103,10 @@ pub trait RequestBody: http_body::Body<Data = Bytes> + Send + Unpin + 'static {}
 impl<B: http_body::Body<Data = Bytes> + Send + Unpin + 'static> RequestBody for B {}
 
 /// One call on its way to its method.
-struct Call<B> {
-    /// With the calls of its keyspace.
-    services: Services,
+struct Call<'a, B> {
+    services: &'a Services,
+    /// The calls of its keyspace.
+    api: Arc<KeyspaceApi>,
     caller: Caller,
     messages: MessageReader<B>,
     /// The header `hasleader`: the call fails if this member has no leader.
@@ -120,24 +127,23 @@ impl Services {
     ///
     /// # Panics
     /// Outside of a runtime.
-    pub fn new(api: Arc<Api>, shutdown: Shutdown) -> Services {
-        let leader_loss = LeaderLoss::watch(Arc::clone(&api), shutdown);
-        Services { api, leader_loss }
+    pub fn new(cluster: Arc<ClusterApi>, shutdown: Shutdown) -> Services {
+        let leader_loss = LeaderLoss::watch(Arc::clone(cluster.default_keyspace()), shutdown);
+        Services { cluster, leader_loss }
     }
 
-    /// That of `default`.
-    pub fn api(&self) -> &Arc<Api> {
-        &self.api
+    pub fn cluster(&self) -> &Arc<ClusterApi> {
+        &self.cluster
     }
 
     /// The duration above which a unary call is logged as slow.
     pub fn slow_request(&self) -> Duration {
-        self.api.config().slow_request
+        self.cluster.config().slow_request
     }
 
     /// The most bytes of a message.
     pub fn request_bytes_max(&self) -> usize {
-        self.api.config().limits.request_bytes + GRPC_OVERHEAD_BYTES
+        self.cluster.config().limits.request_bytes + GRPC_OVERHEAD_BYTES
     }
 
     /// Waits until a request has arrived. The wait is limited: half a request takes memory that others need.
@@ -145,11 +151,7 @@ impl Services {
     /// # Errors
     /// The client is too slow.
     pub async fn receive<T>(&self, request: impl Future<Output = T>) -> Result<T, Status> {
-        let time_max = self.api.config().limits.request_receive;
-        let received = tokio::time::timeout(time_max, request).await;
-        received
-            .inspect_err(|_| METRICS.refused("slow_senders"))
-            .map_err(|_| EtcdError::DeadlineExceeded.into())
+        receive(self.cluster.default_keyspace(), request).await
     }
 
     /// Answers one request.
@@ -165,7 +167,7 @@ impl Services {
         // A malformed timeout was refused above.
         let timeout = call_options::timeout(&head.headers).ok().flatten();
         let content_type = call_options::content_type(&head.headers);
-        let api = self.api.route(&mut caller);
+        let api = self.cluster.route(&mut caller);
         let memory = caller.memory().clone();
         let metrics = METRICS.call(head.uri.path());
         let begun = match api {
@@ -179,7 +181,7 @@ impl Services {
         // A copy, because the URI keeps a whole buffer of the connection in memory.
         let path: Box<str> = head.uri.path().into();
         // Taken first: the data that the call reads is not older.
-        let data_age = self.api.data_age_header();
+        let data_age = self.cluster.default_keyspace().data_age_header();
         Either::Right(async move {
             let deadline = timeout.map(|timeout| Instant::now() + timeout);
             let answered = match deadline {
@@ -219,7 +221,7 @@ impl Services {
     ) -> ResponseFuture {
         let services = self.clone();
         Box::pin(async move {
-            let api = services.api.route_when_known(&mut caller).await?;
+            let api = services.cluster.route_when_known(&mut caller).await?;
             services.begin(api, &head, body, caller, metrics)?.await
         })
     }
@@ -227,14 +229,14 @@ impl Services {
     /// Checks the headers in etcd's order, takes a reservation, and returns the future of the response.
     fn begin<B: RequestBody>(
         &self,
-        api: Arc<Api>,
+        api: Arc<KeyspaceApi>,
         head: &Parts,
         body: B,
         caller: Caller,
         metrics: Option<&'static CallMetrics>,
     ) -> Result<ResponseFuture, Status> {
         let path = head.uri.path();
-        if self.api.is_learner()
+        if self.cluster.default_keyspace().is_learner()
             && !LEARNER_METHODS.contains(&path)
             && !METHODS_WITHOUT_QUORUM.contains(&path)
         {
@@ -249,8 +251,7 @@ impl Services {
         let bytes_max = self.request_bytes_max();
         let reservation = caller.memory().take_with(MemoryPriority::of_path(path))?;
         let messages = MessageReader::new(body, accepts_gzip, bytes_max, reservation, metrics);
-        let services = Services { api, leader_loss: Arc::clone(&self.leader_loss) };
-        let call = Call { services, caller, messages, needs_leader };
+        let call = Call { services: self, api, caller, messages, needs_leader };
         match service {
             "etcdserverpb.KV" => call.kv(method),
             "etcdserverpb.Watch" => call.watch(method),
@@ -275,10 +276,11 @@ impl Services {
 
     /// Delays a call that arrives while the member starts: its data may be old, or not checked yet.
     fn after_start(&self, path: &str, answer: ResponseFuture) -> ResponseFuture {
-        if self.api.is_ready() || METHODS_WITHOUT_QUORUM.contains(&path) {
+        if self.cluster.default_keyspace().is_ready() || METHODS_WITHOUT_QUORUM.contains(&path) {
             return answer;
         }
-        let (api, is_for_learners) = (Arc::clone(&self.api), LEARNER_METHODS.contains(&path));
+        let (api, is_for_learners) =
+            (Arc::clone(self.cluster.default_keyspace()), LEARNER_METHODS.contains(&path));
         Box::pin(async move {
             api.until_ready().await?;
             // A member that joins finds out only now that it has no vote.
@@ -298,11 +300,20 @@ impl Services {
         }
         let needs_leader = header_names::find(headers, &header_names::HAS_LEADER)
             .is_some_and(|value| value == "true");
-        if needs_leader && !self.api.has_leader() {
+        if needs_leader && !self.cluster.default_keyspace().has_leader() {
             return Err(EtcdError::NoLeader);
         }
         Ok(needs_leader)
     }
+}
+
+/// See [`Services::receive`].
+async fn receive<T>(api: &KeyspaceApi, request: impl Future<Output = T>) -> Result<T, Status> {
+    let time_max = api.config().limits.request_receive;
+    let received = tokio::time::timeout(time_max, request).await;
+    received
+        .inspect_err(|_| METRICS.refused("slow_senders"))
+        .map_err(|_| EtcdError::DeadlineExceeded.into())
 }
 
 /// Fails a call whose handler panics, and nothing else. Nothing is left half done: calls own no state, they
@@ -332,7 +343,7 @@ fn has_changes(outcome: &TxnOutcome) -> bool {
 }
 
 /// The methods of each service. Each function returns `None` for an unknown method.
-impl<B: RequestBody> Call<B> {
+impl<B: RequestBody> Call<'_, B> {
     fn kv(self, method: &str) -> Option<ResponseFuture> {
         Some(match method {
             "Range" => self.unary(async |api, caller, request: pb::RangeRequest| {
@@ -367,10 +378,10 @@ impl<B: RequestBody> Call<B> {
     fn watch(self, method: &str) -> Option<ResponseFuture> {
         (method == "Watch").then(|| {
             let end = self.end_on_drain();
-            let Call { services, caller, messages, .. } = self;
+            let Call { api, caller, messages, .. } = self;
             Box::pin(async move {
-                services.api.prepare_watch(&caller).await?;
-                watch::open(services.api, caller, messages, end)
+                api.prepare_watch(&caller).await?;
+                watch::open(api, caller, messages, end)
             }) as ResponseFuture
         })
     }
@@ -394,11 +405,11 @@ impl<B: RequestBody> Call<B> {
 
     fn cluster(self, method: &str) -> Option<ResponseFuture> {
         Some(match method {
-            "MemberAdd" => forward!(self, member_add(request) => response::member_add),
-            "MemberRemove" => forward!(self, member_remove(request) => response::members),
-            "MemberUpdate" => forward!(self, member_update(request) => response::members),
+            "MemberAdd" => forward!(self, cluster.member_add(request) => response::member_add),
+            "MemberRemove" => forward!(self, cluster.member_remove(request) => response::members),
+            "MemberUpdate" => forward!(self, cluster.member_update(request) => response::members),
             "MemberList" => forward!(self, member_list(request) => response::members),
-            "MemberPromote" => forward!(self, member_promote(request) => response::members),
+            "MemberPromote" => forward!(self, cluster.member_promote(request) => response::members),
             _ => return None,
         })
     }
@@ -410,18 +421,20 @@ impl<B: RequestBody> Call<B> {
                 let quota = api.quota_status();
                 message(response::status(api.status(&caller).await?, quota))
             }),
-            "Defragment" => self.unary(async |api, caller, _: pb::DefragmentRequest| {
-                api.defragment(&caller).await?;
-                message(pb::DefragmentResponse { header: None })
-            }),
+            "Defragment" => {
+                self.cluster_unary(async |cluster, api, caller, _: pb::DefragmentRequest| {
+                    cluster.defragment(&api, &caller).await?;
+                    message(pb::DefragmentResponse { header: None })
+                })
+            }
             "Hash" => forward!(self, hash() => response::hash),
             "HashKV" => forward!(self, hash_kv(request) => response::hash_kv),
             "Snapshot" => self.snapshot(),
-            "MoveLeader" => self.unary(async |api, caller, request| {
-                api.move_leader(&caller, request).await?;
+            "MoveLeader" => self.cluster_unary(async |cluster, api, caller, request| {
+                cluster.move_leader(&api, &caller, request).await?;
                 message(pb::MoveLeaderResponse { header: None })
             }),
-            "Downgrade" => forward!(self, downgrade(request) => response::downgrade),
+            "Downgrade" => forward!(self, cluster.downgrade(request) => response::downgrade),
             _ => return None,
         })
     }
@@ -444,7 +457,7 @@ impl<B: RequestBody> Call<B> {
 }
 
 /// How the methods take their requests.
-impl<B: RequestBody> Call<B> {
+impl<B: RequestBody> Call<'_, B> {
     /// The end of a stream that has none of its own: it stops as soon as the member drains.
     fn end_on_drain(&self) -> StreamEnd {
         self.services.leader_loss.end(|shutdown| &shutdown.draining, self.needs_leader)
@@ -459,16 +472,27 @@ impl<B: RequestBody> Call<B> {
     where
         M: Message + Default + 'static,
         F: Future<Output = Result<GrpcBody, Status>> + Send,
-        H: FnOnce(Arc<Api>, Caller, M) -> F + Send + 'static,
+        H: FnOnce(Arc<KeyspaceApi>, Caller, M) -> F + Send + 'static,
     {
         self.single(RpcKind::Unary, handler)
+    }
+
+    /// A unary call whose handler gets the [`ClusterApi`] as well.
+    fn cluster_unary<M, F, H>(self, handler: H) -> ResponseFuture
+    where
+        M: Message + Default + 'static,
+        F: Future<Output = Result<GrpcBody, Status>> + Send,
+        H: FnOnce(Arc<ClusterApi>, Arc<KeyspaceApi>, Caller, M) -> F + Send + 'static,
+    {
+        let cluster = Arc::clone(&self.services.cluster);
+        self.unary(move |api, caller, request| handler(cluster, api, caller, request))
     }
 
     fn server_stream<M, F, H>(self, handler: H) -> ResponseFuture
     where
         M: Message + Default + 'static,
         F: Future<Output = Result<GrpcBody, Status>> + Send,
-        H: FnOnce(Arc<Api>, Caller, M) -> F + Send + 'static,
+        H: FnOnce(Arc<KeyspaceApi>, Caller, M) -> F + Send + 'static,
     {
         self.single(RpcKind::ServerStream, handler)
     }
@@ -478,26 +502,26 @@ impl<B: RequestBody> Call<B> {
     where
         M: Message + Default + 'static,
         F: Future<Output = Result<GrpcBody, Status>> + Send,
-        H: FnOnce(Arc<Api>, Caller, M) -> F + Send + 'static,
+        H: FnOnce(Arc<KeyspaceApi>, Caller, M) -> F + Send + 'static,
     {
-        let Call { services, caller, messages, .. } = self;
+        let Call { api, caller, messages, .. } = self;
         Box::pin(async move {
             // The block ends before the handler begins, so both use the same memory of the future.
             let (request, reservation) = {
                 let mut received = pin!(messages.only(kind));
                 match poll!(received.as_mut()) {
                     Poll::Ready(request) => request,
-                    Poll::Pending => services.receive(received).await?,
+                    Poll::Pending => receive(&api, received).await?,
                 }?
             };
             if request.len() > UNCOUNTED_REQUEST_BYTES
-                && field_count::exceeds::<M>(&request, services.api.request_fields_max(&caller))
+                && field_count::exceeds::<M>(&request, api.request_fields_max(&caller))
             {
                 METRICS.refused("txn_ops");
                 return Err(EtcdError::TooManyOps.into());
             }
             let request = messages::decode(request, kind)?;
-            handler(services.api, caller, request).await?.hold(reservation)
+            handler(api, caller, request).await?.hold(reservation)
         })
     }
 
@@ -524,7 +548,7 @@ impl<B: RequestBody> Call<B> {
 
     fn lease_keep_alive(self) -> ResponseFuture {
         let end = self.end_on_drain();
-        let answers = keep_alive::answers(self.services.api, self.caller, self.messages);
+        let answers = keep_alive::answers(self.api, self.caller, self.messages);
         let body = GrpcBody::stream(ShutdownStream::new(answers, end));
         Box::pin(ready(Ok(body)))
     }
@@ -534,7 +558,7 @@ impl<B: RequestBody> Call<B> {
 /// client stops reading.
 fn pausing_stream<T: Send + 'static>(
     messages: impl Stream<Item = Result<T, Status>> + Send + 'static,
-    api: &Api,
+    api: &KeyspaceApi,
     caller: &Caller,
 ) -> impl Stream<Item = Result<T, Status>> + Send + 'static {
     let duty_cycle = caller.memory().admission().busy.duty_cycle();

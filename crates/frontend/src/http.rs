@@ -24,7 +24,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use api::{Api, Caller};
+use api::{Caller, ClusterApi};
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{Path, Request, State};
@@ -41,7 +41,7 @@ use member::status::MEMBER_VERSION;
 pub use self::recovery::recovery;
 use crate::grpc::Services;
 use gateway::websocket;
-use keyspace_api::KeyspaceApi;
+use keyspace_api::RoutedApi;
 
 mod answer;
 mod gateway;
@@ -66,7 +66,7 @@ const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
 /// The endpoints for clients. With `services`, the JSON gateway and the REST API are among them, if they are on.
-pub fn router(api: Arc<Api>, origins: Origins, services: Option<Services>) -> Router {
+pub fn router(api: Arc<ClusterApi>, origins: Origins, services: Option<Services>) -> Router {
     let rest = services.as_ref();
     let rest = rest.map_or_else(Router::new, |services| rest::routes(services, &api.config()));
     let gateway = services.filter(|_| api.config().json_gateway);
@@ -93,11 +93,12 @@ pub fn router(api: Arc<Api>, origins: Origins, services: Option<Services>) -> Ro
 ///
 /// Scripts ask once after startup, and rely on etcd's client port to delay the response until the member is ready. So these
 /// requests wait as well, but only for as long as startup with a quorum takes.
-fn probes(api: &Arc<Api>) -> Router<Arc<Api>> {
+fn probes(api: &Arc<ClusterApi>) -> Router<Arc<ClusterApi>> {
     let deadline = Instant::now() + PROBE_WAIT_ELECTIONS * api.config().raft.election;
-    let wait = move |State(api): State<Arc<Api>>, request: Request, next: Next| async move {
+    let wait = move |State(api): State<Arc<ClusterApi>>, request: Request, next: Next| async move {
         // In any case the handler reports the state of the member.
-        let _ = tokio::time::timeout_at(deadline.into(), api.until_ready()).await;
+        let _ =
+            tokio::time::timeout_at(deadline.into(), api.default_keyspace().until_ready()).await;
         next.run(request).await
     };
     Router::new()
@@ -110,12 +111,14 @@ fn probes(api: &Arc<Api>) -> Router<Arc<Api>> {
 
 /// Delays a request that arrives while the member starts: its data, with its users and roles, may be old. The wait has a
 /// limit, because the end of a connection goes unnoticed while the body is unread.
-async fn after_start(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
-    match api.until_ready_or_timeout().await {
+async fn after_start(State(api): State<Arc<ClusterApi>>, request: Request, next: Next) -> Response {
+    match api.default_keyspace().until_ready_or_timeout().await {
         Ok(()) => {
             // Taken first: the data that the request reads is not older.
-            let data_age =
-                api.data_age_header().map(|age| (api::header_names::DATA_AGE.clone(), age));
+            let data_age = api
+                .default_keyspace()
+                .data_age_header()
+                .map(|age| (api::header_names::DATA_AGE.clone(), age));
             let mut response = next.run(request).await;
             response.headers_mut().extend(data_age);
             response
@@ -125,7 +128,7 @@ async fn after_start(State(api): State<Arc<Api>>, request: Request, next: Next) 
 }
 
 /// The endpoints of `--listen-metrics-urls`: metrics and health.
-pub fn monitoring(api: Arc<Api>) -> Router {
+pub fn monitoring(api: Arc<ClusterApi>) -> Router {
     let metrics = metrics::routes(metrics::Listener::Monitoring);
     metrics.merge(health::routes()).fallback(not_found).with_state(api)
 }
@@ -315,8 +318,8 @@ fn is_own_page(request: &Request) -> bool {
 }
 
 /// The newest revision this many seconds ago, or how far back this member knows it.
-async fn revision(KeyspaceApi(api): KeyspaceApi, Path(seconds): Path<u32>) -> Response {
-    let times = &api.revision_times;
+async fn revision(RoutedApi(api): RoutedApi, Path(seconds): Path<u32>) -> Response {
+    let times = api.revision_times();
     let time = Instant::now().checked_sub(Duration::from_secs(seconds.into()));
     match time.and_then(|time| times.at(api.keyspace(), time)) {
         Some(revision) => ([(header::CONTENT_TYPE, TEXT)], revision.0.to_string()).into_response(),
@@ -330,8 +333,8 @@ async fn revision(KeyspaceApi(api): KeyspaceApi, Path(seconds): Path<u32>) -> Re
     }
 }
 
-async fn version(State(api): State<Arc<Api>>) -> Response {
-    version_json(api.cluster_version().as_deref())
+async fn version(State(api): State<Arc<ClusterApi>>) -> Response {
+    version_json(api.default_keyspace().cluster_version().as_deref())
 }
 
 fn version_json(cluster: Option<&str>) -> Response {

@@ -27,7 +27,7 @@ use std::time::Duration;
 use admission::Admission;
 use admission::connections::PARTS_MIN;
 use admission::open_files::{FileShares, PEER_CONNECTIONS_MAX, connection_threads};
-use api::Api;
+use api::ClusterApi;
 use axum::Router;
 use config::{Config, Keepalive, Limits};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -66,7 +66,7 @@ pub struct Endpoint {
     /// The services of connections without TLS, if an endpoint with TLS accepts those as well.
     pub plain_routes: Option<Routes>,
     /// With it, the endpoint also listens on its port plus the offset of each tenant.
-    pub tenants: Option<Arc<Api>>,
+    pub tenants: Option<Arc<ClusterApi>>,
 }
 
 /// The services that connections can use.

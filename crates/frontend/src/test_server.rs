@@ -3,7 +3,7 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use api::Api;
+use api::ClusterApi;
 use api::access::jwt::JwtTokens;
 use config::Config;
 use member::testing::TestMember;
@@ -32,7 +32,8 @@ impl TestServer {
         let bound = Bound::bind(&any, false).expect("a free port");
         let port = bound.port().expect("it has a port");
         let jwt = config.auth.jwt.clone().map(|jwt| JwtTokens::new(jwt).expect("a good key"));
-        let api = Arc::new(Api::new(member.handle.clone(), jwt.map(Arc::new)).expect("threads"));
+        let api =
+            Arc::new(ClusterApi::new(member.handle.clone(), jwt.map(Arc::new)).expect("threads"));
         let grpc = Some(Services::new(Arc::clone(&api), member.shutdown.clone()));
         let routes = Routes { http: router(api, Origins::all(), grpc.clone()), grpc };
         let settings = ListenSettings {

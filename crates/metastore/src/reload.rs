@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use admission::connections::ConnectionLimits;
-use api::{Api, SettingsRequest};
+use api::{ClusterApi, SettingsRequest};
 use config::{AutoCompaction, Changes, Config, Loaded, Settings, chain};
 use frontend::listen::ListenSettings;
 use tokio::signal::unix::Signal;
@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 pub(crate) struct Reloader {
     pub(crate) file: Option<PathBuf>,
     pub(crate) settings: Settings,
-    pub(crate) api: Arc<Api>,
+    pub(crate) api: Arc<ClusterApi>,
     pub(crate) connections: ConnectionLimits,
     pub(crate) compaction: watch::Sender<AutoCompaction>,
 }

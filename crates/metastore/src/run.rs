@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 
 use admission::memory;
 use anyhow::{Context as _, Result};
-use api::Api;
+use api::ClusterApi;
 use api::access::jwt::JwtTokens;
 use backup::{Takeover, archive};
 use config::{AutoCompaction, Config, Loaded, Program};
@@ -177,8 +177,9 @@ async fn serve(
     let mut frontend = None;
     let starting = async {
         let (settings, requests) = mpsc::channel(RELOADS_WAITING);
-        let api = Api::new(member.handle.clone(), jwt.clone())?.with_settings(settings);
-        let api = Arc::new(api.with_draining(shutdown.draining.clone()).starting());
+        let api =
+            ClusterApi::starting(member.handle.clone(), jwt.clone(), shutdown.draining.clone())?;
+        let api = Arc::new(api.with_settings(settings));
         let services = services.get_or_init(|| Services::new(Arc::clone(&api), shutdown.clone()));
         let connections =
             frontend.insert(listen(config, services, sockets, &tls, &shutdown)?).limits();
@@ -262,7 +263,7 @@ fn listen(
     tls: &ListenerTls,
     shutdown: &Shutdown,
 ) -> Result<Frontend> {
-    let api = services.api();
+    let api = services.cluster();
     let origins = Origins(config.cors.clone().into());
     let endpoints = sockets.endpoints(api, services.clone(), origins, tls, &shutdown.draining);
     let settings = ListenSettings::new(config, api.admission());
@@ -306,7 +307,7 @@ fn start_serving(
 fn spawn_tasks(
     config: &Config,
     member: &Running,
-    api: &Arc<Api>,
+    api: &Arc<ClusterApi>,
     compaction: watch::Receiver<AutoCompaction>,
     stop: &CancellationToken,
 ) {
@@ -315,11 +316,11 @@ fn spawn_tasks(
         compactor::run(settings, handle)
     });
     spawn("comparison", stop, handle.clone(), corruption::run);
-    spawn("tenants", stop, Arc::clone(api), Api::forget_deleted_tenants);
+    spawn("tenants", stop, Arc::clone(api), ClusterApi::forget_deleted_tenants);
     spawn("region", stop, handle.clone(), region::publish);
     spawn("data-age", stop, handle.clone(), region::measure_data_age);
     spawn("version", stop, handle.clone(), cluster_version::run);
-    let times = (Arc::clone(&api.revision_times), handle.clone());
+    let times = (Arc::clone(api.default_keyspace().revision_times()), handle.clone());
     spawn("revision-times", stop, times, |(times, handle)| revision_times::run(times, handle));
     if let Some(source) = config.encryption_key.clone() {
         let key = (source, Arc::clone(&member.data_dir));

@@ -1,7 +1,7 @@
 //! Authorization: decides whether a caller may do what it requests.
 //!
 //! ```text
-//! request ─▶ Api::authorize(caller, request) ─▶ Authorized<request> ─▶ AuthorizedStore
+//! request ─▶ KeyspaceApi::authorize(caller, request) ─▶ Authorized<request> ─▶ AuthorizedStore
 //! ```
 //!
 //! [`AuthorizedStore`](super::store::AuthorizedStore) accepts the reads and writes of clients only as [`Authorized`] requests.
@@ -13,17 +13,17 @@
 
 use std::num::NonZeroU32;
 
-use state::KeyspaceId;
 use state::auth::{Auth, needs};
 use state::command::{Operation, Principal};
 use state::lease::Leases;
 use state::outcome::Refusal;
+use state::{KeyRange, KeyspaceId};
 use telemetry::metrics::METRICS;
 
 use super::permissions::RequiresPermission;
-use crate::{Api, Caller, EtcdError, Result};
+use crate::{Caller, EtcdError, KeyspaceApi, Result};
 
-/// A request whose caller may do what it asks for. For a command it proves only who the caller is: [`Api::check_command`] and the
+/// A request whose caller may do what it asks for. For a command it proves only who the caller is: [`KeyspaceApi::check_command`] and the
 /// state machine check the permission.
 pub(crate) struct Authorized<T> {
     request: T,
@@ -47,7 +47,7 @@ impl AuthState {
     }
 }
 
-impl Api {
+impl KeyspaceApi {
     /// Identifies the user of `caller`, and checks the rate of requests and the permission.
     pub(crate) async fn authorize<T: RequiresPermission>(
         &self,
@@ -73,7 +73,7 @@ impl Api {
             }
         };
         let checked = self.check_permission(&request, &principal, None);
-        if self.audit.is_some() && (!T::IS_AUDITED_LATER || checked.is_err()) {
+        if self.shared.audit.is_some() && (!T::IS_AUDITED_LATER || checked.is_err()) {
             let result = checked.map(|_| self.header().revision);
             self.audit_request(caller, Some(&principal), || request.action(), result);
         }
@@ -87,7 +87,7 @@ impl Api {
             Principal::Client(Some(user)) => Some(user.name.as_str()),
             _ => None,
         };
-        let (clients, limits) = (&self.admission.clients, &self.config().limits);
+        let (clients, limits) = (&self.shared.admission.clients, &self.config().limits);
         let is_admitted = match &self.tenancy {
             None => clients.admit_request(user, limits),
             Some(tenancy) => {
@@ -141,6 +141,12 @@ impl Api {
     ) -> Result<Authorized<T>> {
         let checked_with = self.check_permission(&request, &principal, None)?;
         Ok(Authorized { request, keyspace: self.keyspace(), principal, checked_with })
+    }
+
+    /// Whether the caller may read all keys of this keyspace.
+    pub fn may_read_all(&self, caller: &Caller) -> bool {
+        let principal = self.identify_now(caller);
+        principal.and_then(|principal| self.authorize_principal(principal, KeyRange::all())).is_ok()
     }
 
     /// Checks the permission again, with the newest users and roles. A read calls it after it has read the data:
@@ -215,7 +221,8 @@ mod tests {
     #[tokio::test]
     async fn a_change_of_users_during_a_read_is_noticed() {
         let member = TestMember::start().await;
-        let api = Api::new(member.handle.clone(), None).expect("threads");
+        let cluster = crate::ClusterApi::new(member.handle.clone(), None).expect("threads");
+        let api = cluster.default_keyspace();
         let change = async |operation| {
             member.propose(Operation::Auth(auth::Auth { operation: Some(operation) })).await;
         };

@@ -23,7 +23,7 @@ use state::command::{Operation, Principal, User};
 use state::view::Published;
 
 use super::permissions::LongWait;
-use crate::{Api, Caller, EtcdError, Result, Token};
+use crate::{Caller, EtcdError, KeyspaceApi, Result, Token};
 
 /// A token in use is renewed after this part of its lifetime, so that the log gets few commands.
 pub(crate) const TOKEN_RENEWALS_PER_LIFETIME: u64 = 8;
@@ -31,11 +31,11 @@ pub(crate) const TOKEN_RENEWALS_PER_LIFETIME: u64 = 8;
 /// Tokens whose renewal is on its way to the log.
 pub(crate) type TokenRenewals = Arc<Mutex<BTreeSet<Bytes>>>;
 
-impl Api {
+impl KeyspaceApi {
     /// Returns the user of a request, or none if the request names none or authentication is off.
     pub(crate) async fn identify(&self, caller: &Caller) -> Result<Principal> {
         match self.identify_now(caller) {
-            Err(EtcdError::InvalidAuthToken) if self.jwt.is_none() => {
+            Err(EtcdError::InvalidAuthToken) if self.shared.jwt.is_none() => {
                 self.store.read_barrier().await?;
                 self.identify_now(caller)
             }
@@ -56,7 +56,7 @@ impl Api {
         if let Some(principal) = &caller.identified {
             return Ok(auth.identify_again(principal)?);
         }
-        let name = match (&caller.token, &self.jwt) {
+        let name = match (&caller.token, &self.shared.jwt) {
             (Some(token), Some(jwt)) => {
                 let user = jwt
                     .verify(self.tenant_cluster_id(), token.text())

@@ -1,4 +1,4 @@
-//! The only way from a request to the data of the member.
+//! The only way from a request to the data of its keyspace.
 //!
 //! Methods that read or change data take an [`Authorized`] request. The others, and those of [`MemberInfo`], return what every
 //! answer, health check and metric shows: ids, the configuration, the leader, the number of keys. They also serve authorization
@@ -12,34 +12,33 @@ use std::time::{Duration, Instant};
 use admission::TenantAccount;
 use futures_util::FutureExt as _;
 use futures_util::future::Either;
-use member::cluster::recovery::{self, RecoveryFailed};
 use member::cluster::upgrade;
 use member::handle::{LEADER_POLL, MemberHandle, MemberInfo, Proposer};
 use member::requests::messages::{ApplierMessage, CoreInput};
 use member::requests::watch_queue::WatchQueue;
-use node::messages::{ConsensusInput, Query, QueryReply};
+use node::messages::{Query, QueryReply};
 use node::upgrade::Levels;
 use state::auth::Auth;
 use state::command::{Operation, Principal, Range};
 use state::engine::EngineView;
-use state::members::{Member, MemberChange};
+use state::members::Member;
 use state::mvcc::range::{ReadError, range};
 use state::outcome::Outcome;
-use state::recovery::Recovery;
 use state::schema::Table;
 use state::view::Reader;
 use state::watch::StreamId;
-use state::{KeyRange, KeyspaceId, LeaseId, MemberId, Revision};
+use state::{KeyRange, LeaseId, Revision};
 use telemetry::stages::RequestTimes;
 
 use super::authorize::Authorized;
-use super::permissions::{AnyUser, AuthRead, Maintenance, OverQuota, ReadsKeys, Survey};
+use super::permissions::{AnyUser, AuthRead, Maintenance, OverQuota, ReadsKeys};
 use super::subscription::HubSubscription;
 use crate::{Caller, EtcdError, Reply, Result};
 
 /// How long the member waits for a write of a lock request that has timed out, to undo it: longer than most outages.
 const LATE_OUTCOME_MAX: Duration = Duration::from_secs(600);
 
+#[derive(Clone)]
 pub(crate) struct AuthorizedStore {
     member: MemberHandle,
 }
@@ -55,11 +54,6 @@ impl Deref for AuthorizedStore {
 impl AuthorizedStore {
     pub(crate) fn new(member: MemberHandle) -> AuthorizedStore {
         AuthorizedStore { member }
-    }
-
-    /// The store of another keyspace, if this is that of `default`. It accepts only what was authorized for that keyspace.
-    pub(crate) fn in_keyspace(&self, id: KeyspaceId) -> Option<AuthorizedStore> {
-        self.member.in_keyspace(id).map(AuthorizedStore::new)
     }
 
     /// The member, for a request that was authorized in its keyspace.
@@ -230,59 +224,6 @@ impl AuthorizedStore {
     /// Asks all members for their format levels.
     pub(crate) async fn levels(&self, _request: &Authorized<AnyUser>) -> Levels {
         upgrade::levels(&self.member).await
-    }
-
-    /// Asks all members for their progress.
-    pub(crate) async fn survey(&self, request: &Authorized<Survey>) -> recovery::Survey {
-        let is_for_recovery = matches!(request.request(), Survey::Recover { .. });
-        recovery::survey(self.member_for(request), is_for_recovery).await
-    }
-
-    /// The recovery goes on if the client leaves.
-    pub(crate) async fn recover(
-        &self,
-        request: &Authorized<Survey>,
-        plan: Recovery,
-    ) -> Result<Result<(), RecoveryFailed>> {
-        let member = self.member_for(request).clone();
-        let recovering = tokio::spawn(async move { recovery::recover(&member, &plan).await });
-        recovering.await.map_err(|_| EtcdError::Stopped)
-    }
-
-    /// The members, for the checks of a change.
-    pub(crate) fn members_for_change(&self, _change: &Authorized<MemberChange>) -> Vec<Member> {
-        self.member.members()
-    }
-
-    /// Changes the membership and waits until this member has applied that.
-    pub(crate) async fn change_member(&self, change: Authorized<MemberChange>) -> Result<Outcome> {
-        Ok(self.member.change_member(change.into_parts().0).await??)
-    }
-
-    pub(crate) fn is_connected(&self, member: MemberId) -> bool {
-        self.member.connected_for(member).is_some()
-    }
-
-    pub(crate) fn transfer_leadership(
-        &self,
-        _request: &Authorized<Maintenance>,
-        target: MemberId,
-    ) -> Result<()> {
-        let transfer = ConsensusInput::Transfer(Some(target));
-        Ok(self.member.send(CoreInput::Consensus([transfer].into()))?)
-    }
-
-    /// Whether the member may hand its leadership to `target`.
-    pub(crate) fn is_voter(&self, _request: &Authorized<Maintenance>, target: u64) -> bool {
-        self.member.members().iter().any(|member| member.id == target && !member.is_learner)
-    }
-
-    /// Makes the engine return free space to the disk now, and waits until it has written its deletions.
-    pub(crate) async fn free_space(&self, _request: &Authorized<Maintenance>) -> Result<()> {
-        let (reply, has_succeeded) = tokio::sync::oneshot::channel();
-        self.member.send(CoreInput::Applier(ApplierMessage::FreeSpace(reply)))?;
-        let has_succeeded = has_succeeded.await.map_err(|_| EtcdError::Stopped)?;
-        has_succeeded.then_some(()).ok_or(EtcdError::DefragmentFailed)
     }
 
     /// Subscribes a watch stream to changes. Whether it may see a key is asked for each watcher.

@@ -1,7 +1,7 @@
 //! The audit log: who did what, from where, and whether it was allowed.
 //!
 //! ```text
-//! Api ─▶ AuditLog::record ─▶ queue ─▶ thread: number, time, chain ─▶ file, synced
+//! KeyspaceApi ─▶ AuditLog::record ─▶ queue ─▶ thread: number, time, chain ─▶ file, synced
 //! ```
 //!
 //! One JSON object on each line. It never contains a value, a password or a token:

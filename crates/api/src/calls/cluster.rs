@@ -1,4 +1,4 @@
-//! The calls that concern the whole cluster, or this member.
+//! The calls of the [`ClusterApi`](crate::ClusterApi), which concern the whole cluster or this member.
 //!
 //! | file | job |
 //! |---|---|
@@ -6,15 +6,16 @@
 //! | `keyspaces` | creates, changes, restores and deletes keyspaces |
 //! | `regions`, `recovery` | where the members are, and a new quorum after the loss of a region |
 //! | `upgrade`, `downgrade` | format levels and versions |
+//! | `maintenance` | moves the leadership, frees disk space, shows the stacks |
 //! | `settings` | shows and reloads the settings |
-//! | `gauges`, `keyspace_gauges` | the metrics that are looked up on request |
+//! | `gauges` | the metrics that are looked up on request |
 
 mod downgrade;
 pub(crate) mod gauges;
-mod keyspace_gauges;
 pub(crate) mod keyspaces;
+mod maintenance;
 pub(crate) mod members;
 pub(crate) mod recovery;
 mod regions;
 pub(crate) mod settings;
-pub(crate) mod upgrade;
+mod upgrade;

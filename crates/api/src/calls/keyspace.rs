@@ -1,4 +1,4 @@
-//! The calls that every keyspace has.
+//! The calls of the [`KeyspaceApi`](crate::KeyspaceApi), which every keyspace has.
 //!
 //! | file | job |
 //! |---|---|
@@ -10,6 +10,7 @@
 //! | `lock`, `election`, `lock_queue`, `range_changes` | locks and elections, and how they wait |
 //! | `auth` | users, roles and logins |
 //! | `maintenance`, `snapshot` | status, alarms, hashes and snapshots |
+//! | `members` | lists the members and their format levels |
 //! | `health` | what health checks ask |
 
 mod auth;
@@ -24,6 +25,7 @@ mod list_pace;
 mod lock;
 mod lock_queue;
 pub(crate) mod maintenance;
+pub(crate) mod members;
 mod range_changes;
 mod read;
 pub(crate) mod snapshot;

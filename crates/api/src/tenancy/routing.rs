@@ -26,27 +26,27 @@ use tokio::sync::watch;
 
 use crate::caller::WayIn;
 use crate::limits::memory_budget::MemoryBudget;
-use crate::{Api, Caller, EtcdError, Result};
+use crate::{Caller, ClusterApi, EtcdError, KeyspaceApi, Result};
 
 /// The tenants that have had a request.
-pub(crate) type TenantApis = RwLock<HashMap<KeyspaceId, Arc<Api>>>;
+pub(crate) type TenantApis = RwLock<HashMap<KeyspaceId, Arc<KeyspaceApi>>>;
 
-/// What only the [`Api`] of a tenant has.
+/// What only the [`KeyspaceApi`] of a tenant has.
 pub(crate) struct Tenancy {
     pub(crate) name: Arc<str>,
     pub(crate) account: Arc<TenantAccount>,
     memory: MemoryBudget,
 }
 
-impl Api {
+impl ClusterApi {
     /// The calls in the keyspace of a request, which is charged to that keyspace from now on.
     ///
     /// # Errors
-    /// See the module. [`Api::route_when_known`] confirms an error.
-    pub fn route(self: &Arc<Api>, caller: &mut Caller) -> Result<Arc<Api>> {
-        let id = self.keyspace_of(caller)?;
-        if id == self.keyspace() {
-            return Ok(Arc::clone(self));
+    /// See the module. [`ClusterApi::route_when_known`] confirms an error.
+    pub fn route(&self, caller: &mut Caller) -> Result<Arc<KeyspaceApi>> {
+        let id = self.default.keyspace_of(caller)?;
+        if id.is_default() {
+            return Ok(Arc::clone(&self.default));
         }
         let known = self.tenants.read().get(&id).cloned();
         let api = known.or_else(|| self.open_tenant(id)).ok_or(EtcdError::KeyspaceNotFound)?;
@@ -61,33 +61,41 @@ impl Api {
     ///
     /// # Errors
     /// See the module, or there is no leader to ask.
-    pub async fn route_when_known(self: &Arc<Api>, caller: &mut Caller) -> Result<Arc<Api>> {
+    pub async fn route_when_known(&self, caller: &mut Caller) -> Result<Arc<KeyspaceApi>> {
         if self.route(caller).is_err() {
             let _memory = caller.memory().take()?;
-            self.until_ready_or_timeout().await?;
+            self.default.until_ready_or_timeout().await?;
             self.store.read_barrier().await?;
         }
         self.route(caller)
     }
 
-    fn open_tenant(&self, id: KeyspaceId) -> Option<Arc<Api>> {
+    fn open_tenant(&self, id: KeyspaceId) -> Option<Arc<KeyspaceApi>> {
         // The lock comes first: a tenant that is deleted after the look-up must be found by `forget_deleted_tenants`.
         let mut tenants = self.tenants.write();
         let store = self.store.in_keyspace(id)?;
         let name =
             store.inspect(|published| Some(published.definition.as_ref()?.name.as_str().into()))?;
-        let account = Arc::new(self.admission.tenant(id.0));
-        let memory = MemoryBudget::of_tenant(&self.admission, &account);
-        let api = || Arc::new(self.for_tenant(store, Tenancy { name, account, memory }));
+        let account = Arc::new(self.admission().tenant(id.0));
+        let memory = MemoryBudget::of_tenant(self.admission(), &account);
+        let api = || {
+            Arc::new(KeyspaceApi {
+                store,
+                tenancy: Some(Tenancy { name, account, memory }),
+                late_lock_memory: self.default.late_lock_memory.child(),
+                renewals: Arc::default(),
+                shared: Arc::clone(&self.default.shared),
+            })
+        };
         Some(Arc::clone(tenants.entry(id).or_insert_with(api)))
     }
 
     /// Releases the last state of each deleted tenant. Runs until the member stops.
-    pub async fn forget_deleted_tenants(self: Arc<Api>) {
+    pub async fn forget_deleted_tenants(self: Arc<ClusterApi>) {
         let mut changes = self.catalog_changes();
         loop {
             let catalog = self.store.catalog();
-            let is_deleted = |id: &KeyspaceId, api: &mut Arc<Api>| {
+            let is_deleted = |id: &KeyspaceId, api: &mut Arc<KeyspaceApi>| {
                 catalog.get(*id).is_none() && api.store.inspect(|published| published.is_deleted)
             };
             // They are dropped after the lock.
@@ -99,15 +107,6 @@ impl Api {
         }
     }
 
-    pub fn keyspace(&self) -> KeyspaceId {
-        self.store.keyspace()
-    }
-
-    /// Differs between tenants, also those of other clusters. `default` has none.
-    pub(crate) fn tenant_cluster_id(&self) -> Option<u64> {
-        self.tenancy.as_ref().map(|_| self.store.header().cluster_id)
-    }
-
     /// Tells when keyspaces have been created, changed or deleted.
     pub fn catalog_changes(&self) -> watch::Receiver<()> {
         self.store.catalog_changes()
@@ -116,6 +115,17 @@ impl Api {
     /// What a member adds to its ports for clients, to listen for tenants.
     pub fn port_offsets(&self) -> Vec<u16> {
         self.store.catalog().port_offsets().filter_map(|offset| offset.try_into().ok()).collect()
+    }
+}
+
+impl KeyspaceApi {
+    pub fn keyspace(&self) -> KeyspaceId {
+        self.store.keyspace()
+    }
+
+    /// Differs between tenants, also those of other clusters. `default` has none.
+    pub(crate) fn tenant_cluster_id(&self) -> Option<u64> {
+        self.tenancy.as_ref().map(|_| self.store.header().cluster_id)
     }
 
     /// Looks at the settings of this tenant. `default` has none.

@@ -193,13 +193,22 @@ impl Action {
                 .await?;
             }
             Action::Member(MemberAction::Promote) => {
-                api.member_promote(caller, pb::MemberPromoteRequest { id: visit.id()? }).await?;
+                visit
+                    .cluster
+                    .member_promote(api, caller, pb::MemberPromoteRequest { id: visit.id()? })
+                    .await?;
             }
             Action::Member(MemberAction::Remove) => {
-                api.member_remove(caller, pb::MemberRemoveRequest { id: visit.id()? }).await?;
+                visit
+                    .cluster
+                    .member_remove(api, caller, pb::MemberRemoveRequest { id: visit.id()? })
+                    .await?;
             }
             Action::Member(MemberAction::MoveLeader) => {
-                api.move_leader(caller, pb::MoveLeaderRequest { target_id: visit.id()? }).await?;
+                visit
+                    .cluster
+                    .move_leader(api, caller, pb::MoveLeaderRequest { target_id: visit.id()? })
+                    .await?;
             }
         }
         Ok(html! {})
@@ -296,8 +305,8 @@ async fn add(visit: &Visit) -> Result<Markup> {
     let (name, url) = (visit.text("name"), visit.text("url"));
     let request = pb::MemberAddRequest { peer_ur_ls: vec![url.to_owned()], is_learner: true };
     let added = match is_standby(visit) {
-        true => visit.api.standby_add(&visit.caller, request).await?.outcome,
-        false => visit.api.member_add(&visit.caller, request).await?.outcome,
+        true => visit.cluster.standby_add(&visit.api, &visit.caller, request).await?.outcome,
+        false => visit.cluster.member_add(&visit.api, &visit.caller, request).await?.outcome,
     };
     let peers = added.members.iter().flat_map(|member| {
         let name = if member.id == added.member.id { name } else { &member.name };

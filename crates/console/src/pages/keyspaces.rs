@@ -9,7 +9,7 @@ use crate::session::visit::url;
 use crate::{Result, Visit};
 
 pub(crate) async fn page(visit: &Visit) -> Result<Response> {
-    let keyspaces = visit.api.keyspace_list(&visit.caller).await?.outcome;
+    let keyspaces = visit.cluster.keyspace_list(&visit.api, &visit.caller).await?.outcome;
     let rows = html! { @for keyspace in &keyspaces { tr {
         @let quota = keyspace.settings.as_ref().and_then(|settings| settings.quota_bytes);
         td {

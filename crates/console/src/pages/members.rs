@@ -11,8 +11,11 @@ pub(crate) struct Members(pub(crate) RegionStatusResponse);
 
 impl Members {
     pub(crate) async fn ask(visit: &Visit) -> Result<Members> {
-        let mut status =
-            visit.api.region_status(&visit.caller, RegionStatusRequest::default()).await?.outcome;
+        let mut status = visit
+            .cluster
+            .region_status(&visit.api, &visit.caller, RegionStatusRequest::default())
+            .await?
+            .outcome;
         status.members.sort_by(|a, b| (&a.region, &a.name).cmp(&(&b.region, &b.name)));
         Ok(Members(status))
     }

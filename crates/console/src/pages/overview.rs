@@ -119,7 +119,8 @@ fn verdict(visit: &Visit, status: &MemberStatus, members: Option<&Members>) -> M
 
 fn figures(visit: &Visit, status: &MemberStatus) -> Markup {
     let quota = u64::try_from(visit.api.quota_status()).unwrap_or(0);
-    let gauges = if visit.api.keyspace().is_default() { visit.api.gauges() } else { Vec::new() };
+    let gauges =
+        if visit.api.keyspace().is_default() { visit.cluster.gauges() } else { Vec::new() };
     let gauge = |name| Some(gauges.iter().find(|gauge| gauge.name == name)?.values.first()?.value);
     let counts = [
         (visit.t("Keys", "键"), gauge("etcd_debugging_mvcc_keys_total")),
@@ -192,7 +193,7 @@ fn nothing_or_hidden(visit: &Visit, nothing: &str) -> Markup {
 }
 
 fn prefixes(visit: &Visit) -> Markup {
-    let prefixes = visit.api.prefixes(&visit.caller);
+    let prefixes = visit.cluster.prefixes(&visit.api, &visit.caller);
     let most = prefixes.iter().map(|it| it.requests).max();
     let rows = html! { @for counted in prefixes.iter().take(PREFIXES_SHOWN) { tr {
         @let prefix = escape(&counted.prefix);

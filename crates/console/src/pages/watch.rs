@@ -8,7 +8,7 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{Api, AuthorizedWatch};
+use api::{AuthorizedWatch, KeyspaceApi};
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
@@ -124,7 +124,7 @@ async fn open(visit: &Visit) -> Result<(Changes, i64)> {
 }
 
 struct Changes {
-    api: Arc<Api>,
+    api: Arc<KeyspaceApi>,
     watch: AuthorizedWatch,
     outbox: Outbox,
     /// The filter.

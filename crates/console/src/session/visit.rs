@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use api::limits::memory_budget::MemoryReservation;
-use api::{Api, Caller, EtcdError, Token};
+use api::{Caller, ClusterApi, EtcdError, KeyspaceApi, Token};
 use axum::body::Body;
 use bytes::Bytes;
 use http::request::Parts;
@@ -36,8 +36,9 @@ const FORM_COPIES: u64 = 4;
 const FIELDS_MAX: usize = 32;
 
 pub(crate) struct Visit {
+    pub(crate) cluster: Arc<ClusterApi>,
     /// That of the keyspace, after [`Visit::enter`].
-    pub(crate) api: Arc<Api>,
+    pub(crate) api: Arc<KeyspaceApi>,
     pub(crate) caller: Caller,
     /// The path after `/ui/`.
     pub(crate) page: String,
@@ -54,11 +55,12 @@ pub(crate) struct Visit {
 }
 
 impl Visit {
-    pub(crate) fn new(api: Arc<Api>, transport: Transport, head: &Parts) -> Visit {
+    pub(crate) fn new(cluster: Arc<ClusterApi>, transport: Transport, head: &Parts) -> Visit {
         let caller = head.extensions.get::<Caller>().expect("the connection adds it").clone();
         let query = head.uri.query().unwrap_or_default().as_bytes();
         let mut visit = Visit {
-            api,
+            api: Arc::clone(cluster.default_keyspace()),
+            cluster,
             user: caller.connection.certificate.clone(),
             caller,
             page: head.uri.path().trim_start_matches("/ui").trim_matches('/').to_owned(),
@@ -82,7 +84,7 @@ impl Visit {
         if !self.text("keyspace").is_empty() {
             self.caller.keyspace = Some(self.text("keyspace").to_owned().into());
         }
-        self.api = self.api.route_when_known(&mut self.caller).await?;
+        self.api = self.cluster.route_when_known(&mut self.caller).await?;
         let config = self.api.config();
         let is_secured = self.api.is_auth_enabled() || config.client_tls.requires_certificates();
         if is_secured && Access::of(&config) == Access::Unsecured {
@@ -222,7 +224,7 @@ impl Visit {
                 "“时间点”可以是修订号（42）、距今时长（5m）或 UTC 时间（2030-01-31 12:00:00）。",
             )));
         };
-        let (times, keyspace) = (&self.api.revision_times, self.api.keyspace());
+        let (times, keyspace) = (self.api.revision_times(), self.api.keyspace());
         let revision = Instant::now().checked_sub(ago).and_then(|time| times.at(keyspace, time));
         revision.map(|revision| revision.0).ok_or_else(|| {
             let reach = times.reach(keyspace).as_secs();

@@ -8,7 +8,7 @@ use state::auth::{RoleRow, UserRow};
 use super::response::{header, only_header};
 use super::{Call, RequestBody, ResponseFuture, message};
 
-impl<B: RequestBody> Call<B> {
+impl<B: RequestBody> Call<'_, B> {
     pub(super) fn auth(self, method: &str) -> Option<ResponseFuture> {
         Some(match method {
             "AuthEnable" => forward!(self, auth_enable(true) => only_header),

@@ -6,7 +6,7 @@ use metastore_proto::metastore::v1 as batch_pb;
 use super::response::{self, header};
 use super::{Call, RequestBody, ResponseFuture, chunked_list};
 
-impl<B: RequestBody> Call<B> {
+impl<B: RequestBody> Call<'_, B> {
     pub(super) fn batch(self, method: &str) -> Option<ResponseFuture> {
         Some(match method {
             "BatchPut" => forward!(self, batch_put(request) => changed),

@@ -14,7 +14,7 @@
 use std::time::Duration;
 
 use admission::Reservation;
-use api::{Api, EtcdError, WHOLE_LIST_BYTES};
+use api::{EtcdError, KeyspaceApi, WHOLE_LIST_BYTES};
 use bytes::Bytes;
 use metastore_proto::server::etcdserverpb::RangeResponse;
 use prost::Message;
@@ -53,7 +53,7 @@ fn check_size(bytes: usize) -> Result<(), Status> {
 /// The body with a message that may contain many key-values. A large one is encoded on another thread, because that
 /// would delay the other connections of this one, and sent in chunks. If there is no memory for it, the client gets `refusal`.
 pub(super) async fn message(
-    api: &Api,
+    api: &KeyspaceApi,
     message: impl Message + 'static,
     refusal: EtcdError,
 ) -> Result<GrpcBody, Status> {

@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use api::{Api, Caller, EtcdError};
+use api::{Caller, EtcdError, KeyspaceApi};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
@@ -28,7 +28,7 @@ const KEEP_ALIVE_BYTES: u64 = 1 << 10;
 
 /// The framed answers of one stream.
 pub(super) fn answers<B: RequestBody>(
-    api: Arc<Api>,
+    api: Arc<KeyspaceApi>,
     caller: Caller,
     requests: MessageReader<B>,
 ) -> impl Stream<Item = Result<Bytes, Status>> + Send {
@@ -39,7 +39,7 @@ pub(super) fn answers<B: RequestBody>(
 }
 
 struct KeepAlives<B> {
-    api: Arc<Api>,
+    api: Arc<KeyspaceApi>,
     caller: Caller,
     requests: MessageReader<B>,
     /// Leases whose requests were read.
@@ -97,7 +97,7 @@ impl<B: RequestBody> KeepAlives<B> {
     }
 }
 
-async fn renew(api: &Api, caller: &Caller, lease: LeaseId) -> Result<Bytes, EtcdError> {
+async fn renew(api: &KeyspaceApi, caller: &Caller, lease: LeaseId) -> Result<Bytes, EtcdError> {
     let reply = api.lease_keep_alive(caller, lease).await?;
     Ok(frame(&response::lease_keep_alive(lease.0, reply)))
 }

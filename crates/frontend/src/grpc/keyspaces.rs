@@ -7,25 +7,37 @@ use super::response::header;
 use super::{Call, RequestBody, ResponseFuture, message};
 use crate::ports::check_port_offset;
 
-impl<B: RequestBody> Call<B> {
+impl<B: RequestBody> Call<'_, B> {
     pub(super) fn keyspaces(self, method: &str) -> Option<ResponseFuture> {
         Some(match method {
-            "KeyspaceCreate" => self.unary(async |api, caller, request| {
-                message(response(api.keyspace_create(&caller, request, check_port_offset).await?))
-            }),
-            "KeyspaceList" => forward!(self, keyspace_list() => list),
-            "KeyspaceGet" => forward!(self, keyspace_get(request) => response),
-            "KeyspaceUpdate" => self.unary(async |api, caller, request| {
-                message(response(api.keyspace_update(&caller, request, check_port_offset).await?))
-            }),
-            "KeyspaceDelete" => forward!(self, keyspace_delete(request) => response),
-            "KeyspaceRestoreBegin" => self.unary(async |api, caller, request| {
+            "KeyspaceCreate" => self.cluster_unary(async |cluster, api, caller, request| {
                 message(response(
-                    api.keyspace_restore_begin(&caller, request, check_port_offset).await?,
+                    cluster.keyspace_create(&api, &caller, request, check_port_offset).await?,
                 ))
             }),
-            "KeyspaceRestorePart" => forward!(self, keyspace_restore_part(request) => response),
-            "KeyspaceRestoreFinish" => forward!(self, keyspace_restore_finish(request) => response),
+            "KeyspaceList" => self.cluster_unary(async |cluster, api, caller, ()| {
+                message(list(cluster.keyspace_list(&api, &caller).await?))
+            }),
+            "KeyspaceGet" => forward!(self, cluster.keyspace_get(request) => response),
+            "KeyspaceUpdate" => self.cluster_unary(async |cluster, api, caller, request| {
+                message(response(
+                    cluster.keyspace_update(&api, &caller, request, check_port_offset).await?,
+                ))
+            }),
+            "KeyspaceDelete" => forward!(self, cluster.keyspace_delete(request) => response),
+            "KeyspaceRestoreBegin" => self.cluster_unary(async |cluster, api, caller, request| {
+                message(response(
+                    cluster
+                        .keyspace_restore_begin(&api, &caller, request, check_port_offset)
+                        .await?,
+                ))
+            }),
+            "KeyspaceRestorePart" => {
+                forward!(self, cluster.keyspace_restore_part(request) => response)
+            }
+            "KeyspaceRestoreFinish" => {
+                forward!(self, cluster.keyspace_restore_finish(request) => response)
+            }
             _ => return None,
         })
     }

@@ -13,7 +13,7 @@ use super::shutdown_stream::ShutdownStream;
 use super::stream_end::StreamEnd;
 use super::{Call, RequestBody, ResponseFuture, message};
 
-impl<B: RequestBody> Call<B> {
+impl<B: RequestBody> Call<'_, B> {
     pub(super) fn lock(self, method: &str) -> Option<ResponseFuture> {
         let closed = self.end_on_close();
         Some(match method {

@@ -10,18 +10,21 @@ use super::{Call, RequestBody, ResponseFuture, message};
 pub(super) const METHODS_WITHOUT_QUORUM: [&str; 2] =
     ["/metastore.v1.Regions/RegionStatus", "/metastore.v1.Regions/Recover"];
 
-impl<B: RequestBody> Call<B> {
+impl<B: RequestBody> Call<'_, B> {
     pub(super) fn regions(self, method: &str) -> Option<ResponseFuture> {
         Some(match method {
-            "RegionStatus" => self.unary(async |api, caller, request| {
-                let Reply { header: of, outcome } = api.region_status(&caller, request).await?;
+            "RegionStatus" => self.cluster_unary(async |cluster, api, caller, request| {
+                let Reply { header: of, outcome } =
+                    cluster.region_status(&api, &caller, request).await?;
                 message(own_pb::RegionStatusResponse { header: header(of), ..outcome })
             }),
-            "RegionPrefer" => forward!(self, region_prefer(request) => response::only_header),
-            "StandbyAdd" => forward!(self, standby_add(request) => response::member_add),
-            "MemberDemote" => forward!(self, member_demote(request) => response::members),
-            "Recover" => self.unary(async |api, caller, request| {
-                let Reply { header: of, outcome } = api.recover(&caller, request).await?;
+            "RegionPrefer" => {
+                forward!(self, cluster.region_prefer(request) => response::only_header)
+            }
+            "StandbyAdd" => forward!(self, cluster.standby_add(request) => response::member_add),
+            "MemberDemote" => forward!(self, cluster.member_demote(request) => response::members),
+            "Recover" => self.cluster_unary(async |cluster, api, caller, request| {
+                let Reply { header: of, outcome } = cluster.recover(&api, &caller, request).await?;
                 message(own_pb::RecoverResponse { header: header(of), ..outcome })
             }),
             _ => return None,

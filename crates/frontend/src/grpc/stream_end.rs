@@ -10,7 +10,7 @@
 
 use std::sync::Arc;
 
-use api::{Api, EtcdError};
+use api::{EtcdError, KeyspaceApi};
 use parking_lot::Mutex;
 use telemetry::shutdown::Shutdown;
 use tokio_util::sync::CancellationToken;
@@ -42,7 +42,7 @@ pub(super) struct LeaderLoss {
 
 impl LeaderLoss {
     /// Begins to look for the leader. Called within a runtime.
-    pub(super) fn watch(api: Arc<Api>, shutdown: Shutdown) -> Arc<LeaderLoss> {
+    pub(super) fn watch(api: Arc<KeyspaceApi>, shutdown: Shutdown) -> Arc<LeaderLoss> {
         let loss = Arc::new(LeaderLoss { tokens: Mutex::new(children(&shutdown)), shutdown });
         let closed = loss.shutdown.closed.clone();
         let watching = closed.run_until_cancelled_owned(Arc::clone(&loss).run(api));
@@ -64,7 +64,7 @@ impl LeaderLoss {
         StreamEnd { token, stopping }
     }
 
-    async fn run(self: Arc<Self>, api: Arc<Api>) {
+    async fn run(self: Arc<Self>, api: Arc<KeyspaceApi>) {
         let mut samples_without_leader: u32 = 0;
         loop {
             tokio::time::sleep(api.config().raft.election).await;

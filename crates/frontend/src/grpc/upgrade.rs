@@ -9,13 +9,13 @@ use super::{Call, RequestBody, ResponseFuture, message};
 
 const NOT_FINALIZED: &str = "metastore: the upgrade cannot be finalized";
 
-impl<B: RequestBody> Call<B> {
+impl<B: RequestBody> Call<'_, B> {
     pub(super) fn upgrade(self, method: &str) -> Option<ResponseFuture> {
         Some(match method {
             "UpgradeStatus" => forward!(self, upgrade_status() => response),
-            "UpgradeFinalize" => self.unary(async |api, caller, ()| {
+            "UpgradeFinalize" => self.cluster_unary(async |cluster, api, caller, ()| {
                 let refused = |why| Status::failed_precondition(format!("{NOT_FINALIZED}: {why}"));
-                message(response(api.upgrade_finalize(&caller).await?.map_err(refused)?))
+                message(response(cluster.upgrade_finalize(&api, &caller).await?.map_err(refused)?))
             }),
             _ => return None,
         })

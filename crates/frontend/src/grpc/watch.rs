@@ -15,7 +15,7 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use api::{Api, AuthorizedWatch, Caller};
+use api::{AuthorizedWatch, Caller, KeyspaceApi};
 use bytes::Bytes;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
@@ -43,7 +43,7 @@ const WATCH_REQUESTS_TOGETHER: usize = 64;
 
 /// Opens a stream.
 pub(super) fn open<B: RequestBody>(
-    api: Arc<Api>,
+    api: Arc<KeyspaceApi>,
     caller: Caller,
     requests: MessageReader<B>,
     end: StreamEnd,

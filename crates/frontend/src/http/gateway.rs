@@ -60,7 +60,7 @@ pub(super) async fn answer(services: Services, mut request: Request) -> Response
     };
     let metadata = metadata(request.headers());
     let mut caller = Caller::new(Arc::clone(&connection), &metadata);
-    let api = match services.api().route_when_known(&mut caller).await {
+    let api = match services.cluster().route_when_known(&mut caller).await {
         Ok(api) => api,
         Err(error) => return failure(&error.into()),
     };

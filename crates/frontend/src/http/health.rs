@@ -13,7 +13,7 @@
 use std::fmt::Write;
 use std::sync::Arc;
 
-use api::{Api, EtcdError};
+use api::{ClusterApi, EtcdError, KeyspaceApi};
 use axum::Router;
 use axum::extract::RawQuery;
 use axum::response::{IntoResponse, Response};
@@ -22,7 +22,7 @@ use http::header::CONTENT_TYPE;
 use state::outcome::{AlarmMember, AlarmType};
 use telemetry::metrics::METRICS;
 
-use super::keyspace_api::KeyspaceApi;
+use super::keyspace_api::RoutedApi;
 use super::{TEXT, error, get};
 
 /// One check of `/livez` or `/readyz`.
@@ -38,12 +38,12 @@ const LIVE: [Check; 1] = [Check::SerializableRead];
 const READY: [Check; 4] =
     [Check::DataCorruption, Check::SerializableRead, Check::LinearizableRead, Check::NonLearner];
 
-pub(super) fn routes() -> Router<Arc<Api>> {
+pub(super) fn routes() -> Router<Arc<ClusterApi>> {
     let mut router = Router::new().route("/health", get(health));
     for (probe, checks) in [("livez", &LIVE[..]), ("readyz", &READY[..])] {
         router = router.route(
             &format!("/{probe}"),
-            get(move |KeyspaceApi(api): KeyspaceApi, RawQuery(query): RawQuery| async move {
+            get(move |RoutedApi(api): RoutedApi, RawQuery(query): RawQuery| async move {
                 let query = Query(query.unwrap_or_default());
                 let excluded = query.values("exclude");
                 let wanted = checks
@@ -57,7 +57,7 @@ pub(super) fn routes() -> Router<Arc<Api>> {
             let path = format!("/{probe}/{}", check.name());
             router = router.route(
                 &path,
-                get(move |KeyspaceApi(api): KeyspaceApi, RawQuery(query): RawQuery| async move {
+                get(move |RoutedApi(api): RoutedApi, RawQuery(query): RawQuery| async move {
                     let verbose = Query(query.unwrap_or_default()).has("verbose");
                     report(&api, probe, &[*check], verbose).await
                 }),
@@ -85,7 +85,7 @@ impl Query {
     }
 }
 
-async fn report(api: &Api, probe: &str, checks: &[Check], verbose: bool) -> Response {
+async fn report(api: &KeyspaceApi, probe: &str, checks: &[Check], verbose: bool) -> Response {
     let mut lines = String::new();
     let mut healthy = true;
     for check in checks {
@@ -117,7 +117,7 @@ impl Check {
         }
     }
 
-    async fn run(self, api: &Api) -> Result<(), &'static str> {
+    async fn run(self, api: &KeyspaceApi) -> Result<(), &'static str> {
         match self {
             Check::DataCorruption => {
                 let is_corrupt = |alarm: &AlarmMember| alarm.alarm == AlarmType::CORRUPT;
@@ -132,7 +132,7 @@ impl Check {
     }
 }
 
-async fn health(KeyspaceApi(api): KeyspaceApi, RawQuery(query): RawQuery) -> Response {
+async fn health(RoutedApi(api): RoutedApi, RawQuery(query): RawQuery) -> Response {
     let query = Query(query.unwrap_or_default());
     let serializable = query.is_serializable();
     let reason = unhealthy_reason(&api, &query.values("exclude"), serializable).await;
@@ -154,7 +154,11 @@ pub(super) fn health_response(reason: Option<String>) -> Response {
 }
 
 /// Why the member is unhealthy: the first reason found.
-async fn unhealthy_reason(api: &Api, excluded: &[String], serializable: bool) -> Option<String> {
+async fn unhealthy_reason(
+    api: &KeyspaceApi,
+    excluded: &[String],
+    serializable: bool,
+) -> Option<String> {
     for alarm in api.active_alarms() {
         let name = match alarm.alarm {
             AlarmType::NO_SPACE => "NOSPACE",

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api::{Api, Caller, EtcdError};
+use api::{Caller, ClusterApi, EtcdError, KeyspaceApi};
 use axum::extract::FromRequestParts;
 use axum::response::Response;
 use http::StatusCode;
@@ -11,31 +11,34 @@ use http::request::Parts;
 use super::error;
 use super::gateway::http_status;
 
-pub(super) struct KeyspaceApi(pub(super) Arc<Api>);
+pub(super) struct RoutedApi(pub(super) Arc<KeyspaceApi>);
 
 /// The same for a path about the whole member, which tenants do not have.
-pub(super) struct DefaultApi(pub(super) Arc<Api>);
+pub(super) struct DefaultApi(pub(super) Arc<KeyspaceApi>);
 
-impl FromRequestParts<Arc<Api>> for KeyspaceApi {
+impl FromRequestParts<Arc<ClusterApi>> for RoutedApi {
     type Rejection = Response;
 
     async fn from_request_parts(
         parts: &mut Parts,
-        api: &Arc<Api>,
-    ) -> Result<KeyspaceApi, Response> {
+        cluster: &Arc<ClusterApi>,
+    ) -> Result<RoutedApi, Response> {
         let unknown = || {
             error(StatusCode::INTERNAL_SERVER_ERROR, "the connection of the request is unknown\n")
         };
         let caller = parts.extensions.get_mut::<Caller>().ok_or_else(unknown)?;
-        api.route_when_known(caller).await.map(KeyspaceApi).map_err(refuse)
+        cluster.route_when_known(caller).await.map(RoutedApi).map_err(refuse)
     }
 }
 
-impl FromRequestParts<Arc<Api>> for DefaultApi {
+impl FromRequestParts<Arc<ClusterApi>> for DefaultApi {
     type Rejection = Response;
 
-    async fn from_request_parts(parts: &mut Parts, api: &Arc<Api>) -> Result<DefaultApi, Response> {
-        let KeyspaceApi(api) = KeyspaceApi::from_request_parts(parts, api).await?;
+    async fn from_request_parts(
+        parts: &mut Parts,
+        cluster: &Arc<ClusterApi>,
+    ) -> Result<DefaultApi, Response> {
+        let RoutedApi(api) = RoutedApi::from_request_parts(parts, cluster).await?;
         let is_default = api.keyspace().is_default();
         is_default.then_some(DefaultApi(api)).ok_or_else(|| refuse(EtcdError::PermissionDenied))
     }

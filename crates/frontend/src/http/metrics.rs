@@ -4,7 +4,8 @@
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-use api::{Api, Caller, Gauge, GaugeValue};
+use api::{Caller, ClusterApi, Gauge, GaugeValue, KeyspaceApi};
+use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Router};
 use http::{HeaderValue, header};
@@ -12,7 +13,7 @@ use prometheus::TextEncoder;
 use telemetry::flight;
 use telemetry::metrics::{Counted, METRICS};
 
-use super::keyspace_api::{DefaultApi, KeyspaceApi};
+use super::keyspace_api::{DefaultApi, RoutedApi};
 use super::{get, process};
 
 const PROMETHEUS: HeaderValue =
@@ -26,10 +27,11 @@ pub(super) enum Listener {
     Monitoring,
 }
 
-pub(super) fn routes(listener: Listener) -> Router<Arc<Api>> {
-    let metrics = async move |KeyspaceApi(api): KeyspaceApi,
+pub(super) fn routes(listener: Listener) -> Router<Arc<ClusterApi>> {
+    let metrics = async move |State(cluster): State<Arc<ClusterApi>>,
+                              RoutedApi(api): RoutedApi,
                               Extension(caller): Extension<Caller>| {
-        metrics(&api, &caller, listener)
+        metrics(&cluster, &api, &caller, listener)
     };
     let flight_record =
         async |_: DefaultApi| ([(header::CONTENT_TYPE, super::TEXT)], flight::text());
@@ -38,19 +40,29 @@ pub(super) fn routes(listener: Listener) -> Router<Arc<Api>> {
         .route("/debug/flight-recorder", get(flight_record))
 }
 
-fn metrics(api: &Api, caller: &Caller, listener: Listener) -> Response {
+fn metrics(
+    cluster: &ClusterApi,
+    api: &KeyspaceApi,
+    caller: &Caller,
+    listener: Listener,
+) -> Response {
     let _running = Counted::new(&METRICS.probes.scrapes_running);
     // Tenants can reach the port for clients, and must not learn of each other there.
     let may_see_tenants = listener == Listener::Monitoring || api.may_read_all(caller);
-    let of_keyspaces = if may_see_tenants { keyspace_metrics(api) } else { String::new() };
-    if !api.keyspace().is_default() {
+    let is_tenant = !api.keyspace().is_default();
+    let of_keyspaces = match may_see_tenants {
+        true if is_tenant => keyspace_metrics(api.own_gauges()),
+        true => keyspace_metrics(cluster.keyspace_gauges()),
+        false => String::new(),
+    };
+    if is_tenant {
         return ([(header::CONTENT_TYPE, PROMETHEUS)], of_keyspaces).into_response();
     }
-    api.measure_memory();
+    cluster.measure_memory();
     METRICS.data.engine.measure();
     let counters = TextEncoder::new().encode_to_string(&METRICS.registry.gather());
     let mut text = counters.unwrap_or_default();
-    for gauge in api.gauges().into_iter().chain(process::gauges()) {
+    for gauge in cluster.gauges().into_iter().chain(process::gauges()) {
         write(&gauge, "gauge", &mut text);
     }
     for counter in process::network_counters().into_iter().chain([client_requests()]) {
@@ -60,7 +72,7 @@ fn metrics(api: &Api, caller: &Caller, listener: Listener) -> Response {
     let is_stranger =
         listener == Listener::Monitoring && api.config().client_tls.requires_certificates();
     if !is_stranger {
-        let prefixes = api.prefixes(caller).into_iter().map(|count| GaugeValue {
+        let prefixes = cluster.prefixes(api, caller).into_iter().map(|count| GaugeValue {
             labels: vec![("prefix", count.prefix.escape_ascii().to_string())],
             value: count.requests,
         });
@@ -75,8 +87,8 @@ fn metrics(api: &Api, caller: &Caller, listener: Listener) -> Response {
     ([(header::CONTENT_TYPE, PROMETHEUS)], text).into_response()
 }
 
-fn keyspace_metrics(api: &Api) -> String {
-    let ((gauges, requests), mut text) = (api.keyspace_gauges(), String::new());
+fn keyspace_metrics((gauges, requests): (Vec<Gauge>, Gauge)) -> String {
+    let mut text = String::new();
     let metrics = gauges.iter().map(|gauge| (gauge, "gauge")).chain([(&requests, "counter")]);
     for (metric, kind) in metrics.filter(|(metric, _)| !metric.values.is_empty()) {
         write(metric, kind, &mut text);

@@ -25,7 +25,7 @@ mod watch;
 
 use std::sync::Arc;
 
-use api::{Api, Caller};
+use api::{Caller, ClusterApi};
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
@@ -53,7 +53,7 @@ enum Access {
 }
 
 /// The paths of this API.
-pub(super) fn routes(services: &Services, config: &Config) -> Router<Arc<Api>> {
+pub(super) fn routes(services: &Services, config: &Config) -> Router<Arc<ClusterApi>> {
     let needs_certificates = config.client_tls.requires_certificates();
     let access = match config.rest {
         RestAccess::Off => return Router::new(),
@@ -91,7 +91,7 @@ pub(super) fn routes(services: &Services, config: &Config) -> Router<Arc<Api>> {
         )
         .route("/members", get(to!(members::list)))
         .route("/status", get(to!(members::status)))
-        .route("/openapi.json", get(async |State(_): State<Arc<Api>>| description()))
+        .route("/openapi.json", get(async |State(_): State<Arc<ClusterApi>>| description()))
         .method_not_allowed_fallback(async || {
             Problem::new(StatusCode::METHOD_NOT_ALLOWED, "the header Allow lists the methods")
         })
@@ -113,7 +113,7 @@ async fn open(
     let caller: Option<Caller> = request.extensions_mut().remove();
     let mut caller =
         caller.ok_or_else(|| Problem::internal("the connection of the request is unknown"))?;
-    let api = services.api().route_when_known(&mut caller).await.map_err(Status::from)?;
+    let api = services.cluster().route_when_known(&mut caller).await.map_err(Status::from)?;
     if access == Access::Refused || (access == Access::WithoutUsers && api.is_auth_enabled()) {
         return Err(Problem::forbidden(
             "this member is secured: start it with --enable-rest=on to allow these requests",

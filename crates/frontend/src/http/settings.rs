@@ -8,36 +8,45 @@
 
 use std::sync::Arc;
 
-use api::{Api, Caller, ReloadError};
+use api::{Caller, ClusterApi, ReloadError};
 use axum::body::{Body, to_bytes};
+use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{post, put};
 use axum::{Extension, Router};
 use config::LogLevels;
 use http::{StatusCode, header};
 
-use super::keyspace_api::{KeyspaceApi, refuse};
+use super::keyspace_api::{RoutedApi, refuse};
 use super::{JSON, TEXT, error, get};
 
 /// Bytes of the levels in a request to change them: some hundred modules.
 const LOG_LEVELS_BYTES_MAX: usize = 16 << 10;
 
-pub(super) fn routes() -> Router<Arc<Api>> {
+pub(super) fn routes() -> Router<Arc<ClusterApi>> {
     Router::new()
         .route("/config", get(show))
         .route("/config/reload", post(reload))
         .route("/config/log-level", put(set_log_levels))
 }
 
-async fn show(KeyspaceApi(api): KeyspaceApi, Extension(caller): Extension<Caller>) -> Response {
-    match api.show_settings(&caller).await {
+async fn show(
+    State(cluster): State<Arc<ClusterApi>>,
+    RoutedApi(api): RoutedApi,
+    Extension(caller): Extension<Caller>,
+) -> Response {
+    match cluster.show_settings(&api, &caller).await {
         Ok(settings) => ([(header::CONTENT_TYPE, TEXT)], settings).into_response(),
         Err(error) => refuse(error),
     }
 }
 
-async fn reload(KeyspaceApi(api): KeyspaceApi, Extension(caller): Extension<Caller>) -> Response {
-    match api.reload(&caller).await {
+async fn reload(
+    State(cluster): State<Arc<ClusterApi>>,
+    RoutedApi(api): RoutedApi,
+    Extension(caller): Extension<Caller>,
+) -> Response {
+    match cluster.reload(&api, &caller).await {
         Ok(changes) => {
             let json = serde_json::to_string(&changes).expect("all keys are text");
             ([(header::CONTENT_TYPE, JSON)], json + "\n").into_response()
@@ -48,7 +57,8 @@ async fn reload(KeyspaceApi(api): KeyspaceApi, Extension(caller): Extension<Call
 }
 
 async fn set_log_levels(
-    KeyspaceApi(api): KeyspaceApi,
+    State(cluster): State<Arc<ClusterApi>>,
+    RoutedApi(api): RoutedApi,
     Extension(caller): Extension<Caller>,
     body: Body,
 ) -> Response {
@@ -57,7 +67,7 @@ async fn set_log_levels(
     let Some(levels) = levels else {
         return error(StatusCode::BAD_REQUEST, "send levels as in --log-level, such as info\n");
     };
-    match api.set_log_levels(&caller, &levels).await {
+    match cluster.set_log_levels(&api, &caller, &levels).await {
         Ok(()) => ([(header::CONTENT_TYPE, TEXT)], "ok\n").into_response(),
         Err(error) => refuse(error),
     }

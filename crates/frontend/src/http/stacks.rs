@@ -7,16 +7,17 @@
 
 use std::sync::Arc;
 
-use api::{Api, Caller};
+use api::{Caller, ClusterApi};
+use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Router};
 use http::{StatusCode, Uri, header};
 
-use super::keyspace_api::KeyspaceApi;
+use super::keyspace_api::RoutedApi;
 use super::keyspace_api::refuse;
 use super::{TEXT, error, get};
 
-pub(super) fn routes(is_enabled: bool) -> Router<Arc<Api>> {
+pub(super) fn routes(is_enabled: bool) -> Router<Arc<ClusterApi>> {
     if !is_enabled {
         return Router::new();
     }
@@ -27,7 +28,8 @@ pub(super) fn routes(is_enabled: bool) -> Router<Arc<Api>> {
 }
 
 async fn stacks(
-    KeyspaceApi(api): KeyspaceApi,
+    State(cluster): State<Arc<ClusterApi>>,
+    RoutedApi(api): RoutedApi,
     Extension(caller): Extension<Caller>,
     uri: Uri,
 ) -> Response {
@@ -35,7 +37,7 @@ async fn stacks(
     if !matches!(uri.query(), Some("debug=1" | "debug=2")) {
         return no_profile().await;
     }
-    match api.stacks(&caller).await {
+    match cluster.stacks(&api, &caller).await {
         Ok(stacks) => ([(header::CONTENT_TYPE, TEXT)], stacks).into_response(),
         Err(error) => refuse(error),
     }

@@ -15,7 +15,7 @@ use super::*;
 use crate::test_server::TestServer;
 
 async fn ask(member: &TestServer, method: &str, path: &str) -> (Response<()>, String) {
-    let api = Arc::new(Api::new(member.handle.clone(), None).expect("threads"));
+    let api = Arc::new(ClusterApi::new(member.handle.clone(), None).expect("threads"));
     answer(router(api, Origins::all(), None), method, path).await
 }
 
@@ -111,7 +111,7 @@ async fn browsers_of_any_origin_are_let_in() {
 #[tokio::test]
 async fn only_pages_of_allowed_origins_may_open_a_websocket() {
     let member = TestServer::start().await;
-    let api = Arc::new(Api::new(member.handle.clone(), None).expect("threads"));
+    let api = Arc::new(ClusterApi::new(member.handle.clone(), None).expect("threads"));
     let services = Services::new(Arc::clone(&api), member.shutdown.clone());
     let router = router(api, Origins(["http://good:80".to_owned()].into()), Some(services));
     let status = async |origin: &str| {
@@ -192,7 +192,7 @@ async fn checks_are_listed_on_demand_and_unknown_names_do_not_matter() {
 #[tokio::test]
 async fn a_request_that_does_not_end_is_given_up() {
     let member = TestServer::start().await;
-    let api = Arc::new(Api::new(member.handle.clone(), None).expect("threads"));
+    let api = Arc::new(ClusterApi::new(member.handle.clone(), None).expect("threads"));
     let services = Services::new(Arc::clone(&api), member.shutdown.clone());
     let router = router(api, Origins::all(), Some(services));
     let (peer, memory) = (RemoteAddress::Local, MemoryBudget::default());

@@ -235,7 +235,7 @@ impl Server {
         let Some(services) = &self.routes.grpc else { return Ok(()) };
         tokio::select! {
             biased;
-            ready = services.api().until_ready() => ready.map_err(|_| ErrorKind::ConnectionAborted.into()),
+            ready = services.cluster().default_keyspace().until_ready() => ready.map_err(|_| ErrorKind::ConnectionAborted.into()),
             request = socket.until_request() => request,
         }
     }

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::Api;
+use api::ClusterApi;
 use config::BindAddress;
 use tokio_util::sync::DropGuard;
 
@@ -20,7 +20,7 @@ use crate::ports::with_offset;
 const BIND_RETRY: Duration = Duration::from_secs(1);
 
 /// Runs until the member drains.
-pub(super) async fn listen(api: Arc<Api>, base: SocketAddr, acceptor: Acceptor) {
+pub(super) async fn listen(api: Arc<ClusterApi>, base: SocketAddr, acceptor: Acceptor) {
     let mut changes = api.catalog_changes();
     // Each port is closed when its guard is dropped.
     let mut open: BTreeMap<u16, DropGuard> = BTreeMap::new();

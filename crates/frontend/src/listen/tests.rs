@@ -5,7 +5,7 @@ use std::os::unix::net::UnixListener;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::Api;
+use api::ClusterApi;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::{PutRequest, RangeRequest};
 use telemetry::shutdown::Shutdown;
@@ -139,7 +139,7 @@ async fn a_stale_unix_socket_is_replaced_and_a_file_is_not() {
     let bound = Bound::bind(&address, false).expect("bound");
 
     let shutdown = Shutdown::default();
-    let api = Arc::new(Api::new(member.handle.clone(), None).expect("threads"));
+    let api = Arc::new(ClusterApi::new(member.handle.clone(), None).expect("threads"));
     let grpc = Some(Services::new(Arc::clone(&api), shutdown.clone()));
     let routes = Routes { grpc, http: crate::http::router(api, crate::http::Origins::all(), None) };
     let settings = ListenSettings {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
-use api::Api;
+use api::ClusterApi;
 use config::{Config, ListenSocket, Schemes, Url};
 use console::Transport;
 use frontend::grpc::Services;
@@ -90,7 +90,7 @@ impl Sockets {
 
     pub(super) fn endpoints(
         self,
-        api: &Arc<Api>,
+        api: &Arc<ClusterApi>,
         services: Services,
         origins: Origins,
         tls: &ListenerTls,

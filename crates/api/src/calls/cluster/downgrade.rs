@@ -15,16 +15,17 @@ use prost::Message;
 use state::command::{Downgrade, Operation};
 
 use crate::access::permissions::Maintenance;
-use crate::{Api, Caller, EtcdError, Reply, Result};
+use crate::{Caller, ClusterApi, EtcdError, KeyspaceApi, Reply, Result};
 
-impl Api {
+impl ClusterApi {
     /// Checks, begins or cancels a downgrade, and returns the version of the cluster without its patch number.
     pub async fn downgrade(
         &self,
+        keyspace: &KeyspaceApi,
         caller: &Caller,
         request: DowngradeRequest,
     ) -> Result<Reply<String>> {
-        let _ = self.authorize(caller, Maintenance::DOWNGRADE).await?;
+        let _ = keyspace.authorize(caller, Maintenance::DOWNGRADE).await?;
         let request_bytes = request.encoded_len();
         let action = DowngradeAction::try_from(request.action);
         let target_version = match action.map_err(|_| EtcdError::UnknownMethod)? {
@@ -41,15 +42,10 @@ impl Api {
         };
         if let Some(target_version) = target_version {
             let downgrade = Operation::Downgrade(Downgrade { target_version });
-            self.propose(caller, downgrade, request_bytes).await?;
+            keyspace.propose(caller, downgrade, request_bytes).await?;
         }
         let MinorVersion { major, minor } = self.version_of_cluster()?;
-        Ok(self.reply(format!("{major}.{minor}")))
-    }
-
-    /// The version of etcd for which snapshots are written.
-    pub fn storage_version(&self) -> String {
-        self.store.status().storage_version().to_owned()
+        Ok(self.default.reply(format!("{major}.{minor}")))
     }
 
     /// The version to which the cluster can be downgraded, if it is the one that `text` names.
@@ -70,7 +66,7 @@ impl Api {
     }
 
     fn version_of_cluster(&self) -> Result<MinorVersion> {
-        let version = self.cluster_version().ok_or(EtcdError::ClusterVersionUnavailable)?;
+        let version = self.default.cluster_version().ok_or(EtcdError::ClusterVersionUnavailable)?;
         MinorVersion::parse(&version).ok_or(EtcdError::ClusterVersionUnavailable)
     }
 }

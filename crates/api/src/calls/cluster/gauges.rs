@@ -12,9 +12,8 @@ use state::outcome::AlarmMember;
 use state::view::Published;
 use telemetry::metrics::METRICS;
 use telemetry::prefixes::PrefixCount;
-use telemetry::recent_slow::{self, RecentCall};
 
-use crate::{Api, Caller};
+use crate::{Caller, ClusterApi, KeyspaceApi};
 
 /// A metric with its values at this moment.
 #[derive(Clone, Debug)]
@@ -54,19 +53,11 @@ fn id(label: &'static str, id: u64) -> (&'static str, String) {
     (label, format!("{id:x}"))
 }
 
-impl Api {
+impl ClusterApi {
     /// The prefixes with the most requests, if the caller may read all keys. Neither waits nor counts as a request.
-    pub fn prefixes(&self, caller: &Caller) -> Vec<PrefixCount> {
-        match self.tenancy.is_none() && self.may_read_all(caller) {
+    pub fn prefixes(&self, keyspace: &KeyspaceApi, caller: &Caller) -> Vec<PrefixCount> {
+        match keyspace.tenancy.is_none() && keyspace.may_read_all(caller) {
             true => METRICS.prefixes.highest(self.config().diagnosis.prefixes),
-            false => Vec::new(),
-        }
-    }
-
-    /// The last slow calls in the keyspace of the caller, if it may read all keys.
-    pub fn slow_calls(&self, caller: &Caller) -> Vec<RecentCall> {
-        match self.may_read_all(caller) {
-            true => recent_slow::of(caller.notes.tenant()),
             false => Vec::new(),
         }
     }
@@ -89,11 +80,6 @@ impl Api {
         });
         let help = "Whether a feature gate is on.";
         Gauge { name: "etcd_server_feature_enabled", help, values: values.collect() }
-    }
-
-    /// Leader and progress. The metrics show them as well, so they need no permission.
-    pub fn node_status(&self) -> NodeStatus {
-        self.store.status()
     }
 
     /// The member in its cluster.
@@ -142,7 +128,7 @@ impl Api {
                 published.tables.recoveries.epoch(),
             ),
             Gauge::info("metastore_region", "The region of this member.", region),
-            Gauge::new("metastore_fenced", fenced, self.is_fenced()),
+            Gauge::new("metastore_fenced", fenced, self.store.is_fenced()),
             Gauge::info(
                 "etcd_server_id",
                 "The id of this member.",
@@ -184,11 +170,11 @@ impl Api {
         let positive = |revision: i64| u64::try_from(revision).unwrap_or(0);
         let auth = &published.tables.auth;
         let quota_bytes = self.config().limits.quota_bytes.unwrap_or(0);
-        let revision = positive(self.header().revision);
+        let revision = positive(self.store.header().revision);
         // 0 before the first compaction.
-        let compacted = self.store.compacted().map_or(0, |compacted| positive(compacted.0));
-        let keys = self.store.count_keys(&KeyRange::all());
-        let watchers = self.watches.load(Ordering::Relaxed) as u64;
+        let compacted = self.default.store.compacted().map_or(0, |compacted| positive(compacted.0));
+        let keys = self.default.store.count_keys(&KeyRange::all());
+        let watchers = self.default.shared.watches.load(Ordering::Relaxed) as u64;
         [
             (
                 "etcd_server_quota_backend_bytes",
@@ -218,12 +204,12 @@ impl Api {
 
     /// Updates the metrics for the memory of requests: of those that are running, and of answers that clients have not read.
     pub fn measure_memory(&self) {
-        let Admission { requests, liveness, streams, lists, commands, .. } = &*self.admission;
+        let Admission { requests, liveness, streams, lists, commands, .. } = &**self.admission();
         telemetry::allocations::update_metric();
         METRICS.data.set_memory("requests", requests.taken() + liveness.taken());
         METRICS.data.set_memory("unread_answers", streams.taken() + lists.taken());
         METRICS.data.set_memory("commands", commands.all.taken());
-        if self.store.keeps_values_resident() {
+        if self.default.store.keeps_values_resident() {
             METRICS.data.set_memory("data", self.store.published().size.total_bytes);
         }
     }

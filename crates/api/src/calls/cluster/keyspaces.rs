@@ -20,7 +20,7 @@ use crate::caller::WayIn;
 use crate::limits::memory_budget;
 use crate::tenancy::keyspace_settings::{self, PortCheck};
 use crate::tenancy::routing::tenant_url;
-use crate::{Api, Caller, EtcdError, Reply, mismatched};
+use crate::{Caller, ClusterApi, EtcdError, KeyspaceApi, Reply, mismatched};
 
 /// Why a call about keyspaces has failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,33 +48,38 @@ impl From<KeyspaceError> for Status {
     }
 }
 
-impl Api {
+impl ClusterApi {
     pub async fn keyspace_create(
         &self,
+        keyspace: &KeyspaceApi,
         caller: &Caller,
         request: own_pb::KeyspaceCreateRequest,
         check_port: PortCheck,
     ) -> KeyspaceReply {
-        let configure = self.configure(caller, request.name, request.settings, check_port).await?;
-        self.change_keyspace(caller, KeyspaceOperation::Create(configure)).await
+        let configure =
+            self.configure(keyspace, caller, request.name, request.settings, check_port).await?;
+        self.change_keyspace(keyspace, caller, KeyspaceOperation::Create(configure)).await
     }
 
     pub async fn keyspace_update(
         &self,
+        keyspace: &KeyspaceApi,
         caller: &Caller,
         request: own_pb::KeyspaceUpdateRequest,
         check_port: PortCheck,
     ) -> KeyspaceReply {
-        let configure = self.configure(caller, request.name, request.settings, check_port).await?;
-        self.change_keyspace(caller, KeyspaceOperation::Update(configure)).await
+        let configure =
+            self.configure(keyspace, caller, request.name, request.settings, check_port).await?;
+        self.change_keyspace(keyspace, caller, KeyspaceOperation::Update(configure)).await
     }
 
     pub async fn keyspace_delete(
         &self,
+        keyspace: &KeyspaceApi,
         caller: &Caller,
         request: own_pb::KeyspaceDeleteRequest,
     ) -> KeyspaceReply {
-        self.prepare_keyspace_call(caller).await?;
+        self.prepare_keyspace_call(keyspace, caller).await?;
         let operation = match request {
             _ if request.name == DEFAULT_NAME => {
                 return Err(KeyspaceError::Invalid("`default` cannot be deleted".to_owned()));
@@ -84,52 +89,60 @@ impl Api {
             }
             own_pb::KeyspaceDeleteRequest { name, .. } => KeyspaceOperation::Delete(name),
         };
-        self.change_keyspace(caller, operation).await
+        self.change_keyspace(keyspace, caller, operation).await
     }
 
     /// `default` comes first, then the others by name.
-    pub async fn keyspace_list(&self, caller: &Caller) -> Result<Reply<Vec<own_pb::Keyspace>>> {
-        self.prepare_keyspace_call(caller).await?;
+    pub async fn keyspace_list(
+        &self,
+        keyspace: &KeyspaceApi,
+        caller: &Caller,
+    ) -> Result<Reply<Vec<own_pb::Keyspace>>> {
+        self.prepare_keyspace_call(keyspace, caller).await?;
         let catalog = self.store.catalog();
         let mut tenants: Vec<Arc<Definition>> = catalog.tenants().cloned().collect();
         tenants.sort_by(|a, b| a.name.cmp(&b.name));
         let all = catalog.get(KeyspaceId::DEFAULT).into_iter().chain(tenants);
-        Ok(self.reply(all.map(|definition| self.describe(&definition)).collect()))
+        Ok(self.default.reply(all.map(|definition| self.describe(&definition)).collect()))
     }
 
     pub async fn keyspace_get(
         &self,
+        keyspace: &KeyspaceApi,
         caller: &Caller,
         request: own_pb::KeyspaceGetRequest,
     ) -> KeyspaceReply {
-        self.prepare_keyspace_call(caller).await?;
+        self.prepare_keyspace_call(keyspace, caller).await?;
         let catalog = self.store.catalog();
         let serving = catalog.id_of(&request.name).and_then(|id| catalog.get(id));
         let definition = serving.or_else(|| catalog.restoring(&request.name).cloned());
-        Ok(self.reply(self.describe(&*definition.ok_or(EtcdError::KeyspaceNotFound)?)))
+        Ok(self.default.reply(self.describe(&*definition.ok_or(EtcdError::KeyspaceNotFound)?)))
     }
 
     pub async fn keyspace_restore_begin(
         &self,
+        keyspace: &KeyspaceApi,
         caller: &Caller,
         request: own_pb::KeyspaceRestoreBeginRequest,
         check_port: PortCheck,
     ) -> KeyspaceReply {
-        let configure = self.configure(caller, request.name, request.settings, check_port).await?;
+        let configure =
+            self.configure(keyspace, caller, request.name, request.settings, check_port).await?;
         if configure.name == DEFAULT_NAME {
             let why = "`default` is restored with its cluster: see `metastore snapshot restore`";
             return Err(KeyspaceError::Invalid(why.to_owned()));
         }
         let begin = BeginRestore { configure, replaces: request.replace };
-        self.change_keyspace(caller, KeyspaceOperation::BeginRestore(begin)).await
+        self.change_keyspace(keyspace, caller, KeyspaceOperation::BeginRestore(begin)).await
     }
 
     pub async fn keyspace_restore_part(
         &self,
+        keyspace: &KeyspaceApi,
         caller: &Caller,
         request: own_pb::KeyspaceRestorePartRequest,
     ) -> KeyspaceReply {
-        let _ = self.authorize(caller, Maintenance::KEYSPACES).await?;
+        let _ = keyspace.authorize(caller, Maintenance::KEYSPACES).await?;
         if memory::is_scarce() {
             return Err(memory_budget::no_memory().into());
         }
@@ -142,35 +155,37 @@ impl Api {
         for own_pb::EtcdEntry { bucket, key, value } in request.entries {
             add_to_restore(&mut part, &bucket, &key, value).ok_or(EtcdError::BadRestore)?;
         }
-        self.change_keyspace(caller, KeyspaceOperation::RestorePart(part)).await
+        self.change_keyspace(keyspace, caller, KeyspaceOperation::RestorePart(part)).await
     }
 
     pub async fn keyspace_restore_finish(
         &self,
+        keyspace: &KeyspaceApi,
         caller: &Caller,
         request: own_pb::KeyspaceRestoreFinishRequest,
     ) -> KeyspaceReply {
-        self.prepare_keyspace_call(caller).await?;
+        self.prepare_keyspace_call(keyspace, caller).await?;
         let own_pb::KeyspaceRestoreFinishRequest { id, parts, follow, only_if_unused } = request;
         let finish = FinishRestore { keyspace: id, parts, follows: follow, only_if_unused };
-        self.change_keyspace(caller, KeyspaceOperation::FinishRestore(finish)).await
+        self.change_keyspace(keyspace, caller, KeyspaceOperation::FinishRestore(finish)).await
     }
 
     /// Waits for the newest catalog, and checks the permission before anything else.
-    async fn prepare_keyspace_call(&self, caller: &Caller) -> Result<()> {
-        self.store.read_barrier().await.map_err(EtcdError::from)?;
-        let _ = self.authorize(caller, Maintenance::KEYSPACES).await?;
+    async fn prepare_keyspace_call(&self, keyspace: &KeyspaceApi, caller: &Caller) -> Result<()> {
+        keyspace.store.read_barrier().await.map_err(EtcdError::from)?;
+        let _ = keyspace.authorize(caller, Maintenance::KEYSPACES).await?;
         Ok(())
     }
 
     async fn configure(
         &self,
+        keyspace: &KeyspaceApi,
         caller: &Caller,
         name: String,
         settings: Option<own_pb::KeyspaceSettings>,
         check_port: PortCheck,
     ) -> Result<Configure> {
-        self.prepare_keyspace_call(caller).await?;
+        self.prepare_keyspace_call(keyspace, caller).await?;
         let configure =
             keyspace_settings::configure(name, settings).map_err(KeyspaceError::Invalid)?;
         let cluster = self.store.inspect_cluster(|cluster| Arc::clone(&cluster.tables));
@@ -186,6 +201,7 @@ impl Api {
 
     async fn change_keyspace(
         &self,
+        keyspace: &KeyspaceApi,
         caller: &Caller,
         operation: KeyspaceOperation,
     ) -> KeyspaceReply {
@@ -194,7 +210,7 @@ impl Api {
         {
             return Err(EtcdError::KeyspacesInactive.into());
         }
-        let Reply { header, outcome } = self.propose(caller, operation.into(), 0).await?;
+        let Reply { header, outcome } = keyspace.propose(caller, operation.into(), 0).await?;
         let Outcome::Keyspace(definition) = outcome else { mismatched(&outcome) };
         Ok(Reply { header, outcome: self.describe(&definition) })
     }

@@ -1,4 +1,4 @@
-//! The members of the cluster: listing and changing them.
+//! Changes the members of the cluster.
 //!
 //! ```text
 //! request ─▶ URLs ─▶ authorize ─▶ would the cluster keep its quorum? ─▶ log ─▶ applied here: the answer
@@ -11,21 +11,18 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use config::{Url, member_id};
 use metastore_proto::etcdserverpb::{
-    MemberAddRequest, MemberListRequest, MemberPromoteRequest, MemberRemoveRequest,
-    MemberUpdateRequest,
+    MemberAddRequest, MemberPromoteRequest, MemberRemoveRequest, MemberUpdateRequest,
 };
 use metastore_proto::metastore::v1::MemberDemoteRequest;
 use prost::Message;
+use state::MemberId;
 use state::command::{MemberUpdate, Operation};
 use state::members::{Member, MemberChange};
 use state::outcome::Outcome;
-use state::{MemberId, Revision};
 use telemetry::metrics::METRICS;
 
 use crate::access::authorize::Authorized;
-use crate::access::permissions::AnyUser;
-use crate::tenancy::routing::tenant_url;
-use crate::{Api, Caller, EtcdError, Reply, Result, mismatched};
+use crate::{Caller, ClusterApi, EtcdError, KeyspaceApi, Reply, Result, mismatched};
 
 /// A member counts as healthy after it has been connected for this time; etcd's number.
 const HEALTHY_AFTER: Duration = Duration::from_secs(5);
@@ -36,35 +33,16 @@ pub struct AddedMember {
     pub members: Vec<Member>,
 }
 
-impl Api {
-    /// Lists the members, in order of their ids, with the URLs that lead to this keyspace.
-    pub async fn member_list(
-        &self,
-        caller: &Caller,
-        request: MemberListRequest,
-    ) -> Result<Reply<Vec<Member>>> {
-        if request.linearizable {
-            self.store.read_barrier().await?;
-        }
-        let permission = self.authorize(caller, AnyUser("MemberList")).await?;
-        let mut members = self.store.members(&permission);
-        if let Some(tenant) = &self.store.published().definition {
-            let own_url =
-                |url: &String| tenant_url(url, &tenant.settings, &caller.connection.way_in);
-            for member in &mut members {
-                member.client_urls = member.client_urls.iter().filter_map(own_url).collect();
-            }
-        }
-        Ok(self.members_reply(members))
-    }
-
+impl ClusterApi {
     /// Adds a member, which has not been started yet.
     pub async fn member_add(
         &self,
+        keyspace: &KeyspaceApi,
         caller: &Caller,
         request: MemberAddRequest,
     ) -> Result<Reply<AddedMember>> {
         self.add(
+            keyspace,
             caller,
             &request.peer_ur_ls,
             Member { is_learner: request.is_learner, ..Member::default() },
@@ -75,10 +53,12 @@ impl Api {
     /// The same for a standby.
     pub async fn standby_add(
         &self,
+        keyspace: &KeyspaceApi,
         caller: &Caller,
         request: MemberAddRequest,
     ) -> Result<Reply<AddedMember>> {
         self.add(
+            keyspace,
             caller,
             &request.peer_ur_ls,
             Member { is_learner: true, is_standby: true, ..Member::default() },
@@ -88,6 +68,7 @@ impl Api {
 
     async fn add(
         &self,
+        keyspace: &KeyspaceApi,
         caller: &Caller,
         urls: &[String],
         role: Member,
@@ -97,8 +78,8 @@ impl Api {
         let added_s = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         let id = member_id(&urls, &added_s.to_string());
         let member = Member { id: id.0, peer_urls, ..role };
-        let change = self.authorize(caller, MemberChange::Add(member.clone())).await?;
-        if self.store.is_following() {
+        let change = keyspace.authorize(caller, MemberChange::Add(member.clone())).await?;
+        if self.default.store.is_following() {
             // The new member may have an older release, which takes changes of clients.
             return Err(EtcdError::Following);
         }
@@ -121,24 +102,31 @@ impl Api {
     /// Removes a member, which then stops by itself.
     pub async fn member_remove(
         &self,
+        keyspace: &KeyspaceApi,
         caller: &Caller,
         request: MemberRemoveRequest,
     ) -> Result<Reply<Vec<Member>>> {
-        self.end_vote(caller, MemberChange::Remove(MemberId(request.id))).await
+        self.end_vote(keyspace, caller, MemberChange::Remove(MemberId(request.id))).await
     }
 
     /// Makes a standby of a member.
     pub async fn member_demote(
         &self,
+        keyspace: &KeyspaceApi,
         caller: &Caller,
         request: MemberDemoteRequest,
     ) -> Result<Reply<Vec<Member>>> {
-        self.end_vote(caller, MemberChange::Demote(MemberId(request.id))).await
+        self.end_vote(keyspace, caller, MemberChange::Demote(MemberId(request.id))).await
     }
 
-    async fn end_vote(&self, caller: &Caller, change: MemberChange) -> Result<Reply<Vec<Member>>> {
+    async fn end_vote(
+        &self,
+        keyspace: &KeyspaceApi,
+        caller: &Caller,
+        change: MemberChange,
+    ) -> Result<Reply<Vec<Member>>> {
         let id = change.member();
-        let change = self.authorize(caller, change).await?;
+        let change = keyspace.authorize(caller, change).await?;
         let voters = self.voters(&change);
         let is_voter = voters.iter().any(|voter| voter.member_id() == id);
         if self.config().strict_reconfig_check && is_voter {
@@ -159,10 +147,12 @@ impl Api {
     /// Makes a voter of a learner that is in sync.
     pub async fn member_promote(
         &self,
+        keyspace: &KeyspaceApi,
         caller: &Caller,
         request: MemberPromoteRequest,
     ) -> Result<Reply<Vec<Member>>> {
-        let change = self.authorize(caller, MemberChange::Promote(MemberId(request.id))).await?;
+        let change =
+            keyspace.authorize(caller, MemberChange::Promote(MemberId(request.id))).await?;
         let promoted = self.promote(change).await;
         match &promoted {
             Ok(_) => METRICS.maintenance.promotions.inc(),
@@ -188,6 +178,7 @@ impl Api {
     /// Changes the peer URLs of a member.
     pub async fn member_update(
         &self,
+        keyspace: &KeyspaceApi,
         caller: &Caller,
         request: MemberUpdateRequest,
     ) -> Result<Reply<Vec<Member>>> {
@@ -196,28 +187,23 @@ impl Api {
         let urls = parse(&request.peer_ur_ls)?;
         let peer_urls = urls.iter().map(|url| url.as_str().to_owned()).collect();
         let update = Operation::MemberUpdate(MemberUpdate { member: request.id, peer_urls });
-        match self.propose(caller, update, request_bytes).await?.outcome {
-            Outcome::Members(members) => Ok(self.members_reply(members)),
+        match keyspace.propose(caller, update, request_bytes).await?.outcome {
+            Outcome::Members(members) => Ok(self.default.members_reply(members)),
             outcome => mismatched(&outcome),
         }
     }
 
     async fn change_member(&self, change: Authorized<MemberChange>) -> Result<Reply<Vec<Member>>> {
         self.require_level(change.request().level()).await?;
-        if self.is_auth_enabled() {
+        if self.default.is_auth_enabled() {
             // A change of the membership is not checked again when it is applied.
             self.store.read_barrier().await?;
-            self.recheck_permission(&change)?;
+            self.default.recheck_permission(&change)?;
         }
         match self.store.change_member(change).await? {
-            Outcome::Members(members) => Ok(self.members_reply(members)),
+            Outcome::Members(members) => Ok(self.default.members_reply(members)),
             outcome => mismatched(&outcome),
         }
-    }
-
-    /// Headers of this service show no revision.
-    fn members_reply(&self, outcome: Vec<Member>) -> Reply<Vec<Member>> {
-        Reply { header: self.header().at(Revision(0)), outcome }
     }
 
     fn voters(&self, change: &Authorized<MemberChange>) -> Vec<Member> {

@@ -13,7 +13,7 @@ use tonic::Status;
 
 use super::regions::region_members;
 use crate::access::permissions::Survey;
-use crate::{Api, Caller, EtcdError, Reply};
+use crate::{Caller, ClusterApi, EtcdError, KeyspaceApi, Reply};
 
 /// The revisions that each keyspace skips, as etcd's manual advises for a restore: 11 days of 1,000 writes a second on the old side.
 const BUMP_DEFAULT: i64 = 1_000_000_000;
@@ -67,21 +67,22 @@ impl From<RecoverError> for Status {
     }
 }
 
-impl Api {
+impl ClusterApi {
     pub async fn recover(
         &self,
+        keyspace: &KeyspaceApi,
         caller: &Caller,
         request: own_pb::RecoverRequest,
     ) -> Result<Reply<own_pb::RecoverResponse>, RecoverError> {
         let own_pb::RecoverRequest { credentials, confirmation, bump_revision } = request;
-        let caller = self.with_credentials(caller, credentials).await?;
+        let caller = keyspace.with_credentials(caller, credentials).await?;
         let connection = &caller.connection;
-        let is_trusted = self.is_auth_enabled()
+        let is_trusted = keyspace.is_auth_enabled()
             || connection.has_peer_certificate
             || connection.remote_address.is_local();
         let is_confirmed = !confirmation.is_empty();
         let permission =
-            self.authorize(&caller, Survey::Recover { is_trusted, is_confirmed }).await;
+            keyspace.authorize(&caller, Survey::Recover { is_trusted, is_confirmed }).await;
         let permission = permission
             .map_err(|error| if is_trusted { error.into() } else { RecoverError::NotTrusted })?;
         let bump = if bump_revision == 0 { BUMP_DEFAULT } else { bump_revision };
@@ -108,7 +109,7 @@ impl Api {
             }
             self.store.recover(&permission, recovery).await??;
         }
-        Ok(self.reply(response))
+        Ok(self.default.reply(response))
     }
 
     fn describe_plan(&self, recovery: &Recovery, responses: &Responses) -> own_pb::RecoverResponse {
@@ -147,7 +148,7 @@ async fn without_users_only_this_machine_and_peers_may_recover() {
     use crate::caller::{Connection, RemoteAddress};
 
     let member = member::testing::TestMember::start().await;
-    let api = Api::new(member.handle.clone(), None).expect("threads");
+    let cluster = ClusterApi::new(member.handle.clone(), None).expect("threads");
     let tcp = |address: &str| RemoteAddress::Tcp(address.parse().expect("an address"));
     for (address, is_peer, is_trusted) in [
         (tcp("192.0.2.1:1"), false, false),
@@ -161,7 +162,10 @@ async fn without_users_only_this_machine_and_peers_may_recover() {
             .with_peer_certificate(is_peer);
         let caller = Caller::new(Arc::new(connection), &http::HeaderMap::new());
         let request = own_pb::RecoverRequest { bump_revision: -1, ..Default::default() };
-        let error = api.recover(&caller, request).await.expect_err("a wrong bump");
+        let error = cluster
+            .recover(cluster.default_keyspace(), &caller, request)
+            .await
+            .expect_err("a wrong bump");
         assert!(
             matches!(
                 (&error, is_trusted),

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use http::HeaderValue;
 use member::cluster::progress::Progress;
 use member::cluster::recovery::Survey as Responses;
 use member::peer::timeout_advice;
@@ -16,21 +15,22 @@ use state::view::Tables;
 use state::{FormatLevel, MemberId};
 
 use crate::access::permissions::{Maintenance, Survey};
-use crate::{Api, Caller, EtcdError, Reply, Result};
+use crate::{Caller, ClusterApi, EtcdError, KeyspaceApi, Reply, Result};
 
-impl Api {
+impl ClusterApi {
     /// Asks all members. It needs no quorum, so the list of members may be old.
     pub async fn region_status(
         &self,
+        keyspace: &KeyspaceApi,
         caller: &Caller,
         request: own_pb::RegionStatusRequest,
     ) -> Result<Reply<own_pb::RegionStatusResponse>> {
-        let caller = self.with_credentials(caller, request.credentials).await?;
-        let permission = self.authorize(&caller, Survey::RegionStatus).await?;
+        let caller = keyspace.with_credentials(caller, request.credentials).await?;
+        let permission = keyspace.authorize(&caller, Survey::RegionStatus).await?;
         let responses = self.store.survey(&permission).await;
         let tables = &self.store.published().tables;
         let members: Vec<Member> = tables.members.iter().cloned().collect();
-        Ok(self.reply(own_pb::RegionStatusResponse {
+        Ok(self.default.reply(own_pb::RegionStatusResponse {
             header: None,
             members: region_members(tables, &responses),
             leader: self.store.status().leader,
@@ -46,10 +46,11 @@ impl Api {
     /// Sets the region to which the leadership returns; none if the name is empty.
     pub async fn region_prefer(
         &self,
+        keyspace: &KeyspaceApi,
         caller: &Caller,
         request: own_pb::RegionPreferRequest,
     ) -> Result<Reply<()>> {
-        let _ = self.authorize(caller, Maintenance::REGIONS).await?;
+        let _ = keyspace.authorize(caller, Maintenance::REGIONS).await?;
         self.store.read_barrier().await?;
         self.require_level(FormatLevel::REGIONS).await?;
         let region = request.region;
@@ -59,7 +60,7 @@ impl Api {
             return Err(EtcdError::RegionNotFound);
         }
         let placement = Operation::Placement(Placement { member: None, region });
-        Ok(Reply { header: self.propose(caller, placement, 0).await?.header, outcome: () })
+        Ok(Reply { header: keyspace.propose(caller, placement, 0).await?.header, outcome: () })
     }
 
     /// Fails unless the format level of regions is active, if `level` is that one.
@@ -71,14 +72,6 @@ impl Api {
             self.store.read_barrier().await?;
         }
         if is_active() { Ok(()) } else { Err(EtcdError::RegionsInactive) }
-    }
-
-    /// The value of [`DATA_AGE`](crate::header_names::DATA_AGE), which only a standby sends.
-    pub fn data_age_header(&self) -> Option<HeaderValue> {
-        self.store.is_standby().then(|| match self.store.data_age() {
-            Some(age) => u64::try_from(age.as_millis()).unwrap_or(u64::MAX).into(),
-            None => HeaderValue::from_static("unknown"),
-        })
     }
 }
 

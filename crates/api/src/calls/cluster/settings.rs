@@ -5,7 +5,7 @@ use member::requests::replies::RequestError;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::access::permissions::Maintenance;
-use crate::{Api, Caller, EtcdError, Result};
+use crate::{Caller, ClusterApi, EtcdError, KeyspaceApi, Result};
 
 /// A request to the task that has the settings, with the sender for its answer.
 #[derive(Debug)]
@@ -31,9 +31,9 @@ impl From<EtcdError> for ReloadError {
     }
 }
 
-impl Api {
+impl ClusterApi {
     /// Sends requests about the settings to this queue. Without one they fail.
-    pub fn with_settings(mut self, settings: mpsc::Sender<SettingsRequest>) -> Api {
+    pub fn with_settings(mut self, settings: mpsc::Sender<SettingsRequest>) -> ClusterApi {
         self.settings = Some(settings);
         self
     }
@@ -49,8 +49,8 @@ impl Api {
     ///
     /// # Errors
     /// The caller may not read them, or the member stops.
-    pub async fn show_settings(&self, caller: &Caller) -> Result<String> {
-        let _ = self.authorize(caller, Maintenance::SHOW_SETTINGS).await?;
+    pub async fn show_settings(&self, keyspace: &KeyspaceApi, caller: &Caller) -> Result<String> {
+        let _ = keyspace.authorize(caller, Maintenance::SHOW_SETTINGS).await?;
         self.ask(SettingsRequest::Show).await
     }
 
@@ -58,8 +58,12 @@ impl Api {
     ///
     /// # Errors
     /// See [`ReloadError`]. The former settings stay in use.
-    pub async fn reload(&self, caller: &Caller) -> Result<Changes, ReloadError> {
-        let _ = self.authorize(caller, Maintenance::RELOAD).await?;
+    pub async fn reload(
+        &self,
+        keyspace: &KeyspaceApi,
+        caller: &Caller,
+    ) -> Result<Changes, ReloadError> {
+        let _ = keyspace.authorize(caller, Maintenance::RELOAD).await?;
         self.ask(SettingsRequest::Reload).await?.map_err(ReloadError::Invalid)
     }
 
@@ -67,8 +71,13 @@ impl Api {
     ///
     /// # Errors
     /// The caller may not do that.
-    pub async fn set_log_levels(&self, caller: &Caller, levels: &LogLevels) -> Result<()> {
-        let _ = self.authorize(caller, Maintenance::SET_LOG_LEVELS).await?;
+    pub async fn set_log_levels(
+        &self,
+        keyspace: &KeyspaceApi,
+        caller: &Caller,
+        levels: &LogLevels,
+    ) -> Result<()> {
+        let _ = keyspace.authorize(caller, Maintenance::SET_LOG_LEVELS).await?;
         telemetry::set_levels(levels);
         tracing::info!(%levels, "the levels of the log have changed");
         Ok(())
@@ -79,7 +88,7 @@ impl Api {
     /// # Errors
     /// The member has stopped.
     pub fn set_config(&self, config: Config) -> Result<(), RequestError> {
-        if let (Some(audit), Some(settings)) = (&self.audit, &config.audit) {
+        if let (Some(audit), Some(settings)) = (&self.default.shared.audit, &config.audit) {
             audit.set_policy(settings);
         }
         self.store.set_config(config)

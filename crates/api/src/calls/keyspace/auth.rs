@@ -18,9 +18,9 @@ use crate::access::identity::TOKEN_RENEWALS_PER_LIFETIME;
 use crate::access::passwords::{self, new_token};
 use crate::access::permissions::{AuthRead, AuthStatus, PasswordHash};
 use crate::audit::log::Action;
-use crate::{Api, AuthState, Caller, EtcdError, Reply, Result, Token};
+use crate::{AuthState, Caller, EtcdError, KeyspaceApi, Reply, Result, Token};
 
-impl Api {
+impl KeyspaceApi {
     /// Turns authentication on or off.
     pub async fn auth_enable(&self, caller: &Caller, enable: bool) -> Result<Reply<()>> {
         self.change_auth(caller, AuthOperation::Enable(enable), 0).await
@@ -62,7 +62,7 @@ impl Api {
                 return Err(EtcdError::AuthNotEnabled);
             }
             self.check_password(caller, auth, &name, &password).await?;
-            if let Some(jwt) = &self.jwt {
+            if let Some(jwt) = &self.shared.jwt {
                 let user = User { name, auth_revision: auth.revision };
                 let token =
                     jwt.issue(self.tenant_cluster_id(), user).ok_or(EtcdError::VerifyOnlyKey)?;
@@ -99,7 +99,7 @@ impl Api {
         let user = auth.user(name).map(|user| &user.row);
         // Wrong passwords for the `root` of one keyspace must not delay that of another.
         let account = format!("{}/{name}", self.keyspace().0);
-        self.passwords.check(&caller.connection, &account, user, password).await
+        self.shared.passwords.check(&caller.connection, &account, user, password).await
     }
 
     /// Identifies the caller by a password, with the users that this member knows. That needs no quorum, unlike a token.
@@ -136,7 +136,7 @@ impl Api {
             false if self.store.is_following() && !request.hashed_password.is_empty() => {
                 passwords::read_hash(&request.hashed_password)
             }
-            false => self.passwords.hash(request.password).await?,
+            false => self.shared.passwords.hash(request.password).await?,
         };
         let add = AddUser { name: request.name, password_hash, has_no_password };
         self.change_auth(caller, AuthOperation::AddUser(add), request_bytes).await
@@ -151,7 +151,7 @@ impl Api {
         let caller = &self.check_root(caller, "UserChangePassword").await?;
         let password_hash = match request.password.is_empty() {
             true => passwords::read_hash(&request.hashed_password),
-            false => self.passwords.hash(request.password).await?,
+            false => self.shared.passwords.hash(request.password).await?,
         };
         let change = ChangePassword { user: request.name, password_hash };
         self.change_auth(caller, AuthOperation::ChangePassword(change), request_bytes).await

@@ -19,7 +19,7 @@ use tokio::time::Sleep;
 use super::watch::WatchContext;
 use crate::access::subscription::HubSubscription;
 use crate::limits::memory_budget::MemoryReservation;
-use crate::{Api, Caller, EtcdError, Result};
+use crate::{Caller, EtcdError, KeyspaceApi, Result};
 
 /// Keys of a watcher above this size are charged to its connection.
 const UNCHARGED_KEY_BYTES_MAX: usize = 512;
@@ -28,7 +28,7 @@ const UNCHARGED_KEY_BYTES_MAX: usize = 512;
 const STEPS_PER_SAMPLE: u32 = 64;
 
 pub struct AuthorizedWatch {
-    api: Arc<Api>,
+    api: Arc<KeyspaceApi>,
     caller: Caller,
     /// The user, as identified at the last request.
     principal: Principal,
@@ -48,7 +48,7 @@ pub struct AuthorizedWatch {
 
 impl AuthorizedWatch {
     /// Opens a stream without watchers.
-    pub fn open(api: Arc<Api>, caller: Caller) -> Result<AuthorizedWatch> {
+    pub fn open(api: Arc<KeyspaceApi>, caller: Caller) -> Result<AuthorizedWatch> {
         let queue = Arc::new(WatchQueue::of_current_thread());
         let subscription = api.open_watch(Arc::clone(&queue))?;
         let stream = subscription.stream();

@@ -12,7 +12,7 @@ use state::outcome::{RangeOutcome, TxnResponse};
 use tonic::Code;
 
 use super::lock_queue::op;
-use crate::{Api, Caller, EtcdError, Reply, Result};
+use crate::{Caller, EtcdError, KeyspaceApi, Reply, Result};
 
 /// The requests of a batch that wait together. `join_all` gives each request a waker of its own if there are more.
 const JOINED_REQUESTS: usize = 30;
@@ -32,7 +32,7 @@ struct KeyResult {
     changed: i64,
 }
 
-impl Api {
+impl KeyspaceApi {
     pub async fn batch_put(
         &self,
         caller: &Caller,

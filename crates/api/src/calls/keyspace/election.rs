@@ -12,12 +12,12 @@ use state::KeyRange;
 
 use super::lock_queue::{QueuedKey, decode, delete_if_created_at, first_created, if_created_at};
 use super::range_changes::RangeChanges;
-use crate::{Api, Caller, EtcdError, Reply, Result};
+use crate::{Caller, EtcdError, KeyspaceApi, Reply, Result};
 
-impl Api {
+impl KeyspaceApi {
     /// Waits until the caller leads.
     pub async fn campaign(
-        self: Arc<Api>,
+        self: Arc<KeyspaceApi>,
         caller: Caller,
         request: CampaignRequest,
     ) -> Result<Reply<LeaderKey>> {
@@ -64,7 +64,7 @@ impl Api {
     /// # Errors
     /// The token of the caller is not valid, or the member is stopping.
     pub async fn observe(
-        self: Arc<Api>,
+        self: Arc<KeyspaceApi>,
         caller: Caller,
         request: LeaderRequest,
     ) -> Result<LeaderObserver> {
@@ -77,7 +77,7 @@ impl Api {
 
 /// The leaders of an election, and what they proclaim. Not every one that was leader for a moment, but always the latest.
 pub struct LeaderObserver {
-    api: Arc<Api>,
+    api: Arc<KeyspaceApi>,
     caller: Caller,
     request: LeaderRequest,
     changes: RangeChanges,

@@ -1,27 +1,16 @@
 //! The calls of health checks. They reveal no data, so they need no permission.
 
-use std::sync::Arc;
-
+use http::HeaderValue;
+use member::status::NodeStatus;
 use state::outcome::AlarmMember;
 use tokio::time::timeout;
 
-use crate::{Api, EtcdError, Result};
+use crate::{EtcdError, KeyspaceApi, Result};
 
-impl Api {
-    /// The same for a member that starts: it is not ready before [`Api::set_ready`].
-    pub fn starting(self) -> Api {
-        Api { ready: Arc::default(), ..self }
-    }
-
-    /// Releases the requests that wait for startup.
-    pub fn set_ready(&self) {
-        // An error says that it is ready already.
-        let _ = self.ready.set(());
-    }
-
+impl KeyspaceApi {
     /// Whether the member has started. It stays ready when it loses its quorum.
     pub fn is_ready(&self) -> bool {
-        self.ready.initialized()
+        self.shared.ready.initialized()
     }
 
     /// Waits until the member has started. Cancel safe.
@@ -32,11 +21,11 @@ impl Api {
         if self.is_ready() {
             return Ok(());
         }
-        let ready = self.draining.run_until_cancelled(self.ready.wait()).await;
+        let ready = self.shared.draining.run_until_cancelled(self.shared.ready.wait()).await;
         ready.copied().ok_or(EtcdError::Stopped)
     }
 
-    /// As [`until_ready`](Api::until_ready), for no longer than a request may take.
+    /// As [`until_ready`](KeyspaceApi::until_ready), for no longer than a request may take.
     pub async fn until_ready_or_timeout(&self) -> Result<()> {
         if self.is_ready() {
             return Ok(());
@@ -61,6 +50,19 @@ impl Api {
     /// Whether this member serves only what a learner of etcd serves. A standby serves everything.
     pub fn is_learner(&self) -> bool {
         self.store.is_plain_learner()
+    }
+
+    /// The value of [`DATA_AGE`](crate::header_names::DATA_AGE), which only a standby sends.
+    pub fn data_age_header(&self) -> Option<HeaderValue> {
+        self.store.is_standby().then(|| match self.store.data_age() {
+            Some(age) => u64::try_from(age.as_millis()).unwrap_or(u64::MAX).into(),
+            None => HeaderValue::from_static("unknown"),
+        })
+    }
+
+    /// Leader and progress. The metrics show them as well, so they need no permission.
+    pub fn node_status(&self) -> NodeStatus {
+        self.store.status()
     }
 
     /// The version that the cluster has decided on, once it has.

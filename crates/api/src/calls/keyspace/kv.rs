@@ -16,7 +16,7 @@ use telemetry::metrics::METRICS;
 use super::list_pace::{ListCost, has_scan};
 use super::validate::{self, TXN_OPS_FACTOR, TxnKind, TxnOpsMax};
 use crate::caller::RequestNotes;
-use crate::{Api, Caller, EtcdError, List, Reply, Result, mismatched};
+use crate::{Caller, EtcdError, KeyspaceApi, List, Reply, Result, mismatched};
 
 /// A tenant deletes more keys in steps of this many, which take a few milliseconds each.
 const DELETED_KEYS_PER_STEP: u32 = 4096;
@@ -34,7 +34,7 @@ fn count(outcome: &TxnOutcome) {
     }
 }
 
-impl Api {
+impl KeyspaceApi {
     /// Reads the keys of a range.
     ///
     /// # Errors
@@ -151,7 +151,7 @@ impl Api {
             || matches!(self.identify_now(caller), Ok(Principal::Client(Some(_))))
     }
 
-    /// Like [`Api::txn`], with another limit.
+    /// Like [`KeyspaceApi::txn`], with another limit.
     pub(crate) async fn txn_with_limit(
         &self,
         caller: &Caller,

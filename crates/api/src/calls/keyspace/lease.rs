@@ -14,7 +14,7 @@ use state::outcome::{AlarmType, Outcome};
 use telemetry::metrics::METRICS;
 
 use crate::access::permissions::RequiresPermission as _;
-use crate::{Api, Caller, EtcdError, Reply, Result, mismatched};
+use crate::{Caller, EtcdError, KeyspaceApi, Reply, Result, mismatched};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GrantedLease {
@@ -24,7 +24,7 @@ pub struct GrantedLease {
     pub ttl_s: i64,
 }
 
-impl Api {
+impl KeyspaceApi {
     pub async fn lease_grant(
         &self,
         caller: &Caller,
@@ -133,8 +133,11 @@ impl Api {
             self.store.read_barrier().await?;
         }
         let query = self.authorize(caller, query).await?;
-        let audited =
-            self.audit.is_some().then(|| (query.request().clone(), query.principal().clone()));
+        let audited = self
+            .shared
+            .audit
+            .is_some()
+            .then(|| (query.request().clone(), query.principal().clone()));
         let reply = match self.store.query(query).await {
             // Only the leader times leases.
             Ok(QueryReply::NotLeader) => Err(EtcdError::NoLeader),

@@ -12,7 +12,7 @@ use state::outcome::RangeOutcome;
 use super::list_pace::{ListCost, ListPace};
 use crate::access::authorize::Authorized;
 use crate::limits::memory_budget::no_memory;
-use crate::{Api, Caller, EtcdError, Result};
+use crate::{Caller, EtcdError, KeyspaceApi, Result};
 
 /// Lists with up to this many bytes of key-values are encoded at once.
 pub const WHOLE_LIST_BYTES: usize = 512 << 10;
@@ -35,7 +35,7 @@ enum Source {
     Sorted { kvs: IntoIter<Bytes>, totals: RangeOutcome, _memory: Reservation },
 }
 
-impl Api {
+impl KeyspaceApi {
     /// Holds the memory of a list until it has been sent. A small one is encoded at once, and then belongs to the memory of its
     /// request: a client that reads a large one slowly must not keep others from small ones.
     ///
@@ -70,8 +70,10 @@ impl Api {
     /// # Errors
     /// Other clients read their answers too slowly.
     pub fn hold_answer(&self, bytes: u64) -> Result<Reservation> {
-        let lists =
-            self.tenancy.as_ref().map_or(&self.admission.lists, |tenancy| &tenancy.account.lists);
+        let lists = self
+            .tenancy
+            .as_ref()
+            .map_or(&self.shared.admission.lists, |tenancy| &tenancy.account.lists);
         lists.overdraw(bytes).ok_or_else(no_memory)
     }
 
@@ -82,7 +84,7 @@ impl Api {
             let memory = self.hold_list_bytes(self.list_bytes(&totals.kvs))?;
             let kvs = std::mem::take(&mut totals.kvs).into_iter();
             let source = Source::Sorted { kvs, totals, _memory: memory };
-            let threads = self.readers.clone();
+            let threads = self.shared.readers.clone();
             return Ok(List { header: self.header(), source, threads, pace: None });
         }
         let cursor = RangeCursor::open(self.store.reader(request), request.request().clone())?;
@@ -97,7 +99,7 @@ impl Api {
     ) -> List {
         let (source, pace) =
             (Source::Cursor(Some(Box::new(cursor))), self.list_pace(caller, request.principal()));
-        List { header: self.header(), source, threads: self.readers.clone(), pace }
+        List { header: self.header(), source, threads: self.shared.readers.clone(), pace }
     }
 }
 

@@ -11,7 +11,7 @@ use state::mvcc::range::needs_whole_range;
 use state::outcome::{RangeOutcome, TxnOutcome, TxnResponse};
 
 use crate::limits::memory_budget::MemoryBudget;
-use crate::{Api, Caller, Result};
+use crate::{Caller, KeyspaceApi, Result};
 
 /// Charged for each key of a list on top of its bytes: finding it takes as long as sending these.
 const LIST_KEY_BYTES: u64 = 128;
@@ -41,7 +41,7 @@ pub(crate) struct ListCost {
     keys: u64,
 }
 
-impl Api {
+impl KeyspaceApi {
     /// `None` if the lists of this principal never pause.
     pub(crate) fn list_pace(&self, caller: &Caller, principal: &Principal) -> Option<ListPace> {
         let user = match principal {

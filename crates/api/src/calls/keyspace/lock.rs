@@ -7,12 +7,12 @@ use metastore_proto::etcdserverpb as pb;
 use metastore_proto::v3lockpb::{LockRequest, UnlockRequest};
 
 use super::lock_queue::QueuedKey;
-use crate::{Api, Caller, Reply, Result};
+use crate::{Caller, KeyspaceApi, Reply, Result};
 
-impl Api {
+impl KeyspaceApi {
     /// Waits until the caller has the lock, and returns the key that represents it.
     pub async fn lock(
-        self: Arc<Api>,
+        self: Arc<KeyspaceApi>,
         caller: Caller,
         request: LockRequest,
     ) -> Result<Reply<Bytes>> {

@@ -26,11 +26,10 @@ use prost::Message;
 use state::KeyRange;
 use state::command::Operation;
 use state::outcome::{TxnOutcome, TxnResponse};
-use tokio_util::sync::CancellationToken;
 
 use super::range_changes::RangeChanges;
 use super::validate;
-use crate::{Api, Caller, EtcdError, Reply, Result};
+use crate::{Caller, EtcdError, KeyspaceApi, Reply, Result};
 
 /// The pause between two attempts to delete the key of a cancelled lock request: about the time of an election.
 const LOCK_CLEANUP_PAUSE: Duration = Duration::from_secs(1);
@@ -46,7 +45,7 @@ const LEASE_TTL_S: i64 = 60;
 
 /// A key that takes part.
 pub(crate) struct QueuedKey {
-    api: Arc<Api>,
+    api: Arc<KeyspaceApi>,
     caller: Caller,
     pub(crate) key: Bytes,
     pub(crate) lease: i64,
@@ -61,7 +60,7 @@ pub(crate) struct QueuedKey {
 impl QueuedKey {
     /// Creates the key for a name and a lease, or writes it again.
     pub(crate) async fn join(
-        api: Arc<Api>,
+        api: Arc<KeyspaceApi>,
         caller: Caller,
         name: &[u8],
         lease: i64,
@@ -146,7 +145,7 @@ impl QueuedKey {
                 return Ok(if has_waited { header } else { self.header });
             };
             let deletion = wait_for_deletion(&self.api, &self.caller, &previous);
-            let Some(deleted) = self.api.draining.run_until_cancelled(deletion).await else {
+            let Some(deleted) = self.api.shared.draining.run_until_cancelled(deletion).await else {
                 self.leave().await;
                 return Err(EtcdError::Stopped);
             };
@@ -187,13 +186,7 @@ impl Drop for QueuedKey {
     }
 }
 
-impl Api {
-    /// Requests that wait for a lock end when this token is cancelled.
-    pub fn with_draining(mut self, draining: CancellationToken) -> Api {
-        self.draining = draining;
-        self
-    }
-
+impl KeyspaceApi {
     /// The lease of a request, or a new one if it has none.
     pub(crate) async fn lease_or_new(&self, caller: &Caller, lease: i64) -> Result<i64> {
         if lease != 0 {
@@ -208,7 +201,7 @@ impl Api {
     ///
     /// A client that has given up usually goes on renewing its lease, so that the key would block the lock for ever. And it
     /// often gives up because the cluster has no leader or is overloaded. So one attempt is not enough.
-    async fn delete_own(self: Arc<Api>, key: Bytes, mod_revision: i64) {
+    async fn delete_own(self: Arc<KeyspaceApi>, key: Bytes, mod_revision: i64) {
         let delete = pb::DeleteRangeRequest { key: key.clone(), ..Default::default() };
         let unchanged = TargetUnion::ModRevision(mod_revision);
         let txn = if_equal(key, CompareTarget::Mod, unchanged, Request::RequestDeleteRange(delete));
@@ -227,7 +220,7 @@ impl Api {
 }
 
 /// Waits until this key is deleted, or was created again.
-async fn wait_for_deletion(api: &Api, caller: &Caller, key: &KeyValue) -> Result<()> {
+async fn wait_for_deletion(api: &KeyspaceApi, caller: &Caller, key: &KeyValue) -> Result<()> {
     let mut changes = RangeChanges::watch(api, KeyRange::single(key.key.clone()))?;
     loop {
         changes.next().await?;
@@ -317,7 +310,8 @@ mod tests {
     }
 
     async fn join(member: &TestMember) -> QueuedKey {
-        let api = Arc::new(Api::new(member.handle.clone(), None).expect("threads"));
+        let cluster = crate::ClusterApi::new(member.handle.clone(), None).expect("threads");
+        let api = Arc::clone(cluster.default_keyspace());
         let connection = Connection::new(RemoteAddress::Local, None, MemoryBudget::default());
         let caller = Caller::new(Arc::new(connection), &HeaderMap::new());
         QueuedKey::join(api, caller, b"a", 0, Bytes::new()).await.expect("created")

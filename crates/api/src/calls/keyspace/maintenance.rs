@@ -1,23 +1,21 @@
-//! Calls for operators, which are about a single member.
+//! Calls for the operators of a keyspace: status, alarms, hashes and snapshots.
 
 use config::SnapshotFormat;
-use member::handle::LEADER_POLL;
 use member::status::NodeStatus;
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
-use metastore_proto::etcdserverpb::{AlarmRequest, AlarmType, HashKvRequest, MoveLeaderRequest};
-use node::messages::Query;
+use metastore_proto::etcdserverpb::{AlarmRequest, AlarmType, HashKvRequest};
 use prost::Message;
 use state::catalog::Catalog;
 use state::command::{Alarm, Operation};
 use state::mvcc::hash::{HashKv, hash_all, hash_kv};
 use state::outcome::{AlarmMember, Outcome};
-use state::{ClusterId, MemberId, Revision};
+use state::{ClusterId, Revision};
 use storage::single_keyspace::single_keyspace;
-use telemetry::metrics::{Counted, METRICS};
-use tokio::time::Instant;
+use telemetry::metrics::METRICS;
+use telemetry::recent_slow::{self, RecentCall};
 
 use crate::access::permissions::{AnyUser, Maintenance};
-use crate::{Api, Caller, EtcdError, Reply, Result, SnapshotReader, mismatched};
+use crate::{Caller, EtcdError, KeyspaceApi, Reply, Result, SnapshotReader, mismatched};
 
 /// What `Status` tells.
 #[derive(Clone, Debug)]
@@ -30,17 +28,7 @@ pub struct MemberStatus {
     pub is_learner: bool,
 }
 
-impl Api {
-    /// The stacks of all threads of the member, as a text.
-    ///
-    /// # Errors
-    /// The caller may not read them, or the member stops.
-    pub async fn stacks(&self, caller: &Caller) -> Result<String> {
-        let _ = self.authorize(caller, Maintenance::SHOW_STACKS).await?;
-        let stacks = tokio::task::spawn_blocking(telemetry::stacks::text);
-        stacks.await.map_err(|_| EtcdError::Stopped)
-    }
-
+impl KeyspaceApi {
     /// Lists, raises or clears alarms. Listing goes through the log too: it shows every alarm raised
     /// before it.
     pub async fn alarm(
@@ -90,27 +78,17 @@ impl Api {
         own.filter(|bytes| *bytes != 0).unwrap_or_else(|| self.config().limits.quota_status())
     }
 
-    /// Returns free space to the disk.
-    ///
-    /// Compacted data is removed continuously, so there is nothing to rewrite. The call waits for the removal that is under
-    /// way, because operators check the size next. An engine with files then frees its space at once, while it serves
-    /// requests. The call fails if the engine cannot write.
-    pub async fn defragment(&self, caller: &Caller) -> Result<()> {
-        let permission = self.authorize(caller, Maintenance::DEFRAGMENT).await?;
-        let _duration = METRICS.maintenance.defragmentations.start_timer();
-        let _running = Counted::new(&METRICS.maintenance.defragmentations_running);
-        match self.store.query(self.authorize(caller, Query::AwaitSweep).await?).await {
-            // A view may be open for longer than the request timeout. The data that it shows is removed later.
-            Ok(_) | Err(EtcdError::Timeout) => {}
-            Err(error) => return Err(error),
+    /// The last slow calls in the keyspace of the caller, if it may read all keys.
+    pub fn slow_calls(&self, caller: &Caller) -> Vec<RecentCall> {
+        match self.may_read_all(caller) {
+            true => recent_slow::of(caller.notes.tenant()),
+            false => Vec::new(),
         }
-        if self.tenancy.is_some() {
-            // The files belong to all keyspaces.
-            return Ok(());
-        }
-        self.store.free_space(&permission).await?;
-        tracing::info!("finished defragment");
-        Ok(())
+    }
+
+    /// The version of etcd for which snapshots are written.
+    pub fn storage_version(&self) -> String {
+        self.store.status().storage_version().to_owned()
     }
 
     /// Hashes everything this member holds.
@@ -118,7 +96,7 @@ impl Api {
         let permission = self.authorize(caller, Maintenance::HASH).await?;
         let view = self.store.engine_view(&permission);
         let _duration = METRICS.maintenance.hashes.start_timer();
-        let hash = self.scans.run(move |budget| hash_all(&*view, &budget)).await??;
+        let hash = self.shared.scans.run(move |budget| hash_all(&*view, &budget)).await??;
         Ok(self.reply(hash))
     }
 
@@ -128,7 +106,7 @@ impl Api {
         let reader = self.store.reader(&permission).clone();
         let hash = move |budget| hash_kv(&reader.within(budget), request.revision);
         let _duration = METRICS.maintenance.history_hashes.start_timer();
-        let hash = self.scans.run(hash).await??;
+        let hash = self.shared.scans.run(hash).await??;
         Ok(Reply { header: self.header().at(Revision(hash.store_revision)), outcome: hash })
     }
 
@@ -137,44 +115,19 @@ impl Api {
         let permission = self.authorize(caller, Maintenance::SNAPSHOT).await?;
         let view = self.store.engine_view(&permission);
         let (view, format) = match self.tenancy.is_some() || caller.keyspace.is_some() {
-            true => (self.scans.run(|_| single_keyspace(view)).await??, SnapshotFormat::Etcd),
+            true => {
+                (self.shared.scans.run(|_| single_keyspace(view)).await??, SnapshotFormat::Etcd)
+            }
             // A file of etcd has no place for tenants.
             false if Catalog::read(&*view)?.tenants().next().is_some() => {
                 (view, SnapshotFormat::MetaStore)
             }
             false => (view, self.config().snapshot_format),
         };
-        let (threads, duty_cycle) = (self.scans.clone(), self.admission.busy.duty_cycle());
+        let (threads, duty_cycle) =
+            (self.shared.scans.clone(), self.shared.admission.busy.duty_cycle());
         SnapshotReader::open(view, ClusterId(self.header().cluster_id), format, threads, duty_cycle)
             .await
-    }
-
-    /// Transfers the leadership of this member, and waits until the other one leads. Only the client limits how long this
-    /// takes.
-    pub async fn move_leader(&self, caller: &Caller, request: MoveLeaderRequest) -> Result<()> {
-        let permission = self.authorize(caller, Maintenance::MOVE_LEADER).await?;
-        let target = MemberId(request.target_id);
-        if !self.store.leads() {
-            return Err(EtcdError::NotLeader);
-        }
-        if !self.store.is_voter(&permission, target.0) {
-            return Err(EtcdError::BadLeaderTransferee);
-        }
-        let timing = self.config().raft;
-        let begun = Instant::now();
-        let mut next_attempt = begun;
-        while self.store.status().leader != target.0 {
-            if begun.elapsed() > timing.request_timeout() {
-                return Err(EtcdError::TransferTimeout);
-            }
-            if Instant::now() >= next_attempt {
-                // The first may be lost.
-                next_attempt = Instant::now() + 2 * timing.election;
-                self.store.transfer_leadership(&permission, target)?;
-            }
-            tokio::time::sleep(LEADER_POLL).await;
-        }
-        Ok(())
     }
 }
 

@@ -8,7 +8,7 @@ use state::KeyRange;
 use state::watch::{HubInput, HubRequestId, StreamInput};
 
 use crate::access::subscription::HubSubscription;
-use crate::{Api, Result};
+use crate::{KeyspaceApi, Result};
 
 /// The changes of a range of keys, without their content.
 pub(crate) struct RangeChanges {
@@ -19,7 +19,7 @@ pub(crate) struct RangeChanges {
 }
 
 impl RangeChanges {
-    pub(crate) fn watch(api: &Api, range: KeyRange) -> Result<RangeChanges> {
+    pub(crate) fn watch(api: &KeyspaceApi, range: KeyRange) -> Result<RangeChanges> {
         let queue = Arc::new(WatchQueue::of_current_thread());
         let hub = api.open_watch(Arc::clone(&queue))?;
         let (stream, request_id) = (hub.stream(), HubRequestId(1));

@@ -27,7 +27,7 @@ use telemetry::stages::RequestTimes;
 
 use super::list_pace::ListCost;
 use crate::access::authorize::Authorized;
-use crate::{Api, Caller, Result};
+use crate::{Caller, KeyspaceApi, Result};
 
 /// Keys, live or not, that a read may look at on the thread of its connection: some 50 µs. Beyond, others come
 /// first.
@@ -37,7 +37,7 @@ const INLINE_READ_KEYS: usize = 512;
 /// shares the thread waits no longer.
 const READ_STEP_BYTES: usize = 512 << 10;
 
-impl Api {
+impl KeyspaceApi {
     /// Waits until a read sees every write that was acknowledged before it.
     pub(crate) async fn read_barrier(&self, caller: &Caller) -> Result<()> {
         if !self.store.is_sole_member() {
@@ -63,7 +63,7 @@ impl Api {
         } else {
             let (reader, query) = (reader.clone(), query.clone());
             let read = move |budget| range(&reader.within(budget), &query);
-            Box::pin(self.readers.run(read)).await??
+            Box::pin(self.shared.readers.run(read)).await??
         };
         let keyspace = caller.notes.tenant();
         slow::read(timer.succeeded(), self.config().slow_apply, keyspace, query, &outcome);
@@ -119,7 +119,7 @@ impl Api {
         }
         let (reader, txn) = (reader.clone(), txn.request().clone());
         let read = move |budget| state::txn::read_only(&reader.within(budget), &txn);
-        Ok(self.readers.run(read).await??)
+        Ok(self.shared.readers.run(read).await??)
     }
 }
 

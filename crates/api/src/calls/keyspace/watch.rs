@@ -10,17 +10,17 @@ use state::{KeyRange, Term};
 
 use crate::access::permissions::RequiresPermission as _;
 use crate::access::subscription::HubSubscription;
-use crate::{Api, AuthState, Caller, EtcdError, Result};
+use crate::{AuthState, Caller, EtcdError, KeyspaceApi, Result};
 
-impl Api {
+impl KeyspaceApi {
     /// Opens a watch stream whose events arrive in `queue`.
     ///
     /// # Errors
     /// The member is stopping.
     pub(crate) fn open_watch(&self, queue: Arc<WatchQueue>) -> Result<HubSubscription> {
-        let stream = StreamId(self.last_stream.fetch_add(1, Ordering::Relaxed) + 1);
+        let stream = StreamId(self.shared.last_stream.fetch_add(1, Ordering::Relaxed) + 1);
         let tenant = self.tenancy.as_ref().map(|tenancy| Arc::clone(&tenancy.account));
-        self.store.subscribe(stream, queue, Arc::clone(&self.watches), tenant)
+        self.store.subscribe(stream, queue, Arc::clone(&self.shared.watches), tenant)
     }
 
     /// Waits until this member knows the token of `caller`, which another member may have issued a moment ago. An invalid
@@ -57,16 +57,16 @@ impl Api {
     }
 }
 
-/// See [`Api::watch_context`].
+/// See [`KeyspaceApi::watch_context`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct WatchContext {
     pub(crate) term: Term,
     pub(crate) auth: AuthState,
 }
 
-/// See [`Api::watch_rights`].
+/// See [`KeyspaceApi::watch_rights`].
 pub(crate) struct WatchRights<'a> {
-    api: &'a Api,
+    api: &'a KeyspaceApi,
     /// The user, or why the client could not be identified.
     pub(crate) principal: Result<Principal>,
     /// The caller that creates a watcher, for the audit log. `None` if existing watchers are checked again.

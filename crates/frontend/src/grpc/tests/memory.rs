@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use api::Api;
 use api::caller::{Caller, Connection, RemoteAddress};
 use api::limits::memory_budget::MemoryBudget;
+use api::{ClusterApi, KeyspaceApi};
 use http::{HeaderMap, Method, Uri};
 use http_body_util::Full;
 use prost::Message;
@@ -18,9 +18,9 @@ const LARGE_BYTES: usize = 600 << 10;
 /// More than clients may leave unread before no further large answer is begun.
 const UNREAD_BYTES: u64 = 1 << 30;
 
-fn api(member: &TestServer) -> (Arc<Api>, Services) {
-    let api = Arc::new(Api::new(member.handle.clone(), None).expect("threads"));
-    (Arc::clone(&api), Services::new(api, member.shutdown.clone()))
+fn api(member: &TestServer) -> (Arc<KeyspaceApi>, Services) {
+    let api = Arc::new(ClusterApi::new(member.handle.clone(), None).expect("threads"));
+    (Arc::clone(api.default_keyspace()), Services::new(api, member.shutdown.clone()))
 }
 
 /// Calls a method as a client of its own, and returns the status.

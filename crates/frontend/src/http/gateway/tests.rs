@@ -2,7 +2,7 @@
 
 mod conversions;
 
-use api::Api;
+use api::ClusterApi;
 use api::caller::RemoteAddress;
 use api::limits::memory_budget::MemoryBudget;
 use http_body_util::{BodyExt as _, Full};
@@ -96,7 +96,7 @@ async fn an_answer_counts_as_memory_until_it_was_read() {
     let memory = MemoryBudget::default();
     let connection = Connection::new(RemoteAddress::Local, None, memory.clone());
     let caller = Caller::new(Arc::new(connection), &HeaderMap::new());
-    let api = Arc::new(Api::new(member.handle.clone(), None).expect("threads"));
+    let api = Arc::new(ClusterApi::new(member.handle.clone(), None).expect("threads"));
     let services = Services::new(api, member.shutdown.clone());
     let call = async |path: &str, body: String| {
         let mut request = http::Request::post(path).body(Body::from(body)).expect("a request");

@@ -35,7 +35,7 @@ impl Calls {
 
     /// Identifies the user once for all further calls, during which the token may expire.
     pub(super) async fn with_principal(mut self) -> Result<Calls, Status> {
-        let api = self.services.api().route(&mut self.caller)?;
+        let api = self.services.cluster().route(&mut self.caller)?;
         Ok(Calls { caller: api.with_principal(self.caller).await?, ..self })
     }
 

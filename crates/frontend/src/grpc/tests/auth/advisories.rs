@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::caller::{Connection, RemoteAddress};
 use api::limits::memory_budget::MemoryBudget;
-use api::{Api, Caller};
+use api::{Caller, ClusterApi};
 use http::{HeaderMap, HeaderValue};
 use metastore_proto::etcdserverpb::request_op::Request as Operation;
 
@@ -91,12 +91,12 @@ async fn cve_2026_33413_members_alarms_leases_and_compactions_need_a_user() {
 #[tokio::test]
 async fn cve_2018_16886_the_certificate_of_a_gateway_names_no_user() {
     let (member, _) = member_with_users().await;
-    let api = Api::new(member.handle.clone(), None).expect("threads");
+    let api = ClusterApi::new(member.handle.clone(), None).expect("threads");
     let (certificate, memory) = (Some("ada".to_owned()), MemoryBudget::default());
     let connection = Arc::new(Connection::new(RemoteAddress::Local, certificate, memory));
     let read = async |key, headers: &HeaderMap| {
         let caller = Caller::new(Arc::clone(&connection), headers);
-        api.range(&caller, get(key)).await.map(drop)
+        api.default_keyspace().range(&caller, get(key)).await.map(drop)
     };
     let mut headers = HeaderMap::new();
     assert_eq!(read("a", &headers).await, Ok(()), "the certificate names ada");

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api::Api;
+use api::ClusterApi;
 use api::caller::{Caller, Connection, RemoteAddress};
 use api::limits::memory_budget::MemoryBudget;
 use axum::body::Body;
@@ -87,7 +87,7 @@ async fn a_user_has_the_permissions_of_its_roles() {
 #[tokio::test]
 async fn a_page_of_another_origin_does_not_act_with_the_certificate_of_its_user() {
     let member = member_with_users(RestAccess::On).await;
-    let api = Arc::new(Api::new(member.handle.clone(), None).expect("threads"));
+    let api = Arc::new(ClusterApi::new(member.handle.clone(), None).expect("threads"));
     let services = Services::new(Arc::clone(&api), member.shutdown.clone());
     let router = router(api, Origins::all(), Some(services));
     let (certificate, memory) = (Some("root".to_owned()), MemoryBudget::default());

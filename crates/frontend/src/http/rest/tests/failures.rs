@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::caller::{Connection, RemoteAddress};
 use api::limits::memory_budget::MemoryBudget;
-use api::{Api, Caller};
+use api::{Caller, ClusterApi};
 use futures_util::future::join_all;
 use state::command::{Compact, Operation};
 
@@ -18,7 +18,7 @@ async fn an_answer_counts_as_memory_until_it_was_sent() {
     let member = TestServer::start().await;
     let value: &'static str = "v".repeat(1 << 20).leak();
     assert_eq!(send(&member, "PUT /kv/a", &[], value).await.status, 204);
-    let api = Arc::new(Api::new(member.handle.clone(), None).expect("threads"));
+    let api = Arc::new(ClusterApi::new(member.handle.clone(), None).expect("threads"));
     let memory = MemoryBudget::default();
     let connection = Arc::new(Connection::new(RemoteAddress::Local, None, memory.clone()));
     let caller = Caller::new(connection, &HeaderMap::new());

@@ -1,0 +1,107 @@
+//! The only way from a request to the membership, the leadership and the files of the member, and to the stores of all keyspaces.
+//!
+//! Only the [`ClusterApi`](crate::ClusterApi) has it. It accepts only requests that were authorized in `default`.
+
+use std::ops::Deref;
+
+use member::cluster::recovery::{self, RecoveryFailed};
+use member::handle::{MemberHandle, MemberInfo};
+use member::requests::messages::{ApplierMessage, CoreInput};
+use node::messages::ConsensusInput;
+use state::members::{Member, MemberChange};
+use state::outcome::Outcome;
+use state::recovery::Recovery;
+use state::{KeyspaceId, MemberId};
+
+use super::authorize::Authorized;
+use super::permissions::{Maintenance, Survey};
+use super::store::AuthorizedStore;
+use crate::{EtcdError, Result};
+
+pub(crate) struct ClusterStore {
+    /// That of `default`.
+    member: MemberHandle,
+}
+
+impl Deref for ClusterStore {
+    type Target = MemberInfo;
+
+    fn deref(&self) -> &MemberInfo {
+        &self.member
+    }
+}
+
+impl ClusterStore {
+    pub(crate) fn new(member: MemberHandle) -> ClusterStore {
+        ClusterStore { member }
+    }
+
+    /// The store of a keyspace. It accepts only what was authorized for that keyspace.
+    pub(crate) fn in_keyspace(&self, id: KeyspaceId) -> Option<AuthorizedStore> {
+        self.member.in_keyspace(id).map(AuthorizedStore::new)
+    }
+
+    /// The member, for a request that was authorized in `default`.
+    fn member_for<T>(&self, request: &Authorized<T>) -> &MemberHandle {
+        let authorized = request.keyspace();
+        assert!(authorized.is_default(), "a request of {authorized} has reached the cluster");
+        &self.member
+    }
+
+    /// Asks all members for their progress.
+    pub(crate) async fn survey(&self, request: &Authorized<Survey>) -> recovery::Survey {
+        let is_for_recovery = matches!(request.request(), Survey::Recover { .. });
+        recovery::survey(self.member_for(request), is_for_recovery).await
+    }
+
+    /// The recovery goes on if the client leaves.
+    pub(crate) async fn recover(
+        &self,
+        request: &Authorized<Survey>,
+        plan: Recovery,
+    ) -> Result<Result<(), RecoveryFailed>> {
+        let member = self.member_for(request).clone();
+        let recovering = tokio::spawn(async move { recovery::recover(&member, &plan).await });
+        recovering.await.map_err(|_| EtcdError::Stopped)
+    }
+
+    /// The members, for the checks of a change.
+    pub(crate) fn members_for_change(&self, change: &Authorized<MemberChange>) -> Vec<Member> {
+        self.member_for(change).members()
+    }
+
+    /// Changes the membership and waits until this member has applied that.
+    pub(crate) async fn change_member(&self, change: Authorized<MemberChange>) -> Result<Outcome> {
+        let member = self.member_for(&change);
+        Ok(member.change_member(change.into_parts().0).await??)
+    }
+
+    pub(crate) fn is_connected(&self, member: MemberId) -> bool {
+        self.member.connected_for(member).is_some()
+    }
+
+    pub(crate) fn transfer_leadership(
+        &self,
+        request: &Authorized<Maintenance>,
+        target: MemberId,
+    ) -> Result<()> {
+        let transfer = ConsensusInput::Transfer(Some(target));
+        Ok(self.member_for(request).send(CoreInput::Consensus([transfer].into()))?)
+    }
+
+    /// Whether the member may hand its leadership to `target`.
+    pub(crate) fn is_voter(&self, request: &Authorized<Maintenance>, target: u64) -> bool {
+        self.member_for(request)
+            .members()
+            .iter()
+            .any(|member| member.id == target && !member.is_learner)
+    }
+
+    /// Makes the engine return free space to the disk now, and waits until it has written its deletions.
+    pub(crate) async fn free_space(&self, request: &Authorized<Maintenance>) -> Result<()> {
+        let (reply, has_succeeded) = tokio::sync::oneshot::channel();
+        self.member_for(request).send(CoreInput::Applier(ApplierMessage::FreeSpace(reply)))?;
+        let has_succeeded = has_succeeded.await.map_err(|_| EtcdError::Stopped)?;
+        has_succeeded.then_some(()).ok_or(EtcdError::DefragmentFailed)
+    }
+}

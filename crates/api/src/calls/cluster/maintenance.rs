@@ -1,0 +1,79 @@
+//! Calls for operators about this member as a whole: its leadership, its files and its threads.
+
+use member::handle::LEADER_POLL;
+use metastore_proto::etcdserverpb::MoveLeaderRequest;
+use node::messages::Query;
+use state::MemberId;
+use telemetry::metrics::{Counted, METRICS};
+use tokio::time::Instant;
+
+use crate::access::permissions::Maintenance;
+use crate::{Caller, ClusterApi, EtcdError, KeyspaceApi, Result};
+
+impl ClusterApi {
+    /// Transfers the leadership of this member, and waits until the other one leads. Only the client limits how long this
+    /// takes.
+    pub async fn move_leader(
+        &self,
+        keyspace: &KeyspaceApi,
+        caller: &Caller,
+        request: MoveLeaderRequest,
+    ) -> Result<()> {
+        let permission = keyspace.authorize(caller, Maintenance::MOVE_LEADER).await?;
+        let target = MemberId(request.target_id);
+        if !self.store.leads() {
+            return Err(EtcdError::NotLeader);
+        }
+        if !self.store.is_voter(&permission, target.0) {
+            return Err(EtcdError::BadLeaderTransferee);
+        }
+        let timing = self.config().raft;
+        let begun = Instant::now();
+        let mut next_attempt = begun;
+        while self.store.status().leader != target.0 {
+            if begun.elapsed() > timing.request_timeout() {
+                return Err(EtcdError::TransferTimeout);
+            }
+            if Instant::now() >= next_attempt {
+                // The first may be lost.
+                next_attempt = Instant::now() + 2 * timing.election;
+                self.store.transfer_leadership(&permission, target)?;
+            }
+            tokio::time::sleep(LEADER_POLL).await;
+        }
+        Ok(())
+    }
+
+    /// Returns free space to the disk.
+    ///
+    /// Compacted data is removed continuously, so there is nothing to rewrite. The call waits for the removal that is under
+    /// way, because operators check the size next. An engine with files then frees its space at once, while it serves
+    /// requests. The call fails if the engine cannot write. A tenant may call it too, but only waits.
+    pub async fn defragment(&self, keyspace: &KeyspaceApi, caller: &Caller) -> Result<()> {
+        let permission = keyspace.authorize(caller, Maintenance::DEFRAGMENT).await?;
+        let _duration = METRICS.maintenance.defragmentations.start_timer();
+        let _running = Counted::new(&METRICS.maintenance.defragmentations_running);
+        match keyspace.store.query(keyspace.authorize(caller, Query::AwaitSweep).await?).await {
+            // A view may be open for longer than the request timeout. The data that it shows is removed later.
+            Ok(_) | Err(EtcdError::Timeout) => {}
+            Err(error) => return Err(error),
+        }
+        if keyspace.tenancy.is_some() {
+            // The files belong to all keyspaces.
+            return Ok(());
+        }
+        self.store.free_space(&permission).await?;
+        tracing::info!("finished defragment");
+        Ok(())
+    }
+
+    /// The stacks of all threads of the member, as a text.
+    ///
+    /// # Errors
+    /// The caller may not read them, or the member stops.
+    pub async fn stacks(&self, keyspace: &KeyspaceApi, caller: &Caller) -> Result<String> {
+        let _ = keyspace.authorize(caller, Maintenance::SHOW_STACKS).await?;
+        let stacks = tokio::task::spawn_blocking(telemetry::stacks::text);
+        stacks.await.map_err(|_| EtcdError::Stopped)
+    }
+}

@@ -1,0 +1,109 @@
+//! The metrics of tenants. Only the largest and the busiest ones get a label, so that thousands do not flood a monitoring system.
+
+use std::cmp::Reverse;
+use std::sync::atomic::Ordering;
+
+use state::{KeyRange, KeyspaceId};
+
+use super::cluster::gauges::{Gauge, GaugeValue};
+use crate::access::store::AuthorizedStore;
+use crate::tenancy::routing::Tenancy;
+use crate::{ClusterApi, KeyspaceApi};
+
+/// Tenants that are shown for their size, and as many for their requests.
+const SHOWN_MAX: usize = 50;
+
+struct Sample {
+    name: String,
+    store: AuthorizedStore,
+    size_bytes: u64,
+    quota_bytes: u64,
+    requests: u64,
+    watchers: u64,
+}
+
+impl ClusterApi {
+    /// The gauges of the tenants, and the counter of their requests.
+    pub fn keyspace_gauges(&self) -> (Vec<Gauge>, Gauge) {
+        let catalog = self.store.catalog();
+        let serving = catalog.tenants().filter(|it| !it.is_restoring);
+        let ids: Vec<KeyspaceId> = serving.map(|it| it.keyspace_id()).collect();
+        let sample = |id: &KeyspaceId| {
+            let api = self.tenants.read().get(id).cloned();
+            Sample::new(
+                self.store.in_keyspace(*id)?,
+                api.as_ref().and_then(|api| api.tenancy.as_ref()),
+            )
+        };
+        gauges(ids.len(), ids.iter().filter_map(sample).collect())
+    }
+}
+
+impl KeyspaceApi {
+    /// What [`ClusterApi::keyspace_gauges`] would return if this tenant were the only one.
+    pub fn own_gauges(&self) -> (Vec<Gauge>, Gauge) {
+        gauges(1, Sample::new(self.store.clone(), self.tenancy.as_ref()).into_iter().collect())
+    }
+}
+
+fn gauges(tenant_count: usize, mut samples: Vec<Sample>) -> (Vec<Gauge>, Gauge) {
+    samples.sort_by_key(|sample| Reverse(sample.size_bytes));
+    samples.get_mut(SHOWN_MAX..).unwrap_or_default().sort_by_key(|sample| Reverse(sample.requests));
+    samples.truncate(2 * SHOWN_MAX);
+    let gauge = |name, help, value: fn(&Sample) -> u64| {
+        let value = |sample: &Sample| GaugeValue {
+            labels: vec![("keyspace", sample.name.clone())],
+            value: value(sample),
+        };
+        Gauge { name, help, values: samples.iter().map(value).collect() }
+    };
+    let gauges = vec![
+        Gauge::new("metastore_keyspaces", "Keyspaces other than default.", tenant_count as u64),
+        gauge(
+            "metastore_keyspace_size_bytes",
+            "What the quota of a keyspace is compared with.",
+            |it| it.size_bytes,
+        ),
+        gauge(
+            "metastore_keyspace_quota_bytes",
+            "The quota of a keyspace; 0 if it has none.",
+            |it| it.quota_bytes,
+        ),
+        gauge("metastore_keyspace_keys", "Keys that exist in a keyspace.", |it| {
+            it.store.count_keys(&KeyRange::all())
+        }),
+        gauge("metastore_keyspace_revision", "The newest revision of a keyspace.", |it| {
+            it.store.header().revision.cast_unsigned()
+        }),
+        gauge("metastore_keyspace_leases", "Leases that exist in a keyspace.", |it| {
+            it.store.published().leases as u64
+        }),
+        gauge("metastore_keyspace_watchers", "Watchers of a keyspace on this member.", |it| {
+            it.watchers
+        }),
+    ];
+    (
+        gauges,
+        gauge(
+            "metastore_keyspace_requests_total",
+            "Requests of a keyspace to this member.",
+            |it| it.requests,
+        ),
+    )
+}
+
+impl Sample {
+    /// A tenant that has had no request has no `tenancy` yet.
+    fn new(store: AuthorizedStore, tenancy: Option<&Tenancy>) -> Option<Sample> {
+        let (published, account) = (store.published(), tenancy.map(|tenancy| &tenancy.account));
+        let definition = published.definition.as_ref()?;
+        Some(Sample {
+            name: definition.name.clone(),
+            store,
+            size_bytes: published.size.total_bytes,
+            quota_bytes: definition.settings.quota_bytes,
+            requests: account.map_or(0, |account| account.requests()),
+            watchers: account.map_or(0, |account| account.watches.load(Ordering::Relaxed) as u64),
+        })
+    }
+}
