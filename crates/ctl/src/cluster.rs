@@ -1,7 +1,10 @@
 //! Connections to the cluster that the global options describe.
 
+mod regions;
+
 use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, Write as _};
+use std::time::Duration;
 
 use metastore_client::{Client, Config, Rpc, Tls};
 use metastore_proto::etcdserverpb as pb;
@@ -157,6 +160,13 @@ impl Context {
             Some(keyspace) => format!("{endpoints} (keyspace {keyspace})"),
             None => endpoints,
         }
+    }
+
+    /// The same options with a time limit for requests of at least `timeout`.
+    pub(crate) fn waiting_at_least(&self, timeout: Duration) -> Context {
+        let mut context = self.clone();
+        context.options.command_timeout = timeout.max(self.options.command_timeout);
+        context
     }
 
     /// The same options with another login: `NAME`, `NAME:PASSWORD`, or an empty text for none.

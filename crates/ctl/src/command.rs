@@ -37,7 +37,6 @@ use crate::cluster::Context;
 use crate::failure::Failure;
 use crate::options::Options;
 use crate::{cli, complete, contexts};
-pub(crate) use keyspace::DEFAULT as DEFAULT_KEYSPACE;
 
 /// Reads and writes keys, and looks after a cluster of MetaStore or etcd.
 #[derive(Debug, Parser)]

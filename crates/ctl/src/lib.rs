@@ -30,9 +30,12 @@ mod findings;
 mod http;
 mod input;
 mod key_range;
+mod keyspaces;
 mod options;
 mod output;
+mod permission;
 mod regions;
+mod snapshot;
 
 use std::ffi::OsString;
 use std::io::{IsTerminal as _, Write as _};
@@ -80,7 +83,7 @@ fn execute(arguments: &[OsString]) -> Result<(), Failure> {
             let _ = write!(std::io::stderr(), "{}", options.describe());
         }
         let has_keyspace =
-            options.keyspace.as_deref().is_some_and(|name| name != command::DEFAULT_KEYSPACE);
+            options.keyspace.as_deref().is_some_and(|name| name != keyspaces::DEFAULT);
         let result = command::run(&Context { program, options, given }, cli.command).await;
         if has_keyspace { result.map_err(Failure::in_keyspace) } else { result }
     });

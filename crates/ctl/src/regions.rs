@@ -1,85 +1,18 @@
-//! The calls of `metastore.v1.Regions`, and how commands show a member of their responses.
+//! How the commands about regions find a member that responds, and show the members in its response.
 
 use std::time::Duration;
 
 use futures_util::future::select_ok;
-use metastore_client::Rpc;
-use metastore_proto::etcdserverpb as pb;
 use metastore_proto::metastore::v1 as own_pb;
 use metastore_proto::metastore::v1::region_member::Role;
-use metastore_proto::metastore::v1::regions_client::RegionsClient;
 use serde_json::{Value, json};
 
-use crate::calls::send;
 use crate::cluster::{Cluster, Context};
 use crate::failure::Failure;
 use crate::output::{Format, Output, Table, print_line, shown};
 
 /// A member waits for the others, of which some may be lost. `--command-timeout` can allow more.
 pub(crate) const SURVEY_TIMEOUT_MIN: Duration = Duration::from_secs(10);
-
-impl Context {
-    pub(crate) fn waiting_at_least(&self, timeout: Duration) -> Context {
-        let mut context = self.clone();
-        context.options.command_timeout = timeout.max(self.options.command_timeout);
-        context
-    }
-}
-
-impl Cluster {
-    pub(crate) async fn region_status(
-        &self,
-        credentials: Option<own_pb::Credentials>,
-    ) -> Result<own_pb::RegionStatusResponse, Failure> {
-        let request = own_pb::RegionStatusRequest { credentials };
-        self.call_with(Rpc::local("RegionStatus"), request, send!(RegionsClient.region_status))
-            .await
-            .map_err(explain)
-    }
-
-    pub(crate) async fn prefer_region(
-        &self,
-        region: &str,
-    ) -> Result<own_pb::RegionPreferResponse, Failure> {
-        let request = own_pb::RegionPreferRequest { region: region.to_owned() };
-        self.call_with(Rpc::repeatable("RegionPrefer"), request, send!(RegionsClient.region_prefer))
-            .await
-            .map_err(explain)
-    }
-
-    pub(crate) async fn add_standby(
-        &self,
-        request: pb::MemberAddRequest,
-    ) -> Result<pb::MemberAddResponse, Failure> {
-        self.call_with(Rpc::once("StandbyAdd"), request, send!(RegionsClient.standby_add))
-            .await
-            .map_err(explain)
-    }
-
-    pub(crate) async fn demote(&self, id: u64) -> Result<pb::MemberListResponse, Failure> {
-        let request = own_pb::MemberDemoteRequest { id };
-        self.call_with(Rpc::repeatable("MemberDemote"), request, send!(RegionsClient.member_demote))
-            .await
-            .map_err(explain)
-    }
-
-    /// A confirmed plan may be sent again: it is refused once it has been carried out.
-    pub(crate) async fn recover(
-        &self,
-        request: own_pb::RecoverRequest,
-    ) -> Result<own_pb::RecoverResponse, Failure> {
-        self.call_with(Rpc::local("Recover"), request, send!(RegionsClient.recover))
-            .await
-            .map_err(explain)
-    }
-}
-
-fn explain(failure: Failure) -> Failure {
-    match failure.message().contains("unknown service") {
-        true => failure.advise("This member is etcd, or a MetaStore without regions."),
-        false => failure,
-    }
-}
 
 /// Asks all endpoints at once, because after a disaster most may hang. Returns the first that succeeds, with its response.
 pub(crate) async fn first_response<T>(

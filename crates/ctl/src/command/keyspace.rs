@@ -1,12 +1,11 @@
 //! `keyspace …`: the isolated stores of a cluster. Only root of the keyspace `default` manages them.
 
-mod etcd_file;
 mod report;
 mod restore;
 mod settings;
 
 use clap::Subcommand;
-use metastore_client::{Client, Error, Reason, Rpc};
+use metastore_client::Rpc;
 use metastore_proto::metastore::v1 as own_pb;
 use metastore_proto::metastore::v1::keyspaces_client::KeyspacesClient;
 
@@ -14,13 +13,9 @@ use crate::calls::send;
 use crate::cluster::Context;
 use crate::complete;
 use crate::failure::Failure;
+use crate::keyspaces::{delete, keyspace_of, list, rejected};
 use crate::output::Format;
-pub(super) use etcd_file::{Digest, EtcdFile};
-pub(super) use restore::{Ending, UnfinishedRestore};
 use settings::Settings;
-
-/// The keyspace of clients that name none.
-pub(crate) const DEFAULT: &str = "default";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Keyspace {
@@ -106,51 +101,5 @@ impl Keyspace {
                 report::changed(output, &restored, &done)
             }
         }
-    }
-}
-
-/// The keyspace of this name that serves clients, if there is one.
-pub(super) async fn find(client: &Client, name: &str) -> Result<Option<own_pb::Keyspace>, Failure> {
-    let mut all = list(client).await?.into_iter();
-    Ok(all.find(|keyspace| keyspace.name == name && !keyspace.is_restoring))
-}
-
-async fn list(client: &Client) -> Result<Vec<own_pb::Keyspace>, Failure> {
-    let (rpc, send) = (Rpc::repeatable("List"), send!(KeyspacesClient.keyspace_list));
-    let response = client.call(rpc, own_pb::KeyspaceListRequest {}, send).await;
-    Ok(response.map_err(rejected)?.keyspaces)
-}
-
-async fn delete(
-    client: &Client,
-    name: &str,
-    only_restore: bool,
-) -> Result<own_pb::KeyspaceResponse, Error> {
-    let request = own_pb::KeyspaceDeleteRequest { name: name.to_owned(), only_restore };
-    client.call(Rpc::once("Delete"), request, send!(KeyspacesClient.keyspace_delete)).await
-}
-
-fn keyspace_of(
-    response: Result<own_pb::KeyspaceResponse, Error>,
-) -> Result<own_pb::Keyspace, Failure> {
-    let keyspace = response.map_err(rejected)?.keyspace;
-    keyspace.ok_or_else(|| Error::Protocol { what: "no keyspace" }.into())
-}
-
-/// etcdctl does not have these calls, so their errors need not have its wording.
-fn rejected(error: Error) -> Failure {
-    match &error {
-        Error::Refused { message, .. } if message.starts_with("unknown service") => {
-            Failure::error("the member does not support keyspaces")
-                .advise("It is etcd, or an older release of MetaStore.")
-        }
-        Error::Refused { reason: Reason::Other, message } => Failure::error(message),
-        Error::Refused { reason: Reason::PermissionDenied, .. } => Failure::from(error).advise(
-            "Only root of the keyspace `default` manages keyspaces. Check `--user`, `--keyspace` and the port.",
-        ),
-        Error::Refused { reason: Reason::NoSpace, .. } => Failure::from(error).advise(
-            "Raise `--quota` of the keyspace. If `alarm list` shows NOSPACE, the cluster is full: docs/operations/out-of-space.md",
-        ),
-        _ => error.into(),
     }
 }

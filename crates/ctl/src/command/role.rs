@@ -14,6 +14,7 @@ use crate::failure::Failure;
 use crate::input::{bytes, exactly, text};
 use crate::key_range::{KeyRange, OPEN_END};
 use crate::output::{Output, Text, quoted};
+use crate::permission::grants;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Role {
@@ -137,11 +138,6 @@ fn add_simple(text: &mut Text, role: &str, permissions: &[Permission]) {
             text.line(format_args!("\t{}", range_text(permission)));
         }
     }
-}
-
-/// Whether a permission includes `Type::Read` or `Type::Write`.
-pub(super) fn grants(permission: &Permission, kind: Type) -> bool {
-    [kind, Type::Readwrite].contains(&permission.perm_type())
 }
 
 fn range_text(permission: &Permission) -> String {

@@ -6,12 +6,12 @@ use clap::{Args, ValueEnum};
 use metastore_proto::authpb::{Permission, permission::Type};
 use metastore_proto::etcdserverpb as pb;
 
-use super::role::grants;
 use crate::cluster::Context;
 use crate::failure::Failure;
 use crate::input::bytes;
 use crate::key_range::{KeyRange, OPEN_END};
 use crate::output::{Text, shown};
+use crate::permission::grants;
 
 /// Prints the users who may read or write a key, and the roles that allow it.
 #[derive(Args, Debug)]

@@ -16,9 +16,9 @@ use tokio::time::{Duration, sleep};
 
 use super::newest_revision;
 use crate::cluster::{Cluster, Context};
-use crate::command::snapshot;
 use crate::failure::Failure;
 use crate::output::print_line;
+use crate::snapshot;
 
 /// The time between two attempts to reach the new member.
 const CONNECT_PAUSE: Duration = Duration::from_millis(200);

@@ -18,9 +18,9 @@ use super::alarm::{FOLLOWING, has_alarm};
 use super::ends::{check_other_cluster, check_snapshot_source};
 use super::{newest_revision, snapshot};
 use crate::cluster::Context;
-use crate::command::keyspace::{self, DEFAULT, Digest, Ending, EtcdFile, UnfinishedRestore};
 use crate::failure::Failure;
 use crate::input;
+use crate::keyspaces::{self, DEFAULT, Digest, Ending, EtcdFile, UnfinishedRestore};
 use crate::output::print_line;
 
 /// The beginning of the error if the keyspace `default` rejects the login.
@@ -74,7 +74,7 @@ impl ToKeyspace {
         let context = self.admin_context(context)?;
         let look_up = async {
             let admin = context.connect_to(to).await?.client;
-            keyspace::find(&admin, name).await.map(|found| (admin, found))
+            keyspaces::find(&admin, name).await.map(|found| (admin, found))
         };
         let (admin, found) = look_up.await.map_err(as_admin)?;
         if found.as_ref().is_some_and(|found| !is_unused(found)) {

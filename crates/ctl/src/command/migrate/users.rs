@@ -14,8 +14,8 @@ use metastore_proto::etcdserverpb as pb;
 use super::not_a_copy;
 use super::snapshot::AuthTables;
 use crate::calls::Call;
-use crate::command::role::grants;
 use crate::failure::Failure;
+use crate::permission::grants;
 
 /// Users or roles that are looked up at the same time.
 const NAMES_AT_ONCE: usize = 100;

@@ -124,10 +124,13 @@ impl Certificates {
             .with_safe_default_protocol_versions()
             .expect("ring has all versions of TLS");
         let builder = match &self.listen_cacert {
-            Some(path) => builder.with_client_cert_verifier(Arc::new(files::authorities(path)?)),
+            Some(path) => {
+                let authorities = files::authorities(path).map_err(unusable)?;
+                builder.with_client_cert_verifier(Arc::new(authorities))
+            }
             None => builder.with_no_client_auth(),
         };
-        let identity = files::identity(certificate, key)?;
+        let identity = files::identity(certificate, key).map_err(unusable)?;
         let mut config = builder.with_cert_resolver(identity.into_resolver());
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         Ok(Some(TlsAcceptor::from(Arc::new(config))))
@@ -142,17 +145,18 @@ impl Certificates {
             .with_safe_default_protocol_versions()
             .expect("ring has all versions of TLS")
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(files::authorities(authorities.as_ref())?));
+            .with_custom_certificate_verifier(Arc::new(
+                files::authorities(authorities.as_ref()).map_err(unusable)?,
+            ));
         let (Some(certificate), Some(key)) = (&self.relay_cert, &self.relay_key) else {
             return Ok(builder.with_no_client_auth());
         };
-        Ok(builder.with_client_cert_resolver(files::identity(certificate, key)?.into_resolver()))
+        let identity = files::identity(certificate, key).map_err(unusable)?;
+        Ok(builder.with_client_cert_resolver(identity.into_resolver()))
     }
 }
 
-impl From<FileError> for Failure {
-    fn from(error: FileError) -> Failure {
-        let cause = error.source().map_or(String::new(), |cause| format!(": {cause}"));
-        Failure::arguments(format!("{error}{cause}"))
-    }
+fn unusable(error: FileError) -> Failure {
+    let cause = error.source().map_or(String::new(), |cause| format!(": {cause}"));
+    Failure::arguments(format!("{error}{cause}"))
 }

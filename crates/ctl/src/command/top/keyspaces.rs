@@ -4,7 +4,7 @@ use interop::metrics::{Metrics, label};
 use std::collections::BTreeMap;
 
 use super::Sample;
-use crate::command::keyspace::DEFAULT;
+use crate::keyspaces::DEFAULT;
 use crate::output::{Table, size};
 
 pub(super) const REQUESTS: &str = "metastore_keyspace_requests_total";

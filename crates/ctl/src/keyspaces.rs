@@ -1,0 +1,62 @@
+//! The calls that find, delete and restore keyspaces. Only root of the keyspace `default` may make them.
+
+mod etcd_file;
+mod restore;
+
+use metastore_client::{Client, Error, Reason, Rpc};
+use metastore_proto::metastore::v1 as own_pb;
+use metastore_proto::metastore::v1::keyspaces_client::KeyspacesClient;
+
+use crate::calls::send;
+use crate::failure::Failure;
+pub(crate) use etcd_file::{Digest, EtcdFile};
+pub(crate) use restore::{Ending, UnfinishedRestore};
+
+/// The keyspace of clients that name none.
+pub(crate) const DEFAULT: &str = "default";
+
+/// The keyspace of this name that serves clients, if there is one.
+pub(crate) async fn find(client: &Client, name: &str) -> Result<Option<own_pb::Keyspace>, Failure> {
+    let mut all = list(client).await?.into_iter();
+    Ok(all.find(|keyspace| keyspace.name == name && !keyspace.is_restoring))
+}
+
+pub(crate) async fn list(client: &Client) -> Result<Vec<own_pb::Keyspace>, Failure> {
+    let (rpc, send) = (Rpc::repeatable("List"), send!(KeyspacesClient.keyspace_list));
+    let response = client.call(rpc, own_pb::KeyspaceListRequest {}, send).await;
+    Ok(response.map_err(rejected)?.keyspaces)
+}
+
+pub(crate) async fn delete(
+    client: &Client,
+    name: &str,
+    only_restore: bool,
+) -> Result<own_pb::KeyspaceResponse, Error> {
+    let request = own_pb::KeyspaceDeleteRequest { name: name.to_owned(), only_restore };
+    client.call(Rpc::once("Delete"), request, send!(KeyspacesClient.keyspace_delete)).await
+}
+
+pub(crate) fn keyspace_of(
+    response: Result<own_pb::KeyspaceResponse, Error>,
+) -> Result<own_pb::Keyspace, Failure> {
+    let keyspace = response.map_err(rejected)?.keyspace;
+    keyspace.ok_or_else(|| Error::Protocol { what: "no keyspace" }.into())
+}
+
+/// etcdctl does not have these calls, so their errors need not have its wording.
+pub(crate) fn rejected(error: Error) -> Failure {
+    match &error {
+        Error::Refused { message, .. } if message.starts_with("unknown service") => {
+            Failure::error("the member does not support keyspaces")
+                .advise("It is etcd, or an older release of MetaStore.")
+        }
+        Error::Refused { reason: Reason::Other, message } => Failure::error(message),
+        Error::Refused { reason: Reason::PermissionDenied, .. } => Failure::from(error).advise(
+            "Only root of the keyspace `default` manages keyspaces. Check `--user`, `--keyspace` and the port.",
+        ),
+        Error::Refused { reason: Reason::NoSpace, .. } => Failure::from(error).advise(
+            "Raise `--quota` of the keyspace. If `alarm list` shows NOSPACE, the cluster is full: docs/operations/out-of-space.md",
+        ),
+        _ => error.into(),
+    }
+}
