@@ -32,10 +32,10 @@ mod watch;
 mod who_can;
 
 use clap::{CommandFactory as _, Parser, Subcommand};
+use ctl_core::cluster::Context;
+use ctl_core::failure::Failure;
+use ctl_core::options::Options;
 
-use crate::cluster::Context;
-use crate::failure::Failure;
-use crate::options::Options;
 use crate::{cli, complete, contexts};
 
 /// Reads and writes keys, and looks after a cluster of MetaStore or etcd.

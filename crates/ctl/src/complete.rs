@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use clap_complete::CompleteEnv;
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate};
+use ctl_core::cluster::{Cluster, Context};
+use ctl_core::failure::Failure;
+use ctl_core::options::Options;
 use interop::prefix_end;
 use metastore_client::{Client, Get, KeyRange};
 use metastore_proto::etcdserverpb as pb;
 use tokio::time::timeout;
 
-use crate::cluster::{Cluster, Context};
-use crate::failure::Failure;
-use crate::options::Options;
 use crate::{cli, contexts, discovery, environment};
 
 /// Its value is the shell that asks.

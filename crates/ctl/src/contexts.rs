@@ -12,10 +12,9 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use ctl_core::failure::{Exit, Failure};
+use ctl_core::output::Text;
 use serde::{Deserialize, Serialize};
-
-use crate::failure::{Exit, Failure};
-use crate::output::Text;
 
 /// The name for no saved options.
 const NONE: &str = "default";

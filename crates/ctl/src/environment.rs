@@ -11,10 +11,10 @@ use std::io::Write as _;
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, FromArgMatches};
+use ctl_core::failure::Failure;
+use ctl_core::options::Options;
+use ctl_core::output::say;
 
-use crate::failure::Failure;
-use crate::options::Options;
-use crate::output::say;
 use crate::{cli, contexts};
 
 const PREFIX: &str = "ETCDCTL_";

@@ -6,13 +6,12 @@
 
 use std::time::{Duration, Instant};
 
+use ctl_core::cluster::Context;
+use ctl_core::failure::{Failure, advice};
 use interop::duration;
 use interop::findings::{CALL_SECONDS, Finding, Findings, SLOW_DISK};
 use interop::metrics::Metrics;
 use metastore_proto::etcdserverpb as pb;
-
-use crate::cluster::Context;
-use crate::failure::{Failure, advice};
 
 /// What a member says about itself.
 pub(crate) struct Observed {

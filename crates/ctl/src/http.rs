@@ -5,6 +5,8 @@
 
 use std::future::poll_fn;
 
+use ctl_core::cluster::{Cluster, Context};
+use ctl_core::failure::Failure;
 use http_body_util::{BodyExt as _, Empty};
 use hyper::body::{Body, Bytes};
 use hyper::client::conn::http1;
@@ -17,9 +19,6 @@ use tokio::time::timeout;
 use tonic::codegen::{Service as _, http};
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
-
-use crate::cluster::{Cluster, Context};
-use crate::failure::Failure;
 
 pub(crate) async fn metrics(context: &Context, endpoint: &str) -> Result<Metrics, Failure> {
     Ok(Metrics::parse(&fetch(context, endpoint, "/metrics").await?))

@@ -1,8 +1,7 @@
 //! Ranges of keys in the protocol.
 
+use ctl_core::failure::Failure;
 use interop::prefix_end;
-
-use crate::failure::Failure;
 
 /// The end of a range without an end.
 pub(crate) const OPEN_END: &[u8] = b"\0";

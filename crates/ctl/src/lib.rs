@@ -17,34 +17,27 @@
 //! {"header":{"cluster_id":…},"kvs":[{"key":"Z3JlZXRpbmc=",…}],"count":1}
 //! ```
 
-mod calls;
 mod cli;
-mod cluster;
 mod command;
 mod complete;
 mod contexts;
 mod discovery;
 mod environment;
-mod failure;
 mod findings;
 mod http;
-mod input;
 mod key_range;
-mod keyspaces;
-mod options;
-mod output;
-mod permission;
 mod regions;
-mod snapshot;
 
 use std::ffi::OsString;
 use std::io::{IsTerminal as _, Write as _};
 use std::process::ExitCode;
 
-use crate::cluster::Context;
+use ctl_core::cluster::Context;
+use ctl_core::failure::Failure;
+use ctl_core::keyspaces;
+
 use crate::command::Cli;
 use crate::environment::Parsed;
-use crate::failure::Failure;
 
 /// Runs a command. The first argument is the name of the program.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {

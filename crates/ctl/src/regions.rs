@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
+use ctl_core::cluster::{Cluster, Context};
+use ctl_core::failure::Failure;
+use ctl_core::output::{Format, Output, Table, print_line, shown};
 use futures_util::future::select_ok;
 use metastore_proto::metastore::v1 as own_pb;
 use metastore_proto::metastore::v1::region_member::Role;
 use serde_json::{Value, json};
-
-use crate::cluster::{Cluster, Context};
-use crate::failure::Failure;
-use crate::output::{Format, Output, Table, print_line, shown};
 
 /// A member waits for the others, of which some may be lost. `--command-timeout` can allow more.
 pub(crate) const SURVEY_TIMEOUT_MIN: Duration = Duration::from_secs(10);

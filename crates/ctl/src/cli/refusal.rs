@@ -3,8 +3,7 @@
 use std::ffi::OsString;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-
-use crate::failure::Failure;
+use ctl_core::failure::Failure;
 
 /// Why a command line is invalid.
 pub(crate) fn refusal(

@@ -1,12 +1,11 @@
 //! `auth …`: whether users must log in. With what `user …` and `role …` have in common.
 
 use clap::Subcommand;
+use ctl_core::calls::Call;
+use ctl_core::cluster::{Cluster, Context};
+use ctl_core::failure::Failure;
+use ctl_core::output::print_line;
 use metastore_proto::etcdserverpb as pb;
-
-use crate::calls::Call;
-use crate::cluster::{Cluster, Context};
-use crate::failure::Failure;
-use crate::output::print_line;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Auth {

@@ -7,13 +7,13 @@ mod connection;
 use std::time::Duration;
 
 use clap::Args;
+use ctl_core::cluster::Context;
+use ctl_core::failure::Failure;
+use ctl_core::output::Text;
 use interop::duration;
 use workload::{Answers, Clients, End, Load, Pace, Workload};
 
 use super::load::{Cleanup, Run, report_errors};
-use crate::cluster::Context;
-use crate::failure::Failure;
-use crate::output::Text;
 use connection::ClusterConnection;
 
 /// No server takes larger requests.

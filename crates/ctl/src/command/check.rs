@@ -4,9 +4,8 @@ mod datascale;
 mod perf;
 
 use clap::Subcommand;
-
-use crate::cluster::Context;
-use crate::failure::{Exit, Failure};
+use ctl_core::cluster::Context;
+use ctl_core::failure::{Exit, Failure};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Check {

@@ -4,12 +4,12 @@ use std::path::PathBuf;
 
 use clap::Args;
 use clap_complete::env::Shells;
+use ctl_core::cluster::Context;
+use ctl_core::failure::Failure;
+use ctl_core::options::Options;
+use ctl_core::output::{Text, print_line};
 
-use crate::cluster::Context;
 use crate::complete;
-use crate::failure::Failure;
-use crate::options::Options;
-use crate::output::{Text, print_line};
 
 /// The version of etcdctl whose commands these are.
 const ETCDCTL_VERSION: &str = "3.7.3";

@@ -5,16 +5,15 @@ use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use clap::Args;
+use ctl_core::cluster::{Cluster, Context};
+use ctl_core::failure::{Exit, Failure};
+use ctl_core::input::{bytes, text};
+use ctl_core::options::integer;
+use ctl_core::output::Output;
 use metastore_client::Error;
 use metastore_client::concurrency::{Election, Mutex, Session};
 use metastore_proto::etcdserverpb as pb;
 use tokio::signal::unix::{SignalKind, signal};
-
-use crate::cluster::{Cluster, Context};
-use crate::failure::{Exit, Failure};
-use crate::input::{bytes, text};
-use crate::options::integer;
-use crate::output::Output;
 
 /// Waits for a lock, and holds it while a command runs, or until it is interrupted.
 ///

@@ -7,13 +7,12 @@ use std::ffi::OsString;
 use std::vec::IntoIter;
 
 use clap::Args;
+use ctl_core::cluster::Context;
+use ctl_core::failure::Failure;
+use ctl_core::input::bytes;
+use ctl_core::options::integer;
+use ctl_core::output::{Change, print_line, quoted, shown};
 use metastore_client::{Client, Get, KeyRange, KeyValue, Pages};
-
-use crate::cluster::Context;
-use crate::failure::Failure;
-use crate::input::bytes;
-use crate::options::integer;
-use crate::output::{Change, print_line, quoted, shown};
 
 /// Prints the keys that differ between two revisions, with their values.
 ///

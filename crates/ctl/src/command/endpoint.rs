@@ -3,15 +3,14 @@
 use std::time::Instant;
 
 use clap::{Args, Subcommand};
+use ctl_core::calls::Call;
+use ctl_core::cluster::Context;
+use ctl_core::failure::Failure;
+use ctl_core::options::integer;
+use ctl_core::output::{Format, Output, Table, Text, json, list, print_line, quoted, say, size};
 use futures_util::future::join_all;
 use interop::duration;
 use metastore_proto::etcdserverpb as pb;
-
-use crate::calls::Call;
-use crate::cluster::Context;
-use crate::failure::Failure;
-use crate::options::integer;
-use crate::output::{Format, Output, Table, Text, json, list, print_line, quoted, say, size};
 
 #[derive(Args, Debug)]
 pub(crate) struct Endpoint {

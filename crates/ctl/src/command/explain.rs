@@ -3,17 +3,17 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use ctl_core::cluster::Context;
+use ctl_core::failure::{Failure, advice};
+use ctl_core::output::Text;
+use ctl_core::output::json::{self, Named};
 use futures_util::future::join_all;
 use interop::duration;
 use interop::findings::Finding;
 use metastore_proto::etcdserverpb as pb;
 
-use crate::cluster::Context;
-use crate::failure::{Failure, advice};
 use crate::findings::{Observed, find, observe};
 use crate::http;
-use crate::output::Text;
-use crate::output::json::{self, Named};
 
 /// Says why requests are slow or refused.
 ///

@@ -4,15 +4,15 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 use clap::Args;
+use ctl_core::cluster::Context;
+use ctl_core::failure::Failure;
+use ctl_core::input::bytes;
+use ctl_core::options::integer;
+use ctl_core::output::{Format, Text, json, print_line, quoted, say, shown};
 use metastore_client::{Compare, Get, Put, Txn};
 use metastore_proto::etcdserverpb as pb;
 
 use super::watch::Watches;
-use crate::cluster::Context;
-use crate::failure::Failure;
-use crate::input::bytes;
-use crate::options::integer;
-use crate::output::{Format, Text, json, print_line, quoted, say, shown};
 
 /// A member answers a request for progress after it has sent the whole history, and ignores it before.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);

@@ -5,16 +5,16 @@ mod restore;
 mod settings;
 
 use clap::Subcommand;
+use ctl_core::calls::send;
+use ctl_core::cluster::Context;
+use ctl_core::failure::Failure;
+use ctl_core::keyspaces::{delete, keyspace_of, list, rejected};
+use ctl_core::output::Format;
 use metastore_client::Rpc;
 use metastore_proto::metastore::v1 as own_pb;
 use metastore_proto::metastore::v1::keyspaces_client::KeyspacesClient;
 
-use crate::calls::send;
-use crate::cluster::Context;
 use crate::complete;
-use crate::failure::Failure;
-use crate::keyspaces::{delete, keyspace_of, list, rejected};
-use crate::output::Format;
 use settings::Settings;
 
 #[derive(Debug, Subcommand)]

@@ -4,20 +4,20 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 use clap::Args;
+use ctl_core::calls::{Call as _, send};
+use ctl_core::cluster::{Cluster, Context};
+use ctl_core::failure::{Exit, Failure};
+use ctl_core::input::{bytes, exactly, read_all};
+use ctl_core::options::{integer, parse_lease_id};
+use ctl_core::output::{Format, Text, print_line, quoted, say};
 use interop::duration;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use prost::Message as _;
 
-use crate::calls::{Call as _, send};
-use crate::cluster::{Cluster, Context};
-use crate::failure::{Exit, Failure};
 use crate::http;
-use crate::input::{bytes, exactly, read_all};
 use crate::key_range::KeyRange;
-use crate::options::{integer, parse_lease_id};
-use crate::output::{Format, Text, print_line, quoted, say};
 
 /// The time to interrupt the deletion of a range without `--range`.
 const RANGE_DELETION_DELAY: Duration = Duration::from_secs(2);
@@ -210,7 +210,7 @@ async fn get_stream(
 ) -> Result<pb::RangeResponse, Failure> {
     let mut parts = cluster.open(request.rpc(), request, send!(KvClient.range_stream)).await?;
     let mut answer = pb::RangeResponse::default();
-    let failed = |status: tonic::Status| Failure::error(crate::failure::of_status(&status));
+    let failed = |status: tonic::Status| Failure::error(ctl_core::failure::of_status(&status));
     while let Some(part) = parts.message().await.map_err(failed)? {
         let part = part.range_response.unwrap_or_default().encode_to_vec();
         answer.merge(part.as_slice()).map_err(|error| Failure::error(error.to_string()))?;

@@ -3,16 +3,15 @@
 use std::time::Duration;
 
 use clap::Subcommand;
+use ctl_core::cluster::{Cluster, Context};
+use ctl_core::failure::{Exit, Failure};
+use ctl_core::input::exactly;
+use ctl_core::options::{integer, parse_lease_id};
+use ctl_core::output::{Format, Output, Text, json, lease_id, list, print_line, quoted};
 use metastore_client::Rpc;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::lease_client::LeaseClient;
 use tonic::{Response, Status};
-
-use crate::cluster::{Cluster, Context};
-use crate::failure::{Exit, Failure};
-use crate::input::exactly;
-use crate::options::{integer, parse_lease_id};
-use crate::output::{Format, Output, Text, json, lease_id, list, print_line, quoted};
 
 /// A lease is renewed this many times while it lasts.
 const RENEWALS_PER_TTL: u32 = 3;

@@ -3,12 +3,11 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use ctl_core::cluster::{Cluster, Context};
+use ctl_core::failure::{Exit, Failure};
+use ctl_core::output::Text;
 use metastore_client::{Client, Error, Get, KeyRange};
 use metastore_proto::etcdserverpb as pb;
-
-use crate::cluster::{Cluster, Context};
-use crate::failure::{Exit, Failure};
-use crate::output::Text;
 
 // No documentation: it would replace that of the commands.
 #[derive(Args, Clone, Copy, Debug)]

@@ -3,17 +3,17 @@
 use std::time::Instant;
 
 use clap::{Args, Subcommand};
+use ctl_core::cluster::Context;
+use ctl_core::failure::Failure;
+use ctl_core::input::exactly;
+use ctl_core::options::parse_member_id;
+use ctl_core::output::{Output, Text, id, list, print_line, say};
 use interop::duration;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
 use metastore_proto::etcdserverpb::downgrade_request::DowngradeAction;
 
 use super::migrate::FOLLOWING;
-use crate::cluster::Context;
-use crate::failure::Failure;
-use crate::input::exactly;
-use crate::options::parse_member_id;
-use crate::output::{Output, Text, id, list, print_line, say};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Alarm {

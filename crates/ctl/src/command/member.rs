@@ -1,16 +1,16 @@
 //! `member …`: the members of the cluster.
 
 use clap::Subcommand;
+use ctl_core::calls::Call;
+use ctl_core::cluster::Context;
+use ctl_core::failure::Failure;
+use ctl_core::options::parse_member_id;
+use ctl_core::output::json::{self, Named};
+use ctl_core::output::{Format, Output, Table, Text, header, id, print_line, quoted};
 use metastore_proto::etcdserverpb as pb;
 
 use super::kv::is_serializable;
-use crate::calls::Call;
-use crate::cluster::Context;
 use crate::complete;
-use crate::failure::Failure;
-use crate::options::parse_member_id;
-use crate::output::json::{self, Named};
-use crate::output::{Format, Output, Table, Text, header, id, print_line, quoted};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Member {

@@ -28,12 +28,12 @@ mod user_steps;
 mod users;
 
 use clap::Args;
+use ctl_core::cluster::Context;
+use ctl_core::failure::Failure;
+use ctl_core::output::print_line;
 use metastore_client::{Client, Config, Get};
 use metastore_proto::etcdserverpb::AlarmType;
 
-use crate::cluster::Context;
-use crate::failure::Failure;
-use crate::output::print_line;
 pub(super) use alarm::{FOLLOWING, has_alarm};
 pub(super) use change::{request_of, revision_of};
 pub(super) use changes::Changes;

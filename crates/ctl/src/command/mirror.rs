@@ -4,14 +4,13 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 use clap::{ArgAction, Args};
+use ctl_core::cluster::{Context, TlsFiles, with_user};
+use ctl_core::failure::Failure;
+use ctl_core::input::bytes;
+use ctl_core::options::integer;
+use ctl_core::output::print_line;
 use metastore_client::{Client, Config, Delete, Event, EventKind, KeyRange, Put, Txn, Watch};
 use tokio::time::{Instant, interval_at};
-
-use crate::cluster::{Context, TlsFiles, with_user};
-use crate::failure::Failure;
-use crate::input::bytes;
-use crate::options::integer;
-use crate::output::print_line;
 
 /// The interval in which the number of copied keys is printed.
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);

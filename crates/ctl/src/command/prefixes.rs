@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 
 use clap::Args;
+use ctl_core::cluster::Context;
+use ctl_core::failure::Failure;
+use ctl_core::input::bytes;
+use ctl_core::output::{Text, shown, size};
 use metastore_client::{Client, KeyRange};
-
-use crate::cluster::Context;
-use crate::failure::Failure;
-use crate::input::bytes;
-use crate::output::{Text, shown, size};
 
 #[derive(Args, Debug)]
 struct Selection {
@@ -144,7 +143,7 @@ fn keys_are_counted_by_prefix() {
     let mut text = Text::default();
     root.add_tree(&mut text, "", '/');
     let expected = "├── a/\n│   ├── x/ (2 keys)\n│   └── y\n└── b\n";
-    assert_eq!(text.as_str(), expected);
+    assert_eq!(String::from_utf8_lossy(text.as_bytes()), expected);
     let mut leaves = Vec::new();
     root.leaves("", &mut leaves);
     let leaves: Vec<_> = leaves.iter().map(|(name, node)| (name.as_str(), node.bytes)).collect();

@@ -3,12 +3,12 @@
 use std::time::{Duration, SystemTime};
 
 use clap::Args;
+use ctl_core::cluster::Context;
+use ctl_core::failure::Failure;
+use ctl_core::output::{Format, Output, Table, print_line};
 use metastore_proto::metastore::v1::{RecoverRequest, RecoverResponse, RegionMember};
 use serde_json::json;
 
-use crate::cluster::Context;
-use crate::failure::Failure;
-use crate::output::{Format, Output, Table, print_line};
 use crate::regions::{self, first_response, json_id, json_members, print_report};
 
 /// A member waits for those that do not respond, and then for an election. `--command-timeout` can allow more.

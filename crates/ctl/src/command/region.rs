@@ -6,12 +6,12 @@ mod switch;
 use std::collections::BTreeMap;
 
 use clap::Subcommand;
+use ctl_core::cluster::Context;
+use ctl_core::failure::Failure;
+use ctl_core::output::{Format, Output, Table, print_line};
 use metastore_proto::metastore::v1::{MemberProgress, RegionMember, RegionStatusResponse};
 use serde_json::json;
 
-use crate::cluster::Context;
-use crate::failure::Failure;
-use crate::output::{Format, Output, Table, print_line};
 use crate::regions::{self, first_response, json_id, json_members, print_report};
 
 #[derive(Debug, Subcommand)]

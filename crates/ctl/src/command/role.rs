@@ -3,18 +3,18 @@
 use std::ffi::OsString;
 
 use clap::{Args, Subcommand};
+use ctl_core::cluster::Context;
+use ctl_core::failure::Failure;
+use ctl_core::input::{bytes, exactly, text};
+use ctl_core::output::{Output, Text, quoted};
+use ctl_core::permission::grants;
 use interop::prefix_end;
 use metastore_proto::authpb::{Permission, permission::Type};
 use metastore_proto::etcdserverpb as pb;
 
 use super::auth::change;
-use crate::cluster::Context;
 use crate::complete;
-use crate::failure::Failure;
-use crate::input::{bytes, exactly, text};
 use crate::key_range::{KeyRange, OPEN_END};
-use crate::output::{Output, Text, quoted};
-use crate::permission::grants;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Role {

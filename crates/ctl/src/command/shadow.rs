@@ -28,15 +28,15 @@ use std::thread;
 use std::time::Duration;
 
 use clap::Args;
+use ctl_core::cluster::Context;
+use ctl_core::failure::Failure;
+use ctl_core::output::print_line;
 use interop::duration;
 use tokio::net::TcpListener;
 use tokio::runtime::Builder;
 use tokio::signal;
 
 use super::migrate::{FOLLOWING, Target, compare, has_alarm};
-use crate::cluster::Context;
-use crate::failure::Failure;
-use crate::output::print_line;
 use observer::Observer;
 use tls::{Certificates, Connector};
 use traffic::Traffic;

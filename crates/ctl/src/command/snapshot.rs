@@ -3,12 +3,11 @@
 use std::path::PathBuf;
 
 use clap::Subcommand;
-
-use crate::cluster::Context;
-use crate::failure::{Exit, Failure};
-use crate::input::exactly;
-use crate::output::{list, print_line};
-use crate::snapshot::save;
+use ctl_core::cluster::Context;
+use ctl_core::failure::{Exit, Failure};
+use ctl_core::input::exactly;
+use ctl_core::output::{list, print_line};
+use ctl_core::snapshot::save;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Snapshot {

@@ -15,6 +15,10 @@ use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use clap::Args;
+use ctl_core::cluster::{Cluster, Context};
+use ctl_core::failure::Failure;
+use ctl_core::input::bytes;
+use ctl_core::output::{Table, Text, shown, size};
 use futures_util::future::join_all;
 use interop::duration;
 use interop::findings::{CALLS, SINGLE_CALLS, SYNCS};
@@ -23,12 +27,8 @@ use metastore_proto::etcdserverpb as pb;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::watch::Watches;
-use crate::cluster::{Cluster, Context};
-use crate::failure::Failure;
 use crate::http;
-use crate::input::bytes;
 use crate::key_range::KeyRange;
-use crate::output::{Table, Text, shown, size};
 
 /// Moves to the first line of a terminal, and clears it.
 const CLEAR: &str = "\x1b[H\x1b[2J";

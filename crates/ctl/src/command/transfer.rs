@@ -9,12 +9,11 @@ use std::ffi::OsString;
 use std::io::BufRead as _;
 
 use clap::Args;
+use ctl_core::cluster::Context;
+use ctl_core::failure::{Exit, Failure};
+use ctl_core::input::bytes;
+use ctl_core::output::{Change, JsonLine, Text, print_line, shown};
 use metastore_client::{Client, Get, KeyRange, Put, Txn};
-
-use crate::cluster::Context;
-use crate::failure::{Exit, Failure};
-use crate::input::bytes;
-use crate::output::{Change, JsonLine, Text, print_line, shown};
 
 /// Writes of a transaction, and their bytes: both are below the limits of a server without flags.
 const BATCH_WRITES_MAX: usize = 100;

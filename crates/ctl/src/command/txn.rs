@@ -12,16 +12,16 @@
 use std::io::BufRead;
 
 use clap::{Args, Parser};
+use ctl_core::cluster::Context;
+use ctl_core::failure::{Exit, Failure};
+use ctl_core::input::{unquote, words};
+use ctl_core::options::parse_lease_id;
+use ctl_core::output::print_line;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use metastore_proto::etcdserverpb::request_op::Request;
 
 use super::kv::{Del, Get, Put};
-use crate::cluster::Context;
-use crate::failure::{Exit, Failure};
-use crate::input::{unquote, words};
-use crate::options::parse_lease_id;
-use crate::output::print_line;
 
 /// Runs several requests in one transaction.
 ///

@@ -1,15 +1,14 @@
 //! `upgrade status`, `upgrade finalize`.
 
 use clap::Subcommand;
+use ctl_core::calls::send;
+use ctl_core::cluster::{Cluster, Context};
+use ctl_core::failure::Failure;
+use ctl_core::output::{Format, Output, Table, print_line};
 use metastore_client::Rpc;
 use metastore_proto::metastore::v1 as own_pb;
 use metastore_proto::metastore::v1::upgrade_client::UpgradeClient;
 use serde_json::json;
-
-use crate::calls::send;
-use crate::cluster::{Cluster, Context};
-use crate::failure::Failure;
-use crate::output::{Format, Output, Table, print_line};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Upgrade {

@@ -1,16 +1,16 @@
 //! `user …`: users, their passwords and their roles.
 
 use clap::{ArgAction, Subcommand};
+use ctl_core::cluster::Context;
+use ctl_core::failure::Failure;
+use ctl_core::input::{exactly, new_password, read_word};
+use ctl_core::output::{Format, Text, print_line};
 use metastore_proto::authpb::UserAddOptions;
 use metastore_proto::etcdserverpb as pb;
 
 use super::auth::change;
 use super::role;
-use crate::cluster::Context;
 use crate::complete;
-use crate::failure::Failure;
-use crate::input::{exactly, new_password, read_word};
-use crate::output::{Format, Text, print_line};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum User {

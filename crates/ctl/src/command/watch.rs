@@ -7,6 +7,11 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use clap::{Args, Parser};
+use ctl_core::cluster::{Cluster, Context};
+use ctl_core::failure::{Exit, Failure};
+use ctl_core::input::{bytes, words};
+use ctl_core::options::integer;
+use ctl_core::output::{Format, Output, list, print_line, quoted, say};
 use metastore_client::Rpc;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::watch_client::WatchClient;
@@ -14,12 +19,7 @@ use metastore_proto::etcdserverpb::watch_request::RequestUnion;
 use tokio::sync::mpsc;
 use tonic::{Response, Streaming};
 
-use crate::cluster::{Cluster, Context};
-use crate::failure::{Exit, Failure};
-use crate::input::{bytes, words};
 use crate::key_range::KeyRange;
-use crate::options::integer;
-use crate::output::{Format, Output, list, print_line, quoted, say};
 
 /// Requests that wait for the connection: more than people type.
 const REQUESTS_MAX: usize = 64;

@@ -3,15 +3,15 @@
 use std::ffi::OsString;
 
 use clap::{Args, ValueEnum};
+use ctl_core::cluster::Context;
+use ctl_core::failure::Failure;
+use ctl_core::input::bytes;
+use ctl_core::output::{Text, shown};
+use ctl_core::permission::grants;
 use metastore_proto::authpb::{Permission, permission::Type};
 use metastore_proto::etcdserverpb as pb;
 
-use crate::cluster::Context;
-use crate::failure::Failure;
-use crate::input::bytes;
 use crate::key_range::{KeyRange, OPEN_END};
-use crate::output::{Text, shown};
-use crate::permission::grants;
 
 /// Prints the users who may read or write a key, and the roles that allow it.
 #[derive(Args, Debug)]

@@ -5,13 +5,13 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Instant;
 
 use clap::Args;
+use ctl_core::cluster::Context;
+use ctl_core::failure::Failure;
+use ctl_core::output::{Progress, Text, print_line};
 use metastore_client::Client;
 
 use super::Load;
-use crate::cluster::Context;
 use crate::command::load::{Answers, Cleanup, Run, random_key, report_errors, send_all};
-use crate::failure::Failure;
-use crate::output::{Progress, Text, print_line};
 
 const KEY_BYTES: usize = 512;
 const VALUE_BYTES: usize = 512;

@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use ctl_core::cluster::Context;
+use ctl_core::failure::Failure;
+use ctl_core::output::{Progress, Text};
 use metastore_client::Client;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::Load;
-use crate::cluster::Context;
 use crate::command::load::{Answers, Cleanup, Run, random_key, report_errors, send_all};
-use crate::failure::Failure;
-use crate::output::{Progress, Text};
 
 /// The time in which the writes are measured.
 const DURATION: Duration = Duration::from_secs(60);

@@ -1,10 +1,9 @@
 //! Keyspaces in the formats `simple`, `table` and `json`.
 
+use ctl_core::failure::Failure;
+use ctl_core::output::{Format, Output, Table, Text, id, print_line, size};
 use metastore_proto::metastore::v1::Keyspace;
 use serde_json::{Value, json};
-
-use crate::failure::Failure;
-use crate::output::{Format, Output, Table, Text, id, print_line, size};
 
 const COLUMNS: [&str; 7] = ["name", "state", "revision", "keys", "size", "quota", "client URLs"];
 

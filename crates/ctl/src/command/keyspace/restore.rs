@@ -4,14 +4,14 @@ use std::num::NonZeroU32;
 use std::path::PathBuf;
 
 use clap::Args;
+use ctl_core::cluster::Context;
+use ctl_core::failure::Failure;
+use ctl_core::keyspaces::{Digest, Ending, EtcdFile, UnfinishedRestore, find};
 use metastore_proto::metastore::v1 as own_pb;
 use tokio::signal;
 
 use super::settings::Settings;
-use crate::cluster::Context;
 use crate::complete;
-use crate::failure::Failure;
-use crate::keyspaces::{Digest, Ending, EtcdFile, UnfinishedRestore, find};
 
 /// Creates a keyspace from a snapshot in etcd's format, or replaces one.
 ///

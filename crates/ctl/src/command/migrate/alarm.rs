@@ -1,10 +1,9 @@
 //! Alarms, which decide whether a cluster takes writes.
 
+use ctl_core::calls::Call as _;
 use metastore_client::{Client, Error};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
-
-use crate::calls::Call as _;
 
 /// MetaStore takes only the changes of another cluster. etcd does not have this alarm.
 pub(crate) const FOLLOWING: i32 = 1000;

@@ -6,6 +6,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use ctl_core::failure::Failure;
 use metastore_client::{Client, Error, Event, KeyRange, Watch, Watcher};
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -13,7 +14,6 @@ use tokio::time::timeout;
 
 use super::NEW_SNAPSHOT;
 use super::change::revision_of;
-use crate::failure::Failure;
 
 /// The memory of the events that wait to be copied. It bounds the channel.
 const WAITING_BYTES_MAX: u32 = 256 << 20;

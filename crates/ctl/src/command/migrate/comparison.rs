@@ -5,6 +5,8 @@
 use std::cmp::Ordering;
 use std::time::Duration;
 
+use ctl_core::calls::Call as _;
+use ctl_core::failure::Failure;
 use futures_util::future::try_join_all;
 use metastore_client::{Client, Error, Get, KeyRange, Reason};
 use metastore_proto::etcdserverpb as pb;
@@ -12,8 +14,6 @@ use metastore_proto::etcdserverpb as pb;
 use super::change::key_after;
 use super::users::compare_users;
 use super::{newest_revision, not_a_copy};
-use crate::calls::Call as _;
-use crate::failure::Failure;
 
 /// The source may be compacted again while the hashes are computed.
 const ATTEMPTS_MAX: u32 = 10;

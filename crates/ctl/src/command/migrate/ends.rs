@@ -1,5 +1,7 @@
 //! Refuses two clusters between which a migration would do harm, before anything is changed.
 
+use ctl_core::calls::{Call, send};
+use ctl_core::failure::Failure;
 use metastore_client::{Client, Error, Rpc};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::AlarmType;
@@ -8,8 +10,6 @@ use metastore_proto::metastore::v1::upgrade_client::UpgradeClient;
 
 use super::alarm::{FOLLOWING, has_alarm};
 use super::newest_revision;
-use crate::calls::{Call, send};
-use crate::failure::Failure;
 
 /// Returns the revision of the target.
 pub(super) async fn check_ends(source: &Client, target: &Client) -> Result<i64, Failure> {

@@ -16,13 +16,13 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
 use bytes::Bytes;
+use ctl_core::failure::Failure;
 use metastore_client::KeyValue;
 use metastore_proto::mvccpb;
 
 use super::change::{Change, Write};
 use super::not_a_copy;
 use super::snapshot::{Survivor, put_of};
-use crate::failure::Failure;
 
 /// The writes of one revision that could also wait for a later one. Early writes keep the later transactions small.
 const EARLY_WRITES_MAX: usize = 32;

@@ -12,6 +12,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use ctl_core::calls::Call as _;
+use ctl_core::failure::Failure;
+use ctl_core::output::print_line;
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
@@ -25,9 +28,6 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use super::alarm::{MOVED, set_alarm};
 use super::ends::is_current_metastore;
 use super::target::renew;
-use crate::calls::Call as _;
-use crate::failure::Failure;
-use crate::output::print_line;
 
 /// Renewals during one lifetime of a lease, as in etcd's client.
 const RENEWALS_PER_TTL: u32 = 3;

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use ctl_core::failure::Failure;
+use ctl_core::output::print_line;
 use metastore_client::{Client, Event, Get, KeyRange};
 use metastore_proto::etcdserverpb::AlarmType;
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
@@ -22,8 +24,6 @@ use super::snapshot::{History, Snapshot};
 use super::target::Target;
 use super::user_copy::UserCopy;
 use super::{newest_revision, not_a_copy};
-use crate::failure::Failure;
-use crate::output::print_line;
 
 /// The interval in which the lag is printed.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);

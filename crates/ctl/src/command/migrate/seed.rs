@@ -10,15 +10,15 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use ctl_core::cluster::{Cluster, Context};
+use ctl_core::failure::Failure;
+use ctl_core::output::print_line;
+use ctl_core::snapshot;
 use metastore_client::{Client, Config};
 use tokio::process::Command;
 use tokio::time::{Duration, sleep};
 
 use super::newest_revision;
-use crate::cluster::{Cluster, Context};
-use crate::failure::Failure;
-use crate::output::print_line;
-use crate::snapshot;
 
 /// The time between two attempts to reach the new member.
 const CONNECT_PAUSE: Duration = Duration::from_millis(200);

@@ -7,12 +7,12 @@ use std::path::Path;
 
 use bbolt::Database;
 use bytes::Bytes;
+use ctl_core::failure::Failure;
 use metastore_client::{Client, LeaseId};
 use metastore_proto::{authpb, mvccpb};
 use prost::Message;
 
 use super::change::{Change, Write};
-use crate::failure::Failure;
 
 /// The key of a change is its revision, `_`, and its position in the revision. That of a deletion has one more byte.
 const CHANGE_KEY_BYTES: usize = 17;

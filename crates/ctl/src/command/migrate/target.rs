@@ -7,6 +7,8 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use ctl_core::calls::Call;
+use ctl_core::failure::Failure;
 use futures_util::future::{join_all, try_join_all};
 use metastore_client::{Client, Error, Event, Get, KeyRange, KeyValue, LeaseId, Reason, Rpc};
 use metastore_proto::etcdserverpb as pb;
@@ -19,8 +21,6 @@ use tonic::{Request, Response, Status};
 use super::alarm::{FOLLOWING, has_alarm, set_alarm};
 use super::change::{Change, key_after, revision_of};
 use super::{newest_revision, not_a_copy};
-use crate::calls::Call;
-use crate::failure::Failure;
 
 /// Changes on their way to a target that checks their revisions.
 const CHANGES_IN_FLIGHT_MAX: usize = 64;

@@ -10,6 +10,11 @@
 use std::path::Path;
 
 use clap::Args;
+use ctl_core::cluster::Context;
+use ctl_core::failure::Failure;
+use ctl_core::input;
+use ctl_core::keyspaces::{self, DEFAULT, Digest, Ending, EtcdFile, UnfinishedRestore};
+use ctl_core::output::print_line;
 use futures_util::future::join_all;
 use metastore_client::{Client, Config, Error, Reason};
 use metastore_proto::metastore::v1 as own_pb;
@@ -17,11 +22,6 @@ use metastore_proto::metastore::v1 as own_pb;
 use super::alarm::{FOLLOWING, has_alarm};
 use super::ends::{check_other_cluster, check_snapshot_source};
 use super::{newest_revision, snapshot};
-use crate::cluster::Context;
-use crate::failure::Failure;
-use crate::input;
-use crate::keyspaces::{self, DEFAULT, Digest, Ending, EtcdFile, UnfinishedRestore};
-use crate::output::print_line;
 
 /// The beginning of the error if the keyspace `default` rejects the login.
 pub(super) const ADMIN_FAILED: &str = "fill --to-keyspace";

@@ -8,6 +8,8 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use ctl_core::failure::Failure;
+use ctl_core::output::print_line;
 use metastore_client::Client;
 use tokio::time::{Instant, sleep};
 
@@ -17,8 +19,6 @@ use super::snapshot::Snapshot;
 use super::target::Target;
 use super::user_steps::{Step, steps};
 use super::users::{AHEAD, Password, Users, status};
-use crate::failure::Failure;
-use crate::output::print_line;
 
 /// How often a member that is behind is asked for a snapshot.
 const SNAPSHOT_ATTEMPTS_MAX: u32 = 5;

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
+use ctl_core::calls::Call as _;
 use metastore_client::{Client, Error};
 use metastore_proto::authpb::permission::Type;
 use metastore_proto::authpb::{Permission, UserAddOptions};
 use metastore_proto::etcdserverpb as pb;
 
 use super::users::{Password, Right, Users};
-use crate::calls::Call as _;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Step {

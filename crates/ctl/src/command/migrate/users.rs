@@ -5,6 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use ctl_core::calls::Call;
+use ctl_core::failure::Failure;
+use ctl_core::permission::grants;
 use futures_util::future::try_join_all;
 use metastore_client::{Client, Error, Reason};
 use metastore_proto::authpb::Permission;
@@ -13,9 +16,6 @@ use metastore_proto::etcdserverpb as pb;
 
 use super::not_a_copy;
 use super::snapshot::AuthTables;
-use crate::calls::Call;
-use crate::failure::Failure;
-use crate::permission::grants;
 
 /// Users or roles that are looked up at the same time.
 const NAMES_AT_ONCE: usize = 100;

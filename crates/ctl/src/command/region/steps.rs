@@ -9,10 +9,10 @@
 
 use std::fmt;
 
+use ctl_core::failure::Failure;
 use metastore_proto::metastore::v1::region_member::Role;
 use metastore_proto::metastore::v1::{RegionMember, RegionStatusResponse};
 
-use crate::failure::Failure;
 use crate::regions::{name, sorted};
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,14 +3,14 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use ctl_core::cluster::{Cluster, Context};
+use ctl_core::failure::Failure;
+use ctl_core::output::{Format, Output, print_line, say};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::metastore::v1::RegionStatusResponse;
 use serde_json::json;
 
 use super::steps::{Step, fewer_voters, remaining};
-use crate::cluster::{Cluster, Context};
-use crate::failure::Failure;
-use crate::output::{Format, Output, print_line, say};
 use crate::regions::{SURVEY_TIMEOUT_MIN, first_response};
 
 /// A standby that lags by more is not promoted yet: writes would wait for it.

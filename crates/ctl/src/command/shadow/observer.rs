@@ -13,6 +13,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
+use ctl_core::failure::Failure;
+use ctl_core::output::{print_line, quoted};
 use futures_util::future::join_all;
 use metastore_client::{Client, Error, Event, LeaseId};
 use metastore_proto::etcdserverpb as pb;
@@ -27,8 +29,6 @@ use super::report::Report;
 use super::secondary::{ask, refusal};
 use super::traffic::Traffic;
 use crate::command::migrate::{Changes, Target, request_of, revision_of};
-use crate::failure::Failure;
-use crate::output::{print_line, quoted};
 
 /// The time between two lines of the report.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);

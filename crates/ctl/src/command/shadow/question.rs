@@ -1,6 +1,7 @@
 //! Decides what the secondary is asked for an observed call, and at which revision.
 
 use bytes::Bytes;
+use ctl_core::output::quoted;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::request_op::Request;
 use metastore_proto::etcdserverpb::response_op::Response;
@@ -11,7 +12,6 @@ use tonic::{Code, Status};
 use super::answers::{Answer, revision};
 use super::method::Method;
 use super::tap::Exchange;
-use crate::output::quoted;
 
 pub(super) const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
 pub(super) const FUTURE_REVISION: &str = "etcdserver: mvcc: required revision is a future revision";

@@ -3,9 +3,10 @@
 use std::fmt::{self, Display};
 use std::time::Duration;
 
+use ctl_core::failure::Failure;
+use ctl_core::output::print_line;
+
 use super::answers::Answer;
-use crate::failure::Failure;
-use crate::output::print_line;
 
 /// Since the start, except for the latencies.
 #[derive(Debug, Default)]

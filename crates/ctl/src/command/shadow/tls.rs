@@ -7,6 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
+use ctl_core::cluster::Context;
+use ctl_core::failure::Failure;
 use metastore_certificates::files::{self, FileError};
 use metastore_certificates::provider;
 use rustls::pki_types::ServerName;
@@ -15,9 +17,6 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
-
-use crate::cluster::Context;
-use crate::failure::Failure;
 
 /// A client that needs longer for its handshake is disconnected.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);

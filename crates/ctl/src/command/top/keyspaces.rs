@@ -1,11 +1,11 @@
 //! The busiest keyspaces, from the metrics of all members.
 
+use ctl_core::keyspaces::DEFAULT;
+use ctl_core::output::{Table, size};
 use interop::metrics::{Metrics, label};
 use std::collections::BTreeMap;
 
 use super::Sample;
-use crate::keyspaces::DEFAULT;
-use crate::output::{Table, size};
 
 pub(super) const REQUESTS: &str = "metastore_keyspace_requests_total";
 

@@ -9,26 +9,26 @@ use super::{Format, JsonEvent, JsonLine, Output, Text, lease_id, print_line, quo
 use crate::failure::Failure;
 
 impl Output {
-    pub(crate) fn get(self, answer: &pb::RangeResponse) -> Result<(), Failure> {
+    pub fn get(self, answer: &pb::RangeResponse) -> Result<(), Failure> {
         self.keys(answer, Output::add_get)
     }
 
     /// Only the values, in simple format.
-    pub(crate) fn values(self, answer: &pb::RangeResponse) -> Result<(), Failure> {
+    pub fn values(self, answer: &pb::RangeResponse) -> Result<(), Failure> {
         let mut text = Text::default();
         answer.kvs.iter().for_each(|kv| self.add_bytes(&mut text, &kv.value));
         text.print()
     }
 
-    pub(crate) fn put(self, answer: &pb::PutResponse) -> Result<(), Failure> {
+    pub fn put(self, answer: &pb::PutResponse) -> Result<(), Failure> {
         self.keys(answer, Output::add_put)
     }
 
-    pub(crate) fn delete(self, answer: &pb::DeleteRangeResponse) -> Result<(), Failure> {
+    pub fn delete(self, answer: &pb::DeleteRangeResponse) -> Result<(), Failure> {
         self.keys(answer, Output::add_delete)
     }
 
-    pub(crate) fn txn(self, answer: &pb::TxnResponse) -> Result<(), Failure> {
+    pub fn txn(self, answer: &pb::TxnResponse) -> Result<(), Failure> {
         self.keys(answer, Output::add_txn)
     }
 
@@ -102,7 +102,7 @@ impl Output {
         }
     }
 
-    pub(crate) fn watch(self, answer: &pb::WatchResponse) -> Result<(), Failure> {
+    pub fn watch(self, answer: &pb::WatchResponse) -> Result<(), Failure> {
         match self.format {
             Format::Json => print_line(json::watch(answer)),
             Format::JsonLines => print_json_lines(answer),

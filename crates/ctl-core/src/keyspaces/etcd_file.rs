@@ -45,12 +45,12 @@ const VERSION_MAX: (u32, u32) = (3, 7);
 
 /// Whether a file must end with its SHA-256.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Digest {
+pub enum Digest {
     Required,
     Ignored,
 }
 
-pub(crate) struct EtcdFile {
+pub struct EtcdFile {
     database: Database,
     /// For errors.
     name: String,
@@ -71,7 +71,7 @@ enum Defect {
 }
 
 impl EtcdFile {
-    pub(crate) async fn open(path: &Path, digest: Digest) -> Result<EtcdFile, Failure> {
+    pub async fn open(path: &Path, digest: Digest) -> Result<EtcdFile, Failure> {
         let name = path.display().to_string();
         let failed = |error| Failure::io(&format!("open {name}"), &error);
         // Opening a pipe would wait for its writer, and the file is read several times.
@@ -82,11 +82,7 @@ impl EtcdFile {
         EtcdFile::check(file, name, digest).await
     }
 
-    pub(crate) async fn check(
-        file: File,
-        name: String,
-        digest: Digest,
-    ) -> Result<EtcdFile, Failure> {
+    pub async fn check(file: File, name: String, digest: Digest) -> Result<EtcdFile, Failure> {
         let check = move || {
             let database = open_database(file, digest);
             let scanned = database.and_then(|database| EtcdFile::scan(database, name.clone()));
@@ -121,7 +117,7 @@ impl EtcdFile {
     }
 
     /// Skips revisions after the newest one, and compacts all before.
-    pub(crate) fn bump_revision(&mut self, amount: NonZeroU32) -> Result<(), Failure> {
+    pub fn bump_revision(&mut self, amount: NonZeroU32) -> Result<(), Failure> {
         let bumped = self.revision.checked_add(amount.get().into());
         let bumped = bumped.ok_or_else(|| Failure::arguments("--bump-revision is too large"))?;
         (self.compacted, self.marker) = (Some(bumped), Some(bumped));

@@ -12,7 +12,7 @@
 //! or refuses them.
 
 mod change;
-pub(crate) mod json;
+pub mod json;
 mod json_line;
 mod key_values;
 mod progress;
@@ -25,15 +25,17 @@ use metastore_proto::etcdserverpb as pb;
 use prost::Message;
 
 use crate::failure::{Exit, Failure};
-pub(crate) use change::Change;
-pub(crate) use interop::{Table, size};
+pub use change::Change;
+pub use interop::{Table, size};
 use json::Named;
-pub(crate) use json_line::{JsonEvent, JsonLine};
-pub(crate) use progress::Progress;
-pub(crate) use quote::{ESCAPES, quoted, shown};
+pub(crate) use json_line::JsonEvent;
+pub use json_line::JsonLine;
+pub use progress::Progress;
+pub(crate) use quote::ESCAPES;
+pub use quote::{quoted, shown};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Format {
+pub enum Format {
     Simple,
     Json,
     /// For `watch --json-lines`.
@@ -45,14 +47,14 @@ pub(crate) enum Format {
 
 /// How to print.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Output {
-    pub(crate) format: Format,
+pub struct Output {
+    pub format: Format,
     /// Ids, and in simple format keys and values, in hexadecimal digits.
-    pub(crate) hex: bool,
+    pub hex: bool,
 }
 
 impl Output {
-    pub(crate) fn new(format: &str, hex: bool) -> Result<Output, Failure> {
+    pub fn new(format: &str, hex: bool) -> Result<Output, Failure> {
         let format = match format {
             "simple" => Format::Simple,
             "json" => Format::Json,
@@ -68,7 +70,7 @@ impl Output {
     }
 
     /// Prints a message in the formats that are the same for all messages.
-    pub(crate) fn message(self, message: &impl Named) -> Result<(), Failure> {
+    pub fn message(self, message: &impl Named) -> Result<(), Failure> {
         match self.format {
             Format::Json => print_line(json::message(message, false)),
             Format::Protobuf => print(&message.encode_to_vec()),
@@ -77,7 +79,7 @@ impl Output {
     }
 
     /// Prints an answer with the lines that one of the functions adds. In the format `fields`, they follow its header.
-    pub(crate) fn answer(
+    pub fn answer(
         self,
         answer: &impl Named,
         simple: impl FnOnce(&mut Text),
@@ -96,12 +98,12 @@ impl Output {
     }
 
     /// Prints an answer that does not have the format `fields`. In simple format it is this line.
-    pub(crate) fn line(self, answer: &impl Named, line: impl Display) -> Result<(), Failure> {
+    pub fn line(self, answer: &impl Named, line: impl Display) -> Result<(), Failure> {
         if self.format == Format::Simple { print_line(line) } else { self.message(answer) }
     }
 
     /// Prints a table in the formats `simple` and `table`.
-    pub(crate) fn table(self, table: &Table) -> Result<(), Failure> {
+    pub fn table(self, table: &Table) -> Result<(), Failure> {
         match self.format {
             Format::Simple => print(table.simple().as_bytes()),
             Format::Table => print(table.framed().as_bytes()),
@@ -109,7 +111,7 @@ impl Output {
         }
     }
 
-    pub(crate) fn unsupported(self) -> Failure {
+    pub fn unsupported(self) -> Failure {
         let format = match self.format {
             Format::Simple => "simple",
             Format::Json => "json",
@@ -123,48 +125,48 @@ impl Output {
 }
 
 /// The header of an answer: the first field of all of them.
-pub(crate) fn header(answer: &impl Message) -> Option<pb::ResponseHeader> {
+pub fn header(answer: &impl Message) -> Option<pb::ResponseHeader> {
     // This answer has no other field.
     let answer = pb::AuthEnableResponse::decode(answer.encode_to_vec().as_slice());
     answer.expect("it was encoded just now").header
 }
 
 /// Prints one line, whatever the output format is.
-pub(crate) fn print_line(line: impl Display) -> Result<(), Failure> {
+pub fn print_line(line: impl Display) -> Result<(), Failure> {
     print(format!("{line}\n").as_bytes())
 }
 
 /// Prints one line to standard error.
-pub(crate) fn say(line: impl Display) {
+pub fn say(line: impl Display) {
     // Nobody is left to tell if standard error is closed.
     let _ = writeln!(std::io::stderr(), "{line}");
 }
 
 /// Text for standard output. Keys and values may be any bytes.
 #[derive(Debug, Default)]
-pub(crate) struct Text(Vec<u8>);
+pub struct Text(Vec<u8>);
 
 impl Text {
-    pub(crate) fn line(&mut self, line: impl Display) {
+    pub fn line(&mut self, line: impl Display) {
         writeln!(self.0, "{line}").expect("a vector can be written");
     }
 
-    pub(crate) fn bytes(&mut self, line: &[u8]) {
+    pub fn bytes(&mut self, line: &[u8]) {
         self.0.extend_from_slice(line);
         self.0.push(b'\n');
     }
 
     /// A line with a key, in an output that etcdctl does not have: see [`shown`].
-    pub(crate) fn key(&mut self, key: &[u8]) {
+    pub fn key(&mut self, key: &[u8]) {
         if *quote::IS_TERMINAL { self.line(shown(key)) } else { self.bytes(key) }
     }
 
     /// A line of the format `fields`.
-    pub(crate) fn field(&mut self, name: &str, value: impl Display) {
+    pub fn field(&mut self, name: &str, value: impl Display) {
         self.line(format_args!("\"{name}\" : {value}"));
     }
 
-    pub(crate) fn header(&mut self, header: Option<&pb::ResponseHeader>, hex: bool) {
+    pub fn header(&mut self, header: Option<&pb::ResponseHeader>, hex: bool) {
         let header = header.cloned().unwrap_or_default();
         self.field("ClusterID", id(header.cluster_id, hex));
         self.field("MemberID", id(header.member_id, hex));
@@ -174,28 +176,27 @@ impl Text {
         self.field("RaftTerm", header.raft_term);
     }
 
-    pub(crate) fn print(&self) -> Result<(), Failure> {
+    pub fn print(&self) -> Result<(), Failure> {
         print(&self.0)
     }
 
-    #[cfg(test)]
-    pub(crate) fn as_str(&self) -> &str {
-        std::str::from_utf8(&self.0).expect("a test prints text")
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.0
     }
 }
 
 /// The id of a cluster or a member.
-pub(crate) fn id(id: u64, hex: bool) -> String {
+pub fn id(id: u64, hex: bool) -> String {
     if hex { format!("{id:x}") } else { id.to_string() }
 }
 
 /// The id of a lease.
-pub(crate) fn lease_id(id: i64, hex: bool) -> String {
+pub fn lease_id(id: i64, hex: bool) -> String {
     if hex { format!("{id:016x}") } else { id.to_string() }
 }
 
 /// A list as Go prints it.
-pub(crate) fn list(items: impl IntoIterator<Item = impl Display>) -> String {
+pub fn list(items: impl IntoIterator<Item = impl Display>) -> String {
     let items: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
     format!("[{}]", items.join(" "))
 }

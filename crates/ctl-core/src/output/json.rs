@@ -17,7 +17,7 @@ static MESSAGES: LazyLock<DescriptorPool> = LazyLock::new(|| {
 const IDS: &[&str] = &["cluster_id", "member_id", "ID"];
 
 /// A message that can be printed.
-pub(crate) trait Named: Message {
+pub trait Named: Message {
     /// Its name in the protocol, except for the case: `HashKvResponse` is `HashKVResponse` there.
     const NAME: &str;
 }
@@ -38,7 +38,7 @@ impl Named for mvccpb::Event {
     const NAME: &str = "mvccpb.Event";
 }
 
-pub(crate) fn message<M: Named>(message: &M, hex: bool) -> String {
+pub fn message<M: Named>(message: &M, hex: bool) -> String {
     let found =
         MESSAGES.all_messages().find(|known| known.full_name().eq_ignore_ascii_case(M::NAME));
     let descriptor = found.expect("a message of the protocol");
@@ -47,20 +47,20 @@ pub(crate) fn message<M: Named>(message: &M, hex: bool) -> String {
 }
 
 /// A list as Go writes it: an empty one is `null`.
-pub(crate) fn array(items: impl Iterator<Item = String>) -> String {
+pub fn array(items: impl Iterator<Item = String>) -> String {
     let items: Vec<String> = items.collect();
     if items.is_empty() { "null".to_owned() } else { format!("[{}]", items.join(",")) }
 }
 
 /// The fields of a header before others of the same object, as in the answers about leases.
-pub(crate) fn flat_header(header: Option<pb::ResponseHeader>) -> String {
+pub fn flat_header(header: Option<pb::ResponseHeader>) -> String {
     let text = message(&header.unwrap_or_default(), false);
     let fields = text.trim_start_matches('{').trim_end_matches('}');
     if fields.is_empty() { String::new() } else { format!("{fields},") }
 }
 
 /// The answers of a watch have names of their own.
-pub(crate) fn watch(answer: &pb::WatchResponse) -> String {
+pub fn watch(answer: &pb::WatchResponse) -> String {
     let events = array(answer.events.iter().map(|event| message(event, false)));
     format!(
         r#"{{"Header":{},"Events":{events},"CompactRevision":{},"Canceled":{},"Created":{},"CancelReason":{}}}"#,
@@ -73,7 +73,7 @@ pub(crate) fn watch(answer: &pb::WatchResponse) -> String {
 }
 
 /// A string with the escapes of Go, which is safe within HTML.
-pub(crate) fn string(value: &str) -> String {
+pub fn string(value: &str) -> String {
     let mut text = serde_json::Value::from(value).to_string();
     for special in ['<', '>', '&', '\u{2028}', '\u{2029}'] {
         text = text.replace(special, &format!("\\u{:04x}", u32::from(special)));
@@ -81,7 +81,7 @@ pub(crate) fn string(value: &str) -> String {
     text
 }
 
-pub(crate) fn bytes(value: &[u8]) -> String {
+pub fn bytes(value: &[u8]) -> String {
     format!("\"{}\"", STANDARD.encode(value))
 }
 

@@ -25,13 +25,13 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// How a restored keyspace replaces the old one; see [`own_pb::KeyspaceRestoreFinishRequest`].
 #[derive(Clone, Copy)]
-pub(crate) struct Ending {
-    pub(crate) follow: bool,
-    pub(crate) only_if_unused: bool,
+pub struct Ending {
+    pub follow: bool,
+    pub only_if_unused: bool,
 }
 
 /// A keyspace that no client reaches yet.
-pub(crate) struct UnfinishedRestore<'a> {
+pub struct UnfinishedRestore<'a> {
     client: &'a Client,
     name: &'a str,
     id: u32,
@@ -40,7 +40,7 @@ pub(crate) struct UnfinishedRestore<'a> {
 
 impl<'a> UnfinishedRestore<'a> {
     /// Without `replace`, it fails if the keyspace exists.
-    pub(crate) async fn begin(
+    pub async fn begin(
         client: &'a Client,
         name: &'a str,
         settings: own_pb::KeyspaceSettings,
@@ -55,7 +55,7 @@ impl<'a> UnfinishedRestore<'a> {
     }
 
     /// Sends all parts. The next one is read while the cluster applies one.
-    pub(crate) async fn send(&mut self, file: EtcdFile) -> Result<(), Failure> {
+    pub async fn send(&mut self, file: EtcdFile) -> Result<(), Failure> {
         let progress = Progress::new(file.entries_count());
         let (sender, mut parts) = mpsc::channel(1);
         let read = move || file.read_parts(&mut |part| sender.blocking_send(part).is_ok());
@@ -74,7 +74,7 @@ impl<'a> UnfinishedRestore<'a> {
     }
 
     /// Lets clients reach the keyspace if `sent` is a success. After a failure, it deletes the parts.
-    pub(crate) async fn end(
+    pub async fn end(
         self,
         sent: Result<(), Failure>,
         ending: Ending,

@@ -10,7 +10,7 @@ use crate::calls::send;
 use crate::failure::Failure;
 
 impl Cluster {
-    pub(crate) async fn region_status(
+    pub async fn region_status(
         &self,
         credentials: Option<own_pb::Credentials>,
     ) -> Result<own_pb::RegionStatusResponse, Failure> {
@@ -20,7 +20,7 @@ impl Cluster {
             .map_err(explain)
     }
 
-    pub(crate) async fn prefer_region(
+    pub async fn prefer_region(
         &self,
         region: &str,
     ) -> Result<own_pb::RegionPreferResponse, Failure> {
@@ -30,7 +30,7 @@ impl Cluster {
             .map_err(explain)
     }
 
-    pub(crate) async fn add_standby(
+    pub async fn add_standby(
         &self,
         request: pb::MemberAddRequest,
     ) -> Result<pb::MemberAddResponse, Failure> {
@@ -39,7 +39,7 @@ impl Cluster {
             .map_err(explain)
     }
 
-    pub(crate) async fn demote(&self, id: u64) -> Result<pb::MemberListResponse, Failure> {
+    pub async fn demote(&self, id: u64) -> Result<pb::MemberListResponse, Failure> {
         let request = own_pb::MemberDemoteRequest { id };
         self.call_with(Rpc::repeatable("MemberDemote"), request, send!(RegionsClient.member_demote))
             .await
@@ -47,7 +47,7 @@ impl Cluster {
     }
 
     /// A confirmed plan may be sent again: it is refused once it has been carried out.
-    pub(crate) async fn recover(
+    pub async fn recover(
         &self,
         request: own_pb::RecoverRequest,
     ) -> Result<own_pb::RecoverResponse, Failure> {

@@ -4,7 +4,7 @@ use std::fmt;
 use std::io::IsTerminal as _;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Change {
+pub enum Change {
     New,
     Changed,
     Deleted,

@@ -17,7 +17,7 @@ use super::quote::shown_json;
 /// A key and its value. Each is either text or in base64.
 #[derive(Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct JsonLine {
+pub struct JsonLine {
     #[serde(skip_serializing_if = "Option::is_none")]
     key: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -30,7 +30,7 @@ pub(crate) struct JsonLine {
 
 impl JsonLine {
     /// Without a value for a deleted key.
-    pub(crate) fn new(key: &[u8], value: Option<&[u8]>) -> JsonLine {
+    pub fn new(key: &[u8], value: Option<&[u8]>) -> JsonLine {
         let encoded = |bytes: &[u8]| match std::str::from_utf8(bytes) {
             Ok(text) => (Some(text.to_owned()), None),
             Err(_) => (None, Some(STANDARD.encode(bytes))),
@@ -41,7 +41,7 @@ impl JsonLine {
     }
 
     /// The key and the value.
-    pub(crate) fn decode(self) -> Result<(Vec<u8>, Vec<u8>), String> {
+    pub fn decode(self) -> Result<(Vec<u8>, Vec<u8>), String> {
         let decoded =
             |name: &str, text: Option<String>, base64: Option<String>| match (text, base64) {
                 (Some(text), None) => Ok(text.into_bytes()),

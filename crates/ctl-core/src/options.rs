@@ -10,93 +10,93 @@ use interop::duration;
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Options of all commands")]
 #[command(mut_args = |option| option.global(true).hide_short_help(true))]
-pub(crate) struct Options {
+pub struct Options {
     /// Addresses of members, with commas in between.
     #[arg(long, value_delimiter = ',', default_value = "127.0.0.1:2379")]
-    pub(crate) endpoints: Vec<String>,
+    pub endpoints: Vec<String>,
     /// The keyspace, unless the port or the certificate selects it.
     #[arg(long, value_name = "NAME")]
-    pub(crate) keyspace: Option<String>,
+    pub keyspace: Option<String>,
     /// The format of the output: simple, json, fields, protobuf or table.
     #[arg(short = 'w', long, default_value = "simple")]
-    pub(crate) write_out: String,
+    pub write_out: String,
     /// Print ids, keys and values in hexadecimal digits.
     #[arg(long)]
-    pub(crate) hex: bool,
+    pub hex: bool,
     /// The name of a user, or name:password. Without a password, it is asked for.
     #[arg(long, default_value = "", hide_default_value = true)]
-    pub(crate) user: String,
+    pub user: String,
     /// The password of the user.
     #[arg(long, default_value = "", hide_default_value = true)]
-    pub(crate) password: String,
+    pub password: String,
     /// A JSON web token, instead of a user.
     #[arg(long, default_value = "", hide_default_value = true)]
-    pub(crate) auth_jwt_token: String,
+    pub auth_jwt_token: String,
     /// The file with the authorities that sign the certificates of the members.
     #[arg(long)]
-    pub(crate) cacert: Option<String>,
+    pub cacert: Option<String>,
     /// The file with the certificate of this client.
     #[arg(long)]
-    pub(crate) cert: Option<String>,
+    pub cert: Option<String>,
     /// The file with the private key of this client.
     #[arg(long = "key")]
-    pub(crate) private_key: Option<String>,
+    pub private_key: Option<String>,
     /// With `=false`, addresses without a scheme mean TLS.
     #[arg(long, action = ArgAction::Set, default_value = "true")]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[arg(value_parser = BoolishValueParser::new(), hide_possible_values = true)]
-    pub(crate) insecure_transport: bool,
+    pub insecure_transport: bool,
     /// Accept any certificate of a member. For tests only: anybody could pretend to be one.
     #[arg(long)]
-    pub(crate) insecure_skip_tls_verify: bool,
+    pub insecure_skip_tls_verify: bool,
     /// The domain whose SRV records name the members, instead of `--endpoints`.
     #[arg(short = 'd', long)]
-    pub(crate) discovery_srv: Option<String>,
+    pub discovery_srv: Option<String>,
     /// The suffix of the service in these records.
     #[arg(long)]
-    pub(crate) discovery_srv_name: Option<String>,
+    pub discovery_srv_name: Option<String>,
     /// With `=false`, members without TLS in these records are ignored.
     #[arg(long, action = ArgAction::Set)]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[arg(default_value = "true", value_parser = BoolishValueParser::new(), hide_possible_values = true)]
-    pub(crate) insecure_discovery: bool,
+    pub insecure_discovery: bool,
     /// The time limit of a request.
     #[arg(long, value_parser = duration::parse, default_value = "5s")]
-    pub(crate) command_timeout: Duration,
+    pub command_timeout: Duration,
     /// The time limit of a connection attempt.
     #[arg(long, value_parser = duration::parse, default_value = "2s")]
-    pub(crate) dial_timeout: Duration,
+    pub dial_timeout: Duration,
     /// The silence of a member after which it gets a ping, at least 10s. 0s means no pings.
     #[arg(long, value_parser = duration::parse, default_value = "10s")]
-    pub(crate) keepalive_time: Duration,
+    pub keepalive_time: Duration,
     /// The time limit of the answer to a ping.
     #[arg(long, value_parser = duration::parse, default_value = "6s")]
-    pub(crate) keepalive_timeout: Duration,
+    pub keepalive_timeout: Duration,
     /// The size limit of a request in bytes; 0 means 2 MiB.
     #[arg(long, value_parser = integer, default_value = "0")]
-    pub(crate) max_request_bytes: i64,
+    pub max_request_bytes: i64,
     /// The size limit of an answer in bytes; 0 means 2 GiB.
     #[arg(long, value_parser = integer, default_value = "0")]
-    pub(crate) max_recv_bytes: i64,
+    pub max_recv_bytes: i64,
     /// The saved options to use: see `use`.
     #[arg(long)]
-    pub(crate) context: Option<String>,
+    pub context: Option<String>,
     /// Do not ask before something that cannot be undone.
     #[arg(short = 'y', long)]
-    pub(crate) yes: bool,
+    pub yes: bool,
     /// Print the options of the connection, wherever they come from, to standard error.
     #[arg(long)]
-    pub(crate) debug: bool,
+    pub debug: bool,
 }
 
 impl Options {
     /// A command that has only these options.
-    pub(crate) fn definition() -> clap::Command {
+    pub fn definition() -> clap::Command {
         Options::augment_args(clap::Command::new("options"))
     }
 
     /// The options of the connection as variables of the environment, without secrets.
-    pub(crate) fn describe(&self) -> String {
+    pub fn describe(&self) -> String {
         let file = |path: &Option<String>| path.clone().unwrap_or_default();
         let time = |time: Duration| format!("{}s", time.as_secs_f64());
         let variables = [
@@ -122,7 +122,7 @@ impl Options {
 }
 
 /// Parses a number, with the error text of etcdctl.
-pub(crate) fn integer(text: &str) -> Result<i64, String> {
+pub fn integer(text: &str) -> Result<i64, String> {
     let in_radix = |(prefix, radix)| Some(i64::from_str_radix(text.strip_prefix(prefix)?, radix));
     let number = [("0x", 16), ("0o", 8), ("0b", 2)].into_iter().find_map(in_radix);
     let number = number.unwrap_or_else(|| text.parse());
@@ -130,13 +130,13 @@ pub(crate) fn integer(text: &str) -> Result<i64, String> {
 }
 
 /// Parses the id of a lease, with the error text of etcdctl.
-pub(crate) fn parse_lease_id(text: &str) -> Result<i64, String> {
+pub fn parse_lease_id(text: &str) -> Result<i64, String> {
     i64::from_str_radix(text, 16)
         .map_err(|_| format!("strconv.ParseInt: parsing {text:?}: invalid syntax"))
 }
 
 /// The same for the id of a member.
-pub(crate) fn parse_member_id(text: &str) -> Result<u64, String> {
+pub fn parse_member_id(text: &str) -> Result<u64, String> {
     u64::from_str_radix(text, 16)
         .map_err(|_| format!("strconv.ParseUint: parsing {text:?}: invalid syntax"))
 }

@@ -4,6 +4,6 @@ use metastore_proto::authpb::Permission;
 use metastore_proto::authpb::permission::Type;
 
 /// Whether a permission includes `Type::Read` or `Type::Write`.
-pub(crate) fn grants(permission: &Permission, kind: Type) -> bool {
+pub fn grants(permission: &Permission, kind: Type) -> bool {
     [kind, Type::Readwrite].contains(&permission.perm_type())
 }

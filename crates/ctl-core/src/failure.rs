@@ -1,6 +1,6 @@
 //! Why a command failed: the message, the exit code, and what to do next.
 
-pub(crate) mod advice;
+pub mod advice;
 
 use std::fmt;
 use std::process::ExitCode;
@@ -10,7 +10,7 @@ use tonic::Status;
 
 /// The exit codes of etcdctl.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Exit {
+pub enum Exit {
     Error,
     BadConnection,
     InvalidInput,
@@ -24,7 +24,7 @@ pub(crate) enum Exit {
 
 /// A failed command. `Display` is what standard error shows, with the line break.
 #[derive(Clone, Debug)]
-pub(crate) struct Failure {
+pub struct Failure {
     exit: Exit,
     /// Another attempt may succeed.
     is_temporary: bool,
@@ -36,31 +36,31 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
-    pub(crate) fn new(exit: Exit, message: impl Into<String>) -> Failure {
+    pub fn new(exit: Exit, message: impl Into<String>) -> Failure {
         Failure { exit, is_temporary: false, message: message.into(), cause: None, advice: None }
     }
 
     /// A failure without an exit code of its own.
-    pub(crate) fn error(message: impl Into<String>) -> Failure {
+    pub fn error(message: impl Into<String>) -> Failure {
         Failure::new(Exit::Error, message)
     }
 
     /// Arguments that do not fit together.
-    pub(crate) fn arguments(message: impl Into<String>) -> Failure {
+    pub fn arguments(message: impl Into<String>) -> Failure {
         Failure::new(Exit::BadArguments, message)
     }
 
     /// The command has printed what went wrong.
-    pub(crate) fn reported() -> Failure {
+    pub fn reported() -> Failure {
         Failure::error("")
     }
 
-    pub(crate) fn io(doing: &str, error: &std::io::Error) -> Failure {
+    pub fn io(doing: &str, error: &std::io::Error) -> Failure {
         Failure::new(Exit::Io, format!("{doing}: {error}"))
     }
 
     /// A failed request. `status` is the last answer of a member.
-    pub(crate) fn request(error: &Error, status: Option<&Status>) -> Failure {
+    pub fn request(error: &Error, status: Option<&Status>) -> Failure {
         let failure = Failure::error(message(error, status));
         let failure = Failure { is_temporary: error.is_temporary(), ..failure };
         match error {
@@ -95,44 +95,44 @@ impl Failure {
     }
 
     /// Adds what the user can do.
-    pub(crate) fn advise(self, advice: impl Into<String>) -> Failure {
+    pub fn advise(self, advice: impl Into<String>) -> Failure {
         Failure { advice: Some(advice.into()), ..self }
     }
 
     /// Replaces advice about the limits of members.
-    pub(crate) fn in_keyspace(self) -> Failure {
+    pub fn in_keyspace(self) -> Failure {
         match advice::in_keyspace(&self.message) {
             Some(advice) => self.advise(advice),
             None => self,
         }
     }
 
-    pub(crate) fn without_advice(self) -> Failure {
+    pub fn without_advice(self) -> Failure {
         Failure { advice: None, ..self }
     }
 
-    pub(crate) fn with_exit(self, exit: Exit) -> Failure {
+    pub fn with_exit(self, exit: Exit) -> Failure {
         Failure { exit, ..self }
     }
 
-    pub(crate) fn map_message(self, map: impl FnOnce(&str) -> String) -> Failure {
+    pub fn map_message(self, map: impl FnOnce(&str) -> String) -> Failure {
         Failure { message: map(&self.message), ..self }
     }
 
-    pub(crate) fn message(&self) -> &str {
+    pub fn message(&self) -> &str {
         &self.message
     }
 
     /// See the field.
-    pub(crate) fn cause(&self) -> Option<&str> {
+    pub fn cause(&self) -> Option<&str> {
         self.cause.as_deref()
     }
 
-    pub(crate) fn is_temporary(&self) -> bool {
+    pub fn is_temporary(&self) -> bool {
         self.is_temporary
     }
 
-    pub(crate) fn exit_code(&self) -> ExitCode {
+    pub fn exit_code(&self) -> ExitCode {
         ExitCode::from(match self.exit {
             Exit::Error => 1,
             Exit::BadConnection => 2,
@@ -181,7 +181,7 @@ fn message(error: &Error, status: Option<&Status>) -> String {
     }
 }
 
-pub(crate) fn of_status(status: &Status) -> String {
+pub fn of_status(status: &Status) -> String {
     let message = status.message();
     if message.starts_with("etcdserver: ") {
         return message.to_owned();

@@ -7,47 +7,44 @@ use crate::failure::{Exit, Failure};
 use crate::output::ESCAPES;
 
 /// The bytes of an argument.
-pub(crate) fn bytes(argument: OsString) -> Vec<u8> {
+pub fn bytes(argument: OsString) -> Vec<u8> {
     argument.into_encoded_bytes()
 }
 
 /// An argument that must be text, such as a name.
-pub(crate) fn text(argument: OsString) -> Result<String, Failure> {
+pub fn text(argument: OsString) -> Result<String, Failure> {
     argument
         .into_string()
         .map_err(|argument| Failure::arguments(format!("{} is not UTF-8", argument.display())))
 }
 
 /// Checks the number of the arguments.
-pub(crate) fn exactly<T, const N: usize>(
-    arguments: Vec<T>,
-    usage: &str,
-) -> Result<[T; N], Failure> {
+pub fn exactly<T, const N: usize>(arguments: Vec<T>, usage: &str) -> Result<[T; N], Failure> {
     arguments.try_into().map_err(|_| Failure::arguments(usage))
 }
 
 /// Everything on standard input.
-pub(crate) fn read_all() -> std::io::Result<Vec<u8>> {
+pub fn read_all() -> std::io::Result<Vec<u8>> {
     let mut value = Vec::new();
     std::io::stdin().read_to_end(&mut value)?;
     Ok(value)
 }
 
 /// The first word of standard input.
-pub(crate) fn read_word() -> Result<String, Failure> {
+pub fn read_word() -> Result<String, Failure> {
     let mut line = String::new();
     std::io::stdin().read_line(&mut line).map_err(|error| Failure::io("read the input", &error))?;
     Ok(line.split_whitespace().next().unwrap_or_default().to_owned())
 }
 
 /// Asks for a password, which is not shown.
-pub(crate) fn password(prompt: &str) -> Result<String, Failure> {
+pub fn password(prompt: &str) -> Result<String, Failure> {
     rpassword::prompt_password(prompt)
         .map_err(|error| Failure::arguments(format!("failed to ask password: {error}")))
 }
 
 /// Asks twice for a new password.
-pub(crate) fn new_password(user: &str) -> Result<String, Failure> {
+pub fn new_password(user: &str) -> Result<String, Failure> {
     let first = password(&format!("Password of {user}: "))?;
     if first.is_empty() {
         return Err(Failure::arguments("empty password"));
@@ -60,7 +57,7 @@ pub(crate) fn new_password(user: &str) -> Result<String, Failure> {
 }
 
 /// Splits a line into words. Single quotes enclose text as it is, double quotes text with escapes such as `\n` and `\x00`.
-pub(crate) fn words(line: &str) -> Result<Vec<OsString>, Failure> {
+pub fn words(line: &str) -> Result<Vec<OsString>, Failure> {
     let invalid = || Failure::new(Exit::InvalidInput, format!("a quote does not end: {line}"));
     let mut words = Vec::new();
     let mut rest = line.trim_start();
@@ -93,7 +90,7 @@ fn os_string(bytes: Vec<u8>) -> OsString {
 }
 
 /// Reads a text in double quotes with the escapes of Go, and returns the rest of the line.
-pub(crate) fn unquote(text: &str) -> Option<(Vec<u8>, &str)> {
+pub fn unquote(text: &str) -> Option<(Vec<u8>, &str)> {
     let mut rest = text.strip_prefix('"')?;
     let mut value = Vec::new();
     loop {

@@ -11,7 +11,7 @@ const INTERVAL: Duration = Duration::from_millis(200);
 
 /// A line on standard error that is written again and again, and disappears in the end.
 #[derive(Debug)]
-pub(crate) struct Progress {
+pub struct Progress {
     /// 0 if nobody knows it.
     total: u64,
     is_seen: bool,
@@ -26,17 +26,17 @@ struct State {
 
 impl Progress {
     /// Counts up to `total` steps.
-    pub(crate) fn new(total: u64) -> Progress {
+    pub fn new(total: u64) -> Progress {
         let state = Mutex::new(State { done: 0, shown: Instant::now() });
         Progress { total, is_seen: std::io::stderr().is_terminal(), state }
     }
 
     /// Counts bytes, of which nobody knows how many there are.
-    pub(crate) fn of_bytes() -> Progress {
+    pub fn of_bytes() -> Progress {
         Progress::new(0)
     }
 
-    pub(crate) fn add(&self, steps: u64) {
+    pub fn add(&self, steps: u64) {
         let mut state = self.state.lock();
         state.done += steps;
         if !self.is_seen || state.shown.elapsed() < INTERVAL {

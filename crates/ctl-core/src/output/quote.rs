@@ -21,13 +21,13 @@ pub(crate) const ESCAPES: [(char, char); 9] = [
 ];
 
 /// Quotes any bytes. Letters of all languages stay readable.
-pub(crate) fn quoted(bytes: &[u8]) -> String {
+pub fn quoted(bytes: &[u8]) -> String {
     format!("\"{}\"", escaped(bytes, &ESCAPES))
 }
 
 /// A key or a name for standard output. Any client chooses keys, and a terminal executes their control characters. Other readers
 /// get them as they are.
-pub(crate) fn shown(bytes: &[u8]) -> Cow<'_, str> {
+pub fn shown(bytes: &[u8]) -> Cow<'_, str> {
     if *IS_TERMINAL { printable(bytes).into() } else { String::from_utf8_lossy(bytes) }
 }
 

@@ -25,47 +25,47 @@ const REQUEST_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// What all commands know.
 #[derive(Clone, Debug)]
-pub(crate) struct Context {
+pub struct Context {
     /// The name of the program.
-    pub(crate) program: String,
-    pub(crate) options: Options,
+    pub program: String,
+    pub options: Options,
     /// The options of all commands that the command line contains, by name.
-    pub(crate) given: BTreeMap<String, String>,
+    pub given: BTreeMap<String, String>,
 }
 
 /// The members behind the endpoints.
 #[derive(Clone, Debug)]
-pub(crate) struct Cluster {
-    pub(crate) client: Client,
+pub struct Cluster {
+    pub client: Client,
     request_bytes_max: usize,
     answer_bytes_max: usize,
 }
 
 impl Context {
-    pub(crate) fn output(&self) -> Result<Output, Failure> {
+    pub fn output(&self) -> Result<Output, Failure> {
         Output::new(&self.options.write_out, self.options.hex)
     }
 
-    pub(crate) async fn connect(&self) -> Result<Cluster, Failure> {
+    pub async fn connect(&self) -> Result<Cluster, Failure> {
         self.connect_to(&self.options.endpoints).await
     }
 
     /// Connects to some of the members.
-    pub(crate) async fn connect_to(&self, endpoints: &[String]) -> Result<Cluster, Failure> {
+    pub async fn connect_to(&self, endpoints: &[String]) -> Result<Cluster, Failure> {
         self.open(self.config(endpoints)?).await
     }
 
-    pub(crate) async fn connect_one(&self, endpoint: &str) -> Result<Cluster, Failure> {
+    pub async fn connect_one(&self, endpoint: &str) -> Result<Cluster, Failure> {
         self.connect_to(&[endpoint.to_owned()]).await
     }
 
     /// Connects, and sends one request.
-    pub(crate) async fn call<M: Call>(&self, request: M) -> Result<M::Response, Failure> {
+    pub async fn call<M: Call>(&self, request: M) -> Result<M::Response, Failure> {
         self.connect().await?.call(request).await
     }
 
     /// The same for a request about one member.
-    pub(crate) async fn call_one<M: Call>(
+    pub async fn call_one<M: Call>(
         &self,
         endpoint: &str,
         request: M,
@@ -74,7 +74,7 @@ impl Context {
     }
 
     /// The endpoints of the options, or the client URLs of all members.
-    pub(crate) async fn endpoints(&self, of_cluster: bool) -> Result<Vec<String>, Failure> {
+    pub async fn endpoints(&self, of_cluster: bool) -> Result<Vec<String>, Failure> {
         if !of_cluster {
             return Ok(self.options.endpoints.clone());
         }
@@ -89,7 +89,7 @@ impl Context {
     }
 
     /// Connects with other settings than those of the options.
-    pub(crate) async fn open(&self, config: Config) -> Result<Cluster, Failure> {
+    pub async fn open(&self, config: Config) -> Result<Cluster, Failure> {
         let client = Client::connect(config).await.map_err(|error| {
             let failure = Failure::from(error);
             match failure.message().starts_with("context deadline") {
@@ -101,7 +101,7 @@ impl Context {
     }
 
     /// A member that may still be starting, because it has no quorum.
-    pub(crate) fn unchecked(&self, endpoint: &str) -> Result<Cluster, Failure> {
+    pub fn unchecked(&self, endpoint: &str) -> Result<Cluster, Failure> {
         Ok(self.cluster(Client::unchecked(self.config(&[endpoint.to_owned()])?)?))
     }
 
@@ -118,7 +118,7 @@ impl Context {
     }
 
     /// Whether a connection to this endpoint uses TLS.
-    pub(crate) fn has_tls(&self, endpoint: &str) -> Result<bool, Failure> {
+    pub fn has_tls(&self, endpoint: &str) -> Result<bool, Failure> {
         let endpoint = endpoint.trim().to_owned();
         Ok(needs_tls(&endpoint) || self.tls_files().read(&[endpoint])?.is_some())
     }
@@ -134,13 +134,13 @@ impl Context {
     }
 
     /// Whether to ask before something that cannot be undone. Scripts are not asked, and neither are users of `etcdctl`.
-    pub(crate) fn asks(&self) -> bool {
+    pub fn asks(&self) -> bool {
         let is_seen = std::io::stdin().is_terminal() && std::io::stderr().is_terminal();
         is_seen && !self.options.yes && self.program != "etcdctl"
     }
 
     /// Asks whether to do this. `what` is a sentence without its end.
-    pub(crate) fn confirm(&self, what: &str) -> Result<(), Failure> {
+    pub fn confirm(&self, what: &str) -> Result<(), Failure> {
         if !self.asks() {
             return Ok(());
         }
@@ -154,7 +154,7 @@ impl Context {
     }
 
     /// These members with the keyspace of the options, for a question.
-    pub(crate) fn describe(&self, endpoints: &[String]) -> String {
+    pub fn describe(&self, endpoints: &[String]) -> String {
         let endpoints = endpoints.join(",");
         match &self.options.keyspace {
             Some(keyspace) => format!("{endpoints} (keyspace {keyspace})"),
@@ -163,14 +163,14 @@ impl Context {
     }
 
     /// The same options with a time limit for requests of at least `timeout`.
-    pub(crate) fn waiting_at_least(&self, timeout: Duration) -> Context {
+    pub fn waiting_at_least(&self, timeout: Duration) -> Context {
         let mut context = self.clone();
         context.options.command_timeout = timeout.max(self.options.command_timeout);
         context
     }
 
     /// The same options with another login: `NAME`, `NAME:PASSWORD`, or an empty text for none.
-    pub(crate) fn with_login(&self, user: &str) -> Context {
+    pub fn with_login(&self, user: &str) -> Context {
         let mut context = self.clone();
         user.clone_into(&mut context.options.user);
         context.options.password.clear();
@@ -179,7 +179,7 @@ impl Context {
     }
 
     /// The same options without the user, and its password for calls that need no quorum. A login would need one.
-    pub(crate) fn without_login(&self) -> Result<(Context, Option<Credentials>), Failure> {
+    pub fn without_login(&self) -> Result<(Context, Option<Credentials>), Failure> {
         let credentials = credentials(&self.options.user, &self.options.password, "Password: ")?;
         let mut context = self.clone();
         context.options.user.clear();
@@ -187,7 +187,7 @@ impl Context {
     }
 
     /// The settings of the options, for these members. Asks for the password if there is none.
-    pub(crate) fn config(&self, endpoints: &[String]) -> Result<Config, Failure> {
+    pub fn config(&self, endpoints: &[String]) -> Result<Config, Failure> {
         let options = &self.options;
         let files =
             [("cert", &options.cert), ("key", &options.private_key), ("cacert", &options.cacert)];
@@ -220,19 +220,19 @@ impl Context {
 
 /// The files of a connection with TLS.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct TlsFiles<'a> {
-    pub(crate) authority: Option<&'a str>,
-    pub(crate) certificate: Option<&'a str>,
-    pub(crate) key: Option<&'a str>,
+pub struct TlsFiles<'a> {
+    pub authority: Option<&'a str>,
+    pub certificate: Option<&'a str>,
+    pub key: Option<&'a str>,
     /// Whatever certificate a member has.
-    pub(crate) accepts_any: bool,
+    pub accepts_any: bool,
     /// Also for addresses without a scheme.
-    pub(crate) is_required: bool,
+    pub is_required: bool,
 }
 
 impl TlsFiles<'_> {
     /// `None` if the connections do not use TLS.
-    pub(crate) fn read(self, endpoints: &[String]) -> Result<Option<Tls>, Failure> {
+    pub fn read(self, endpoints: &[String]) -> Result<Option<Tls>, Failure> {
         let is_plain = endpoints.iter().all(|endpoint| endpoint.trim().starts_with("http://"));
         let files = [self.authority, self.certificate, self.key];
         let is_secure = endpoints.iter().any(|endpoint| needs_tls(endpoint));
@@ -267,7 +267,7 @@ fn needs_tls(endpoint: &str) -> bool {
 }
 
 /// Adds the name and the password of a user. Asks for the password if there is none.
-pub(crate) fn with_user(
+pub fn with_user(
     config: Config,
     user: &str,
     password: &str,
@@ -291,12 +291,12 @@ fn credentials(user: &str, password: &str, prompt: &str) -> Result<Option<Creden
 
 impl Cluster {
     /// Sends a request and returns the whole answer.
-    pub(crate) async fn call<M: Call>(&self, request: M) -> Result<M::Response, Failure> {
+    pub async fn call<M: Call>(&self, request: M) -> Result<M::Response, Failure> {
         self.call_with(request.rpc(), request, M::send).await
     }
 
     /// Reads a key, which needs a majority of the members.
-    pub(crate) async fn check_read(&self) -> Result<(), Failure> {
+    pub async fn check_read(&self) -> Result<(), Failure> {
         match self.call(pb::RangeRequest { key: "health".into(), ..Default::default() }).await {
             // The leader has confirmed the read before the user was rejected.
             Err(failure) if !failure.message().ends_with("permission denied") => Err(failure),
@@ -305,7 +305,7 @@ impl Cluster {
     }
 
     /// [`Cluster::call`] for a request that is not in the table of calls.
-    pub(crate) async fn call_with<M, R, A>(
+    pub async fn call_with<M, R, A>(
         &self,
         rpc: Rpc,
         message: M,
@@ -335,7 +335,7 @@ impl Cluster {
     }
 
     /// Opens a stream of answers.
-    pub(crate) async fn open<M, R, A>(
+    pub async fn open<M, R, A>(
         &self,
         rpc: Rpc,
         message: M,

@@ -16,7 +16,7 @@ use crate::output::Progress;
 const CHECKSUM_BYTES: usize = 32;
 
 /// Writes a snapshot, and returns the version in it. The file appears when it is complete and durable.
-pub(crate) async fn save(cluster: &Cluster, file: &Path) -> Result<String, Failure> {
+pub async fn save(cluster: &Cluster, file: &Path) -> Result<String, Failure> {
     let mut partial = file.as_os_str().to_owned();
     partial.push(".part");
     let partial = PathBuf::from(partial);

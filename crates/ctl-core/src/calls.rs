@@ -14,7 +14,11 @@ use tonic::{Request, Response, Status};
 use crate::output::json::Named;
 
 /// A request in the table below.
-pub(crate) trait Call: Message + Clone {
+#[expect(
+    async_fn_in_trait,
+    reason = "callers name the request, so they see that a future is `Send`"
+)]
+pub trait Call: Message + Clone {
     type Response: Named;
 
     fn rpc(&self) -> Rpc;
@@ -29,6 +33,7 @@ pub(crate) trait Call: Message + Clone {
 }
 
 /// The method of a generated client, without its size limit: `send!(KvClient.range_stream)`.
+#[macro_export]
 macro_rules! send {
     ($client:ident.$method:ident) => {
         |channel, request| async move {
@@ -37,7 +42,7 @@ macro_rules! send {
         }
     };
 }
-pub(crate) use send;
+pub use send;
 
 /// A row begins with a constructor of [`Rpc`].
 macro_rules! calls {

@@ -9,25 +9,25 @@ use metastore_proto::metastore::v1::keyspaces_client::KeyspacesClient;
 
 use crate::calls::send;
 use crate::failure::Failure;
-pub(crate) use etcd_file::{Digest, EtcdFile};
-pub(crate) use restore::{Ending, UnfinishedRestore};
+pub use etcd_file::{Digest, EtcdFile};
+pub use restore::{Ending, UnfinishedRestore};
 
 /// The keyspace of clients that name none.
-pub(crate) const DEFAULT: &str = "default";
+pub const DEFAULT: &str = "default";
 
 /// The keyspace of this name that serves clients, if there is one.
-pub(crate) async fn find(client: &Client, name: &str) -> Result<Option<own_pb::Keyspace>, Failure> {
+pub async fn find(client: &Client, name: &str) -> Result<Option<own_pb::Keyspace>, Failure> {
     let mut all = list(client).await?.into_iter();
     Ok(all.find(|keyspace| keyspace.name == name && !keyspace.is_restoring))
 }
 
-pub(crate) async fn list(client: &Client) -> Result<Vec<own_pb::Keyspace>, Failure> {
+pub async fn list(client: &Client) -> Result<Vec<own_pb::Keyspace>, Failure> {
     let (rpc, send) = (Rpc::repeatable("List"), send!(KeyspacesClient.keyspace_list));
     let response = client.call(rpc, own_pb::KeyspaceListRequest {}, send).await;
     Ok(response.map_err(rejected)?.keyspaces)
 }
 
-pub(crate) async fn delete(
+pub async fn delete(
     client: &Client,
     name: &str,
     only_restore: bool,
@@ -36,7 +36,7 @@ pub(crate) async fn delete(
     client.call(Rpc::once("Delete"), request, send!(KeyspacesClient.keyspace_delete)).await
 }
 
-pub(crate) fn keyspace_of(
+pub fn keyspace_of(
     response: Result<own_pb::KeyspaceResponse, Error>,
 ) -> Result<own_pb::Keyspace, Failure> {
     let keyspace = response.map_err(rejected)?.keyspace;
@@ -44,7 +44,7 @@ pub(crate) fn keyspace_of(
 }
 
 /// etcdctl does not have these calls, so their errors need not have its wording.
-pub(crate) fn rejected(error: Error) -> Failure {
+pub fn rejected(error: Error) -> Failure {
     match &error {
         Error::Refused { message, .. } if message.starts_with("unknown service") => {
             Failure::error("the member does not support keyspaces")

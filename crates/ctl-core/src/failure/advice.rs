@@ -132,17 +132,17 @@ const CONNECTION_ADVICE: &[(&str, &str)] = &[
 ];
 
 /// What to do after an error with this text.
-pub(crate) fn of(error: &str) -> Option<&'static str> {
+pub fn of(error: &str) -> Option<&'static str> {
     ADVICE.iter().find(|(part, _)| error.contains(part)).map(|(_, advice)| *advice)
 }
 
 /// What to do instead if the request was for a keyspace, which has limits of its own.
-pub(crate) fn in_keyspace(error: &str) -> Option<&'static str> {
+pub fn in_keyspace(error: &str) -> Option<&'static str> {
     KEYSPACE_ADVICE.iter().find(|(part, _)| error.contains(part)).map(|(_, advice)| *advice)
 }
 
 /// What to do if a connection fails with this text.
-pub(crate) fn of_connection(error: &str) -> Option<&'static str> {
+pub fn of_connection(error: &str) -> Option<&'static str> {
     CONNECTION_ADVICE.iter().find(|(part, _)| error.contains(part)).map(|(_, advice)| *advice)
 }
 
