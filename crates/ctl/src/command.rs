@@ -15,7 +15,6 @@ mod lease;
 mod load;
 mod maintenance;
 mod member;
-mod migrate;
 mod mirror;
 mod prefixes;
 mod recover;

@@ -12,8 +12,7 @@ use interop::duration;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
 use metastore_proto::etcdserverpb::downgrade_request::DowngradeAction;
-
-use super::migrate::FOLLOWING;
+use migrate::FOLLOWING;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Alarm {

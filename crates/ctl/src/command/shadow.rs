@@ -32,11 +32,11 @@ use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
 use ctl_core::output::print_line;
 use interop::duration;
+use migrate::{FOLLOWING, Target, compare, has_alarm};
 use tokio::net::TcpListener;
 use tokio::runtime::Builder;
 use tokio::signal;
 
-use super::migrate::{FOLLOWING, Target, compare, has_alarm};
 use observer::Observer;
 use tls::{Certificates, Connector};
 use traffic::Traffic;

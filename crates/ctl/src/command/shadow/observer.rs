@@ -18,6 +18,7 @@ use ctl_core::output::{print_line, quoted};
 use futures_util::future::join_all;
 use metastore_client::{Client, Error, Event, LeaseId};
 use metastore_proto::etcdserverpb as pb;
+use migrate::{Changes, Target, request_of, revision_of};
 use prost::Message as _;
 use tokio::signal;
 use tokio::time::{Interval, MissedTickBehavior, interval_at};
@@ -28,7 +29,6 @@ use super::question::{COMPACTED, Call, FUTURE_REVISION, Question, Write};
 use super::report::Report;
 use super::secondary::{ask, refusal};
 use super::traffic::Traffic;
-use crate::command::migrate::{Changes, Target, request_of, revision_of};
 
 /// The time between two lines of the report.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);

@@ -4,6 +4,7 @@ use bytes::{Buf as _, BufMut as _, Bytes};
 use http::uri::PathAndQuery;
 use metastore_client::{Error, Rpc};
 use metastore_proto::etcdserverpb as pb;
+use migrate::Target;
 use prost::Message as _;
 use tonic::client::Grpc;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
@@ -15,7 +16,6 @@ use super::answers::Answer;
 use super::method::Method;
 use super::question::Question;
 use super::watchers::event_revision;
-use crate::command::migrate::Target;
 
 /// The answer of the secondary. It is an error only if the secondary cannot be reached.
 pub(super) async fn ask(secondary: &Target, question: &Question) -> Result<Answer, Error> {

@@ -41,19 +41,19 @@ const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 const LEASES_AT_ONCE: usize = 100;
 
 /// The answer to an executed request.
-pub(crate) struct Answer {
-    pub(crate) response: Result<pb::TxnResponse, Error>,
-    pub(crate) latency: Duration,
+pub struct Answer {
+    pub response: Result<pb::TxnResponse, Error>,
+    pub latency: Duration,
 }
 
 impl Answer {
     /// Whether the request was not executed because another one was not, or not yet.
-    pub(crate) fn is_out_of_order(&self) -> bool {
+    pub fn is_out_of_order(&self) -> bool {
         matches!(&self.response, Err(Error::Refused { message, .. }) if message == OTHER_REVISION)
     }
 }
 
-pub(crate) struct Target {
+pub struct Target {
     client: Client,
     /// Of the last change that was copied.
     revision: i64,
@@ -65,7 +65,7 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    pub(crate) async fn open(client: Client) -> Result<Target, Failure> {
+    pub async fn open(client: Client) -> Result<Target, Failure> {
         let is_following = has_alarm(&client, FOLLOWING).await?;
         let mut renewals = JoinSet::new();
         if !is_following {
@@ -76,11 +76,11 @@ impl Target {
         Ok(Target { client, revision, is_following, leases, renewals })
     }
 
-    pub(crate) fn client(&self) -> &Client {
+    pub fn client(&self) -> &Client {
         &self.client
     }
 
-    pub(crate) fn revision(&self) -> i64 {
+    pub fn revision(&self) -> i64 {
         self.revision
     }
 
@@ -108,16 +108,12 @@ impl Target {
     }
 
     /// Notes that a lease was revoked, so that a new one with its id is copied.
-    pub(crate) fn forget_lease(&mut self, id: LeaseId) {
+    pub fn forget_lease(&mut self, id: LeaseId) {
         self.leases.remove(&id);
     }
 
     /// Repeats all changes, each at its own revision.
-    pub(crate) async fn replay(
-        &mut self,
-        source: &Client,
-        events: &[Event],
-    ) -> Result<(), Failure> {
+    pub async fn replay(&mut self, source: &Client, events: &[Event]) -> Result<(), Failure> {
         let changes = events.chunk_by(|a, b| a.kv.mod_revision == b.kv.mod_revision);
         self.apply(source, &changes.map(Change::of).collect::<Vec<_>>()).await
     }
@@ -174,7 +170,7 @@ impl Target {
     }
 
     /// Changes that can be on their way at the same time.
-    pub(crate) fn in_flight_max(&self) -> usize {
+    pub fn in_flight_max(&self) -> usize {
         if self.is_following { CHANGES_IN_FLIGHT_MAX } else { 1 }
     }
 
@@ -221,7 +217,7 @@ impl Target {
 
     /// Executes the requests that have caused the next changes in the source: one for each revision of the events, and at most
     /// [`Target::in_flight_max`]. After a failed one, the others fail as well.
-    pub(crate) async fn execute(
+    pub async fn execute(
         &mut self,
         source: &Client,
         events: &[Event],
@@ -279,7 +275,7 @@ impl Target {
     }
 
     /// Creates the leases that have no keys, and removes those that have ended in the source.
-    pub(crate) async fn match_leases(&mut self, source: &Client) -> Result<(), Failure> {
+    pub async fn match_leases(&mut self, source: &Client) -> Result<(), Failure> {
         let expected: BTreeSet<LeaseId> = source.leases().await?.into_iter().collect();
         self.leases = self.client.leases().await?.into_iter().collect();
         let missing = expected.difference(&self.leases).copied().collect();

@@ -24,7 +24,7 @@ const JOINED_EVENTS_MAX: usize = 1000;
 /// The interval in which a quiet watch is checked for skipped revisions.
 const QUIET_INTERVAL: Duration = Duration::from_secs(10);
 
-pub(crate) struct Changes {
+pub struct Changes {
     /// The first event comes after this revision.
     start: i64,
     waiting: UnboundedReceiver<Waiting>,
@@ -39,7 +39,7 @@ struct Waiting {
 
 /// Why there are no more events.
 #[derive(Clone)]
-pub(crate) struct WatchEnd {
+pub struct WatchEnd {
     /// The source no longer has the next ones.
     pub(super) is_gap: bool,
     failure: Failure,
@@ -47,7 +47,7 @@ pub(crate) struct WatchEnd {
 
 impl Changes {
     /// Begins with the first change after this revision.
-    pub(crate) async fn after(client: &Client, revision: i64) -> Result<Changes, Failure> {
+    pub async fn after(client: &Client, revision: i64) -> Result<Changes, Failure> {
         Ok(Changes::read(client, watch_after(client, revision).await?, revision))
     }
 
@@ -67,7 +67,7 @@ impl Changes {
     }
 
     /// Waits for the next events, with all events of each revision. Nothing is lost if it is cancelled.
-    pub(crate) async fn next(&mut self) -> Result<Vec<Event>, WatchEnd> {
+    pub async fn next(&mut self) -> Result<Vec<Event>, WatchEnd> {
         let Some(Waiting { mut events, .. }) = self.waiting.recv().await else {
             let failure = Failure::error("the watch of the source has ended");
             return Err(self.end.get().cloned().unwrap_or(WatchEnd { is_gap: false, failure }));

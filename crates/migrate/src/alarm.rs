@@ -6,7 +6,7 @@ use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
 
 /// MetaStore takes only the changes of another cluster. etcd does not have this alarm.
-pub(crate) const FOLLOWING: i32 = 1000;
+pub const FOLLOWING: i32 = 1000;
 
 /// MetaStore rejects the renewal of leases. etcd does not have this alarm.
 pub(super) const MOVED: i32 = 1001;
@@ -21,7 +21,7 @@ pub(super) async fn set_alarm(
 }
 
 /// Whether an alarm is active.
-pub(crate) async fn has_alarm(client: &Client, alarm: i32) -> Result<bool, Error> {
+pub async fn has_alarm(client: &Client, alarm: i32) -> Result<bool, Error> {
     let answer = pb::AlarmRequest::default().send_to(client).await?;
     Ok(answer.alarms.iter().any(|active| active.alarm == alarm))
 }

@@ -42,11 +42,7 @@ pub(super) enum Keys {
 }
 
 /// Compares users, roles and hashes, for a command that copies no users and cannot do without equal compactions.
-pub(crate) async fn compare(
-    source: &Client,
-    target: &Client,
-    revision: i64,
-) -> Result<(), Failure> {
+pub async fn compare(source: &Client, target: &Client, revision: i64) -> Result<(), Failure> {
     compare_users(source, target).await?;
     match compact_and_compare(source, target, revision).await? {
         Keys::TargetCompacted => {

@@ -192,12 +192,12 @@ impl Write {
     }
 }
 
-pub(crate) fn revision_of(events: &[Event]) -> i64 {
+pub fn revision_of(events: &[Event]) -> i64 {
     events.first().map_or(0, |event| event.kv.mod_revision)
 }
 
 /// A transaction with the same effect as the events of one revision.
-pub(crate) fn request_of(events: &[Event]) -> pb::TxnRequest {
+pub fn request_of(events: &[Event]) -> pb::TxnRequest {
     Change::of(events).request()
 }
 

@@ -34,15 +34,15 @@ use ctl_core::output::print_line;
 use metastore_client::{Client, Config, Get};
 use metastore_proto::etcdserverpb::AlarmType;
 
-pub(super) use alarm::{FOLLOWING, has_alarm};
-pub(super) use change::{request_of, revision_of};
-pub(super) use changes::Changes;
-pub(super) use comparison::compare;
+pub use alarm::{FOLLOWING, has_alarm};
+pub use change::{request_of, revision_of};
+pub use changes::Changes;
+pub use comparison::compare;
 use comparison::{Keys, check_origin, compare_hashes};
 use ends::{check_ends, check_no_other_keyspaces, check_snapshot_source};
 use migration::Migration;
 use seed::Seed;
-pub(super) use target::Target;
+pub use target::Target;
 use to_keyspace::{Fill, ToKeyspace};
 
 /// A part of the error of a failed login.
@@ -50,7 +50,7 @@ const WRONG_PASSWORD: &str = "authentication failed";
 
 /// Copies a cluster to a new one and follows it, until it is interrupted or the new one takes its place.
 #[derive(Args, Debug)]
-pub(crate) struct Migrate {
+pub struct Migrate {
     /// The addresses of the members that have the data.
     #[arg(long, value_name = "ENDPOINTS", value_delimiter = ',', required = true)]
     from: Vec<String>,
@@ -76,7 +76,7 @@ pub(crate) struct Migrate {
 }
 
 impl Migrate {
-    pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
+    pub async fn run(self, context: &Context) -> Result<(), Failure> {
         self.migrate(context).await.map_err(|failure| {
             let message = failure.message();
             if message.contains(WRONG_PASSWORD) && !message.starts_with(to_keyspace::ADMIN_FAILED) {
