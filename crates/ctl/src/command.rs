@@ -20,7 +20,6 @@ mod prefixes;
 mod recover;
 mod region;
 mod role;
-mod shadow;
 mod snapshot;
 mod top;
 mod transfer;

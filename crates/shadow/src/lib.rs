@@ -43,7 +43,7 @@ use traffic::Traffic;
 
 /// Passes traffic to a cluster, and compares its answers with those of a copy.
 #[derive(Args, Debug)]
-pub(crate) struct Shadow {
+pub struct Shadow {
     /// The address for clients.
     #[arg(long, value_name = "ADDRESS")]
     listen: String,
@@ -62,7 +62,7 @@ pub(crate) struct Shadow {
 }
 
 impl Shadow {
-    pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
+    pub async fn run(self, context: &Context) -> Result<(), Failure> {
         // The relay adds no header, so the clients would use another keyspace than the comparison.
         if context.options.keyspace.is_some() {
             let failure = Failure::arguments("shadow does not support --keyspace");
