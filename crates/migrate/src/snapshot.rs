@@ -5,17 +5,14 @@ use std::error::Error;
 use std::fs::File;
 use std::path::Path;
 
-use bbolt::Database;
 use bytes::Bytes;
 use ctl_core::failure::Failure;
+use etcd_schema::{Database, KEY, ROLES, USERS, first_key_of};
 use metastore_client::{Client, LeaseId};
 use metastore_proto::{authpb, mvccpb};
 use prost::Message;
 
 use super::change::{Change, Write};
-
-/// The key of a change is its revision, `_`, and its position in the revision. That of a deletion has one more byte.
-const CHANGE_KEY_BYTES: usize = 17;
 
 /// What to do if a snapshot cannot be read.
 pub(super) const ETCD_FORMAT: &str =
@@ -83,29 +80,23 @@ impl Snapshot {
 
     pub(super) fn auth_tables(&self) -> Result<AuthTables, Failure> {
         let read = || {
-            let revision = self.number(b"auth", b"authRevision")?;
-            Ok(AuthTables {
-                revision,
-                users: self.rows(b"authUsers")?,
-                roles: self.rows(b"authRoles")?,
-            })
+            let revision = self.0.auth_revision()?.unwrap_or(0);
+            Ok(AuthTables { revision, users: self.rows(USERS)?, roles: self.rows(ROLES)? })
         };
         read().map_err(unreadable)
     }
 
     fn read_history(&self, after: i64) -> ReadResult<History> {
-        let scheduled = self.number(b"meta", b"scheduledCompactRev")?;
-        let compacted = scheduled.max(self.number(b"meta", b"finishedCompactRev")?).cast_signed();
+        let compacted = self.0.compacted()?.unwrap_or(0);
         let mut history = History { compacted, ..History::default() };
         let first = if compacted > after { 0 } else { after + 1 };
-        let bucket = self.0.bucket(b"key")?.ok_or("it has no keys")?;
-        let mut cursor = bucket.seek(&first.to_be_bytes())?;
-        while let Some(entry) = cursor.next()? {
-            let revision = number_at(entry.key, 0)?.cast_signed();
-            let is_deletion = entry.key.len() > CHANGE_KEY_BYTES;
+        self.0.check_has_history()?;
+        let mut rows = self.0.rows_from(KEY, &first_key_of(first))?;
+        while let Some(entry) = rows.next()? {
+            let change = etcd_schema::Change::parse(entry)?;
+            let etcd_schema::Change { revision, position, is_deletion, .. } = change;
             let mut kv = mvccpb::KeyValue::decode(entry.value)?;
-            if kv.key.is_empty() {
-                // The entry of `--bump-revision`.
+            if change.is_marker() {
                 if revision > after {
                     return Err("the source was restored with a higher revision".into());
                 }
@@ -121,28 +112,19 @@ impl Snapshot {
                 if revision <= after {
                     kv.value = Bytes::new();
                 }
-                let position = number_at(entry.key, 9)?;
+                let position = position.into();
                 history.survivors.insert(kv.key.clone(), Survivor { position, kv });
             }
         }
         Ok(history)
     }
 
-    fn rows<M: Message + Default>(&self, bucket: &[u8]) -> ReadResult<Vec<M>> {
-        let Some(bucket) = self.0.bucket(bucket)? else { return Ok(Vec::new()) };
-        let (mut cursor, mut rows) = (bucket.first()?, Vec::new());
+    fn rows<M: Message + Default>(&self, bucket: &str) -> ReadResult<Vec<M>> {
+        let (mut cursor, mut rows) = (self.0.rows(bucket)?, Vec::new());
         while let Some(entry) = cursor.next()? {
             rows.push(M::decode(entry.value)?);
         }
         Ok(rows)
-    }
-
-    /// The number at the beginning of a row, or 0 without the row.
-    fn number(&self, bucket: &[u8], key: &[u8]) -> ReadResult<u64> {
-        let Some(bucket) = self.0.bucket(bucket)? else { return Ok(0) };
-        let mut cursor = bucket.seek(key)?;
-        let row = cursor.next()?.filter(|entry| entry.key == key);
-        row.map_or(Ok(0), |row| number_at(row.value, 0))
     }
 }
 
@@ -151,12 +133,12 @@ pub(super) fn put_of(kv: mvccpb::KeyValue) -> Write {
     Write::Put { key: kv.key, value: kv.value, lease }
 }
 
-fn number_at(bytes: &[u8], offset: usize) -> ReadResult<u64> {
-    let number =
-        bytes.get(offset..).and_then(<[u8]>::first_chunk).ok_or("a number is too short")?;
-    Ok(u64::from_be_bytes(*number))
-}
-
 fn unreadable(error: Box<dyn Error + Send + Sync>) -> Failure {
-    super::not_a_copy(format!("read a snapshot: {error}"))
+    let why = match error.downcast_ref() {
+        Some(etcd_schema::Error::Read(error)) => error.to_string(),
+        Some(etcd_schema::Error::NotEtcd) => "it has no keys".to_owned(),
+        Some(etcd_schema::Error::Row { .. }) => "a number is too short".to_owned(),
+        _ => error.to_string(),
+    };
+    super::not_a_copy(format!("read a snapshot: {why}"))
 }

@@ -9,8 +9,12 @@ use std::num::NonZeroU32;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
-use bbolt::{Database, ReadError};
+use bbolt::ReadError;
 use bytes::Bytes;
+use etcd_schema::{
+    AUTH, Change, Database, Error, FINISHED_COMPACTION, KEY, LEASE, META, ROLES, Revisions, USERS,
+    VERSION, first_key_of,
+};
 use metastore_proto::metastore::v1::EtcdEntry;
 use prost::encoding::message::encoded_len;
 use sha2::{Digest as _, Sha256};
@@ -32,16 +36,8 @@ const READ_BYTES: usize = 1 << 20;
 const OWN_MAGICS: [&[u8]; 2] = [b"METACKPT", br#"{"magic":"metastore"#];
 const EXPORT: &str = "`metastore snapshot export FILE --keyspace NAME OUT` writes one keyspace of it in etcd's format.";
 
-const KEY: &str = "key";
-const META: &str = "meta";
-/// The buckets that are sent whole, before `key`.
-const SMALL_BUCKETS: [&str; 4] = ["auth", "authRoles", "authUsers", "lease"];
-/// They describe the cluster that the file comes from.
-const IGNORED_BUCKETS: [&str; 4] = ["alarm", "cluster", "members", "members_removed"];
-const FINISHED_COMPACTION: &[u8] = b"finishedCompactRev";
-const SCHEDULED_COMPACTION: &[u8] = b"scheduledCompactRev";
-/// The newest major and minor version whose files are known.
-const VERSION_MAX: (u32, u32) = (3, 7);
+/// The buckets that are sent whole, before `key`. The others describe the cluster that the file comes from.
+const SMALL_BUCKETS: [&str; 4] = [AUTH, ROLES, USERS, LEASE];
 
 /// Whether a file must end with its SHA-256.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,17 +50,15 @@ pub struct EtcdFile {
     database: Database,
     /// For errors.
     name: String,
-    revision: i64,
-    compacted: Option<i64>,
-    /// The only marker that is sent: an entry of `key` without a value, which reserves a bumped revision.
-    marker: Option<i64>,
+    /// Of the markers, only that of `bumped` is sent.
+    revisions: Revisions,
     entries_count: u64,
 }
 
 /// Why a file cannot be restored.
 enum Defect {
     Io(io::Error),
-    Bbolt(ReadError),
+    Schema(Error),
     OwnFormat,
     NoDigest,
     Content(String),
@@ -92,35 +86,27 @@ impl EtcdFile {
     }
 
     fn scan(database: Database, name: String) -> Result<EtcdFile, Defect> {
-        check_schema(&database)?;
-        // An interrupted compaction counts: etcd finishes it at its next startup.
-        let mut compacted = None;
-        for row in [SCHEDULED_COMPACTION, FINISHED_COMPACTION] {
-            let key = meta(&database, row)?;
-            compacted = compacted.max(key.as_deref().map(revision_of).transpose()?);
-        }
-        let (mut revision, mut marker, mut entries_count) =
-            (compacted.unwrap_or(0).max(1), None, 0);
-        for bucket in SMALL_BUCKETS.into_iter().chain([KEY]) {
-            let Some(entries) = database.bucket(bucket.as_bytes())? else { continue };
-            let mut cursor = entries.first()?;
-            while let Some(entry) = cursor.next()? {
+        database.check_has_history()?;
+        database.check_is_known()?;
+        let mut entries_count = 0;
+        for bucket in SMALL_BUCKETS {
+            let mut rows = database.rows(bucket)?;
+            while rows.next()?.is_some() {
                 entries_count += 1;
-                if bucket == KEY {
-                    let changed = revision_of(entry.key)?;
-                    revision = revision.max(changed);
-                    marker = if entry.value.is_empty() { Some(changed) } else { marker };
-                }
             }
         }
-        Ok(EtcdFile { database, name, revision, compacted, marker, entries_count })
+        let revisions = database.scan::<Error>(|_| {
+            entries_count += 1;
+            Ok(())
+        })?;
+        Ok(EtcdFile { database, name, revisions, entries_count })
     }
 
     /// Skips revisions after the newest one, and compacts all before.
     pub fn bump_revision(&mut self, amount: NonZeroU32) -> Result<(), Failure> {
-        let bumped = self.revision.checked_add(amount.get().into());
+        let bumped = self.revisions.newest.checked_add(amount.get().into());
         let bumped = bumped.ok_or_else(|| Failure::arguments("--bump-revision is too large"))?;
-        (self.compacted, self.marker) = (Some(bumped), Some(bumped));
+        (self.revisions.compacted, self.revisions.bumped) = (Some(bumped), Some(bumped));
         Ok(())
     }
 
@@ -162,24 +148,24 @@ impl EtcdFile {
         &self,
         mut visit: impl FnMut(&str, &[u8], &[u8]) -> bool,
     ) -> Result<(), Defect> {
-        if let Some(compacted) = self.compacted
+        let Revisions { newest, compacted, bumped } = self.revisions;
+        if let Some(compacted) = compacted
             && !visit(META, FINISHED_COMPACTION, &first_key_of(compacted))
         {
             return Ok(());
         }
         for bucket in SMALL_BUCKETS.into_iter().chain([KEY]) {
-            let Some(entries) = self.database.bucket(bucket.as_bytes())? else { continue };
-            let mut cursor = entries.first()?;
-            while let Some(entry) = cursor.next()? {
-                let is_old_marker = bucket == KEY
-                    && entry.value.is_empty()
-                    && Some(revision_of(entry.key)?) != self.marker;
+            let mut rows = self.database.rows(bucket)?;
+            while let Some(entry) = rows.next()? {
+                let change = (bucket == KEY).then(|| Change::parse(entry)).transpose()?;
+                let is_old_marker = change
+                    .is_some_and(|change| change.is_marker() && Some(change.revision) != bumped);
                 if !is_old_marker && !visit(bucket, entry.key, entry.value) {
                     return Ok(());
                 }
             }
         }
-        if let Some(bumped) = self.marker.filter(|marker| *marker > self.revision) {
+        if let Some(bumped) = bumped.filter(|bumped| *bumped > newest) {
             visit(KEY, &first_key_of(bumped), b"");
         }
         Ok(())
@@ -194,8 +180,8 @@ fn open_database(file: File, digest: Digest) -> Result<Database, Defect> {
     if OWN_MAGICS.iter().any(|magic| begin[..begin_bytes].starts_with(magic)) {
         return Err(Defect::OwnFormat);
     }
-    let database = Database::open(file.try_clone()?)?;
-    let expected_bytes = database.size_bytes();
+    let database = Database::open(file.try_clone()?).map_err(Error::Read)?;
+    let expected_bytes = database.file().size_bytes();
     if file_bytes < expected_bytes {
         let what = format!("is cut off: it has {file_bytes} of {expected_bytes} bytes");
         return Err(Defect::Content(what));
@@ -227,58 +213,33 @@ fn check_digest(mut file: File, content_bytes: u64) -> Result<(), Defect> {
     }
 }
 
-/// Rejects a file of which something would be left out silently.
-fn check_schema(database: &Database) -> Result<(), Defect> {
-    let names = database.bucket_names()?;
-    if !names.iter().any(|name| name == KEY) {
-        return Err(Defect::Content(format!(
-            "is not a database of etcd: it has no bucket {KEY:?}"
-        )));
-    }
-    let known = [&[KEY, META][..], &SMALL_BUCKETS, &IGNORED_BUCKETS].concat();
-    if let Some(name) = names.iter().find(|name| !known.iter().any(|known| *name == known)) {
-        let name = String::from_utf8_lossy(name);
-        return Err(Defect::Content(format!("has the unknown bucket {name:?}")));
-    }
-    // etcd 3.5 and older write no version.
-    let version = meta(database, b"storageVersion")?.unwrap_or_default();
-    let version = String::from_utf8_lossy(&version);
-    let mut numbers = version.split('.').map_while(|number| number.parse::<u32>().ok());
-    if numbers.next().zip(numbers.next()) > Some(VERSION_MAX) {
-        let (major, minor) = VERSION_MAX;
-        return Err(Defect::Content(format!(
-            "is from etcd {version:?}, and this release reads files up to {major}.{minor}"
-        )));
-    }
-    Ok(())
-}
-
-fn meta(database: &Database, key: &[u8]) -> Result<Option<Vec<u8>>, Defect> {
-    let Some(bucket) = database.bucket(META.as_bytes())? else { return Ok(None) };
-    let mut cursor = bucket.seek(key)?;
-    Ok(cursor.next()?.filter(|entry| entry.key == key).map(|entry| entry.value.to_vec()))
-}
-
-/// The key of a change is its revision, `_`, and its position in the revision.
-fn first_key_of(revision: i64) -> Vec<u8> {
-    [&revision.to_be_bytes()[..], b"_", &[0; 8]].concat()
-}
-
-fn revision_of(key: &[u8]) -> Result<i64, Defect> {
-    let revision = key.first_chunk().map(|bytes| i64::from_be_bytes(*bytes));
-    let revision = revision.filter(|revision| *revision >= 0);
-    revision.ok_or_else(|| Defect::Content(format!("is damaged: {key:02x?} is not a revision")))
-}
-
 impl Defect {
     fn into_failure(self, name: &str) -> Failure {
         let failure = |what: &str| Failure::new(Exit::Io, format!("{name} {what}"));
         match self {
-            Defect::Io(error) | Defect::Bbolt(ReadError::Io { source: error, .. }) => {
-                Failure::io(&format!("read {name}"), &error)
+            Defect::Io(error) => Failure::io(&format!("read {name}"), &error),
+            Defect::Schema(Error::Read(error) | Error::History { source: error, .. }) => {
+                match error {
+                    ReadError::Io { source, .. } => Defect::Io(source).into_failure(name),
+                    ReadError::NoMeta => failure("is not a database of etcd"),
+                    ReadError::Damaged { .. } => failure(&format!("cannot be read: {error}")),
+                }
             }
-            Defect::Bbolt(ReadError::NoMeta) => failure("is not a database of etcd"),
-            Defect::Bbolt(error) => failure(&format!("cannot be read: {error}")),
+            Defect::Schema(Error::NotEtcd) => {
+                failure(&format!("is not a database of etcd: it has no bucket {KEY:?}"))
+            }
+            Defect::Schema(Error::Bucket { name }) => {
+                failure(&format!("has the unknown bucket {name:?}"))
+            }
+            Defect::Schema(Error::Newer { found }) => {
+                let (newest, _patch) = VERSION.rsplit_once('.').expect("it has three numbers");
+                failure(&format!(
+                    "is from etcd {found:?}, and this release reads files up to {newest}"
+                ))
+            }
+            Defect::Schema(Error::Row { found, .. }) => {
+                failure(&format!("is damaged: {:02x?} is not a revision", &found[..]))
+            }
             Defect::OwnFormat => {
                 failure("has MetaStore's own format, and needs `metastore snapshot export` first")
                     .advise(EXPORT)
@@ -296,9 +257,9 @@ impl From<io::Error> for Defect {
     }
 }
 
-impl From<ReadError> for Defect {
-    fn from(error: ReadError) -> Defect {
-        Defect::Bbolt(error)
+impl From<Error> for Defect {
+    fn from(error: Error) -> Defect {
+        Defect::Schema(error)
     }
 }
 

@@ -13,6 +13,11 @@ use std::sync::Arc;
 
 use bbolt::{ImageWriter, Value};
 use bytes::Bytes;
+use etcd_schema::{
+    ALARM, AUTH, AUTH_ENABLED, AUTH_REVISION, BUCKETS, CLUSTER, CLUSTER_VERSION, CONF_STATE,
+    CONSISTENT_INDEX, FINISHED_COMPACTION, KEY, LEASE, MEMBERS, META, REMOVED_MEMBERS, ROLES,
+    SCHEDULED_COMPACTION, STORAGE_VERSION, TERM, USERS, VERSION,
+};
 use prost::Message;
 use serde::Serialize;
 use state::catalog::Catalog;
@@ -25,11 +30,6 @@ use state::schema::{Table, meta};
 use state::{ClusterId, Revision, Version};
 
 use super::rows::{Convert, alarm_to_etcd, lease_to_etcd, role_to_etcd, user_to_etcd};
-use super::{
-    ALARM, AUTH, AUTH_ENABLED, AUTH_REVISION, BUCKETS, CLUSTER, CLUSTER_VERSION, CONF_STATE,
-    CONSISTENT_INDEX, FINISHED_COMPACTION, KEY, LEASE, MEMBERS, META, REMOVED_MEMBERS, ROLES,
-    SCHEDULED_COMPACTION, STORAGE_VERSION, TERM, USERS, VERSION,
-};
 
 /// Bytes of etcd's database file that are produced at a time. Larger steps do not make it faster.
 const ETCD_IMAGE_CHUNK_BYTES: usize = 256 << 10;

@@ -13,14 +13,15 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use etcd_schema::{Error, MEMBERS, REMOVED_MEMBERS, minor};
 use prost::Message;
 use serde::Deserialize;
 use state::members::Member;
 
-use super::database::{EtcdDatabase, EtcdError, get, minor};
+use super::database::{EtcdDatabase, EtcdError};
 use super::directory::EtcdDir;
+use super::snap;
 use super::wal::{EtcdLog, LogEntry};
-use super::{MEMBERS, META, REMOVED_MEMBERS, STORAGE_VERSION, snap};
 
 /// The members at the end of a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,8 +77,7 @@ impl EtcdMembers {
     ) -> Result<EtcdMembers, EtcdError> {
         let stored = stored_rows(database)?;
         let committed = log.commit.max(database.applied_index());
-        let version = get(database.database(), META, STORAGE_VERSION)?.unwrap_or_default();
-        if minor(&String::from_utf8_lossy(&version)) >= Some(BUCKETS_SINCE) {
+        if minor(&database.database().version()?) >= Some(BUCKETS_SINCE) {
             return apply_all(stored, &log.entries, committed, learners_max);
         }
         let (index, rows) = snap::newest_members(&etcd.0.snap(), committed).unwrap_or_default();
@@ -100,16 +100,14 @@ impl EtcdMembers {
 fn stored_rows(database: &EtcdDatabase) -> Result<Rows, EtcdError> {
     let mut rows = Rows::new();
     for bucket in [MEMBERS, REMOVED_MEMBERS] {
-        let Some(found) = database.database().bucket(bucket.as_bytes())? else { continue };
-        let mut cursor = found.first()?;
-        while let Some(entry) = cursor.next()? {
+        let mut stored = database.database().rows(bucket)?;
+        while let Some(entry) = stored.next()? {
             let id = || u64::from_str_radix(str::from_utf8(entry.key).ok()?, 16).ok();
             let row = match bucket {
                 MEMBERS => serde_json::from_slice(entry.value).ok().map(MemberJson::into_row),
                 _ => id().map(removed),
             };
-            let key = Bytes::copy_from_slice(entry.key);
-            let row = row.ok_or(EtcdError::Row { bucket, key })?;
+            let row = row.ok_or_else(|| Error::row(bucket, entry.key, entry.value))?;
             rows.insert(row.id, row);
         }
     }

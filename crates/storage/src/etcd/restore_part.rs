@@ -1,6 +1,10 @@
 //! Converts entries of etcd's database into a part of the restore of a keyspace.
 
 use bytes::Bytes;
+use etcd_schema::{
+    AUTH, AUTH_ENABLED, AUTH_REVISION, FINISHED_COMPACTION, KEY, LEASE, META, ROLES,
+    SCHEDULED_COMPACTION, USERS,
+};
 use prost::Message;
 use state::command::LeaseGrant;
 use state::command::keyspace::{RestorePart, RestoredChange, RestoredRole, RestoredUser};
@@ -8,10 +12,6 @@ use state::lease::LeaseRow;
 use state::mvcc::history_key::{ChangeId, HistoryKey};
 
 use super::rows::{Convert, lease_from_etcd, role_from_etcd, user_from_etcd};
-use super::{
-    AUTH, AUTH_ENABLED, AUTH_REVISION, FINISHED_COMPACTION, KEY, LEASE, META, ROLES,
-    SCHEDULED_COMPACTION, USERS,
-};
 
 /// Adds an entry, unless it is about the old cluster. Returns `None` if it is malformed.
 pub fn add_to_restore(

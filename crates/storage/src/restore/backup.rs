@@ -125,7 +125,12 @@ impl Backup {
                     if let BackupError::Digest { source, .. } = &mut error {
                         let damage = EtcdDatabase::open_with(file.file, &mut |_| {}).err();
                         *source = damage
-                            .filter(|damage| matches!(damage, EtcdError::History { .. }))
+                            .filter(|damage| {
+                                matches!(
+                                    damage,
+                                    EtcdError::Schema(etcd_schema::Error::History { .. })
+                                )
+                            })
                             .map(Box::new);
                     }
                     return Err(error);

@@ -385,7 +385,8 @@ fn the_error_of_a_damaged_page_says_what_can_be_read() {
     for page in 2..image.len() / PAGE_BYTES {
         let mut damaged = image.clone();
         damaged[page * PAGE_BYTES] ^= 1;
-        if let Err(EtcdError::History { readable, source }) = EtcdDatabase::open(damaged) {
+        let opened = EtcdDatabase::open(damaged);
+        if let Err(EtcdError::Schema(etcd_schema::Error::History { readable, source })) = opened {
             assert!(source.to_string().starts_with(&format!("page {page} is damaged")), "{source}");
             readable_revisions.insert(readable);
         }

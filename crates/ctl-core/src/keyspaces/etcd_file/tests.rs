@@ -1,6 +1,7 @@
 //! Files that no server writes, and the limits of the parts.
 
-use bbolt::{ImageWriter, Value};
+use bbolt::{Entry, ImageWriter, Value};
+use etcd_schema::SCHEDULED_COMPACTION;
 
 use super::*;
 
@@ -53,9 +54,9 @@ fn only_the_newest_marker_and_compaction_are_sent() {
     let meta = meta.map(|(name, revision)| (name.to_vec(), first_key_of(revision)));
     let mut file = open(&[(KEY, history([1, 0, 1, 0, 1])), (META, meta.into())]).expect("valid");
     let revisions = |file: &EtcdFile| {
-        let revision = |entry: &EtcdEntry| match entry.bucket == META {
-            true => revision_of(&entry.value).ok(),
-            false => revision_of(&entry.key).ok(),
+        let revision = |entry: &EtcdEntry| {
+            let key = if entry.bucket == META { &entry.value } else { &entry.key };
+            Change::parse(Entry { key, value: b"" }).ok().map(|change| change.revision)
         };
         parts(file).concat().iter().filter_map(revision).collect::<Vec<_>>()
     };
@@ -70,8 +71,11 @@ fn a_file_with_unknown_content_is_rejected() {
     for (buckets, expected) in [
         (vec![("fruits", vec![])], "it is not a database of etcd"),
         (vec![("fruits", vec![]), (KEY, vec![])], "it has the unknown bucket \"fruits\""),
-        (vec![(KEY, vec![]), (META, version)], "it is from etcd \"3.10.0\""),
-        (vec![(KEY, vec![(vec![1], vec![1])])], "it is damaged"),
+        (
+            vec![(KEY, vec![]), (META, version)],
+            "it is from etcd \"3.10.0\", and this release reads files up to 3.7",
+        ),
+        (vec![(KEY, vec![(vec![1], vec![1])])], "it is damaged: [01] is not a revision"),
     ] {
         let message = open(&buckets).err().expect(expected);
         assert!(message.starts_with(expected), "{message}");
