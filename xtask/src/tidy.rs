@@ -6,7 +6,7 @@
 //! ```
 //!
 //! A check reads a [`tree::Tree`] of files, from disk or from a test. Every rule has a test with a violation.
-//! The checks work on text; a rule that needs types belongs to clippy.
+//! The checks work on text and syntax; a rule that needs types belongs to clippy.
 
 mod cycles;
 mod dead;
@@ -17,6 +17,7 @@ mod links;
 mod names;
 mod purity;
 mod source;
+mod syntax;
 mod targets;
 mod translations;
 pub(crate) mod tree;
@@ -75,6 +76,7 @@ const CHECKS: &[fn(&Tree) -> Vec<Violation>] = &[
     links::check,
     names::check,
     purity::check,
+    syntax::check,
     targets::check,
     translations::check,
 ];

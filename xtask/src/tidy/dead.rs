@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::Violation;
-use super::source::Source;
+use super::source::{Module, Source};
 use super::tree::Tree;
 
 /// Follows the modules from the roots and reports all other files.
@@ -53,29 +53,12 @@ fn modules(path: &str, is_root: bool, source: &Source) -> Vec<String> {
         false => path.trim_end_matches(".rs").to_owned(),
     };
     let mut found = Vec::new();
-    for (index, line) in source.code.iter().enumerate() {
-        let Some(name) = module_name(line) else { continue };
+    for Module { name, path } in &source.modules {
         found.push(format!("{own}/{name}.rs"));
         found.push(format!("{own}/{name}/mod.rs"));
-        // The attribute before it may contain the path.
-        let above = index.checked_sub(1).and_then(|above| source.lines.get(above));
-        let text = above.map_or(String::new(), String::clone) + &source.lines[index];
-        if let Some(target) =
-            text.split("#[path = \"").nth(1).and_then(|rest| rest.split('"').next())
-        {
-            found.push(join(folder, target));
-        }
+        found.extend(path.as_ref().map(|(_, target)| join(folder, target)));
     }
     found
-}
-
-/// The name in `pub(crate) mod name;`.
-fn module_name(line: &str) -> Option<&str> {
-    let declaration = line.trim().strip_suffix(';')?;
-    let (before, name) = declaration.rsplit_once("mod ")?;
-    let is_declaration = before.is_empty() || before.ends_with(' ');
-    let name = name.trim_start_matches("r#");
-    (is_declaration && name.chars().all(super::source::is_name)).then_some(name)
 }
 
 pub(super) fn join(folder: &str, target: &str) -> String {

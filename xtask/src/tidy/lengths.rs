@@ -81,7 +81,7 @@ fn too_long(tree: &Tree) -> BTreeMap<String, (usize, usize)> {
         if length > FILE_LINES_MAX {
             long.insert(path.to_owned(), (0, length));
         }
-        for function in source.functions() {
+        for function in &source.functions {
             if function.lines_count > FUNCTION_LINES_MAX && !source.is_test_line(function.line) {
                 let name = format!("{path}::{}", function.name);
                 // Of two functions with the same name the longer one counts.

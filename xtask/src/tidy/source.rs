@@ -1,74 +1,84 @@
-//! Splits a Rust file into code and comments, and marks its tests.
+//! Splits a Rust file into code and comments, and finds its tests, functions and modules.
 //!
 //! ```text
 //! let a = "std::fs"; // a file          the file
-//! let a = "       ";                    code
+//! let a =          ;                    code
 //!                    // a file          comments
 //! ```
 //!
-//! It is not a parser: it knows comments, literals, braces and attributes, but no types or macros.
+//! The code includes attributes and macros. Items within a macro are not found, because `syn` does not expand it.
 
-/// A Rust file. All parts have the same number of lines.
-#[derive(Debug)]
+use std::ops::Range;
+
+use proc_macro2::{TokenStream, TokenTree};
+use syn::spanned::Spanned;
+use syn::visit::{self, Visit};
+
+/// A Rust file. `lines`, `code`, `comments` and `is_test` have the same length. Lines are counted from 1.
+#[derive(Debug, Default)]
 pub(crate) struct Source {
     pub(crate) lines: Vec<String>,
-    /// The lines without comments and without the contents of literals.
+    /// The lines without comments and literals.
     pub(crate) code: Vec<String>,
     /// The lines without code.
     pub(crate) comments: Vec<String>,
     /// Whether a line belongs to a test.
     pub(crate) is_test: Vec<bool>,
+    pub(crate) functions: Vec<Function>,
+    pub(crate) modules: Vec<Module>,
+    /// The line and the text of a syntax error. Such a file has no items.
+    pub(crate) error: Option<(usize, String)>,
 }
 
 /// A function with a body.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Function {
     pub(crate) name: String,
-    /// The first line, counted from 1.
     pub(crate) line: usize,
     /// From `fn` to the closing brace.
     pub(crate) lines_count: usize,
 }
 
+/// The declaration of a module that has its own file.
+#[derive(Debug)]
+pub(crate) struct Module {
+    pub(crate) name: String,
+    /// The line and the value of `#[path]`.
+    pub(crate) path: Option<(usize, String)>,
+}
+
 impl Source {
     pub(crate) fn parse(path: &str, text: &str) -> Source {
-        let (code, comments) = split(text);
-        let lines = |text: &str| text.split('\n').map(str::to_owned).collect::<Vec<_>>();
         let is_test_file =
             path.split('/').any(|part| matches!(part, "tests" | "benches" | "examples"))
                 || path.ends_with("/tests.rs");
-        let is_test = match is_test_file {
-            true => vec![true; lines(text).len()],
-            false => test_lines(&code),
-        };
-        Source { lines: lines(text), code: lines(&code), comments: lines(&comments), is_test }
+        let split = |text: &str| text.split('\n').map(str::to_owned).collect::<Vec<_>>();
+        let lines = split(text);
+        let mut source =
+            Source { is_test: vec![is_test_file; lines.len()], lines, ..Source::default() };
+        let blank = text.bytes().map(|byte| if byte == b'\n' { byte } else { b' ' }).collect();
+        let mut parts = Parts { code: blank, comments: text.into() };
+        let file = text.parse::<TokenStream>().map_err(syn::Error::from).and_then(|tokens| {
+            parts.add(text, tokens.clone());
+            syn::parse2(tokens)
+        });
+        match file {
+            Ok(file) => Items { source: &mut source, test_line: None }.visit_file(&file),
+            Err(error) => source.error = Some((error.span().start().line, error.to_string())),
+        }
+        source.code = split(&String::from_utf8_lossy(&parts.code));
+        source.comments = split(&String::from_utf8_lossy(&parts.comments));
+        source
     }
 
-    /// The lines of code with their numbers, counted from 1.
+    /// The lines of code with their numbers.
     pub(crate) fn code_lines(&self) -> impl Iterator<Item = (usize, &str)> {
         self.code.iter().enumerate().map(|(index, line)| (index + 1, line.as_str()))
     }
 
-    /// Whether this line, counted from 1, belongs to a test.
+    /// Whether this line belongs to a test.
     pub(crate) fn is_test_line(&self, line: usize) -> bool {
         line.checked_sub(1).and_then(|index| self.is_test.get(index)).copied().unwrap_or(false)
-    }
-
-    /// The functions that have a body.
-    pub(crate) fn functions(&self) -> Vec<Function> {
-        let code = self.code.join("\n");
-        let mut functions = Vec::new();
-        for (start, _) in code.match_indices("fn ") {
-            let is_word = code[..start].chars().next_back().is_none_or(|c| !is_name(c));
-            let name: String = code[start + 3..].chars().take_while(|c| is_name(*c)).collect();
-            let Some(end) = item_end(&code, start) else { continue };
-            if !is_word || name.is_empty() || !code[start..end].ends_with('}') {
-                continue;
-            }
-            let line = line_of(&code, start);
-            functions.push(Function { name, line, lines_count: line_of(&code, end) - line + 1 });
-        }
-        functions
     }
 }
 
@@ -77,144 +87,134 @@ pub(crate) fn is_name(character: char) -> bool {
     character.is_alphanumeric() || character == '_'
 }
 
-fn line_of(text: &str, at: usize) -> usize {
-    text[..at].matches('\n').count() + 1
+/// Two texts with the length of the file. Comments are what is left of it without its tokens.
+struct Parts {
+    code: Vec<u8>,
+    comments: Vec<u8>,
 }
 
-/// The end of the item at `start`: after its `;` or its closing brace.
-fn item_end(code: &str, start: usize) -> Option<usize> {
-    let (mut braces, mut brackets) = (0_u32, 0_u32);
-    for (offset, character) in code[start..].char_indices() {
-        match character {
-            '(' | '[' => brackets += 1,
-            ')' | ']' => brackets = brackets.checked_sub(1)?,
-            '{' => braces += 1,
-            '}' => {
-                braces = braces.checked_sub(1)?;
-                if braces == 0 && brackets == 0 {
-                    return Some(start + offset + 1);
+impl Parts {
+    fn add(&mut self, text: &str, tokens: TokenStream) {
+        for token in tokens {
+            let range = token.span().byte_range();
+            match token {
+                // A doc comment becomes the tokens of an attribute, each with the span of the whole comment.
+                _ if matches!(text[range.clone()].as_bytes(), [b'/', b'/' | b'*', ..]) => {}
+                TokenTree::Group(group) => {
+                    self.move_to_code(range.start..range.start + 1);
+                    self.add(text, group.stream());
+                    self.move_to_code(range.end - 1..range.end);
                 }
-            }
-            ';' if braces == 0 && brackets == 0 => return Some(start + offset + 1),
-            _ => {}
-        }
-    }
-    None
-}
-
-/// Marks the items after `#[cfg(test)]` and `#[test]`.
-fn test_lines(code: &str) -> Vec<bool> {
-    let mut marked = vec![false; code.split('\n').count()];
-    for attribute in ["#[cfg(test)]", "#[test]", "#[cfg(all(test", "proptest! {"] {
-        for (start, _) in code.match_indices(attribute) {
-            let after = start + if attribute.starts_with('#') { attribute.len() } else { 0 };
-            let Some(end) = item_end(code, skip_attribute(code, after)) else { continue };
-            for line in line_of(code, start)..=line_of(code, end) {
-                marked[line - 1] = true;
+                TokenTree::Literal(_) => {
+                    self.comments[range.clone()].copy_from_slice(&self.code[range])
+                }
+                TokenTree::Ident(_) | TokenTree::Punct(_) => self.move_to_code(range),
             }
         }
     }
-    marked
-}
 
-/// Skips the rest of an attribute and the attributes after it.
-fn skip_attribute(code: &str, at: usize) -> usize {
-    let rest = &code[at..];
-    let next = rest.trim_start();
-    if next.starts_with("#[") || next.starts_with(',') {
-        return rest.find(']').map_or(at, |end| skip_attribute(code, at + end + 1));
+    fn move_to_code(&mut self, range: Range<usize>) {
+        self.code[range.clone()].swap_with_slice(&mut self.comments[range]);
     }
-    at
 }
 
-/// Separates code and comments; both keep the lines and columns of the text.
-fn split(text: &str) -> (String, String) {
-    let (mut code, mut comments) = (String::new(), String::new());
-    let mut rest = text;
-    while let Some(first) = rest.chars().next() {
-        let (length, part) = token(rest, code.chars().next_back());
-        let (piece, after) = rest.split_at(length.max(first.len_utf8()));
-        for character in piece.chars() {
-            let blank = if character == '\n' { '\n' } else { ' ' };
-            code.push(if part == Part::Code { character } else { blank });
-            comments.push(if part == Part::Comment { character } else { blank });
+/// Adds the items of a syntax tree to a [`Source`].
+struct Items<'a> {
+    source: &'a mut Source,
+    /// Where the innermost node that is being visited says that it is for tests.
+    test_line: Option<usize>,
+}
+
+impl Items<'_> {
+    /// Marks the lines of a node if `visit` finds that it is for tests.
+    fn mark_if_test<N: Spanned>(&mut self, node: &N, visit: impl FnOnce(&mut Self, &N)) {
+        let outer = self.test_line.take();
+        visit(self, node);
+        if let Some(first) = std::mem::replace(&mut self.test_line, outer) {
+            self.source.is_test[first - 1..node.span().end().line].fill(true);
         }
-        rest = after;
     }
-    (code, comments)
+
+    fn add_function(&mut self, signature: &syn::Signature, body: &syn::Block) {
+        let line = signature.fn_token.span.start().line;
+        let lines_count = body.brace_token.span.close().end().line - line + 1;
+        self.source.functions.push(Function {
+            name: signature.ident.to_string(),
+            line,
+            lines_count,
+        });
+    }
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Part {
-    Code,
-    Comment,
-    Literal,
-}
+impl Visit<'_> for Items<'_> {
+    fn visit_item(&mut self, item: &syn::Item) {
+        self.mark_if_test(item, |items, item| visit::visit_item(items, item));
+    }
 
-/// The length in bytes and the kind of the first token.
-fn token(rest: &str, before: Option<char>) -> (usize, Part) {
-    let starts_word = before.is_none_or(|c| !is_name(c));
-    if rest.starts_with("//") {
-        return (rest.find('\n').unwrap_or(rest.len()), Part::Comment);
+    fn visit_impl_item(&mut self, item: &syn::ImplItem) {
+        self.mark_if_test(item, |items, item| visit::visit_impl_item(items, item));
     }
-    if rest.starts_with("/*") {
-        return (block_comment(rest), Part::Comment);
-    }
-    if let Some(length) = raw_literal(rest).filter(|_| starts_word) {
-        return (length, Part::Literal);
-    }
-    if rest.starts_with('"') {
-        return (quoted(rest, '"'), Part::Literal);
-    }
-    let mut characters = rest.chars();
-    if characters.next() == Some('\'') {
-        let is_escape = characters.next() == Some('\\');
-        // 'a' is a literal, 'a is a lifetime.
-        let is_literal = is_escape || characters.next() == Some('\'');
-        return if is_literal { (quoted(rest, '\''), Part::Literal) } else { (1, Part::Code) };
-    }
-    (1, Part::Code)
-}
 
-fn block_comment(text: &str) -> usize {
-    let mut depth = 0_u32;
-    let mut at = 0;
-    while at < text.len() {
-        let rest = &text.as_bytes()[at..];
-        if rest.starts_with(b"/*") {
-            (depth, at) = (depth + 1, at + 2);
-        } else if rest.starts_with(b"*/") {
-            (depth, at) = (depth - 1, at + 2);
-            if depth == 0 {
-                return at;
+    fn visit_stmt(&mut self, statement: &syn::Stmt) {
+        self.mark_if_test(statement, |items, statement| visit::visit_stmt(items, statement));
+    }
+
+    fn visit_field(&mut self, field: &syn::Field) {
+        self.mark_if_test(field, |items, field| visit::visit_field(items, field));
+    }
+
+    fn visit_attribute(&mut self, attribute: &syn::Attribute) {
+        let is_test = match &attribute.meta {
+            syn::Meta::List(list) if list.path.is_ident("cfg") => {
+                let condition = list.tokens.to_string().replace(' ', "");
+                condition == "test" || condition.starts_with("all(test,")
             }
-        } else {
-            at += 1;
+            meta => meta.path().is_ident("test"),
+        };
+        if is_test {
+            self.test_line.get_or_insert(attribute.pound_token.span.start().line);
         }
     }
-    text.len()
-}
 
-fn raw_literal(text: &str) -> Option<usize> {
-    let start = text.strip_prefix("br").or_else(|| text.strip_prefix('r'))?;
-    let hashes = start.len() - start.trim_start_matches('#').len();
-    let inside = start[hashes..].strip_prefix('"')?;
-    let close = format!("\"{}", "#".repeat(hashes));
-    let end = inside.find(&close)?;
-    Some(text.len() - inside.len() + end + close.len())
-}
-
-fn quoted(text: &str, quote: char) -> usize {
-    let mut escaped = false;
-    for (offset, character) in text.char_indices().skip(1) {
-        match character {
-            _ if escaped => escaped = false,
-            '\\' => escaped = true,
-            _ if character == quote => return offset + character.len_utf8(),
-            _ => {}
+    fn visit_macro(&mut self, call: &syn::Macro) {
+        if call.path.segments.last().is_some_and(|last| last.ident == "proptest") {
+            self.test_line.get_or_insert(call.bang_token.span.start().line);
         }
     }
-    text.len()
+
+    fn visit_item_fn(&mut self, function: &syn::ItemFn) {
+        self.add_function(&function.sig, &function.block);
+        visit::visit_item_fn(self, function);
+    }
+
+    fn visit_impl_item_fn(&mut self, function: &syn::ImplItemFn) {
+        self.add_function(&function.sig, &function.block);
+        visit::visit_impl_item_fn(self, function);
+    }
+
+    fn visit_trait_item_fn(&mut self, function: &syn::TraitItemFn) {
+        if let Some(body) = &function.default {
+            self.add_function(&function.sig, body);
+        }
+        visit::visit_trait_item_fn(self, function);
+    }
+
+    fn visit_item_mod(&mut self, module: &syn::ItemMod) {
+        let path =
+            |attribute: &syn::Attribute| match &attribute.meta.require_name_value().ok()?.value {
+                syn::Expr::Lit(syn::ExprLit { lit: syn::Lit::Str(path), .. })
+                    if attribute.path().is_ident("path") =>
+                {
+                    Some((path.span().start().line, path.value()))
+                }
+                _ => None,
+            };
+        if module.content.is_none() {
+            let name = module.ident.to_string().trim_start_matches("r#").to_owned();
+            self.source.modules.push(Module { name, path: module.attrs.iter().find_map(path) });
+        }
+        visit::visit_item_mod(self, module);
+    }
 }
 
 #[test]
@@ -244,6 +244,6 @@ fn lines_of_tests_are_marked() {
 #[test]
 fn the_length_of_a_function_ends_at_its_closing_brace() {
     let text = "trait A {\n    fn a(&self) -> [u8; 2];\n    fn b(&self) {\n        if true {\n        }\n    }\n}";
-    let functions = Source::parse("a.rs", text).functions();
+    let functions = Source::parse("a.rs", text).functions;
     assert_eq!(functions, [Function { name: "b".to_owned(), line: 3, lines_count: 4 }]);
 }

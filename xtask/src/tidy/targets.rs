@@ -25,10 +25,9 @@ pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
         }
         for (path, source) in sources() {
             let (folder, _) = path.rsplit_once('/').expect("it is in a crate");
-            for (line, _) in source.code_lines().filter(|(_, code)| code.contains("#[path")) {
-                let target = source.lines[line - 1].split('"').nth(1).unwrap_or_default();
+            for (line, target) in source.modules.iter().filter_map(|module| module.path.as_ref()) {
                 if !join(folder, target).starts_with(&inside) {
-                    found.push(violation(path, line, format!("{target} is outside of {root}")));
+                    found.push(violation(path, *line, format!("{target} is outside of {root}")));
                 }
             }
         }
