@@ -16,11 +16,11 @@ use std::thread::JoinHandle;
 use config::Config;
 use node::messages::RaftStatus;
 use state::command::Operation;
-use state::watch::HubInput;
 use state::{ClusterId, LogIndex, MemberId, Term};
 use storage::data_dir::DataDir;
 use telemetry::shutdown::Shutdown;
 use tempfile::TempDir;
+use watch::HubInput;
 
 use crate::handle::{HandleParts, MemberHandle};
 use crate::requests::inbox::{CoreReceiver, CoreSender};

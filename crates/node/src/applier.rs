@@ -31,10 +31,10 @@ use state::mutants::{self, Mutant};
 use state::outcome::{Event, Outcome};
 use state::state::SweepProgress;
 use state::view::Tables;
-use state::watch::{HubInput, StreamId, StreamInput, WatchHub};
 use state::{
     Changes, ClusterTime, EntryId, KeyspaceId, LogIndex, MemberId, RequestId, Revision, State,
 };
+use watch::{HubInput, StreamId, StreamInput, WatchHub};
 
 use forwarding::ForwardedQueries;
 use keep_alives::WaitingKeepAlives;

@@ -23,8 +23,8 @@ use state::recovery::Recovery;
 use state::state::StateError;
 use state::tenant::Tenant;
 use state::view::Tables;
-use state::watch::HubInput;
 use state::{KeyspaceId, LeaseId, LogIndex, MemberId, RequestId, Term};
+use watch::HubInput;
 
 use crate::identity::{Outdated, Superseded};
 use crate::peer::{ToApplier, ToConsensus};

@@ -29,7 +29,6 @@ mod tenants;
 pub mod txn;
 
 pub mod view;
-pub mod watch;
 
 pub mod checkpoint;
 pub mod engine;

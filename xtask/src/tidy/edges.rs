@@ -9,7 +9,8 @@ use super::tree::Tree;
 /// first list may use. A crate stands after all of them, so there is no circle.
 const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("state", &[], &["state-model"]),
-    ("node", &["state"], &[]),
+    ("watch", &["state"], &[]),
+    ("node", &["watch"], &[]),
     ("bbolt", &[], &[]),
     ("etcd-schema", &["bbolt"], &[]),
     ("storage", &["etcd-schema", "node"], &["state-model"]),
@@ -50,7 +51,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
 const IMPURE: &[&str] =
     &["tokio", "tonic", "hyper", "axum", "mio", "rand", "getrandom", "rocksdb", "rustix", "rayon"];
 
-const PURE: &[&str] = &["state", "node", "sim"];
+const PURE: &[&str] = &["state", "watch", "node", "sim"];
 
 /// Compares all manifests with the table.
 pub(crate) fn check(tree: &Tree) -> Vec<Violation> {

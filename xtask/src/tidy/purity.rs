@@ -7,7 +7,11 @@ use super::Violation;
 use super::source::is_name;
 use super::tree::Tree;
 
-const PURE: &[&str] = &["crates/state/src/", "crates/node/src/", "dev/sim/src/"];
+const PURE: &[&str] =
+    &["crates/state/src/", "crates/watch/src/", "crates/node/src/", "dev/sim/src/"];
+
+/// Only tests call it.
+const EXEMPT: &str = "crates/state/src/testing/search_scale.rs";
 
 const BANNED: &[&str] = &[
     "std::fs",
@@ -31,7 +35,7 @@ const BANNED_OF_STD: &[&str] = &["fs", "net", "thread", "process", "env"];
 pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
     let mut found = Vec::new();
     for (path, source) in tree.sources() {
-        if !PURE.iter().any(|pure| path.starts_with(pure)) {
+        if path == EXEMPT || !PURE.iter().any(|pure| path.starts_with(pure)) {
             continue;
         }
         let mut violation = |line, what: &str| {

@@ -26,9 +26,9 @@ use state::mvcc::range::{ReadError, range};
 use state::outcome::Outcome;
 use state::schema::Table;
 use state::view::Reader;
-use state::watch::StreamId;
 use state::{KeyRange, LeaseId, Revision};
 use telemetry::stages::RequestTimes;
+use watch::StreamId;
 
 use super::authorize::Authorized;
 use super::permissions::{AnyUser, AuthRead, Maintenance, OverQuota, ReadsKeys};

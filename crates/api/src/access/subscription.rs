@@ -7,8 +7,8 @@ use admission::TenantAccount;
 use member::handle::MemberHandle;
 use member::requests::messages::{ApplierMessage, CoreInput};
 use state::view::Reader;
-use state::watch::{HubInput, StreamId};
 use telemetry::metrics::METRICS;
+use watch::{HubInput, StreamId};
 
 use crate::{EtcdError, Result};
 

@@ -21,9 +21,9 @@ use metastore_proto::mvccpb::Event;
 use metastore_proto::mvccpb::event::EventType;
 use prost::Message as _;
 use serde_json::json;
-use state::watch::{Outbox, WatchCreate, WatchRequest};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
+use watch::{Outbox, WatchCreate, WatchRequest};
 
 use super::command::Command;
 use super::{layout, listing};

@@ -19,9 +19,9 @@ use api::{AuthorizedWatch, Caller, KeyspaceApi};
 use bytes::Bytes;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
-use state::watch::{Outbox, WatchCreate, WatchRequest};
 use tokio_stream::Stream;
 use tonic::Status;
+use watch::{Outbox, WatchCreate, WatchRequest};
 
 use super::RequestBody;
 use super::body::GrpcBody;

@@ -24,13 +24,13 @@ use node::messages::{
 use state::members::Member;
 use state::outcome::{AlarmMember, AlarmType};
 use state::view::Tables;
-use state::watch::{StreamId, StreamInput};
 use state::{ClusterTime, KeyspaceId, LogIndex, MemberId};
 use telemetry::metrics::applied::ApplyTimes;
 use telemetry::metrics::data::signed;
 use telemetry::metrics::{Counted, METRICS};
 use telemetry::slow::SlowApply;
 use telemetry::stages::{LogTimes, Stage};
+use watch::{StreamId, StreamInput};
 
 use super::compaction_times::CompactionTimes;
 use super::engines::{self, Installer};

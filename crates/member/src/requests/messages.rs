@@ -17,12 +17,12 @@ use state::alarms::Quota;
 use state::apply::{CommittedEntry, Payload};
 use state::command::Principal;
 use state::members::MemberChange;
-use state::watch::{HubInput, StreamId};
 use state::{KeyspaceId, LogIndex, MemberId, RequestId};
 use storage::log_disk::LogEvent;
 use telemetry::stages::LogTimes;
 use telemetry::traces::SpanId;
 use tokio::sync::oneshot;
+use watch::{HubInput, StreamId};
 
 use super::replies::{ProposalReply, ReplySender};
 use super::watch_queue::WatchQueue;

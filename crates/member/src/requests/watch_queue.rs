@@ -20,10 +20,10 @@ use std::time::{Duration, Instant};
 use admission::Shares;
 use config::{Config, WATCH_QUEUE_BYTES_SHORT, WATCH_QUEUES_BYTES_MIN};
 use parking_lot::{Mutex, MutexGuard};
-use state::watch::{EventBatch, HubInput, StreamId, StreamInput};
 use state::{KeyspaceId, Revision};
 use telemetry::metrics::METRICS;
 use telemetry::metrics::data::signed;
+use watch::{EventBatch, HubInput, StreamId, StreamInput};
 
 use super::replies::{ReplyBatcher, ReplyRoute};
 
@@ -340,7 +340,7 @@ mod tests {
     use std::task::Wake;
 
     use state::outcome::Event;
-    use state::watch::HubRequestId;
+    use watch::HubRequestId;
 
     use super::*;
 

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use state::command::Operation;
 use state::lease::Leases;
 use state::tenant::{Deletion, Tenant, TenantChanges};
-use state::watch::WatchHub;
 use state::{ClusterTime, KeyspaceId, LogIndex, Revision, State};
+use watch::WatchHub;
 
 use super::{Applier, ApplierOutputs, inform_watchers};
 use crate::lessor::{KeepAlive, Lessor};

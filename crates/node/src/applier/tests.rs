@@ -14,8 +14,8 @@ use state::engine::memory::MemoryEngine;
 use state::members::{Member, MemberChange, MembershipEntry};
 use state::outcome::Refusal;
 use state::view::Reader;
-use state::watch::{HubInput, HubRequestId};
 use state::{KeyRange, LeaseId, LogIndex, Term};
+use watch::{HubInput, HubRequestId};
 
 use super::*;
 use crate::limits::{

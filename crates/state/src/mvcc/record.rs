@@ -13,7 +13,7 @@
 //! Newest first, the versions of a key form a chain through [`Record::previous`]; a sweep cuts the
 //! chain after the oldest version that somebody may still read.
 
-pub(crate) mod wire;
+pub mod wire;
 
 #[cfg(test)]
 mod tests;

@@ -8,6 +8,3 @@ mod index_model;
 mod model;
 mod permissions;
 mod tenants;
-mod watch_golden;
-mod watch_model;
-mod watch_world;

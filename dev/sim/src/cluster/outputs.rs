@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, VecDeque};
 use node::applier::ApplierOutputs;
 use node::messages::ApplierOutput;
 use state::view::Reader;
-use state::watch::{StreamId, StreamInput};
 use state::{KeyspaceId, RequestId, Revision};
+use watch::{StreamId, StreamInput};
 
 use crate::checks::Violation;
 

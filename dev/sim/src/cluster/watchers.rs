@@ -7,10 +7,10 @@ use bytes::Bytes;
 use node::messages::ApplierInput;
 use prost::Message as _;
 use state::view::Reader;
-use state::watch::{
+use state::{KeyspaceId, MemberId, Term};
+use watch::{
     Outbox, ReadEverything, Sender, StreamConfig, StreamId, WatchCreate, WatchRequest, WatchStream,
 };
-use state::{KeyspaceId, MemberId, Term};
 
 use super::keyspaces::NAMES;
 use super::outputs::Queue;

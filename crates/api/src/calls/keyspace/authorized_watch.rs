@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 
 use member::requests::watch_queue::{QueueItem, WatchQueue};
 use state::command::Principal;
-use state::watch::{
-    CATCH_UP_BYTES_MAX, CATCH_UP_REVISIONS_MAX, FRAGMENT_OVERHEAD_BYTES, Outbox, Sender,
-    StreamConfig, StreamId, WatchCreate, WatchRequest, WatchStream,
-};
 use state::{ClusterId, MemberId, Term};
 use telemetry::metrics::METRICS;
 use tokio::time::Sleep;
+use watch::{
+    CATCH_UP_BYTES_MAX, CATCH_UP_REVISIONS_MAX, FRAGMENT_OVERHEAD_BYTES, Outbox, Sender,
+    StreamConfig, StreamId, WatchCreate, WatchRequest, WatchStream,
+};
 
 use super::watch::WatchContext;
 use crate::access::subscription::HubSubscription;

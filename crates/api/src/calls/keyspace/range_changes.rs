@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use member::requests::watch_queue::{QueueItem, WatchQueue};
 use state::KeyRange;
-use state::watch::{HubInput, HubRequestId, StreamInput};
+use watch::{HubInput, HubRequestId, StreamInput};
 
 use crate::access::subscription::HubSubscription;
 use crate::{KeyspaceApi, Result};

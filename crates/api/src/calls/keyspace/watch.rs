@@ -5,8 +5,8 @@ use std::sync::atomic::Ordering;
 
 use member::requests::watch_queue::WatchQueue;
 use state::command::Principal;
-use state::watch::{ReadPermission, StreamId};
 use state::{KeyRange, Term};
+use watch::{ReadPermission, StreamId};
 
 use crate::access::permissions::RequiresPermission as _;
 use crate::access::subscription::HubSubscription;

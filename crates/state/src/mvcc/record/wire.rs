@@ -6,7 +6,7 @@
 //! key "k"     created 2    modified 3   version 1 value "v"   lease 7
 //! ```
 //!
-//! A record has one canonical form: encoding what [`parse`] returns gives the same bytes.
+//! A record has one canonical form: encoding what `parse` returns gives the same bytes.
 //!
 //! Source: <https://protobuf.dev/programming-guides/encoding/>.
 
@@ -34,8 +34,10 @@ pub(super) enum Value<'a> {
     Length(u64),
 }
 
-pub(crate) const VARINT: u8 = 0;
-pub(crate) const LENGTH_DELIMITED: u8 = 2;
+/// The wire type of integers.
+pub const VARINT: u8 = 0;
+/// The wire type of bytes and messages.
+pub const LENGTH_DELIMITED: u8 = 2;
 
 /// A put in canonical form.
 pub(super) fn encode(key: &[u8], fields: PutFields, value: &Value<'_>) -> Vec<u8> {
@@ -106,7 +108,8 @@ pub(super) fn bytes_field(out: &mut Vec<u8>, number: u8, value: &[u8]) {
     }
 }
 
-pub(crate) fn int_field(out: &mut Vec<u8>, number: u8, value: i64) {
+/// Appends an integer field, unless it has the default value.
+pub fn int_field(out: &mut Vec<u8>, number: u8, value: i64) {
     if value != 0 {
         out.push(number << 3 | VARINT);
         encode_varint(value.cast_unsigned(), out);

@@ -57,7 +57,7 @@ impl Outbox {
     }
 
     /// Counts the events of a response that was pushed.
-    pub(super) fn add_events(&mut self, count: usize) {
+    pub(crate) fn add_events(&mut self, count: usize) {
         self.events += count;
     }
 
@@ -75,7 +75,7 @@ impl Outbox {
     }
 
     /// Appends one response; `write` adds its bytes, at least `bytes_min`, and nothing else.
-    pub(super) fn push(&mut self, bytes_min: usize, write: impl FnOnce(&mut Vec<u8>)) {
+    pub(crate) fn push(&mut self, bytes_min: usize, write: impl FnOnce(&mut Vec<u8>)) {
         let start = self.bytes.len();
         self.bytes.reserve(MESSAGE_PREFIX_BYTES + bytes_min);
         self.bytes.extend_from_slice(&[0; MESSAGE_PREFIX_BYTES]);

@@ -2,7 +2,7 @@
 //! streams, from the hub to framed bytes; and a catch-up of as many watchers.
 //!
 //! ```text
-//! cargo run --profile fast -p state --example watch_bench
+//! cargo run --profile fast -p watch --example watch_bench
 //! ```
 #![allow(clippy::print_stdout, reason = "a benchmark prints its result")]
 #![allow(clippy::cast_precision_loss, reason = "figures for people")]
@@ -15,12 +15,12 @@ use bytes::Bytes;
 use state::engine::EngineError;
 use state::mvcc::record::{BadRecord, PutFields, Record};
 use state::outcome::Event;
-use state::watch::{
+use state::{ClusterId, LeaseId, MemberId, Revision, Term, Version};
+use watch::{
     CATCH_UP_BYTES_MAX, CATCH_UP_REVISIONS_MAX, FRAGMENT_OVERHEAD_BYTES, History, Outbox,
     ReadEverything, Sender, StreamConfig, StreamId, StreamInput, WatchCreate, WatchHub,
     WatchRequest, WatchStream,
 };
-use state::{ClusterId, LeaseId, MemberId, Revision, Term, Version};
 
 const WATCHERS: usize = 1000;
 const VALUE_BYTES: usize = 256;

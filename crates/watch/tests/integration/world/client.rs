@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use prost::Message;
 use state::mvcc::record::Record;
-use state::watch::WatchCreate;
 use state::{KeyRange, RangeEnd, Revision};
+use watch::WatchCreate;
 
 use super::{KeyValue, Store, WatchEvent, WatchResponse};
 

@@ -6,25 +6,25 @@
 //! events e1 e2 e3, limit 2 MiB   →   { e1 e2, fragment } { e3 }
 //! ```
 
-use crate::engine::EngineError;
-use crate::types::Revision;
-use crate::watch::batch::{BatchEvent, EventBatch};
-use crate::watch::encode::{self, HeaderBytes};
-use crate::watch::history::History;
-use crate::watch::outbox::Outbox;
-use crate::watch::watchers::Watcher;
+use crate::batch::{BatchEvent, EventBatch};
+use crate::encode::{self, HeaderBytes};
+use crate::history::History;
+use crate::outbox::Outbox;
+use crate::watchers::Watcher;
+use state::engine::EngineError;
+use state::types::Revision;
 
 /// What the responses of one revision, or of one pass over history, have in common.
-pub(super) struct Sending<'a> {
-    pub(super) header: HeaderBytes,
-    pub(super) history: &'a dyn History,
-    pub(super) compacted: Option<Revision>,
-    pub(super) fragment_bytes: usize,
+pub(crate) struct Sending<'a> {
+    pub(crate) header: HeaderBytes,
+    pub(crate) history: &'a dyn History,
+    pub(crate) compacted: Option<Revision>,
+    pub(crate) fragment_bytes: usize,
 }
 
 impl Sending<'_> {
     /// Sends one event.
-    pub(super) fn one(
+    pub(crate) fn one(
         &self,
         watcher: &Watcher,
         event: &BatchEvent,
@@ -37,7 +37,7 @@ impl Sending<'_> {
     }
 
     /// Sends the `selected` events of `batch`, of which there is at least one.
-    pub(super) fn several(
+    pub(crate) fn several(
         &self,
         watcher: &Watcher,
         batch: &EventBatch,

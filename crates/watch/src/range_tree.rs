@@ -12,13 +12,13 @@
 
 use std::cmp::Ordering;
 
-use crate::types::{KeyRange, RangeEnd};
+use state::types::{KeyRange, RangeEnd};
 
 const NONE: u32 = u32::MAX;
 
 /// Distinct ranges, each with a value.
 #[derive(Debug)]
-pub(super) struct RangeTree<T> {
+pub(crate) struct RangeTree<T> {
     nodes: Vec<Node<T>>,
     free: Vec<u32>,
     root: u32,
@@ -37,17 +37,17 @@ struct Node<T> {
 }
 
 impl<T> RangeTree<T> {
-    pub(super) fn new() -> RangeTree<T> {
+    pub(crate) fn new() -> RangeTree<T> {
         RangeTree { nodes: Vec::new(), free: Vec::new(), root: NONE, inserted: 0 }
     }
 
     /// How many distinct ranges there are.
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.nodes.len() - self.free.len()
     }
 
     /// The value of exactly this range.
-    pub(super) fn get_mut(&mut self, range: &KeyRange) -> Option<&mut T> {
+    pub(crate) fn get_mut(&mut self, range: &KeyRange) -> Option<&mut T> {
         let mut at = self.root;
         while at != NONE {
             let node = &self.nodes[at as usize];
@@ -61,7 +61,7 @@ impl<T> RangeTree<T> {
     }
 
     /// Adds a range that is not there yet.
-    pub(super) fn insert(&mut self, range: KeyRange, value: T) {
+    pub(crate) fn insert(&mut self, range: KeyRange, value: T) {
         let (left, right) = self.split(self.root, &range, false);
         self.inserted += 1;
         let priority = spread(self.inserted);
@@ -82,7 +82,7 @@ impl<T> RangeTree<T> {
         self.root = self.merge(left, right);
     }
 
-    pub(super) fn remove(&mut self, range: &KeyRange) -> Option<T> {
+    pub(crate) fn remove(&mut self, range: &KeyRange) -> Option<T> {
         let (left, rest) = self.split(self.root, range, false);
         let (found, right) = self.split(rest, range, true);
         self.root = self.merge(left, right);
@@ -96,12 +96,12 @@ impl<T> RangeTree<T> {
     }
 
     /// Visits the value of every range that contains `key`, in the order of the ranges.
-    pub(super) fn matching(&mut self, key: &[u8], visit: &mut impl FnMut(&mut T)) {
+    pub(crate) fn matching(&mut self, key: &[u8], visit: &mut impl FnMut(&mut T)) {
         self.matching_below(self.root, key, visit);
     }
 
     /// Visits every value.
-    pub(super) fn for_each(&mut self, visit: &mut impl FnMut(&KeyRange, &mut T)) {
+    pub(crate) fn for_each(&mut self, visit: &mut impl FnMut(&KeyRange, &mut T)) {
         for node in &mut self.nodes {
             if let Some(value) = &mut node.value {
                 visit(&node.range, value);

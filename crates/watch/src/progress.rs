@@ -11,16 +11,16 @@
 //! At most one request to the hub is pending; clients' requests that arrive meanwhile share the next
 //! one.
 
-use crate::mutants::{self, Mutant};
-use crate::types::Revision;
-use crate::watch::encode::Control;
-use crate::watch::history::History;
-use crate::watch::hub::{HubInput, HubRequestId};
-use crate::watch::job::{Job, Recipients};
-use crate::watch::outbox::Outbox;
-use crate::watch::request::NO_WATCH_ID;
-use crate::watch::stream::{StreamState, WatchStream};
-use crate::watch::watchers::WatcherState;
+use crate::encode::Control;
+use crate::history::History;
+use crate::hub::{HubInput, HubRequestId};
+use crate::job::{Job, Recipients};
+use crate::outbox::Outbox;
+use crate::request::NO_WATCH_ID;
+use crate::stream::{StreamState, WatchStream};
+use crate::watchers::WatcherState;
+use state::mutants::{self, Mutant};
+use state::types::Revision;
 
 /// Requests of a client that wait for one answer of the hub. More are dropped: the protocol does not
 /// guarantee an answer.
@@ -28,7 +28,7 @@ const REQUESTS_WAITING_MAX: u32 = 128;
 
 /// The pending requests and the timer.
 #[derive(Debug)]
-pub(super) struct Progress {
+pub(crate) struct Progress {
     /// The pending request to the hub.
     asked: Option<HubRequestId>,
     /// Requests of the client that its answer answers.
@@ -40,7 +40,7 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    pub(super) fn new(now_ms: u64, period_ms: u64) -> Progress {
+    pub(crate) fn new(now_ms: u64, period_ms: u64) -> Progress {
         assert!(period_ms > 0, "a progress period of 0 ms never ends");
         Progress {
             asked: None,
@@ -52,7 +52,7 @@ impl Progress {
     }
 
     /// Deliveries were lost, and maybe the answer: drops all requests.
-    pub(super) fn forget(&mut self) {
+    pub(crate) fn forget(&mut self) {
         self.asked = None;
         self.requests_asked = 0;
         self.requests_next = 0;
@@ -61,7 +61,7 @@ impl Progress {
 
 impl WatchStream {
     /// A client asks for the revision that its stream has reached.
-    pub(super) fn request_progress(&mut self, history: &dyn History) {
+    pub(crate) fn request_progress(&mut self, history: &dyn History) {
         if self.watchers.len() == 0 || !self.may_answer_soon(history.revision()) {
             return;
         }
@@ -123,7 +123,7 @@ impl WatchStream {
     }
 
     /// The hub has answered a request, maybe the one for progress.
-    pub(super) fn answer_progress(&mut self, request_id: HubRequestId, revision: Revision) {
+    pub(crate) fn answer_progress(&mut self, request_id: HubRequestId, revision: Revision) {
         if self.progress.asked != Some(request_id) {
             return;
         }
@@ -143,7 +143,7 @@ impl WatchStream {
     }
 
     /// Sends the notifications that are still true, until `out` is full.
-    pub(super) fn send_progress(
+    pub(crate) fn send_progress(
         &mut self,
         revision: Revision,
         requests: &mut u32,

@@ -15,9 +15,9 @@
 
 use prost::encoding::{encode_varint, encoded_len_varint};
 
-use crate::mvcc::record::Record;
-use crate::mvcc::record::wire::{LENGTH_DELIMITED, VARINT, int_field};
-use crate::types::{ClusterId, MemberId, Revision, Term};
+use state::mvcc::record::Record;
+use state::mvcc::record::wire::{LENGTH_DELIMITED, VARINT, int_field};
+use state::types::{ClusterId, MemberId, Revision, Term};
 
 /// The largest varint: 64 bits in groups of seven.
 const VARINT_BYTES_MAX: usize = 10;
@@ -38,7 +38,7 @@ pub struct Sender {
 
 impl Sender {
     /// Field 1 of a response at `revision`, tag and length included.
-    pub(super) fn header(&self, revision: Revision) -> HeaderBytes {
+    pub(crate) fn header(&self, revision: Revision) -> HeaderBytes {
         let mut header = HeaderBytes { bytes: [0; HEADER_BYTES_MAX], len: 2 };
         header.number(1, self.cluster.0);
         header.number(2, self.member.0);
@@ -52,13 +52,13 @@ impl Sender {
 
 /// An encoded header, without a heap allocation: one is made per revision sent.
 #[derive(Clone, Copy)]
-pub(super) struct HeaderBytes {
+pub(crate) struct HeaderBytes {
     bytes: [u8; HEADER_BYTES_MAX],
     len: usize,
 }
 
 impl HeaderBytes {
-    pub(super) fn as_slice(&self) -> &[u8] {
+    pub(crate) fn as_slice(&self) -> &[u8] {
         &self.bytes[..self.len]
     }
 
@@ -82,16 +82,16 @@ impl HeaderBytes {
 
 /// A response without events: the answer to a request, a cancellation or a progress notification.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Control<'a> {
-    pub(super) watch_id: i64,
-    pub(super) created: bool,
-    pub(super) canceled: bool,
-    pub(super) compact_revision: Revision,
-    pub(super) cancel_reason: &'a str,
+pub(crate) struct Control<'a> {
+    pub(crate) watch_id: i64,
+    pub(crate) created: bool,
+    pub(crate) canceled: bool,
+    pub(crate) compact_revision: Revision,
+    pub(crate) cancel_reason: &'a str,
 }
 
 impl Control<'_> {
-    pub(super) fn write(&self, header: &HeaderBytes, out: &mut Vec<u8>) {
+    pub(crate) fn write(&self, header: &HeaderBytes, out: &mut Vec<u8>) {
         out.extend_from_slice(header.as_slice());
         int_field(out, 2, self.watch_id);
         int_field(out, 3, i64::from(self.created));
@@ -104,7 +104,7 @@ impl Control<'_> {
 }
 
 /// Writes what comes before the events of a response.
-pub(super) fn write_events_head(
+pub(crate) fn write_events_head(
     header: &HeaderBytes,
     watch_id: i64,
     fragment: bool,
@@ -116,13 +116,13 @@ pub(super) fn write_events_head(
 }
 
 /// The size of what [`write_events_head`] writes.
-pub(super) fn events_head_bytes(header: &HeaderBytes, watch_id: i64, fragment: bool) -> usize {
+pub(crate) fn events_head_bytes(header: &HeaderBytes, watch_id: i64, fragment: bool) -> usize {
     let id = if watch_id == 0 { 0 } else { 1 + encoded_len_varint(watch_id.cast_unsigned()) };
     header.as_slice().len() + id + if fragment { 2 } else { 0 }
 }
 
 /// One event as an element of field 11, tag and length included.
-pub(super) fn event(record: &Record, previous: Option<&Record>) -> Box<[u8]> {
+pub(crate) fn event(record: &Record, previous: Option<&Record>) -> Box<[u8]> {
     let mut kv = Vec::new();
     let kv: &[u8] = if record.is_put() {
         record.bytes()

@@ -36,20 +36,20 @@
 
 use std::collections::VecDeque;
 
-use crate::engine::EngineError;
-use crate::mutants::{self, Mutant};
-use crate::types::{Revision, Term};
-use crate::watch::encode::{Control, Sender};
-use crate::watch::history::History;
-use crate::watch::hub::{HubInput, HubRequestId, StreamId, StreamInput};
-use crate::watch::job::Job;
-use crate::watch::outbox::Outbox;
-use crate::watch::progress::Progress;
-use crate::watch::request::{
+use crate::encode::{Control, Sender};
+use crate::history::History;
+use crate::hub::{HubInput, HubRequestId, StreamId, StreamInput};
+use crate::job::Job;
+use crate::outbox::Outbox;
+use crate::progress::Progress;
+use crate::request::{
     NO_WATCH_ID, REASON_COMPACTED, REASON_DUPLICATE_ID, REASON_EMPTY_RANGE, ReadPermission,
     WatchCreate, WatchRequest,
 };
-use crate::watch::watchers::{Watcher, WatcherState, Watchers};
+use crate::watchers::{Watcher, WatcherState, Watchers};
+use state::engine::EngineError;
+use state::mutants::{self, Mutant};
+use state::types::{Revision, Term};
 
 /// The settings of a stream.
 #[derive(Clone, Copy, Debug)]
@@ -72,23 +72,23 @@ pub struct StreamConfig {
 /// The state of one watch stream.
 #[derive(Debug)]
 pub struct WatchStream {
-    pub(super) config: StreamConfig,
-    pub(super) watchers: Watchers,
+    pub(crate) config: StreamConfig,
+    pub(crate) watchers: Watchers,
     /// While lagging: the last revision of the current pass over history.
-    pub(super) position: Revision,
-    pub(super) state: StreamState,
+    pub(crate) position: Revision,
+    pub(crate) state: StreamState,
     /// What is being sent.
-    pub(super) job: Option<Job>,
+    pub(crate) job: Option<Job>,
     /// Something was received since the last step: a step comes before the next message, so that
     /// watchers that are behind catch up.
     needs_step: bool,
     /// In the order of their requests.
     awaiting: VecDeque<AwaitedWatcher>,
-    pub(super) progress: Progress,
+    pub(crate) progress: Progress,
     last_request_id: HubRequestId,
-    pub(super) to_hub: Vec<HubInput>,
+    pub(crate) to_hub: Vec<HubInput>,
     /// Reused from response to response.
-    pub(super) selected: Vec<u32>,
+    pub(crate) selected: Vec<u32>,
 }
 
 /// A watcher whose request the hub has not answered.
@@ -100,7 +100,7 @@ struct AwaitedWatcher {
 
 /// Whether the hub delivers to the stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum StreamState {
+pub(crate) enum StreamState {
     /// It gets deliveries for all requests up to this one.
     Joined { answered: HubRequestId },
     /// Deliveries were lost. It gets none until its request to rejoin is answered.
@@ -301,7 +301,7 @@ impl WatchStream {
     }
 
     /// Makes a watcher live if it needs nothing from history any more.
-    pub(super) fn set_live_if_caught_up(&mut self, slot: u32) {
+    pub(crate) fn set_live_if_caught_up(&mut self, slot: u32) {
         let StreamState::Joined { answered } = self.state else { return };
         let Some(watcher) = self.watchers.get(slot) else { return };
         if let WatcherState::Behind { next } = watcher.state()
@@ -342,7 +342,7 @@ impl WatchStream {
 
     /// The revision up to which history is to be read. Only a stream without deliveries reads up to the
     /// newest revision; once it has asked to rejoin, deliveries may already be in its queue.
-    pub(super) fn target(&self, history: &dyn History) -> Revision {
+    pub(crate) fn target(&self, history: &dyn History) -> Revision {
         match self.state {
             StreamState::Lagging { rejoin: None } => self.position.max(history.revision()),
             StreamState::Lagging { rejoin: Some(_) } | StreamState::Joined { .. } => self.position,
@@ -408,12 +408,12 @@ impl WatchStream {
         self.watchers.behind_count()
     }
 
-    pub(super) fn next_request_id(&mut self) -> HubRequestId {
+    pub(crate) fn next_request_id(&mut self) -> HubRequestId {
         self.last_request_id = HubRequestId(self.last_request_id.0 + 1);
         self.last_request_id
     }
 
-    pub(super) fn control(&self, control: Control<'_>, revision: Revision, out: &mut Outbox) {
+    pub(crate) fn control(&self, control: Control<'_>, revision: Revision, out: &mut Outbox) {
         let header = self.config.sender.header(revision);
         out.push(0, |out| control.write(&header, out));
     }

@@ -13,12 +13,12 @@
 use std::ops::Range;
 use std::sync::OnceLock;
 
-use crate::engine::EngineError;
-use crate::mvcc::record::{Record, RecordKind};
-use crate::outcome::Event;
-use crate::types::{KeyRange, Revision};
-use crate::watch::encode;
-use crate::watch::history::History;
+use crate::encode;
+use crate::history::History;
+use state::engine::EngineError;
+use state::mvcc::record::{Record, RecordKind};
+use state::outcome::Event;
+use state::types::{KeyRange, Revision};
 
 /// Up to so many events, checking each is cheaper than sorting them by key.
 const LINEAR_EVENTS_MAX: usize = 16;
@@ -33,7 +33,7 @@ pub struct EventBatch {
 
 /// One change with its encoded events.
 #[derive(Debug)]
-pub(super) struct BatchEvent {
+pub(crate) struct BatchEvent {
     record: Record,
     previous: Option<Record>,
     plain: OnceLock<Box<[u8]>>,
@@ -103,30 +103,30 @@ impl EventBatch {
     }
 
     /// How many revisions it holds.
-    pub(super) fn group_count(&self) -> usize {
+    pub(crate) fn group_count(&self) -> usize {
         self.groups.len()
     }
 
-    pub(super) fn group_revision(&self, group: usize) -> Revision {
+    pub(crate) fn group_revision(&self, group: usize) -> Revision {
         self.groups[group].revision
     }
 
-    pub(super) fn group_events(&self, group: usize) -> &[BatchEvent] {
+    pub(crate) fn group_events(&self, group: usize) -> &[BatchEvent] {
         &self.events[self.groups[group].events.clone()]
     }
 
-    pub(super) fn event(&self, index: u32) -> &BatchEvent {
+    pub(crate) fn event(&self, index: u32) -> &BatchEvent {
         &self.events[index as usize]
     }
 
     /// Lists the events of one revision whose key is in `range`, in order.
-    pub(super) fn select_in_group(&self, group: usize, range: &KeyRange, selected: &mut Vec<u32>) {
+    pub(crate) fn select_in_group(&self, group: usize, range: &KeyRange, selected: &mut Vec<u32>) {
         let Group { events, by_key, .. } = &self.groups[group];
         self.select(events.clone(), by_key, range, selected);
     }
 
     /// Lists the events whose key is in `range`, in order.
-    pub(super) fn select_all(&self, range: &KeyRange, selected: &mut Vec<u32>) {
+    pub(crate) fn select_all(&self, range: &KeyRange, selected: &mut Vec<u32>) {
         self.select(0..self.events.len(), &self.by_key, range, selected);
     }
 
@@ -171,15 +171,15 @@ impl BatchEvent {
         }
     }
 
-    pub(super) fn key(&self) -> &[u8] {
+    pub(crate) fn key(&self) -> &[u8] {
         self.record.key()
     }
 
-    pub(super) fn revision(&self) -> Revision {
+    pub(crate) fn revision(&self) -> Revision {
         self.record.revision()
     }
 
-    pub(super) fn is_put(&self) -> bool {
+    pub(crate) fn is_put(&self) -> bool {
         self.record.is_put()
     }
 
@@ -187,7 +187,7 @@ impl BatchEvent {
     ///
     /// # Errors
     /// The value is not resident and the engine cannot be read.
-    pub(super) fn plain(&self, history: &dyn History) -> Result<&[u8], EngineError> {
+    pub(crate) fn plain(&self, history: &dyn History) -> Result<&[u8], EngineError> {
         if let Some(bytes) = self.plain.get() {
             return Ok(bytes);
         }
@@ -200,7 +200,7 @@ impl BatchEvent {
     ///
     /// # Errors
     /// As for [`BatchEvent::plain`].
-    pub(super) fn with_previous(
+    pub(crate) fn with_previous(
         &self,
         history: &dyn History,
         compacted: Option<Revision>,
@@ -261,8 +261,8 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::mvcc::record::{BadRecord, PutFields};
-    use crate::types::{LeaseId, Version};
+    use state::mvcc::record::{BadRecord, PutFields};
+    use state::types::{LeaseId, Version};
 
     /// Returns one value for every key and version.
     struct OneValue(Record);

@@ -25,11 +25,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::mutants::{self, Mutant};
-use crate::outcome::Event;
-use crate::types::{KeyRange, Revision};
-use crate::watch::batch::EventBatch;
-use crate::watch::interest::{Interest, Removed};
+use crate::batch::EventBatch;
+use crate::interest::{Interest, Removed};
+use state::mutants::{self, Mutant};
+use state::outcome::Event;
+use state::types::{KeyRange, Revision};
 
 /// Identifies a watch stream; a member never uses one twice.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -299,8 +299,8 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::mvcc::record::Record;
-    use crate::types::Version;
+    use state::mvcc::record::Record;
+    use state::types::Version;
 
     const ONE: StreamId = StreamId(1);
     const TWO: StreamId = StreamId(2);

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 
-use crate::types::KeyRange;
+use state::types::KeyRange;
 
 /// The start revision is negative.
 pub const REASON_COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";

@@ -12,12 +12,12 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::types::KeyRange;
-use crate::watch::range_tree::RangeTree;
+use crate::range_tree::RangeTree;
+use state::types::KeyRange;
 
 /// Keys and ranges, each with its subscribers.
 #[derive(Debug)]
-pub(super) struct Interest {
+pub(crate) struct Interest {
     keys: BTreeMap<Bytes, Subscribers>,
     ranges: RangeTree<Subscribers>,
     /// Counts the searches.
@@ -68,17 +68,17 @@ impl SubscriberSet {
 }
 
 impl Interest {
-    pub(super) fn new() -> Interest {
+    pub(crate) fn new() -> Interest {
         Interest { keys: BTreeMap::new(), ranges: RangeTree::new(), last_search: 0 }
     }
 
     /// How many distinct keys and ranges there are.
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.keys.len() + self.ranges.len()
     }
 
     /// Adds a subscriber; `false` if it is there already.
-    pub(super) fn add(&mut self, range: &KeyRange, subscriber: u32) -> bool {
+    pub(crate) fn add(&mut self, range: &KeyRange, subscriber: u32) -> bool {
         let found = match range.as_single() {
             Some(key) => self.keys.get_mut(key),
             None => self.ranges.get_mut(range),
@@ -94,7 +94,7 @@ impl Interest {
         true
     }
 
-    pub(super) fn remove(&mut self, range: &KeyRange, subscriber: u32) -> Removed {
+    pub(crate) fn remove(&mut self, range: &KeyRange, subscriber: u32) -> Removed {
         let subscribers = match range.as_single() {
             Some(key) => self.keys.get_mut(key),
             None => self.ranges.get_mut(range),
@@ -117,7 +117,7 @@ impl Interest {
     }
 
     /// Removes a subscriber from every key and range. Visits all of them.
-    pub(super) fn remove_everywhere(&mut self, subscriber: u32) {
+    pub(crate) fn remove_everywhere(&mut self, subscriber: u32) {
         let mut left = Vec::new();
         for (key, subscribers) in &self.keys {
             if subscribers.set.contains(subscriber) {
@@ -135,7 +135,7 @@ impl Interest {
     }
 
     /// Begins a search over several keys that visits each set of subscribers at most once.
-    pub(super) fn search(&mut self) -> Search<'_> {
+    pub(crate) fn search(&mut self) -> Search<'_> {
         self.last_search += 1;
         Search { interest: self }
     }
@@ -143,7 +143,7 @@ impl Interest {
 
 /// What [`Interest::remove`] did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Removed {
+pub(crate) enum Removed {
     /// The subscriber was not there.
     Absent,
     /// Others still watch the range.
@@ -153,13 +153,13 @@ pub(super) enum Removed {
 }
 
 /// A search over several keys.
-pub(super) struct Search<'a> {
+pub(crate) struct Search<'a> {
     interest: &'a mut Interest,
 }
 
 impl Search<'_> {
     /// Visits the subscribers of `key`, except sets that this search has visited before.
-    pub(super) fn key(&mut self, key: &[u8], visit: &mut impl FnMut(&[u32])) {
+    pub(crate) fn key(&mut self, key: &[u8], visit: &mut impl FnMut(&[u32])) {
         let search = self.interest.last_search;
         let mut once = |subscribers: &mut Subscribers| {
             if subscribers.visited_by != search {

@@ -13,34 +13,34 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::types::{KeyRange, Revision};
-use crate::watch::hub::HubRequestId;
-use crate::watch::interest::{Interest, Removed, Search};
-use crate::watch::request::WatchCreate;
+use crate::hub::HubRequestId;
+use crate::interest::{Interest, Removed, Search};
+use crate::request::WatchCreate;
+use state::types::{KeyRange, Revision};
 
 #[derive(Clone, Debug)]
-pub(super) struct Watcher {
-    pub(super) id: i64,
-    pub(super) range: KeyRange,
+pub(crate) struct Watcher {
+    pub(crate) id: i64,
+    pub(crate) range: KeyRange,
     /// As requested; 0: from now on.
-    pub(super) start: Revision,
-    pub(super) no_put: bool,
-    pub(super) no_delete: bool,
-    pub(super) prev_kv: bool,
-    pub(super) fragment: bool,
-    pub(super) progress_notify: bool,
+    pub(crate) start: Revision,
+    pub(crate) no_put: bool,
+    pub(crate) no_delete: bool,
+    pub(crate) prev_kv: bool,
+    pub(crate) fragment: bool,
+    pub(crate) progress_notify: bool,
     /// The request to the hub whose answer means that changes of its range are delivered.
-    pub(super) request_id: HubRequestId,
+    pub(crate) request_id: HubRequestId,
     /// Something was sent since the last tick of the progress timer.
-    pub(super) active: bool,
+    pub(crate) active: bool,
     /// A progress notification is due.
-    pub(super) due: bool,
+    pub(crate) due: bool,
     state: WatcherState,
 }
 
 /// How a watcher gets its events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum WatcherState {
+pub(crate) enum WatcherState {
     /// It needs `next` and later from history.
     Behind { next: Revision },
     /// It gets deliveries from this revision on; everything before is sent.
@@ -50,7 +50,7 @@ pub(super) enum WatcherState {
 }
 
 impl Watcher {
-    pub(super) fn new(
+    pub(crate) fn new(
         create: &WatchCreate,
         id: i64,
         next: Revision,
@@ -72,22 +72,22 @@ impl Watcher {
         }
     }
 
-    pub(super) fn state(&self) -> WatcherState {
+    pub(crate) fn state(&self) -> WatcherState {
         self.state
     }
 
-    pub(super) fn wants(&self, is_put: bool) -> bool {
+    pub(crate) fn wants(&self, is_put: bool) -> bool {
         if is_put { !self.no_put } else { !self.no_delete }
     }
 
-    pub(super) fn is_live(&self) -> bool {
+    pub(crate) fn is_live(&self) -> bool {
         matches!(self.state, WatcherState::Live { .. })
     }
 }
 
 /// All watchers of a stream.
 #[derive(Debug)]
-pub(super) struct Watchers {
+pub(crate) struct Watchers {
     slots: Vec<Option<Watcher>>,
     free: Vec<u32>,
     ids: BTreeMap<i64, u32>,
@@ -102,14 +102,14 @@ pub(super) struct Watchers {
 
 /// A watcher that reads the history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct BehindWatcher {
+pub(crate) struct BehindWatcher {
     /// The revision that it needs next.
-    pub(super) next: Revision,
-    pub(super) slot: u32,
+    pub(crate) next: Revision,
+    pub(crate) slot: u32,
 }
 
 impl Watchers {
-    pub(super) fn new() -> Watchers {
+    pub(crate) fn new() -> Watchers {
         Watchers {
             slots: Vec::new(),
             free: Vec::new(),
@@ -122,25 +122,25 @@ impl Watchers {
         }
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.ids.len()
     }
 
-    pub(super) fn live_count(&self) -> usize {
+    pub(crate) fn live_count(&self) -> usize {
         self.live_count
     }
 
-    pub(super) fn progress_notify_count(&self) -> usize {
+    pub(crate) fn progress_notify_count(&self) -> usize {
         self.progress_notify_count
     }
 
-    pub(super) fn behind_count(&self) -> usize {
+    pub(crate) fn behind_count(&self) -> usize {
         self.behind.len()
     }
 
     /// The id for a new watcher: the requested one, or the next free number for 0. `None` if it is in
     /// use.
-    pub(super) fn choose_id(&mut self, wanted: i64) -> Option<i64> {
+    pub(crate) fn choose_id(&mut self, wanted: i64) -> Option<i64> {
         if wanted != 0 {
             return (!self.ids.contains_key(&wanted)).then_some(wanted);
         }
@@ -152,7 +152,7 @@ impl Watchers {
     }
 
     /// Adds a watcher that is behind.
-    pub(super) fn insert(&mut self, watcher: Watcher) -> u32 {
+    pub(crate) fn insert(&mut self, watcher: Watcher) -> u32 {
         let WatcherState::Behind { next } = watcher.state else {
             unreachable!("a new watcher is behind until the hub has answered");
         };
@@ -173,7 +173,7 @@ impl Watchers {
     }
 
     /// Ends a watcher. Returns it, and its range if no other watcher has the same.
-    pub(super) fn remove(&mut self, id: i64) -> Option<(Watcher, Option<KeyRange>)> {
+    pub(crate) fn remove(&mut self, id: i64) -> Option<(Watcher, Option<KeyRange>)> {
         let slot = self.ids.remove(&id)?;
         let left = self.leave_state(slot);
         let watcher = self.slots[slot as usize].take().expect("an id names a watcher");
@@ -182,48 +182,48 @@ impl Watchers {
         Some((watcher, left))
     }
 
-    pub(super) fn get(&self, slot: u32) -> Option<&Watcher> {
+    pub(crate) fn get(&self, slot: u32) -> Option<&Watcher> {
         self.slots.get(slot as usize)?.as_ref()
     }
 
-    pub(super) fn get_mut(&mut self, slot: u32) -> Option<&mut Watcher> {
+    pub(crate) fn get_mut(&mut self, slot: u32) -> Option<&mut Watcher> {
         self.slots.get_mut(slot as usize)?.as_mut()
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Watcher> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Watcher> {
         self.slots.iter().flatten()
     }
 
-    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (u32, &mut Watcher)> {
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (u32, &mut Watcher)> {
         (0u32..).zip(&mut self.slots).filter_map(|(slot, watcher)| Some((slot, watcher.as_mut()?)))
     }
 
-    pub(super) fn farthest_behind(&self) -> Option<BehindWatcher> {
+    pub(crate) fn farthest_behind(&self) -> Option<BehindWatcher> {
         self.behind.first().copied()
     }
 
     /// The watchers whose next revision is in `first..=last`.
-    pub(super) fn behind_between(&self, first: Revision, last: Revision) -> Vec<u32> {
+    pub(crate) fn behind_between(&self, first: Revision, last: Revision) -> Vec<u32> {
         let first = BehindWatcher { next: first, slot: 0 };
         let last = BehindWatcher { next: last, slot: u32::MAX };
         self.behind.range(first..=last).map(|behind| behind.slot).collect()
     }
 
     /// Starts a search for the watchers of several keys; see [`Interest::search`].
-    pub(super) fn interested(&mut self) -> Search<'_> {
+    pub(crate) fn interested(&mut self) -> Search<'_> {
         self.interest.search()
     }
 
-    pub(super) fn set_behind(&mut self, slot: u32, next: Revision) {
+    pub(crate) fn set_behind(&mut self, slot: u32, next: Revision) {
         self.change(slot, WatcherState::Behind { next });
     }
 
-    pub(super) fn set_live(&mut self, slot: u32, from: Revision) {
+    pub(crate) fn set_live(&mut self, slot: u32, from: Revision) {
         self.change(slot, WatcherState::Live { from });
     }
 
     /// Ends delivery to a watcher but keeps its id. Returns its range if no other watcher has the same.
-    pub(super) fn set_compacted(&mut self, slot: u32) -> Option<KeyRange> {
+    pub(crate) fn set_compacted(&mut self, slot: u32) -> Option<KeyRange> {
         let left = self.leave_state(slot);
         self.slots[slot as usize].as_mut().expect("the watcher exists").state =
             WatcherState::Compacted;

@@ -13,11 +13,11 @@ use prost::Message;
 use state::engine::EngineError;
 use state::mvcc::record::{BadRecord, PutFields, Record};
 use state::outcome::Event;
-use state::watch::{
+use state::{ClusterId, LeaseId, MemberId, Revision, Term, Version};
+use watch::{
     EventBatch, History, HubInput, Outbox, ReadEverything, ReadPermission, Sender, StreamConfig,
     StreamId, StreamInput, WatchHub, WatchRequest, WatchStream,
 };
-use state::{ClusterId, LeaseId, MemberId, Revision, Term, Version};
 
 /// `etcdserverpb.WatchResponse`, with a decoder that is independent of the encoder.
 #[derive(Clone, PartialEq, Message)]

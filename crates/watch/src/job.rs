@@ -11,20 +11,20 @@
 
 use std::sync::Arc;
 
-use crate::engine::EngineError;
-use crate::mutants::{self, Mutant};
-use crate::types::Revision;
-use crate::watch::batch::EventBatch;
-use crate::watch::catch_up::Window;
-use crate::watch::history::History;
-use crate::watch::outbox::Outbox;
-use crate::watch::send::Sending;
-use crate::watch::stream::WatchStream;
-use crate::watch::watchers::WatcherState;
+use crate::batch::EventBatch;
+use crate::catch_up::Window;
+use crate::history::History;
+use crate::outbox::Outbox;
+use crate::send::Sending;
+use crate::stream::WatchStream;
+use crate::watchers::WatcherState;
+use state::engine::EngineError;
+use state::mutants::{self, Mutant};
+use state::types::Revision;
 
 /// Something that is partly sent.
 #[derive(Debug)]
-pub(super) enum Job {
+pub(crate) enum Job {
     /// A turn, revision by revision.
     Deliver {
         batch: Arc<EventBatch>,
@@ -45,36 +45,36 @@ pub(super) enum Job {
 
 /// The slots of watchers, visited one after the other.
 #[derive(Debug, Default)]
-pub(super) struct Recipients {
+pub(crate) struct Recipients {
     slots: Vec<u32>,
     done: usize,
 }
 
 impl Recipients {
-    pub(super) fn new(slots: Vec<u32>) -> Recipients {
+    pub(crate) fn new(slots: Vec<u32>) -> Recipients {
         Recipients { slots, done: 0 }
     }
 
-    pub(super) fn take(&mut self) -> Option<u32> {
+    pub(crate) fn take(&mut self) -> Option<u32> {
         let slot = self.slots.get(self.done).copied();
         self.done += usize::from(slot.is_some());
         slot
     }
 
-    pub(super) fn is_done(&self) -> bool {
+    pub(crate) fn is_done(&self) -> bool {
         self.done == self.slots.len()
     }
 }
 
 impl Job {
-    pub(super) fn deliver(batch: Arc<EventBatch>) -> Job {
+    pub(crate) fn deliver(batch: Arc<EventBatch>) -> Job {
         Job::Deliver { batch, group: 0, recipients: Recipients::default() }
     }
 }
 
 impl WatchStream {
     /// Continues the job until it is done or `out` is full.
-    pub(super) fn work(
+    pub(crate) fn work(
         &mut self,
         history: &dyn History,
         out: &mut Outbox,

@@ -1,4 +1,4 @@
-//! Golden scripts of watching: `testdata/watch/*.txt`.
+//! Golden scripts of watching: `testdata/*.txt`.
 //!
 //! A script is a list of paragraphs: comments, commands, `---`, and what clients get. The state continues
 //! from one paragraph to the next. `UPDATE_GOLDENFILES=1 cargo test` records the output again.
@@ -17,16 +17,14 @@
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
-use crate::watch_world::{
-    Change, KeyValue, PROGRESS_PERIOD_MS, Sizes, WatchEvent, WatchResponse, World,
-};
+use crate::world::{Change, KeyValue, PROGRESS_PERIOD_MS, Sizes, WatchEvent, WatchResponse, World};
 use bytes::Bytes;
-use state::watch::{ReadPermission, WatchCreate, WatchRequest};
 use state::{KeyRange, Revision};
+use watch::{ReadPermission, WatchCreate, WatchRequest};
 
 #[test]
 fn scripts_say_what_was_recorded() {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/watch");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata");
     let mut scripts: Vec<PathBuf> = std::fs::read_dir(&directory)
         .expect("the scripts are there")
         .map(|entry| entry.expect("a directory entry").path())

@@ -3,14 +3,14 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use crate::watch_world::client::{Client, Statistics};
-use crate::watch_world::{Change, Faults, PROGRESS_PERIOD_MS, Sizes, WatchResponse, World};
+use crate::world::client::{Client, Statistics};
+use crate::world::{Change, Faults, PROGRESS_PERIOD_MS, Sizes, WatchResponse, World};
 use bytes::Bytes;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 use state::Revision;
-use state::watch::{WatchCreate, WatchRequest};
+use watch::{WatchCreate, WatchRequest};
 
 const CONNECTIONS: usize = 2;
 

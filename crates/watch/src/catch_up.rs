@@ -15,22 +15,22 @@
 
 use std::ops::ControlFlow;
 
-use crate::engine::EngineError;
-use crate::outcome::Event;
-use crate::types::Revision;
-use crate::watch::batch::EventBatch;
-use crate::watch::encode::Control;
-use crate::watch::history::History;
-use crate::watch::hub::HubInput;
-use crate::watch::job::{Job, Recipients};
-use crate::watch::outbox::Outbox;
-use crate::watch::send::Sending;
-use crate::watch::stream::WatchStream;
-use crate::watch::watchers::{BehindWatcher, WatcherState};
+use crate::batch::EventBatch;
+use crate::encode::Control;
+use crate::history::History;
+use crate::hub::HubInput;
+use crate::job::{Job, Recipients};
+use crate::outbox::Outbox;
+use crate::send::Sending;
+use crate::stream::WatchStream;
+use crate::watchers::{BehindWatcher, WatcherState};
+use state::engine::EngineError;
+use state::outcome::Event;
+use state::types::Revision;
 
 /// The revisions of a slice of history.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Window {
+pub(crate) struct Window {
     first: Revision,
     last: Revision,
     /// The last revision of the pass over history: the one in response headers.
@@ -39,7 +39,7 @@ pub(super) struct Window {
 
 impl WatchStream {
     /// Prepares the next slice of history for the watchers that need it, if there are any.
-    pub(super) fn catch_up(
+    pub(crate) fn catch_up(
         &mut self,
         history: &dyn History,
         out: &mut Outbox,
@@ -114,7 +114,7 @@ impl WatchStream {
     }
 
     /// Sends a slice to the watchers that need it, until `out` is full.
-    pub(super) fn send_window(
+    pub(crate) fn send_window(
         &mut self,
         batch: Option<&EventBatch>,
         window: Window,

@@ -17,7 +17,7 @@
 //!
 //! ```
 //! use state::Revision;
-//! use state::watch::{HubInput, StreamId, StreamInput, HubRequestId, WatchHub};
+//! use watch::{HubInput, StreamId, StreamInput, HubRequestId, WatchHub};
 //!
 //! let mut hub = WatchHub::new(Revision(1));
 //! let (stream, request_id) = (StreamId(7), HubRequestId(1));

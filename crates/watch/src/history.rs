@@ -5,10 +5,10 @@
 
 use std::ops::ControlFlow;
 
-use crate::engine::EngineError;
-use crate::mvcc::record::{BadRecord, Record, RecordKind};
-use crate::types::{Revision, Version};
-use crate::view::Reader;
+use state::engine::EngineError;
+use state::mvcc::record::{BadRecord, Record, RecordKind};
+use state::types::{Revision, Version};
+use state::view::Reader;
 
 /// The past changes of a store.
 pub trait History {

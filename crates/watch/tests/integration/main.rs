@@ -1,0 +1,5 @@
+//! Watching through the public interface: golden scripts, and a comparison with a naive client.
+
+mod golden;
+mod model;
+mod world;
