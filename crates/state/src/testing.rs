@@ -4,3 +4,6 @@ pub mod forgetful;
 pub mod mirror;
 #[cfg(any(test, feature = "samples"))]
 pub mod samples;
+mod search_scale;
+
+pub use search_scale::search_scale;
