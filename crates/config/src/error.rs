@@ -4,16 +4,18 @@
 //! usage; invalid settings end with exit code 1. Where etcd refuses the same setting, the message is
 //! etcd's.
 
+pub(crate) mod repeated_key;
+
 use state::placement::REGION_NAME_RULE;
 
 use std::error::Error;
 use std::path::PathBuf;
 
-use super::cipher_suites::TLS12_SUITES;
 use super::duration::GoDuration;
-use super::repeated_key::RepeatedKey;
-use super::urls::{NotBindable, UrlError};
-use super::value::ValueError;
+use crate::flags::cipher_suites::TLS12_SUITES;
+use crate::flags::urls::{NotBindable, UrlError};
+use crate::flags::value::ValueError;
+use repeated_key::RepeatedKey;
 
 /// Why a member does not start with its settings.
 #[derive(Debug, thiserror::Error)]

@@ -2,19 +2,25 @@
 //!
 //! A row contains name, kind, default, support and help of a flag. Parsing, environment variables, the
 //! configuration file, the help text, warnings and refusals are all derived from it. The rows are in
-//! `flags/table.rs`.
+//! `flags/table.rs`. The other files parse the kinds of values, and write the help text.
 //!
 //! ```text
 //!   works("max-txn-ops", Kind::Uint, "128", "Operations that one transaction may carry.")
 //!   └ support  └ name       └ kind      └ default  └ help
 //! ```
 //!
-//! To implement a flag, change its row to `works` and read it with `Settings` in `config/build.rs`.
+//! To implement a flag, change its row to `works` and read it with `Settings` in `sections.rs`.
 //! There is no other list of flags. A row with `reloaded` works, and a running member uses a new value.
 
+pub(crate) mod cipher_suites;
+pub(crate) mod gates;
+pub mod help;
+pub(crate) mod log_levels;
 mod table;
+pub(crate) mod urls;
+pub(crate) mod value;
 
-use super::value::Kind;
+use value::Kind;
 
 pub use table::{GROUPS, RETIRED};
 
@@ -149,7 +155,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::{CONTROL, FlagSupport, RETIRED, all, find, is_retired};
-    use crate::value::Value;
+    use crate::flags::value::Value;
 
     #[test]
     fn every_default_is_a_value_of_its_kind() {

@@ -19,78 +19,60 @@
 //! # Ok::<(), config::ConfigError>(())
 //! ```
 //!
+//! | directory | contents |
+//! |---|---|
+//! | `flags` | the table of flags, the kinds of their values, and the help text |
+//! | `sources` | the command line, the environment and the file |
+//! | `sections` | the parts of `Config`, and their checks |
+//!
 //! This crate opens none of the files that settings name.
 
-mod arguments;
-mod audit;
-mod auth;
-mod backup;
-mod build;
-mod cipher_suites;
-pub mod cluster;
-mod compaction;
-mod default_host;
-mod discovery;
-mod encryption;
-mod environment;
 mod error;
-mod file;
 pub mod flags;
-mod gates;
-pub mod help;
-mod listeners;
-mod log_levels;
-mod logging;
 mod notice;
-mod numbers;
 mod program;
 mod reload;
-mod repeated_key;
-#[cfg(feature = "rocksdb")]
-mod rocksdb;
-mod same_address;
+mod sections;
 mod settings;
 mod show;
-mod tls;
-mod traces;
-mod urls;
-mod value;
-mod yaml;
+mod sources;
 
 use std::num::{NonZeroU32, NonZeroU64, NonZeroUsize};
 use std::path::PathBuf;
 use std::time::Duration;
 
-pub use arguments::{Arguments, Request};
-pub use audit::{AuditLevel, AuditSettings};
-pub use auth::{AuthSettings, JwtSettings, LoginLimits, TokenAlgorithm};
-pub use backup::{BackupSettings, StoreTimeouts};
-pub use cipher_suites::TLS12_SUITES;
-pub use cluster::{Bootstrap, BootstrapError, InitialCluster, InitialState, member_id};
-pub use compaction::CompactionBatches;
-pub use discovery::{Discovery, DiscoveryService, DnsDiscovery, Login};
-pub use encryption::{KeyCommand, KeySource};
-pub use environment::Variables;
+pub use error::repeated_key::RepeatedKey;
 pub use error::{ConfigError, InvalidConfig, TokenSettingsError, UsageError, chain};
-pub use gates::{FeatureGates, GATES, Gate, GateSupport, Stage};
+pub use flags::cipher_suites::TLS12_SUITES;
+pub use flags::gates::{FeatureGates, GATES, Gate, GateSupport, Stage};
+pub use flags::help;
+pub use flags::log_levels::{LogLevel, LogLevels};
+pub use flags::urls::{BindAddress, NotBindable, Scheme, Url, UrlError};
+pub use flags::value::{Kind, Value};
 pub use interop::duration;
-pub use listeners::{ListenSocket, Listeners, Schemes};
-pub use log_levels::{LogLevel, LogLevels};
-pub use logging::{LogFormat, LogOutput, Logging, Rotation};
 pub use notice::Notice;
 pub use program::{ETCD_VERSION, METASTORE_VERSION, Program};
 pub use reload::Changes;
-pub use repeated_key::RepeatedKey;
+pub use sections::audit::{AuditLevel, AuditSettings};
+pub use sections::auth::{AuthSettings, JwtSettings, LoginLimits, TokenAlgorithm};
+pub use sections::backup::{BackupSettings, StoreTimeouts};
+pub use sections::cluster;
+pub use sections::cluster::{Bootstrap, BootstrapError, InitialCluster, InitialState, member_id};
+pub use sections::compaction::CompactionBatches;
+pub use sections::discovery::{Discovery, DiscoveryService, DnsDiscovery, Login};
+pub use sections::encryption::{KeyCommand, KeySource};
+pub use sections::listeners::{ListenSocket, Listeners, Schemes};
+pub use sections::logging::{LogFormat, LogOutput, Logging, Rotation};
 #[cfg(feature = "rocksdb")]
-pub use rocksdb::{Compression, RocksSettings};
-pub use settings::{Settings, Source};
-pub use tls::{
+pub use sections::rocksdb::{Compression, RocksSettings};
+pub use sections::tls::{
     AllowedNames, Certificate, CertificateFiles, CipherSuites, GeneratedCertificate, TlsConfig,
     TlsVersion, TlsVersions,
 };
-pub use traces::TraceSettings;
-pub use urls::{BindAddress, NotBindable, Scheme, Url, UrlError};
-pub use value::{Kind, Value};
+pub use sections::traces::TraceSettings;
+pub use settings::{Settings, Source};
+pub use sources::arguments::{Arguments, Request};
+pub use sources::environment::Variables;
 
 /// Bytes of events in a short queue. A stream that keeps up collects some while its thread is busy.
 pub const WATCH_QUEUE_BYTES_SHORT: usize = 64 << 10;
@@ -434,16 +416,16 @@ impl Config {
             return Config::read_file(path);
         }
         let mut given = Settings::default();
-        environment::read(variables, arguments, &mut given)?;
+        sources::environment::read(variables, arguments, &mut given)?;
         for (name, value) in arguments.iter() {
             given.set(name, value.clone(), Source::Flag(name));
         }
-        build::from_given(given)
+        sections::from_given(given)
     }
 
     /// Reads a configuration file, and checks everything.
     pub fn read_file(path: PathBuf) -> Result<Loaded, InvalidConfig> {
-        let loaded = file::read(&path)?;
+        let loaded = sources::file::read(&path)?;
         Ok(Loaded { file: Some(path), ..loaded })
     }
 
@@ -463,7 +445,7 @@ impl Config {
 fn named_file(arguments: &Arguments, variables: &Variables) -> Option<PathBuf> {
     let named = match arguments.get("config-file") {
         Some(Value::Text(path)) if !path.is_empty() => Some(path.as_str()),
-        _ => environment::config_file(variables),
+        _ => sources::environment::config_file(variables),
     };
     named.map(PathBuf::from)
 }

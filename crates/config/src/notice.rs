@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use tracing::{info, warn};
 
-use super::repeated_key::RepeatedKey;
+use crate::error::repeated_key::RepeatedKey;
 
 /// A remark about a configuration that was accepted.
 #[derive(Clone, Debug, PartialEq, Eq)]

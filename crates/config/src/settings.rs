@@ -13,16 +13,18 @@
 //! A variable or key that etcd 3.7 does not read is *lenient*: it may be left over from an older etcd, or belong to another program.
 //! If its value is invalid, it is ignored with a warning.
 
+pub(crate) mod numbers;
+
 use std::collections::BTreeMap;
 
 use super::duration::GoDuration;
 use super::error::{InvalidConfig, chain};
 use super::flags::{self, Flag, FlagSupport, RETIRED};
-use super::gates::FeatureGates;
-use super::log_levels::LogLevels;
 use super::notice::Notice;
-use super::urls::Url;
-use super::value::Value;
+use crate::flags::gates::FeatureGates;
+use crate::flags::log_levels::LogLevels;
+use crate::flags::urls::Url;
+use crate::flags::value::Value;
 
 /// Where the value of a setting comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]

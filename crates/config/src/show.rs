@@ -10,11 +10,11 @@
 
 use std::fmt::Write;
 
-use super::file::NOT_IN_FILES;
 use super::flags::{Flag, FlagSupport, GROUPS};
 use super::settings::{Settings, Source};
-use super::urls;
-use super::value::{Kind, Value};
+use crate::flags::urls;
+use crate::flags::value::{Kind, Value};
+use crate::sources::file::NOT_IN_FILES;
 
 impl Settings {
     /// The settings as a configuration file, each with its source.

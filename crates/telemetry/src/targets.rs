@@ -43,6 +43,7 @@ const PUBLIC_TARGETS: &[(&str, &str)] = &[
     ("backup::archive", "server::archive"),
     ("backup::offline", "server::offline"),
     ("backup", "server::backup"),
+    ("config::sections::same_address", "server::config::same_address"),
     ("config", "server::config"),
     ("frontend", "server"),
     ("member::bootstrap", "server::member::identity"),

@@ -210,7 +210,7 @@ impl fmt::Display for Url {
 }
 
 /// The URLs separated by commas.
-pub(super) fn join(urls: &[Url]) -> String {
+pub(crate) fn join(urls: &[Url]) -> String {
     urls.iter().map(Url::as_str).collect::<Vec<_>>().join(",")
 }
 

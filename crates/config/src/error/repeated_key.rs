@@ -5,9 +5,9 @@ use std::fmt;
 /// The first such key of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RepeatedKey {
-    pub(super) name: String,
-    pub(super) first_line: usize,
-    pub(super) second_line: usize,
+    pub(crate) name: String,
+    pub(crate) first_line: usize,
+    pub(crate) second_line: usize,
 }
 
 impl fmt::Display for RepeatedKey {

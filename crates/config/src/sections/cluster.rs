@@ -19,7 +19,7 @@ use state::{ClusterId, MemberId};
 
 use super::discovery::Discovery;
 use super::same_address;
-use super::urls::{Url, UrlError, join};
+use crate::flags::urls::{Url, UrlError, join};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InitialState {

@@ -4,10 +4,10 @@
 //! nowhere else. Accepted texts (`0x10`, `1_000`, `T`) and error messages are those of Go's `flag`
 //! package.
 
-use super::duration::GoDuration;
 use super::gates::{FeatureGates, GateError};
 use super::log_levels::{LogLevel, LogLevels};
 use super::urls::{Url, UrlError};
+use crate::duration::GoDuration;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
@@ -109,7 +109,7 @@ fn parse_int(text: &str) -> Result<i64, ValueError> {
 }
 
 /// Go's integer literals: `0x1f`, `0o17`, `017`, `0b101`, `1_000`.
-pub(super) fn parse_uint(text: &str) -> Result<u64, ValueError> {
+pub(crate) fn parse_uint(text: &str) -> Result<u64, ValueError> {
     let lower = text.to_ascii_lowercase();
     let (radix, digits) = match lower.as_bytes() {
         [b'0', b'x', ..] => (16, &lower[2..]),

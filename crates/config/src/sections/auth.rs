@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use jsonwebtoken::Algorithm;
 
-use super::duration::GoDuration;
-use super::error::{InvalidConfig, TokenSettingsError};
-use super::notice::Notice;
-use super::numbers::{Bounds, bounded, nonzero};
-use super::settings::Settings;
+use crate::duration::GoDuration;
+use crate::error::{InvalidConfig, TokenSettingsError};
+use crate::notice::Notice;
+use crate::settings::Settings;
+use crate::settings::numbers::{Bounds, bounded, nonzero};
 
 /// What bcrypt accepts.
 const BCRYPT_COST: Bounds = Bounds { min: 4, max: 31 };
@@ -89,7 +89,7 @@ impl fmt::Display for TokenAlgorithm {
     }
 }
 
-pub(super) fn read(settings: &mut Settings) -> Result<AuthSettings, InvalidConfig> {
+pub(crate) fn read(settings: &mut Settings) -> Result<AuthSettings, InvalidConfig> {
     let cost = bounded(settings, "bcrypt-cost", BCRYPT_COST).unwrap_or_else(|_| {
         let used = BCRYPT_COST_DEFAULT.to_string();
         settings.note(Notice::Adjusted { flag: "bcrypt-cost", used });

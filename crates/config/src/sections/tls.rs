@@ -4,13 +4,13 @@
 
 use std::path::{Path, PathBuf};
 
-use super::Listeners;
-use super::cipher_suites::{OBSOLETE_SUITES, TLS12_SUITES, TLS13_SUITES};
-use super::error::InvalidConfig;
-use super::notice::Notice;
-use super::numbers::{Bounds, clamped};
-use super::settings::Settings;
-use super::urls::Url;
+use crate::Listeners;
+use crate::error::InvalidConfig;
+use crate::flags::cipher_suites::{OBSOLETE_SUITES, TLS12_SUITES, TLS13_SUITES};
+use crate::flags::urls::Url;
+use crate::notice::Notice;
+use crate::settings::Settings;
+use crate::settings::numbers::{Bounds, clamped};
 
 const VALIDITY_YEARS: Bounds = Bounds { min: 1, max: 1000 };
 
@@ -41,7 +41,7 @@ pub struct TlsConfig {
 
 impl TlsConfig {
     /// Verifies the certificates of servers, and shows none.
-    pub(super) fn of_a_client() -> TlsConfig {
+    pub(crate) fn of_a_client() -> TlsConfig {
         TlsConfig {
             certificate: None,
             client_certificate: None,
@@ -118,9 +118,9 @@ pub enum TlsVersion {
 }
 
 /// Both configurations of a member.
-pub(super) struct TlsConfigs {
-    pub(super) clients: TlsConfig,
-    pub(super) members: TlsConfig,
+pub(crate) struct TlsConfigs {
+    pub(crate) clients: TlsConfig,
+    pub(crate) members: TlsConfig,
 }
 
 /// Who is at the other end.
@@ -147,7 +147,7 @@ impl Side {
     }
 }
 
-pub(super) fn read(
+pub(crate) fn read(
     settings: &mut Settings,
     listen: &Listeners,
     data_dir: &Path,
@@ -316,7 +316,7 @@ fn cipher_suites(
 }
 
 /// Both files or none. The error contains what was given.
-pub(super) fn pair(
+pub(crate) fn pair(
     certificate: Option<&str>,
     key: Option<&str>,
 ) -> Result<Option<CertificateFiles>, (String, String)> {

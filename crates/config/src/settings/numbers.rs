@@ -2,29 +2,29 @@
 
 use std::time::Duration;
 
-use super::error::InvalidConfig;
-use super::notice::Notice;
-use super::settings::Settings;
+use crate::error::InvalidConfig;
+use crate::notice::Notice;
+use crate::settings::Settings;
 
 /// The values that a numeric setting accepts, both included.
 #[derive(Clone, Copy)]
-pub(super) struct Bounds {
-    pub(super) min: u64,
-    pub(super) max: u64,
+pub(crate) struct Bounds {
+    pub(crate) min: u64,
+    pub(crate) max: u64,
 }
 
 /// The value of a duration flag for which zero means never.
-pub(super) fn positive(settings: &Settings, name: &str) -> Option<Duration> {
+pub(crate) fn positive(settings: &Settings, name: &str) -> Option<Duration> {
     Some(settings.duration(name).as_std()).filter(|duration| !duration.is_zero())
 }
 
 /// The value of a duration flag that must be at least a millisecond.
-pub(super) fn nonzero(settings: &Settings, flag: &'static str) -> Result<Duration, InvalidConfig> {
+pub(crate) fn nonzero(settings: &Settings, flag: &'static str) -> Result<Duration, InvalidConfig> {
     positive(settings, flag).filter(|time| time.as_millis() > 0).ok_or(InvalidConfig::NoTime(flag))
 }
 
 /// The value of a flag that counts things in memory.
-pub(super) fn bounded_size(
+pub(crate) fn bounded_size(
     settings: &Settings,
     flag: &'static str,
     bounds: Bounds,
@@ -33,7 +33,7 @@ pub(super) fn bounded_size(
 }
 
 /// The value of a flag that has no bounds in etcd, moved into ours.
-pub(super) fn clamped(settings: &mut Settings, flag: &'static str, bounds: Bounds) -> u64 {
+pub(crate) fn clamped(settings: &mut Settings, flag: &'static str, bounds: Bounds) -> u64 {
     let used = settings.uint(flag).clamp(bounds.min, bounds.max);
     if used != settings.uint(flag) {
         settings.note(Notice::Adjusted { flag, used: used.to_string() });
@@ -41,7 +41,7 @@ pub(super) fn clamped(settings: &mut Settings, flag: &'static str, bounds: Bound
     used
 }
 
-pub(super) fn bounded(
+pub(crate) fn bounded(
     settings: &Settings,
     flag: &'static str,
     Bounds { min, max }: Bounds,

@@ -3,9 +3,9 @@
 //! As in etcd, the usage goes to stderr and the flags to stdout, so that
 //! `metastore --help | grep compaction` works.
 
-use super::flags::{CONTROL, Flag, GROUPS};
-use super::program::Program;
 use super::value::Kind;
+use crate::flags::{CONTROL, Flag, GROUPS};
+use crate::program::Program;
 
 pub fn usage(program: Program) -> String {
     let name = program.name();

@@ -1,4 +1,22 @@
 //! From settings to a [`Config`]: checks of single values and of values that depend on each other.
+//!
+//! Each file below reads one section of the configuration, such as TLS or backups. This one reads the rest.
+
+pub(crate) mod audit;
+pub(crate) mod auth;
+pub(crate) mod backup;
+pub mod cluster;
+pub(crate) mod compaction;
+mod default_host;
+pub(crate) mod discovery;
+pub(crate) mod encryption;
+pub(crate) mod listeners;
+pub(crate) mod logging;
+#[cfg(feature = "rocksdb")]
+pub(crate) mod rocksdb;
+mod same_address;
+pub(crate) mod tls;
+pub(crate) mod traces;
 
 use std::num::{NonZeroU32, NonZeroU64, NonZeroUsize};
 use std::path::{Path, PathBuf};
@@ -6,24 +24,21 @@ use std::time::Duration;
 
 use state::placement::is_region_name;
 
-use super::cluster::{InitialCluster, InitialState};
-use super::discovery::{self, Discovery};
-use super::duration::GoDuration;
-use super::encryption;
-use super::error::InvalidConfig;
-use super::gates::GateSupport;
-use super::notice::Notice;
-use super::numbers::{Bounds, bounded, bounded_size, clamped, nonzero, positive};
-use super::settings::Settings;
-use super::urls::Url;
-use super::{
+use crate::duration::GoDuration;
+use crate::error::InvalidConfig;
+use crate::flags::gates::GateSupport;
+use crate::flags::urls::Url;
+use crate::notice::Notice;
+use crate::settings::Settings;
+use crate::settings::numbers::{Bounds, bounded, bounded_size, clamped, nonzero, positive};
+use crate::{
     AutoCompaction, Comparisons, Config, ConsoleAccess, Diagnosis, Engine, Keepalive, Limits,
     Listeners, Loaded, LogFiles, MemoryLimits, RECOMMENDED_REQUEST_BYTES, REQUEST_BYTES_MAX,
     RaftTiming, RestAccess, SnapshotFormat, Threads, Timeouts,
 };
-use super::{audit, auth, backup, compaction, default_host, listeners, logging};
-use super::{tls, traces};
 use crate::{PREFIXES_MAX, WATCH_QUEUE_BYTES_SHORT, WATCH_QUEUES_BYTES_MIN};
+use cluster::{InitialCluster, InitialState};
+use discovery::Discovery;
 
 /// A connection between members is closed after this time without a sign of life, unless a flag allows more. A ping is sent
 /// after half of it.
@@ -70,7 +85,7 @@ const FLIGHT_FILES: Bounds = Bounds { min: 1, max: 100_000 };
 const PREFIXES: Bounds = Bounds { min: 0, max: PREFIXES_MAX as u64 };
 
 /// The configuration of the given settings, without the lenient ones that are invalid.
-pub(super) fn from_given(mut given: Settings) -> Result<Loaded, InvalidConfig> {
+pub(crate) fn from_given(mut given: Settings) -> Result<Loaded, InvalidConfig> {
     loop {
         match given.clone().settle().and_then(build) {
             Err(error) if given.ignore_cause_of(&error) => {}
@@ -96,7 +111,7 @@ fn build(mut settings: Settings) -> Result<Loaded, InvalidConfig> {
         snapshot_format: snapshot_format(&settings),
         encryption_key: encryption::read(&settings)?,
         #[cfg(feature = "rocksdb")]
-        rocksdb: super::rocksdb::read(&settings)?,
+        rocksdb: rocksdb::read(&settings)?,
         listen,
         client_tls: tls.clients,
         peer_tls: tls.members,

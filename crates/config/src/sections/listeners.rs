@@ -4,9 +4,9 @@
 //! http://127.0.0.1:2379,https://127.0.0.1:2379     one socket, for connections with and without TLS
 //! ```
 
-use super::error::InvalidConfig;
-use super::settings::{Settings, Source};
-use super::urls::{BindAddress, NotBindable, Url};
+use crate::error::InvalidConfig;
+use crate::flags::urls::{BindAddress, NotBindable, Url};
+use crate::settings::{Settings, Source};
 
 /// The URLs that a member listens on. None needs DNS to be bound.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,7 +58,7 @@ impl ListenSocket {
     }
 }
 
-pub(super) fn read(settings: &Settings) -> Result<Listeners, InvalidConfig> {
+pub(crate) fn read(settings: &Settings) -> Result<Listeners, InvalidConfig> {
     let listen = Listeners {
         client: settings.urls_or_default("listen-client-urls"),
         http: settings.urls("listen-client-http-urls"),

@@ -11,10 +11,10 @@ use std::time::Duration;
 use serde::Deserialize;
 use serde_json::{Map, Value as Json};
 
-use super::error::InvalidConfig;
-use super::log_levels::LogLevels;
-use super::notice::Notice;
-use super::settings::Settings;
+use crate::error::InvalidConfig;
+use crate::flags::log_levels::LogLevels;
+use crate::notice::Notice;
+use crate::settings::Settings;
 
 /// lumberjack's number, which etcd uses if `maxsize` is zero.
 const FILE_MEGABYTES_DEFAULT: u64 = 100;
@@ -87,7 +87,7 @@ fn positive<T: TryFrom<i64>>(number: i64) -> Option<T> {
     T::try_from(number).ok().filter(|_| number > 0)
 }
 
-pub(super) fn read(settings: &mut Settings) -> Result<Logging, InvalidConfig> {
+pub(crate) fn read(settings: &mut Settings) -> Result<Logging, InvalidConfig> {
     if settings.text("logger") != "zap" {
         return Err(InvalidConfig::Logger(settings.text("logger").to_owned()));
     }

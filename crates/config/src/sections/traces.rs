@@ -1,6 +1,6 @@
 //! The settings of traces.
 
-use super::settings::Settings;
+use crate::settings::Settings;
 
 /// The default of OpenTelemetry, for an empty address.
 const COLLECTOR: &str = "localhost:4317";
@@ -19,7 +19,7 @@ pub struct TraceSettings {
 }
 
 /// `None` if traces are off.
-pub(super) fn read(settings: &Settings) -> Option<TraceSettings> {
+pub(crate) fn read(settings: &Settings) -> Option<TraceSettings> {
     settings.switch("enable-distributed-tracing").then(|| TraceSettings {
         address: settings.nonempty("distributed-tracing-address").unwrap_or(COLLECTOR).to_owned(),
         service: settings.text("distributed-tracing-service-name").to_owned(),

@@ -14,8 +14,8 @@ use std::collections::BTreeMap;
 
 use granit_parser::{ErrorKind, Event, Parser, ScalarStyle, ScanError, StrInput, Tag};
 
-use super::repeated_key::RepeatedKey;
-use super::value::parse_uint;
+use crate::error::repeated_key::RepeatedKey;
+use crate::flags::value::parse_uint;
 
 /// Values that the aliases of a file may copy. Without a limit, ten lines could fill the memory.
 const COPIED_NODES_MAX: usize = 10_000;
@@ -28,16 +28,16 @@ const FALSE: [&str; 11] =
 
 /// The first document of a file.
 #[derive(Debug)]
-pub(super) struct Document {
-    pub(super) root: Node,
+pub(crate) struct Document {
+    pub(crate) root: Node,
     /// The first key that a mapping has twice.
-    pub(super) repeated: Option<RepeatedKey>,
+    pub(crate) repeated: Option<RepeatedKey>,
     /// The line from which the file has content that does not count.
-    pub(super) rest_line: Option<usize>,
+    pub(crate) rest_line: Option<usize>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Node {
+pub(crate) enum Node {
     Null,
     /// A scalar without quotes, whose spelling decides its type.
     Plain(String),
@@ -48,7 +48,7 @@ pub(super) enum Node {
 
 /// Why a file is not YAML.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum YamlError {
+pub(crate) enum YamlError {
     #[error("line {line} is not UTF-8: save the file with that encoding")]
     Encoding { line: usize },
     #[error("line {}, column {}: {}", .0.marker().line(), .0.marker().col() + 1, .0.info())]
@@ -61,7 +61,7 @@ pub(super) enum YamlError {
     Alias { line: usize },
 }
 
-pub(super) fn read(bytes: &[u8]) -> Result<Document, YamlError> {
+pub(crate) fn read(bytes: &[u8]) -> Result<Document, YamlError> {
     let mut text = decode(bytes)?;
     let first = match Composer::new(&text).document() {
         Ok(document) => return Ok(document),
@@ -236,7 +236,7 @@ fn scalar(text: &str, style: ScalarStyle, tag: Option<&Tag>) -> Node {
 
 impl Node {
     /// A scalar that is neither a boolean nor a number.
-    pub(super) fn text(&self) -> Option<&str> {
+    pub(crate) fn text(&self) -> Option<&str> {
         match self {
             Node::Text(text) => Some(text),
             Node::Plain(text) => {
@@ -248,14 +248,14 @@ impl Node {
     }
 
     /// Unlike Go, it accepts any case.
-    pub(super) fn bool(&self) -> Option<bool> {
+    pub(crate) fn bool(&self) -> Option<bool> {
         let Node::Plain(text) = self else { return None };
         let is_in = |words: &[&str]| words.iter().any(|word| word.eq_ignore_ascii_case(text));
         if is_in(&TRUE) { Some(true) } else { is_in(&FALSE).then_some(false) }
     }
 
     /// The decimal digits of an integer, which may be written as `1000`, `0x3e8` or `1e3`.
-    pub(super) fn whole_number(&self) -> Option<String> {
+    pub(crate) fn whole_number(&self) -> Option<String> {
         let Node::Plain(text) = self else { return None };
         let of_float = || float(text).filter(|float| float.fract() == 0.0);
         // The sum turns -0 into 0.
@@ -264,7 +264,7 @@ impl Node {
     }
 
     /// Whether it is null, false, zero, empty, or contains only such values.
-    pub(super) fn is_zero(&self) -> bool {
+    pub(crate) fn is_zero(&self) -> bool {
         match self {
             Node::Null => true,
             Node::Plain(_) => {

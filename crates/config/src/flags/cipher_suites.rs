@@ -10,10 +10,10 @@ pub const TLS12_SUITES: [&str; 6] = [
     "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256",
 ];
 /// Those of TLS 1.3.
-pub(super) const TLS13_SUITES: [&str; 3] =
+pub(crate) const TLS13_SUITES: [&str; 3] =
     ["TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256"];
 /// Those that only Go has. They lack forward secrecy or authenticated encryption.
-pub(super) const OBSOLETE_SUITES: [&str; 16] = [
+pub(crate) const OBSOLETE_SUITES: [&str; 16] = [
     "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA",
     "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA256",
     "TLS_ECDHE_ECDSA_WITH_AES_256_CBC_SHA",

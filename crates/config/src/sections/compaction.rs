@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::numbers::positive;
-use super::settings::Settings;
+use crate::settings::Settings;
+use crate::settings::numbers::positive;
 
 /// etcd's defaults, for the flag that is zero.
 const BATCH_VERSIONS: usize = 1000;
@@ -17,7 +17,7 @@ pub struct CompactionBatches {
 }
 
 /// etcd's defaults remove 100,000 versions a second at most, and a member can supersede more. So ours are zero.
-pub(super) fn batches(settings: &Settings) -> Option<CompactionBatches> {
+pub(crate) fn batches(settings: &Settings) -> Option<CompactionBatches> {
     let versions = usize::try_from(settings.int("compaction-batch-limit")).ok();
     let versions = versions.filter(|versions| *versions > 0);
     let pause = positive(settings, "compaction-sleep-interval");

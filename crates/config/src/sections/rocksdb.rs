@@ -1,8 +1,8 @@
 //! The settings of the RocksDB engine.
 
-use super::error::InvalidConfig;
-use super::numbers::{Bounds, bounded};
-use super::settings::Settings;
+use crate::error::InvalidConfig;
+use crate::settings::Settings;
+use crate::settings::numbers::{Bounds, bounded};
 
 const CACHE_BYTES: Bounds = Bounds { min: 8 << 20, max: 1 << 44 };
 /// With a smaller buffer every turn would flush; with a larger one a restart replays gigabytes.
@@ -29,7 +29,7 @@ pub enum Compression {
     Zstd,
 }
 
-pub(super) fn read(settings: &Settings) -> Result<RocksSettings, InvalidConfig> {
+pub(crate) fn read(settings: &Settings) -> Result<RocksSettings, InvalidConfig> {
     let number = |name, bounds| -> Result<u32, InvalidConfig> {
         Ok(u32::try_from(bounded(settings, name, bounds)?).expect("the bounds have 32 bits"))
     };

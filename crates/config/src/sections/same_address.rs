@@ -11,17 +11,17 @@ use std::io;
 use std::net::{IpAddr, ToSocketAddrs as _};
 use std::time::{Duration, Instant};
 
-use super::urls::Url;
+use crate::flags::urls::Url;
 
 /// How long a name may stay unknown; etcd's number. The record of a pod appears some time after the pod has started.
 const RESOLVE_MAX: Duration = Duration::from_secs(30);
 const RESOLVE_PAUSE: Duration = Duration::from_secs(1);
 
 /// Finds the addresses of a host name.
-pub(super) type Resolve<'a> = &'a dyn Fn(&str) -> io::Result<Vec<IpAddr>>;
+pub(crate) type Resolve<'a> = &'a dyn Fn(&str) -> io::Result<Vec<IpAddr>>;
 
 /// Whether one of `urls` means the same address as `url`.
-pub(super) fn contains(urls: &[Url], url: &Url, resolve: Resolve<'_>) -> bool {
+pub(crate) fn contains(urls: &[Url], url: &Url, resolve: Resolve<'_>) -> bool {
     let addresses = |url: &Url| match url.host().map(|host| (host, host.parse::<IpAddr>())) {
         Some((_, Ok(ip))) => vec![ip.to_canonical()],
         Some((name, Err(_))) => resolve(name).unwrap_or_default(),
@@ -37,7 +37,7 @@ pub(super) fn contains(urls: &[Url], url: &Url, resolve: Resolve<'_>) -> bool {
 }
 
 /// Asks the resolver of the system. All names together get [`RESOLVE_MAX`] to become known.
-pub(super) fn system_resolver() -> impl Fn(&str) -> io::Result<Vec<IpAddr>> {
+pub(crate) fn system_resolver() -> impl Fn(&str) -> io::Result<Vec<IpAddr>> {
     let deadline = Instant::now() + RESOLVE_MAX;
     move |host| {
         patiently(deadline, RESOLVE_PAUSE, host, || {

@@ -11,23 +11,23 @@
 //!
 //! Types are strict, as in etcd: `name: 3` is refused. A key without a value is unset. Case does not
 //! matter in keys. The last of several equal keys counts, which causes a warning, and so does an unknown key.
-//! Old and misplaced keys, which etcd does not read, are [lenient](super::settings).
+//! Old and misplaced keys, which etcd does not read, are [lenient](crate::settings).
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use super::Loaded;
-use super::build;
-use super::duration::GoDuration;
-use super::error::InvalidConfig;
-use super::flags::{self, Flag, FlagSupport};
-use super::notice::Notice;
-use super::settings::{Settings, Source};
-use super::value::{Kind, Value};
 use super::yaml::{self, Document, Node};
+use crate::Loaded;
+use crate::duration::GoDuration;
+use crate::error::InvalidConfig;
+use crate::flags::value::{Kind, Value};
+use crate::flags::{self, Flag, FlagSupport};
+use crate::notice::Notice;
+use crate::sections;
+use crate::settings::{Settings, Source};
 
 /// Flags that are not keys: etcd reads them from the command line only.
-pub(super) const NOT_IN_FILES: [&str; 6] = [
+pub(crate) const NOT_IN_FILES: [&str; 6] = [
     "config-file",
     "version",
     "strict-flags",
@@ -106,7 +106,7 @@ const fn section(key: &'static str, prefix: &'static str) -> Section {
     Section { key, prefix, renamed: &[], refused: &[], is_tls: false, inner: &[] }
 }
 
-pub(super) fn read(path: &Path) -> Result<Loaded, InvalidConfig> {
+pub(crate) fn read(path: &Path) -> Result<Loaded, InvalidConfig> {
     let bytes = std::fs::read(path)
         .map_err(|source| InvalidConfig::OpenFile { path: path.to_owned(), source })?;
     let Document { root, repeated, rest_line } = yaml::read(&bytes).map_err(|error| {
@@ -121,7 +121,7 @@ pub(super) fn read(path: &Path) -> Result<Loaded, InvalidConfig> {
     given.note(Notice::File(path.to_owned()));
     repeated.iter().for_each(|key| given.note(Notice::RepeatedKey(key.clone())));
     rest_line.into_iter().for_each(|line| given.note(Notice::RestOfFile { line }));
-    match (read_keys(&keys, &mut given).and_then(|()| build::from_given(given)), repeated) {
+    match (read_keys(&keys, &mut given).and_then(|()| sections::from_given(given)), repeated) {
         // The value that does not count may be the one that is missing.
         (Err(source), Some(key)) => {
             Err(InvalidConfig::RepeatedKey { key, source: Box::new(source) })

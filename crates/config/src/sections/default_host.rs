@@ -9,10 +9,10 @@
 use std::fs::read_to_string;
 use std::net::Ipv4Addr;
 
-use super::urls::Url;
+use crate::flags::urls::Url;
 
 /// The first of these listeners with the address of this machine, if it listens on `0.0.0.0` and there is a default route.
-pub(super) fn url_of(listeners: &[Url]) -> Option<Url> {
+pub(crate) fn url_of(listeners: &[Url]) -> Option<Url> {
     let url = listeners.first().filter(|url| url.host() == Some("0.0.0.0"))?;
     let read = |name| read_to_string(format!("/proc/net/{name}")).ok();
     let host = choose(&read("route")?, &read("fib_trie")?)?;

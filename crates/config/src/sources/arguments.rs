@@ -13,9 +13,9 @@
 
 use std::collections::BTreeMap;
 
-use super::error::UsageError;
-use super::flags::{self, Flag, FlagSupport};
-use super::value::{Kind, Value, ValueError};
+use crate::error::UsageError;
+use crate::flags::value::{Kind, Value, ValueError};
+use crate::flags::{self, Flag, FlagSupport};
 
 /// What the command line requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -129,7 +129,7 @@ fn read_value<'a>(
 mod tests {
     use super::{Arguments, Request};
     use crate::error::chain;
-    use crate::value::Value;
+    use crate::flags::value::Value;
 
     fn parse(line: &str) -> Result<Request, String> {
         let words: Vec<String> =

@@ -4,13 +4,13 @@
 //! unset. If a flag and its variable are both set, the member refuses to start, as etcd does: the
 //! wrong choice could open the wrong data directory.
 //!
-//! A variable with `ETCD_` is [lenient](super::settings) if etcd 3.7 does not have its flag.
+//! A variable with `ETCD_` is [lenient](crate::settings) if etcd 3.7 does not have its flag.
 
 use super::arguments::Arguments;
-use super::error::InvalidConfig;
-use super::flags::{self, Flag, FlagSupport};
-use super::notice::Notice;
-use super::settings::{Settings, Source};
+use crate::error::InvalidConfig;
+use crate::flags::{self, Flag, FlagSupport};
+use crate::notice::Notice;
+use crate::settings::{Settings, Source};
 
 /// The prefixes of our variables, in the order in which they are read.
 const PREFIXES: [&str; 2] = ["METASTORE_", "ETCD_"];
@@ -22,7 +22,7 @@ const COMMAND_LINE_ONLY: [&str; 3] = ["config-file", "version", "strict-flags"];
 pub type Variables = [(String, String)];
 
 /// The path of the configuration file, if a variable sets it.
-pub(super) fn config_file(variables: &Variables) -> Option<&str> {
+pub(crate) fn config_file(variables: &Variables) -> Option<&str> {
     PREFIXES.iter().find_map(|prefix| {
         let name = format!("{prefix}CONFIG_FILE");
         let found = variables.iter().find(|(key, value)| *key == name && !value.is_empty());
@@ -31,7 +31,7 @@ pub(super) fn config_file(variables: &Variables) -> Option<&str> {
 }
 
 /// Adds the settings of the environment.
-pub(super) fn read(
+pub(crate) fn read(
     variables: &Variables,
     arguments: &Arguments,
     given: &mut Settings,

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use super::error::InvalidConfig;
-use super::numbers::{nonzero, positive};
-use super::settings::Settings;
+use crate::error::InvalidConfig;
+use crate::settings::Settings;
+use crate::settings::numbers::{nonzero, positive};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackupSettings {
@@ -36,7 +36,7 @@ pub struct StoreTimeouts {
     pub retry: Duration,
 }
 
-pub(super) fn read(settings: &Settings) -> Result<Option<BackupSettings>, InvalidConfig> {
+pub(crate) fn read(settings: &Settings) -> Result<Option<BackupSettings>, InvalidConfig> {
     let Some(store) = settings.nonempty("backup-store") else { return Ok(None) };
     let interval = nonzero(settings, "backup-interval")?;
     let fulls_max = usize::try_from(settings.uint("backup-keep")).unwrap_or(usize::MAX);

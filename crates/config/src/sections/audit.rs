@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::error::InvalidConfig;
-use super::numbers::{Bounds, bounded, positive};
-use super::settings::Settings;
+use crate::error::InvalidConfig;
+use crate::settings::Settings;
+use crate::settings::numbers::{Bounds, bounded, positive};
 
 /// A smaller file would be renamed after a few records.
 const FILE_BYTES: Bounds = Bounds { min: 64 << 10, max: 1 << 40 };
@@ -38,7 +38,7 @@ pub enum AuditLevel {
     All,
 }
 
-pub(super) fn read(settings: &Settings) -> Result<Option<AuditSettings>, InvalidConfig> {
+pub(crate) fn read(settings: &Settings) -> Result<Option<AuditSettings>, InvalidConfig> {
     let Some(path) = settings.nonempty("audit-log") else { return Ok(None) };
     Ok(Some(AuditSettings {
         path: path.into(),

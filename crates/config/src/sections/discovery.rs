@@ -8,12 +8,12 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::Keepalive;
-use super::error::InvalidConfig;
-use super::numbers::positive;
-use super::settings::Settings;
 use super::tls::{TlsConfig, pair};
-use super::urls::Url;
+use crate::Keepalive;
+use crate::error::InvalidConfig;
+use crate::flags::urls::Url;
+use crate::settings::Settings;
+use crate::settings::numbers::positive;
 
 /// With a shorter timeout, requests would only be repeated.
 const TIMEOUT_MIN: Duration = Duration::from_millis(100);
@@ -57,7 +57,7 @@ impl fmt::Debug for Login {
     }
 }
 
-pub(super) fn read(settings: &Settings) -> Result<Option<Discovery>, InvalidConfig> {
+pub(crate) fn read(settings: &Settings) -> Result<Option<Discovery>, InvalidConfig> {
     let domain = settings.text("discovery-srv");
     let service_name = settings.text("discovery-srv-name");
     let token = settings.text("discovery-token");
@@ -85,7 +85,7 @@ pub(super) fn read(settings: &Settings) -> Result<Option<Discovery>, InvalidConf
 }
 
 /// The value of `--initial-cluster`. As in etcd, its default counts as not set if other settings contradict it: sample files have it.
-pub(super) fn listed_members(settings: &Settings) -> Option<&str> {
+pub(crate) fn listed_members(settings: &Settings) -> Option<&str> {
     let members = settings.text("initial-cluster");
     let is_contradicted = settings.text("name") != "default"
         || !settings.text("discovery-srv").is_empty()

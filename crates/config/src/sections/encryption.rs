@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::error::InvalidConfig;
-use super::numbers::nonzero;
-use super::settings::Settings;
+use crate::error::InvalidConfig;
+use crate::settings::Settings;
+use crate::settings::numbers::nonzero;
 
 /// The source of the encryption key. `member::encryption_key` reads it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub struct KeyCommand {
     pub interval: Duration,
 }
 
-pub(super) fn read(settings: &Settings) -> Result<Option<KeySource>, InvalidConfig> {
+pub(crate) fn read(settings: &Settings) -> Result<Option<KeySource>, InvalidConfig> {
     match (settings.text("encryption-key-file"), settings.text("encryption-key-command")) {
         ("", "") => Ok(None),
         (file, "") => Ok(Some(KeySource::File(file.into()))),
