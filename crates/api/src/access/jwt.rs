@@ -3,8 +3,8 @@
 //! A token names its user, and the revision of users and roles when it was issued. After any change of them it is no longer
 //! accepted for keys, so that it needs no list of revoked tokens. `--auth-token` names the algorithm and the keys.
 //!
-//! The format of tokens and the algorithms are those of the library `jsonwebtoken`, the cryptography is that of TLS. Only ES512 is
-//! another one's.
+//! The format of tokens and the algorithms are those of the library `jsonwebtoken`, the cryptography is that of TLS. That library
+//! lacks ES512, so `es512.rs` has its format.
 
 mod es512;
 mod keys;

@@ -1,4 +1,4 @@
-//! Tokens with signatures on the curve P-521, which neither `jsonwebtoken` nor ring has.
+//! Tokens with signatures on the curve P-521, which neither `jsonwebtoken` nor ring has. OpenSSL computes them.
 //!
 //! ```text
 //! {"typ":"JWT","alg":"ES512"} . claims . signature          each in base64 for URLs
@@ -8,14 +8,24 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
-use p521::ecdsa::signature::{Signer as _, Verifier as _};
-use p521::ecdsa::{Signature, SigningKey, VerifyingKey};
+use openssl::bn::{BigNum, BigNumContext};
+use openssl::ec::{EcGroup, EcKey, EcPoint};
+use openssl::ecdsa::EcdsaSig;
+use openssl::error::ErrorStack;
+use openssl::nid::Nid;
+use openssl::pkey::{PKey, Private, Public};
+use openssl::sha::sha512;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
 use super::Claims;
 
 const HEADER: &str = r#"{"typ":"JWT","alg":"ES512"}"#;
+/// A signature consists of two numbers of this size.
+const NUMBER_BYTES: u8 = 66;
+
+pub(super) type SigningKey = EcKey<Private>;
+pub(super) type VerifyingKey = EcKey<Public>;
 
 #[derive(Deserialize)]
 struct Header {
@@ -31,13 +41,26 @@ struct Validity {
     nbf: Option<f64>,
 }
 
+pub(super) fn signing_key(pkcs8: &[u8]) -> Result<SigningKey, ErrorStack> {
+    PKey::private_key_from_pkcs8(pkcs8)?.ec_key()
+}
+
+/// Rejects a point that is not on the curve.
+pub(super) fn verifying_key(point: &[u8]) -> Result<VerifyingKey, ErrorStack> {
+    let (curve, mut context) = (EcGroup::from_curve_name(Nid::SECP521R1)?, BigNumContext::new()?);
+    let point = EcPoint::from_bytes(&curve, point, &mut context)?;
+    let key = EcKey::from_public_key(&curve, &point)?;
+    key.check_key()?;
+    Ok(key)
+}
+
 /// Creates a token.
 pub(super) fn sign(key: &SigningKey, claims: &Claims) -> Option<String> {
     let claims = serde_json::to_vec(claims).ok()?;
     let mut token = format!("{}.{}", BASE64.encode(HEADER), BASE64.encode(claims));
-    let signature: Signature = key.try_sign(token.as_bytes()).ok()?;
+    let signature = signature(key, &token).ok()?;
     token.push('.');
-    BASE64.encode_string(signature.to_bytes(), &mut token);
+    BASE64.encode_string(signature, &mut token);
     Some(token)
 }
 
@@ -49,12 +72,29 @@ pub(super) fn verify(key: &VerifyingKey, token: &[u8]) -> Option<Claims> {
     if header.alg != "ES512" || header.crit.is_some() {
         return None;
     }
-    let signature = Signature::from_slice(&BASE64.decode(signature).ok()?).ok()?;
-    key.verify(signed.as_bytes(), &signature).ok()?;
+    if !is_signature(key, signed, &BASE64.decode(signature).ok()?).ok()? {
+        return None;
+    }
     let Validity { exp, nbf } = read(claims)?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
     let is_valid = exp.is_none_or(|exp| now < exp) && nbf.is_none_or(|nbf| nbf <= now);
     is_valid.then(|| read(claims))?
+}
+
+fn signature(key: &SigningKey, text: &str) -> Result<Vec<u8>, ErrorStack> {
+    let numbers = EcdsaSig::sign(&sha512(text.as_bytes()), key)?;
+    let size = NUMBER_BYTES.into();
+    Ok([numbers.r().to_vec_padded(size)?, numbers.s().to_vec_padded(size)?].concat())
+}
+
+fn is_signature(key: &VerifyingKey, text: &str, signature: &[u8]) -> Result<bool, ErrorStack> {
+    if signature.len() != 2 * usize::from(NUMBER_BYTES) {
+        return Ok(false);
+    }
+    let (r, s) = signature.split_at(NUMBER_BYTES.into());
+    let numbers =
+        EcdsaSig::from_private_components(BigNum::from_slice(r)?, BigNum::from_slice(s)?)?;
+    numbers.verify(&sha512(text.as_bytes()), key)
 }
 
 fn read<T: DeserializeOwned>(part: &str) -> Option<T> {
@@ -63,7 +103,7 @@ fn read<T: DeserializeOwned>(part: &str) -> Option<T> {
 
 #[cfg(test)]
 pub(super) mod tests {
-    use p521::pkcs8::{DecodePrivateKey as _, DecodePublicKey as _};
+    use metastore_certificates::{PrivateKey, PublicKey};
 
     use super::*;
 
@@ -82,32 +122,44 @@ yWLNTS/d94IoXmRYQTnC+RtH+H/4I1TWYw90aiig2yV0G1s0qCgAiyKswj+ST6r7
 -----END PUBLIC KEY-----
 ";
 
+    fn keys() -> (SigningKey, VerifyingKey) {
+        let private = PrivateKey::from_pem(KEY.as_bytes()).and_then(|key| key.to_pkcs8());
+        let public = PublicKey::from_pem(PUBLIC_KEY.as_bytes()).expect("a key");
+        let signing = signing_key(&private.expect("a key")).expect("a key");
+        (signing, verifying_key(public.bytes()).expect("a key"))
+    }
+
     #[test]
     fn signatures_are_those_of_the_standard() {
-        let key = SigningKey::from_pkcs8_pem(KEY).expect("a key");
-        assert_eq!(
-            &VerifyingKey::from_public_key_pem(PUBLIC_KEY).expect("a key"),
-            key.verifying_key()
-        );
-        let signature: Signature = key.try_sign(b"sample").expect("signed");
-        let signature: String =
-            signature.to_bytes().iter().map(|byte| format!("{byte:02x}")).collect();
+        let (signing, verifying) = keys();
         let expected = "\
             00c328fafcbd79dd77850370c46325d987cb525569fb63c5d3bc53950e6d4c5f174e25a1ee9017b5d450606add152b534931d7d4\
             e8455cc91f9b15bf05ec36e377fa\
             00617cce7cf5064806c467f678d3b4080d6f1cc50af26ca209417308281b68af282623eaa63e5b5c0723d8b8c37ff0777b1a20f8\
             ccb1dccc43997f1ee0e44da4a67a";
-        assert_eq!(signature, expected);
+        let expected = BigNum::from_hex_str(expected).expect("a number");
+        let expected = expected.to_vec_padded(132).expect("it fits");
+        let accepts = |text, bytes: &[u8]| is_signature(&verifying, text, bytes).unwrap_or(false);
+        assert!(accepts("sample", &expected));
+        assert!(!accepts("simple", &expected));
+        for wrong in [&expected[1..], &[0; 132], &[0xff; 132], &[]] {
+            assert!(!accepts("sample", wrong));
+        }
+        // Every second number begins with a zero byte, which must not be left out.
+        for _ in 0..20 {
+            assert!(accepts("sample", &signature(&signing, "sample").expect("signed")));
+        }
+        assert!(verifying_key(&[4; 133]).is_err() && verifying_key(&[0]).is_err());
     }
 
     #[test]
     fn a_token_of_another_algorithm_or_time_is_not_valid() {
-        let key = SigningKey::from_pkcs8_pem(KEY).expect("a key");
+        let (signing, verifying) = keys();
         let verify = |header: &str, claims: &str| {
             let mut token = format!("{}.{}", BASE64.encode(header), BASE64.encode(claims));
-            let signature: Signature = key.try_sign(token.as_bytes()).expect("signed");
-            token = format!("{token}.{}", BASE64.encode(signature.to_bytes()));
-            verify(key.verifying_key(), token.as_bytes()).is_some()
+            let signature = signature(&signing, &token).expect("signed");
+            token = format!("{token}.{}", BASE64.encode(signature));
+            verify(&verifying, token.as_bytes()).is_some()
         };
         let claims = |rest: &str| format!(r#"{{"username":"ada","revision":7{rest}}}"#);
         for (header, rest, is_valid) in [
@@ -124,7 +176,7 @@ yWLNTS/d94IoXmRYQTnC+RtH+H/4I1TWYw90aiig2yV0G1s0qCgAiyKswj+ST6r7
         }
         assert!(!verify(HEADER, "{}"));
         for nonsense in ["", ".", "..", "a.b.c", "é.é.é"] {
-            assert!(super::verify(key.verifying_key(), nonsense.as_bytes()).is_none());
+            assert!(super::verify(&verifying, nonsense.as_bytes()).is_none());
         }
     }
 }

@@ -7,10 +7,9 @@ use jsonwebtoken::{
     Algorithm, AlgorithmFamily, DecodingKey, EncodingKey, Header, Validation, decode, encode,
 };
 use metastore_certificates::{KeyKind, PrivateKey, PublicKey};
-use p521::ecdsa::{SigningKey, VerifyingKey};
-use p521::pkcs8::DecodePrivateKey as _;
 
-use super::{Claims, es512};
+use super::Claims;
+use super::es512::{self, SigningKey, VerifyingKey};
 
 /// The largest key whose signatures ring verifies.
 const RSA_BITS_MAX: usize = 8192;
@@ -42,8 +41,8 @@ impl Keys {
     pub(super) fn read(settings: &JwtSettings) -> Result<Keys, JwtError> {
         let TokenAlgorithm::Common(algorithm) = settings.algorithm else {
             let Pair { pkcs8, public, path } = Pair::read(settings)?;
-            let signing = pkcs8.map(|key| SigningKey::from_pkcs8_der(&key)).transpose();
-            let verifying = VerifyingKey::from_sec1_bytes(public.bytes());
+            let signing = pkcs8.map(|key| es512::signing_key(&key)).transpose();
+            let verifying = es512::verifying_key(public.bytes());
             return Ok(Keys::Es512 {
                 signing: signing.map_err(unusable(settings, path))?,
                 verifying: verifying.map_err(unusable(settings, path))?,
