@@ -40,7 +40,7 @@ const SECTIONS: [(&str, &str); 11] = [
     ("large", "large ROCKSDB --bytes=1500000000"),
 ];
 
-/// The page has rows with these words only if they miss their target.
+/// The page has rows with these words only if they exceed their limit, so that it hides no poor result.
 const MINOR_ROWS: &[&str] = &[
     "overwrites of",
     "new watchers",
@@ -51,7 +51,7 @@ const MINOR_ROWS: &[&str] = &[
     "revisions back",
     "held by a watcher",
     "while lists of",
-    "put/s beside",
+    "put/s during",
     "p99 of other puts",
     "p99 of puts during",
     "hashes of",
@@ -93,7 +93,8 @@ pub(crate) struct Options {
     docs: PathBuf,
 }
 
-/// Measures everything, prints the comparison, and rewrites the page and the chart. A missed target is no error.
+/// Measures everything, prints the comparison, and rewrites the page and the chart. Targets are printed, and are not on the page.
+/// A missed one is no error.
 ///
 /// # Errors
 /// A measurement has failed. The page then has the new tables up to that one.
@@ -104,7 +105,7 @@ pub(crate) fn run(options: &Options, runtime: &Runtime, out: &mut dyn Write) -> 
     let sections: Vec<_> =
         SECTIONS.iter().filter(|(name, line)| options.wants(name, line)).collect();
     // No figure of another machine stays, and a damaged page is noticed at once.
-    let all = ["machine", "figures", "targets"].into_iter().chain(SECTIONS.map(|(name, _)| name));
+    let all = ["machine", "figures", "resources"].into_iter().chain(SECTIONS.map(|(name, _)| name));
     for name in all.filter(|name| !options.keep_others || sections.iter().any(|it| it.0 == *name)) {
         page = replace(&page, name, "Not measured.\n")?;
     }
@@ -121,7 +122,7 @@ pub(crate) fn run(options: &Options, runtime: &Runtime, out: &mut dyn Write) -> 
         let (figures, (targets, missed)) = (results.figures(), results.targets());
         write("machine", &machine)?;
         write("figures", &figures)?;
-        write("targets", &targets)?;
+        write("resources", &results.resources())?;
         let chart = options.docs.join("performance.svg");
         fs::write(&chart, results.chart()).with_context(|| format!("write {}", chart.display()))?;
         let chart = chart.display();

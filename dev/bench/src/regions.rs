@@ -124,7 +124,7 @@ async fn standby_under_load(program: &Program, options: &Options) -> Result<[Row
             &format!("≤ {AGE_MS_MAX} ms"),
         ),
         Row::plain(
-            &format!("bytes on its link for a put of {VALUE_BYTES}"),
+            &format!("bytes sent to the standby for a put of {VALUE_BYTES} bytes"),
             format!("{bytes_each:.0}"),
         ),
     ])

@@ -31,12 +31,15 @@ fn the_page_gets_new_tables_and_keeps_its_text() {
     assert!(!new.contains("| RocksDB, 5,000,000 keys"), "a row of the old table\n{new}");
     assert!(new.contains("<!-- bench: large -->\nNot measured.\n"), "{new}");
     for load in ["Kubernetes, 200 writes/s", "… bare gRPC", "put to 1,000 watch streams"] {
-        let row = new.lines().rfind(|line| line.starts_with(&format!("| {load} | ")));
+        let row = new.lines().find(|line| line.starts_with(&format!("| {load} | ")));
         let cells: Vec<&str> = row.expect(load).split(" | ").collect();
         // System calls need `perf`, and allocations a longer run.
         let measured = [1, 2, 3, 5].map(|at| cells[at].starts_with(|c: char| c.is_ascii_digit()));
         assert_eq!(measured, [true; 4], "{cells:?}");
     }
+    assert!(new.contains("| Kubernetes, highest rate | memory: "), "{new}");
+    let mut tables = new.lines().filter(|line| line.starts_with('|'));
+    assert!(tables.all(|row| !row.contains(['≤', '≥', '*'])), "the page has no targets\n{new}");
     assert!(new.contains("| puts over 5 keyspaces, and in one | "), "{new}");
     assert!(new.contains("| longest put during a switch | "), "{new}");
     let chart = fs::read_to_string(docs.path().join("performance.svg")).expect("a chart");

@@ -44,6 +44,28 @@ impl Results {
         table
     }
 
+    /// The results that have no column in [`figures`](Self::figures): disk writes, memory and the restart.
+    pub(crate) fn resources(&self) -> String {
+        let mut table = "| load | result |\n|---|---|\n".to_owned();
+        for ours in self.ours() {
+            let figures = ours.case.targets.iter().map(|(figure, _)| *figure);
+            for figure in figures.filter(|figure| !COLUMNS.contains(figure)) {
+                let Some(ratio) = self.ratio(ours, figure) else { continue };
+                let (load, name) = (ours.case.name, figure.name());
+                table += &format!("| {load} | {name}: {ratio:.2}× etcd's |\n");
+            }
+        }
+        if let Some(many) = &self.many_keys {
+            table += &format!(
+                "| RocksDB, {} keys of 64 B | {} bytes of memory per key, {:.2} s to restart |\n",
+                number(Some(many.keys as f64)),
+                number(Some(many.key_memory_bytes)),
+                many.restart.as_secs_f64(),
+            );
+        }
+        table
+    }
+
     /// The results that have targets, and how many miss them.
     pub(crate) fn targets(&self) -> (String, usize) {
         let mut rows: Vec<(String, Vec<Judged>)> = Vec::new();

@@ -36,7 +36,8 @@ pub(super) async fn measure(options: &Options, report: &mut Report<'_>) -> Resul
         "{many_ms:.1} ms among {} keys, {few_ms:.1} ms among {}",
         many.data.keys, few.data.keys
     );
-    let what = format!("compacting {GARBAGE} superseded revisions among ten times the keys");
+    let what =
+        format!("time to compact {GARBAGE} revisions when the store has ten times as many keys");
     report.add(&Row::at_most(&what, many_ms / few_ms, RATIO_MAX, "×", &detail))?;
 
     let alone_us = alone_us(&many, options.pace()).await?;
@@ -47,7 +48,7 @@ pub(super) async fn measure(options: &Options, report: &mut Report<'_>) -> Resul
         beside.p99_us(),
         done.times
     );
-    let what = format!("p99 of {} put/s beside {}", options.rate, Activity::Compact.name());
+    let what = format!("p99 of {} put/s during {}", options.rate, Activity::Compact.name());
     report.add(&Row::plain(&what, measured))?;
     Ok(())
 }

@@ -53,7 +53,7 @@ pub(super) async fn measure(loaded: &Loaded, report: &mut Report<'_>) -> Result<
     let (most, least) =
         (us.into_iter().fold(0.0, f64::max), us.into_iter().fold(f64::MAX, f64::min));
     let detail = format!("start {:.0} µs, middle {:.0} µs, end {:.0} µs", us[0], us[1], us[2]);
-    let what = format!("dearest to cheapest page of {PAGE_KEYS} of {keys} keys");
+    let what = format!("slowest to fastest page of {PAGE_KEYS} keys, in a list of {keys}");
     report.add(&Row::at_most(&what, most / least, PAGE_RATIO_MAX, "×", &detail))?;
     Ok(())
 }

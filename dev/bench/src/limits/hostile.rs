@@ -134,7 +134,7 @@ pub(super) async fn measure(
             ratios.push(beside_us / before_us.min(after_us));
             before_us = after_us;
         }
-        let what = format!("p99 of {} put/s beside {}", options.rate, kind.name());
+        let what = format!("p99 of {} put/s during {}", options.rate, kind.name());
         let detail = format!("p99 {before_us:.0} µs alone; {held_mib:.0} MiB for them");
         report.add(&Row::at_most(&what, median(ratios), P99_RATIO_MAX, "×", &detail))?;
         let mib_max = match kind {

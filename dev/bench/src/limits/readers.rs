@@ -33,7 +33,7 @@ pub(super) async fn measure(
         for _ in 0..options.rounds {
             before_us = trials.take(loaded, pace, reader, &loaded.data, before_us).await?;
         }
-        let what = format!("p99 of {} put/s beside {}", options.rate, reader.name());
+        let what = format!("p99 of {} put/s during {}", options.rate, reader.name());
         let detail = trials.to_string();
         report.add(&Row::at_most(&what, trials.ratio(), P99_RATIO_MAX, "×", &detail))?;
     }

@@ -97,8 +97,9 @@ async fn stalled_watchers(
     ))?;
     let ratio = p99(&with) / p99(&without);
     let detail = format!("{:.0} µs beside {:.0} µs without", p99(&with), p99(&without));
-    let what = "p99 from put to event at a watcher beside them";
-    report.add(&Row::at_most(what, ratio, P99_RATIO_MAX, "×", &detail))?;
+    let what =
+        format!("p99 from a put to its event while {STALLED_WATCHERS} other watchers do not read");
+    report.add(&Row::at_most(&what, ratio, P99_RATIO_MAX, "×", &detail))?;
     Ok(())
 }
 
