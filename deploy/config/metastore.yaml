@@ -16,14 +16,14 @@
 # compressed.
 #region: ""
 
-# Peer URLs of running members, with commas. If the cluster was recovered without this member, it
-# keeps its old data aside and returns as a standby. Remove the flag afterwards.
+# Peer URLs of running members, separated by commas. If the cluster was recovered without this
+# member, the member moves its old data aside and rejoins as a standby. Remove the flag afterwards.
 #rejoin: ""
 
 # Directory of all files of the member.
 #data-dir: "default.etcd"
 
-# Separate directory for the log. The data directory then has a link to it.
+# Separate directory for the write-ahead log (WAL). The data directory then has a link to it.
 #wal-dir: ""
 
 # Milliseconds between two heartbeats of a leader.
@@ -32,8 +32,8 @@
 # Milliseconds without a heartbeat before an election; at least 5 heartbeats, at most 50000.
 #election-timeout: 1000
 
-# Time after which a write or a linearizable read fails, and that a shutdown waits for requests. 0s
-# means 5s and two election timeouts, as in etcd.
+# Time after which a write or a linearizable read fails. A shutdown also waits this long for
+# requests. 0s means 5s plus two election timeouts, as in etcd.
 #request-timeout: "0s"
 
 # Shorten the first election after startup. A single member does not wait for one.
@@ -48,7 +48,7 @@
 # URLs to listen on for HTTP only. --listen-client-urls then serves gRPC only.
 #listen-client-http-urls: ""
 
-# Log files that a running member keeps even if it does not need them. 0 means all.
+# Number of WAL files that a running member keeps even if it does not need them. 0 keeps all.
 #max-wals: 1
 
 # Keep the memory of the process from being swapped out. Needs CAP_IPC_LOCK or no limit on locked
@@ -68,8 +68,8 @@
 # Maximum number of open streams per client connection. 0 means no limit.
 #max-concurrent-streams: 100000
 
-# Minimum time between two pings of a client that gets no data. The third early one closes its
-# connection. 0s: only floods are limited.
+# Minimum time between two pings of a client that receives no data. The member closes the connection
+# at the third ping that comes too early. With 0s, only floods of pings are limited.
 #grpc-keepalive-min-time: "0s"
 
 # Idle time after which a client is pinged. 0s disables pings.
@@ -87,12 +87,12 @@
 # Time for which a member that joins a cluster waits for the response of another member.
 #join-timeout: "10s"
 
-# Time for which a shutdown waits for the disk after the last request. After that, the next startup
-# recovers as after a crash. systemd and Kubernetes have limits of their own, which must be longer.
+# Time for which a shutdown waits for the disk after the last request. If it expires, the next
+# startup recovers as after a crash. Set the stop timeout of systemd or Kubernetes to a longer time.
 #stop-timeout: "30s"
 
-# Threads that serve the connections of clients. 0 means one for each core, and at most one for 32
-# open files.
+# Number of threads that serve client connections. 0 means one for each core, but at most one for
+# every 32 files that the process may open.
 #client-threads: 0
 
 # Serve JSON under /v3/.
@@ -106,12 +106,12 @@
 # Storage engine: memory (with log and snapshot files on disk) or rocksdb.
 #engine: "memory"
 
-# Data directory of a single etcd, to be copied into another --data-dir at the first startup. Not
-# needed to take over the directory itself.
+# Data directory of a single-member etcd, which the first startup copies into --data-dir. To take
+# over etcd's directory in place, pass it as --data-dir instead.
 #adopt-etcd-data: ""
 
-# Replace the data of this member by that of the leader before it serves clients. Its log must be
-# sound.
+# Replace the data of this member with a copy from the leader before it serves clients. The member's
+# WAL must be intact.
 #rebuild: false
 
 # File with the key that encrypts the data directory and scheduled backups: 64 hexadecimal digits.
@@ -121,25 +121,26 @@
 # Shell command that prints what --encryption-key-file would contain.
 #encryption-key-command: ""
 
-# Time after which that command is killed.
+# Time after which --encryption-key-command is killed.
 #encryption-key-command-timeout: "30s"
 
-# Time between runs of that command, which find a new key.
+# Time between two runs of --encryption-key-command, by which the member notices a new key.
 #encryption-key-command-interval: "10m0s"
 
-# Size of a log file. Files are preallocated.
+# Size of a WAL file. Files are preallocated.
 #log-segment-bytes: 16777216
 
-# Minimum size of the log before a snapshot (memory engine) or a flush (rocksdb) allows to delete it.
-# With much data snapshots are less frequent.
+# Minimum growth of the WAL before the member saves a snapshot (memory engine) or flushes (rocksdb),
+# so that it can delete old WAL files. With much data, snapshots are less frequent.
 #snapshot-log-bytes: 134217728
 
-# Format of the snapshots that clients save: a database file of etcd, or a smaller checkpoint of
-# MetaStore. `metastore snapshot restore` reads both.
+# Format of the snapshots that clients save: etcd's database file, or MetaStore's smaller format. A
+# snapshot of a whole cluster with keyspaces always has MetaStore's format. `metastore snapshot
+# restore` reads both.
 #snapshot-format: "etcd"
 
-# Maximum size of the log that is kept for members that are behind. A member that lacks more, or was
-# silent for 900 election timeouts, gets a snapshot.
+# Maximum size of the WAL that is kept for members that are behind. A member gets a snapshot instead
+# if it is further behind, or has not responded for 900 election timeouts.
 #follower-log-bytes: 1073741824
 
 # Maximum speed of sending a snapshot to another member. 0 means no limit.
@@ -162,49 +163,50 @@
 
 # --- Backups of MetaStore ------------------------------------------------------------
 
-# Directory, or s3://bucket/path, for scheduled backups. Empty: none.
+# Directory, or s3://bucket/path, for scheduled backups. Without it, the member writes none.
 #backup-store: ""
 
 # Time between full backups.
 #backup-interval: "24h0m0s"
 
-# Number of full backups to keep, with the increments after them. 0 means all.
+# Number of full backups to keep, each with the incremental backups that follow it. 0 keeps all.
 #backup-keep: 7
 
-# Time for which every revision can be restored. Older backups are deleted. 0s: no limit.
+# Time for which every revision can be restored. Older backups are deleted. 0s means no limit.
 #backup-keep-for: "0s"
 
-# Time between backups of what has changed. With them, any revision can be restored. 0s: only full
-# backups.
+# Time between incremental backups, which make it possible to restore any revision. With 0s, only
+# full backups are written.
 #backup-increment-interval: "10s"
 
-# Longest time for which compacted revisions stay in the data until they are in a backup.
+# Longest time for which the member keeps compacted revisions because no backup contains them yet.
 #backup-compaction-delay: "10m0s"
 
-# Longest time until S3 responds to a request, and between two parts of its response.
+# Longest wait for the response of S3 to a request, and for each further part of that response.
 #backup-request-timeout: "1m0s"
 
-# Time for which a failed request to S3 is repeated, at most ten times. Then the backup has failed.
+# Time for which a failed request to S3 is retried, at most ten times. After that, the backup fails.
 #backup-retry-timeout: "1m0s"
 
 # Time after a failed full backup before the next attempt, which reads all data again.
 #backup-failure-pause: "1m0s"
 
-# Who writes: the leader of the moment, or always this member, for a directory that only this member
-# has.
+# Which member writes the backups: leader (whichever member leads) or member (always this one). Use
+# member for a directory that only this member can reach.
 #backup-writer: "leader"
 
 # --- MetaStore limits ------------------------------------------------------------
 
-# Memory that the process may use. It sizes all budgets for traffic, and near it new data is
-# rejected. 0 means the limit of the container, or the memory of the machine.
+# Memory that the process may use. The budgets for traffic are shares of it, and the member rejects
+# new data when it comes near this limit. 0 means the limit of the container, or the memory of the
+# machine.
 #max-memory-bytes: 0
 
 # Maximum number of client connections. 0 means one for each 171 KiB of --max-memory-bytes, within
 # the limit on open files.
 #max-connections: 0
 
-# Maximum number of client connections from one IP address. 0 means half of all.
+# Maximum number of client connections from one IP address. 0 means half of --max-connections.
 #max-connections-per-source: 0
 
 # Maximum rate of requests to this member. 0 means no limit. Lease renewals are always served.
@@ -213,16 +215,17 @@
 # Maximum rate of requests of each user to this member. 0 means no limit.
 #max-user-requests-per-second: 1000000
 
-# Speed of the lists of each user while other users send requests to this member. 0 means no limit.
+# Maximum rate at which one user receives large range responses while other users send requests to
+# this member. 0 means no limit.
 #max-user-list-bytes-per-second: 33554432
 
-# Maximum number of watches of this member, each a few hundred bytes of memory.
+# Maximum number of watches on this member. Each needs a few hundred bytes of memory.
 #max-watches: 10000000
 
-# Number of leases in the cluster above which no further one is granted.
+# Maximum number of leases in the cluster.
 #max-leases: 10000000
 
-# Maximum number of keys in a batch. Others wait while an atomic one is applied.
+# Maximum number of keys in a batch request. Other writes wait while an atomic batch is applied.
 #max-batch-keys: 10000
 
 # Maximum size of the headers of a request.
@@ -231,42 +234,46 @@
 # Time in which a client must send the whole of a request. 0s means no limit.
 #request-receive-timeout: "1m0s"
 
-# Time after which a large list or a snapshot ends if its client reads nothing. Until then,
-# compactions cannot free its data.
+# Time after which the member ends a large range response or a snapshot whose client has stopped
+# reading. Until then, compactions cannot free the data in it.
 #unread-stream-timeout: "10m0s"
 
 # --- Limit overrides, rarely needed ------------------------------------------------------------
 
-# Free memory below which new data is rejected, until twice as much is free. 0 means 1/8 of
-# --max-memory-bytes; more than a third counts as a third.
+# When less memory than this is free, the member rejects new data until twice as much is free. 0
+# means 1/8 of --max-memory-bytes. The maximum is a third of --max-memory-bytes.
 #memory-reserve-bytes: 0
 
 # Size of the budget for requests and responses in progress. 0 means 1/4 of --max-memory-bytes, at
 # most 528 MiB.
 #max-in-flight-bytes: 0
 
-# The most that one connection gets of that budget. 0 means a third.
+# Maximum part of --max-in-flight-bytes that one connection may use. 0 means a third of it.
 #max-in-flight-bytes-per-connection: 0
 
-# Size of each of the two budgets for what clients have not read. 0 means some of the free memory, at
-# most 512 MiB, and at least 1/8 of --max-memory-bytes for streams and 1/16 for large responses.
+# Size of the budget for unread stream messages, and of the budget for unread large responses. With
+# 0, they grow with the free memory up to 512 MiB each, from 1/8 of --max-memory-bytes for streams
+# and 1/16 for large responses.
 #max-unread-bytes: 0
 
-# Size of the budget for events that wait for watch streams. Above half of it, slow streams continue
-# from the history. 0 means 1/32 of --max-memory-bytes, from 8 to 64 MiB.
+# Size of the budget for events that are queued for watch streams. When half of it is used, slow
+# streams read their events from the history instead. 0 means 1/32 of --max-memory-bytes, between 8
+# and 64 MiB.
 #max-watch-queue-bytes: 0
 
-# The most that one watch stream gets of that budget. Above, it continues from the history.
+# Maximum part of --max-watch-queue-bytes that one stream may use. A stream that needs more reads its
+# events from the history instead.
 #max-watch-queue-bytes-per-stream: 8388608
 
-# The most that one stream gets of --max-watches.
+# Maximum number of watches on one stream.
 #max-watches-per-stream: 1000000
 
 # Maximum number of operations on all levels of a transaction. 0 means eight times --max-txn-ops.
 #max-txn-total-ops: 0
 
-# Rate at which an IP address may send abusive frames (early resets, empty frames, continuations,
-# each KiB of overlong headers), after a burst of 100 times as many. 0 means no limit.
+# Rate at which one IP address may send abusive HTTP/2 frames: early resets, empty frames,
+# continuations, and each KiB of overlong headers. A burst of 100 times this number is allowed. 0
+# means no limit.
 #max-useless-frames-per-second: 100
 
 # Maximum number of requests on a connection that are cancelled before the member has looked at them.
@@ -275,11 +282,11 @@
 # Time in which a client must complete the handshake of TLS.
 #tls-handshake-timeout: "10s"
 
-# Wrong passwords of a user from one address before further attempts are delayed.
+# Number of wrong passwords for one user from one address before further attempts are delayed.
 #login-free-attempts: 5
 
-# Longest such delay. Keep it below the timeouts of clients: somebody who guesses may have the
-# address of the user.
+# Longest delay of a login after wrong passwords. Keep it below the timeouts of clients, because the
+# real user is delayed too if an attacker shares its address.
 #login-delay-max: "2s"
 
 # Time for which a login waits for a thread that checks its password. Then it is rejected.
@@ -290,12 +297,12 @@
 
 # --- REST API of MetaStore ------------------------------------------------------------
 
-# Serve keys under /kv/ and the other paths of the REST API. auto: unless the member has users or
-# requires client certificates.
+# Serve keys under /kv/ and the other paths of the REST API. With auto, they are served unless
+# authentication is enabled or client certificates are required.
 #enable-rest: "auto"
 
-# Serve the web console under /ui. auto: where the REST API is served. read-only: on, without
-# changes.
+# Serve the web console under /ui. With auto, it is served whenever the REST API is. With read-only,
+# it is served but cannot change anything.
 #enable-console: "auto"
 
 # --- Clustering ------------------------------------------------------------
@@ -312,7 +319,7 @@
 # Text that makes the ids of the cluster and its members unique.
 #initial-cluster-token: "etcd-cluster"
 
-# URLs of this member for clients. Required with the flag --listen-client-urls.
+# URLs of this member for clients. Required if --listen-client-urls is set.
 #advertise-client-urls: "http://localhost:2379"
 
 # Token of the cluster at the discovery service.
@@ -357,7 +364,7 @@
 # DNS domain whose SRV records name the members.
 #discovery-srv: ""
 
-# Suffix of the service name of those records: x for _etcd-server-x.
+# Suffix of the service name in the SRV records. For example, x selects _etcd-server-x.
 #discovery-srv-name: ""
 
 # Reject membership changes that would lose the quorum.
@@ -386,13 +393,13 @@
 # List of revoked client certificates (DER or PEM). Its signature is not verified.
 #client-crl-file: ""
 
-# Common names, one of which a client certificate must have.
+# Allowed common names. A client certificate must have one of them.
 #client-cert-allowed-cn: ""
 
-# Host names and IP addresses, one of which a client certificate must contain.
+# Allowed host names and IP addresses. A client certificate must contain one of them.
 #client-cert-allowed-hostname: ""
 
-# CAs that sign client certificates, which are then required.
+# CAs that sign client certificates. With this flag, clients must present a certificate.
 #trusted-ca-file: ""
 
 # Use a generated certificate for clients.
@@ -413,16 +420,17 @@
 # Key of that certificate.
 #peer-client-key-file: ""
 
-# CAs that sign certificates of members, which are then required.
+# CAs that sign the certificates of members. With this flag, other members must present a
+# certificate.
 #peer-trusted-ca-file: ""
 
-# Common names, one of which the certificate of a member must have.
+# Allowed common names. The certificate of another member must have one of them.
 #peer-cert-allowed-cn: ""
 
-# Host names and IP addresses, one of which the certificate of a member must contain.
+# Allowed host names and IP addresses. The certificate of another member must contain one of them.
 #peer-cert-allowed-hostname: ""
 
-# Use a generated certificate for other members, which none of them verifies.
+# Use a generated certificate for other members. It encrypts the traffic, but no member verifies it.
 #peer-auto-tls: false
 
 # List of revoked certificates of members, like --client-crl-file.
@@ -435,7 +443,7 @@
 # Validity of generated certificates in years.
 #self-signed-cert-validity: 1
 
-# Time before the end of a certificate from which the log has a daily warning.
+# The member logs a daily warning when a certificate expires within this time.
 #cert-expiry-warning: "336h0m0s"
 
 # Allowed cipher suites of TLS 1.2, with Go's names. Those of TLS 1.3 are always allowed.
@@ -444,8 +452,8 @@
 # Allowed origins of web pages. * allows all.
 #cors: "*"
 
-# Host names by which HTTP requests without TLS may address this member. * allows all, except for the
-# console.
+# Host names and IP addresses that HTTP requests without TLS may use for this member. * allows all,
+# except that the console needs its host name listed.
 #host-whitelist: "*"
 
 # Minimum TLS version: TLS1.2 or TLS1.3.
@@ -467,22 +475,22 @@
 
 # --- Audit log ------------------------------------------------------------
 
-# File that records who did what. Empty: none.
+# File that records who did what. Without it, there is no audit log.
 #audit-log: ""
 
 # What is recorded: admin, write (admin and changes of keys) or all.
 #audit-log-level: "write"
 
-# Size above which the audit log is renamed, and a new file begun.
+# Size at which the audit log is rotated.
 #audit-log-file-bytes: 104857600
 
-# Age at which the audit log is renamed, and a new file begun. 0s: never.
+# Age at which the audit log is rotated. 0s means never.
 #audit-log-file-age: "24h0m0s"
 
-# Number of renamed audit logs to keep. 0: all.
+# Number of rotated audit logs to keep. 0 keeps all.
 #audit-log-keep: 0
 
-# Time after which renamed audit logs are deleted. 0s: never.
+# Time after which rotated audit logs are deleted. 0s means never.
 #audit-log-kept-for: "0s"
 
 # What happens to requests that cannot be recorded: continue or refuse.
@@ -497,11 +505,11 @@
 # URLs to listen on for metrics and health checks only.
 #listen-metrics-urls: ""
 
-# Time of a sync above which the self-test at startup reports a slow disk.
+# The self-test at startup reports a slow disk if a sync takes longer than this.
 #warning-sync-duration: "10ms"
 
-# Time without progress after which the flight record is written; at least an election timeout. 0s:
-# never.
+# Time without progress after which the member writes a flight record, a file with its recent
+# activity. At least one election timeout is used. 0s means never.
 #warning-stall-duration: "5s"
 
 # Number of files with flight records to keep, of about 150 kB each.
@@ -518,18 +526,19 @@
 # Outputs of the log: default (stderr), stderr, stdout or paths of files.
 #log-outputs: ["default"]
 
-# Lowest level to log: debug, info, warn, error, panic or fatal, in any case. info,server::peer=debug
-# logs more of one module; names begin with server::, node or storage.
+# Lowest level to log: debug, info, warn, error, panic or fatal, in upper or lower case. A module can
+# have its own level, as in info,server::peer=debug. Module names begin with server::, node or
+# storage.
 #log-level: "info"
 
 # json or console. The default is json if started as etcd, otherwise console.
 #log-format: ""
 
-# Rename the files of --log-outputs when they are large.
+# Rotate the files of --log-outputs when they are large.
 #enable-log-rotation: false
 
-# When a file is renamed (maxsize in MB), and how long (maxage in days) and how many (maxbackups)
-# renamed files are kept. 0 means for ever, and all.
+# Size in MB at which a file is rotated (maxsize), days for which rotated files are kept (maxage),
+# and their number (maxbackups). For the last two, 0 means no limit.
 #log-rotation-config-json: "{\"maxsize\": 100, \"maxage\": 0, \"maxbackups\": 0, \"localtime\": false, \"compress\": false}"
 
 # Time after which a request is logged as slow.
@@ -557,11 +566,13 @@
 # Time between comparisons of the data of all members. 0s disables them.
 #corrupt-check-time: "1m0s"
 
-# The same for the feature gate CompactHashCheck; the shorter time counts.
+# Time between such comparisons with the feature gate CompactHashCheck. The shorter of this and
+# --corrupt-check-time is used.
 #compact-hash-check-time: "1m0s"
 
-# Versions that a compaction removes between two pauses, rounded up to a multiple of 128. 0 means
-# 1000 with --compaction-sleep-interval; without either, a compaction pauses only for requests.
+# Number of versions that a compaction removes between two pauses, rounded up to a multiple of 128. 0
+# means 1000 if --compaction-sleep-interval is set. If neither flag is set, a compaction pauses only
+# to let requests run.
 #compaction-batch-limit: 0
 
 # Time between progress notifications to an idle watcher.
@@ -573,7 +584,8 @@
 # Maximum number of learners in a cluster.
 #max-learners: 1
 
-# Pause of a compaction after each --compaction-batch-limit versions. 0s means 10ms if that is set.
+# Pause of a compaction after each --compaction-batch-limit versions. 0s means 10ms if
+# --compaction-batch-limit is set.
 #compaction-sleep-interval: "0s"
 
 # Time between checks whether a downgrade changes the version of the cluster.
@@ -581,8 +593,9 @@
 
 # --- Unsafe features ------------------------------------------------------------
 
-# Remove all other members, which are lost, and continue alone with the data of this one.
+# Remove all other members, and continue as a cluster of one with the data of this member. Use it
+# only if the others are lost.
 #force-new-cluster: false
 
-# Do not sync the log to the disk: acknowledged writes can be lost if the machine crashes.
+# Do not sync the WAL to the disk. Acknowledged writes can be lost if the machine crashes.
 #unsafe-no-fsync: false
