@@ -27,8 +27,18 @@ const END: &str = "<!-- end of calls -->\n";
 /// The width of the manual's pages.
 const COLUMNS_MAX: usize = 140;
 /// In the order of the page's imports, so that the messages of keys come first.
-const PROTO_FILES: [&str; 8] =
-    ["kv", "auth", "rpc", "v3lock", "v3election", "batch", "upgrade", "health"];
+const PROTO_FILES: [&str; 10] = [
+    "kv",
+    "auth",
+    "rpc",
+    "v3lock",
+    "v3election",
+    "batch",
+    "upgrade",
+    "keyspaces",
+    "regions",
+    "health",
+];
 
 /// Updates the page.
 pub(crate) fn write(root: &Path) -> anyhow::Result<bool> {
@@ -128,6 +138,10 @@ fn write_call(
     }
     for (code, texts) in errors {
         *page += &wrapped(&format!("- *{code}*: `{}`", texts.join("`, `")), "  ");
+    }
+    if !call.note.is_empty() {
+        page.truncate(page.trim_end().len());
+        write!(page, "\n\n{}", wrapped(&call.note, ""))?;
     }
     if !call.example.is_empty() {
         page.truncate(page.trim_end().len());

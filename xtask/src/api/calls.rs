@@ -11,6 +11,8 @@ pub(super) struct Call {
     pub(super) path: String,
     pub(super) permission: String,
     pub(super) errors: Vec<String>,
+    /// A paragraph before the example; empty if there is none.
+    pub(super) note: String,
     /// Commands and their output.
     pub(super) example: String,
 }
@@ -33,6 +35,8 @@ fn parse_call(entry: &str) -> anyhow::Result<Call> {
             permission.clone_into(&mut call.permission);
         } else if let Some(error) = line.strip_prefix("error ") {
             call.errors.push(error.to_owned());
+        } else if let Some(note) = line.strip_prefix("note ") {
+            note.clone_into(&mut call.note);
         } else {
             bail!("{name}: {line}");
         }
@@ -42,10 +46,11 @@ fn parse_call(entry: &str) -> anyhow::Result<Call> {
 
 #[test]
 fn an_entry_has_errors_and_an_example() {
-    let text = "… output\n\nKV.Put /v3/kv/put\npermission write\nerror no\n$ put a 1\nOK\n\nHealth.Check\npermission everybody\n";
+    let text = "… output\n\nKV.Put /v3/kv/put\npermission write\nerror no\nnote See.\n$ put a 1\nOK\n\nHealth.Check\npermission everybody\n";
     let calls = parse(text).expect("well formed");
     assert_eq!(calls[0].path, "/v3/kv/put");
     assert_eq!(calls[0].errors, ["no"]);
+    assert_eq!(calls[0].note, "See.");
     assert_eq!(calls[0].example, "$ put a 1\nOK\n");
     assert_eq!(
         (calls[1].name.as_str(), calls[1].permission.as_str()),

@@ -138,6 +138,8 @@ impl Schema {
         let mut next: Vec<&str> = parts.iter().copied().collect();
         while let Some(message) = next.pop().and_then(|name| self.message(name)) {
             let kinds = message.fields.iter().map(|field| field.kind.as_str());
+            // The enum `Role` of a member has the name of a message in another package.
+            let kinds = kinds.filter(|kind| !self.enums.contains_key(*kind));
             next.extend(kinds.filter(|kind| self.message(kind).is_some() && reached.insert(kind)));
         }
         let is_inner = |name: &str| reached.contains(name) && !parts.contains(name);
