@@ -67,7 +67,7 @@ mod history;
 mod leadership;
 mod levels;
 mod log_bridge;
-mod membership;
+mod membership_changes;
 mod open;
 mod pipeline;
 mod preference;

@@ -22,7 +22,7 @@ use state::{LogIndex, MemberId, RequestId};
 use crate::messages::MembershipChange;
 use crate::wal::{Entry, EntryKind, HardState, Recovered};
 
-use super::membership::apply_change;
+use super::membership_changes::apply_change;
 use super::open::OpenError;
 use super::raft_storage::RaftStorage;
 use super::wire;

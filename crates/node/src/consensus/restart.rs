@@ -28,7 +28,7 @@ use super::clock::Clock;
 use super::committed::committed;
 use super::forwarding::Unconfirmed;
 use super::leadership::DiskWatch;
-use super::membership::{apply_change, is_removal_of_needed_voter};
+use super::membership_changes::{apply_change, is_removal_of_needed_voter};
 use super::open::{Config, EngineState, OpenError, raft_config};
 use super::pipeline::Pipeline;
 use super::proposals::Proposals;
