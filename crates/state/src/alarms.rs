@@ -10,8 +10,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use prost::Message as _;
 
-use crate::command::keyspace::KeyspaceOperation;
-use crate::command::{Operation, Txn, TxnOp, TxnOperation};
+use crate::command::{Adds, Changes, Operation, Txn, TxnOp, TxnOperation};
 use crate::limits::{LEASE_OVERHEAD_BYTES, PUT_OVERHEAD_BYTES};
 use crate::members::{Member, Members};
 use crate::outcome::{AlarmMember, AlarmType, Refusal};
@@ -112,33 +111,9 @@ impl Alarms {
     }
 }
 
-/// Whether an operation is refused while the data is corrupt. There is no default case, so that each new operation is
-/// decided here.
+/// Whether an operation is refused while the data is corrupt.
 pub(crate) fn changes_data(operation: &Operation) -> bool {
-    match operation {
-        Operation::Put(_)
-        | Operation::DeleteRange(_)
-        | Operation::Txn(_)
-        | Operation::Replay(_)
-        | Operation::Compact(_)
-        | Operation::LeaseGrant(_)
-        | Operation::LeaseRevoke(_)
-        | Operation::LeaseExpire(_)
-        | Operation::DeleteInSteps(_)
-        | Operation::DeleteStep(_)
-        | Operation::Keyspace(_) => true,
-        Operation::InKeyspace(wrapped) => wrapped.operation.as_ref().is_some_and(changes_data),
-        Operation::Range(_)
-        | Operation::LeaseRenew(_)
-        | Operation::Alarm(_)
-        | Operation::Publish(_)
-        | Operation::MemberUpdate(_)
-        | Operation::Downgrade(_)
-        | Operation::Placement(_)
-        | Operation::RaiseLevel(_)
-        | Operation::Auth(_)
-        | Operation::ClusterVersion(_) => false,
-    }
+    !matches!(operation.properties().changes, Changes::Nothing)
 }
 
 /// The row key of an alarm: member id big-endian, then the type: one byte, or four if it needs them.
@@ -187,32 +162,12 @@ pub fn from_row_key(key: &[u8]) -> Option<AlarmMember> {
 /// assert_eq!(state::alarms::cost(&Operation::Put(put)), 256 + 1 + 5);
 /// ```
 pub fn cost(operation: &Operation) -> u64 {
-    match operation {
-        Operation::Put(put) => put_cost(put.key.len(), put.value.len()),
-        Operation::Txn(txn) => txn_cost(txn),
-        Operation::Replay(replay) => replay.txn.as_ref().map_or(0, txn_cost),
-        Operation::LeaseGrant(_) => LEASE_OVERHEAD_BYTES,
-        Operation::InKeyspace(wrapped) => wrapped.operation.as_ref().map_or(0, cost),
-        Operation::Keyspace(change) => match &change.operation {
-            Some(KeyspaceOperation::RestorePart(part)) => part.encoded_len() as u64,
-            _ => 0,
-        },
-        Operation::DeleteRange(_)
-        | Operation::DeleteInSteps(_)
-        | Operation::DeleteStep(_)
-        | Operation::Compact(_)
-        | Operation::LeaseRevoke(_)
-        | Operation::LeaseExpire(_)
-        | Operation::LeaseRenew(_)
-        | Operation::Alarm(_)
-        | Operation::Publish(_)
-        | Operation::MemberUpdate(_)
-        | Operation::Downgrade(_)
-        | Operation::Placement(_)
-        | Operation::RaiseLevel(_)
-        | Operation::Auth(_)
-        | Operation::ClusterVersion(_)
-        | Operation::Range(_) => 0,
+    match operation.properties().adds {
+        Adds::Nothing => 0,
+        Adds::Key(put) => put_cost(put.key.len(), put.value.len()),
+        Adds::KeysOf(txn) => txn_cost(txn),
+        Adds::Lease => LEASE_OVERHEAD_BYTES,
+        Adds::Part(part) => part.encoded_len() as u64,
     }
 }
 

@@ -31,10 +31,12 @@ mod cluster;
 pub mod keyspace;
 mod kv;
 mod lease;
+mod properties;
 
 pub use cluster::{Alarm, ClusterVersion, Downgrade, MemberUpdate, Publish, RaiseLevel};
 pub use kv::{Compact, Compare, DeleteRange, Put, Range, Replay, Txn, TxnOp, TxnOperation};
 pub use lease::{LeaseExpire, LeaseGrant, LeaseRenew, LeaseRevoke};
+pub(crate) use properties::{Adds, Changes, Needs};
 
 /// The version of the batch encoding that this program writes.
 pub const BATCH_FORMAT: u8 = 1;
@@ -197,58 +199,12 @@ impl Operation {
 
     /// Whether it concerns the whole cluster, so that only `default` may execute it.
     pub fn is_for_cluster(&self) -> bool {
-        match self {
-            Operation::Publish(_)
-            | Operation::ClusterVersion(_)
-            | Operation::MemberUpdate(_)
-            | Operation::Downgrade(_)
-            | Operation::Placement(_)
-            | Operation::RaiseLevel(_)
-            | Operation::InKeyspace(_)
-            | Operation::Keyspace(_) => true,
-            Operation::Put(_)
-            | Operation::DeleteRange(_)
-            | Operation::Txn(_)
-            | Operation::Compact(_)
-            | Operation::LeaseGrant(_)
-            | Operation::LeaseRevoke(_)
-            | Operation::LeaseExpire(_)
-            | Operation::LeaseRenew(_)
-            | Operation::Alarm(_)
-            | Operation::Range(_)
-            | Operation::Auth(_)
-            | Operation::Replay(_)
-            | Operation::DeleteInSteps(_)
-            | Operation::DeleteStep(_) => false,
-        }
+        self.properties().scope == properties::Scope::Cluster
     }
 
     /// The format level that a member must read to apply it.
     pub fn level(&self) -> FormatLevel {
-        match self {
-            Operation::Put(_)
-            | Operation::DeleteRange(_)
-            | Operation::Txn(_)
-            | Operation::Compact(_)
-            | Operation::LeaseGrant(_)
-            | Operation::LeaseRevoke(_)
-            | Operation::LeaseExpire(_)
-            | Operation::LeaseRenew(_)
-            | Operation::Alarm(_)
-            | Operation::Publish(_)
-            | Operation::ClusterVersion(_)
-            | Operation::Range(_)
-            | Operation::MemberUpdate(_)
-            | Operation::Downgrade(_)
-            | Operation::Auth(_)
-            | Operation::Replay(_) => FormatLevel::FIRST,
-            Operation::Placement(_) => FormatLevel::REGIONS,
-            Operation::RaiseLevel(raise) => FormatLevel(raise.level.max(2)),
-            Operation::InKeyspace(_)
-            | Operation::Keyspace(_)
-            | Operation::DeleteInSteps(_)
-            | Operation::DeleteStep(_) => FormatLevel::KEYSPACES,
-        }
+        self.properties().level
     }
 }
 

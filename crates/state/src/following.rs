@@ -8,7 +8,7 @@
 //! The alarm [`FOLLOWING`](crate::outcome::AlarmType::FOLLOWING) says that a store does that. It is part of the state, so it outlives every restart and
 //! holds on all members. Only a restore can raise it: a store that serves clients never begins to follow.
 
-use crate::command::Operation;
+use crate::command::{Changes, Operation};
 use crate::keyspace::Keyspace;
 use crate::outcome::Refusal;
 use crate::types::{LeaseId, Revision};
@@ -19,31 +19,12 @@ impl Keyspace {
         if !self.tables().alarms.is_following() {
             return Ok(());
         }
-        let is_own_change = match operation {
-            Operation::Put(_)
-            | Operation::DeleteRange(_)
-            | Operation::Txn(_)
-            | Operation::LeaseExpire(_)
-            | Operation::DeleteInSteps(_)
-            | Operation::DeleteStep(_) => true,
-            Operation::LeaseRevoke(revoke) => {
+        let is_own_change = match operation.properties().changes {
+            Changes::Keys => true,
+            Changes::Lease(revoke) => {
                 self.leases().get(LeaseId(revoke.id)).is_some_and(|lease| !lease.keys.is_empty())
             }
-            Operation::Replay(_)
-            | Operation::Range(_)
-            | Operation::Compact(_)
-            | Operation::LeaseGrant(_)
-            | Operation::LeaseRenew(_)
-            | Operation::Alarm(_)
-            | Operation::Publish(_)
-            | Operation::MemberUpdate(_)
-            | Operation::Downgrade(_)
-            | Operation::Placement(_)
-            | Operation::RaiseLevel(_)
-            | Operation::Auth(_)
-            | Operation::InKeyspace(_)
-            | Operation::Keyspace(_)
-            | Operation::ClusterVersion(_) => false,
+            Changes::Nothing | Changes::OtherData => false,
         };
         if is_own_change { Err(Refusal::Following) } else { Ok(()) }
     }

@@ -1,4 +1,4 @@
-//! The permissions that each operation needs. There is no default, so that a new operation cannot be forgotten.
+//! Checks the permissions that an operation needs. `command/properties.rs` says which those are.
 //!
 //! Conditions and both branches of a transaction are checked as a whole, whether or not they will be evaluated: a caller
 //! must not learn from the answer what it may not read.
@@ -6,7 +6,7 @@
 use bytes::Bytes;
 
 use super::{Access, Rights};
-use crate::command::{Operation, Put, Range, Txn, TxnOperation};
+use crate::command::{Needs, Operation, Put, Range, Txn, TxnOperation};
 use crate::lease::Leases;
 use crate::outcome::Refusal;
 use crate::types::{KeyRange, LeaseId};
@@ -16,38 +16,20 @@ use crate::types::{KeyRange, LeaseId};
 /// # Errors
 /// The command must not be applied.
 pub fn permit(rights: &Rights, leases: &Leases, operation: &Operation) -> Result<(), Refusal> {
-    const LIST_ALARMS: i32 = 0;
-    match operation {
-        Operation::Put(put) => permit_put(rights, leases, put),
-        Operation::DeleteRange(delete) => permit_delete(rights, &delete.keys(), delete.prev_kv),
-        Operation::DeleteInSteps(delete) => permit_delete(rights, &delete.keys(), delete.prev_kv),
-        Operation::Txn(txn) => permit_txn(rights, leases, txn),
-        Operation::Replay(replay) => {
-            replay.txn.iter().try_for_each(|txn| permit_txn(rights, leases, txn))
-        }
-        Operation::Range(range) => permit_range(rights, range),
-        // It is unwrapped before, and checked with the users of its keyspace.
-        Operation::InKeyspace(_) => Err(Refusal::PermissionDenied),
-        Operation::LeaseGrant(_) => rights.any_user(),
-        Operation::LeaseRevoke(revoke) => {
+    match operation.properties().needs {
+        Needs::Nothing => Ok(()),
+        Needs::AnyUser => rights.any_user(),
+        Needs::Root => rights.root(),
+        Needs::Denied => Err(Refusal::PermissionDenied),
+        Needs::Range(range) => permit_range(rights, range),
+        Needs::Put(put) => permit_put(rights, leases, put),
+        Needs::Delete(delete) => permit_delete(rights, &delete.keys(), delete.prev_kv),
+        Needs::DeleteInSteps(delete) => permit_delete(rights, &delete.keys(), delete.prev_kv),
+        Needs::Txn(txn) => permit_txn(rights, leases, txn),
+        Needs::Lease(revoke) => {
             rights.any_user()?;
             permit_lease(rights, leases, LeaseId(revoke.id), Access::Write)
         }
-        Operation::Alarm(alarm) if alarm.action == LIST_ALARMS => rights.any_user(),
-        Operation::Compact(_)
-        | Operation::Alarm(_)
-        | Operation::MemberUpdate(_)
-        | Operation::Downgrade(_)
-        | Operation::Placement(_)
-| Operation::RaiseLevel(_)
-        | Operation::Auth(_)
-        | Operation::Keyspace(_)
-        // Only members propose these.
-        | Operation::DeleteStep(_)
-        | Operation::LeaseExpire(_)
-        | Operation::LeaseRenew(_)
-        | Operation::Publish(_)
-        | Operation::ClusterVersion(_) => rights.root(),
     }
 }
 
