@@ -28,21 +28,32 @@
 //! Two writes may be in flight. The disk acknowledges in order, and a record is durable only with
 //! all before it: recovery takes the longest run of whole records, never one after a gap.
 //!
+//! # Who owns which state
+//!
+//! The files in `consensus/` add the steps of a turn to [`Consensus`]. What several steps depend on is in types with private fields:
+//!
+//! | type | decides |
+//! |---|---|
+//! | `ApplyQueue` | when committed entries and snapshots go to the applier |
+//! | `Membership` | whether a change may be proposed, and when a removed member stops |
+//! | `Liveness` | which members and leaders count as alive |
+//! | `SnapshotTransfers` | when a snapshot for other members is prepared and dropped |
+//!
 //! # Guards around the `raft` crate
 //!
 //! | guard | what happens without it | where |
 //! |---|---|---|
 //! | own log durable | a lone voter wins an election with an append in flight: assertion | `is_campaign_unsafe` |
-//! | snapshot installed | an election between a snapshot and its installation: fatal | `installing` |
+//! | snapshot installed | an election between a snapshot and its installation: fatal | `ApplyQueue::is_installing` |
 //! | term durable | a leader's entries are sent before its term is durable: the term is used twice | `Pipeline::term` |
 //! | truncation barrier | truncated entries come back in a later term and an old acknowledgement matches | `Pipeline::truncated` |
 //! | Ready records trimmed | raft keeps a record of each Ready without a write: memory grows | `readies` |
 //! | late votes dropped | a late vote makes a leader whose log is in flight: assertion | `admit` |
 //! | one change at a time | a second membership change silently becomes an empty entry | `propose_membership` |
 //! | refused change forgotten | a refused membership change blocks all later ones | `propose_membership` |
-//! | commit of a change durable | after a restart an old membership elects a second leader | `membership_ready` |
+//! | commit of a change durable | after a restart an old membership elects a second leader | `ApplyQueue::note_commit` |
 //! | change takes effect before it is applied | a slow applier blocks elections; a snapshot is changed by an old change | `send_to_applier` |
-//! | removed voter stays | it stops although only it has the newest entries: the others wait for ever | `own_removal_index` |
+//! | removed voter stays | it stops although only it has the newest entries: the others wait for ever | `Membership::begin_to_leave` |
 //! | snapshots always reported | a follower whose snapshot got lost gets nothing any more | `SnapshotSent` |
 //! | log kept while a snapshot travels | the follower needs the next snapshot, for ever | `retention` |
 //! | history checked | an emptied or restored member takes other entries for its own, and votes without what it has acknowledged | `history` |
@@ -56,6 +67,7 @@
 //! newest part of the log.
 
 mod admit;
+mod apply_queue;
 mod catch_up;
 mod clock;
 mod committed;
@@ -66,7 +78,9 @@ mod forwarding;
 mod history;
 mod leadership;
 mod levels;
+mod liveness;
 mod log_bridge;
+mod membership;
 mod membership_changes;
 mod open;
 mod pipeline;
@@ -82,13 +96,14 @@ mod removed_members;
 mod replacement;
 mod restart;
 mod retention;
+mod snapshot_transfers;
 mod status;
 pub mod timeouts;
 mod unlogged_time;
 mod wire;
 mod writes;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::mem::take;
 use std::sync::Arc;
 
@@ -101,13 +116,15 @@ use crate::messages::{ConsensusInput, ConsensusOutput, EntryId, Fatal, ProposalE
 use crate::peer::ToConsensus;
 use crate::wal::Writer;
 
+use apply_queue::ApplyQueue;
 pub use clock::Clock;
-use committed::CommittedWork;
 use first_write::FirstWrite;
 use forwarding::Unconfirmed;
 use history::PendingProofs;
-use leadership::{DiskWatch, Responsive};
+use leadership::DiskWatch;
 use levels::PeerLevels;
+use liveness::Liveness;
+use membership::Membership;
 pub use open::{Config, EngineState, OpenError, bootstrap, encode_members, join, restored};
 use pipeline::Pipeline;
 use preference::Preference;
@@ -117,6 +134,7 @@ use reads::Reads;
 use removed_members::RemovedMembers;
 use replacement::Replacement;
 pub use restart::Restart;
+use snapshot_transfers::SnapshotTransfers;
 use unlogged_time::UnloggedTime;
 use writes::release;
 
@@ -131,62 +149,26 @@ pub struct Consensus {
     pipeline: Pipeline,
     proposals: Proposals,
     unconfirmed: Unconfirmed,
-    /// No member leads in this term any more.
-    ended_term: u64,
-    /// A leader whose program has ended, and its term.
-    stopped_leader: Option<reads::Leadership>,
     reads: Reads,
     clock: Clock,
     unlogged_time: UnloggedTime,
-    /// On the leader: the ticks for which each member has not answered.
-    silent_ticks: BTreeMap<u64, usize>,
+    apply_queue: ApplyQueue,
+    membership: Membership,
+    removed_members: RemovedMembers,
+    liveness: Liveness,
+    snapshot_transfers: SnapshotTransfers,
     disk_watch: DiskWatch,
-    responsive: Responsive,
     preference: Preference,
-    /// Ticks since this member has led, or had a message of a leader; `None` if neither has happened since its startup.
-    leaderless_ticks: Option<usize>,
     replacement: Replacement,
-    /// Committed entries and snapshots that have not been sent to the applier yet.
-    committed_work: VecDeque<CommittedWork>,
-    /// The last Ready whose commit index includes a new change of the membership.
-    membership_ready: u64,
-    /// Entries up to this one were searched for such changes.
-    scanned_through: u64,
-    /// The last entry that the applier got.
-    sent_to_applier: u64,
-    /// The last entry that the applier has applied.
-    applied: u64,
     /// The log is needed after this entry; see [`ConsensusInput::StateSaved`].
     log_kept_after: u64,
-    /// A snapshot up to this entry is being installed; 0 if none is.
-    installing: u64,
-    /// The last entry that has changed the membership.
-    membership_index: u64,
-    /// The entry that removes this voter, while others may still need it.
-    own_removal_index: Option<u64>,
-    removed_members: RemovedMembers,
     /// The tables of the applier; `None` before its first turn.
     tables: Option<Arc<Tables>>,
     proofs: PendingProofs,
     peer_levels: PeerLevels,
-    /// This member is removed, and nobody needs it.
-    is_retired: bool,
-    /// Whether [`ConsensusOutput::Retired`] was emitted.
-    is_retirement_reported: bool,
-    /// Whether `SnapshotWanted` was emitted and not answered yet.
-    is_snapshot_asked: bool,
-    /// Ticks since a snapshot for other members was last prepared, sent or dropped.
-    snapshot_idle_ticks: usize,
-    /// Snapshots that are on their way.
-    snapshots_in_flight: usize,
-    /// While this member is the only one: the entry from which on its published state is the newest.
-    alone_since: Option<u64>,
     /// Whether it was the leader at the end of the last turn.
     was_leader: bool,
     invalid_messages: u64,
-    ticks_since_write: u32,
-    /// How long it has led without a break.
-    ticks_as_leader: usize,
     /// The status that was reported last.
     status: Option<RaftStatus>,
 }
@@ -219,7 +201,7 @@ impl Consensus {
             return Ok(());
         }
         for input in inbox.drain(..) {
-            if self.is_retired {
+            if self.membership.is_retired() {
                 self.refuse(input, emit);
             } else {
                 self.take_input(input, emit)?;
@@ -231,7 +213,7 @@ impl Consensus {
             self.send_to_applier(emit)?;
             let proposed = self.propose(emit);
             self.ask_reads(emit);
-            while !self.is_retired && self.raw.has_ready() {
+            while !self.membership.is_retired() && self.raw.has_ready() {
                 self.handle_ready(emit);
                 self.send_to_applier(emit)?;
             }
@@ -329,7 +311,7 @@ impl Consensus {
                 self.snapshot_sent(to, is_complete, emit);
             }
             ConsensusInput::Unreachable(member) => {
-                self.responsive.remove(member);
+                self.liveness.note_unreachable(member);
                 self.raw.report_unreachable(member.0);
             }
             ConsensusInput::Connected { from, handshake } => {
@@ -342,7 +324,7 @@ impl Consensus {
             ConsensusInput::Recovery { from, recovery } => self.take_recovery(from, recovery)?,
             ConsensusInput::Stopped(member) => self.stopped(member),
             ConsensusInput::Transfer(target) => self.transfer(target),
-            ConsensusInput::ReplaceState => self.replacement.is_wanted = true,
+            ConsensusInput::ReplaceState => self.replacement.request(),
             ConsensusInput::Expelled { by, is_recorded } => self.expelled(by, is_recorded),
             ConsensusInput::InstallFailed(entry) => self.install_failed(entry),
             ConsensusInput::Tables(tables) => self.tables = Some(tables),
@@ -355,7 +337,8 @@ impl Consensus {
     fn is_campaign_unsafe(&self) -> bool {
         let raft = &self.raw.raft;
         let log = &raft.raft_log;
-        let is_installing = self.installing > 0 || self.sent_to_applier > log.applied;
+        let is_installing =
+            self.apply_queue.is_installing() || self.apply_queue.sent() > log.applied;
         (is_installing && !mutants::is(Mutant::CampaignsWhileInstalling))
             || self.waits_for_recovery()
             || (raft.state != StateRole::Leader
@@ -366,23 +349,19 @@ impl Consensus {
 
     fn tick(&mut self, emit: Emit<'_>) {
         let ticks_max = self.config.election_ticks;
-        self.snapshot_idle_ticks += 1;
-        if self.snapshot_idle_ticks > 2 * ticks_max {
-            // The follower that needed it may have gone, or has another leader.
+        if self.snapshot_transfers.tick() {
             self.drop_snapshot(emit);
         }
         self.reads.tick(ticks_max, &mut |round| emit(ConsensusOutput::ReadLost(round)));
         let proposal_ticks_max = self.proposal_ticks_max();
         self.proposals.tick(proposal_ticks_max);
         self.unconfirmed.tick(&self.proposals, proposal_ticks_max);
-        self.ticks_since_write = self.ticks_since_write.saturating_add(1);
-        let is_leader = self.raw.raft.state == StateRole::Leader;
-        self.ticks_as_leader = if is_leader { self.ticks_as_leader + 1 } else { 0 };
-        self.responsive.tick();
-        self.count_leaderless_ticks();
+        self.pipeline.tick();
+        self.liveness.tick(self.raw.raft.state);
+        self.forget_silent_leader();
         self.watch_disk();
         self.return_to_preferred_region();
-        self.count_silent_ticks();
+        self.liveness.count_silent_members(&self.raw.raft);
         self.ask_for_state();
         self.find_removed_members();
         if self.waits_for_recovery() {
@@ -403,7 +382,11 @@ impl Consensus {
         let raft = &self.raw.raft;
         let may =
             raft.state != StateRole::Leader && self.is_sole_voter() && !self.waits_for_peers();
-        if may && !self.is_retired && !self.is_campaign_unsafe() && self.proofs.is_empty() {
+        if may
+            && !self.membership.is_retired()
+            && !self.is_campaign_unsafe()
+            && self.proofs.is_empty()
+        {
             // Raft declines while a membership change is committed and not applied; it is asked
             // again in the next turn.
             if let Err(error) = self.raw.campaign() {

@@ -25,8 +25,7 @@ impl Consensus {
     /// Passes on what raft wants to read from disk, and whether it needs a snapshot.
     pub(super) fn request_old_entries(&mut self, emit: Emit<'_>) {
         let storage = self.raw.mut_store();
-        if storage.take_snapshot_wanted() && !self.is_snapshot_asked {
-            self.is_snapshot_asked = true;
+        if storage.take_snapshot_wanted() && self.snapshot_transfers.ask() {
             emit(ConsensusOutput::SnapshotWanted);
         }
         for wanted in self.raw.mut_store().take_wanted() {
@@ -60,8 +59,7 @@ impl Consensus {
         entry: EntryId,
         conf_state: &[u8],
     ) -> Result<(), Fatal> {
-        self.is_snapshot_asked = false;
-        self.snapshot_idle_ticks = 0;
+        self.snapshot_transfers.prepared();
         let mut members = wire::decode_conf_state(conf_state).map_err(|error| {
             Fatal::Consensus(format!("decode the membership at {}: {error}", entry.index))
         })?;
@@ -79,14 +77,14 @@ impl Consensus {
         if is_complete || !mutants::is(Mutant::LostSnapshotIgnored) {
             self.raw.report_snapshot(to.0, status);
         }
-        self.snapshots_in_flight = self.snapshots_in_flight.saturating_sub(1);
-        self.drop_snapshot(emit);
+        if self.snapshot_transfers.end() {
+            self.drop_snapshot(emit);
+        }
     }
 
-    /// Lets go of the state for other members, which keeps old versions alive, unless it is being sent.
+    /// Lets go of the state for other members, which keeps old versions alive.
     pub(super) fn drop_snapshot(&mut self, emit: Emit<'_>) {
-        self.snapshot_idle_ticks = 0;
-        if self.snapshots_in_flight == 0 && self.raw.raft.store().has_outgoing_snapshot() {
+        if self.raw.raft.store().has_outgoing_snapshot() {
             self.raw.mut_store().set_outgoing_snapshot(None);
             emit(ConsensusOutput::SnapshotUnneeded);
         }

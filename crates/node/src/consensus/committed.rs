@@ -12,33 +12,16 @@ use state::apply::{CommittedEntry, Payload};
 use state::{LogIndex, Term};
 
 use crate::messages::{ConsensusOutput, Fatal};
-use crate::wal::SnapshotMark;
 
+use super::apply_queue::Work;
 use super::wire::{Entry, EntryType};
 use super::{Consensus, Emit};
-
-/// An output for the applier that waits for the disk.
-#[derive(Debug)]
-pub(super) struct CommittedWork {
-    /// The output waits until this Ready is durable.
-    pub(super) ready: u64,
-    pub(super) work: Work,
-}
-
-#[derive(Debug)]
-pub(super) enum Work {
-    Apply(Entry),
-    Install(SnapshotMark),
-}
 
 impl Consensus {
     /// Sends the entries and snapshots to the applier that no longer wait for the disk.
     pub(super) fn send_to_applier(&mut self, emit: Emit<'_>) -> Result<(), Fatal> {
         let mut entries = Vec::new();
-        let durable = self.pipeline.durable;
-        while let Some(CommittedWork { work, .. }) =
-            self.committed_work.pop_front_if(|committed| committed.ready <= durable)
-        {
+        while let Some(work) = self.apply_queue.pop(self.pipeline.durable) {
             match work {
                 Work::Install(mark) => {
                     let (entry, conf_state) = (mark.entry(), mark.conf_state);
@@ -46,10 +29,10 @@ impl Consensus {
                     emit(ConsensusOutput::Install { entry, conf_state });
                 }
                 Work::Apply(entry) => {
-                    self.sent_to_applier = entry.index;
                     let lost = self.unconfirmed.committed(&entry);
                     self.proposals.retry(lost.into_iter());
-                    if self.begins_to_leave(&entry)? || self.own_removal_index.is_some() {
+                    self.watch_for_own_removal(&entry)?;
+                    if self.membership.is_leaving() {
                         // The applier does not apply the removal of its own member, so that a restart begins before it.
                         continue;
                     }
@@ -60,9 +43,9 @@ impl Consensus {
         if !entries.is_empty() {
             emit(ConsensusOutput::Apply(entries));
         }
-        let log = &self.raw.raft.raft_log;
-        if self.sent_to_applier > log.applied && self.sent_to_applier <= log.persisted {
-            self.raw.advance_apply_to(self.sent_to_applier);
+        let (log, sent) = (&self.raw.raft.raft_log, self.apply_queue.sent());
+        if sent > log.applied && sent <= log.persisted {
+            self.raw.advance_apply_to(sent);
         }
         Ok(())
     }

@@ -21,18 +21,14 @@ impl Consensus {
         if raft.state != StateRole::Follower || raft.leader_id != member.0 {
             return;
         }
-        self.stopped_leader = Some(Leadership { term: raft.term, leader: member.0 });
+        self.liveness.note_stopped_leader(Leadership { term: raft.term, leader: member.0 });
         // Raft votes for nobody else while it has heard its leader within this time.
         raft.election_elapsed = raft.election_elapsed.max(self.config.election_ticks);
     }
 
     /// A voter forgets a silent leader when it begins an election. A standby forgets it here, so that its clients learn of it.
-    pub(super) fn count_leaderless_ticks(&mut self) {
+    pub(super) fn forget_silent_leader(&mut self) {
         let raft = &mut self.raw.raft;
-        self.leaderless_ticks = match raft.state {
-            StateRole::Leader => Some(0),
-            _ => self.leaderless_ticks.map(|ticks| ticks.saturating_add(1)),
-        };
         let own = self.tables.as_ref().and_then(|tables| tables.members.get(self.config.member));
         let is_silent = raft.election_elapsed >= 2 * self.config.election_ticks;
         if own.is_some_and(|own| own.is_standby) && !raft.promotable() && is_silent {
@@ -43,11 +39,7 @@ impl Consensus {
     /// Ticks without a leader after which this member begins an election.
     pub(super) fn election_timeout(&self) -> usize {
         let (raft, ticks) = (&self.raw.raft, self.config.election_ticks);
-        // A message of the leader would have restarted the timeout.
-        let is_leader_stopped = self.stopped_leader
-            == Some(Leadership { term: raft.term, leader: raft.leader_id })
-            && raft.election_elapsed >= ticks;
-        if !is_leader_stopped {
+        if !self.liveness.is_leader_stopped(raft) {
             return timeouts::election_timeout_ticks(self.config.seed, raft.id, raft.term, ticks);
         }
         let others = self.voters().into_iter().filter(|id| *id < raft.id && *id != raft.leader_id);

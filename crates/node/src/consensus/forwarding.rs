@@ -187,7 +187,7 @@ impl Consensus {
 
     /// The term in which this member leads.
     fn leads_in(&self) -> Option<u64> {
-        let is_leader = self.status().is_leader && self.own_removal_index.is_none();
+        let is_leader = self.status().is_leader && !self.membership.is_leaving();
         is_leader.then_some(self.raw.raft.term)
     }
 
@@ -237,8 +237,7 @@ impl Consensus {
     ) {
         let Some(proposal) = self.unconfirmed.take_refused(request, term.0) else { return };
         if why == ProposalError::NoLeader {
-            // A member that refuses for this reason does not lead in this term again.
-            self.ended_term = self.ended_term.max(term.0);
+            self.liveness.note_ended_term(term.0);
             self.proposals.retry(std::iter::once(proposal));
         } else {
             emit(ConsensusOutput::Refused { request, why });

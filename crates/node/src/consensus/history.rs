@@ -106,18 +106,19 @@ impl Consensus {
                     && voters.contains(&change.node_id)
             })
         };
-        let mut later = self.raw.raft.store().membership_changes_after(self.sent_to_applier);
+        let mut later = self.raw.raft.store().membership_changes_after(self.apply_queue.sent());
         // A snapshot that has just arrived has changed the membership, and is not in the log yet.
         let has_snapshot = self.raw.snap().is_some();
         is_in_every_quorum
-            && self.own_removal_index.is_none()
+            && !self.membership.is_leaving()
             && later.all(is_no_change)
             && !has_snapshot
     }
 
     /// The table of members, if it has every change that raft has made.
     fn applied_members(&self) -> Option<&Members> {
-        let tables = self.tables.as_ref().filter(|_| self.applied >= self.membership_index)?;
+        let is_current = self.membership.is_known_at(self.apply_queue.applied());
+        let tables = self.tables.as_ref().filter(|_| is_current)?;
         Some(&tables.members)
     }
 }

@@ -14,12 +14,8 @@
 //! Each transfer restarts the election timeout of raft, and so keeps it from finding out that the leader has lost its
 //! quorum. Therefore there is at most one attempt in an election timeout.
 
-use std::collections::BTreeMap;
-
 use raft::StateRole;
 use state::MemberId;
-
-use crate::limits::RESPONSIVE_TICKS;
 
 use super::Consensus;
 
@@ -71,35 +67,6 @@ impl DiskWatch {
     }
 }
 
-/// The members that have sent a message in the last ticks and have not lost their connection since, with the ticks that
-/// they have left.
-///
-/// Raft counts a member as active for up to an election timeout after it has stopped. A transfer to it blocks all writes
-/// for another one, and the former leader that has just stopped has the longest log.
-#[derive(Debug, Default)]
-pub(super) struct Responsive(BTreeMap<u64, usize>);
-
-impl Responsive {
-    pub(super) fn insert(&mut self, member: MemberId) {
-        self.0.insert(member.0, RESPONSIVE_TICKS);
-    }
-
-    pub(super) fn contains(&self, member: MemberId) -> bool {
-        self.0.contains_key(&member.0)
-    }
-
-    pub(super) fn remove(&mut self, member: MemberId) {
-        self.0.remove(&member.0);
-    }
-
-    pub(super) fn tick(&mut self) {
-        self.0.retain(|_, ticks_left| {
-            *ticks_left -= 1;
-            *ticks_left > 0
-        });
-    }
-}
-
 impl Consensus {
     /// Transfers the leadership to `target`, or to the voter with the longest log. Has no effect on a follower.
     pub(super) fn transfer(&mut self, target: Option<MemberId>) {
@@ -121,15 +88,16 @@ impl Consensus {
         self.raw.transfer_leader(target);
     }
 
-    /// The voter that has responded lately and has the most entries. A [`Responsive`] one comes first.
+    /// The voter that has responded lately and has the most entries. A responsive one comes first.
     pub(super) fn best_successor(&self) -> Option<u64> {
         let raft = &self.raw.raft;
         let voters = self.voters();
         let others = raft.prs().iter().filter(|(id, progress)| {
             **id != raft.id && progress.recent_active && voters.contains(*id)
         });
-        let is_responsive = |id| self.responsive.0.contains_key(id);
-        let best = others.max_by_key(|(id, progress)| (is_responsive(*id), progress.matched, **id));
+        let is_responsive = |id| self.liveness.is_responsive(MemberId(id));
+        let best =
+            others.max_by_key(|(id, progress)| (is_responsive(**id), progress.matched, **id));
         best.map(|(id, _)| *id)
     }
 
@@ -155,7 +123,7 @@ impl Consensus {
         disk.silent = if disk.is_busy && was_busy { disk.silent + 1 } else { 0 };
         let is_behind = std::mem::take(&mut disk.late_ms) >= SLOW_DISK_MS;
         disk.slow = if is_behind { disk.slow + 2 } else { disk.slow.saturating_sub(1) };
-        disk.applier_silent += usize::from(self.applied < self.sent_to_applier);
+        disk.applier_silent += usize::from(self.apply_queue.is_applier_busy());
         disk.pause = disk.pause.saturating_sub(1);
         if raft.state != StateRole::Leader {
             (disk.slow, disk.pause) = (0, 0);

@@ -7,7 +7,7 @@
 //!
 //! It may be the only one that has the newest entries, or whose vote the others need: they may not know yet that it is
 //! removed. So it goes on as before, and does not tell its own raft. Only the applier stops before the removal. It may go
-//! when more than half of the remaining voters know that the removal is committed ([`Consensus::is_settled`]):
+//! when more than half of the remaining voters know that the removal is committed ([`Membership::is_settled`](super::Membership::is_settled)):
 //!
 //! ```text
 //! the leader is removed ──▶ it leads until the others know ─────────────────────────▶ Retired
@@ -15,7 +15,7 @@
 //! ```
 
 use bytes::Bytes;
-use raft::{Progress, RawNode, StateRole};
+use raft::{RawNode, StateRole};
 use state::apply::Payload;
 use state::members::MembershipEntry;
 use state::mutants::{self, Mutant};
@@ -26,7 +26,7 @@ use crate::messages::{ConsensusOutput, Fatal, MembershipChange, ProposalError};
 use super::raft_storage::RaftStorage;
 use super::recovery::keep_survivors;
 use super::wire::{self, ConfChange, ConfChangeType, ConfState, Entry, EntryType};
-use super::{Consensus, Emit};
+use super::{Consensus, Emit, membership};
 
 /// How much of the leader's log a learner must have before it can become a voter; etcd's number.
 const LEARNER_READY_PERCENT: u8 = 90;
@@ -42,18 +42,13 @@ impl Consensus {
         if raft.state != StateRole::Leader || raft.lead_transferee.is_some() {
             return Err(ProposalError::NoLeader);
         }
-        if self.own_removal_index.is_some() || raft.has_pending_conf() {
-            return Err(ProposalError::MembershipPending);
-        }
-        if checked_at.0 < self.membership_index {
-            return Err(ProposalError::Obsolete);
-        }
+        self.membership.admit_change(raft, checked_at)?;
         let ends_vote =
             matches!(change, MembershipChange::Removed(_) | MembershipChange::Demoted(_));
         if ends_vote
             && change.member() == self.config.member
             && self.best_successor().is_some()
-            && self.ticks_as_leader >= self.config.election_ticks
+            && self.liveness.is_established_leader()
         {
             // A leader that is to be removed or demoted first transfers the leadership, so that the others need not wait for an
             // election timeout. The new leader then proposes the change. A new leader does not transfer: two leaders that
@@ -87,25 +82,20 @@ impl Consensus {
         })
     }
 
-    /// Whether this committed entry removes this member while others still need it.
-    pub(super) fn begins_to_leave(&mut self, entry: &Entry) -> Result<bool, Fatal> {
-        if self.own_removal_index.is_some() || entry.get_entry_type() != EntryType::EntryConfChange
+    /// Begins to leave if this committed entry removes this member while others still need it.
+    pub(super) fn watch_for_own_removal(&mut self, entry: &Entry) -> Result<(), Fatal> {
+        if !self.membership.is_leaving()
+            && entry.get_entry_type() == EntryType::EntryConfChange
+            && is_removal_of_needed_voter(&self.raw, entry, self.config.member)?
         {
-            return Ok(false);
+            self.membership.begin_to_leave(entry.index);
         }
-        let change = decode(entry)?;
-        let begins = removes_needed_voter(&change, self.config.member, &self.voters())
-            && !mutants::is(Mutant::LeavesAtOnce);
-        if begins {
-            self.own_removal_index = Some(entry.index);
-        }
-        Ok(begins)
+        Ok(())
     }
 
     /// Lets a committed change take effect.
     pub(super) fn change_membership(&mut self, entry: Entry) -> Result<Payload, Fatal> {
-        let index = entry.index;
-        self.membership_index = index;
+        self.membership.note_change(entry.index);
         let Some(changed) = apply_change(&mut self.raw, &entry)? else {
             return Ok(Payload::Empty);
         };
@@ -114,7 +104,7 @@ impl Consensus {
         }
         if changed.is_removed {
             if changed.member == self.config.member {
-                self.is_retired = true;
+                self.membership.retire();
             } else if self.raw.raft.state == StateRole::Leader {
                 self.removed_members.add(changed.member);
             }
@@ -138,54 +128,22 @@ impl Consensus {
 
     /// Whether the log has the removal of this member, committed or not.
     pub(super) fn has_own_removal_in_log(&self) -> bool {
-        let mut changes = self.raw.raft.store().membership_changes_after(self.sent_to_applier);
+        let mut changes = self.raw.raft.store().membership_changes_after(self.apply_queue.sent());
         let is_own = |change: ConfChange| {
             change.get_change_type() == ConfChangeType::RemoveNode
                 && change.node_id == self.config.member.0
         };
-        self.own_removal_index.is_some() || changes.any(|entry| decode(entry).is_ok_and(is_own))
+        self.membership.is_leaving() || changes.any(|entry| decode(entry).is_ok_and(is_own))
     }
 
     pub(super) fn voters(&self) -> Vec<u64> {
-        self.raw.raft.prs().conf().to_conf_state().voters
-    }
-
-    /// Whether more than half of the voters, this member aside, know that `index` is committed.
-    fn is_known_to_others(&self, index: u64) -> bool {
-        let (raft, voters) = (&self.raw.raft, self.voters());
-        let others = voters.iter().filter(|voter| **voter != raft.id);
-        let knows = |progress: &Progress| progress.committed_index >= index;
-        let know = others.clone().filter(|voter| raft.prs().get(**voter).is_some_and(knows));
-        know.count() * 2 > others.count()
-    }
-
-    /// Whether the last change of the membership can no longer be lost: more than half of the voters know that it is
-    /// committed.
-    pub(super) fn is_settled(&self) -> bool {
-        let (raft, voters) = (&self.raw.raft, self.voters());
-        let knows = |voter: &&u64| {
-            let progress = raft.prs().get(**voter);
-            **voter == raft.id
-                || progress
-                    .is_some_and(|progress| progress.committed_index >= self.membership_index)
-        };
-        self.own_removal_index.is_none()
-            && raft.state == StateRole::Leader
-            && raft.commit_to_current_term()
-            && !raft.has_pending_conf()
-            && voters.iter().filter(knows).count() * 2 > voters.len()
+        membership::voters(&self.raw.raft)
     }
 
     /// Stops this member if it was removed and no other member needs it.
     pub(super) fn retire(&mut self, emit: Emit<'_>) {
-        if let Some(index) = self.own_removal_index
-            && self.raw.raft.state == StateRole::Leader
-            && self.is_known_to_others(index)
-        {
-            self.is_retired = true;
-        }
-        if self.is_retired && !self.is_retirement_reported {
-            self.is_retirement_reported = true;
+        self.membership.retire_if_unneeded(&self.raw.raft);
+        if self.membership.take_retirement() {
             emit(ConsensusOutput::Retired);
         }
     }
@@ -205,21 +163,17 @@ fn decode(entry: &Entry) -> Result<ConfChange, Fatal> {
     })
 }
 
-fn removes_needed_voter(change: &ConfChange, member: MemberId, voters: &[u64]) -> bool {
-    change.get_change_type() == ConfChangeType::RemoveNode
-        && change.node_id == member.0
-        && voters.contains(&member.0)
-        && voters.len() > 1
-}
-
 /// Whether an entry removes `member`, a voter that others may still need.
 pub(super) fn is_removal_of_needed_voter(
     raw: &RawNode<RaftStorage>,
     entry: &Entry,
     member: MemberId,
 ) -> Result<bool, Fatal> {
-    let voters = raw.raft.prs().conf().to_conf_state().voters;
-    Ok(removes_needed_voter(&decode(entry)?, member, &voters))
+    let (change, voters) = (decode(entry)?, membership::voters(&raw.raft));
+    Ok(change.get_change_type() == ConfChangeType::RemoveNode
+        && change.node_id == member.0
+        && voters.contains(&member.0)
+        && voters.len() > 1)
 }
 
 /// Lets raft apply a change of the membership; `None` if it refuses, as every member does.

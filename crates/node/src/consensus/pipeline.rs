@@ -11,6 +11,7 @@
 
 use std::collections::VecDeque;
 
+use crate::limits::IDLE_TICKS;
 use crate::messages::SegmentId;
 use crate::wal::LogRecord;
 
@@ -48,6 +49,7 @@ pub(super) struct Pipeline {
     pub(super) last_required_record: u64,
     /// The last record that a durable record knows to be durable.
     pub(super) covered_record: u64,
+    ticks_since_write: u32,
 }
 
 /// The current term and the Ready that carries it: no message of the term is sent before that is
@@ -86,6 +88,21 @@ impl Pipeline {
     /// Nothing is written yet; the log holds this term.
     pub(super) fn new(term: u64) -> Pipeline {
         Pipeline { term: TermReady { term, ready: 0 }, ..Pipeline::default() }
+    }
+
+    pub(super) fn tick(&mut self) {
+        self.ticks_since_write = self.ticks_since_write.saturating_add(1);
+    }
+
+    /// Whether no write is in flight, and none has begun for a while.
+    pub(super) fn is_idle(&self) -> bool {
+        self.ticks_since_write >= IDLE_TICKS && self.in_flight.is_empty()
+    }
+
+    /// Takes note that the pending content is on its way to disk.
+    pub(super) fn begin_write(&mut self, write: InFlight) {
+        self.in_flight.push_back(write);
+        (self.must_write, self.ticks_since_write) = (false, 0);
     }
 
     /// Takes note that the oldest write in flight is durable.

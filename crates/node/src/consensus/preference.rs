@@ -91,7 +91,7 @@ impl Consensus {
             let progress = raft
                 .prs()
                 .get(member.0)
-                .filter(|_| self.responsive.contains(member) && !is_corrupt);
+                .filter(|_| self.liveness.is_responsive(member) && !is_corrupt);
             let Some(progress) = progress else { continue };
             let mut health =
                 before.get(&member).copied().unwrap_or(Health { ticks: 0, index_due: last });

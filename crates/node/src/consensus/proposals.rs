@@ -230,12 +230,14 @@ impl Consensus {
     fn proposal_route(&self) -> ProposalRoute {
         let raft = &self.raw.raft;
         match raft.state {
-            _ if self.is_retired || self.own_removal_index.is_some() => ProposalRoute::Refuse,
+            _ if self.membership.is_retired() || self.membership.is_leaving() => {
+                ProposalRoute::Refuse
+            }
             // Without the data it may not know the cluster time, and it is about to transfer the leadership.
             StateRole::Leader if self.missing_snapshot().is_some() => ProposalRoute::Wait,
             StateRole::Leader if raft.lead_transferee.is_none() => ProposalRoute::Append,
             StateRole::Leader => ProposalRoute::Wait,
-            _ if raft.leader_id != 0 && raft.term > self.ended_term => {
+            _ if raft.leader_id != 0 && !self.liveness.has_term_ended(raft.term) => {
                 ProposalRoute::Forward(MemberId(raft.leader_id))
             }
             _ => ProposalRoute::Wait,
@@ -247,7 +249,7 @@ impl Consensus {
     fn may_write_more(&self) -> bool {
         let in_flight = self.pipeline.in_flight.len();
         let enough = in_flight == 0 || self.proposals.bytes() >= self.config.second_write_bytes_min;
-        let unapplied = self.raw.raft.store().bytes_above(self.applied);
+        let unapplied = self.raw.raft.store().bytes_above(self.apply_queue.applied());
         let is_applied = unapplied <= self.config.queues.unapplied_bytes
             || mutants::is(Mutant::UnappliedUnlimited);
         in_flight < self.config.writes_in_flight_max && enough && is_applied

@@ -97,7 +97,8 @@ impl Consensus {
     pub fn backlog_bytes(&self) -> u64 {
         let (log, storage) = (&self.raw.raft.raft_log, self.raw.raft.store());
         // An applier without data drops what it gets.
-        let applied = self.missing_snapshot().map_or(self.applied, |_| self.sent_to_applier);
+        let queue = &self.apply_queue;
+        let applied = self.missing_snapshot().map_or(queue.applied(), |_| queue.sent());
         let ready = log.committed.min(log.persisted).max(applied);
         let for_applier = storage.bytes_above(applied) - storage.bytes_above(ready);
         storage.bytes_above(log.persisted) + for_applier

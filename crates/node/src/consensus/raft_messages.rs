@@ -53,7 +53,7 @@ impl Consensus {
             _ => {}
         }
         self.note_unknown_member(MemberId(message.from));
-        self.responsive.insert(from);
+        self.liveness.note_message(from);
         self.cancel_snapshot_request(&message);
         if kind == MessageType::MsgReadIndex && self.confirm_with_sender(&mut message) {
             return Ok(());
@@ -65,7 +65,7 @@ impl Consensus {
         if self.raw.raft.leader_id == from.0
             && matches!(kind, MessageType::MsgHeartbeat | MessageType::MsgAppend)
         {
-            self.leaderless_ticks = Some(0);
+            self.liveness.note_leader_message();
         }
         // The leader has only announced a commit, and a response would only wake it. If it lacks an acknowledgement, it
         // repeats the message after the next heartbeat; that one commits nothing new, and gets its response.

@@ -8,7 +8,6 @@ use state::{LogIndex, MemberId, Term};
 use crate::messages::{ConsensusOutput, EntryId, PeerLane};
 use crate::wal::{LogRecord, SnapshotMark, Writer};
 
-use super::committed::{CommittedWork, Work};
 use super::pipeline::{HeldMessages, TermReady};
 use super::wire::{self, Entry, EntryType, Message, MessageType};
 use super::{Consensus, Emit, reads, recovery};
@@ -56,10 +55,7 @@ impl Consensus {
                 emit(ConsensusOutput::ReadAt { round, index: LogIndex(read.index) });
             }
         }
-        let committed = ready.take_committed_entries().into_iter();
-        let ready_needed = self.membership_ready;
-        let work = |entry| CommittedWork { ready: ready_needed, work: Work::Apply(entry) };
-        self.committed_work.extend(committed.map(work));
+        self.apply_queue.push(ready.take_committed_entries());
         self.raw.advance_append_async(ready);
         if self.pipeline.written <= self.pipeline.durable {
             // Nothing of it waits for the disk. Raft keeps a record of each Ready until told so.
@@ -86,16 +82,7 @@ impl Consensus {
         } else {
             pipeline.pending.commit = Some(hard.commit);
         }
-        // A restart must not forget that the change is committed: an old membership could elect a second leader, or wait for a
-        // member that has gone.
-        let changes_membership =
-            self.raw.raft.store().changes_membership(self.scanned_through, hard.commit)
-                && !mutants::is(Mutant::ChangeNotDurable);
-        if changes_membership {
-            self.membership_ready = number;
-        }
-        self.scanned_through = self.scanned_through.max(hard.commit);
-        changes_membership
+        self.apply_queue.note_commit(number, hard.commit, self.raw.raft.store())
     }
 
     fn send_messages(&mut self, ready: &mut raft::Ready, emit: Emit<'_>) {
@@ -118,9 +105,7 @@ impl Consensus {
     fn begin_install(&mut self, number: u64, snapshot: &wire::Snapshot) {
         let index = self.raw.mut_store().reset(snapshot);
         self.unlogged_time.log_changed();
-        let is_dropped = self.installing > 0 && mutants::is(Mutant::SecondSnapshotDropped);
-        (self.installing, self.sent_to_applier) = (index, index);
-        (self.scanned_through, self.membership_index) = (index, index);
+        self.membership.note_change(index);
         self.replacement.begin_install(index);
         let metadata = snapshot.get_metadata();
         let conf_state = wire::encode_conf_state(metadata.get_conf_state());
@@ -129,11 +114,7 @@ impl Consensus {
         pipeline.pending.entries.clear();
         pipeline.pending.snapshot = Some(mark.clone());
         pipeline.truncated = number;
-        // Everything committed before is in the snapshot.
-        self.committed_work = [CommittedWork { ready: number, work: Work::Install(mark) }].into();
-        if is_dropped {
-            self.committed_work.clear();
-        }
+        self.apply_queue.begin_install(number, mark);
     }
 
     /// Sends messages once this Ready is durable: they promise what it holds.
@@ -160,7 +141,7 @@ impl Consensus {
                 let metadata = message.get_snapshot().get_metadata();
                 let (index, term) = (LogIndex(metadata.index), Term(metadata.term));
                 let entry = EntryId { index, term };
-                self.snapshots_in_flight += 1;
+                self.snapshot_transfers.begin();
                 emit(ConsensusOutput::SendSnapshot { to, entry, message: encoded });
                 continue;
             }

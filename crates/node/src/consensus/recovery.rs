@@ -42,7 +42,7 @@ impl Consensus {
     pub fn position(&self) -> Position {
         let (raft, log) = (&self.raw.raft, &self.raw.raft.raft_log);
         let members = raft.prs().conf().to_conf_state();
-        let leaderless_ms = self.leaderless_ticks.map(|ticks| ticks as u64 * self.config.tick_ms);
+        let leaderless_ms = self.liveness.leaderless_ms(self.config.tick_ms);
         let mut terms = raft.store().terms().clone();
         terms.remove_before(log.committed);
         Position {
@@ -55,8 +55,8 @@ impl Consensus {
             learners: members.learners,
             hears_leader: self.hears_leader(),
             leaderless_ms,
-            is_leaving: self.is_retired || self.has_own_removal_in_log(),
-            is_installing: self.installing > 0,
+            is_leaving: self.membership.is_retired() || self.has_own_removal_in_log(),
+            is_installing: self.apply_queue.is_installing(),
             epoch: self.tables.as_ref().map_or(0, |tables| tables.recoveries.epoch()),
         }
     }
@@ -118,14 +118,12 @@ impl Consensus {
     }
 
     fn may_be_source(&self) -> bool {
-        let is_installing = self.installing > 0 || self.raw.snap().is_some();
+        let is_installing = self.apply_queue.is_installing() || self.raw.snap().is_some();
         self.is_member(self.config.member) && !(is_installing || self.has_own_removal_in_log())
     }
 
     fn hears_leader(&self) -> bool {
-        let is_recent =
-            self.leaderless_ticks.is_some_and(|ticks| ticks < self.config.election_ticks);
-        is_recent || self.status().is_leader
+        self.liveness.has_recent_leader() || self.status().is_leader
     }
 
     /// Raft takes the entry as if a leader had sent it, so it is written and applied like any other.

@@ -62,7 +62,7 @@ impl Consensus {
 
     /// Expels removed members that no other member needs.
     pub(super) fn expel_removed(&mut self, emit: Emit<'_>) {
-        if self.removed_members.removed.is_empty() || !self.is_settled() {
+        if self.removed_members.removed.is_empty() || !self.membership.is_settled(&self.raw.raft) {
             return;
         }
         for member in std::mem::take(&mut self.removed_members.removed) {
@@ -79,7 +79,7 @@ impl Consensus {
             return;
         }
         if is_recorded || self.has_own_removal_in_log() {
-            self.is_retired = true;
+            self.membership.retire();
         } else if !std::mem::replace(&mut self.removed_members.has_ignored_claim, true) {
             tracing::warn!(
                 %by,

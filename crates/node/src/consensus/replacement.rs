@@ -32,16 +32,21 @@ use super::wire::Message;
 /// Whether the data is to be replaced.
 #[derive(Debug, Default)]
 pub(super) struct Replacement {
-    pub(super) is_wanted: bool,
+    is_wanted: bool,
     /// Ticks until the leadership may be transferred again: see `leadership`.
     pause: usize,
     /// The last entry of the newest snapshot in the log of this run.
-    pub(super) snapshot_index: u64,
+    snapshot_index: u64,
     /// That snapshot cannot be loaded.
     is_snapshot_missing: bool,
 }
 
 impl Replacement {
+    /// The data is wrong, and stays so until the next snapshot arrives.
+    pub(super) fn request(&mut self) {
+        self.is_wanted = true;
+    }
+
     pub(super) fn begin_install(&mut self, snapshot_index: u64) {
         *self = Replacement { pause: self.pause, snapshot_index, ..Replacement::default() };
     }
@@ -58,7 +63,7 @@ impl Consensus {
         // A later snapshot may be on its way to the applier already.
         if entry.index.0 == self.replacement.snapshot_index {
             (self.replacement.is_wanted, self.replacement.is_snapshot_missing) = (true, true);
-            self.installing = 0;
+            self.apply_queue.give_up_install();
         }
     }
 

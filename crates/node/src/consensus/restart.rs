@@ -10,8 +10,6 @@
 //!
 //! The log is not cut at the newest saved state but at the one before it, so that a start can fall back.
 
-use std::collections::VecDeque;
-
 use bytes::Bytes;
 use raft::RawNode;
 use state::apply::{CommittedEntry, Payload};
@@ -24,10 +22,13 @@ use crate::wal::{
     CheckedLog, HardState, LogRecord, Recovered, Replay, SegmentSource, SnapshotMark, Terms, Writer,
 };
 
+use super::apply_queue::ApplyQueue;
 use super::clock::Clock;
 use super::committed::committed;
 use super::forwarding::Unconfirmed;
 use super::leadership::DiskWatch;
+use super::liveness::Liveness;
+use super::membership::Membership;
 use super::membership_changes::{apply_change, is_removal_of_needed_voter};
 use super::open::{Config, EngineState, OpenError, raft_config};
 use super::pipeline::Pipeline;
@@ -36,6 +37,7 @@ use super::raft_storage::{RaftStorage, StorageStart};
 use super::reads::Reads;
 use super::removed_members::RemovedMembers;
 use super::replacement::Replacement;
+use super::snapshot_transfers::SnapshotTransfers;
 use super::unlogged_time::UnloggedTime;
 use super::wire::{self, ConfState, Entry, EntryType};
 use super::{Consensus, FirstWrite, force_new_cluster, log_bridge};
@@ -219,8 +221,10 @@ impl Consensus {
         let missing = EngineState { index, term, time, conf_state: mark.conf_state };
         let mut consensus = Restart::new(config, log, missing, None).finish()?;
         // No segment is released, so that the next startup finds the mark again.
-        (consensus.applied, consensus.log_kept_after) = (saved.index.0, 0);
-        (consensus.membership_index, consensus.replacement.snapshot_index) = (index.0, index.0);
+        consensus.log_kept_after = 0;
+        consensus.apply_queue = ApplyQueue::without_snapshot(index.0, saved.index.0);
+        consensus.membership.note_change(index.0);
+        consensus.replacement.begin_install(index.0);
         consensus.install_failed(entry);
         Ok(consensus)
     }
@@ -272,40 +276,23 @@ fn start(
         pipeline: pipeline_after(hard),
         proposals: Proposals::new(config.queues.waiting_bytes),
         unconfirmed: Unconfirmed::new(config.queues.unconfirmed_bytes),
-        ended_term: 0,
-        stopped_leader: None,
         reads: Reads::new(config.member, config.seed, config.queues.reads),
         clock: Clock::new(time),
         unlogged_time: UnloggedTime::new(config.tick_ms),
-        silent_ticks: Default::default(),
-        disk_watch: DiskWatch::default(),
-        responsive: Default::default(),
-        preference: Default::default(),
-        leaderless_ticks: None,
-        replacement: Replacement::default(),
-        committed_work: VecDeque::new(),
-        membership_ready: 0,
-        scanned_through: applied,
-        sent_to_applier: applied,
-        applied,
-        log_kept_after: log_kept_after.index.0,
-        installing: 0,
-        membership_index: 0,
-        own_removal_index: None,
+        apply_queue: ApplyQueue::new(applied),
+        membership: Membership::new(removed),
         removed_members: RemovedMembers::default(),
+        liveness: Liveness::new(config.election_ticks),
+        snapshot_transfers: SnapshotTransfers::new(config.election_ticks),
+        disk_watch: DiskWatch::default(),
+        preference: Default::default(),
+        replacement: Replacement::default(),
+        log_kept_after: log_kept_after.index.0,
         tables: None,
         proofs: Default::default(),
         peer_levels: Default::default(),
-        is_retired: removed,
-        is_retirement_reported: false,
-        is_snapshot_asked: false,
-        snapshot_idle_ticks: 0,
-        snapshots_in_flight: 0,
-        alone_since: None,
         was_leader: false,
         invalid_messages: 0,
-        ticks_since_write: 0,
-        ticks_as_leader: 0,
         status: None,
         config,
     })

@@ -11,12 +11,12 @@
 //! limit allows.
 
 use raft::StateRole;
+use state::MemberId;
 use state::mutants::{self, Mutant};
 
-use crate::limits::SILENT_MEMBER_ELECTIONS;
 use crate::messages::Fatal;
 
-use super::Consensus;
+use super::{Consensus, membership};
 
 impl Consensus {
     /// A state has been saved outside the log, which a start therefore needs only after `log_kept_after`.
@@ -37,18 +37,15 @@ impl Consensus {
 
     /// The applier has applied everything up to this entry.
     pub(super) fn applied(&mut self, index: u64) {
-        self.applied = self.applied.max(index);
+        self.apply_queue.note_applied(index);
         self.disk_watch.applied();
-        if self.installing <= self.applied {
-            self.installing = 0;
-        }
         self.free_memory();
     }
 
     /// Frees entries that are applied and that no member is about to ask for.
     pub(super) fn free_memory(&mut self) {
         let keep_bytes = if self.is_alone() { 0 } else { self.config.cached_log_bytes };
-        let index = self.applied.min(self.raw.raft.raft_log.applied);
+        let index = self.apply_queue.applied().min(self.raw.raft.raft_log.applied);
         self.raw.mut_store().free(index, keep_bytes);
     }
 
@@ -76,8 +73,7 @@ impl Consensus {
         if raft.state != StateRole::Leader {
             return 0;
         }
-        let ticks_max = SILENT_MEMBER_ELECTIONS * self.config.election_ticks;
-        let is_live = |id: &u64| self.silent_ticks.get(id).is_none_or(|ticks| *ticks < ticks_max);
+        let is_live = |id: &u64| !self.liveness.has_gone(MemberId(*id));
         let others = raft.prs().iter().filter(|(id, _)| **id != raft.id && is_live(id));
         // A snapshot on its way is of use only with the entries after it.
         others
@@ -86,18 +82,8 @@ impl Consensus {
             .unwrap_or(u64::MAX)
     }
 
-    /// Counts a tick for each member that has not answered this leader lately.
-    pub(super) fn count_silent_ticks(&mut self) {
-        let raft = &self.raw.raft;
-        let is_leader = raft.state == StateRole::Leader;
-        let silent = raft.prs().iter().filter(|(_, progress)| is_leader && !progress.recent_active);
-        let ticks = |id| self.silent_ticks.get(id).map_or(1, |ticks| ticks + 1);
-        self.silent_ticks = silent.map(|(id, _)| (*id, ticks(id))).collect();
-    }
-
     /// Whether the cluster has no other member, as far as this one knows.
     pub fn is_alone(&self) -> bool {
-        let mut members = self.raw.raft.prs().iter();
-        members.all(|(id, _)| *id == self.raw.raft.id)
+        membership::is_alone(&self.raw.raft)
     }
 }

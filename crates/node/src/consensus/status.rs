@@ -11,28 +11,20 @@ impl Consensus {
     /// This member's status now.
     pub fn status(&self) -> RaftStatus {
         let raft = &self.raw.raft;
+        let is_retired = self.membership.is_retired();
         // Before the first write is durable no election can have been won.
-        let is_leader = raft.state == StateRole::Leader && !self.is_retired;
+        let is_leader = raft.state == StateRole::Leader && !is_retired;
         RaftStatus {
             term: Term(raft.term),
-            leader: (raft.leader_id != 0 && !self.is_retired).then_some(MemberId(raft.leader_id)),
+            leader: (raft.leader_id != 0 && !is_retired).then_some(MemberId(raft.leader_id)),
             is_leader,
-            sole_member: self
-                .alone_since
-                .is_some_and(|since| self.applied >= since || mutants::is(Mutant::AloneTooEarly)),
+            sole_member: self.membership.is_sole_member_at(self.apply_queue.applied()),
             committed: LogIndex(raft.raft_log.committed),
         }
     }
 
     pub(super) fn report(&mut self, emit: Emit<'_>) {
-        let raft = &self.raw.raft;
-        let is_alone = raft.state == StateRole::Leader
-            && !self.is_retired
-            && self.is_alone()
-            && raft.commit_to_current_term();
-        // Whatever another member has acknowledged before is in the log up to here.
-        let committed = raft.raft_log.committed;
-        self.alone_since = is_alone.then(|| self.alone_since.unwrap_or(committed));
+        self.membership.watch_sole_member(&self.raw.raft);
         let status = self.status();
         self.note_leadership(status.is_leader);
         if self.status != Some(status) {

@@ -4,7 +4,6 @@ use std::mem::take;
 
 use state::mutants::{self, Mutant};
 
-use crate::limits::IDLE_TICKS;
 use crate::messages::ConsensusOutput;
 
 use super::pipeline::{HeldMessages, InFlight};
@@ -13,9 +12,7 @@ use super::{Consensus, Emit};
 impl Consensus {
     /// Gives the next write to the disk, if it must be written and a slot is free.
     pub(super) fn append(&mut self, emit: Emit<'_>) {
-        let idle = self.ticks_since_write >= IDLE_TICKS
-            && self.pipeline.in_flight.is_empty()
-            && self.needs_marker();
+        let idle = self.pipeline.is_idle() && self.needs_marker();
         let free = self.pipeline.in_flight.len() < self.config.writes_in_flight_max
             || mutants::is(Mutant::WritesUnlimited);
         if (self.pipeline.must_write && free) || idle {
@@ -43,7 +40,7 @@ impl Consensus {
             // No Ready waits for it.
             pipeline.pending_ready = pipeline.durable;
         }
-        pipeline.in_flight.push_back(InFlight {
+        pipeline.begin_write(InFlight {
             write: write.number,
             ready: pipeline.pending_ready,
             record,
@@ -51,8 +48,6 @@ impl Consensus {
             commit: self.writer.hard().commit,
             oldest,
         });
-        pipeline.must_write = false;
-        self.ticks_since_write = 0;
         emit(ConsensusOutput::Append(write));
     }
 

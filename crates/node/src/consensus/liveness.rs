@@ -1,0 +1,162 @@
+//! Which members are alive, judged by their messages and counted in ticks.
+//!
+//! | question | evidence | what depends on it |
+//! |---|---|---|
+//! | Is a member responsive? | a message in the last few ticks | the target of a leadership transfer |
+//! | Has a follower gone? | no response to this leader for many election timeouts | how much of the log is kept |
+//! | Is there a leader? | its heartbeats and entries | whether this member takes part in a recovery |
+//! | Has the leader ended? | a refused connection, a rejected command | the election timeout, forwarding |
+//!
+//! It does *not* act on its answers, and never changes raft.
+
+use std::collections::BTreeMap;
+
+use raft::{Raft, StateRole};
+use state::MemberId;
+
+use crate::limits::{RESPONSIVE_TICKS, SILENT_MEMBER_ELECTIONS};
+
+use super::raft_storage::RaftStorage;
+use super::reads::Leadership;
+
+/// What this member has heard from the others, and when.
+#[derive(Debug)]
+pub(super) struct Liveness {
+    election_ticks: usize,
+    /// The members that have sent a message lately and have not lost their connection since, with the ticks for which that
+    /// still counts; never 0.
+    responsive: BTreeMap<MemberId, usize>,
+    /// The ticks for which each member has not responded to this leader. A follower's next tick empties it.
+    silent_ticks: BTreeMap<u64, usize>,
+    /// Ticks since this member has led, or had a message of a leader; `None` if neither has happened since its startup.
+    leaderless_ticks: Option<usize>,
+    /// How long this member has led without a break.
+    ticks_as_leader: usize,
+    /// A leader whose program has ended. It says nothing about another leader or another term.
+    stopped_leader: Option<Leadership>,
+    /// No member leads in this term or an earlier one any more. It never falls.
+    ended_term: u64,
+}
+
+impl Liveness {
+    pub(super) fn new(election_ticks: usize) -> Liveness {
+        Liveness {
+            election_ticks,
+            responsive: BTreeMap::new(),
+            silent_ticks: BTreeMap::new(),
+            leaderless_ticks: None,
+            ticks_as_leader: 0,
+            stopped_leader: None,
+            ended_term: 0,
+        }
+    }
+
+    /// Makes every message a tick older.
+    pub(super) fn tick(&mut self, role: StateRole) {
+        self.responsive.retain(|_, ticks_left| {
+            *ticks_left -= 1;
+            *ticks_left > 0
+        });
+        if role == StateRole::Leader {
+            self.ticks_as_leader += 1;
+            self.leaderless_ticks = Some(0);
+        } else {
+            self.ticks_as_leader = 0;
+            self.leaderless_ticks = self.leaderless_ticks.map(|ticks| ticks.saturating_add(1));
+        }
+    }
+
+    /// Whether this member has led for a whole election timeout.
+    pub(super) fn is_established_leader(&self) -> bool {
+        self.ticks_as_leader >= self.election_ticks
+    }
+
+    /// A member has sent a valid message.
+    pub(super) fn note_message(&mut self, from: MemberId) {
+        self.responsive.insert(from, RESPONSIVE_TICKS);
+    }
+
+    /// The connection to a member is lost.
+    pub(super) fn note_unreachable(&mut self, member: MemberId) {
+        self.responsive.remove(&member);
+    }
+
+    /// Whether a member has sent a message in the last ticks, and has not lost its connection since.
+    ///
+    /// Raft counts a member as active for up to an election timeout after it has stopped. A transfer to it blocks all writes
+    /// for another one, and the former leader that has just stopped has the longest log.
+    pub(super) fn is_responsive(&self, member: MemberId) -> bool {
+        self.responsive.contains_key(&member)
+    }
+
+    /// Counts a tick for each member that has not responded to this leader lately.
+    pub(super) fn count_silent_members(&mut self, raft: &Raft<RaftStorage>) {
+        let is_leader = raft.state == StateRole::Leader;
+        let silent = raft.prs().iter().filter(|(_, progress)| is_leader && !progress.recent_active);
+        let ticks = |id| self.silent_ticks.get(id).map_or(1, |ticks| ticks + 1);
+        self.silent_ticks = silent.map(|(id, _)| (*id, ticks(id))).collect();
+    }
+
+    /// Whether a member has been silent for so long that this leader keeps no entries for it.
+    pub(super) fn has_gone(&self, member: MemberId) -> bool {
+        let ticks_max = SILENT_MEMBER_ELECTIONS * self.election_ticks;
+        self.silent_ticks.get(&member.0).is_some_and(|ticks| *ticks >= ticks_max)
+    }
+
+    /// The leader has sent a heartbeat or entries.
+    pub(super) fn note_leader_message(&mut self) {
+        self.leaderless_ticks = Some(0);
+    }
+
+    /// Whether this member has led, or had a message of a leader, within an election timeout.
+    pub(super) fn has_recent_leader(&self) -> bool {
+        self.leaderless_ticks.is_some_and(|ticks| ticks < self.election_ticks)
+    }
+
+    /// The time without a leader; `None` if there has been none since the startup.
+    pub(super) fn leaderless_ms(&self, tick_ms: u64) -> Option<u64> {
+        self.leaderless_ticks.map(|ticks| ticks as u64 * tick_ms)
+    }
+
+    /// The program of this leader has ended.
+    pub(super) fn note_stopped_leader(&mut self, leadership: Leadership) {
+        self.stopped_leader = Some(leadership);
+    }
+
+    /// Whether the program of raft's leader has ended, and nothing has come from it since.
+    pub(super) fn is_leader_stopped(&self, raft: &Raft<RaftStorage>) -> bool {
+        // A message of the leader would have restarted the timeout.
+        self.stopped_leader == Some(Leadership { term: raft.term, leader: raft.leader_id })
+            && raft.election_elapsed >= self.election_ticks
+    }
+
+    /// The leader of this term has said that it no longer leads. It does not lead in that term again.
+    pub(super) fn note_ended_term(&mut self, term: u64) {
+        self.ended_term = self.ended_term.max(term);
+    }
+
+    /// Whether no member leads in this term any more.
+    pub(super) fn has_term_ended(&self, term: u64) -> bool {
+        term <= self.ended_term
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_is_responsive_until_it_is_silent_or_unreachable() {
+        let (silent, unreachable) = (MemberId(1), MemberId(2));
+        let mut liveness = Liveness::new(10);
+        liveness.note_message(silent);
+        liveness.note_message(unreachable);
+        liveness.note_unreachable(unreachable);
+        assert!(!liveness.is_responsive(unreachable));
+        for _ in 0..RESPONSIVE_TICKS {
+            assert!(liveness.is_responsive(silent));
+            liveness.tick(StateRole::Follower);
+        }
+        assert!(!liveness.is_responsive(silent));
+    }
+}
