@@ -12,6 +12,7 @@
 use bytes::Bytes;
 use prost::Message;
 use state::command::{Alarm, Command, LeaseRenew, Operation};
+use state::mutants::{self, Mutant};
 use state::outcome::AlarmType;
 use state::{ClusterTime, RequestId};
 
@@ -78,6 +79,13 @@ impl Applier {
             due.push(Operation::LeaseRenew(LeaseRenew::default()));
         }
         for operation in due {
+            // The state checks the term of an expiry, which only matters if the expiry can outlive its term.
+            if mutants::is(Mutant::ExpiryWithoutTerm)
+                && matches!(operation, Operation::LeaseExpire(_))
+            {
+                self.propose(operation, outputs);
+                continue;
+            }
             let (term, (request, command)) = (self.status.term, self.own_command(operation));
             let proposal = ConsensusInput::ProposeAsLeader { term, request, command };
             outputs.emit(ApplierOutput::Consensus(proposal));

@@ -158,6 +158,10 @@ impl Reads {
 impl Consensus {
     /// Responds to the ReadIndex request of another member if the two are a quorum. Returns whether it did.
     pub(super) fn confirm_with_sender(&mut self, request: &mut Message) -> bool {
+        // The bug needs a round of heartbeats, which three voters would never use.
+        if mutants::is(Mutant::DuplicateReadIndexConfirmed) {
+            return false;
+        }
         let raft = &mut self.raw.raft;
         let is_confirmed = raft.state == StateRole::Leader
             && raft.commit_to_current_term()
