@@ -5,7 +5,7 @@
 //! ```
 //!
 //! `cargo xtask mutants` builds with the feature `mutants`, switches on one bug at a time, and counts the seeds that the
-//! simulator needs.
+//! simulator needs. It records the last one in `dev/sim/mutant-seeds.txt`; a new mutant needs a line there.
 
 macro_rules! mutants {
     ($($name:ident: $what:literal,)*) => {

@@ -3,12 +3,15 @@
 //! ```text
 //! simulate run --hours 10 --jobs 2           new seeds until so much time was simulated
 //! simulate run --seed 7 --without kill       one run, with a part of its settings switched off
-//! simulate mutants [NAME…]                   searches deliberate bugs; with the feature `mutants`
+//! simulate mutants [NAME…]                   searches deliberate bugs and records their seeds; with the feature `mutants`
+//! simulate mutants --replay [NAME…]          runs only the recorded seeds
 //! ```
 #![allow(clippy::print_stdout, reason = "its output is its purpose")]
 
 mod attempt;
 mod hours;
+#[cfg(feature = "mutants")]
+mod mutant_seeds;
 #[cfg(feature = "mutants")]
 mod mutants;
 
@@ -30,6 +33,8 @@ struct Options {
     replay: Replay,
     /// The most seeds for a deliberate bug.
     seeds: Option<u64>,
+    /// Run the recorded seeds of the deliberate bugs instead of a search.
+    replays_mutants: bool,
     names: Vec<String>,
 }
 
@@ -50,7 +55,12 @@ fn main() -> ExitCode {
         #[cfg(feature = "mutants")]
         "mutants" => {
             let seeds = options.seeds.unwrap_or(mutants::SEEDS_MAX);
-            mutants::run(options.jobs, seeds, &options.names)
+            let outcome = if options.replays_mutants {
+                mutants::replay(options.jobs, &options.names)
+            } else {
+                mutants::search(options.jobs, seeds, &options.names)
+            };
+            outcome.inspect_err(|what| println!("{what}")).unwrap_or(false)
         }
         _ => {
             println!("there is no task `{task}` in this build");
@@ -66,6 +76,10 @@ fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Options, String>
     while let Some(name) = arguments.next() {
         if !name.starts_with("--") {
             options.names.push(name);
+            continue;
+        }
+        if name == "--replay" {
+            options.replays_mutants = true;
             continue;
         }
         let value = arguments.next().ok_or_else(|| format!("{name} needs a value"))?;
