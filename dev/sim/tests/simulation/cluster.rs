@@ -3,8 +3,10 @@
 use sim::cluster::{Fault, Rare, Report, run};
 use sim::shrink::Replay;
 
-/// Seeds that are always run.
-const SEEDS: u64 = 300;
+use crate::scaled;
+
+/// Seeds of a short run. They must meet every fault and every rare situation.
+const SEEDS: u64 = 200;
 
 /// Seeds that have found something once.
 const KNOWN: &[u64] = &[302_063];
@@ -19,7 +21,7 @@ fn passes(seed: u64) -> Report {
 #[test]
 fn clusters_keep_their_promises_under_faults() {
     let mut sum = Report::default();
-    for seed in (0..SEEDS).chain(KNOWN.iter().copied()) {
+    for seed in (0..scaled(SEEDS)).chain(KNOWN.iter().copied()) {
         sum.add(&passes(seed));
     }
     for fault in Fault::ALL {
@@ -32,7 +34,7 @@ fn clusters_keep_their_promises_under_faults() {
 
 #[test]
 fn the_same_seed_gives_the_same_trace() {
-    for seed in 1_000..1_010 {
+    for seed in 1_000..1_000 + scaled(10) {
         let (first, second) = (passes(seed), passes(seed));
         assert_eq!(first, second, "seed {seed}");
         assert_ne!(first.trace, 0, "seed {seed} has no trace");

@@ -12,6 +12,8 @@ use fastrand::Rng;
 use rustix::time::{ClockId, clock_gettime};
 use sim::checks::history::{Action, Change, Operation, Outcome, check};
 
+use crate::scaled;
+
 const KEYS: usize = 5;
 /// So many operations run at the same time.
 const CONCURRENT: u64 = 100;
@@ -19,7 +21,7 @@ const CONCURRENT: u64 = 100;
 #[test]
 fn one_wrong_answer_among_many_operations_is_found() {
     let asked = std::env::var("SIM_OPERATIONS").ok().and_then(|count| count.parse().ok());
-    let count = asked.unwrap_or(20_000);
+    let count = asked.unwrap_or_else(|| scaled(20_000));
     let (mut changes, mut operations) = history(count);
     let begun = processor_ms();
     assert_eq!(check(&changes, &operations), Ok(()));

@@ -3,6 +3,8 @@
 
 use sim::{Planted, Report, run};
 
+use crate::scaled;
+
 const STEPS: u32 = 250;
 
 /// Seeds that found something once.
@@ -33,7 +35,8 @@ fn sum(seeds: impl Iterator<Item = u64>) -> Report {
 
 #[test]
 fn nothing_acknowledged_is_lost_on_a_disk_that_loses_tears_and_reorders() {
-    let (from, count) = (asked("SIM_SEED").unwrap_or(0), asked("SIM_SEEDS").unwrap_or(1500));
+    let (from, count) =
+        (asked("SIM_SEED").unwrap_or(0), asked("SIM_SEEDS").unwrap_or(scaled(1500)));
     let sum = sum((from..from + count).chain(KNOWN));
     println!("{sum:?}");
     if count < 1000 {
@@ -48,7 +51,7 @@ fn nothing_acknowledged_is_lost_on_a_disk_that_loses_tears_and_reorders() {
 
 #[test]
 fn the_same_seed_gives_the_same_trace() {
-    for seed in 0..50 {
+    for seed in 0..scaled(50) {
         let (first, second) =
             (run(seed, STEPS, Planted::Nothing), run(seed, STEPS, Planted::Nothing));
         assert_eq!(first, second, "seed {seed}");

@@ -2,11 +2,16 @@
 
 use sim::takeover::{Planted, Report, run};
 
-const SEEDS: u64 = 20_000;
+use crate::scaled;
+
+/// Seeds of a short run.
+const SEEDS: u64 = 10_000;
+/// Each planted fault must be found with so many seeds.
+const PLANTED_SEEDS_MAX: u64 = 20_000;
 
 #[test]
 fn one_log_with_every_committed_entry_is_converted() {
-    let reports = (0..SEEDS)
+    let reports = (0..scaled(SEEDS))
         .map(|seed| run(seed, None).unwrap_or_else(|broken| panic!("seed {seed}: {broken}")));
     let converted: Vec<Report> = reports.filter(|report| report.is_converted).collect();
     let with =
@@ -32,6 +37,6 @@ fn planted_faults_are_found() {
     ] {
         let is_found =
             |seed| run(seed, Some(planted)).is_err_and(|broken| broken.contains(expected));
-        assert!((0..SEEDS).any(is_found), "{planted:?} was not found");
+        assert!((0..PLANTED_SEEDS_MAX).any(is_found), "{planted:?} was not found");
     }
 }
