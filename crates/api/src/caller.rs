@@ -31,7 +31,7 @@ pub struct Caller {
     pub connection: Arc<Connection>,
     /// The header `x-metastore-keyspace`.
     pub keyspace: Option<Arc<String>>,
-    /// The accounts of its tenant, once [`KeyspaceApi::route`](crate::KeyspaceApi::route) has found one.
+    /// The accounts of its tenant, once [`ClusterApi::route`](crate::ClusterApi::route) has found one.
     pub tenant_memory: Option<MemoryBudget>,
     /// The token of a user, if the request has one. `access/identity.rs` verifies it.
     pub token: Option<Arc<Token>>,

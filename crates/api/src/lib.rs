@@ -12,7 +12,7 @@
 //! are decided here, once. The gRPC adapter checks only what precedes decoding: headers, sizes, and the methods of a learner.
 //! JSON and REST share these checks, because they call it.
 //!
-//! For example `put` without a key: the quota has room, [`calls::keyspace::validate::put`] says
+//! For example `put` without a key: the quota has room, [`validate::put`](calls::keyspace::validate::put) says
 //! [`EtcdError::EmptyKey`], and every adapter tells its client `etcdserver: key is not provided`.
 //!
 //! It does not know sockets or encodings. Of the headers, [`Caller`] contains what identifies the client.

@@ -40,13 +40,17 @@ pub enum Transport {
 }
 
 /// The paths under `/ui`, if the console is on. `stopping` ends the streams of the watch page.
-pub fn router(api: &Arc<ClusterApi>, transport: Transport, stopping: CancellationToken) -> Router {
-    if session::guard::Access::of(&api.config()) == session::guard::Access::Off {
+pub fn router(
+    cluster: &Arc<ClusterApi>,
+    transport: Transport,
+    stopping: CancellationToken,
+) -> Router {
+    if session::guard::Access::of(&cluster.config()) == session::guard::Access::Off {
         return Router::new();
     }
-    let api = Arc::clone(api);
+    let cluster = Arc::clone(cluster);
     let handler = any(async move |request: Request| {
-        let mut response = respond(api, transport, stopping, request).await;
+        let mut response = respond(cluster, transport, stopping, request).await;
         session::guard::add_headers(response.headers_mut());
         response
     });
@@ -57,19 +61,19 @@ pub fn router(api: &Arc<ClusterApi>, transport: Transport, stopping: Cancellatio
 }
 
 async fn respond(
-    api: Arc<ClusterApi>,
+    cluster: Arc<ClusterApi>,
     transport: Transport,
     stopping: CancellationToken,
     request: Request,
 ) -> Response {
-    if let Err(refusal) = session::guard::check_sender(&api.config(), transport, &request) {
+    if let Err(refusal) = session::guard::check_sender(&cluster.config(), transport, &request) {
         return refusal.into_response();
     }
     if let Some(asset) = assets::find(request.uri().path(), request.headers()) {
         return asset;
     }
     let (head, body) = request.into_parts();
-    let mut visit = Visit::new(api, transport, &head);
+    let mut visit = Visit::new(cluster, transport, &head);
     let response = async {
         visit.enter().await?;
         if head.method == Method::POST {

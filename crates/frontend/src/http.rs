@@ -66,10 +66,10 @@ const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
 /// The endpoints for clients. With `services`, the JSON gateway and the REST API are among them, if they are on.
-pub fn router(api: Arc<ClusterApi>, origins: Origins, services: Option<Services>) -> Router {
+pub fn router(cluster: Arc<ClusterApi>, origins: Origins, services: Option<Services>) -> Router {
     let rest = services.as_ref();
-    let rest = rest.map_or_else(Router::new, |services| rest::routes(services, &api.config()));
-    let gateway = services.filter(|_| api.config().json_gateway);
+    let rest = rest.map_or_else(Router::new, |services| rest::routes(services, &cluster.config()));
+    let gateway = services.filter(|_| cluster.config().json_gateway);
     let gateway = gateway.map_or_else(Router::new, |services| {
         let answer = move |request| gateway::answer(services.clone(), request);
         Router::new()
@@ -79,26 +79,26 @@ pub fn router(api: Arc<ClusterApi>, origins: Origins, services: Option<Services>
     Router::new()
         .route("/revision/{seconds}", get(revision))
         .merge(settings::routes())
-        .merge(stacks::routes(api.config().diagnosis.shows_stacks))
+        .merge(stacks::routes(cluster.config().diagnosis.shows_stacks))
         .merge(gateway)
         .merge(rest)
-        .route_layer(from_fn_with_state(Arc::clone(&api), after_start))
-        .merge(probes(&api))
+        .route_layer(from_fn_with_state(Arc::clone(&cluster), after_start))
+        .merge(probes(&cluster))
         .fallback(not_found)
         .layer(from_fn_with_state(origins, cross_origin))
-        .with_state(api)
+        .with_state(cluster)
 }
 
 /// Version, health and metrics on a port for clients.
 ///
 /// Scripts ask once after startup, and rely on etcd's client port to delay the response until the member is ready. So these
 /// requests wait as well, but only for as long as startup with a quorum takes.
-fn probes(api: &Arc<ClusterApi>) -> Router<Arc<ClusterApi>> {
-    let deadline = Instant::now() + PROBE_WAIT_ELECTIONS * api.config().raft.election;
-    let wait = move |State(api): State<Arc<ClusterApi>>, request: Request, next: Next| async move {
+fn probes(cluster: &Arc<ClusterApi>) -> Router<Arc<ClusterApi>> {
+    let deadline = Instant::now() + PROBE_WAIT_ELECTIONS * cluster.config().raft.election;
+    let wait = move |State(cluster): State<Arc<ClusterApi>>, request: Request, next: Next| async move {
         // In any case the handler reports the state of the member.
-        let _ =
-            tokio::time::timeout_at(deadline.into(), api.default_keyspace().until_ready()).await;
+        let _ = tokio::time::timeout_at(deadline.into(), cluster.default_keyspace().until_ready())
+            .await;
         next.run(request).await
     };
     Router::new()
@@ -106,16 +106,20 @@ fn probes(api: &Arc<ClusterApi>) -> Router<Arc<ClusterApi>> {
         .route("/debug/vars", get(variables::show))
         .merge(metrics::routes(metrics::Listener::Clients))
         .merge(health::routes())
-        .route_layer(from_fn_with_state(Arc::clone(api), wait))
+        .route_layer(from_fn_with_state(Arc::clone(cluster), wait))
 }
 
 /// Delays a request that arrives while the member starts: its data, with its users and roles, may be old. The wait has a
 /// limit, because the end of a connection goes unnoticed while the body is unread.
-async fn after_start(State(api): State<Arc<ClusterApi>>, request: Request, next: Next) -> Response {
-    match api.default_keyspace().until_ready_or_timeout().await {
+async fn after_start(
+    State(cluster): State<Arc<ClusterApi>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    match cluster.default_keyspace().until_ready_or_timeout().await {
         Ok(()) => {
             // Taken first: the data that the request reads is not older.
-            let data_age = api
+            let data_age = cluster
                 .default_keyspace()
                 .data_age_header()
                 .map(|age| (api::header_names::DATA_AGE.clone(), age));
@@ -128,9 +132,9 @@ async fn after_start(State(api): State<Arc<ClusterApi>>, request: Request, next:
 }
 
 /// The endpoints of `--listen-metrics-urls`: metrics and health.
-pub fn monitoring(api: Arc<ClusterApi>) -> Router {
+pub fn monitoring(cluster: Arc<ClusterApi>) -> Router {
     let metrics = metrics::routes(metrics::Listener::Monitoring);
-    metrics.merge(health::routes()).fallback(not_found).with_state(api)
+    metrics.merge(health::routes()).fallback(not_found).with_state(cluster)
 }
 
 /// The endpoints for other members.
@@ -333,8 +337,8 @@ async fn revision(RoutedApi(api): RoutedApi, Path(seconds): Path<u32>) -> Respon
     }
 }
 
-async fn version(State(api): State<Arc<ClusterApi>>) -> Response {
-    version_json(api.default_keyspace().cluster_version().as_deref())
+async fn version(State(cluster): State<Arc<ClusterApi>>) -> Response {
+    version_json(cluster.default_keyspace().cluster_version().as_deref())
 }
 
 fn version_json(cluster: Option<&str>) -> Response {

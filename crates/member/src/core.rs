@@ -7,7 +7,7 @@
 //!   log disk ──┘            └──────────────┴──── Applied, Persisted ┘
 //! ```
 //!
-//! The task itself never waits for the disk or the data. [`core_thread`](core_thread) says which thread runs it, and
+//! The task itself never waits for the disk or the data. [`core_thread`] says which thread runs it, and
 //! how long other work can hold it up.
 //!
 //! This file decides nothing about the data or the log; the machines do.

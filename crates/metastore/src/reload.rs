@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 pub(crate) struct Reloader {
     pub(crate) file: Option<PathBuf>,
     pub(crate) settings: Settings,
-    pub(crate) api: Arc<ClusterApi>,
+    pub(crate) cluster: Arc<ClusterApi>,
     pub(crate) connections: ConnectionLimits,
     pub(crate) compaction: watch::Sender<AutoCompaction>,
 }
@@ -79,17 +79,17 @@ impl Reloader {
             notice.log();
         }
         let changes = self.settings.adopt(&new.settings);
-        let mut config = Config::clone(&self.api.config());
+        let mut config = Config::clone(&self.cluster.config());
         config.adopt(&new.config);
         // Also if the file is the same: a request may have changed them since.
         telemetry::set_levels(&config.logging.levels);
-        let listen = ListenSettings::new(&config, self.api.admission());
+        let listen = ListenSettings::new(&config, self.cluster.admission());
         self.connections.resize(listen.connections_max, listen.source_connections_max);
         self.compaction.send_if_modified(|current| {
             std::mem::replace(current, config.auto_compaction) != config.auto_compaction
         });
         // A core thread that has failed uses no settings.
-        let _ = self.api.set_config(config);
+        let _ = self.cluster.set_config(config);
         for setting in &changes.changed {
             tracing::info!(setting, "a setting has changed");
         }

@@ -177,20 +177,21 @@ async fn serve(
     let mut frontend = None;
     let starting = async {
         let (settings, requests) = mpsc::channel(RELOADS_WAITING);
-        let api =
+        let cluster =
             ClusterApi::starting(member.handle.clone(), jwt.clone(), shutdown.draining.clone())?;
-        let api = Arc::new(api.with_settings(settings));
-        let services = services.get_or_init(|| Services::new(Arc::clone(&api), shutdown.clone()));
+        let cluster = Arc::new(cluster.with_settings(settings));
+        let services =
+            services.get_or_init(|| Services::new(Arc::clone(&cluster), shutdown.clone()));
         let connections =
             frontend.insert(listen(config, services, sockets, &tls, &shutdown)?).limits();
         log_lines::listening(config);
         become_ready(config, &member).await?;
-        api.set_ready();
+        cluster.set_ready();
         log_lines::serving(config, &member.handle);
         let (compaction, changes) = watch::channel(config.auto_compaction);
-        spawn_tasks(config, &member, &api, changes, &shutdown.draining);
+        spawn_tasks(config, &member, &cluster, changes, &shutdown.draining);
         let (file, settings) = (loaded.file.clone(), loaded.settings.clone());
-        let reloader = Reloader { file, settings, api, connections, compaction };
+        let reloader = Reloader { file, settings, cluster, connections, compaction };
         let reloading = reloader.run(hangups, requests, shutdown.draining.clone());
         tokio::spawn(supervised::vital("reload", reloading));
         start_serving(config, &member, jwt, &shutdown.draining)
@@ -263,10 +264,10 @@ fn listen(
     tls: &ListenerTls,
     shutdown: &Shutdown,
 ) -> Result<Frontend> {
-    let api = services.cluster();
+    let cluster = services.cluster();
     let origins = Origins(config.cors.clone().into());
-    let endpoints = sockets.endpoints(api, services.clone(), origins, tls, &shutdown.draining);
-    let settings = ListenSettings::new(config, api.admission());
+    let endpoints = sockets.endpoints(cluster, services.clone(), origins, tls, &shutdown.draining);
+    let settings = ListenSettings::new(config, cluster.admission());
     Frontend::start(endpoints, shutdown, &settings).context("start to serve")
 }
 
@@ -307,7 +308,7 @@ fn start_serving(
 fn spawn_tasks(
     config: &Config,
     member: &Running,
-    api: &Arc<ClusterApi>,
+    cluster: &Arc<ClusterApi>,
     compaction: watch::Receiver<AutoCompaction>,
     stop: &CancellationToken,
 ) {
@@ -316,11 +317,11 @@ fn spawn_tasks(
         compactor::run(settings, handle)
     });
     spawn("comparison", stop, handle.clone(), corruption::run);
-    spawn("tenants", stop, Arc::clone(api), ClusterApi::forget_deleted_tenants);
+    spawn("tenants", stop, Arc::clone(cluster), ClusterApi::forget_deleted_tenants);
     spawn("region", stop, handle.clone(), region::publish);
     spawn("data-age", stop, handle.clone(), region::measure_data_age);
     spawn("version", stop, handle.clone(), cluster_version::run);
-    let times = (Arc::clone(api.default_keyspace().revision_times()), handle.clone());
+    let times = (Arc::clone(cluster.default_keyspace().revision_times()), handle.clone());
     spawn("revision-times", stop, times, |(times, handle)| revision_times::run(times, handle));
     if let Some(source) = config.encryption_key.clone() {
         let key = (source, Arc::clone(&member.data_dir));

@@ -20,20 +20,20 @@ use crate::ports::with_offset;
 const BIND_RETRY: Duration = Duration::from_secs(1);
 
 /// Runs until the member drains.
-pub(super) async fn listen(api: Arc<ClusterApi>, base: SocketAddr, acceptor: Acceptor) {
-    let mut changes = api.catalog_changes();
+pub(super) async fn listen(cluster: Arc<ClusterApi>, base: SocketAddr, acceptor: Acceptor) {
+    let mut changes = cluster.catalog_changes();
     // Each port is closed when its guard is dropped.
     let mut open: BTreeMap<u16, DropGuard> = BTreeMap::new();
     let mut failed = BTreeSet::new();
     loop {
-        let offsets: BTreeSet<u16> = api.port_offsets().into_iter().collect();
+        let offsets: BTreeSet<u16> = cluster.port_offsets().into_iter().collect();
         open.retain(|offset, _| offsets.contains(offset));
         failed.retain(|offset| offsets.contains(offset));
         for offset in offsets {
             if open.contains_key(&offset) {
                 continue;
             }
-            match bind(base, offset, api.config().share_ports) {
+            match bind(base, offset, cluster.config().share_ports) {
                 Ok(bound) => {
                     let stop = acceptor.stop.child_token();
                     open.insert(offset, stop.clone().drop_guard());

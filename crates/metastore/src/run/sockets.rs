@@ -90,20 +90,20 @@ impl Sockets {
 
     pub(super) fn endpoints(
         self,
-        api: &Arc<ClusterApi>,
+        cluster: &Arc<ClusterApi>,
         services: Services,
         origins: Origins,
         tls: &ListenerTls,
         stopping: &CancellationToken,
     ) -> Vec<Endpoint> {
-        let full = http::router(Arc::clone(api), origins, Some(services.clone()));
-        let names = HostNames(api.config().host_names.clone().into());
+        let full = http::router(Arc::clone(cluster), origins, Some(services.clone()));
+        let names = HostNames(cluster.config().host_names.clone().into());
         let routes = |transport: Transport| {
             // The console is outside of the CORS headers: no other page may read it.
-            let full = full.clone().merge(console::router(api, transport, stopping.clone()));
+            let full = full.clone().merge(console::router(cluster, transport, stopping.clone()));
             // HTTP with listeners of its own is not served beside gRPC as well.
             let beside_grpc = if self.http.is_empty() { full.clone() } else { http::nothing() };
-            let monitoring = http::monitoring(Arc::clone(api));
+            let monitoring = http::monitoring(Arc::clone(cluster));
             let kinds = [(Some(services.clone()), beside_grpc), (None, full), (None, monitoring)];
             kinds.map(|(grpc, http)| match transport {
                 Transport::Tls => Routes { grpc, http },
@@ -111,7 +111,8 @@ impl Sockets {
             })
         };
         let routes = routes(Transport::Tls).into_iter().zip(routes(Transport::Plain));
-        let kinds = [(self.clients, Some(api)), (self.http, Some(api)), (self.monitoring, None)];
+        let kinds =
+            [(self.clients, Some(cluster)), (self.http, Some(cluster)), (self.monitoring, None)];
         let endpoints = kinds.into_iter().zip(routes).flat_map(|((sockets, tenants), routes)| {
             sockets.into_iter().map(move |socket| Endpoint {
                 tenants: tenants.cloned(),
