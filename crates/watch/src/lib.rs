@@ -42,14 +42,11 @@
 //! stream.
 
 mod batch;
-mod catch_up;
 mod encode;
 mod history;
 mod hub;
 mod interest;
-mod job;
 mod outbox;
-mod progress;
 mod range_tree;
 mod request;
 mod send;

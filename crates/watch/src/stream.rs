@@ -34,19 +34,23 @@
 //! It uses no sockets, clocks or tasks, does not know users (see [`ReadPermission`]) and does not limit
 //! the queue in front of it.
 
+mod catch_up;
+mod job;
+mod progress;
+
 use std::collections::VecDeque;
 
 use crate::encode::{Control, Sender};
 use crate::history::History;
 use crate::hub::{HubInput, HubRequestId, StreamId, StreamInput};
-use crate::job::Job;
 use crate::outbox::Outbox;
-use crate::progress::Progress;
 use crate::request::{
     NO_WATCH_ID, REASON_COMPACTED, REASON_DUPLICATE_ID, REASON_EMPTY_RANGE, ReadPermission,
     WatchCreate, WatchRequest,
 };
 use crate::watchers::{Watcher, WatcherState, Watchers};
+use job::Job;
+use progress::Progress;
 use state::engine::EngineError;
 use state::mutants::{self, Mutant};
 use state::types::{Revision, Term};

@@ -268,10 +268,8 @@ impl Trial {
     }
 }
 
-/// `PROPTEST_CASES` asks for more.
 fn config() -> ProptestConfig {
-    let asked = std::env::var("PROPTEST_CASES").ok().and_then(|cases| cases.parse().ok());
-    let cases = asked.unwrap_or(400);
+    let cases = 100 * state::testing::search_scale();
     ProptestConfig { cases, failure_persistence: None, ..ProptestConfig::default() }
 }
 

@@ -15,27 +15,18 @@
 
 use std::ops::ControlFlow;
 
+use super::WatchStream;
+use super::job::{Job, Recipients, Window};
 use crate::batch::EventBatch;
 use crate::encode::Control;
 use crate::history::History;
 use crate::hub::HubInput;
-use crate::job::{Job, Recipients};
 use crate::outbox::Outbox;
 use crate::send::Sending;
-use crate::stream::WatchStream;
 use crate::watchers::{BehindWatcher, WatcherState};
 use state::engine::EngineError;
 use state::outcome::Event;
 use state::types::Revision;
-
-/// The revisions of a slice of history.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Window {
-    first: Revision,
-    last: Revision,
-    /// The last revision of the pass over history: the one in response headers.
-    target: Revision,
-}
 
 impl WatchStream {
     /// Prepares the next slice of history for the watchers that need it, if there are any.

@@ -11,13 +11,13 @@
 //! At most one request to the hub is pending; clients' requests that arrive meanwhile share the next
 //! one.
 
+use super::job::{Job, Recipients};
+use super::{StreamState, WatchStream};
 use crate::encode::Control;
 use crate::history::History;
 use crate::hub::{HubInput, HubRequestId};
-use crate::job::{Job, Recipients};
 use crate::outbox::Outbox;
 use crate::request::NO_WATCH_ID;
-use crate::stream::{StreamState, WatchStream};
 use crate::watchers::WatcherState;
 use state::mutants::{self, Mutant};
 use state::types::Revision;

@@ -11,12 +11,11 @@
 
 use std::sync::Arc;
 
+use super::WatchStream;
 use crate::batch::EventBatch;
-use crate::catch_up::Window;
 use crate::history::History;
 use crate::outbox::Outbox;
 use crate::send::Sending;
-use crate::stream::WatchStream;
 use crate::watchers::WatcherState;
 use state::engine::EngineError;
 use state::mutants::{self, Mutant};
@@ -41,6 +40,15 @@ pub(crate) enum Job {
     },
     /// Progress notifications: first the answers to requests.
     Progress { revision: Revision, requests: u32, recipients: Recipients },
+}
+
+/// The revisions of a slice of history.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Window {
+    pub(super) first: Revision,
+    pub(super) last: Revision,
+    /// The last revision of the pass over history: the one in response headers.
+    pub(super) target: Revision,
 }
 
 /// The slots of watchers, visited one after the other.
