@@ -10,7 +10,7 @@ use crate::settings::numbers::{Bounds, bounded, positive};
 /// A smaller file would be renamed after a few records.
 const FILE_BYTES: Bounds = Bounds { min: 64 << 10, max: 1 << 40 };
 
-/// See `api::audit_log`.
+/// See `api::audit::log`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuditSettings {
     pub path: PathBuf,
