@@ -413,7 +413,7 @@ fn later_commits_do_not_change_a_checkpoint() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 96, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 48 * crate::testing::search_scale(), ..ProptestConfig::default() })]
 
     #[test]
     fn whatever_was_committed_comes_back_from_its_checkpoint(

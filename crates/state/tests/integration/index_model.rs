@@ -429,11 +429,12 @@ fn run(steps: &[Step], fault: Option<Fault>) -> TestCaseResult {
 }
 
 fn config(cases: u32) -> ProptestConfig {
+    let cases = cases * state::testing::search_scale();
     ProptestConfig { cases, failure_persistence: None, ..ProptestConfig::default() }
 }
 
 proptest! {
-    #![proptest_config(config(100))]
+    #![proptest_config(config(30))]
 
     #[test]
     fn every_read_count_and_drop_agrees_with_the_model(steps in steps(12, 120)) {
@@ -442,7 +443,7 @@ proptest! {
 }
 
 proptest! {
-    #![proptest_config(config(6))]
+    #![proptest_config(config(2))]
 
     #[test]
     fn a_tree_of_many_nodes_agrees_with_the_model(steps in steps(400, 400)) {

@@ -51,7 +51,7 @@ fn ten_thousand_other_commands_answer_as_the_model_does() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 1, failure_persistence: None, ..Default::default() })]
+    #![proptest_config(ProptestConfig { cases: state::testing::search_scale(), failure_persistence: None, ..Default::default() })]
 
     #[test]
     fn a_new_seed_each_time_answers_as_the_model_does(seed in any::<u64>()) {

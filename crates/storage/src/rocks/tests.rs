@@ -120,7 +120,7 @@ fn changes(view: &dyn EngineView) -> Vec<String> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 24, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 8 * state::testing::search_scale(), ..ProptestConfig::default() })]
 
     #[test]
     fn both_engines_contain_the_same_after_any_commits(

@@ -430,7 +430,7 @@ fn files_of_older_versions_have_the_hash_that_etcd_has_computed() {
 }
 
 proptest::proptest! {
-    #![proptest_config(proptest::test_runner::Config::with_cases(60))]
+    #![proptest_config(proptest::test_runner::Config::with_cases(20 * state::testing::search_scale()))]
 
     #[test]
     fn a_damaged_database_is_refused_or_read_to_its_end(

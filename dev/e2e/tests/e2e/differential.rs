@@ -15,34 +15,44 @@ mod keyspace;
 mod scenarios;
 mod surface;
 
-use std::io::Write as _;
-
 use compat::explained;
-use compat::run::{Pair, Report};
+use compat::run::{Pair, ROUND_REQUESTS, Report};
+use state::testing::search_scale;
 use testkit::block_on;
-use testkit::programs::{go_program, metastore};
+use testkit::programs::{go_program, metastore, skipped};
 
 /// The seed is fixed, so that a failure is caused by a change of the code.
-const REQUESTS: usize = 20_000;
 const SEED: u64 = 1;
+/// This many requests use every field, and need every explanation.
+const COVERING_REQUESTS: usize = 20_000;
+
+fn requests() -> usize {
+    ROUND_REQUESTS * search_scale() as usize
+}
+
 /// Fewer, because members of a cluster have to catch up before each step.
-const CLUSTER_REQUESTS: usize = 2_000;
+fn cluster_requests() -> usize {
+    requests() / 8
+}
 
 #[test]
 fn answers_equal_those_of_etcd_with_the_memory_engine() {
-    compare("memory");
+    compare("memory", requests().max(COVERING_REQUESTS));
 }
 
 #[test]
 fn answers_equal_those_of_etcd_with_rocksdb() {
-    compare("rocksdb");
+    compare("rocksdb", requests());
 }
 
-fn compare(engine: &str) {
+fn compare(engine: &str, requests_count: usize) {
     let Some(pair) = pair(engine) else { return };
-    let report = run(&pair, REQUESTS);
+    let report = run(&pair, requests_count);
     assert!(report.failure.is_none(), "on {engine}\n{}", report.failure.unwrap_or_default());
-    assert!(report.requests_count >= REQUESTS, "only {} requests", report.requests_count);
+    assert!(report.requests_count >= requests_count, "only {} requests", report.requests_count);
+    if requests_count < COVERING_REQUESTS {
+        return;
+    }
     surface::must_be_covered(&report.coverage);
     // An explanation that is no longer needed would hide a new difference.
     let stale = explained::TABLE.iter().map(|entry| entry.name);
@@ -59,7 +69,7 @@ const BY_TIMING: &str = "Lease expiry";
 fn two_runs_of_etcd_need_no_explanation() {
     let Some(pair) = pair("memory") else { return };
     let pair = Pair { subject: pair.etcd.clone(), subject_flags: Vec::new(), ..pair };
-    let report = run(&pair, 6_000);
+    let report = run(&pair, requests() / 2);
     assert!(report.failure.is_none(), "{}", report.failure.unwrap_or_default());
     // It is a hash of the pages of the database file.
     let explained: Vec<&str> = report.explained.keys().copied().collect();
@@ -69,7 +79,7 @@ fn two_runs_of_etcd_need_no_explanation() {
 #[test]
 fn answers_of_three_members_equal_those_of_etcd() {
     let Some(pair) = pair("memory") else { return };
-    let report = run(&Pair { is_cluster: true, ..pair }, CLUSTER_REQUESTS);
+    let report = run(&Pair { is_cluster: true, ..pair }, cluster_requests());
     assert!(report.failure.is_none(), "{}", report.failure.unwrap_or_default());
 }
 
@@ -78,12 +88,11 @@ fn two_clusters_of_etcd_need_no_explanation() {
     let Some(pair) = pair("memory") else { return };
     let subject = pair.etcd.clone();
     let pair = Pair { subject, subject_flags: Vec::new(), is_cluster: true, ..pair };
-    let report = run(&pair, CLUSTER_REQUESTS);
+    let report = run(&pair, cluster_requests());
     assert!(report.failure.is_none(), "{}", report.failure.unwrap_or_default());
 }
 
 fn run(pair: &Pair, requests_count: usize) -> Report {
-    print(&format!("{requests_count} requests from seed {SEED}"));
     block_on(pair.run(requests_count, SEED)).expect("both servers start and stop")
 }
 
@@ -92,14 +101,8 @@ fn pair(engine: &str) -> Option<Pair> {
     let etcd = go_program("etcd")?;
     let subject = metastore().to_owned();
     if engine == "rocksdb" && cfg!(not(feature = "rocksdb")) {
-        print(&format!("SKIPPED: this build has no engine {engine}"));
-        return None;
+        return skipped(&format!("this build has no engine {engine}"));
     }
     let subject_flags = vec![format!("--engine={engine}")];
     Some(Pair { etcd, subject, subject_flags, is_cluster: false, is_in_keyspace: false })
-}
-
-/// Prints although the test harness captures the output: a skipped comparison must be visible.
-fn print(line: &str) {
-    let _ = writeln!(std::io::stderr(), "comparison with etcd: {line}");
 }

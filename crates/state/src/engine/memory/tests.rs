@@ -126,7 +126,7 @@ impl Model {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 32 * crate::testing::search_scale(), ..ProptestConfig::default() })]
 
     #[test]
     fn the_engine_holds_what_a_plain_map_holds(batches in batches()) {

@@ -9,7 +9,7 @@ use proptest::prelude::*;
 const END: Version = Version { main: Revision::MAX, sub: u32::MAX };
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 32 * crate::testing::search_scale(), ..ProptestConfig::default() })]
 
     #[test]
     fn two_engines_agree_on_every_read_whatever_is_committed(batches in batches()) {

@@ -9,6 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
+use state::testing::search_scale;
 use testkit::PATIENCE;
 use testkit::files::{HOME, LOG, SNAPSHOTS};
 use testkit::{Member, block_on};
@@ -21,7 +22,9 @@ use crate::crash::verify::{Checked, Checker, Compaction};
 
 const SEED: u64 = 0x5eed_c4a5;
 /// Each cycle kills the member at least twice.
-const CYCLES: u64 = 52;
+const SHORT_CYCLES: u64 = 10;
+/// A run of this length has a hundred kills, and meets snapshots, cuts of the log and recycled segments.
+const COVERING_CYCLES: u64 = 52;
 
 /// An engine and how the tests observe that it saves its state.
 #[derive(Clone, Copy)]
@@ -67,19 +70,23 @@ pub(crate) const SMALL: [&str; 4] =
 const LARGE: [&str; 2] = ["--log-segment-bytes", "3145728"];
 
 #[test]
-fn a_hundred_kills_lose_no_acknowledged_write() {
-    kill_repeatedly(MEMORY, CYCLES);
+fn repeated_kills_lose_no_acknowledged_write() {
+    kill_repeatedly(MEMORY, cycles());
 }
 
 #[test]
 fn kills_lose_no_acknowledged_write_of_an_encrypted_member() {
-    kill_repeatedly(Engine { flags: &[ENCRYPTION], ..MEMORY }, CYCLES / 8);
+    kill_repeatedly(Engine { flags: &[ENCRYPTION], ..MEMORY }, cycles() / 2);
 }
 
 #[cfg(feature = "rocksdb")]
 #[test]
-fn a_hundred_kills_lose_no_acknowledged_write_with_rocksdb() {
-    kill_repeatedly(ROCKSDB, CYCLES);
+fn repeated_kills_lose_no_acknowledged_write_with_rocksdb() {
+    kill_repeatedly(ROCKSDB, cycles());
+}
+
+fn cycles() -> u64 {
+    SHORT_CYCLES * u64::from(search_scale())
 }
 
 fn kill_repeatedly(engine: Engine, cycles: u64) {
@@ -268,7 +275,7 @@ impl Run {
              state, {cuts} first log segments, {} segments recycled, {} hashes compared",
             self.kills, self.recycled, self.hashes_compared
         ));
-        if self.cycles >= CYCLES {
+        if self.cycles >= COVERING_CYCLES {
             assert!(self.kills >= 100, "{} kills", self.kills);
             let min = self.engine.files_min;
             assert!(saves >= min, "{saves} files of the engine's state");

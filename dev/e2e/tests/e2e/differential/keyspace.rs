@@ -9,31 +9,28 @@
 //! | the quota of the member | the keyspace gets etcd's quota, and the member keeps its default |
 
 use compat::neighbors::Neighbors;
-use compat::run::{Pair, ROUND_REQUESTS};
+use compat::run::Pair;
 use compat::step::call;
 use metastore_proto::etcdserverpb as pb;
 use testkit::client::put;
 use testkit::grpc::{Call, Connection};
 use testkit::{Member, block_on};
 
-use super::{CLUSTER_REQUESTS, run};
-
-/// `cargo xtask compat --keyspace` sends more.
-const REQUESTS: usize = 2 * ROUND_REQUESTS;
+use super::{cluster_requests, requests, run};
 
 #[test]
 fn responses_equal_those_of_etcd_with_the_memory_engine() {
-    compare(pair("memory"), REQUESTS);
+    compare(pair("memory"), requests());
 }
 
 #[test]
 fn responses_equal_those_of_etcd_with_rocksdb() {
-    compare(pair("rocksdb"), REQUESTS);
+    compare(pair("rocksdb"), requests());
 }
 
 #[test]
 fn responses_of_three_members_equal_those_of_etcd() {
-    compare(pair("memory").map(|pair| Pair { is_cluster: true, ..pair }), CLUSTER_REQUESTS);
+    compare(pair("memory").map(|pair| Pair { is_cluster: true, ..pair }), cluster_requests());
 }
 
 #[test]
