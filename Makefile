@@ -1,15 +1,16 @@
-# The tasks of the project; `make` alone lists them. Each installs what it needs and lacks.
+# The tasks of the project; `make` alone lists them. `run`, `cluster` and `test` need only Rust and a C compiler.
+# The others install what they need and lack.
 
 SHELL := /usr/bin/env bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help run cluster build dist bench test test-all compat conformance fmt lint
+.PHONY: help run cluster build dist bench test test-full test-all compat conformance fmt lint
 
 # memory, or rocksdb for data larger than memory. A binary with RocksDB has both.
 run cluster conformance: ENGINE ?= memory
 build: ENGINE ?= rocksdb
-# fast, or dev for the build of the tests.
-PROFILE ?= fast
+# optimized, dev or fast; `scripts/build` explains them.
+PROFILE ?= optimized
 # yes: profile-guided optimization of a release, which doubles the time of its build.
 export PGO ?= no
 CLIENT ?= 127.0.0.1:2379
@@ -41,11 +42,15 @@ dist: ## leaves an archive, packages for Debian, a list of components and checks
 bench: compat build ## measures MetaStore and etcd for ten minutes, and rewrites the tables and the chart in docs; PGO=yes
 	@scripts/bench $(if $(filter memory,$(ENGINE)),--without-rocksdb)
 
-test: ## runs the tests; the last line tells how many passed and failed
-	@scripts/prepare test
-	@scripts/with-ccache cargo xtask test
+test: ## runs the tests of the crates, a short simulation and a cluster of three; the last line tells how many passed and failed
+	@scripts/prepare memory
+	@scripts/test
 
-test-all: ## the same with coverage, and also fuzzing with sanitizers, the packages and a build without RocksDB
+test-full: ## runs the other tests: RocksDB, crashes, comparisons with etcd, other clients, the console and the manual
+	@scripts/prepare test-full
+	@scripts/with-ccache cargo xtask test-full
+
+test-all: ## both with long searches and coverage, and also the mutants, fuzzing with sanitizers and the packages
 	@scripts/prepare test-all
 	@scripts/with-ccache cargo xtask test-all
 
@@ -62,6 +67,6 @@ conformance: ## runs etcd's own end-to-end tests, and compares the results with 
 fmt: ## formats all sources
 	@cargo fmt --all
 
-lint: ## format, clippy, documentation, shellcheck, eslint, tsc and tidy
+lint: ## format, clippy, documentation, shellcheck, eslint, tsc, cargo-deny and tidy
 	@scripts/prepare lint
 	@scripts/with-ccache cargo xtask lint

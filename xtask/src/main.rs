@@ -3,15 +3,16 @@
 //! | task | what it does |
 //! |---|---|
 //! | `tidy` | project rules that the compiler and clippy do not check |
-//! | `lint` | format, clippy, documentation, shellcheck and tidy |
-//! | `test` | the tests of one build; the last line has the numbers of passed and failed ones; see `suite.rs` |
-//! | `test-all` | the same with coverage, and the tests that need further builds |
+//! | `lint` | format, clippy, documentation, shellcheck, cargo-deny and tidy |
+//! | `test` | the same as `make test` |
+//! | `test-full` | the tests that `make test` leaves out; the last line has the counts; see `suite.rs` |
+//! | `test-all` | all tests with long searches and coverage, and the tests that need further builds |
 //! | `fuzz` | searches inputs that make a parser panic; see `fuzz.rs` |
 //! | `sim` | simulates clusters under faults: `--hours N --jobs N`, or one run again; see `docs/simulator.md` |
-//! | `mutants` | searches deliberate bugs with the simulator |
+//! | `mutants` | searches deliberate bugs with the simulator, and records their seeds; `--replay` runs only those |
 //! | `soak` | loads three real members under faults for `--minutes N`: `--engine E`; see `CONTRIBUTING.md` |
 //! | `coverage` | which lines a part of the tests executes; see `coverage.rs`. `test-all` shows it for all tests |
-//! | `ci` | `lint`, then `test` |
+//! | `ci` | `lint`, `test`, then `test-full` |
 //! | `compat` | compares with etcd: `--requests N --seed S --engine E --scenarios` |
 //! | `compat-table` | updates `compat/coverage.txt` |
 //! | `api` | updates the calls in `docs/api.md` |
@@ -24,6 +25,7 @@ mod api;
 mod components;
 mod coverage;
 mod fuzz;
+mod libraries;
 mod simulator;
 mod soak;
 mod steps;
@@ -41,6 +43,7 @@ fn main() -> anyhow::Result<ExitCode> {
         "tidy" => steps::tidy(root)?,
         "lint" => steps::lint(root)?,
         "test" => suite::test(root)?,
+        "test-full" => suite::test_full(root)?,
         "test-all" => suite::test_all(root)?,
         "fuzz" => fuzz::fuzz(root, &arguments.collect::<Vec<_>>())?,
         "compat" => steps::compat(root, "compat", arguments)?,
@@ -52,11 +55,11 @@ fn main() -> anyhow::Result<ExitCode> {
         "mutants" => simulator::mutants(root, arguments)?,
         "soak" => soak::run(root, arguments)?,
         "coverage" => suite::coverage(root)?,
-        "ci" => steps::lint(root)? && suite::test(root)?,
+        "ci" => steps::lint(root)? && suite::test(root)? && suite::test_full(root)?,
         _ => {
             steps::say(
-                "usage: cargo xtask tidy | lint | test | test-all | fuzz | sim | mutants | soak | coverage | ci | \
-                 compat | compat-table | conformance | api | components",
+                "usage: cargo xtask tidy | lint | test | test-full | test-all | fuzz | sim | mutants | soak | \
+                 coverage | ci | compat | compat-table | conformance | api | components",
             )?;
             return Ok(ExitCode::from(2));
         }

@@ -1,6 +1,7 @@
 //! Builds and starts the simulator: `dev/sim/examples/simulate`.
 
 use std::path::Path;
+use std::process::Command;
 
 use anyhow::Context;
 
@@ -17,6 +18,14 @@ pub(crate) fn mutants(
     arguments: impl Iterator<Item = String>,
 ) -> anyhow::Result<bool> {
     simulate(root, &["--features", "mutants", "--"], "mutants", arguments)
+}
+
+/// Runs the recorded seed of each deliberate bug. The last line of its output has the counts.
+pub(crate) fn replay_mutants(root: &Path) -> Command {
+    let mut command = cargo(root);
+    command.args(["run", "--locked", "--package=sim", "--features=mutants", "--example=simulate"]);
+    command.args(["--", "mutants", "--replay"]);
+    command
 }
 
 fn simulate(

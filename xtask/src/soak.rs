@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, bail};
 
-use crate::steps::{END_TO_END, EVERY_ENGINE, cargo};
+use crate::steps::{END_TO_END, cargo, workspace};
 
 const TEST: &str = "a_mixed_load_with_all_faults_breaks_no_promise";
 const USAGE: &str = "usage: cargo xtask soak [--minutes N] [--engine memory|rocksdb]";
@@ -15,7 +15,7 @@ pub(crate) fn run(
     mut arguments: impl Iterator<Item = String>,
 ) -> anyhow::Result<bool> {
     let mut command = cargo(root);
-    command.args(["test", "--quiet", "--workspace", "--features", EVERY_ENGINE, "--locked"]);
+    command.args(["test", "--quiet"]).args(workspace(root)?);
     command.args(END_TO_END).arg("--");
     command.args(["--exact", "--nocapture", &format!("cluster::soak::{TEST}")]);
     command.env("SOAK_MINUTES", "60").env_remove("SOAK_ENGINE");

@@ -8,6 +8,7 @@ use std::time::Instant;
 use anyhow::{Context, ensure};
 use serde_json::Value;
 
+use crate::libraries;
 use crate::tidy::{self, tree::Tree};
 
 /// Checks the project rules.
@@ -24,14 +25,24 @@ pub(crate) fn tidy(root: &Path) -> anyhow::Result<bool> {
     Ok(report.violations.is_empty())
 }
 
-/// Runs format, clippy, documentation, shellcheck, eslint, tsc and tidy. It does not stop after an error, so that one run shows all.
+/// Runs format, clippy, documentation, shellcheck, eslint, tsc, cargo-deny and tidy. It does not stop after an error, so that one
+/// run shows all.
 pub(crate) fn lint(root: &Path) -> anyhow::Result<bool> {
+    let workspace = workspace(root)?;
+    let lints: [(&[&str], &[String], &[&str]); 4] = [
+        (&["fmt", "--all", "--check"], &[], &[]),
+        (&["fmt", "--manifest-path", "compat/clients/rust/Cargo.toml", "--check"], &[], &[]),
+        (&["clippy", "--all-targets"], &workspace, &["--", "-D", "warnings"]),
+        (&["doc", "--no-deps"], &workspace, &[]),
+    ];
     let mut passed = true;
-    for (arguments, variables) in LINTS {
+    for (lint, build, options) in lints {
         let mut command = cargo(root);
-        command.args(*arguments).envs(variables.iter().copied());
-        passed &= timed(&format!("cargo {}", arguments.join(" ")), || succeeds(command))?;
+        command.args(lint).args(build).args(options).env("RUSTDOCFLAGS", "-D warnings");
+        passed &= timed(&format!("cargo {}", lint.join(" ")), || succeeds(command))?;
     }
+    passed &= timed("cargo deny", || libraries::are_allowed(root))?;
+    passed &= timed("shared libraries", || libraries::are_shared(root))?;
     passed &= timed("shellcheck", || succeeds(Command::new(root.join("scripts/lint-shell"))))?;
     let scripts = Command::new(root.join("crates/console/browser/lint"));
     passed &= timed("eslint and tsc", || succeeds(scripts))?;
@@ -56,37 +67,28 @@ pub(crate) fn succeeds(mut command: Command) -> anyhow::Result<bool> {
     Ok(status.with_context(|| format!("start {}", command.get_program().display()))?.success())
 }
 
-/// The tests and lints run with RocksDB. Other features would compile the libraries again.
-pub(crate) const EVERY_ENGINE: &str = "rocksdb";
+/// The arguments of every build of the tests and lints. Other packages or features would compile the libraries again.
+pub(crate) fn workspace(root: &Path) -> anyhow::Result<Vec<String>> {
+    Ok(vec!["--workspace".into(), "--locked".into(), features(root, "rocksdb")?])
+}
+
+/// The option that selects the features for an engine on this machine.
+pub(crate) fn features(root: &Path, engine: &str) -> anyhow::Result<String> {
+    let mut script = Command::new(root.join("scripts/features"));
+    script.arg(engine);
+    Ok(output(script)?.trim().to_owned())
+}
+
+/// Runs a command that must succeed, and returns what it prints.
+pub(crate) fn output(mut command: Command) -> anyhow::Result<String> {
+    let output = command.stderr(Stdio::inherit()).output();
+    let output = output.with_context(|| format!("start {command:?}"))?;
+    ensure!(output.status.success(), "{command:?} has failed");
+    String::from_utf8(output.stdout).context("its output is no text")
+}
 
 /// Selects the tests of `dev/e2e`. Cargo builds the server only for a test of its own package, so one of these is selected too.
 pub(crate) const END_TO_END: &[&str] = &["--test", "e2e", "--test", "in_process"];
-
-/// The arguments of a cargo run, and its environment.
-type CargoRun = (&'static [&'static str], &'static [(&'static str, &'static str)]);
-
-const LINTS: &[CargoRun] = &[
-    (&["fmt", "--all", "--check"], &[]),
-    (&["fmt", "--manifest-path", "compat/clients/rust/Cargo.toml", "--check"], &[]),
-    (
-        &[
-            "clippy",
-            "--workspace",
-            "--all-targets",
-            "--features",
-            EVERY_ENGINE,
-            "--locked",
-            "--",
-            "-D",
-            "warnings",
-        ],
-        &[],
-    ),
-    (
-        &["doc", "--workspace", "--no-deps", "--features", EVERY_ENGINE, "--locked"],
-        &[("RUSTDOCFLAGS", "-D warnings")],
-    ),
-];
 
 /// Builds the server and runs a program of `dev/compat` with these arguments.
 pub(crate) fn compat(
@@ -101,9 +103,7 @@ pub(crate) fn compat(
     if !built.args([engine, "fast"]).status().context("build the server")?.success() {
         return Ok(false);
     }
-    let target =
-        Command::new(root.join("scripts/target-dir")).output().context("find the build")?;
-    let target = String::from_utf8(target.stdout).context("a folder")?;
+    let target = output(Command::new(root.join("scripts/target-dir")))?;
     let subject = Path::new(target.trim()).join("fast/metastore");
     let mut compared = cargo(root);
     compared.args(["run", "--quiet", "--package=compat", "--bin", program, "--locked", "--"]);

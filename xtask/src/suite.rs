@@ -1,13 +1,15 @@
-//! Runs the tests, prints the time of each step, and ends with `N passed, N failed`.
+//! Runs the tests that `make test` leaves out, prints the time of each step, and ends with `N passed, N failed`.
 //!
 //! ```text
-//! test      programs to compare with ─▶ one build ─▶ nextest ─▶ doctests
-//! test-all  the same with coverage counters and all tests ─▶ a build without RocksDB ─▶ `make run` as a newcomer
+//! test-full  programs to compare with ─▶ one build with RocksDB ─▶ the crates that it changes, and e2e ─▶ the ignored tests
+//! test-all   all tests of that build, with long searches and coverage ─▶ mutants ─▶ a build without RocksDB ─▶ `make run`
 //! ```
 //!
-//! `.config/nextest.toml` says which tests run at the same time, and which only `test-all` runs.
+//! `.config/nextest.toml` says which tests run at the same time, and which only `test-all` runs. A test that lacks a tool is
+//! neither passed nor failed: the last line then ends with `, N skipped`.
 
-use std::collections::BTreeSet;
+mod counts;
+
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -15,12 +17,23 @@ use std::process::{Command, Stdio};
 use anyhow::Context;
 
 use crate::coverage::Coverage;
-use crate::steps::{END_TO_END, EVERY_ENGINE, cargo, say, succeeds, timed};
+use crate::steps::{END_TO_END, cargo, features, say, succeeds, timed, workspace};
+use counts::{Counts, skip_messages};
 
-/// Every step has these arguments, so that all use the same build.
-const BUILD: &[&str] = &["--workspace", "--features", EVERY_ENGINE, "--locked"];
+/// The packages that have the feature `rocksdb`. The tests of the others are the same programs as in `make test`.
+const WITH_ROCKSDB: &[&str] =
+    &["admission", "backup", "config", "e2e", "frontend", "member", "metastore", "storage"];
 /// Tests the errors of a binary without RocksDB.
-const WITHOUT_ROCKSDB: &[&str] = &["--workspace", "--locked", "process::engines::"];
+const WITHOUT_ROCKSDB: &[&str] = &[
+    "--workspace",
+    "--locked",
+    "--features=e2e",
+    "-E",
+    "package(metastore) | test(/^process::engines::/)",
+];
+/// See `state::testing::search_scale`.
+const SEARCH_SCALE: &str = "METASTORE_SEARCH_SCALE";
+const LONG_SEARCHES: &str = "10";
 /// Most doctests wait for a member.
 const DOCTEST_THREADS: &str = "--test-threads=8";
 
@@ -43,43 +56,61 @@ const REFERENCE_BUILDS: &[&[&str]] = &[
 const COVERAGE_TESTS: &str = "not (package(sim) & kind(test)) \
     & not (package(e2e) & test(/^(clients|compat|conformance|differential|measures)::/))";
 
-/// Runs the tests that need only one build.
+/// Runs `scripts/test`, which needs no build of this program.
 pub(crate) fn test(root: &Path) -> anyhow::Result<bool> {
-    let mut suite = Suite::new(root);
+    succeeds(script(root, "scripts/test"))
+}
+
+/// Runs the tests that `make test` leaves out, and those that differ with RocksDB.
+pub(crate) fn test_full(root: &Path) -> anyhow::Result<bool> {
+    let mut suite = Suite::new(root)?;
     suite.build_references()?;
     let mut build = cargo(root);
-    build.args(["test", "--no-run"]).args(BUILD);
+    build.args(["test", "--no-run"]).args(&suite.build);
     if suite.step("build the tests", build)? {
-        suite.run_tests("tests", "default", BUILD)?;
-        suite.run_doctests()?;
+        let packages: Vec<String> =
+            WITH_ROCKSDB.iter().map(|name| format!("package({name})")).collect();
+        suite.run_tests("tests", "default", &["-E", &packages.join(" | ")])?;
+        suite.run_tests("ignored tests", "default", &["--run-ignored=only"])?;
     }
     suite.finish()
 }
 
-/// Runs all tests, and prints which lines they execute.
+/// Runs all tests with long searches, and prints which lines they execute.
 pub(crate) fn test_all(root: &Path) -> anyhow::Result<bool> {
-    let mut suite = Suite::new(root);
+    let mut suite = Suite::new(root)?;
+    suite.search_scale = std::env::var_os(SEARCH_SCALE).is_none().then_some(LONG_SEARCHES);
     suite.build_references()?;
-    suite.begin_coverage(BUILD)?;
-    suite.run_tests("tests", "all", BUILD)?;
-    suite.run_doctests()?;
-    suite.run_tests("tests without RocksDB", "all", &[WITHOUT_ROCKSDB, END_TO_END].concat())?;
+    suite.begin_coverage()?;
+    suite.run_tests("tests", "all", &["--run-ignored=all"])?;
+    let mut doctests = suite.cargo(&["test", "--doc", "--no-fail-fast"]);
+    doctests.args(&suite.build).args(["--", DOCTEST_THREADS]);
+    suite.run_and_count("doctests", doctests)?;
     suite.end_coverage()?;
-    let mut newcomer = Command::new(root.join(".ci/start-and-talk"));
-    newcomer.arg("fast");
-    // Cargo describes the package xtask in these variables, and some libraries are built again when one changes.
-    for (name, _) in cargo(root).get_envs() {
-        newcomer.env_remove(name);
-    }
+    suite.run_and_count("mutants", crate::simulator::replay_mutants(root))?;
+    suite.build = vec![features(root, "memory")?];
+    suite.run_tests("tests without RocksDB", "default", &[WITHOUT_ROCKSDB, END_TO_END].concat())?;
+    let mut newcomer = script(root, ".ci/start-and-talk");
+    newcomer.arg("optimized");
     suite.step("make run", newcomer)?;
     suite.finish()
 }
 
+/// A script of the checkout that calls cargo.
+fn script(root: &Path, path: &str) -> Command {
+    let mut script = Command::new(root.join(path));
+    // Cargo describes the package xtask in these variables, and some libraries are built again when one changes.
+    for (name, _) in cargo(root).get_envs() {
+        script.env_remove(name);
+    }
+    script
+}
+
 /// Prints which lines [`COVERAGE_TESTS`] execute.
 pub(crate) fn coverage(root: &Path) -> anyhow::Result<bool> {
-    let mut suite = Suite::new(root);
-    suite.begin_coverage(BUILD)?;
-    suite.run_tests("tests", "default", &[BUILD, &["-E", COVERAGE_TESTS]].concat())?;
+    let mut suite = Suite::new(root)?;
+    suite.begin_coverage()?;
+    suite.run_tests("tests", "default", &["-E", COVERAGE_TESTS])?;
     suite.end_coverage()?;
     suite.finish()
 }
@@ -87,13 +118,18 @@ pub(crate) fn coverage(root: &Path) -> anyhow::Result<bool> {
 /// The steps of one task, and their results so far.
 struct Suite<'a> {
     root: &'a Path,
+    /// Every step has these arguments, so that all use the same build.
+    build: Vec<String>,
+    /// Without one, the tests read that of the user.
+    search_scale: Option<&'static str>,
     coverage: Option<Coverage>,
     counts: Counts,
 }
 
 impl Suite<'_> {
-    fn new(root: &Path) -> Suite<'_> {
-        Suite { root, coverage: None, counts: Counts::default() }
+    fn new(root: &Path) -> anyhow::Result<Suite<'_>> {
+        let build = workspace(root)?;
+        Ok(Suite { root, build, search_scale: None, coverage: None, counts: Counts::default() })
     }
 
     /// The tests call these scripts as well, but a compiler would then take the cores from the members of other tests.
@@ -109,8 +145,8 @@ impl Suite<'_> {
         })
     }
 
-    fn begin_coverage(&mut self, tests: &[&str]) -> anyhow::Result<()> {
-        let begin = || Coverage::begin(self.root, tests);
+    fn begin_coverage(&mut self) -> anyhow::Result<()> {
+        let begin = || Coverage::begin(self.root, &self.build);
         self.coverage = Some(timed("build the tests with coverage counters", begin)?);
         Ok(())
     }
@@ -134,7 +170,7 @@ impl Suite<'_> {
             std::fs::remove_file(&path).context("remove the report of the last run")?;
         }
         let mut nextest = self.cargo(&["nextest", "run", "--profile", profile]);
-        nextest.args(tests);
+        nextest.args(&self.build).args(tests);
         let succeeded = timed(name, || succeeds(nextest))?;
         // There is no report if the tests cannot be built.
         let report = std::fs::read_to_string(path).unwrap_or_default();
@@ -142,15 +178,14 @@ impl Suite<'_> {
             say(message)?;
         }
         let counts = Counts::of_report(&report);
-        self.add(counts, succeeded && counts.passed > 0, name)
+        self.add(counts, succeeded && counts.passed + counts.skipped > 0, name)
     }
 
-    /// nextest does not run doctests.
-    fn run_doctests(&mut self) -> anyhow::Result<()> {
-        let mut cargo = self.cargo(&["test", "--doc", "--no-fail-fast"]);
-        cargo.args(BUILD).args(["--", DOCTEST_THREADS]).stdout(Stdio::piped());
+    /// Runs tests that nextest cannot run, and reads their counts from their output.
+    fn run_and_count(&mut self, name: &str, mut cargo: Command) -> anyhow::Result<()> {
+        cargo.stdout(Stdio::piped());
         let mut counts = Counts::default();
-        let succeeded = timed("doctests", || {
+        let succeeded = timed(name, || {
             let mut child = cargo.spawn().context("start cargo")?;
             let output = child.stdout.take().context("cargo's output")?;
             for line in BufReader::new(output).split(b'\n') {
@@ -161,12 +196,12 @@ impl Suite<'_> {
             }
             Ok(child.wait().context("wait for cargo")?.success())
         })?;
-        self.add(counts, succeeded, "doctests")
+        self.add(counts, succeeded && counts.passed > 0, name)
     }
 
     fn cargo(&self, subcommand: &[&str]) -> Command {
         let mut cargo = cargo(self.root);
-        cargo.args(subcommand);
+        cargo.args(subcommand).envs(self.search_scale.map(|scale| (SEARCH_SCALE, scale)));
         if let Some(coverage) = &self.coverage {
             coverage.count(&mut cargo, self.root);
         }
@@ -176,91 +211,44 @@ impl Suite<'_> {
     /// A step that fails without a failed test counts as one.
     fn add(&mut self, counts: Counts, succeeded: bool, name: &str) -> anyhow::Result<()> {
         self.counts.passed += counts.passed;
+        self.counts.skipped += counts.skipped;
         self.counts.failed += counts.failed.max(u64::from(!succeeded));
         if succeeded { Ok(()) } else { say(&format!("{name}: FAILED")) }
     }
 
     fn finish(self) -> anyhow::Result<bool> {
-        say(&format!("{} passed, {} failed", self.counts.passed, self.counts.failed))?;
+        say(&self.counts.to_string())?;
         Ok(self.counts.failed == 0)
     }
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Counts {
-    passed: u64,
-    failed: u64,
-}
-
-impl Counts {
-    /// Reads the first element of a JUnit report.
-    fn of_report(report: &str) -> Counts {
-        let head = report.lines().find(|line| line.starts_with("<testsuites ")).unwrap_or_default();
-        let number = |name: &str| -> u64 {
-            let rest = head.split_once(&format!(" {name}=\"")).map(|(_, rest)| rest);
-            rest.and_then(|rest| rest.split('"').next()?.parse().ok()).unwrap_or(0)
-        };
-        let failed = number("failures") + number("errors");
-        Counts { passed: number("tests").saturating_sub(failed), failed }
-    }
-
-    /// Adds the result line of a test binary, and ignores other lines.
-    fn add_result_line(&mut self, line: &str) {
-        let Some(result) = line.strip_prefix("test result: ") else { return };
-        let number_before = |label: &str| -> u64 {
-            let words: Vec<&str> = result.split([' ', ';', '.']).collect();
-            let at = words.iter().position(|word| *word == label);
-            at.and_then(|at| words.get(at.checked_sub(1)?)?.parse().ok()).unwrap_or(0)
-        };
-        self.passed += number_before("passed");
-        self.failed += number_before("failed");
-    }
-}
-
-/// The messages of tests that lack a tool. Such a test passes, so nextest does not show its output.
-fn skip_messages(report: &str) -> BTreeSet<&str> {
-    let messages = report.lines().filter_map(|line| Some(&line[line.find("SKIPPED")?..]));
-    messages.collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const REPORT: &str = r#"<?xml version="1.0" encoding="UTF-8"?>
-<testsuites name="nextest-run" tests="15" failures="2" errors="1" time="3.5">
-    <testsuite name="server::compat" tests="4" disabled="0" errors="0" failures="0">
-            <system-err>SKIPPED: Go is missing
-</system-err>
-            <system-err>comparison with etcd: SKIPPED: Go is missing
-</system-err>
-"#;
-
-    #[test]
-    fn the_results_of_all_test_binaries_are_added() {
-        let mut counts = Counts::default();
-        for line in [
-            "running 3 tests",
-            "test result: ok. 12 passed; 0 failed; 0 ignored; 0 measured; 4 filtered out; finished in 1s",
-            "test result: FAILED. 1 passed; 2 failed; 0 ignored; 0 measured; 0 filtered out; finished",
-        ] {
-            counts.add_result_line(line);
-        }
-        assert_eq!(counts, Counts { passed: 13, failed: 2 });
-    }
-
-    #[test]
-    fn a_report_gives_the_counts_and_each_skip_message_once() {
-        assert_eq!(Counts::of_report(REPORT), Counts { passed: 12, failed: 3 });
-        assert_eq!(Counts::of_report(""), Counts::default());
-        assert_eq!(skip_messages(REPORT), BTreeSet::from(["SKIPPED: Go is missing"]));
-    }
-
     #[test]
     fn a_step_that_fails_without_a_failed_test_counts_as_one() {
-        let mut suite = Suite::new(Path::new("."));
-        suite.add(Counts { passed: 5, failed: 0 }, false, "crashed").expect("output");
-        suite.add(Counts { passed: 1, failed: 2 }, false, "failed").expect("output");
-        assert_eq!(suite.counts, Counts { passed: 6, failed: 3 });
+        let root = crate::root();
+        let mut suite = Suite::new(&root).expect("the features are known");
+        suite.add(Counts { passed: 5, failed: 0, skipped: 1 }, false, "crashed").expect("output");
+        suite.add(Counts { passed: 1, failed: 2, skipped: 3 }, false, "failed").expect("output");
+        assert_eq!(suite.counts, Counts { passed: 6, failed: 3, skipped: 4 });
+    }
+
+    /// Otherwise only `make test-all` would run its tests with that engine.
+    #[test]
+    fn every_package_with_the_feature_rocksdb_is_tested_with_it() {
+        let mut found = Vec::new();
+        for parent in ["crates", "dev"] {
+            for package in std::fs::read_dir(crate::root().join(parent)).expect("a directory") {
+                let package = package.expect("an entry");
+                let manifest = std::fs::read_to_string(package.path().join("Cargo.toml"));
+                if manifest.is_ok_and(|manifest| manifest.contains("\nrocksdb = [")) {
+                    found.push(package.file_name());
+                }
+            }
+        }
+        found.sort();
+        assert_eq!(found, WITH_ROCKSDB);
     }
 }

@@ -40,6 +40,7 @@ fn flags(help: &str) -> impl Iterator<Item = String> {
 }
 
 #[test]
+#[ignore = "make test-full runs it: it needs Go"]
 fn every_command_and_flag_of_etcdctl_is_known() {
     let Some(etcdctl) = go_program("etcdctl") else { return };
     let folder = tempfile::tempdir().expect("make a directory");

@@ -6,6 +6,7 @@ use std::process::Command;
 use testkit::programs::{checkout, metastore};
 
 #[test]
+#[ignore = "make test-full runs it: it starts many clusters"]
 fn the_page_gets_new_tables_and_keeps_its_text() {
     let docs = tempfile::tempdir().expect("a directory");
     let old = fs::read_to_string(checkout().join("docs/performance.md")).expect("the manual");

@@ -3,8 +3,8 @@
 //! Cargo builds the programs of a package when it builds an integration test of that package. `cargo test --workspace` therefore
 //! builds all of them. A narrower selection runs the programs of the last build.
 //!
-//! If a tool such as Go is not installed, the tests that need it are skipped with a message. With `METASTORE_REQUIRE_TOOLS=1` they
-//! fail, so that continuous integration always runs all tests.
+//! A test that lacks a tool or a permission calls [`skipped`]. `make test-full` counts it as skipped, and not as passed. With
+//! `METASTORE_REQUIRE_TOOLS=1` it fails.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -89,7 +89,7 @@ pub fn try_build(script: &Path, arguments: &[&str]) -> Result<Result<PathBuf, St
     Ok(Ok(String::from_utf8_lossy(&output.stdout).trim().into()))
 }
 
-/// Prints that a test is skipped.
+/// Prints that a test, or a part of it, is skipped. `xtask/src/suite/counts.rs` reads the line.
 ///
 /// # Panics
 /// If all tests are required.

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | no `{source}` in `#[error]` | the caller prints the whole chain, so that the cause would appear twice |
 //! | no `.unwrap()` outside tests | `expect("why it cannot fail")` contains the proof |
-//! | no `#[ignore]` | an ignored test tests nothing |
+//! | `#[ignore = "make test-full runs it: …"]`, or `test-all` | the test needs more than `make test` has, and is not switched off |
 //! | no `#[should_panic]` | it passes for any panic: catch the panic and check it |
 //! | `allow` with `reason = "…"` | the reason says when it can be removed |
 //! | `TODO until <condition>: …` | the condition says when it must be done |
@@ -28,8 +28,8 @@ pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
             if code.contains(".unwrap()") && !source.is_test_line(line) {
                 violation("`.unwrap()` outside tests");
             }
-            if code.contains("#[ignore") {
-                violation("an ignored test");
+            if code.contains("#[ignore") && !source.lines[index].contains("= \"make test-") {
+                violation("an ignored test that does not say which task runs it, and why");
             }
             if code.contains("#[should_panic") {
                 violation("`should_panic` passes for any panic");
@@ -85,6 +85,7 @@ fn a_violation_of_each_rule_is_found() {
         "// TODO until engines have views: copy less",
         "// FIXME",
         "let todo = TODO;",
+        "#[ignore = \"make test-full runs it: it needs Go\"]",
     ];
     let expected = [1, 3, 5, 6, 7, 9, 11].map(|line| ("a.rs".to_owned(), line));
     assert_eq!(super::found(check, &[("a.rs", &lines.join("\n"))]), expected);

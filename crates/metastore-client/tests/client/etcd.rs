@@ -6,10 +6,8 @@ use std::process::Command;
 use testkit::programs::{SUBJECT, go_program};
 
 #[test]
+#[ignore = "make test-full runs it: it needs Go"]
 fn the_client_works_with_etcd() {
-    if std::env::var_os(SUBJECT).is_some() {
-        return;
-    }
     let Some(etcd) = go_program("etcd") else { return };
     let tests = std::env::current_exe().expect("the path of this test");
     let mut command = Command::new(tests);

@@ -27,6 +27,7 @@ fn next_line(running: &Running) -> String {
 }
 
 #[tokio::test]
+#[ignore = "make test-full runs it: it needs Go"]
 async fn a_lock_is_shared_with_the_go_client() {
     let Some(etcdctl) = go_program("etcdctl") else { return };
     let cluster = Cluster::single(&[]);
@@ -48,6 +49,7 @@ async fn a_lock_is_shared_with_the_go_client() {
 }
 
 #[tokio::test]
+#[ignore = "make test-full runs it: it needs Go"]
 async fn an_election_is_shared_with_the_go_client() {
     let Some(etcdctl) = go_program("etcdctl") else { return };
     let cluster = Cluster::single(&[]);
@@ -102,6 +104,7 @@ async fn in_time<T>(work: impl Future<Output = Result<T, metastore_client::Error
 }
 
 #[tokio::test]
+#[ignore = "make test-full runs it: it needs Go"]
 async fn queues_are_shared_with_the_go_client() {
     let cluster = Cluster::single(&[]);
     let Some(mut go) = Recipes::start(&cluster) else { return };
@@ -123,6 +126,7 @@ async fn queues_are_shared_with_the_go_client() {
 }
 
 #[tokio::test]
+#[ignore = "make test-full runs it: it needs Go"]
 async fn read_write_locks_are_shared_with_the_go_client() {
     let cluster = Cluster::single(&[]);
     let Some(mut go) = Recipes::start(&cluster) else { return };
@@ -143,6 +147,7 @@ async fn read_write_locks_are_shared_with_the_go_client() {
 }
 
 #[tokio::test]
+#[ignore = "make test-full runs it: it needs Go"]
 async fn barriers_are_shared_with_the_go_client() {
     let cluster = Cluster::single(&[]);
     let Some(mut go) = Recipes::start(&cluster) else { return };

@@ -60,6 +60,7 @@ async fn every_call_stays_in_the_keyspace() {
 }
 
 #[tokio::test]
+#[ignore = "make test-full runs it: it needs Go"]
 async fn etcd_gets_no_request_for_a_keyspace() {
     let Some(etcd) = go_program("etcd") else { return };
     let etcd = Cluster(Setup::of(etcd).start_cluster(1));

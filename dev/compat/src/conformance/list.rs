@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! TestKVPut/NoTLS       pass                   a test or one of its subtests, and its result
-//! TestMemberAdd         pass slowly            passes, but `make test` does not run it
+//! TestMemberAdd         pass slowly            passes, but `make test-full` does not run it
 //! TestSnapshotWithAuth  skipped                etcd itself skips it
 //! TestGateway           never: needs a proxy   it is not started
 //! TestMirror            [alone] pass           marks precede the result: see `Test`
@@ -31,7 +31,7 @@ pub struct Test {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Expected {
     Pass,
-    /// It passes, but takes too long for `make test`.
+    /// It passes, but takes too long for `make test-full`.
     PassSlowly,
     /// etcd itself skips it.
     Skipped,

@@ -1,10 +1,11 @@
 //! A small disk that a test can fill: a file system in memory.
 //!
-//! Without the permission to mount it the test is skipped with a message; with `METASTORE_REQUIRE_MOUNT=1` it fails.
+//! Without the permission to mount it the test is skipped.
 
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+
+use testkit::programs::skipped;
 
 /// A mounted file system. Dropping it unmounts it.
 pub(crate) struct SmallDisk {
@@ -25,10 +26,7 @@ impl SmallDisk {
             std::fs::write(disk.other_file(), other).expect("the disk is empty");
             return Some(disk);
         }
-        let reason = format!("a file system could not be mounted: {output:?}");
-        assert!(std::env::var_os("METASTORE_REQUIRE_MOUNT").is_none(), "{reason}");
-        let _ = writeln!(std::io::stderr(), "SKIPPED: {reason}");
-        None
+        skipped(&format!("a file system could not be mounted: {output:?}"))
     }
 
     pub(crate) fn path(&self) -> &Path {

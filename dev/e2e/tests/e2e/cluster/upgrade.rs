@@ -1,6 +1,5 @@
 //! Members of this build and of the last release of format level 1, side by side.
 
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -9,8 +8,7 @@ use metastore_proto::metastore::v1::UpgradeStatusRequest;
 use metastore_proto::metastore::v1::upgrade_client::UpgradeClient;
 use testkit::block_on;
 use testkit::finished::run;
-use testkit::programs::metastore;
-use testkit::programs::{built, checkout};
+use testkit::programs::{built, metastore};
 
 use crate::cluster::judge::Load;
 use crate::cluster::members::{Cluster, FOUNDERS, Settings, until};
@@ -21,13 +19,6 @@ const LEVEL_1: &str = "ca0a8d42a2691e57129e8f4f2703b2eadec6ad0b";
 
 /// Its program; `None` if this checkout lacks the history.
 fn older_release() -> Option<PathBuf> {
-    let mut git = Command::new("git");
-    let found = git.current_dir(checkout()).args(["cat-file", "-e", LEVEL_1]).output();
-    if !found.is_ok_and(|output| output.status.success()) {
-        let _ =
-            writeln!(std::io::stderr(), "SKIPPED upgrade: this checkout lacks commit {LEVEL_1}");
-        return None;
-    }
     built("scripts/build-release", &[LEVEL_1])
 }
 

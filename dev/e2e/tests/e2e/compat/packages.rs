@@ -103,9 +103,7 @@ fn build(folder: &Path) -> Option<PathBuf> {
         }
     }
     if !rustix::process::geteuid().is_root() {
-        // No setup could change that, so the test is not required.
-        eprintln!("SKIPPED: only root can use another system (chroot)");
-        return None;
+        return skipped("only root can use another system (chroot)");
     }
     let programs = folder.join("programs");
     fs::create_dir(&programs).expect("make a folder");

@@ -98,7 +98,6 @@ fn shells_complete_with_the_script() {
         ];
         // fish creates folders there.
         let home = tempfile::tempdir().expect("make a folder");
-        let may_be_missing = std::env::var_os("METASTORE_REQUIRE_TOOLS").is_none();
         for (shell, arguments) in shells {
             let mut command = Command::new(shell);
             command.args(arguments).env("program", program).env("HOME", home.path());
@@ -110,7 +109,9 @@ fn shells_complete_with_the_script() {
                     let folder = if shell == "zsh" { "app/a" } else { "app/a/" };
                     assert_eq!(text, format!("{folder}\napp/b\n"), "{shell}");
                 }
-                Err(error) if may_be_missing && error.kind() == ErrorKind::NotFound => {}
+                Err(error) if error.kind() == ErrorKind::NotFound => {
+                    testkit::programs::skipped::<()>(&format!("there is no {shell}"));
+                }
                 Err(error) => panic!("{shell}: {error}"),
             }
         }

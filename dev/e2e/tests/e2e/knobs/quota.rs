@@ -9,9 +9,8 @@ use metastore_proto::etcdserverpb::{
     AlarmMember, AlarmRequest, CompactionRequest, DefragmentRequest, DeleteRangeRequest,
     StatusRequest, StatusResponse,
 };
-use testkit::Member;
 #[cfg(feature = "rocksdb")]
-use testkit::PATIENCE;
+use testkit::{Member, PATIENCE};
 use tonic::transport::Channel;
 
 use crate::knobs::member::{crash, get, put, start};

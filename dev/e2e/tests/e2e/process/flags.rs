@@ -99,10 +99,14 @@ fn a_report_contains_the_stacks_of_a_member_that_shows_them() {
     let stacks = report(&member);
     assert!(stacks.contains("\nthreads: "), "{stacks}");
     let has_tool = std::process::Command::new("eu-stack").arg("--version").output().is_ok();
-    assert!(has_tool || std::env::var_os("METASTORE_REQUIRE_TOOLS").is_none(), "no eu-stack");
     // Some systems forbid ptrace.
-    let expected =
-        if has_tool && !stacks.contains("not permitted") { "Core" } else { "no stacks: " };
+    let has_stacks = has_tool && !stacks.contains("not permitted");
+    if !has_stacks {
+        testkit::programs::skipped::<()>(
+            "eu-stack is missing (Debian: elfutils), or may not read stacks",
+        );
+    }
+    let expected = if has_stacks { "Core" } else { "no stacks: " };
     assert!(stacks.contains(expected), "{stacks}");
     assert_eq!(http1::get(member.client_port, "/livez").0, 200);
 }
