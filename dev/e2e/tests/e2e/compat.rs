@@ -23,6 +23,7 @@ mod interrupted_migration;
 mod killed;
 mod leased_migration;
 mod live_migration;
+mod machines;
 mod markdown;
 mod measured_migration;
 mod migration;

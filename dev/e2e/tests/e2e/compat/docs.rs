@@ -10,8 +10,10 @@
 //! | `cargo … -p crate`, `cargo xtask task` | a check that the crate and the task exist |
 //! | `docker …`, `kubectl …` | a check that the file after `-f` exists |
 //! | `helm install …` | a dry run |
-//! | `bin/metastore`, `metastorectl`, `bin/metastorectl` | the subject of this build |
+//! | `metastore`, `metastorectl`, also in `bin` | the subject of this build |
 //! | `etcdctl watch …`, `metastorectl watch …` | ends after the lines that the page shows |
+//!
+//! A block that names a machine runs on the example machines of `machines.rs` instead.
 
 use std::fmt::Write;
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -25,12 +27,17 @@ use testkit::ports::free_ports;
 use testkit::programs::checkout;
 
 use crate::binaries::{self, Binaries};
+use crate::compat::machines::{self, Machines};
 use crate::compat::markdown::{Command, commands, is_shown};
 
 /// The address of the member on the pages.
 const ADDRESS_ON_PAGES: &str = "127.0.0.1:2379";
 /// Ports of members that a page starts.
 const OTHER_PORTS_ON_PAGES: [u16; 6] = [12379, 12380, 22379, 22380, 32379, 32380];
+/// The beginnings of blocks that the test must run.
+const BLOCKS: [&str; 3] = ["```sh\n", "```sh on=", "```console"];
+/// The page that sets up the cluster which other procedures start from.
+const CLUSTER_PAGE: &str = "docs/operations/cluster.md";
 
 /// The pages are dealt out to several tests, which run in parallel. `PAGE=docs/api.md` selects one page.
 macro_rules! parts {
@@ -59,7 +66,7 @@ fn run_part(index: usize, parts_count: usize) {
     let failures = pages.iter().skip(index).step_by(parts_count).filter_map(|page| {
         let text = std::fs::read_to_string(page).expect("a page");
         let why = match try_page(binaries, &text) {
-            Ok(0) if ["```sh\n", "```console\n"].iter().any(|block| text.contains(block)) => {
+            Ok(0) if BLOCKS.iter().any(|block| text.contains(block)) => {
                 "no commands were found".to_owned()
             }
             result => result.err()?,
@@ -93,9 +100,44 @@ fn a_wrong_command_or_output_is_found() {
         ("```sh\ncargo xtask coffee\n```", 1),
         ("```sh\ndocker build -f deploy/Coffeefile .\n```", 1),
         ("```console\n$ etcdctl watch nothing --rev=9\n```\n```sh\nfalse\n```", 4),
+        ("```sh on=m1\nfalse\ntrue\n```", 1),
+        ("```console on=m1\n$ echo one\ntwo\n```", 2),
+        ("```sh on=m1 given=coffee\ntrue\n```", 1),
+        ("```sh on=m1\nsystemctl start metastore\n```", 1),
     ] {
         let why = try_page(binaries, page).expect_err(page);
         assert!(why.starts_with(&format!("line {line}: ")), "{why}");
+    }
+}
+
+#[test]
+fn each_example_machine_has_its_own_files_and_variables() {
+    let Some(binaries) = binaries::find() else { return };
+    let page = r#"
+```sh on=m1,m2
+case /etc/default in "$MACHINES"/*) ;; *) exit 1 ;; esac
+echo "$NAME $ADDRESS:2379" > /etc/default/example
+export COLOR=blue-$NAME
+```
+```console on=m1
+$ cat /etc/default/example; echo "$COLOR"
+m1 10.0.0.1:2379
+blue-m1
+```"#;
+    assert_eq!(try_page(binaries, page), Ok(3));
+}
+
+#[test]
+fn a_block_that_could_reach_the_real_machine_or_another_one_is_rejected() {
+    let Some(binaries) = binaries::find() else { return };
+    for (block, reason) in [
+        ("sh\necho /var/lib/metastore", "name the machine"),
+        ("sh\necho 10.0.0.1:2379", "name the machine"),
+        ("sh on=m1\necho 192.0.2.1", "could leave"),
+        ("sh on=m1\necho https://example.com", "could leave"),
+    ] {
+        let why = try_page(binaries, &format!("```{block}\n```")).expect_err(block);
+        assert!(why.contains(reason), "{why}");
     }
 }
 
@@ -122,7 +164,7 @@ fn pages() -> Vec<PathBuf> {
 
 /// Runs the commands of a page and returns their number, or the first error.
 fn try_page(binaries: &Binaries, page: &str) -> Result<usize, String> {
-    let commands = commands_with_practice_functions(page)?;
+    let commands = commands_with_cluster(page)?;
     if commands.is_empty() {
         return Ok(0);
     }
@@ -137,15 +179,18 @@ fn try_page(binaries: &Binaries, page: &str) -> Result<usize, String> {
         script = script.replace(&format!("127.0.0.1:{port}"), &format!("127.0.0.1:{free}"));
     }
     let path = std::env::var("PATH").unwrap_or_default();
+    let directories = [&replacements, &machines::scripts(), &binaries.folder];
+    let directories = directories.map(|directory| directory.display().to_string()).join(":");
     let mut shell = process::Command::new("bash");
+    let _machines = Machines::new(&folder.join("machines"), &mut shell);
     shell
         .arg("-s")
         .current_dir(&folder)
-        .env("PATH", format!("{}:{}:{path}", replacements.display(), binaries.folder.display()))
+        .env("PATH", format!("{directories}:{path}"))
         .env("CHECKOUT", checkout())
         .env("ETCDCTL_ENDPOINTS", &endpoint);
-    // A page may start a dozen servers, one after the other.
-    let finished = run_within(&mut shell, script.as_bytes(), 3 * PATIENCE);
+    // A page may start several clusters, one after the other.
+    let finished = run_within(&mut shell, script.as_bytes(), 6 * PATIENCE);
     let finished = finished.map_err(|error| format!("bash: {error}"))?;
     let output = String::from_utf8_lossy(&finished.stdout);
     let output = output.replace(&endpoint, ADDRESS_ON_PAGES);
@@ -156,19 +201,25 @@ fn try_page(binaries: &Binaries, page: &str) -> Result<usize, String> {
     Ok(commands.len())
 }
 
-/// The commands of a page, after the shell functions of the practice cluster if the page links to them.
-fn commands_with_practice_functions(page: &str) -> Result<Vec<Command>, String> {
-    if !page.contains("README.md#practice-cluster)") {
-        return commands(page);
+/// The commands of a page, with those of [`CLUSTER_PAGE`] in the place of the fixture `cluster`.
+fn commands_with_cluster(page: &str) -> Result<Vec<Command>, String> {
+    let mut all = Vec::new();
+    for command in commands(page)? {
+        machines::check_confined(&command)?;
+        if command.text == "given cluster" {
+            let page = std::fs::read_to_string(checkout().join(CLUSTER_PAGE)).expect("a page");
+            all.extend(commands_with_cluster(&page)?);
+        } else {
+            all.push(command);
+        }
     }
-    let functions = std::fs::read_to_string(checkout().join("docs/operations/README.md"));
-    Ok([commands(&functions.expect("a page"))?, commands(page)?].concat())
+    Ok(all)
 }
 
 /// A script with all commands, which prints markers before and after each of them.
 fn script(commands: &[Command]) -> String {
     let mut script = PRELUDE.to_owned();
-    for (index, Command { text, shows, .. }) in commands.iter().enumerate() {
+    for (index, Command { text, shows, terminal, .. }) in commands.iter().enumerate() {
         let lines = shows.as_ref().map_or(0, Vec::len);
         // A watch with an error ends by itself.
         let is_watch = ["etcdctl", "metastorectl"]
@@ -176,10 +227,14 @@ fn script(commands: &[Command]) -> String {
             .any(|name| text.trim_start_matches("bin/").starts_with(&format!("{name} watch")));
         let is_endless = is_watch && !is_error_shown(shows);
         let ends = if is_endless { format!("show {lines} ") } else { String::new() };
+        let text = match terminal {
+            Some(terminal) => machines::typed_into(terminal, text),
+            None => format!("{ends}{text}"),
+        };
         // The first failed command of a block ends the script.
         let strictly = if shows.is_none() { "set -e" } else { "set +e" };
         // The standard input of the shell is the script, which commands must not read.
-        write!(script, "echo '@@@ begin {index}'\n{strictly}\n{{\n{ends}{text}\n}} </dev/null\n")
+        write!(script, "echo '@@@ begin {index}'\n{strictly}\n{{\n{text}\n}} </dev/null\n")
             .expect("a string");
         writeln!(script, "echo \"@@@ end {index} $?\"").expect("a string");
     }
@@ -228,7 +283,12 @@ fn write_replacements(binaries: &Binaries, folder: &Path) -> PathBuf {
     let replacements = folder.join("replacements");
     std::fs::create_dir_all(&replacements).expect("make a folder");
     std::fs::create_dir_all(folder.join("bin")).expect("make a folder");
-    let links = ["bin/metastore", "bin/metastorectl", "replacements/metastorectl"];
+    let links = [
+        "bin/metastore",
+        "bin/metastorectl",
+        "replacements/metastore",
+        "replacements/metastorectl",
+    ];
     for link in links.map(|link| folder.join(link)) {
         symlink(&binaries.subject, link).expect("link the subject");
     }

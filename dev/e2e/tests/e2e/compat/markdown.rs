@@ -17,6 +17,15 @@
 //! ````
 //!
 //! In an output `...` matches anything within a line, and on its own line any lines.
+//!
+//! Options after `sh` or `console` run a block on the example machines of `machines.rs`:
+//!
+//! | option | the test |
+//! |---|---|
+//! | `on=m1,m2` | runs the block on each of these machines in turn |
+//! | `retry`, after `on` | repeats a script or a command until it succeeds |
+//! | `background`, after `on` | leaves the block's only command running, as in a second terminal |
+//! | `given=a,b` | first runs these fixtures |
 
 /// A command or a script of a page.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,42 +35,93 @@ pub(crate) struct Command {
     pub(crate) text: String,
     /// The output; `None` if the page does not show it.
     pub(crate) shows: Option<Vec<String>>,
+    /// `None` if it runs in the shell of the page.
+    pub(crate) terminal: Option<Terminal>,
+}
+
+/// Where and how a command runs on an example machine.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Terminal {
+    pub(crate) machine: String,
+    pub(crate) mode: Mode,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mode {
+    Once,
+    Retry,
+    Background,
 }
 
 /// Finds the commands of a page. A block with another name for a shell is an error: it would not be tested.
 pub(crate) fn commands(page: &str) -> Result<Vec<Command>, String> {
     let mut commands: Vec<Command> = Vec::new();
-    let mut language: Option<String> = None;
-    for (index, raw) in page.lines().enumerate() {
-        let line = index + 1;
-        if let Some(info) = raw.trim_start().strip_prefix("```") {
-            let opened = language.is_none();
-            language = opened.then(|| info.trim().to_owned());
-            match language.as_deref() {
-                Some("sh") => commands.push(Command { line, text: String::new(), shows: None }),
-                Some("bash" | "shell" | "zsh" | "terminal") => {
-                    return Err(format!("line {line}: use sh or console for commands"));
-                }
-                _ => {}
+    let mut lines = (1..).zip(page.lines());
+    while let Some((line, raw)) = lines.next() {
+        let Some(info) = raw.trim_start().strip_prefix("```") else { continue };
+        let body = lines.by_ref().take_while(|(_, raw)| !raw.trim_start().starts_with("```"));
+        let body: Vec<(usize, &str)> = body.collect();
+        let words: Vec<&str> = info.split_whitespace().collect();
+        let (block, options) = match &words[..] {
+            ["sh", "root"] => continue,
+            ["sh", options @ ..] => {
+                let text = body.iter().flat_map(|(_, raw)| [raw, "\n"]).collect();
+                (vec![Command { line, text, shows: None, terminal: None }], options)
             }
-            continue;
+            ["console", options @ ..] => (commands_with_outputs(&body)?, options),
+            ["bash" | "shell" | "zsh" | "terminal", ..] => {
+                return Err(format!("line {line}: use sh or console for commands"));
+            }
+            _ => continue,
+        };
+        commands.extend(with_options(line, block, options)?);
+    }
+    Ok(commands)
+}
+
+fn commands_with_outputs(body: &[(usize, &str)]) -> Result<Vec<Command>, String> {
+    let mut commands: Vec<Command> = Vec::new();
+    for &(line, raw) in body {
+        if let Some(text) = raw.strip_prefix("$ ") {
+            let (text, shows) = (text.to_owned(), Some(Vec::new()));
+            commands.push(Command { line, text, shows, terminal: None });
+        } else {
+            let shows = commands.last_mut().and_then(|command| command.shows.as_mut());
+            let shows = shows.ok_or(format!("line {line}: an output without a command"))?;
+            shows.push(raw.to_owned());
         }
-        match (language.as_deref(), raw.strip_prefix("$ ")) {
-            (Some("sh"), _) => {
-                let block = commands.last_mut().expect("pushed where the block opened");
-                block.text.push_str(raw);
-                block.text.push('\n');
-            }
-            (Some("console"), Some(text)) => {
-                commands.push(Command { line, text: text.to_owned(), shows: Some(Vec::new()) });
-            }
-            (Some("console"), None) => {
-                let command = commands.last_mut().and_then(|command| command.shows.as_mut());
-                let shows = command.ok_or(format!("line {line}: an output without a command"))?;
-                shows.push(raw.to_owned());
-            }
-            _ => {}
+    }
+    Ok(commands)
+}
+
+/// The calls of the fixtures of a block, and then its commands for each of its machines.
+fn with_options(
+    line: usize,
+    block: Vec<Command>,
+    options: &[&str],
+) -> Result<Vec<Command>, String> {
+    let (mut commands, mut machines, mut mode) = (Vec::new(), Vec::new(), Mode::Once);
+    for option in options {
+        match option.split_once('=').unwrap_or((option, "")) {
+            ("on", names) => machines.extend(names.split(',')),
+            ("given", names) => commands.extend(names.split(',').map(|name| Command {
+                line,
+                text: format!("given {name}"),
+                shows: None,
+                terminal: None,
+            })),
+            ("retry", "") if !machines.is_empty() => mode = Mode::Retry,
+            ("background", "") if !machines.is_empty() => mode = Mode::Background,
+            _ => return Err(format!("line {line}: unknown or misplaced option {option}")),
         }
+    }
+    for machine in &machines {
+        let terminal = Some(Terminal { machine: (*machine).to_owned(), mode });
+        let there = |command: &Command| Command { terminal: terminal.clone(), ..command.clone() };
+        commands.extend(block.iter().map(there));
+    }
+    if machines.is_empty() {
+        commands.extend(block);
     }
     Ok(commands)
 }
@@ -104,9 +164,18 @@ fn commands_and_their_outputs_are_found() {
 }
 
 #[test]
+fn a_block_runs_after_its_fixtures_on_each_of_its_machines() {
+    let found = commands("```sh on=m1,m2 retry given=fire\nleave\n```").expect("well formed");
+    let parts: Vec<_> = found.iter().map(|c| (c.text.as_str(), c.terminal.clone())).collect();
+    let on = |machine: &str| Some(Terminal { machine: machine.to_owned(), mode: Mode::Retry });
+    assert_eq!(parts, [("given fire", None), ("leave\n", on("m1")), ("leave\n", on("m2"))]);
+}
+
+#[test]
 fn blocks_that_would_not_be_tested_are_errors() {
     commands("```bash\nrm -rf /\n```").expect_err("not sh");
     commands("```console\nan output\n```").expect_err("no command");
+    commands("```sh at=m1\ntrue\n```").expect_err("no such option");
 }
 
 #[test]
