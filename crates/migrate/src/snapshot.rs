@@ -137,7 +137,6 @@ fn unreadable(error: Box<dyn Error + Send + Sync>) -> Failure {
     let why = match error.downcast_ref() {
         Some(etcd_schema::Error::Read(error)) => error.to_string(),
         Some(etcd_schema::Error::NotEtcd) => "it has no keys".to_owned(),
-        Some(etcd_schema::Error::Row { .. }) => "a number is too short".to_owned(),
         _ => error.to_string(),
     };
     super::not_a_copy(format!("read a snapshot: {why}"))
