@@ -19,8 +19,9 @@ const RESERVATIONS_MAX: usize = 256;
 /// A program that does not know the reservations may take a free port first.
 const ATTEMPTS_MAX: u32 = 5;
 
-/// Part of the error message if a port is not free.
-const IN_USE: &str = "in use";
+/// Parts of the errors that other ports avoid. The ids of members are computed from their ports, and about one cluster in 20,000
+/// gets two that it rejects.
+const UNUSABLE: [&str; 2] = ["in use", "have too similar ids"];
 
 /// The latest reservations of this process. The system ends them with the process.
 static RESERVATIONS: Mutex<VecDeque<PortBlock>> = Mutex::new(VecDeque::new());
@@ -85,23 +86,26 @@ pub fn free_ports<const N: usize>() -> [u16; N] {
     })
 }
 
-/// Calls `start` with free ports, and with other ports if one of them was in use.
+/// Calls `start` with free ports, and with other ports if they were unusable.
 ///
 /// # Errors
 /// The first error with another reason, or the last one.
 pub fn on_free_ports<const N: usize, T, E: Display>(
     mut start: impl FnMut([u16; N]) -> Result<T, E>,
 ) -> Result<T, E> {
-    despite_ports_in_use(|| start(free_ports()))
+    despite_unusable_ports(|| start(free_ports()))
 }
 
-/// Repeats `start`, which chooses other ports each time, if one of them was in use.
-pub(crate) fn despite_ports_in_use<T, E: Display>(
+/// Repeats `start`, which chooses other ports each time, if they were unusable.
+///
+/// # Errors
+/// The first error with another reason, or the last one.
+pub fn despite_unusable_ports<T, E: Display>(
     mut start: impl FnMut() -> Result<T, E>,
 ) -> Result<T, E> {
     for _ in 1..ATTEMPTS_MAX {
         match start() {
-            Err(error) if format!("{error:#}").contains(IN_USE) => {}
+            Err(error) if UNUSABLE.iter().any(|part| format!("{error:#}").contains(part)) => {}
             started => return started,
         }
     }
@@ -126,12 +130,14 @@ mod tests {
     }
 
     #[test]
-    fn only_a_port_in_use_causes_another_attempt() {
+    fn only_unusable_ports_cause_another_attempt() {
         let mut seen = Vec::new();
         let started = on_free_ports(|[one, other]| {
             assert_ne!(one, other);
             seen.push(one);
-            if seen.len() < 3 { Err("address already in use") } else { Ok(one) }
+            ["address already in use", "1 and 2 have too similar ids"]
+                .get(seen.len() - 1)
+                .map_or(Ok(one), |error| Err(*error))
         });
         assert_eq!(started, Ok(seen[2]));
         let mut attempts = 0;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use crate::ports::{PortBlock, despite_ports_in_use};
+use crate::ports::{PortBlock, despite_unusable_ports};
 use crate::programs::{bare, metastore};
 use crate::{Member, PATIENCE, ServeError, serve_all};
 
@@ -162,7 +162,7 @@ impl Setup {
     /// # Errors
     /// If it does not become ready.
     pub fn try_start(self) -> Result<Member, ServeError> {
-        despite_ports_in_use(|| {
+        despite_unusable_ports(|| {
             let mut member = self.clone().build();
             member.try_serve().map(|()| member)
         })
@@ -179,7 +179,7 @@ impl Setup {
     /// # Errors
     /// If one does not become ready.
     pub fn try_start_cluster(self, count: usize) -> Result<Vec<Member>, ServeError> {
-        despite_ports_in_use(|| {
+        despite_unusable_ports(|| {
             let mut members = self.clone().build_cluster(count);
             serve_all(&mut members).map(|()| members)
         })

@@ -23,7 +23,7 @@ use std::process;
 use compat::process::Server;
 use testkit::PATIENCE;
 use testkit::finished::run_within;
-use testkit::ports::free_ports;
+use testkit::ports::{despite_unusable_ports, free_ports};
 use testkit::programs::checkout;
 
 use crate::binaries::{self, Binaries};
@@ -65,7 +65,7 @@ fn run_part(index: usize, parts_count: usize) {
     }
     let failures = pages.iter().skip(index).step_by(parts_count).filter_map(|page| {
         let text = std::fs::read_to_string(page).expect("a page");
-        let why = match try_page(binaries, &text) {
+        let why = match despite_unusable_ports(|| try_page(binaries, &text)) {
             Ok(0) if BLOCKS.iter().any(|block| text.contains(block)) => {
                 "no commands were found".to_owned()
             }
