@@ -119,8 +119,21 @@ impl<'a> Location<'a> {
             runs::reject_overlay(&self.database())?;
             return Ok(Some(Layout::Member));
         }
+        self.reject_unreadable()?;
         self.reject_remains()?;
         Ok(None)
+    }
+
+    /// A manifest that this process cannot reach may exist, for example after a restore as root. The member is then not new, and
+    /// has not lost its data.
+    fn reject_unreadable(self) -> Result<(), FileError> {
+        use std::io::ErrorKind::{NotADirectory, NotFound};
+        match self.database().join(MANIFEST).metadata() {
+            Err(error) if !matches!(error.kind(), NotFound | NotADirectory) => {
+                Err(FileError::new("read the data directory", self.path)(error))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// A script that copies a restored database to `member/snap/db` puts it into our home, and believes that it has restored.

@@ -308,6 +308,15 @@ fn the_log_can_be_in_a_folder_outside() {
 }
 
 #[test]
+fn a_directory_that_cannot_be_read_does_not_count_as_empty() {
+    let folder = tempfile::tempdir().expect("temporary folder");
+    // Permissions do not stop root, but a link to itself stops everybody.
+    std::os::unix::fs::symlink("member", folder.path().join("member")).expect("a link");
+    let error = DataDir::stamp_of(folder.path()).expect_err("it may have a member");
+    assert_eq!(error.to_string(), format!("read the data directory {}", folder.path().display()));
+}
+
+#[test]
 fn the_format_level_only_rises_and_survives_a_new_key() {
     let folder = tempfile::tempdir().expect("temporary folder");
     let key = |byte: &str| MasterKeys::parse(&byte.repeat(32)).expect("a key");
