@@ -31,7 +31,7 @@ systemctl() {
     test "$1" != daemon-reload || return 0
     for unit; do :; done
     test -f "/lib/systemd/system/$unit.service" || test -f "/etc/systemd/system/$unit.service" || return 1
-    case $* in start\ * | enable\ --now\ *) echo "$unit" >/started ;; esac
+    case $* in start\ * | restart\ * | enable\ --now\ *) echo "$unit" >/started ;; esac
 }
 "#;
 
@@ -63,7 +63,7 @@ fn packages_are_installed_used_and_removed_in_a_bare_debian() {
     // The folder of the packages becomes a checkout after `make build`. systemd would create the folder of the data.
     system.shell(
         "userdel metastore && rm -r /var/lib/metastore && mkdir -p /etc/systemd/system && cd /packages && \
-         mkdir bin && tar -xzf *.tar.gz --strip-components=1 && mv metastore bin && cp deploy/systemd/metastore.yaml .",
+         mkdir bin && tar -xzf *.tar.gz --strip-components=1 && mv metastore bin",
     );
     system.install(without_package, "metastore");
     system.shell("install -d -o metastore /var/lib/metastore");
