@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use compat::process::{End, Server};
-use testkit::finished::run;
+use testkit::finished::{run, run_within};
 use testkit::ports::on_free_ports;
 use testkit::programs::metastore;
 use testkit::programs::{checkout, skipped};
@@ -127,7 +127,9 @@ fn build(folder: &Path) -> Option<PathBuf> {
 
 /// Runs a command and returns its output.
 fn succeed(command: &mut Command) -> String {
-    let finished = run(command, b"").unwrap_or_else(|error| panic!("{command:?}: {error}"));
+    // Packing two unoptimized programs takes more than a minute alongside other tests.
+    let finished = run_within(command, b"", 10 * PATIENCE);
+    let finished = finished.unwrap_or_else(|error| panic!("{command:?}: {error}"));
     let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
     let (stdout, stderr) = (text(finished.stdout), text(finished.stderr));
     assert_eq!(finished.code, Some(0), "{command:?}: {stdout}{stderr}");
