@@ -1,6 +1,6 @@
 //! Checks of the libraries that we depend on. `deny.toml` has the rules for licenses, sources, duplicates and advisories.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use crate::steps::{cargo, output, say, succeeds};
@@ -27,22 +27,39 @@ pub(crate) fn are_shared(root: &Path) -> anyhow::Result<bool> {
         tree.args(options);
         output(tree)
     };
-    let (run, tests) = (tree(&["--edges=no-dev"])?, tree(&["--features=rocksdb"])?);
-    let (run, tests) = (libraries(&run), libraries(&tests));
-    for library in run.difference(&tests) {
-        say(&format!("the tests give {library} further features: add them in dev/testkit"))?;
+    let differences = differences(&tree(&["--edges=no-dev"])?, &tree(&["--features=rocksdb"])?);
+    for difference in &differences {
+        say(&format!("only the tests use {difference}: add the feature in dev/testkit"))?;
     }
-    Ok(run.is_subset(&tests))
+    Ok(differences.is_empty())
 }
 
-/// The lines of `cargo tree`, without our own crates, which have a path.
-fn libraries(tree: &str) -> BTreeSet<&str> {
+/// The features that the libraries of the first tree have only in the second.
+fn differences(run: &str, tests: &str) -> Vec<String> {
+    let (run, tests) = (features(run), features(tests));
+    let mut differences = Vec::new();
+    for (library, of_tests) in &tests {
+        let Some(of_run) = run.get(library) else { continue };
+        differences.extend(of_tests.difference(of_run).map(|name| format!("{name} of {library}")));
+    }
+    differences
+}
+
+/// Reads the output of `cargo tree`, without our own crates, which have a path.
+fn features(tree: &str) -> BTreeMap<&str, BTreeSet<&str>> {
+    let mut libraries: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     let lines = tree.lines().filter(|line| !line.contains(" (/"));
-    lines.map(|line| line.trim_end_matches(" (*)")).collect()
+    for (library, rest) in lines.filter_map(|line| line.split_once(" [")) {
+        let names = rest.split(']').next().unwrap_or_default().split_terminator(',');
+        libraries.entry(library).or_default().extend(names);
+    }
+    libraries
 }
 
 #[test]
-fn a_library_is_listed_once_with_its_features() {
-    let tree = "api v0.0.0 (/src/crates/api) []\ntokio v1.0.0 [rt]\ntokio v1.0.0 [rt] (*)\ntokio v1.0.0 [net]";
-    assert_eq!(libraries(tree), BTreeSet::from(["tokio v1.0.0 [net]", "tokio v1.0.0 [rt]"]));
+fn a_feature_that_only_tests_use_is_found() {
+    let run = "api v0.0.0 (/src/api) []\ncc v1.0.0 []\ntokio v1.0.0 [rt] (*)\ntokio v1.0.0 [net]";
+    let tests = "api v0.0.0 (/src/api) [testing]\nproptest v1.0.0 [std]\n\
+                 cc v1.0.0 [parallel]\ntokio v1.0.0 [net,rt]";
+    assert_eq!(differences(run, tests), ["parallel of cc v1.0.0"]);
 }
