@@ -1,7 +1,7 @@
 //! Runs the tests that `make test` leaves out, prints the time of each step, and ends with `N passed, N failed`.
 //!
 //! ```text
-//! test-full  programs to compare with ─▶ one build with RocksDB ─▶ the crates that it changes, and e2e ─▶ the ignored tests
+//! test-full  programs to compare with ─▶ one build with RocksDB ─▶ the crates that it changes, and e2e ─▶ ignored tests ─▶ doctests
 //! test-all   all tests of that build, with long searches and coverage ─▶ mutants ─▶ a build without RocksDB ─▶ `make run`
 //! ```
 //!
@@ -72,6 +72,7 @@ pub(crate) fn test_full(root: &Path) -> anyhow::Result<bool> {
             WITH_ROCKSDB.iter().map(|name| format!("package({name})")).collect();
         suite.run_tests("tests", "default", &["-E", &packages.join(" | ")])?;
         suite.run_tests("ignored tests", "default", &["--run-ignored=only"])?;
+        suite.run_doctests()?;
     }
     suite.finish()
 }
@@ -83,9 +84,7 @@ pub(crate) fn test_all(root: &Path) -> anyhow::Result<bool> {
     suite.build_references()?;
     suite.begin_coverage()?;
     suite.run_tests("tests", "all", &["--run-ignored=all"])?;
-    let mut doctests = suite.cargo(&["test", "--doc", "--no-fail-fast"]);
-    doctests.args(&suite.build).args(["--", DOCTEST_THREADS]);
-    suite.run_and_count("doctests", doctests)?;
+    suite.run_doctests()?;
     suite.end_coverage()?;
     suite.run_and_count("mutants", crate::simulator::replay_mutants(root))?;
     suite.build = vec![features(root, "memory")?];
@@ -179,6 +178,13 @@ impl Suite<'_> {
         }
         let counts = Counts::of_report(&report);
         self.add(counts, succeeded && counts.passed + counts.skipped > 0, name)
+    }
+
+    /// Some are in modules that only a build with RocksDB has.
+    fn run_doctests(&mut self) -> anyhow::Result<()> {
+        let mut doctests = self.cargo(&["test", "--doc", "--no-fail-fast"]);
+        doctests.args(&self.build).args(["--", DOCTEST_THREADS]);
+        self.run_and_count("doctests", doctests)
     }
 
     /// Runs tests that nextest cannot run, and reads their counts from their output.
