@@ -25,6 +25,7 @@
 //! | `tenancy` | which keyspace a request reaches |
 //! | [`access`] | who sends it and what they may do; the only way to the data |
 //! | [`audit`] | the record of who did what |
+//! | [`caller`] | the connection, certificate and token of a request |
 //! | [`limits`] | the memory and the size of requests, and the queue of logins |
 
 pub mod access;
