@@ -158,5 +158,9 @@ pub(crate) fn cargo(root: &Path) -> Command {
 
 /// Prints a line.
 pub(crate) fn say(line: &str) -> anyhow::Result<()> {
+    // The harness does not capture it, and a reader of `make test` would take the planted failures for real ones.
+    if cfg!(test) {
+        return Ok(());
+    }
     writeln!(std::io::stdout(), "{line}").context("write to standard output")
 }
