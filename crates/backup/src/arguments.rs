@@ -8,12 +8,16 @@
 //! rejects a long flag with one dash, and a value for a switch.
 
 use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt as _;
 use std::str::FromStr;
 
 use anyhow::Result;
 use clap::{Arg, ArgAction, Command, ValueHint};
 use clap_complete::{Shell, generate};
 use config::{Config, ConfigError, Loaded, StoreTimeouts};
+use state::Revision;
+use storage::restore::Digest;
 
 /// The flags that give a key. They mean the same to the server.
 pub(crate) const KEY_FLAGS: [&str; 2] = ["encryption-key-file", "encryption-key-command"];
@@ -32,6 +36,9 @@ pub(crate) const MEMBER_FLAGS: [&str; 8] = [
 
 /// The flags that choose a state in a store of scheduled backups.
 pub(crate) const STORE_FLAGS: [&str; 3] = ["revision", "time", "from-cluster"];
+
+/// The flags whose values are keys of the store, and may be any bytes.
+const BYTES_FLAGS: [&str; 2] = ["key", "prefix"];
 
 /// All commands. Some of their flags have no effect, and are accepted for scripts that were written for etcdutl:
 /// there is no file to map or to wait for, and names of backups are not encrypted.
@@ -52,9 +59,13 @@ fn definition() -> Command {
         command(name, &[sources, &STORE_FLAGS, others, common, &MEMBER_FLAGS, keys, s3], switches)
     };
     let offline = |name| command(name, &[&["data-dir", "from"], common, keys], &[]);
-    let export = command("export", &[&["keyspace"], &STORE_FLAGS, keys, s3], &["skip-hash-check"]);
+    let of_keyspace = |name, own: &[&'static str]| {
+        let flags = &["keyspace", "write-out"];
+        command(name, &[own, flags, &STORE_FLAGS, keys, s3], &["skip-hash-check"])
+    };
     let snapshot = Command::new("snapshot")
-        .subcommand(export.arg(file.clone().num_args(2)))
+        .subcommand(of_keyspace("export", &[]).arg(file.clone().num_args(2)))
+        .subcommand(of_keyspace("keys", &BYTES_FLAGS).arg(&file))
         .subcommand(command("status", &[&["keyspace"], common, keys], &[]).arg(&file))
         .subcommand(restore("restore").arg(&file))
         .subcommand(command("list", &[&["from-cluster"], keys, s3], &[]).arg(&file));
@@ -81,6 +92,20 @@ pub(crate) fn completion(arguments: &Arguments) -> Result<String> {
     Ok(String::from_utf8(script)?)
 }
 
+/// Whether a word is `-h` or `--help`, and not a key of this name.
+pub(crate) fn asks_for_help(words: &[&str]) -> bool {
+    let mut words = words.iter();
+    while let Some(word) = words.next() {
+        if ["-h", "--help"].contains(word) {
+            return true;
+        }
+        if word.starts_with('-') && BYTES_FLAGS.contains(&word.trim_start_matches('-')) {
+            words.next();
+        }
+    }
+    false
+}
+
 /// The command was called in a wrong way.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
@@ -90,43 +115,66 @@ pub(crate) struct BadArguments(pub(crate) String);
 pub(crate) struct Arguments {
     files: Vec<String>,
     values: BTreeMap<String, String>,
+    /// The values of the [`BYTES_FLAGS`].
+    bytes: BTreeMap<String, Vec<u8>>,
 }
 
 impl Arguments {
     /// Parses a command line that begins with the name of its command.
-    pub(crate) fn parse(words: &[&str]) -> Result<Arguments, BadArguments> {
-        let (mut command, mut words) = (&definition(), words.iter().peekable());
+    pub(crate) fn parse(words: &[impl AsRef<OsStr>]) -> Result<Arguments, BadArguments> {
+        let (mut command, mut words) = (&definition(), words.iter().map(AsRef::as_ref).peekable());
         while let Some(inner) = words.peek().and_then(|word| command.find_subcommand(word)) {
             command = inner;
             words.next();
         }
-        let mut arguments = Arguments::default();
+        let (mut arguments, mut words) = (Arguments::default(), words.map(OsStr::as_bytes));
         while let Some(word) = words.next() {
-            let Some(body) = word.strip_prefix("--").or_else(|| word.strip_prefix('-')) else {
-                arguments.files.push((*word).to_owned());
+            let Some(body) = word.strip_prefix(b"--").or_else(|| word.strip_prefix(b"-")) else {
+                arguments.files.push(text(word)?.to_owned());
                 continue;
             };
-            let (name, inline) = match body.split_once('=') {
-                Some((name, value)) => (name, Some(value)),
-                None => (body, None),
-            };
+            let mut parts = body.splitn(2, |byte| *byte == b'=');
+            let (name, inline) = (text(parts.next().unwrap_or_default())?, parts.next());
             let name = if name == "w" { "write-out" } else { name };
             let flag = command.get_arguments().find(|flag| flag.get_long() == Some(name));
             let flag = flag.ok_or_else(|| BadArguments(format!("unknown flag: --{name}")))?;
             let takes_value = flag.get_action().takes_values();
             let value = match (inline, takes_value) {
                 (Some(value), _) => value,
-                (None, false) => "true",
+                (None, false) => b"true",
                 (None, true) => words
                     .next()
                     .ok_or_else(|| BadArguments(format!("flag needs an argument: --{name}")))?,
             };
+            if BYTES_FLAGS.contains(&name) {
+                arguments.bytes.insert(name.to_owned(), value.to_vec());
+                continue;
+            }
+            let value = text(value)?;
             if !takes_value && !["true", "false"].contains(&value) {
                 return Err(BadArguments(format!("--{name} is true or false, not {value:?}")));
             }
             arguments.values.insert(name.to_owned(), value.to_owned());
         }
         Ok(arguments)
+    }
+
+    pub(crate) fn bytes(&self, name: &str) -> Option<&[u8]> {
+        self.bytes.get(name).map(Vec::as_slice)
+    }
+
+    /// The value of `--revision`.
+    pub(crate) fn revision(&self) -> Result<Option<Revision>, BadArguments> {
+        let Some(text) = self.get("revision") else { return Ok(None) };
+        match text.parse() {
+            Ok(revision) if revision > 0 => Ok(Some(Revision(revision))),
+            _ => Err(BadArguments(format!("--revision is a number, not {text:?}"))),
+        }
+    }
+
+    /// Whether a file must end with its SHA-256.
+    pub(crate) fn digest(&self) -> Digest {
+        if self.is_on("skip-hash-check") { Digest::Ignored } else { Digest::Required }
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<&str> {
@@ -173,6 +221,11 @@ impl Arguments {
             None => Ok(()),
         }
     }
+}
+
+fn text(word: &[u8]) -> Result<&str, BadArguments> {
+    str::from_utf8(word)
+        .map_err(|_| BadArguments(format!("\"{}\" is not UTF-8", word.escape_ascii())))
 }
 
 /// Flags that `etcdutl` also accepts before the command. All of them have a value.
@@ -225,6 +278,19 @@ fn flags_and_files_come_in_any_order() {
     let two = parse("a b").expect("valid").only_file("snapshot status").map(str::to_owned);
     let message = "snapshot status requires exactly one argument: FILE";
     assert_eq!(two, Err(BadArguments(message.to_owned())));
+}
+
+#[test]
+fn only_keys_may_be_any_bytes() {
+    let parse = |words: &[&[u8]]| {
+        let words = [&b"snapshot"[..], b"keys"].into_iter().chain(words.iter().copied());
+        Arguments::parse(&words.map(OsStr::from_bytes).collect::<Vec<_>>())
+    };
+    let arguments = parse(&[b"--key=\xff=", b"--prefix", b"-\xfe"]).expect("valid");
+    assert_eq!(arguments.bytes("key"), Some(&b"\xff="[..]));
+    assert_eq!(arguments.bytes("prefix"), Some(&b"-\xfe"[..]));
+    assert_eq!(parse(&[b"--time=\xff"]), Err(BadArguments(r#""\xff" is not UTF-8"#.to_owned())));
+    assert!(!asks_for_help(&["--key", "-h"]) && asks_for_help(&["--key", "a", "-h"]));
 }
 
 #[test]

@@ -15,6 +15,7 @@
 //! metastore snapshot list    STORE                    the scheduled backups in a directory or bucket
 //! metastore snapshot restore STORE --revision N …     the same from them, at any revision
 //! metastore snapshot export  FILE|STORE OUT …         one keyspace as a file of etcd
+//! metastore snapshot keys    FILE|STORE …             the keys of one keyspace as lines of JSON
 //! metastore import --from-snapshot FILE …             the same, with progress
 //! metastore import --from-data-dir DIR  …             the same from the directory of an etcd that does not run
 //! ```
@@ -24,16 +25,18 @@
 pub mod archive;
 mod arguments;
 mod etcdutl_log;
+mod json_line;
 pub mod offline;
 mod snapshot;
 mod stopped;
 mod takeover;
 
+use std::ffi::OsString;
 use std::io::Write as _;
 
 use config::ETCD_VERSION;
 
-use arguments::{Arguments, BadArguments};
+use arguments::{Arguments, BadArguments, asks_for_help};
 use snapshot::write_out::UnsupportedFormat;
 
 pub use arguments::command_first;
@@ -47,8 +50,12 @@ const BAD_ARGUMENTS: u8 = 128;
 const UNSUPPORTED_FORMAT: u8 = 4;
 
 /// Runs the command with these words, prints its results, and returns the exit code.
-pub fn run(words: &[String]) -> u8 {
-    finish(run_command(words).inspect(|_| etcdutl_log::succeeded(words)))
+pub fn run(words: &[OsString]) -> u8 {
+    finish(run_command(words).inspect(|_| etcdutl_log::succeeded(&texts(words))))
+}
+
+fn texts(words: &[OsString]) -> Vec<String> {
+    words.iter().map(|word| word.to_string_lossy().into_owned()).collect()
 }
 
 /// Prints the result of a command, and returns the exit code.
@@ -74,17 +81,18 @@ pub(crate) fn finish(result: anyhow::Result<String>) -> u8 {
     code
 }
 
-fn run_command(words: &[String]) -> anyhow::Result<String> {
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    let has_no_command = words.first().is_none_or(|word| *word == "help");
-    if has_no_command || words.iter().any(|word| ["-h", "--help"].contains(word)) {
+fn run_command(words: &[OsString]) -> anyhow::Result<String> {
+    let texts = texts(words);
+    let texts: Vec<&str> = texts.iter().map(String::as_str).collect();
+    if texts.first().is_none_or(|word| *word == "help") || asks_for_help(&texts) {
         return Ok(USAGE.to_owned());
     }
-    let command = match &words[..] {
+    let command = match &texts[..] {
         ["snapshot", "status", ..] => snapshot::status::run,
         ["snapshot", "restore", ..] => snapshot::restore::restore_snapshot,
         ["snapshot", "list", ..] => snapshot::archived::list,
         ["snapshot", "export", ..] => snapshot::export::run,
+        ["snapshot", "keys", ..] => snapshot::keys::run,
         ["hashkv", ..] => snapshot::hash::run,
         ["import", ..] => snapshot::restore::import,
         // Only `etcdutl` has these.
@@ -96,7 +104,7 @@ fn run_command(words: &[String]) -> anyhow::Result<String> {
         ["completion", ..] => arguments::completion,
         _ => return Err(BadArguments(format!("unknown command\n{USAGE}")).into()),
     };
-    command(&Arguments::parse(&words)?)
+    command(&Arguments::parse(words)?)
 }
 
 const USAGE: &str = "\
@@ -132,6 +140,12 @@ Usage:
     Save one keyspace as a snapshot of etcd, for `metastorectl keyspace restore`. A store takes the flags above, and also has
     deleted keyspaces.
       --keyspace       Its name (default \"default\"). --revision is one of this keyspace
+
+  metastore snapshot keys FILE|STORE
+    Print the keys of one keyspace as lines of JSON, after a line with their revision. It takes the flags of export.
+      --key            Only this key
+      --prefix         Only the keys with this prefix
+      --revision       The keys at this revision, also from the history in a FILE
 
 All commands above read encrypted backups with --encryption-key-file or --encryption-key-command.
 

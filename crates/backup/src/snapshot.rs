@@ -6,7 +6,7 @@
 //!
 //! | files | job |
 //! |---|---|
-//! | [`status`], [`hash`], [`export`], [`restore`] | the commands |
+//! | [`status`], [`hash`], [`export`], [`keys`], [`restore`] | the commands |
 //! | `source`, [`opened`], `keyspaces` | find a backup, open it, and choose a keyspace in it |
 //! | `home` | reads MetaStore's `member/snap/db`, or a copy of it |
 //! | [`archived`] | reads scheduled backups, and lists them |
@@ -18,6 +18,7 @@ pub(crate) mod etcd_member;
 pub(crate) mod export;
 pub(crate) mod hash;
 mod home;
+pub(crate) mod keys;
 mod keyspaces;
 mod log_request;
 pub(crate) mod opened;

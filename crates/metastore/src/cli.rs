@@ -35,7 +35,7 @@ use telemetry::line;
 pub enum Outcome {
     Start(Program, Box<Loaded>),
     /// A command about backups, which takes long: see [`backup`].
-    Backup(Vec<String>),
+    Backup(Vec<OsString>),
     /// A command for the data directory of a member that does not run: see [`backup::offline`].
     Offline(Vec<String>),
     /// A command of `metastorectl`, after the name of the program.
@@ -86,6 +86,11 @@ pub fn decide(
     if words.peek().is_some_and(is_tool) {
         return Outcome::Ctl(["metastore".into()].into_iter().chain(words).collect());
     }
+    if words.peek().is_some_and(|word| word == "snapshot") {
+        // Its words may be keys, which need not be text.
+        return Outcome::Backup(words.collect());
+    }
+    let backup = |words: Vec<String>| Outcome::Backup(words.into_iter().map(Into::into).collect());
     let program = Program::named(&program.to_string_lossy());
     let words: Result<Vec<String>, _> = words.map(OsString::into_string).collect();
     let words = match words {
@@ -98,9 +103,9 @@ pub fn decide(
             let why = "is not part of MetaStore: clients talk to the member itself";
             Outcome::failure(format!("{}: {command} {why}\n", program.name()), 1)
         }
-        ["snapshot" | "import" | "hashkv", ..] => Outcome::Backup(words),
+        ["snapshot" | "import" | "hashkv", ..] => backup(words),
         ["check" | "dump-log" | "repair" | "defrag" | "lost-writes", ..] => Outcome::Offline(words),
-        _ if is_etcdutl => Outcome::Backup(words),
+        _ if is_etcdutl => backup(words),
         ["config", ..] => settings::run(program, &words[1..], variables),
         ["container"] => container::run(variables),
         ["preflight", ..] => preflight::run(&words[1..], variables),
@@ -167,7 +172,7 @@ fn the_name_and_the_first_words_choose_the_program() {
         ("etcdutl version", "version"),
     ] {
         let Outcome::Backup(words) = decide(line) else { panic!("{line}") };
-        assert_eq!(words.join(" "), expected);
+        assert_eq!(words.join(OsStr::new(" ")), expected);
     }
     for line in ["metastore check", "metastore dump-log", "metastore repair a", "etcdutl defrag"] {
         assert!(matches!(decide(line), Outcome::Offline(_)), "{line}");

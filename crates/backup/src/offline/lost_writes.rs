@@ -12,8 +12,6 @@ use std::io::{BufWriter, Write};
 use std::ops::ControlFlow;
 
 use anyhow::{Context as _, Result};
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 use state::catalog::DEFAULT_NAME;
 use state::mvcc::record::Record;
@@ -21,6 +19,7 @@ use state::view::Reader;
 use state::{KeyspaceId, Revision, Version};
 
 use crate::arguments::Arguments;
+use crate::json_line::field;
 use crate::stopped::StoppedMember;
 use crate::stopped::newest_state::newest_state;
 
@@ -78,16 +77,12 @@ fn print_changes(
 
 /// As `metastorectl watch --json-lines` prints a change, with its keyspace.
 fn line(keyspace: &str, record: &Record) -> String {
-    let field = |name: &str, bytes: &[u8]| match std::str::from_utf8(bytes) {
-        Ok(text) => format!(r#","{name}":{}"#, Value::from(text)),
-        Err(_) => format!(r#","{name}_base64":"{}""#, STANDARD.encode(bytes)),
-    };
     let (kind, value) = if record.is_put() {
-        ("PUT", field("value", record.value()))
+        ("PUT", format!(",{}", field("value", record.value())))
     } else {
         ("DELETE", String::new())
     };
     let (keyspace, revision, key) =
         (Value::from(keyspace), record.revision().0, field("key", record.key()));
-    format!(r#"{{"keyspace":{keyspace},"type":"{kind}","revision":{revision}{key}{value}}}"#)
+    format!(r#"{{"keyspace":{keyspace},"type":"{kind}","revision":{revision},{key}{value}}}"#)
 }

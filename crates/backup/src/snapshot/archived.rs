@@ -46,12 +46,9 @@ pub(crate) struct Archive {
 
 impl Archive {
     pub(crate) fn new(address: &str, arguments: &Arguments) -> Result<Archive, BadArguments> {
-        let moment = match (arguments.get("revision"), arguments.get("time")) {
+        let moment = match (arguments.revision()?, arguments.get("time")) {
             (None, None) => Moment::Newest,
-            (Some(text), None) => match text.parse() {
-                Ok(revision) if revision > 0 => Moment::Revision(Revision(revision)),
-                _ => return Err(BadArguments(format!("--revision is a number, not {text:?}"))),
-            },
+            (Some(revision), None) => Moment::Revision(revision),
             (None, Some(text)) => Moment::Time(time_ms(text)?),
             (Some(_), Some(_)) => {
                 return Err(BadArguments("--revision and --time are both set".to_owned()));
@@ -139,9 +136,7 @@ impl Archive {
         let mut reading = self.reading(master, target)?;
         let contents = reading.contents()?;
         let cluster = self.cluster.map_or_else(|| contents.only_cluster(&self.address), Ok)?;
-        let named = contents.tenants_of(cluster).filter(|label| label.name == name);
-        let mut directories: Vec<ClusterId> = named.map(|label| label.directory()).collect();
-        directories.extend((name == DEFAULT_NAME).then_some(cluster));
+        let directories = contents.directories_of(cluster, name)?;
         let has_several = directories.len() > 1;
         let listed =
             directories.into_iter().map(|directory| Ok((directory, reading.list(directory)?)));

@@ -7,7 +7,7 @@ use state::ClusterId;
 use state::catalog::DEFAULT_NAME;
 use state::checkpoint::CheckpointHeader;
 use storage::etcd::EtcdImage;
-use storage::restore::{Digest, Progress};
+use storage::restore::Progress;
 
 use super::opened::master_keys;
 use super::progress::Reporter;
@@ -22,20 +22,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<String> {
     };
     let (source, target) = (Source::at(source, arguments)?, Path::new(target));
     let name = arguments.get("keyspace").unwrap_or(DEFAULT_NAME);
-    let digest =
-        if arguments.is_on("skip-hash-check") { Digest::Ignored } else { Digest::Required };
     // Before the backup is read, which may take long.
     snapshot_file::reject_existing(target)?;
     let master = master_keys(arguments)?;
     let mut reporter = Reporter::to_stderr();
     let mut report = |progress| reporter.report(progress);
-    let (opened, name_in_backup) = match &source {
-        // The scheduled backups of a tenant look like those of a cluster of its own.
-        Source::Archive(archive) => {
-            (archive.open_keyspace(name, master.as_ref(), target, &mut report)?, DEFAULT_NAME)
-        }
-        file => (file.open(digest, master.as_ref(), target, &mut report)?, name),
-    };
+    let (opened, name_in_backup) = source.open_for_keyspace(arguments, master.as_ref(), target, &mut report)?;
     let view = keyspaces::select(opened.view(), name_in_backup)?;
     let revision = CheckpointHeader::of(&*view, ClusterId::default())?.revision.0;
     let mut image = EtcdImage::new(view)?;

@@ -51,8 +51,8 @@ pub(super) fn open(home: &Path, master: Option<&MasterKeys>, target: &Path) -> R
     });
     let view = state.reader().engine_view();
     let size_bytes = view.content_size().data_bytes();
-    let backup =
-        Backup { format: BackupFormat::MetaStore, view, etcd: None, size_bytes, stored_as: None };
+    let (format, cluster) = (BackupFormat::MetaStore, Some(stamp.cluster));
+    let backup = Backup { format, view, etcd: None, size_bytes, stored_as: None, cluster };
     Ok(Opened { warning, _copies: Some(copies), ..Opened::new(backup) })
 }
 

@@ -5,11 +5,13 @@ use std::io::Write as _;
 use std::sync::Arc;
 
 use anyhow::{Error, Result, anyhow, ensure};
+use state::ClusterId;
 use state::catalog::{Catalog, DEFAULT_NAME};
 use state::engine::EngineView;
 use storage::archive::lacks_tenants;
 use storage::single_keyspace::single_keyspace;
 
+use super::opened::Opened;
 use crate::arguments::Arguments;
 
 /// The keyspace of this name, as a state of its own.
@@ -21,6 +23,13 @@ pub(crate) fn select(view: Arc<dyn EngineView>, name: &str) -> Result<Arc<dyn En
     }
     require_tenants(&*view)?;
     Ok(single_keyspace(view.keyspace(id))?)
+}
+
+/// The cluster id that the clients of this keyspace have seen, if the backup says it.
+pub(crate) fn cluster_id(opened: &Opened, name: &str) -> Result<Option<ClusterId>> {
+    let catalog = Catalog::read(&*opened.view())?;
+    let definition = catalog.id_of(name).and_then(|id| catalog.get(id));
+    Ok(opened.backup.cluster.zip(definition).map(|(cluster, it)| it.cluster_id(cluster)))
 }
 
 /// The keyspace that `--keyspace` names. Without the flag it is `default`, and stderr says so if there are others.

@@ -20,7 +20,7 @@ use storage::archive::tables_digest;
 use storage::data_dir::{DataDir, DataDirError, Stamp};
 use storage::encryption::MasterKeys;
 use storage::restore::{
-    BackupFormat, Digest, NewMember, Progress, RestoredState, RevisionBump, restore,
+    BackupFormat, NewMember, Progress, RestoredState, RevisionBump, restore,
 };
 
 use super::keyspaces::require_tenants;
@@ -41,8 +41,6 @@ pub(crate) fn import(arguments: &Arguments) -> Result<String> {
 fn run(arguments: &Arguments, source: &Source) -> Result<String> {
     let bump = revision_bump(arguments)?;
     let config = arguments.config(&[&MEMBER_FLAGS[..], &KEY_FLAGS].concat(), &[])?.config;
-    let digest =
-        if arguments.is_on("skip-hash-check") { Digest::Ignored } else { Digest::Required };
     let purpose = if arguments.is_on("follow") { Purpose::Follow } else { Purpose::Serve };
     let is_dry_run = arguments.is_on("dry-run");
     // Everything that can fail before the backup is read, which may take long.
@@ -59,7 +57,7 @@ fn run(arguments: &Arguments, source: &Source) -> Result<String> {
     }
     let mut reporter = Reporter::to_stderr();
     let mut report = |progress| reporter.report(progress);
-    let opened = source.open(digest, master.as_ref(), &config.data_dir, &mut report)?;
+    let opened = source.open(arguments.digest(), master.as_ref(), &config.data_dir, &mut report)?;
     let plan = Plan { master: master.as_ref(), bump, purpose, is_dry_run };
     write_data_dir(&config, &opened, plan, &mut report)
 }
@@ -224,7 +222,7 @@ fn a_member_that_follows_belongs_to_another_cluster_than_one_that_serves() {
     let view = state::engine::memory::MemoryEngine::new().view();
     let format = BackupFormat::MetaStore;
     let backup =
-        storage::restore::Backup { format, view, etcd: None, size_bytes: 0, stored_as: None };
+        storage::restore::Backup { format, view, etcd: None, size_bytes: 0, stored_as: None, cluster: None };
     let opened = Opened::new(backup);
     let id = |purpose| {
         let id = cluster_id(ClusterId(1), &opened, RevisionBump::default(), purpose);

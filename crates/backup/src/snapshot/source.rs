@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use config::StoreTimeouts;
+use state::catalog::DEFAULT_NAME;
 use storage::archive::BackupName;
 use storage::data_dir::{DataDir, Location};
 use storage::encryption::MasterKeys;
@@ -40,15 +41,23 @@ pub(crate) enum Source {
 impl Source {
     /// The file or store that a word of the command line names.
     pub(crate) fn at(address: &str, arguments: &Arguments) -> Result<Source, BadArguments> {
+        let source = Source::with_history(address, arguments)?;
+        match source {
+            Source::Snapshot(_) if arguments.get("revision").is_some() => {
+                Err(needs_store("revision"))
+            }
+            _ => Ok(source),
+        }
+    }
+
+    /// The same for a command that finds `--revision` in the history of a file.
+    pub(crate) fn with_history(address: &str, arguments: &Arguments) -> Result<Source, BadArguments> {
         if store::is_store(address) && !DataDir::is_home(Path::new(address)) {
             return Ok(Source::Archive(Archive::new(address, arguments)?));
         }
         let mut of_stores = STORE_FLAGS.into_iter().chain(StoreTimeouts::FLAGS);
-        match of_stores.find(|name| arguments.get(name).is_some()) {
-            Some(name) => {
-                let message = format!("--{name} needs a store of scheduled backups, not a file");
-                Err(BadArguments(message))
-            }
+        match of_stores.find(|name| *name != "revision" && arguments.get(name).is_some()) {
+            Some(name) => Err(needs_store(name)),
             None => Ok(Source::Snapshot(address.into())),
         }
     }
@@ -93,6 +102,28 @@ impl Source {
             }
         }
     }
+
+    /// Opens what the keyspace of `--keyspace` needs. Also returns the name that it has there.
+    pub(crate) fn open_for_keyspace<'a>(
+        &self,
+        arguments: &'a Arguments,
+        master: Option<&MasterKeys>,
+        target: &Path,
+        report: &mut dyn FnMut(Progress),
+    ) -> Result<(Opened, &'a str)> {
+        let name = arguments.get("keyspace").unwrap_or(DEFAULT_NAME);
+        Ok(match self {
+            // The scheduled backups of a tenant look like those of a cluster of its own.
+            Source::Archive(archive) => {
+                (archive.open_keyspace(name, master, target, report)?, DEFAULT_NAME)
+            }
+            file => (file.open(arguments.digest(), master, target, report)?, name),
+        })
+    }
+}
+
+fn needs_store(flag: &str) -> BadArguments {
+    BadArguments(format!("--{flag} needs a store of scheduled backups, not a file"))
 }
 
 /// Opens a backup for a command that only describes it.

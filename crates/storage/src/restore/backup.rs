@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use sha2::{Digest as _, Sha256};
+use state::ClusterId;
 use state::engine::EngineView;
 
 use super::Progress;
@@ -80,6 +81,8 @@ pub struct Backup {
     pub size_bytes: u64,
     /// The name under which it was stored, if it is encrypted: nobody without the key can give it another one.
     pub stored_as: Option<BackupName>,
+    /// The cluster id that its clients have seen. A database of etcd does not contain it.
+    pub cluster: Option<ClusterId>,
 }
 
 impl Backup {
@@ -137,11 +140,12 @@ impl Backup {
         let stored_as = file.encryption.as_ref().map(|encryption| encryption.stored_as);
         // Only checkpoints are encrypted.
         if stored_as.is_some() || magic == CHECKPOINT_MAGIC {
-            let view = CheckpointFile::open(file, size_bytes, &mut report_read);
-            let view = view
+            let opened = CheckpointFile::open(file, size_bytes, &mut report_read);
+            let (view, header) = opened
                 .map_err(|source| BackupError::Checkpoint { path: path.to_path_buf(), source })?;
-            let format = BackupFormat::MetaStore;
-            return Ok(Backup { format, view: Arc::new(view), etcd: None, size_bytes, stored_as });
+            let (format, view) = (BackupFormat::MetaStore, Arc::new(view));
+            let cluster = Some(header.cluster);
+            return Ok(Backup { format, view, etcd: None, size_bytes, stored_as, cluster });
         }
         let database = EtcdDatabase::open_with(file.file, &mut report_read);
         let database =
@@ -149,7 +153,7 @@ impl Backup {
         let database = Arc::new(database);
         let view = Arc::clone(&database) as Arc<dyn EngineView>;
         let (format, etcd) = (BackupFormat::Etcd, Some(database));
-        Ok(Backup { format, view, etcd, size_bytes, stored_as })
+        Ok(Backup { format, view, etcd, size_bytes, stored_as, cluster: None })
     }
 
     /// Opens the database of an etcd that runs. It is not [the state of one moment](bbolt::Live), so nothing may be made of it.
@@ -171,6 +175,7 @@ impl Backup {
             etcd: Some(database),
             size_bytes,
             stored_as: None,
+            cluster: None,
         })
     }
 }

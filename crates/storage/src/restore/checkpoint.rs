@@ -13,7 +13,7 @@ use std::io::{self, Read};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use state::checkpoint::{CheckpointError, CheckpointReader};
+use state::checkpoint::{CheckpointError, CheckpointHeader, CheckpointReader};
 use state::engine::{Engine, EngineBatch, EngineError, Write};
 use state::mvcc::record::Record;
 use state::{KeyspaceId, Version};
@@ -98,7 +98,7 @@ impl CheckpointFile {
         file: BackupFile,
         size_bytes: u64,
         report: &mut dyn FnMut(u64),
-    ) -> Result<JoinedView<CheckpointFile>, CheckpointFileError> {
+    ) -> Result<(JoinedView<CheckpointFile>, CheckpointHeader), CheckpointFileError> {
         let content = Arc::new(Content { file, size_bytes });
         let mut kept = BTreeMap::<KeyspaceId, Kept>::new();
         let mut keep = |keyspace, write| {
@@ -114,7 +114,7 @@ impl CheckpointFile {
             report(pass.offset);
         }
         let mut batch = EngineBatch::default();
-        pass.reader.finish(&mut batch)?;
+        let header = pass.reader.finish(&mut batch)?.header;
         for_each_write(batch.writes, &mut keep);
         let pass = Arc::new(Mutex::new(content.begin()?));
         let view = |keyspace, Kept { rows, totals }| {
@@ -127,7 +127,7 @@ impl CheckpointFile {
         for (keyspace, kept) in kept {
             default.tenants.insert(keyspace, Arc::new(view(keyspace, kept)?));
         }
-        Ok(default)
+        Ok((default, header))
     }
 }
 

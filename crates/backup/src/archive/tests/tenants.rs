@@ -1,13 +1,17 @@
 //! Backups of a member with tenants, and the commands that read them.
 
+use std::ffi::OsString;
+
 use state::KeyspaceId;
-use state::command::LeaseGrant;
+use state::command::{DeleteRange, LeaseGrant};
 use state::command::keyspace::{Configure, DeleteInSteps, KeyspaceOperation};
 use storage::restore::{Backup, Digest};
 
 use super::super::archivers::Archivers;
 use super::super::now_ms;
 use super::*;
+use crate::arguments::Arguments;
+use crate::snapshot::keys::Keys;
 
 /// A member that writes its backups when the test says so.
 struct Cluster {
@@ -57,13 +61,26 @@ impl Cluster {
         self.store.folder(tenant.cluster_id(self.archived.folder.cluster()))
     }
 
-    /// The output of a command, or its error. It has a runtime of its own.
-    fn run(&self, line: &str) -> String {
+    fn words(&self, line: &str) -> Vec<OsString> {
         let line = line.replace("STORE", &self.archived.settings.store);
         let line = line.replace("OUT", self.output.path().join("out").to_str().expect("a text"));
-        let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
-        let result = std::thread::spawn(move || crate::run_command(&words)).join();
-        result.expect("no panic").unwrap_or_else(|error| format!("Error: {error:#}"))
+        line.split(' ').map(OsString::from).collect()
+    }
+
+    /// The output of a command, or its error.
+    fn run(&self, line: &str) -> String {
+        let words = self.words(line);
+        output(move || crate::run_command(&words))
+    }
+
+    /// The same for `snapshot keys`, which prints by itself.
+    fn keys(&self, line: &str) -> String {
+        let words = self.words(&format!("snapshot keys {line}"));
+        output(move || {
+            let mut printed = Vec::new();
+            Keys::read(&Arguments::parse(&words)?)?.print(&mut printed)?;
+            Ok(String::from_utf8(printed)?)
+        })
     }
 
     #[track_caller]
@@ -81,6 +98,12 @@ impl Cluster {
         std::fs::remove_file(file).expect("it exists");
         values(&*backup.view, Revision(1000)).remove(&b"key"[..])
     }
+}
+
+/// A command has a runtime of its own.
+fn output(command: impl FnOnce() -> anyhow::Result<String> + Send + 'static) -> String {
+    let result = std::thread::spawn(command).join();
+    result.expect("no panic").unwrap_or_else(|error| format!("Error: {error:#}"))
 }
 
 /// Returns the present time, once it has passed.
@@ -209,4 +232,57 @@ async fn no_restore_lacks_a_tenant_silently() {
     let rejected = "has only the data of the keyspace default";
     cluster.prints(&restore.replace("STORE", &full), rejected);
     cluster.prints(&format!("snapshot export {full} OUT --keyspace shop"), rejected);
+}
+
+#[tokio::test]
+async fn keys_are_printed_as_they_were_at_a_revision() {
+    let cluster = Cluster::start(NEVER).await;
+    let id = cluster.create("shop").await;
+    let grant = LeaseGrant { id: -2, ttl_s: 600, ttl_min_s: 0 };
+    cluster.propose(id, Operation::LeaseGrant(grant)).await;
+    let puts: [(&[u8], &[u8], i64); 4] =
+        [(b"a\xff", b"\xfe", -2), (b"a", b"old", 0), (b"b", b"\"", 0), (b"a", b"new", 0)];
+    for (key, value, lease) in puts {
+        let put = Put { key: key.into(), value: value.into(), lease, ..Put::default() };
+        cluster.propose(id, Operation::Put(put)).await;
+    }
+    let early = cluster.back_up().await;
+    let delete = DeleteRange { key: "a".into(), range_end: "b".into(), ..DeleteRange::default() };
+    cluster.propose(id, Operation::DeleteRange(delete)).await;
+    cluster.propose(id, Operation::Compact(Compact { revision: 3 })).await;
+    cluster.back_up().await;
+    cluster.prints("snapshot export STORE OUT --keyspace shop", "saved");
+
+    let seen = cluster.folder(id).cluster().0;
+    let of_store = |revision| format!(r#"{{"revision":{revision},"cluster_id":"{seen:x}"}}"#);
+    let of_file = |revision| format!(r#"{{"revision":{revision}}}"#);
+    let [old, new, leased, other] = [
+        r#"{"key":"a","value":"old"}"#,
+        r#"{"key":"a","value":"new"}"#,
+        r#"{"key_base64":"Yf8=","value_base64":"/g==","lease":"fffffffffffffffe"}"#,
+        r#"{"key":"b","value":"\""}"#,
+    ];
+    for (line, first, keys) in [
+        ("STORE", of_store(6), &[other][..]),
+        ("STORE --revision 2", of_store(2), &[leased]),
+        (&format!("STORE --time {early} --prefix="), of_store(5), &[new, leased, other]),
+        (&format!("STORE --from-cluster {seen:x} --key a"), of_store(6), &[]),
+        ("OUT --revision 4 --prefix a", of_file(4), &[old, leased]),
+        ("OUT --revision 3 --key a", of_file(3), &[old]),
+    ] {
+        let printed = cluster.keys(&format!("{line} --keyspace shop"));
+        assert_eq!(printed.lines().collect::<Vec<_>>(), [&[&first[..]], keys].concat(), "{line}");
+    }
+    for (line, part) in [
+        ("OUT --revision 2", "does not have revision 2, but 3 to 6"),
+        ("OUT --revision 7", "does not have revision 7, but 3 to 6"),
+        (&format!("OUT --time {early}"), "--time needs a store"),
+        ("OUT --key a --prefix a", "are both set"),
+        ("OUT --key=", "--key is empty"),
+        ("STORE --keyspace shoe", "but of: default, shop"),
+        (&format!("STORE --from-cluster {seen:x}"), "add --keyspace shop"),
+    ] {
+        let printed = cluster.keys(line);
+        assert!(printed.starts_with("Error: ") && printed.contains(part), "{line}: {printed}");
+    }
 }

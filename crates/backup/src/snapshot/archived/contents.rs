@@ -1,8 +1,9 @@
 //! Which clusters and tenants have backups in a store.
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use state::ClusterId;
+use state::catalog::DEFAULT_NAME;
 
 use crate::archive::label::KeyspaceLabel;
 use crate::archive::store::BackupStore;
@@ -46,6 +47,22 @@ impl Contents {
                 )
             }
         }
+    }
+
+    /// The directories of the keyspaces that have had this name. `cluster` may also be the id that the clients of a tenant see.
+    pub(super) fn directories_of(&self, cluster: ClusterId, name: &str) -> Result<Vec<ClusterId>> {
+        if let Some(label) = self.tenants.iter().find(|label| label.directory() == cluster) {
+            ensure!(
+                label.name == name,
+                "{:016x} is the id of a tenant: add --keyspace {}",
+                cluster.0,
+                label.name
+            );
+            return Ok(vec![cluster]);
+        }
+        let named = self.tenants_of(cluster).filter(|label| label.name == name);
+        let default = (name == DEFAULT_NAME).then_some(cluster);
+        Ok(named.map(KeyspaceLabel::directory).chain(default).collect())
     }
 
     /// The oldest first.

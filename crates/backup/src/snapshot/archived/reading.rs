@@ -1,5 +1,7 @@
 //! Opens the backups of a plan. Those in S3 are copied to the disk first.
 
+use std::fs::DirBuilder;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -76,8 +78,8 @@ impl<'a> Reading<'a> {
         let path = |name: &BackupName| folder.file(name).unwrap_or_else(|| copy(name));
         let mut report = counter("check", size_bytes, report);
         let view = Arc::new(ArchivedState::open(plan, &path, self.master, &mut report)?);
-        let format = BackupFormat::MetaStore;
-        let backup = Backup { format, view, etcd: None, size_bytes, stored_as: None };
+        let (format, cluster) = (BackupFormat::MetaStore, Some(directory));
+        let backup = Backup { format, view, etcd: None, size_bytes, stored_as: None, cluster };
         let as_of = (plan.revision == plan.tables.revision).then(|| time(plan.tables.time_ms));
         Ok(Opened { as_of, ..Opened::new(backup) })
     }
@@ -97,7 +99,8 @@ impl<'a> Reading<'a> {
                 let removed = std::fs::remove_dir_all(&path);
                 removed.with_context(|| format!("remove {}", path.display()))?;
             }
-            std::fs::create_dir(&path).with_context(|| format!("create {}", path.display()))?;
+            let created = DirBuilder::new().mode(0o700).create(&path);
+            created.with_context(|| format!("create {}", path.display()))?;
             self.copies = Some(Copies(path.clone()));
         }
         Ok(path)

@@ -1,5 +1,7 @@
 //! Keyspaces in scheduled backups, in snapshots and in a repair.
 
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
@@ -38,6 +40,17 @@ impl Shell {
     fn ctl(&self, member: &Member, line: &str, part: &str) {
         let output = self.output(metastorectl(), &format!("--endpoints={} {line}", member.client));
         assert!(output.contains(part), "{line}: {output}");
+    }
+
+    /// Checks that the source has the second value of `shop`, with the cluster id that its clients see.
+    fn has_old_key(&self, source: &str, member: &Member) {
+        let line = format!("--endpoints={} --keyspace shop get owner -w json", member.client);
+        let response: serde_json::Value =
+            serde_json::from_str(&self.output(metastorectl(), &line)).expect("JSON");
+        let cluster = response["header"]["cluster_id"].as_u64().expect("an id");
+        let line = format!("snapshot keys {source} --keyspace shop --revision 3 --key owner");
+        let first = format!(r#"{{"revision":3,"cluster_id":"{cluster:x}"}}"#);
+        self.metastore(&line, &format!("{first}\n{}\n", r#"{"key":"owner","value":"second"}"#));
     }
 
     /// Restores a cluster with this engine, and checks that it has the last state of each keyspace.
@@ -79,6 +92,13 @@ fn keyspaces_are_restored_alone_and_together() {
     shell.metastore("snapshot status all.db", "--keyspace chooses among: default, idle, shop");
     shell.metastore("snapshot status all.db --keyspace shop", ", 4, 1, ");
     shell.metastore("hashkv all.db --keyspace shop", ", 4, -1");
+    for source in [STORE, "all.db"] {
+        shell.has_old_key(source, &member);
+    }
+    let mut keys = bare(metastore(), shell.directory.path());
+    keys.args(["snapshot", "keys", "all.db", "--key"]).arg(OsStr::from_bytes(b"\xff"));
+    let finished = run(&mut keys, b"").expect("it can be run");
+    assert!(finished.code == Some(0) && finished.stdout.starts_with(br#"{"revision":2,"#));
     shell.metastore("snapshot export all.db x --keyspace shoe", "but of: default, idle, shop");
 
     let exports = [
