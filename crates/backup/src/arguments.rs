@@ -7,7 +7,7 @@
 //! One clap definition decides which flags are accepted and what a shell completes. The parser of clap is not used: it
 //! rejects a long flag with one dash, and a value for a switch.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
 use std::str::FromStr;
@@ -17,6 +17,7 @@ use clap::{Arg, ArgAction, Command, ValueHint};
 use clap_complete::{Shell, generate};
 use config::{Config, ConfigError, Loaded, StoreTimeouts};
 use state::Revision;
+use state::catalog::DEFAULT_NAME;
 use storage::restore::Digest;
 
 /// The flags that give a key. They mean the same to the server.
@@ -40,6 +41,9 @@ pub(crate) const STORE_FLAGS: [&str; 3] = ["revision", "time", "from-cluster"];
 /// The flags whose values are keys of the store, and may be any bytes.
 const BYTES_FLAGS: [&str; 2] = ["key", "prefix"];
 
+/// The flag that names tenants, separated by commas. If it is repeated, all of them count.
+const SKIP_FLAG: &str = "skip-keyspace";
+
 /// All commands. Some of their flags have no effect, and are accepted for scripts that were written for etcdutl:
 /// there is no file to map or to wait for, and names of backups are not encrypted.
 fn definition() -> Command {
@@ -54,7 +58,7 @@ fn definition() -> Command {
     let (common, keys, s3) = (&["write-out", "timeout"], &KEY_FLAGS, &StoreTimeouts::FLAGS);
     let restore = |name| {
         let sources = &["from-snapshot", "from-data-dir", "from-wal-dir"];
-        let others = &["bump-revision", "initial-memory-map-size"];
+        let others = &[SKIP_FLAG, "bump-revision", "initial-memory-map-size"];
         let switches = &["dry-run", "skip-hash-check", "skip-existing", "mark-compacted", "follow"];
         command(name, &[sources, &STORE_FLAGS, others, common, &MEMBER_FLAGS, keys, s3], switches)
     };
@@ -154,7 +158,11 @@ impl Arguments {
             if !takes_value && !["true", "false"].contains(&value) {
                 return Err(BadArguments(format!("--{name} is true or false, not {value:?}")));
             }
-            arguments.values.insert(name.to_owned(), value.to_owned());
+            let value = match arguments.get(name) {
+                Some(earlier) if name == SKIP_FLAG => format!("{earlier},{value}"),
+                _ => value.to_owned(),
+            };
+            arguments.values.insert(name.to_owned(), value);
         }
         Ok(arguments)
     }
@@ -170,6 +178,18 @@ impl Arguments {
             Ok(revision) if revision > 0 => Ok(Some(Revision(revision))),
             _ => Err(BadArguments(format!("--revision is a number, not {text:?}"))),
         }
+    }
+
+    /// The tenants that a restore leaves out.
+    pub(crate) fn skipped_keyspaces(&self) -> Result<BTreeSet<&str>, BadArguments> {
+        let names = self.get(SKIP_FLAG).unwrap_or_default().split(',');
+        let names: BTreeSet<&str> = names.filter(|name| !name.is_empty()).collect();
+        if names.contains(DEFAULT_NAME) {
+            return Err(BadArguments(format!(
+                "--{SKIP_FLAG} cannot leave out default: `metastore snapshot export` saves a tenant without it"
+            )));
+        }
+        Ok(names)
     }
 
     /// Whether a file must end with its SHA-256.

@@ -168,6 +168,7 @@ Flags of restore and import:
   --from-wal-dir                  The --wal-dir of etcd, if it had one
   --dry-run                       Read and check everything, and create nothing
   --skip-hash-check               Accept a file without its SHA-256, or with a wrong one
+  --skip-keyspace                 Tenants to leave out, separated by commas, for example because their backups are damaged
   --skip-existing                 Succeed without reading the backup if the directory already has a member
   --bump-revision                 Revisions to leave out after the newest one, with --mark-compacted
   --mark-compacted                Compact everything before the new revision

@@ -269,7 +269,7 @@ impl Catalog {
     }
 
     /// Removes a definition, and appends the changes of rows to `writes`.
-    pub(crate) fn remove(&mut self, id: KeyspaceId, writes: &mut Vec<Write>) {
+    pub fn remove(&mut self, id: KeyspaceId, writes: &mut Vec<Write>) {
         self.take(id, writes);
         writes.push(Write::Delete(Table::Keyspace, row_key(id)));
         self.index();

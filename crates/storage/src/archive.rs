@@ -41,4 +41,4 @@ pub use origin::Origin;
 pub use plan::{Moment, Plan, PlanError, RevisionRange, restorable};
 pub use retention::Retention;
 pub use state::{ArchiveError, ArchivedState};
-pub use tenants::{lacks_tenants, with_tenants, without_tenants};
+pub use tenants::{lacks_tenants, remove_tenants, with_tenants, without_tenants};

@@ -10,13 +10,14 @@
 
 mod contents;
 mod reading;
+mod tenants;
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result};
 use config::{StoreTimeouts, chain};
 use state::catalog::{Catalog, DEFAULT_NAME};
 use state::{ClusterId, KeyspaceId, Revision};
@@ -27,12 +28,13 @@ use storage::encryption::MasterKeys;
 use storage::restore::Progress;
 use tokio::runtime::{Builder, Runtime};
 
-use super::keyspaces::unknown_keyspace;
+use super::keyspaces::{self, unknown_keyspace};
 use super::opened::Opened;
 use crate::archive::store::BackupStore;
 use crate::arguments::{Arguments, BadArguments};
 use contents::Contents;
 use reading::Reading;
+use tenants::Tenants;
 
 /// A moment in a store of scheduled backups.
 #[derive(Debug)]
@@ -58,9 +60,11 @@ impl Archive {
         Ok(Archive { address: address.to_owned(), cluster, moment, timeouts })
     }
 
-    /// Reads and checks everything that the whole cluster needs at the moment. Copies from S3 are put beside `target`.
+    /// Reads and checks everything that the cluster needs at the moment, without the `skipped` tenants. Copies from S3 are put
+    /// beside `target`.
     pub(crate) fn open(
         &self,
+        skipped: &BTreeSet<&str>,
         master: Option<&MasterKeys>,
         target: &Path,
         report: &mut dyn FnMut(Progress),
@@ -81,34 +85,9 @@ impl Archive {
         warn_of_branches(&mut opened, DEFAULT_NAME, &backups, &plan);
         let moment = moment_of_tenants(self.moment, &backups, &plan.tables);
         let catalog = Catalog::read(&*opened.view())?;
-        let mut tenants = BTreeMap::new();
-        for tenant in catalog.tenants().filter(|tenant| !tenant.is_restoring) {
-            let (id, name) = (tenant.keyspace_id(), &tenant.name);
-            let backups = reading.list_tenant(tenant.cluster_id(cluster), name)?;
-            opened.newest.extend(newest(&backups).map(|newest| (id, newest)));
-            let has_predecessor =
-                || contents.tenants_of(cluster).any(|label| label.name == *name && label.id < id);
-            let plan = match Plan::new(&backups, moment) {
-                // Its earlier backups may have expired.
-                Err(PlanError::TooEarly) => bail!(
-                    "keyspace {name} has only later backups: choose a later --time from `metastore snapshot list`"
-                ),
-                Err(PlanError::Empty) if has_predecessor() => bail!(
-                    "keyspace {name} was replaced, and has no backup since: choose a --time before that from `metastore snapshot list`"
-                ),
-                // It was created a moment before the end, and must not prevent the restore of all others.
-                Err(PlanError::Empty) => {
-                    opened.warn(&format!(
-                        "keyspace {name} has no backup from before this time: it is empty, and has no users"
-                    ));
-                    continue;
-                }
-                plan => plan.with_context(|| format!("keyspace {name}"))?,
-            };
-            warn_of_branches(&mut opened, name, &backups, &plan);
-            let read = reading.open(tenant.cluster_id(cluster), &plan, report);
-            tenants.insert(id, read.with_context(|| format!("keyspace {name}"))?.view());
-        }
+        keyspaces::skip(&mut opened, skipped)?;
+        let tenants = Tenants { cluster, contents: &contents, moment };
+        let tenants = tenants.open(&mut opened, &mut reading, report)?;
         for label in contents.tenants_of(cluster).filter(|label| !label.is_serving_in(&catalog)) {
             let backups = reading.list(label.directory())?;
             let is_new = backups.iter().all(|name| name.time_ms > plan.tables.time_ms);

@@ -8,7 +8,7 @@ use anyhow::{Error, Result, anyhow, ensure};
 use state::ClusterId;
 use state::catalog::{Catalog, DEFAULT_NAME};
 use state::engine::EngineView;
-use storage::archive::lacks_tenants;
+use storage::archive::{lacks_tenants, remove_tenants};
 use storage::single_keyspace::single_keyspace;
 
 use super::opened::Opened;
@@ -23,6 +23,25 @@ pub(crate) fn select(view: Arc<dyn EngineView>, name: &str) -> Result<Arc<dyn En
     }
     require_tenants(&*view)?;
     Ok(single_keyspace(view.keyspace(id))?)
+}
+
+/// Removes these tenants from the backup.
+pub(crate) fn skip(opened: &mut Opened, names: &BTreeSet<&str>) -> Result<()> {
+    if names.is_empty() {
+        return Ok(());
+    }
+    let catalog = Catalog::read(&*opened.view())?;
+    let id = |name: &&str| {
+        let unknown = || unknown_keyspace(name, tenant_names(&catalog)).context("--skip-keyspace");
+        catalog.id_of(name).ok_or_else(unknown)
+    };
+    let ids = names.iter().map(id).collect::<Result<Vec<_>>>()?;
+    opened.backup.view = remove_tenants(opened.view(), &ids)?;
+    for name in names {
+        opened.warn(&format!("keyspace {name} is left out, with its settings"));
+        opened.skipped.push((*name).to_owned());
+    }
+    Ok(())
 }
 
 /// The cluster id that the clients of this keyspace have seen, if the backup says it.

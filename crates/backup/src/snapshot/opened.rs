@@ -31,6 +31,8 @@ pub(crate) struct Opened {
     pub(crate) as_of: Option<SystemTime>,
     /// The newest revision of each keyspace in the old cluster, if the source says it.
     pub(crate) newest: BTreeMap<KeyspaceId, Revision>,
+    /// The names of the tenants that were left out on request, in order.
+    pub(crate) skipped: Vec<String>,
 }
 
 impl Opened {
@@ -43,6 +45,7 @@ impl Opened {
             _copies: None,
             as_of: None,
             newest: BTreeMap::new(),
+            skipped: Vec::new(),
         }
     }
 

@@ -39,7 +39,7 @@ pub(crate) fn import(arguments: &Arguments) -> Result<String> {
 }
 
 fn run(arguments: &Arguments, source: &Source) -> Result<String> {
-    let bump = revision_bump(arguments)?;
+    let (bump, skipped) = (revision_bump(arguments)?, arguments.skipped_keyspaces()?);
     let config = arguments.config(&[&MEMBER_FLAGS[..], &KEY_FLAGS].concat(), &[])?.config;
     let purpose = if arguments.is_on("follow") { Purpose::Follow } else { Purpose::Serve };
     let is_dry_run = arguments.is_on("dry-run");
@@ -57,7 +57,7 @@ fn run(arguments: &Arguments, source: &Source) -> Result<String> {
     }
     let mut reporter = Reporter::to_stderr();
     let mut report = |progress| reporter.report(progress);
-    let opened = source.open(arguments.digest(), master.as_ref(), &config.data_dir, &mut report)?;
+    let opened = source.open(&skipped, arguments.digest(), master.as_ref(), &config.data_dir, &mut report)?;
     let plan = Plan { master: master.as_ref(), bump, purpose, is_dry_run };
     write_data_dir(&config, &opened, plan, &mut report)
 }
@@ -207,6 +207,10 @@ pub(crate) fn cluster_id(
         sum.update(id.0.to_be_bytes());
         sum.update(CheckpointHeader::of(&*tenant, ClusterId::default())?.revision.0.to_be_bytes());
         sum.update(tables_digest(&*tenant)?.to_be_bytes());
+    }
+    // One without any data is in the catalog only.
+    for name in &opened.skipped {
+        sum.update(format!("without {name},"));
     }
     if purpose == Purpose::Follow {
         sum.update("follow");

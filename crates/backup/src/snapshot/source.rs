@@ -9,6 +9,7 @@
 //!
 //! The flags for the key of the new data directory also give that of encrypted backups.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -22,7 +23,7 @@ use storage::restore::{Backup, BackupError, Digest, Progress};
 
 use super::archived::Archive;
 use super::etcd_member::{self, EtcdSettings};
-use super::home;
+use super::{home, keyspaces};
 use super::opened::Opened;
 use crate::archive::store;
 use crate::arguments::{Arguments, BadArguments, STORE_FLAGS};
@@ -78,29 +79,32 @@ impl Source {
     }
 
     /// Opens the backup, which reads all of it, with a key if it is encrypted. Copies that are necessary are put beside
-    /// `new_data_dir`.
+    /// `new_data_dir`. The `skipped` tenants are left out.
     pub(crate) fn open(
         &self,
+        skipped: &BTreeSet<&str>,
         digest: Digest,
         master: Option<&MasterKeys>,
         new_data_dir: &Path,
         report: &mut dyn FnMut(Progress),
     ) -> Result<Opened> {
-        match self {
+        let mut opened = match self {
             Source::Snapshot(file) => {
                 let opened = open_path(file, digest, master, new_data_dir, report)?;
                 refuse_increment(file, opened.backup.stored_as)?;
-                Ok(opened)
+                opened
             }
-            Source::Archive(archive) => archive.open(master, new_data_dir, report),
+            Source::Archive(archive) => return archive.open(skipped, master, new_data_dir, report),
             Source::EtcdDataDir { data_dir, wal_dir } => {
                 let etcd = EtcdDir(Location { path: data_dir, log_folder: wal_dir.as_deref() });
                 let lock = etcd.lock_shared()?;
                 let (opened, _) = etcd_member::open(etcd, EtcdSettings::UNKNOWN, report)
                     .map_err(etcd_member::with_advice)?;
-                Ok(Opened { _lock: Some(lock), ..opened })
+                Opened { _lock: Some(lock), ..opened }
             }
-        }
+        };
+        keyspaces::skip(&mut opened, skipped)?;
+        Ok(opened)
     }
 
     /// Opens what the keyspace of `--keyspace` needs. Also returns the name that it has there.
@@ -117,7 +121,7 @@ impl Source {
             Source::Archive(archive) => {
                 (archive.open_keyspace(name, master, target, report)?, DEFAULT_NAME)
             }
-            file => (file.open(arguments.digest(), master, target, report)?, name),
+            file => (file.open(&BTreeSet::new(), arguments.digest(), master, target, report)?, name),
         })
     }
 }

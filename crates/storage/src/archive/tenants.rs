@@ -24,7 +24,7 @@ pub fn without_tenants(view: Arc<dyn EngineView>) -> Result<Arc<dyn EngineView>,
     if Catalog::read(&*view)?.tenants().next().is_none() {
         return Ok(view);
     }
-    join(view, put(Table::Meta, WITHOUT_TENANTS, b""), Tenants::new())
+    join(view, vec![put(Table::Meta, WITHOUT_TENANTS, b"")], Tenants::new())
 }
 
 /// Whether the data of the tenants in the catalog is in other backups.
@@ -43,16 +43,52 @@ pub fn with_tenants(
     default: Arc<dyn EngineView>,
     tenants: BTreeMap<KeyspaceId, Arc<dyn EngineView>>,
 ) -> Result<Arc<dyn EngineView>, EngineError> {
-    join(default, Write::Delete(Table::Meta, WITHOUT_TENANTS.into()), tenants)
+    join(default, vec![Write::Delete(Table::Meta, WITHOUT_TENANTS.into())], tenants)
+}
+
+/// The cluster as if these tenants had been deleted: their clients get an error, and do not reach `default`.
+///
+/// # Errors
+/// The rows cannot be read.
+pub fn remove_tenants(
+    view: Arc<dyn EngineView>,
+    removed: &[KeyspaceId],
+) -> Result<Arc<dyn EngineView>, EngineError> {
+    let (mut catalog, mut changes) = (Catalog::read(&*view)?, Vec::new());
+    for id in removed {
+        catalog.remove(*id, &mut changes);
+    }
+    let kept = view.keyspaces().into_iter().filter(|id| !removed.contains(id));
+    let tenants = kept.map(|id| (id, view.keyspace(id))).collect();
+    join(view, changes, tenants)
 }
 
 fn join(
     history: Arc<dyn EngineView>,
-    change: Write,
+    changes: Vec<Write>,
     tenants: Tenants,
 ) -> Result<Arc<dyn EngineView>, EngineError> {
     let mut writes = copy_rows(&*history)?;
-    writes.push(change);
+    writes.extend(changes);
     let (totals, rows) = (HistoryTotals::of(&*history), in_memory(writes)?.view());
     Ok(Arc::new(JoinedView { history, totals, rows, tenants }))
+}
+
+#[test]
+fn the_clients_of_a_removed_tenant_do_not_reach_default() {
+    use prost::Message as _;
+    use state::catalog::{Definition, Owner, Route, Settings, row_key};
+
+    let tenant = |id, name: &str| {
+        let settings = Settings { common_names: vec![name.to_owned()], ..Settings::default() };
+        let definition = Definition { id, name: name.to_owned(), settings, ..Definition::default() };
+        let row = put(Table::Keyspace, &row_key(KeyspaceId(id)), &definition.encode_to_vec());
+        [row, Write::In(KeyspaceId(id), vec![put(Table::User, b"root", b"")])]
+    };
+    let engine = in_memory([tenant(1, "kept"), tenant(2, "removed")].concat()).expect("memory");
+    let view = remove_tenants(engine.view(), &[KeyspaceId(2)]).expect("memory");
+    assert_eq!(view.keyspaces(), [KeyspaceId(1)]);
+    let catalog = Catalog::read(&*view).expect("sound rows");
+    let owners = ["kept", "removed"].map(|name| catalog.owner(Route::CommonName(name)));
+    assert_eq!(owners, [Owner::Keyspace(KeyspaceId(1)), Owner::Former]);
 }

@@ -286,3 +286,36 @@ async fn keys_are_printed_as_they_were_at_a_revision() {
         assert!(printed.starts_with("Error: ") && printed.contains(part), "{line}: {printed}");
     }
 }
+
+#[tokio::test]
+async fn a_restore_leaves_out_damaged_tenants_only_on_request() {
+    let cluster = Cluster::start(NEVER).await;
+    let restore = "snapshot restore STORE --data-dir OUT --dry-run";
+    let mut fulls = Vec::new();
+    for name in ["cut", "lost", "sound"] {
+        let id = cluster.create(name).await;
+        cluster.back_up().await;
+        cluster.put(id, "1").await;
+        cluster.back_up().await;
+        let names = cluster.folder(id).list().await.expect("a list");
+        let full = names.iter().find(|name| name.is_full()).expect("written");
+        fulls.push(cluster.folder(id).file(full).expect("a directory"));
+    }
+    let whole = cluster.run(restore);
+    std::fs::write(&fulls[0], "").expect("written");
+    std::fs::remove_file(&fulls[1]).expect("it exists");
+    for (flags, part) in [
+        ("", "Error: keyspace cut: "),
+        ("", "\nkeyspace lost: the store has no full backup\n"),
+        ("", "use --skip-keyspace cut,lost"),
+        (" --skip-keyspace lost", "use --skip-keyspace lost,cut"),
+        (" --skip-keyspace cut,lost", "besides default: 1\nwarning: keyspace cut is left out"),
+        (" --skip-keyspace cut --skip-keyspace lost", "besides default: 1\n"),
+        (" --skip-keyspace cat", "\"cat\", but of: default, cut, lost, sound"),
+        (" --skip-keyspace default", "cannot leave out default"),
+    ] {
+        cluster.prints(&format!("{restore}{flags}"), part);
+    }
+    let partial = cluster.run(&format!("{restore} --skip-keyspace cut,lost"));
+    assert_ne!(partial.split(',').next(), whole.split(',').next(), "it is another cluster");
+}

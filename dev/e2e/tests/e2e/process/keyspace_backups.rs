@@ -89,6 +89,11 @@ fn keyspaces_are_restored_alone_and_together() {
 
     shell.ctl(&member, "snapshot save all.db", "saved");
     shell.restore_cluster("all.db", "from-snapshot", "memory");
+    shell.metastore("snapshot restore all.db --data-dir partial --skip-keyspace idle", "left out");
+    let partial = Setup::new().data_dir(shell.directory.path().join("partial")).start();
+    shell.ctl(&partial, "--keyspace shop get owner", "owner\nthird\n");
+    shell.ctl(&partial, "--keyspace idle get owner", "keyspace not found");
+    drop(partial);
     shell.metastore("snapshot status all.db", "--keyspace chooses among: default, idle, shop");
     shell.metastore("snapshot status all.db --keyspace shop", ", 4, 1, ");
     shell.metastore("hashkv all.db --keyspace shop", ", 4, -1");
