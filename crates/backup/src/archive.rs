@@ -14,7 +14,7 @@
 //! What another member has written is read back before it is continued: it may be damaged, or belong to another history
 //! of the cluster (`comparison`). Each history has a branch of its own (`branch`).
 //!
-//! Backups are encrypted if the data directory is, with the same keys of the operator.
+//! Backups are encrypted if the data directory is, with the same keys of the operator. A new key makes a full backup due.
 //!
 //! Each keyspace has its own backups, in the directory of the cluster id that its clients see (`archivers`).
 //!
@@ -144,6 +144,11 @@ impl Archiver {
     /// `None` if backups are not encrypted.
     fn master_keys(&self) -> Option<MasterKeys> {
         self.data_dir.master_keys()
+    }
+
+    /// The key that new backups are encrypted with.
+    fn newest_key(&self) -> Option<MasterKeys> {
+        self.master_keys().as_ref().map(MasterKeys::newest)
     }
 
     /// For the log; `None` for `default`.

@@ -1,6 +1,6 @@
 //! Writes the full backups, and deletes those that are no longer kept.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -11,7 +11,8 @@ use state::Term;
 use state::checkpoint::{CheckpointHeader, CheckpointWriter};
 use state::engine::EngineView;
 use state::mvcc::index::HistoryHold;
-use storage::archive::{BackupName, Branch, Retention};
+use storage::archive::{BackupName, Branch, Moment, Plan, Retention};
+use storage::encryption::MasterKeys;
 use telemetry::metrics::METRICS;
 
 use super::{Archiver, Position, history, now_ms};
@@ -25,6 +26,8 @@ pub(super) struct FullSchedule {
     saved: Cell<Option<Position>>,
     /// The term in which the epoch of the last turn has begun.
     epoch: Cell<Term>,
+    /// The key that has encrypted backups in the last turn.
+    key: RefCell<Option<MasterKeys>>,
     /// The end of the pause after a failure.
     retry: Cell<Option<Instant>>,
     /// The last one was written to an empty directory.
@@ -57,6 +60,10 @@ impl Archiver {
         }
         let epoch = self.handle.inspect_cluster(|cluster| cluster.tables.recoveries.term());
         if schedule.epoch.replace(epoch) != epoch {
+            schedule.forget();
+        }
+        let key = self.newest_key();
+        if schedule.key.replace(key.clone()) != key {
             schedule.forget();
         }
         let is_old = schedule.last_ms.get().is_none_or(|last_ms| !self.is_recent(last_ms));
@@ -98,7 +105,7 @@ impl Archiver {
         let fulls = fulls.map(|name| name.time_ms);
         let last_ms = fulls.filter(|time_ms| self.is_recent(*time_ms)).max();
         let last_ms = match last_ms {
-            Some(last_ms) if !self.needs_full_backup() => last_ms,
+            Some(last_ms) if !self.needs_full_backup() && !self.needs_other_key(&backups).await? => last_ms,
             _ => {
                 // Beside the backups of another history, a new one would let them expire.
                 if let Some(newest) = backups.iter().max()
@@ -121,6 +128,24 @@ impl Archiver {
         };
         self.delete_expired(branch).await?;
         Ok(last_ms)
+    }
+
+    /// Whether the newest key alone cannot restore the newest state. The store is asked, because the key may have changed while this
+    /// member was stopped, or while another one wrote the backups.
+    async fn needs_other_key(&self, backups: &[BackupName]) -> Result<bool> {
+        let Ok(plan) = Plan::new(backups, Moment::Newest) else { return Ok(false) };
+        let key = self.newest_key();
+        // Those in between have the key of one of them.
+        for name in plan.history.first().into_iter().chain([&plan.tables]) {
+            if self.folder.is_unreadable(name, key.as_ref()).await? {
+                tracing::info!(
+                    keyspace = self.tenant_name(),
+                    "the newest key cannot read the last backups: a full one follows"
+                );
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     async fn write_full(&self, branch: Branch) -> Result<BackupName> {

@@ -347,15 +347,17 @@ fn keys(numbers: &[u8]) -> MasterKeys {
     MasterKeys::parse(&lines.join("\n")).expect("keys")
 }
 
+/// Encrypts with the key from the number 1.
+fn encrypt(config: &mut Config) {
+    let line = "printf %064d 1".to_owned();
+    let command = KeyCommand { line, timeout: PATIENCE, interval: PATIENCE };
+    config.encryption_key = Some(KeySource::Command(command));
+}
+
 #[tokio::test]
 async fn backups_go_on_after_a_key_was_replaced_and_removed() {
-    let key = KeySource::Command(KeyCommand {
-        line: "printf %064d 1".to_owned(),
-        timeout: PATIENCE,
-        interval: PATIENCE,
-    });
     let mut archived = Archived::with_member(
-        |config| config.encryption_key = Some(key),
+        encrypt,
         |settings| settings.interval = Duration::from_secs(3600),
     )
     .await;

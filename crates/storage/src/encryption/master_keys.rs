@@ -55,6 +55,12 @@ impl MasterKeys {
         if keys.is_empty() { Err(MasterKeysError::Empty) } else { Ok(MasterKeys(keys)) }
     }
 
+    /// Only the key that encrypts.
+    #[must_use]
+    pub fn newest(&self) -> MasterKeys {
+        MasterKeys(vec![self.0[0]])
+    }
+
     /// Whether the first key is the same.
     pub(crate) fn encrypts_like(&self, other: &MasterKeys) -> bool {
         self.0[0] == other.0[0]

@@ -23,15 +23,27 @@ struct Cluster {
 
 impl Cluster {
     async fn start(interval: Duration) -> Cluster {
-        let archived = Archived::start(|settings| {
-            settings.interval = interval;
+        Cluster::with(|_| {}, |settings| settings.interval = interval).await
+    }
+
+    async fn with(
+        configure: impl FnOnce(&mut Config),
+        change: impl FnOnce(&mut BackupSettings),
+    ) -> Cluster {
+        let archived = Archived::with_member(configure, |settings| {
             settings.increment_interval = Some(Duration::ZERO);
+            change(settings);
         })
         .await;
         let store = BackupStore::open(&archived.settings.store, archived.settings.timeouts);
         let store = store.expect("it exists");
         let archivers = Archivers::new(archived.archiver(), store.clone());
         Cluster { archived, archivers, store, output: tempfile::tempdir().expect("a directory") }
+    }
+
+    /// Forgets what was written, as a restart or a new leader does.
+    fn restart(&mut self) {
+        self.archivers = Archivers::new(self.archived.archiver(), self.store.clone());
     }
 
     async fn create(&self, name: &str) -> KeyspaceId {
@@ -318,4 +330,33 @@ async fn a_restore_leaves_out_damaged_tenants_only_on_request() {
     }
     let partial = cluster.run(&format!("{restore} --skip-keyspace cut,lost"));
     assert_ne!(partial.split(',').next(), whole.split(',').next(), "it is another cluster");
+}
+
+#[tokio::test]
+async fn a_new_key_alone_restores_all_keyspaces() {
+    let mut cluster = Cluster::with(encrypt, |settings| settings.interval = NEVER).await;
+    let (idle, busy) = (cluster.create("idle").await, cluster.create("busy").await);
+    cluster.put(idle, "1").await;
+    cluster.back_up().await;
+    // With and without the old key, in a running member and across a restart.
+    for (numbers, restarts) in [(&[2, 1][..], false), (&[3], false), (&[4, 3], true), (&[5], true)] {
+        let key_file = cluster.output.path().join("key");
+        std::fs::write(&key_file, format!("{:064}", numbers[0])).expect("written");
+        let flags = format!("--dry-run --encryption-key-file {}", key_file.display());
+        let restore = format!("snapshot restore STORE --data-dir OUT {flags}");
+        assert!(cluster.archived.member.data_dir().rotate(&keys(numbers)).expect("written"));
+        cluster.put(busy, "2").await;
+        if restarts {
+            cluster.restart();
+        }
+        cluster.archivers.poll_increments().await;
+        cluster.prints(&restore, "is encrypted with another key");
+        passed_time().await;
+        cluster.back_up().await;
+        cluster.prints(&restore, "besides default: 2\n");
+    }
+    cluster.restart();
+    cluster.back_up().await;
+    let names = cluster.folder(idle).list().await.expect("a list");
+    assert_eq!(names.iter().filter(|name| name.is_full()).count(), 5, "one for each key");
 }
