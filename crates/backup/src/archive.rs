@@ -28,6 +28,7 @@ mod history;
 mod http;
 mod increments;
 pub(crate) mod label;
+mod permissions;
 mod proxy;
 pub mod store;
 

@@ -28,6 +28,7 @@ use storage::encryption::MasterKeys;
 
 use super::http::Connector;
 use super::label::{KeyspaceLabel, LABEL_PREFIX};
+use super::permissions;
 use super::proxy::Proxies;
 
 /// The beginning of a backup that shows which key and which release it needs.
@@ -88,7 +89,8 @@ impl BackupStore {
     /// It is not an address, or the directory cannot be created.
     pub fn create(address: &str, timeouts: StoreTimeouts) -> Result<BackupStore> {
         if !address.starts_with(S3) {
-            std::fs::create_dir_all(address).with_context(|| format!("create {address}"))?;
+            let created = permissions::create_directory(Path::new(address));
+            created.with_context(|| format!("create {address}"))?;
         }
         BackupStore::open(address, timeouts)
     }
@@ -197,9 +199,29 @@ impl BackupFolder {
     }
 
     pub(super) async fn write_label(&self, label: &KeyspaceLabel) -> Result<()> {
-        let path = self.path().join(label.to_string());
-        let written = self.store.store.put(&path, PutPayload::new()).await;
-        written.map(drop).with_context(|| format!("write {path}"))
+        let put = async |path: &ObjectPath| {
+            self.store.store.put(path, PutPayload::new()).await?;
+            Ok(())
+        };
+        self.write_private(&label.to_string(), put).await
+    }
+
+    /// Lets `write` create a file, which only this user can read if the store is a directory.
+    async fn write_private(
+        &self,
+        name: &str,
+        write: impl AsyncFnOnce(&ObjectPath) -> Result<()>,
+    ) -> Result<()> {
+        let (path, directory) = (self.path().join(name), self.directory());
+        if let Some(directory) = &directory {
+            permissions::create_directory(directory).with_context(|| format!("write {path}"))?;
+            permissions::restrict(directory);
+        }
+        write(&path).await.with_context(|| format!("write {path}"))?;
+        if let Some(directory) = &directory {
+            permissions::restrict(&directory.join(name));
+        }
+        Ok(())
     }
 
     /// Writes a backup, and reads it back. It is encrypted if there are keys.
@@ -211,7 +233,7 @@ impl BackupFolder {
     ) -> Result<()> {
         let path = self.path_of(name);
         let content = BackupContent::new(name, checkpoint, master)?;
-        self.upload(&path, content).await.with_context(|| format!("write {path}"))?;
+        self.write_private(&name.to_string(), async |path| self.upload(path, content).await).await?;
         let checked = match self.check(name, master).await {
             Ok(Stored::Whole(_)) => return Ok(()),
             // The key is the one that it was written with.

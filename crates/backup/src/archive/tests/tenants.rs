@@ -1,6 +1,8 @@
 //! Backups of a member with tenants, and the commands that read them.
 
 use std::ffi::OsString;
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt as _;
 
 use state::KeyspaceId;
 use state::command::{DeleteRange, LeaseGrant};
@@ -359,4 +361,23 @@ async fn a_new_key_alone_restores_all_keyspaces() {
     cluster.back_up().await;
     let names = cluster.folder(idle).list().await.expect("a list");
     assert_eq!(names.iter().filter(|name| name.is_full()).count(), 5, "one for each key");
+}
+
+#[tokio::test]
+async fn only_their_owner_can_read_backups() {
+    let cluster = Cluster::start(NEVER).await;
+    let id = cluster.create("shop").await;
+    cluster.back_up().await;
+    let store = Path::new(&cluster.archived.settings.store);
+    let entries = |path: &Path| path.read_dir().expect("it exists").map(|it| it.expect("listed"));
+    // As an earlier release has created it.
+    let of_shop = store.join(format!("{:016x}", cluster.folder(id).cluster().0));
+    std::fs::set_permissions(of_shop, Permissions::from_mode(0o755)).expect("changed");
+    cluster.put(id, "1").await;
+    cluster.back_up().await;
+    let mode = |entry: &std::fs::DirEntry| entry.metadata().expect("it exists").permissions().mode();
+    assert_eq!(entries(store).map(|entry| mode(&entry) & 0o777).collect::<Vec<_>>(), [0o700; 2]);
+    for file in entries(store).flat_map(|directory| entries(&directory.path())) {
+        assert_eq!(mode(&file) & 0o777, 0o600, "{file:?}");
+    }
 }
