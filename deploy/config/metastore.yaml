@@ -140,10 +140,10 @@
 # so that it can delete old WAL files. With much data, snapshots are less frequent.
 #snapshot-log-bytes: 134217728
 
-# Format of the snapshots that clients save: etcd's database file, or MetaStore's smaller format. A
-# snapshot of a whole cluster with keyspaces always has MetaStore's format. `metastore snapshot
-# restore` reads both.
-#snapshot-format: "etcd"
+# Format of a snapshot of the whole cluster: etcd (its database file, which has no place for tenants,
+# so the snapshot fails once there is one), metastore (smaller), or auto (etcd's until there is a
+# tenant). A snapshot of one keyspace always has etcd's format.
+#snapshot-format: "auto"
 
 # Maximum size of the WAL that is kept for members that are behind. A member gets a snapshot instead
 # if it is further behind, or has not responded for 900 election timeouts. While a member catches up,

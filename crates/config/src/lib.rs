@@ -116,8 +116,8 @@ pub struct Config {
     pub engine: Engine,
     /// `--engine=auto`: the member keeps its engine, and takes RocksDB if its data does not fit the memory.
     pub is_engine_automatic: bool,
-    /// What clients get as a snapshot.
-    pub snapshot_format: SnapshotFormat,
+    /// What clients get as a snapshot of the whole cluster. `None` means etcd's format as long as there is no tenant.
+    pub snapshot_format: Option<SnapshotFormat>,
     /// Encrypts the data directory. `None` if it is not encrypted.
     pub encryption_key: Option<KeySource>,
     #[cfg(feature = "rocksdb")]

@@ -210,10 +210,11 @@ fn diagnosis(settings: &Settings) -> Result<Diagnosis, InvalidConfig> {
     })
 }
 
-fn snapshot_format(settings: &Settings) -> SnapshotFormat {
+fn snapshot_format(settings: &Settings) -> Option<SnapshotFormat> {
     match settings.text("snapshot-format") {
-        "metastore" => SnapshotFormat::MetaStore,
-        _ => SnapshotFormat::Etcd,
+        "metastore" => Some(SnapshotFormat::MetaStore),
+        "etcd" => Some(SnapshotFormat::Etcd),
+        _ => None,
     }
 }
 

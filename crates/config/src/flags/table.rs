@@ -100,7 +100,7 @@ const STORAGE: &[Flag] = &[
     works("encryption-key-command-interval", Duration, "10m", "Time between two runs of --encryption-key-command, by which the member notices a new key."),
     works("log-segment-bytes", Uint, "16777216", "Size of a WAL file. Files are preallocated."),
     works("snapshot-log-bytes", Uint, "134217728", "Minimum growth of the WAL before the member saves a snapshot (memory engine) or flushes (rocksdb), so that it can delete old WAL files. With much data, snapshots are less frequent."),
-    works("snapshot-format", Choice(&["etcd", "metastore"]), "etcd", "Format of the snapshots that clients save: etcd's database file, or MetaStore's smaller format. A snapshot of a whole cluster with keyspaces always has MetaStore's format. `metastore snapshot restore` reads both."),
+    works("snapshot-format", Choice(&["auto", "etcd", "metastore"]), "auto", "Format of a snapshot of the whole cluster: etcd (its database file, which has no place for tenants, so the snapshot fails once there is one), metastore (smaller), or auto (etcd's until there is a tenant). A snapshot of one keyspace always has etcd's format."),
     works("follower-log-bytes", Uint, "1073741824", "Maximum size of the WAL that is kept for members that are behind. A member gets a snapshot instead if it is further behind, or has not responded for 900 election timeouts. While a member catches up, only the free disk space limits its WAL."),
     works("snapshot-bytes-per-second", Uint, "0", "Maximum speed of sending a snapshot to another member. 0 means no limit."),
     works("rocksdb-cache-bytes", Uint, "100663296", "Memory of the rocksdb engine for values, file blocks and write buffers."),

@@ -5,7 +5,6 @@ use member::status::NodeStatus;
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
 use metastore_proto::etcdserverpb::{AlarmRequest, AlarmType, HashKvRequest};
 use prost::Message;
-use state::catalog::Catalog;
 use state::command::{Alarm, Operation};
 use state::mvcc::hash::{HashKv, hash_all, hash_kv};
 use state::outcome::{AlarmMember, Outcome};
@@ -14,6 +13,7 @@ use storage::single_keyspace::single_keyspace;
 use telemetry::metrics::METRICS;
 use telemetry::recent_slow::{self, RecentCall};
 
+use super::snapshot::format_of_cluster;
 use crate::access::permissions::{AnyUser, Maintenance};
 use crate::{Caller, EtcdError, KeyspaceApi, Reply, Result, SnapshotReader, mismatched};
 
@@ -118,11 +118,10 @@ impl KeyspaceApi {
             true => {
                 (self.shared.scans.run(|_| single_keyspace(view)).await??, SnapshotFormat::Etcd)
             }
-            // A file of etcd has no place for tenants.
-            false if Catalog::read(&*view)?.tenants().next().is_some() => {
-                (view, SnapshotFormat::MetaStore)
+            false => {
+                let format = format_of_cluster(&*view, self.config().snapshot_format)?;
+                (view, format)
             }
-            false => (view, self.config().snapshot_format),
         };
         let (threads, duty_cycle) =
             (self.shared.scans.clone(), self.shared.admission.busy.duty_cycle());

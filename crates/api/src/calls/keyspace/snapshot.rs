@@ -20,6 +20,7 @@ use bytes::{Bytes, BytesMut};
 use config::SnapshotFormat;
 use sha2::{Digest, Sha256};
 use state::ClusterId;
+use state::catalog::Catalog;
 use state::checkpoint::CheckpointWriter;
 use state::engine::{EngineError, EngineView};
 use state::view::ReadBudget;
@@ -117,6 +118,26 @@ impl SnapshotReader {
             self.step = rest.map(|content| self.threads.start(|_| read_step(content)));
         }
         Ok(None)
+    }
+}
+
+/// The format for a snapshot of all keyspaces.
+///
+/// # Errors
+/// The operator has chosen etcd's, which has no place for tenants. Another format, or `default` alone, would be noticed only by the restore.
+pub(super) fn format_of_cluster(
+    view: &dyn EngineView,
+    chosen: Option<SnapshotFormat>,
+) -> Result<SnapshotFormat> {
+    let has_tenants = Catalog::read(view)?.tenants().any(|tenant| !tenant.is_restoring);
+    match (chosen, has_tenants) {
+        (Some(SnapshotFormat::Etcd), true) => {
+            tracing::warn!("rejected a snapshot: --snapshot-format=etcd has no place for tenants");
+            Err(EtcdError::SnapshotOfTenants)
+        }
+        (Some(format), _) => Ok(format),
+        (None, true) => Ok(SnapshotFormat::MetaStore),
+        (None, false) => Ok(SnapshotFormat::Etcd),
     }
 }
 

@@ -133,3 +133,14 @@ fn keyspaces_are_restored_alone_and_together() {
         shell.ctl(&member, &format!("--keyspace {name} get owner"), &format!("owner\n{value}\n"));
     }
 }
+
+#[test]
+fn a_snapshot_has_the_format_and_the_version_that_were_asked_for() {
+    let shell = Shell { directory: tempfile::tempdir().expect("a directory"), s3: S3::start() };
+    let mut member = Member::start(&["--snapshot-format=etcd", "--downgrade-check-time=10ms"]);
+    shell.ctl(&member, "snapshot save before.db", "saved");
+    shell.metastore("snapshot status before.db", ", 3.7.0\n");
+    shell.ctl(&member, "keyspace create shop", "created");
+    shell.ctl(&member, "snapshot save all.db", "cannot save a cluster with tenants");
+    assert!(!shell.directory.path().join("all.db").exists());
+}
