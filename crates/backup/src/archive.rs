@@ -52,6 +52,7 @@ use state::{ClusterId, LogIndex, Revision};
 use storage::archive::{BackupName, Branch, Origin, without_tenants};
 use storage::data_dir::DataDir;
 use storage::encryption::MasterKeys;
+use storage::etcd::with_cluster_version;
 use storage::single_keyspace::single_keyspace;
 use telemetry::{low_priority, supervised};
 use tokio::runtime::Builder;
@@ -172,10 +173,14 @@ impl Archiver {
     /// The part of a view that belongs in the backups of this keyspace, as a hold.
     fn own_part(&self, view: Arc<dyn EngineView>) -> Result<Arc<dyn EngineView>> {
         let view = self.handle.keep_view(Owner::Backup, view);
-        Ok(match (&self.label, self.origin()) {
-            (None, _) => without_tenants(view)?,
-            (Some(_), None) => single_keyspace(view)?,
-            (Some(_), Some(origin)) => origin.add_to(single_keyspace(view)?)?,
+        if self.label.is_none() {
+            return Ok(without_tenants(view)?);
+        }
+        let version = self.handle.status().cluster_version;
+        let view = with_cluster_version(single_keyspace(view)?, version.as_deref().map(str::as_bytes))?;
+        Ok(match self.origin() {
+            Some(origin) => origin.add_to(view)?,
+            None => view,
         })
     }
 

@@ -33,6 +33,6 @@ pub use image::EtcdImage;
 pub use membership::EtcdMembers;
 pub use restore_part::add_to_restore;
 pub use status::EtcdStatus;
-pub use version::{source_version, with_source_version};
+pub use version::{source_version, with_cluster_version, with_source_version};
 pub(crate) use wal::first_index;
 pub use wal::{EtcdLog, LogEntry, LogError};

@@ -6,7 +6,8 @@ use anyhow::Result;
 use state::ClusterId;
 use state::catalog::DEFAULT_NAME;
 use state::checkpoint::CheckpointHeader;
-use storage::etcd::EtcdImage;
+use state::schema::{Table, meta};
+use storage::etcd::{EtcdImage, with_cluster_version};
 use storage::restore::Progress;
 
 use super::opened::master_keys;
@@ -29,6 +30,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<String> {
     let mut report = |progress| reporter.report(progress);
     let (opened, name_in_backup) = source.open_for_keyspace(arguments, master.as_ref(), target, &mut report)?;
     let view = keyspaces::select(opened.view(), name_in_backup)?;
+    let version = opened.view().get(Table::Meta, meta::CLUSTER_VERSION)?;
+    let view = with_cluster_version(view, version.as_deref())?;
     let revision = CheckpointHeader::of(&*view, ClusterId::default())?.revision.0;
     let mut image = EtcdImage::new(view)?;
     let (mut done_bytes, total_bytes) = (0, image.total_bytes());

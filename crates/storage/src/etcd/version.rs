@@ -24,10 +24,28 @@ pub fn with_source_version(
     database: Arc<dyn EngineView>,
     version: EtcdVersion,
 ) -> Result<Arc<dyn EngineView>, EngineError> {
-    let mut writes = copy_rows(&*database)?;
-    writes.push(row(version));
-    let totals = HistoryTotals::of(&*database);
-    Ok(Arc::new(JoinedView::join(database, totals, in_memory(writes)?.view())))
+    with_row(database, row(version))
+}
+
+/// One keyspace with the version of its cluster, which a downgrade lowers. Only `default` has that among its own rows.
+///
+/// # Errors
+/// The view cannot be read.
+pub fn with_cluster_version(
+    keyspace: Arc<dyn EngineView>,
+    version: Option<&[u8]>,
+) -> Result<Arc<dyn EngineView>, EngineError> {
+    match version.filter(|text| EtcdVersion::parse(text) != Some(EtcdVersion::V3_7)) {
+        Some(version) => with_row(keyspace, put(Table::Meta, meta::CLUSTER_VERSION, version)),
+        None => Ok(keyspace),
+    }
+}
+
+fn with_row(view: Arc<dyn EngineView>, row: Write) -> Result<Arc<dyn EngineView>, EngineError> {
+    let mut writes = copy_rows(&*view)?;
+    writes.push(row);
+    let totals = HistoryTotals::of(&*view);
+    Ok(Arc::new(JoinedView::join(view, totals, in_memory(writes)?.view())))
 }
 
 pub(super) fn row(version: EtcdVersion) -> Write {

@@ -9,6 +9,7 @@ use state::command::{Alarm, Operation};
 use state::mvcc::hash::{HashKv, hash_all, hash_kv};
 use state::outcome::{AlarmMember, Outcome};
 use state::{ClusterId, Revision};
+use storage::etcd::with_cluster_version;
 use storage::single_keyspace::single_keyspace;
 use telemetry::metrics::METRICS;
 use telemetry::recent_slow::{self, RecentCall};
@@ -116,7 +117,10 @@ impl KeyspaceApi {
         let view = self.store.engine_view(&permission);
         let (view, format) = match self.tenancy.is_some() || caller.keyspace.is_some() {
             true => {
-                (self.shared.scans.run(|_| single_keyspace(view)).await??, SnapshotFormat::Etcd)
+                let version = self.storage_version();
+                let single =
+                    move |_| with_cluster_version(single_keyspace(view)?, Some(version.as_bytes()));
+                (self.shared.scans.run(single).await??, SnapshotFormat::Etcd)
             }
             false => {
                 let format = format_of_cluster(&*view, self.config().snapshot_format)?;

@@ -143,4 +143,23 @@ fn a_snapshot_has_the_format_and_the_version_that_were_asked_for() {
     shell.ctl(&member, "keyspace create shop", "created");
     shell.ctl(&member, "snapshot save all.db", "cannot save a cluster with tenants");
     assert!(!shell.directory.path().join("all.db").exists());
+
+    shell.ctl(&member, "downgrade enable 3.6", "success");
+    until("the version is lowered", async || {
+        let line = format!("--endpoints={} --keyspace shop endpoint status", member.client);
+        let status = shell.output(metastorectl(), &format!("{line} -w fields"));
+        status.contains(r#""StorageVersion" : "3.6.0""#).then_some(())
+    });
+    shell.ctl(&member, "--keyspace shop snapshot save saved.db", "saved");
+    member.stop();
+    member.set_flags(&[&format!("--backup-store={}", shell.directory.path().display())]).serve();
+    shell.ctl(&member, "snapshot save all.db", "saved");
+    shell.metastore("snapshot export all.db from-file.db --keyspace shop", "saved");
+    until("the tenant has a backup", async || {
+        let export = shell.output(metastore(), "snapshot export . from-store.db --keyspace shop");
+        export.starts_with("saved").then_some(())
+    });
+    for file in ["saved.db", "from-file.db", "from-store.db"] {
+        shell.metastore(&format!("snapshot status {file}"), ", 3.6.0\n");
+    }
 }
