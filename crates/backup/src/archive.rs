@@ -16,10 +16,12 @@
 //!
 //! Backups are encrypted if the data directory is, with the same keys of the operator. A new key makes a full backup due.
 //!
-//! Each keyspace has its own backups, in the directory of the cluster id that its clients see (`archivers`).
+//! Each keyspace has its own backups, in the directory of the cluster id that its clients see (`archivers`). The writer
+//! knows how old they are (`age`).
 //!
 //! Everything runs on one thread of low priority.
 
+mod age;
 mod archivers;
 mod branch;
 mod comparison;
@@ -47,6 +49,7 @@ use admission::holds::Owner;
 use anyhow::{Context as _, Error, Result, anyhow};
 use config::BackupSettings;
 use member::handle::MemberHandle;
+use state::catalog::DEFAULT_NAME;
 use state::engine::EngineView;
 use state::{ClusterId, LogIndex, Revision};
 use storage::archive::{BackupName, Branch, Origin, without_tenants};
@@ -58,6 +61,7 @@ use telemetry::{low_priority, supervised};
 use tokio::runtime::Builder;
 use tokio_util::sync::CancellationToken;
 
+use age::BackupAge;
 use archivers::Archivers;
 use fulls::FullSchedule;
 use history::UnsavedHistory;
@@ -78,6 +82,7 @@ struct Archiver {
     branch: Cell<Option<Branch>>,
     fulls: FullSchedule,
     increments: IncrementSchedule,
+    age: BackupAge,
     history: RefCell<UnsavedHistory>,
     /// The last increment that was read back, and can be continued.
     checked: Cell<Option<BackupName>>,
@@ -136,6 +141,7 @@ impl Archiver {
             branch: Cell::default(),
             fulls: FullSchedule::default(),
             increments: IncrementSchedule::default(),
+            age: BackupAge::default(),
             history: RefCell::default(),
             checked: Cell::default(),
             written_full: Cell::default(),
@@ -156,6 +162,10 @@ impl Archiver {
     /// For the log; `None` for `default`.
     fn tenant_name(&self) -> Option<&str> {
         self.label.as_ref().map(|label| label.name.as_str())
+    }
+
+    fn keyspace_name(&self) -> &str {
+        self.tenant_name().unwrap_or(DEFAULT_NAME)
     }
 
     fn is_deleted(&self) -> bool {

@@ -14,6 +14,7 @@ use prometheus::{
 
 use super::prefixes::Prefixes;
 use super::stages::StageMetrics;
+use backup_times::BackupTimes;
 pub use calls::CallMetrics;
 use data::DataMetrics;
 use maintenance::MaintenanceMetrics;
@@ -25,6 +26,7 @@ use table::{Buckets, Builder, DISK_SECONDS, metrics};
 use watches::WatchMetrics;
 
 pub mod applied;
+pub mod backup_times;
 mod calls;
 pub mod data;
 pub mod inner_calls;
@@ -89,6 +91,7 @@ metrics! {
         backups: IntCounterVec = with(backups),
         backup_times: IntGaugeVec = gauges("metastore_backup_last_success_timestamp_seconds", &["kind"],
             "When this member has written its last backup."),
+        pub keyspace_backups: BackupTimes = with(|_| BackupTimes::default()),
     }
 }
 

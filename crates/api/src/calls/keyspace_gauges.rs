@@ -4,6 +4,8 @@ use std::cmp::Reverse;
 use std::sync::atomic::Ordering;
 
 use state::KeyspaceId;
+use telemetry::metrics::METRICS;
+use telemetry::metrics::backup_times::BackupTime;
 
 use super::cluster::gauges::{Gauge, GaugeValue};
 use crate::access::store::AuthorizedStore;
@@ -35,14 +37,33 @@ impl ClusterApi {
                 api.as_ref().and_then(|api| api.tenancy.as_ref()),
             )
         };
-        gauges(ids.len(), ids.iter().filter_map(sample).collect())
+        let (mut gauges, requests) = gauges(ids.len(), ids.iter().filter_map(sample).collect());
+        gauges.push(backup_gauge(METRICS.keyspace_backups.most_overdue(2 * SHOWN_MAX)));
+        (gauges, requests)
     }
 }
 
 impl KeyspaceApi {
     /// What [`ClusterApi::keyspace_gauges`] would return if this tenant were the only one.
     pub fn own_gauges(&self) -> (Vec<Gauge>, Gauge) {
-        gauges(1, Sample::new(self.store.clone(), self.tenancy.as_ref()).into_iter().collect())
+        let sample = Sample::new(self.store.clone(), self.tenancy.as_ref());
+        let backup = sample.as_ref().and_then(|sample| METRICS.keyspace_backups.of(&sample.name));
+        let (mut gauges, requests) = gauges(1, sample.into_iter().collect());
+        gauges.push(backup_gauge(backup));
+        (gauges, requests)
+    }
+}
+
+/// It has its own choice of keyspaces: a small and quiet one may be the most overdue.
+fn backup_gauge(times: impl IntoIterator<Item = BackupTime>) -> Gauge {
+    let values = times.into_iter().map(|BackupTime { keyspace, seconds }| GaugeValue {
+        labels: vec![("keyspace", keyspace)],
+        value: seconds,
+    });
+    Gauge {
+        name: "metastore_keyspace_backup_last_success_timestamp_seconds",
+        help: "When the scheduled backups last had all data of a keyspace. Only the member that writes them has it.",
+        values: values.collect(),
     }
 }
 

@@ -1,18 +1,21 @@
 //! The archivers of all keyspaces, which begin and end with the catalog.
 //!
-//! They take turns: one full backup and one increment are written at a time, and three timers serve any number of keyspaces. The
+//! They take turns: one full backup and one increment are written at a time, and four timers serve any number of keyspaces. The
 //! turn of an idle keyspace reads a few values in memory.
 
 use std::cell::RefCell;
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use state::KeyspaceId;
 use state::catalog::Catalog;
+use telemetry::metrics::METRICS;
+use telemetry::metrics::backup_times::BackupTime;
 
 use super::store::BackupStore;
-use super::{Archiver, BACKUP_POLL};
+use super::{Archiver, BACKUP_POLL, now_ms};
 
 pub(super) struct Archivers {
     store: BackupStore,
@@ -30,7 +33,7 @@ impl Archivers {
 
     /// Writes backups until the member stops.
     pub(super) async fn run(&self) {
-        tokio::join!(self.write_fulls(), self.write_increments(), self.limit_delays());
+        tokio::join!(self.write_fulls(), self.write_increments(), self.limit_delays(), self.publish_ages());
     }
 
     async fn write_fulls(&self) {
@@ -56,6 +59,28 @@ impl Archivers {
             self.default.limit_delay();
             self.tenants.borrow().values().for_each(|tenant| tenant.limit_delay());
         }
+    }
+
+    /// Continues while a store does not respond.
+    async fn publish_ages(&self) {
+        loop {
+            tokio::time::sleep(BACKUP_POLL).await;
+            METRICS.keyspace_backups.set(self.backup_times(now_ms()));
+        }
+    }
+
+    /// The most overdue keyspace first, and those that are on schedule by their ids.
+    pub(super) fn backup_times(&self, now_ms: u64) -> Vec<BackupTime> {
+        let tenants = self.tenant_ids().into_iter().filter_map(|id| self.tenant(id));
+        let archivers = [Rc::clone(&self.default)].into_iter().chain(tenants);
+        let mut ages: Vec<_> =
+            archivers.filter_map(|archiver| Some((archiver.measure_age(now_ms)?, archiver))).collect();
+        ages.sort_by_key(|(age, _)| Reverse(age.delay));
+        let times = ages.iter().map(|(age, archiver)| BackupTime {
+            keyspace: archiver.keyspace_name().to_owned(),
+            seconds: age.current_ms / 1000,
+        });
+        times.collect()
     }
 
     pub(super) async fn poll_fulls(&self) {

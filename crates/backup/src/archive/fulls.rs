@@ -28,7 +28,7 @@ pub(super) struct FullSchedule {
     epoch: Cell<Term>,
     /// The key that has encrypted backups in the last turn.
     key: RefCell<Option<MasterKeys>>,
-    /// The end of the pause after a failure.
+    /// The end of the pause after a failure. It stays until an attempt succeeds.
     retry: Cell<Option<Instant>>,
     /// The last one was written to an empty directory.
     pub(super) was_first: Cell<bool>,
@@ -44,6 +44,14 @@ impl FullSchedule {
     /// The cause of the last failure is gone.
     pub(super) fn end_pause(&self) {
         self.retry.set(None);
+    }
+
+    pub(super) fn is_failing(&self) -> bool {
+        self.retry.get().is_some()
+    }
+
+    pub(super) fn has_saved(&self, position: Position) -> bool {
+        self.saved.get() == Some(position)
     }
 }
 
@@ -67,13 +75,20 @@ impl Archiver {
             schedule.forget();
         }
         let is_old = schedule.last_ms.get().is_none_or(|last_ms| !self.is_recent(last_ms));
-        let is_idle = || self.label.is_some() && schedule.saved.get() == Some(self.position());
+        let is_idle = || self.label.is_some() && schedule.has_saved(self.position());
         let is_due = is_old && !is_idle() || self.needs_full_backup();
         if !is_due || schedule.retry.get().is_some_and(|retry| Instant::now() < retry) {
             return;
         }
         match self.write_full_if_due().await {
-            Ok(written_ms) => schedule.last_ms.set(Some(written_ms)),
+            Ok(written_ms) => {
+                schedule.last_ms.set(Some(written_ms));
+                schedule.end_pause();
+                // Otherwise there may be later increments.
+                if self.settings.increment_interval.is_none() {
+                    self.age.note_current(written_ms);
+                }
+            }
             Err(error) => {
                 tracing::warn!(
                     keyspace = self.tenant_name(),
@@ -81,13 +96,14 @@ impl Archiver {
                     interop::read_only::with_hint(&error)
                 );
                 METRICS.backup("full", false);
+                self.age.note_failure();
                 schedule.saved.set(None);
                 schedule.retry.set(Some(Instant::now() + self.settings.failure_pause));
             }
         }
     }
 
-    fn needs_full_backup(&self) -> bool {
+    pub(super) fn needs_full_backup(&self) -> bool {
         self.history.borrow().needs_full_backup()
     }
 
@@ -101,6 +117,7 @@ impl Archiver {
     pub(super) async fn write_full_if_due(&self) -> Result<u64> {
         let branch = self.own_branch().await?;
         let backups = branch.select(&self.folder.list().await?);
+        self.age.note_listed(&backups);
         let fulls = backups.iter().filter(|name| name.is_full() && !self.is_of_earlier_epoch(name));
         let fulls = fulls.map(|name| name.time_ms);
         let last_ms = fulls.filter(|time_ms| self.is_recent(*time_ms)).max();
@@ -165,6 +182,7 @@ impl Archiver {
             self.history.borrow_mut().begin(hold);
         }
         METRICS.backup("full", true);
+        self.age.note_current(name.time_ms);
         tracing::info!(
             keyspace = self.tenant_name(),
             revision = name.revision.0,

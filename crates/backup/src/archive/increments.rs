@@ -29,6 +29,12 @@ pub(super) struct IncrementSchedule {
     is_failing: Cell<bool>,
 }
 
+impl IncrementSchedule {
+    pub(super) fn has_saved(&self, position: Position) -> bool {
+        self.saved.get().is_some_and(|saved| saved.position == position)
+    }
+}
+
 impl Archiver {
     /// Writes an increment if one is due. That of a deleted keyspace is due at once.
     pub(super) async fn poll_increment(&self, interval: Duration) {
@@ -50,6 +56,7 @@ impl Archiver {
                     );
                 }
                 METRICS.backup("increment", false);
+                self.age.note_failure();
             }
         }
         schedule.saved.set(saved);
@@ -92,7 +99,7 @@ impl Archiver {
             self.history.borrow_mut().require_full_backup();
             return Ok(());
         }
-        let applied = self.position().applied;
+        let (applied, time_ms) = (self.position().applied, now_ms());
         let Some((view, held_after)) = self.held_view() else { return Ok(()) };
         let view = self.own_part(view)?;
         let revision = CheckpointHeader::of(&*view, self.folder.cluster())?.revision;
@@ -110,6 +117,7 @@ impl Archiver {
             self.history.borrow_mut().continue_after(revision, &self.handle);
         }
         *last = Some(now);
+        self.age.note_current(time_ms);
         Ok(())
     }
 
@@ -147,6 +155,7 @@ impl Archiver {
             let all = self.folder.list().await?;
             branches(&all).first().map_or(Branch::FIRST, |end| end.branch).select(&all)
         };
+        self.age.note_listed(&names);
         let increments = names.iter().filter(|name| !name.is_full());
         // An increment continues the last one even if there is a newer full backup: the revisions between them may be compacted
         // in that.

@@ -381,3 +381,54 @@ async fn only_their_owner_can_read_backups() {
         assert_eq!(mode(&file) & 0o777, 0o600, "{file:?}");
     }
 }
+
+#[tokio::test]
+async fn only_a_keyspace_with_unsaved_changes_gets_old() {
+    const HOUR_MS: u64 = 3_600_000;
+    for increment_interval in [Some(Duration::ZERO), None] {
+        let cluster = Cluster::with(
+            |_| {},
+            |settings| {
+                settings.interval = Duration::ZERO;
+                settings.increment_interval = increment_interval;
+            },
+        )
+        .await;
+        cluster.create("idle").await;
+        let busy = cluster.create("busy").await;
+        cluster.back_up().await;
+        cluster.put(busy, "1").await;
+        let hours = |later_ms: u64| {
+            let times = cluster.archivers.backup_times(later_ms).into_iter();
+            let tenants = times.filter(|time| time.keyspace != "default");
+            let hours = |seconds| (later_ms / 1000 - seconds) / 3600;
+            tenants.map(|time| format!("{} {}", time.keyspace, hours(time.seconds))).collect::<Vec<_>>()
+        };
+        assert_eq!(hours(now_ms() + HOUR_MS), ["busy 1", "idle 0"]);
+        cluster.back_up().await;
+        assert_eq!(hours(now_ms() + 2 * HOUR_MS), ["idle 0", "busy 0"]);
+        cluster.archived.member.need_repair(state::repair::Cause::Outdated);
+        assert!(hours(now_ms()).is_empty(), "it writes no backups");
+    }
+}
+
+#[tokio::test]
+async fn a_restart_does_not_hide_the_age_of_backups_that_fail() {
+    let mut cluster = Cluster::start(NEVER).await;
+    let id = cluster.create("shop").await;
+    cluster.archivers.poll_fulls().await;
+    let folder = cluster.folder(id);
+    let [full] = folder.list().await.expect("a list")[..] else { panic!("one backup") };
+    let file = |name| folder.file(name).expect("a directory");
+    let old = BackupName { time_ms: 7000, ..full };
+    std::fs::rename(file(&full), file(&old)).expect("renamed");
+    let seconds = |cluster: &Cluster| {
+        let mut times = cluster.archivers.backup_times(now_ms()).into_iter();
+        times.find(|time| time.keyspace == "shop").expect("it is measured").seconds
+    };
+    cluster.restart();
+    assert!(seconds(&cluster) >= full.time_ms / 1000, "an idle tenant may have an old backup");
+    std::fs::write(file(&old), "damaged").expect("written");
+    cluster.archivers.poll_increments().await;
+    assert_eq!(seconds(&cluster), 7);
+}

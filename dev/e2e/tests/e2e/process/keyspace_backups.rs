@@ -8,7 +8,7 @@ use std::process::Command;
 
 use testkit::finished::run;
 use testkit::programs::{bare, metastore, metastorectl};
-use testkit::{Member, Setup};
+use testkit::{Member, Setup, http1, metrics};
 
 use crate::cluster::members::until;
 use crate::process::s3::S3;
@@ -86,6 +86,12 @@ fn keyspaces_are_restored_alone_and_together() {
         ranges.iter().all(|range| list.contains(range)).then_some(())
     });
     shell.restore_cluster(STORE, "from-store", engine);
+    let backup_time = || {
+        let name = r#"metastore_keyspace_backup_last_success_timestamp_seconds{keyspace="idle"}"#;
+        metrics::value(&http1::get(member.client_port, "/metrics").1, name)
+    };
+    let first = until("the age is measured", async || backup_time());
+    until("an idle tenant stays current", async || backup_time().filter(|time| *time > first));
 
     shell.ctl(&member, "snapshot save all.db", "saved");
     shell.restore_cluster("all.db", "from-snapshot", "memory");
