@@ -187,7 +187,8 @@ impl Archiver {
             return Ok(without_tenants(view)?);
         }
         let version = self.handle.status().cluster_version;
-        let view = with_cluster_version(single_keyspace(view)?, version.as_deref().map(str::as_bytes))?;
+        let view =
+            with_cluster_version(single_keyspace(view)?, version.as_deref().map(str::as_bytes))?;
         Ok(match self.origin() {
             Some(origin) => origin.add_to(view)?,
             None => view,

@@ -72,7 +72,7 @@ fn definition() -> Command {
         .subcommand(of_keyspace("keys", &BYTES_FLAGS).arg(&file))
         .subcommand(command("status", &[&["keyspace"], common, keys], &[]).arg(&file))
         .subcommand(restore("restore").arg(&file))
-        .subcommand(command("list", &[&["from-cluster"], keys, s3], &[]).arg(&file));
+        .subcommand(command("list", &[&["from-cluster", "write-out"], keys, s3], &[]).arg(&file));
     let shell = Arg::new("shell").value_parser(clap::value_parser!(Shell));
     Command::new("etcdutl")
         .subcommand(snapshot)
@@ -190,6 +190,10 @@ impl Arguments {
             )));
         }
         Ok(names)
+    }
+
+    pub(crate) fn wants_json(&self) -> bool {
+        self.get("write-out") == Some("json")
     }
 
     /// Whether a file must end with its SHA-256.

@@ -90,7 +90,7 @@ fn run_command(words: &[OsString]) -> anyhow::Result<String> {
     let command = match &texts[..] {
         ["snapshot", "status", ..] => snapshot::status::run,
         ["snapshot", "restore", ..] => snapshot::restore::restore_snapshot,
-        ["snapshot", "list", ..] => snapshot::archived::list,
+        ["snapshot", "list", ..] => snapshot::archived::list::run,
         ["snapshot", "export", ..] => snapshot::export::run,
         ["snapshot", "keys", ..] => snapshot::keys::run,
         ["hashkv", ..] => snapshot::hash::run,
@@ -147,7 +147,7 @@ Usage:
       --prefix         Only the keys with this prefix
       --revision       The keys at this revision, also from the history in a FILE
 
-All commands above read encrypted backups with --encryption-key-file or --encryption-key-command.
+All commands above read encrypted backups with --encryption-key-file or --encryption-key-command, and print JSON with -w json.
 
   metastore import --from-snapshot FILE --data-dir DIR
   metastore import --from-data-dir ETCD_DIR --data-dir DIR

@@ -45,6 +45,7 @@ Flags of all of them:
 
   --encryption-key-file       The key of an encrypted directory
   --encryption-key-command    The same with a command that prints the key
+  -w, --write-out json        Print JSON
 ";
 
 /// Runs the command with these words, prints its results, and returns the exit code.

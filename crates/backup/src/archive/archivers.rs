@@ -33,7 +33,12 @@ impl Archivers {
 
     /// Writes backups until the member stops.
     pub(super) async fn run(&self) {
-        tokio::join!(self.write_fulls(), self.write_increments(), self.limit_delays(), self.publish_ages());
+        tokio::join!(
+            self.write_fulls(),
+            self.write_increments(),
+            self.limit_delays(),
+            self.publish_ages()
+        );
     }
 
     async fn write_fulls(&self) {
@@ -73,8 +78,9 @@ impl Archivers {
     pub(super) fn backup_times(&self, now_ms: u64) -> Vec<BackupTime> {
         let tenants = self.tenant_ids().into_iter().filter_map(|id| self.tenant(id));
         let archivers = [Rc::clone(&self.default)].into_iter().chain(tenants);
-        let mut ages: Vec<_> =
-            archivers.filter_map(|archiver| Some((archiver.measure_age(now_ms)?, archiver))).collect();
+        let mut ages: Vec<_> = archivers
+            .filter_map(|archiver| Some((archiver.measure_age(now_ms)?, archiver)))
+            .collect();
         ages.sort_by_key(|(age, _)| Reverse(age.delay));
         let times = ages.iter().map(|(age, archiver)| BackupTime {
             keyspace: archiver.keyspace_name().to_owned(),

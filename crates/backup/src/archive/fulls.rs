@@ -122,7 +122,11 @@ impl Archiver {
         let fulls = fulls.map(|name| name.time_ms);
         let last_ms = fulls.filter(|time_ms| self.is_recent(*time_ms)).max();
         let last_ms = match last_ms {
-            Some(last_ms) if !self.needs_full_backup() && !self.needs_other_key(&backups).await? => last_ms,
+            Some(last_ms)
+                if !self.needs_full_backup() && !self.needs_other_key(&backups).await? =>
+            {
+                last_ms
+            }
             _ => {
                 // Beside the backups of another history, a new one would let them expire.
                 if let Some(newest) = backups.iter().max()

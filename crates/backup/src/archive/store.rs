@@ -233,7 +233,8 @@ impl BackupFolder {
     ) -> Result<()> {
         let path = self.path_of(name);
         let content = BackupContent::new(name, checkpoint, master)?;
-        self.write_private(&name.to_string(), async |path| self.upload(path, content).await).await?;
+        self.write_private(&name.to_string(), async |path| self.upload(path, content).await)
+            .await?;
         let checked = match self.check(name, master).await {
             Ok(Stored::Whole(_)) => return Ok(()),
             // The key is the one that it was written with.

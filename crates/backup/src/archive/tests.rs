@@ -356,11 +356,9 @@ fn encrypt(config: &mut Config) {
 
 #[tokio::test]
 async fn backups_go_on_after_a_key_was_replaced_and_removed() {
-    let mut archived = Archived::with_member(
-        encrypt,
-        |settings| settings.interval = Duration::from_secs(3600),
-    )
-    .await;
+    let mut archived =
+        Archived::with_member(encrypt, |settings| settings.interval = Duration::from_secs(3600))
+            .await;
     let data_dir = archived.member.data_dir();
     let first = archived.archiver();
     archived.write().await;

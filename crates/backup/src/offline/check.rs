@@ -6,10 +6,12 @@ use anyhow::{Context as _, Result, bail};
 use config::chain;
 use member::applier::engines;
 use node::wal::CheckedLog;
+use serde_json::json;
 use state::State;
 use state::alarms::Quota;
 
 use crate::arguments::Arguments;
+use crate::snapshot::write_out::Report;
 use crate::stopped::StoppedMember;
 use crate::stopped::log_files::LogFiles;
 
@@ -24,9 +26,12 @@ pub(super) fn run(arguments: &Arguments) -> Result<String> {
     let member = StoppedMember::open(arguments)?;
     let stamp = member.stamp();
     let (id, cluster, engine) = (stamp.member.0, stamp.cluster.0, &stamp.engine);
-    let mut text = format!("member {id:x} of cluster {cluster:x}, engine {engine}\n");
+    let mut report = Report {
+        text: format!("member {id:x} of cluster {cluster:x}, engine {engine}\n"),
+        json: json!({"member_id": format!("{id:x}"), "cluster_id": format!("{cluster:x}"), "engine": engine}),
+    };
     let mut problems = Vec::new();
-    let applied = match check_state(&member, &mut text) {
+    let applied = match check_state(&member, &mut report) {
         Ok(applied) => Some(applied),
         Err(error) => {
             problems.push(format!("the saved state: {error:#}"));
@@ -39,8 +44,9 @@ pub(super) fn run(arguments: &Arguments) -> Result<String> {
             // The next start installs the snapshot that the log begins with.
             let mark = log.snapshot().ok().flatten().map_or(0, |mark| mark.index);
             let applied = applied.map(|applied| applied.max(mark));
-            problems
-                .extend(check_entries(log, applied, &mut text).err().map(|why| format!("{why:#}")));
+            problems.extend(
+                check_entries(log, applied, &mut report).err().map(|why| format!("{why:#}")),
+            );
         }
         Err(error) => problems.push(format!("the log: {}", chain(&error))),
     }
@@ -48,15 +54,16 @@ pub(super) fn run(arguments: &Arguments) -> Result<String> {
         problems.push(format!("an earlier run has found that {reason}"));
     }
     if problems.is_empty() {
-        return Ok(text + "No file is damaged.\n");
+        report.text += "No file is damaged.\n";
+        return Ok(report.output(arguments));
     }
     // Its data may be the only copy of lost writes, and the reason above has the remedy.
     let advice = if member.data_dir.superseded_by()?.is_some() { "" } else { ADVICE };
-    bail!("{}\n{text}{advice}", problems.join("\n"))
+    bail!("{}\n{}{advice}", problems.join("\n"), report.text)
 }
 
 /// Returns the last entry that the state contains.
-fn check_state(member: &StoppedMember, text: &mut String) -> Result<u64> {
+fn check_state(member: &StoppedMember, Report { text, json }: &mut Report) -> Result<u64> {
     let opened = engines::open(&member.config, &member.data_dir)?;
     let damaged = opened.damaged.len();
     let state = State::open(opened.engine, Quota(None)).context("open it")?;
@@ -69,18 +76,30 @@ fn check_state(member: &StoppedMember, text: &mut String) -> Result<u64> {
     if damaged > 0 {
         writeln!(text, "{damaged} newer snapshots are damaged; the log replaces them")?;
     }
+    json["state"] = json!({
+        "revision": revision,
+        "entry": applied,
+        "tenants": tenant_count,
+        "damaged_snapshots": damaged,
+    });
     Ok(applied)
 }
 
 /// Reads all entries, and checks that none is missing between them and the state.
-fn check_entries(log: CheckedLog<LogFiles>, applied: Option<u64>, text: &mut String) -> Result<()> {
-    if let Some(place) = log.cut() {
+fn check_entries(
+    log: CheckedLog<LogFiles>,
+    applied: Option<u64>,
+    Report { text, json }: &mut Report,
+) -> Result<()> {
+    let cut = log.cut().map(|place| place.to_string());
+    if let Some(place) = &cut {
         writeln!(text, "unfinished writes at the end of the log are ignored: {place}")?;
     }
     let mut replay = log.replay(state::LogIndex(0), 0);
     while replay.next_committed().context("read the log")?.is_some() {}
     let log = replay.finish().context("read the log")?;
     let (first, last) = (log.begins_at, log.last_index());
+    json["log"] = json!({"first_entry": first, "last_entry": last, "unfinished_writes": cut});
     match last < first {
         true => writeln!(text, "log: no entries after {last}")?,
         false => writeln!(text, "log: entries {first} to {last}")?,

@@ -6,9 +6,11 @@
 use anyhow::{Context as _, Result};
 use interop::size;
 use member::applier::engines;
+use serde_json::json;
 use storage::data_dir::DataDirError;
 
 use crate::arguments::Arguments;
+use crate::snapshot::write_out::Report;
 use crate::stopped::StoppedMember;
 
 pub(super) fn run(arguments: &Arguments) -> Result<String> {
@@ -16,16 +18,18 @@ pub(super) fn run(arguments: &Arguments) -> Result<String> {
     let member = match StoppedMember::open(arguments) {
         // A script that defragments before each startup must not prevent the takeover.
         Err(error) if matches!(error.downcast_ref(), Some(DataDirError::Etcd { .. })) => {
-            return Ok(
-                "the files of etcd were not changed: the takeover leaves out their unused space\n"
-                    .to_owned(),
-            );
+            let text =
+                "the files of etcd were not changed: the takeover leaves out their unused space\n";
+            let json = json!({"defragmented": false});
+            return Ok(Report { text: text.to_owned(), json }.output(arguments));
         }
         opened => opened?,
     };
     let opened = engines::open(&member.config, &member.data_dir)?;
-    let before = size(opened.engine.size().total_bytes);
+    let before = opened.engine.size().total_bytes;
     opened.save_method.compact().context("rewrite the files")?;
-    let after = size(opened.engine.size().total_bytes);
-    Ok(format!("{before} before, {after} after\n"))
+    let after = opened.engine.size().total_bytes;
+    let text = format!("{} before, {} after\n", size(before), size(after));
+    let json = json!({"defragmented": true, "bytes_before": before, "bytes_after": after});
+    Ok(Report { text, json }.output(arguments))
 }

@@ -4,13 +4,16 @@
 //! 12 term=2 time=2675ms from=10.0.0.7:41320 header:<ID:8 > put:<key:"a" value_size:6 >
 //! ```
 //!
-//! The time is that of the cluster: it stands still during an outage.
+//! The time is that of the cluster: it stands still during an outage. With `-w json`, each line is an object.
 
-use std::io::{BufWriter, Write};
+use std::fmt;
+use std::io::{BufWriter, Write as _};
 
 use anyhow::{Context as _, Result};
 use node::wal::{Entry, EntryKind};
 use prost::Message as _;
+use serde::Serialize;
+use serde_json::json;
 use state::LogIndex;
 use state::command::client_info::ClientInfo;
 use state::command::decode_batch;
@@ -28,17 +31,23 @@ pub(super) fn run(arguments: &Arguments) -> Result<String> {
     let Some(log) = log else { return Ok(String::new()) };
     let mut replay = log.replay(LogIndex(from), 0);
     let mut output = BufWriter::new(std::io::stdout().lock());
+    let mut print = |index, entry: &Entry| {
+        lines(index, entry).iter().try_for_each(|line| match arguments.wants_json() {
+            true => writeln!(output, "{}", json!(line)),
+            false => writeln!(output, "{line}"),
+        })
+    };
     let mut next = 0;
     while let Some(indexed) = replay.next_committed().context("read the log")? {
         next = indexed.index.0 + 1;
-        if indexed.index.0 >= from && print(&mut output, indexed.index.0, &indexed.entry).is_err() {
+        if indexed.index.0 >= from && print(indexed.index.0, &indexed.entry).is_err() {
             // The reader has closed the output.
             return Ok(String::new());
         }
     }
     let rest = replay.finish().context("read the log")?;
     for (index, entry) in (rest.first_index..).zip(&rest.entries) {
-        if index >= next.max(from) && print(&mut output, index, entry).is_err() {
+        if index >= next.max(from) && print(index, entry).is_err() {
             return Ok(String::new());
         }
     }
@@ -47,28 +56,62 @@ pub(super) fn run(arguments: &Arguments) -> Result<String> {
     Ok(String::new())
 }
 
-fn print(output: &mut impl Write, index: u64, entry: &Entry) -> std::io::Result<()> {
-    let term = entry.term;
+/// One command of an entry, or an entry without commands.
+#[derive(Default, Serialize)]
+struct Line {
+    index: u64,
+    term: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    time_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    user: Option<String>,
+    /// Its address, certificate and trace.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    client: Option<String>,
+    content: String,
+}
+
+impl fmt::Display for Line {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} term={}", self.index, self.term)?;
+        if let Some(time_ms) = self.time_ms {
+            write!(f, " time={time_ms}ms")?;
+        }
+        if let Some(user) = &self.user {
+            write!(f, " user={user:?}")?;
+        }
+        if let Some(client) = &self.client {
+            write!(f, " {client}")?;
+        }
+        write!(f, " {}", self.content)
+    }
+}
+
+fn lines(index: u64, entry: &Entry) -> Vec<Line> {
+    let line = |content| Line { index, term: entry.term, content, ..Line::default() };
     if entry.kind != EntryKind::Normal {
-        return writeln!(output, "{index} term={term} member change");
+        return vec![line("member change".to_owned())];
     }
     if entry.data.is_empty() {
-        return match LeaderNote::read(entry.context.clone()) {
-            Ok(note) => writeln!(output, "{index} term={term} {}", describe_note(&note)),
-            Err(error) => writeln!(output, "{index} term={term} cannot be read: {error}"),
-        };
+        return vec![line(match LeaderNote::read(entry.context.clone()) {
+            Ok(note) => describe_note(&note),
+            Err(error) => format!("cannot be read: {error}"),
+        })];
     }
     let (time, commands) = match decode_batch(entry.data.clone()) {
         Ok(batch) => batch,
-        Err(error) => return writeln!(output, "{index} term={term} cannot be read: {error}"),
+        Err(error) => return vec![line(format!("cannot be read: {error}"))],
     };
-    commands.iter().try_for_each(|command| {
-        let client_info = ClientInfo::decode(&command.client_info[..]).unwrap_or_default();
-        let user =
-            command.user.as_ref().map(|user| format!(" user={:?}", user.name)).unwrap_or_default();
-        let (time, command) = (time.0, slow::describe(command));
-        writeln!(output, "{index} term={term} time={time}ms{user}{client_info} {command}")
-    })
+    let lines = commands.iter().map(|command| {
+        let client = ClientInfo::decode(&command.client_info[..]).unwrap_or_default().to_string();
+        Line {
+            time_ms: Some(time.0),
+            user: command.user.as_ref().map(|user| user.name.clone()),
+            client: client.strip_prefix(' ').map(str::to_owned),
+            ..line(slow::describe(command))
+        }
+    });
+    lines.collect()
 }
 
 /// Below format level 4, the first entry of a leader has an empty note.

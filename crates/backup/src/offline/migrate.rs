@@ -4,9 +4,11 @@ use std::path::Path;
 
 use anyhow::{Result, bail};
 use config::ETCD_VERSION;
+use serde_json::json;
 use storage::data_dir::{DataDir, DataDirError};
 
 use crate::arguments::{Arguments, BadArguments};
+use crate::snapshot::write_out::Report;
 
 /// The oldest version of whose files etcdutl knows the format.
 const TARGET_MIN: (u32, u32) = (3, 5);
@@ -19,16 +21,17 @@ pub(crate) fn run(arguments: &Arguments) -> Result<String> {
     };
     let (data_dir, target) = (required("data-dir")?, required("target-version")?);
     check_target(target)?;
-    match DataDir::stamp_of(Path::new(data_dir)) {
-        Ok(Some(_)) => Ok(format!(
+    let text = match DataDir::stamp_of(Path::new(data_dir)) {
+        Ok(Some(_)) => format!(
             "{data_dir} needs no migration: the format of MetaStore does not depend on the version of etcd\n"
-        )),
-        Err(DataDirError::Etcd { .. }) => Ok(format!(
+        ),
+        Err(DataDirError::Etcd { .. }) => format!(
             "{data_dir} belongs to etcd and was not changed: MetaStore takes over the data of etcd 3.4 to 3.7 as it is\n"
-        )),
+        ),
         Ok(None) => bail!("there is no member in {data_dir}"),
-        Err(error) => Err(error.into()),
-    }
+        Err(error) => return Err(error.into()),
+    };
+    Ok(Report { text, json: json!({"data_dir": data_dir, "changed": false}) }.output(arguments))
 }
 
 fn check_target(target: &str) -> Result<(), BadArguments> {

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use config::Engine;
+use serde_json::json;
 use state::ClusterId;
 use state::checkpoint::CheckpointWriter;
 use state::engine::EngineView;
@@ -19,6 +20,7 @@ use storage::etcd::EtcdImage;
 
 use crate::arguments::Arguments;
 use crate::snapshot::snapshot_file;
+use crate::snapshot::write_out::Report;
 use crate::stopped::StoppedMember;
 use crate::stopped::newest_state::newest_state;
 
@@ -29,13 +31,16 @@ pub(super) fn run(arguments: &Arguments) -> Result<String> {
     let (state, damage) = newest_state(&member, member.config.engine == Engine::Memory)?;
     let revision = state.reader().revision();
     write(state.reader().engine_view(), member.stamp().cluster, file)?;
+    let damage = damage.map(|place| place.to_string());
+    let json = json!({"file": file.to_string_lossy(), "revision": revision.0, "damage": damage});
     let loss =
         damage.map(|place| format!("The log is damaged: {place}. Later changes are lost.\n"));
     let (loss, revision, file) = (loss.unwrap_or_default(), revision.0, file.display());
-    Ok(format!(
+    let text = format!(
         "{loss}saved revision {revision} in {file}\n\
          Create a new cluster with it: metastore snapshot restore {file} --data-dir NEW\n"
-    ))
+    );
+    Ok(Report { text, json }.output(arguments))
 }
 
 fn write(view: Arc<dyn EngineView>, cluster: ClusterId, path: &Path) -> Result<()> {

@@ -9,11 +9,11 @@
 //! A restore joins the backups of `default` with those of each tenant in its catalog. An export reads those of one keyspace.
 
 mod contents;
+pub(crate) mod list;
 mod reading;
 mod tenants;
 
 use std::collections::BTreeSet;
-use std::fmt::Write as _;
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -21,9 +21,7 @@ use anyhow::{Context as _, Result};
 use config::{StoreTimeouts, chain};
 use state::catalog::{Catalog, DEFAULT_NAME};
 use state::{ClusterId, KeyspaceId, Revision};
-use storage::archive::{
-    BackupName, Moment, Plan, PlanError, branches, lacks_tenants, restorable, with_tenants,
-};
+use storage::archive::{BackupName, Moment, Plan, PlanError, lacks_tenants, with_tenants};
 use storage::encryption::MasterKeys;
 use storage::restore::Progress;
 use tokio::runtime::{Builder, Runtime};
@@ -32,7 +30,6 @@ use super::keyspaces::{self, unknown_keyspace};
 use super::opened::Opened;
 use crate::archive::store::BackupStore;
 use crate::arguments::{Arguments, BadArguments};
-use contents::Contents;
 use reading::Reading;
 use tenants::Tenants;
 
@@ -183,40 +180,6 @@ fn timeouts(arguments: &Arguments) -> Result<StoreTimeouts, BadArguments> {
     let loaded = arguments.config(&StoreTimeouts::FLAGS, &[]);
     let loaded = loaded.map_err(|error| BadArguments(chain(&error)))?;
     StoreTimeouts::read(&loaded.settings).map_err(|error| BadArguments(chain(&error)))
-}
-
-/// `metastore snapshot list`: what can be restored, keyspace by keyspace.
-pub(crate) fn list(arguments: &Arguments) -> Result<String> {
-    let store = BackupStore::open(arguments.only_file("snapshot list")?, timeouts(arguments)?)?;
-    let runtime = runtime()?;
-    let contents = runtime.block_on(Contents::read(&store))?;
-    let mut text = String::new();
-    for (directory, title) in contents.titles(cluster(arguments)?) {
-        let backups = runtime.block_on(store.folder(directory).list())?;
-        let fulls = backups.iter().filter(|name| name.is_full()).count();
-        let increments = backups.len() - fulls;
-        writeln!(text, "{title}: {fulls} full backups, {increments} increments")?;
-        let ends = branches(&backups);
-        for end in ends.iter().rev() {
-            if ends.len() > 1 {
-                writeln!(text, "  branch {}:", end.branch.0)?;
-            }
-            list_branch(&end.branch.select(&backups), &mut text)?;
-        }
-    }
-    Ok(text)
-}
-
-fn list_branch(backups: &[BackupName], text: &mut String) -> Result<()> {
-    for range in restorable(backups) {
-        writeln!(text, "  revisions {range}")?;
-    }
-    let times = backups.iter().map(|name| name.time_ms);
-    if let (Some(first), Some(last)) = (times.clone().min(), times.max()) {
-        let format = |ms| humantime::format_rfc3339_seconds(time(ms));
-        writeln!(text, "  from {} to {}", format(first), format(last))?;
-    }
-    Ok(())
 }
 
 fn runtime() -> Result<Runtime> {

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use anyhow::Result;
+use serde_json::json;
 use state::ClusterId;
 use state::catalog::DEFAULT_NAME;
 use state::checkpoint::CheckpointHeader;
@@ -13,6 +14,7 @@ use storage::restore::Progress;
 use super::opened::master_keys;
 use super::progress::Reporter;
 use super::source::Source;
+use super::write_out::Report;
 use super::{keyspaces, snapshot_file};
 use crate::arguments::{Arguments, BadArguments};
 
@@ -28,7 +30,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<String> {
     let master = master_keys(arguments)?;
     let mut reporter = Reporter::to_stderr();
     let mut report = |progress| reporter.report(progress);
-    let (opened, name_in_backup) = source.open_for_keyspace(arguments, master.as_ref(), target, &mut report)?;
+    let (opened, name_in_backup) =
+        source.open_for_keyspace(arguments, master.as_ref(), target, &mut report)?;
     let view = keyspaces::select(opened.view(), name_in_backup)?;
     let version = opened.view().get(Table::Meta, meta::CLUSTER_VERSION)?;
     let view = with_cluster_version(view, version.as_deref())?;
@@ -42,5 +45,13 @@ pub(crate) fn run(arguments: &Arguments) -> Result<String> {
         Ok(chunk)
     })?;
     let (target, as_of, warnings) = (target.display(), opened.as_of_text(), opened.warning_lines());
-    Ok(format!("saved keyspace {name} in {target}: revision {revision}{as_of}\n{warnings}"))
+    let text = format!("saved keyspace {name} in {target}: revision {revision}{as_of}\n{warnings}");
+    let json = json!({
+        "file": target.to_string(),
+        "keyspace": name,
+        "revision": revision,
+        "as_of": opened.as_of_time(),
+        "warnings": opened.warnings(),
+    });
+    Ok(Report { text, json }.output(arguments))
 }

@@ -136,18 +136,22 @@ impl Selection<'_> {
     ) -> Result<BTreeMap<Vec<u8>, Value>> {
         let mut values = BTreeMap::new();
         let (mut done_bytes, total_bytes) = (0, view.content_size().history.bytes);
-        let read =
-            view.scan_history(Version::default(), Version::first_of(revision.next()), &mut |record| {
+        let read = view.scan_history(
+            Version::default(),
+            Version::first_of(revision.next()),
+            &mut |record| {
                 done_bytes += record.wire_bytes();
                 report(Progress { step: "select", done_bytes, total_bytes });
                 if !record.is_put() {
                     values.remove(record.key());
                 } else if self.contains(record.key()) {
-                    let value = Value { bytes: record.value().to_vec(), lease: record.fields().lease };
+                    let value =
+                        Value { bytes: record.value().to_vec(), lease: record.fields().lease };
                     values.insert(record.key().to_vec(), value);
                 }
                 ControlFlow::Continue(())
-            });
+            },
+        );
         read.context("read the backup")?;
         Ok(values)
     }

@@ -16,6 +16,8 @@ use storage::restore::Backup;
 use super::replay::Replayed;
 use crate::arguments::{Arguments, KEY_FLAGS};
 
+const NEXT_WARNING: &str = "\nwarning: ";
+
 /// An open backup.
 pub(crate) struct Opened {
     pub(crate) backup: Backup,
@@ -50,14 +52,21 @@ impl Opened {
     }
 
     pub(crate) fn warn(&mut self, text: &str) {
-        let earlier = self.warning.take().map(|earlier| earlier + "\nwarning: ");
+        let earlier = self.warning.take().map(|earlier| earlier + NEXT_WARNING);
         self.warning = Some(earlier.unwrap_or_default() + text);
     }
 
     /// The end of a line that says when the state was current, if that is known.
     pub(crate) fn as_of_text(&self) -> String {
-        let as_of = self.as_of.map(humantime::format_rfc3339_seconds);
-        as_of.map_or(String::new(), |time| format!(", as of {time}"))
+        self.as_of_time().map_or(String::new(), |time| format!(", as of {time}"))
+    }
+
+    pub(crate) fn as_of_time(&self) -> Option<String> {
+        self.as_of.map(|time| humantime::format_rfc3339_seconds(time).to_string())
+    }
+
+    pub(crate) fn warnings(&self) -> Vec<&str> {
+        self.warning.iter().flat_map(|text| text.split(NEXT_WARNING)).collect()
     }
 
     pub(crate) fn warning_lines(&self) -> String {

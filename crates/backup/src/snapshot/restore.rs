@@ -12,6 +12,7 @@ use anyhow::{Context as _, Result, ensure};
 use config::Config;
 use member::capacity::{Capacity, DataSize};
 use member::startup::{self, encryption_key};
+use serde_json::json;
 use sha1::{Digest as _, Sha1};
 use state::ClusterId;
 use state::catalog::Catalog;
@@ -19,15 +20,14 @@ use state::checkpoint::CheckpointHeader;
 use storage::archive::tables_digest;
 use storage::data_dir::{DataDir, DataDirError, Stamp};
 use storage::encryption::MasterKeys;
-use storage::restore::{
-    BackupFormat, NewMember, Progress, RestoredState, RevisionBump, restore,
-};
+use storage::restore::{BackupFormat, NewMember, Progress, RestoredState, RevisionBump, restore};
 
 use super::keyspaces::require_tenants;
 use super::opened::Opened;
 use super::progress::Reporter;
 use super::replay::Replayed;
 use super::source::Source;
+use super::write_out::Report;
 use crate::arguments::{Arguments, BadArguments, KEY_FLAGS, MEMBER_FLAGS};
 
 pub(crate) fn restore_snapshot(arguments: &Arguments) -> Result<String> {
@@ -51,15 +51,23 @@ fn run(arguments: &Arguments, source: &Source) -> Result<String> {
     }
     match DataDir::refuse_content(startup::location(&config)) {
         Err(DataDirError::NotEmpty { path, .. }) if arguments.is_on("skip-existing") => {
-            return Ok(format!("restored nothing: {} already has a member\n", path.display()));
+            let text = format!("restored nothing: {} already has a member\n", path.display());
+            let json = json!({"data_dir": config.data_dir.to_string_lossy(), "created": false});
+            return Ok(Report { text, json }.output(arguments));
         }
         checked => checked?,
     }
     let mut reporter = Reporter::to_stderr();
     let mut report = |progress| reporter.report(progress);
-    let opened = source.open(&skipped, arguments.digest(), master.as_ref(), &config.data_dir, &mut report)?;
+    let opened = source.open(
+        &skipped,
+        arguments.digest(),
+        master.as_ref(),
+        &config.data_dir,
+        &mut report,
+    )?;
     let plan = Plan { master: master.as_ref(), bump, purpose, is_dry_run };
-    write_data_dir(&config, &opened, plan, &mut report)
+    Ok(write_data_dir(&config, &opened, plan, &mut report)?.output(arguments))
 }
 
 /// How a data directory is made of a backup.
@@ -80,13 +88,13 @@ pub(crate) enum Purpose {
     Follow,
 }
 
-/// Creates the data directory of this configuration unless `is_dry_run`, and returns lines about it.
+/// Creates the data directory of this configuration unless `is_dry_run`, and describes it.
 pub(crate) fn write_data_dir(
     config: &Config,
     opened: &Opened,
     Plan { master, bump, purpose, is_dry_run }: Plan<'_>,
     report: &mut dyn FnMut(Progress),
-) -> Result<String> {
+) -> Result<Report> {
     let bootstrap = config.initial_cluster.bootstrap()?;
     require_tenants(&*opened.view())?;
     let cluster = cluster_id(bootstrap.cluster_id, opened, bump, purpose)?;
@@ -116,7 +124,21 @@ pub(crate) fn write_data_dir(
         restore(&state, &member, report)?;
     }
     let done = if is_dry_run { "would create" } else { "created" };
-    Ok(format!("{done} {}{remark}", summary(&member, opened, state.revision().0, tenant_count)))
+    let revision = state.revision().0;
+    let text = format!("{done} {}{remark}", summary(&member, opened, revision, tenant_count));
+    let json = json!({
+        "data_dir": config.data_dir.to_string_lossy(),
+        "created": !is_dry_run,
+        "member_id": format!("{:x}", bootstrap.member_id.0),
+        "cluster_id": format!("{:x}", cluster.0),
+        "engine": engine.name(),
+        "revision": revision,
+        "as_of": opened.as_of_time(),
+        "tenants": tenant_count,
+        "skipped_keyspaces": opened.skipped,
+        "warnings": opened.warnings().into_iter().chain(remark.lines()).collect::<Vec<_>>(),
+    });
+    Ok(Report { text, json })
 }
 
 /// Differs from log to log.
@@ -225,8 +247,14 @@ fn a_member_that_follows_belongs_to_another_cluster_than_one_that_serves() {
     use state::engine::Engine as _;
     let view = state::engine::memory::MemoryEngine::new().view();
     let format = BackupFormat::MetaStore;
-    let backup =
-        storage::restore::Backup { format, view, etcd: None, size_bytes: 0, stored_as: None, cluster: None };
+    let backup = storage::restore::Backup {
+        format,
+        view,
+        etcd: None,
+        size_bytes: 0,
+        stored_as: None,
+        cluster: None,
+    };
     let opened = Opened::new(backup);
     let id = |purpose| {
         let id = cluster_id(ClusterId(1), &opened, RevisionBump::default(), purpose);

@@ -23,8 +23,8 @@ use storage::restore::{Backup, BackupError, Digest, Progress};
 
 use super::archived::Archive;
 use super::etcd_member::{self, EtcdSettings};
-use super::{home, keyspaces};
 use super::opened::Opened;
+use super::{home, keyspaces};
 use crate::archive::store;
 use crate::arguments::{Arguments, BadArguments, STORE_FLAGS};
 
@@ -52,7 +52,10 @@ impl Source {
     }
 
     /// The same for a command that finds `--revision` in the history of a file.
-    pub(crate) fn with_history(address: &str, arguments: &Arguments) -> Result<Source, BadArguments> {
+    pub(crate) fn with_history(
+        address: &str,
+        arguments: &Arguments,
+    ) -> Result<Source, BadArguments> {
         if store::is_store(address) && !DataDir::is_home(Path::new(address)) {
             return Ok(Source::Archive(Archive::new(address, arguments)?));
         }
@@ -121,7 +124,9 @@ impl Source {
             Source::Archive(archive) => {
                 (archive.open_keyspace(name, master, target, report)?, DEFAULT_NAME)
             }
-            file => (file.open(&BTreeSet::new(), arguments.digest(), master, target, report)?, name),
+            file => {
+                (file.open(&BTreeSet::new(), arguments.digest(), master, target, report)?, name)
+            }
         })
     }
 }

@@ -9,6 +9,7 @@ use std::fmt::Display;
 
 use interop::Table;
 use serde::Serialize;
+use serde_json::Value;
 
 use crate::arguments::Arguments;
 
@@ -81,5 +82,17 @@ impl Format {
                 columns.map(line).concat()
             }
         }
+    }
+}
+
+/// The result of a command that has only a text and JSON. Like etcdutl, such a command prints its text for all other formats.
+pub(crate) struct Report {
+    pub(crate) text: String,
+    pub(crate) json: Value,
+}
+
+impl Report {
+    pub(crate) fn output(self, arguments: &Arguments) -> String {
+        if arguments.wants_json() { format!("{}\n", self.json) } else { self.text }
     }
 }

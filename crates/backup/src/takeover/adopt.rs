@@ -83,7 +83,7 @@ fn import(config: &Config, etcd: EtcdDir<'_>) -> Result<()> {
         (encryption_key::read(config.encryption_key.as_ref())?, RevisionBump::default());
     let plan = Plan { master: master.as_ref(), bump, purpose: Purpose::Serve, is_dry_run: false };
     let created = write_data_dir(config, &opened, plan, &mut report)?;
-    created.lines().for_each(|line| tracing::info!("{line}"));
+    created.text.lines().for_each(|line| tracing::info!("{line}"));
     Ok(())
 }
 

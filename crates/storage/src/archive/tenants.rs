@@ -81,7 +81,8 @@ fn the_clients_of_a_removed_tenant_do_not_reach_default() {
 
     let tenant = |id, name: &str| {
         let settings = Settings { common_names: vec![name.to_owned()], ..Settings::default() };
-        let definition = Definition { id, name: name.to_owned(), settings, ..Definition::default() };
+        let definition =
+            Definition { id, name: name.to_owned(), settings, ..Definition::default() };
         let row = put(Table::Keyspace, &row_key(KeyspaceId(id)), &definition.encode_to_vec());
         [row, Write::In(KeyspaceId(id), vec![put(Table::User, b"root", b"")])]
     };

@@ -5,8 +5,8 @@ use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
 
 use state::KeyspaceId;
-use state::command::{DeleteRange, LeaseGrant};
 use state::command::keyspace::{Configure, DeleteInSteps, KeyspaceOperation};
+use state::command::{DeleteRange, LeaseGrant};
 use storage::restore::{Backup, Digest};
 
 use super::super::archivers::Archivers;
@@ -341,7 +341,8 @@ async fn a_new_key_alone_restores_all_keyspaces() {
     cluster.put(idle, "1").await;
     cluster.back_up().await;
     // With and without the old key, in a running member and across a restart.
-    for (numbers, restarts) in [(&[2, 1][..], false), (&[3], false), (&[4, 3], true), (&[5], true)] {
+    for (numbers, restarts) in [(&[2, 1][..], false), (&[3], false), (&[4, 3], true), (&[5], true)]
+    {
         let key_file = cluster.output.path().join("key");
         std::fs::write(&key_file, format!("{:064}", numbers[0])).expect("written");
         let flags = format!("--dry-run --encryption-key-file {}", key_file.display());
@@ -375,7 +376,8 @@ async fn only_their_owner_can_read_backups() {
     std::fs::set_permissions(of_shop, Permissions::from_mode(0o755)).expect("changed");
     cluster.put(id, "1").await;
     cluster.back_up().await;
-    let mode = |entry: &std::fs::DirEntry| entry.metadata().expect("it exists").permissions().mode();
+    let mode =
+        |entry: &std::fs::DirEntry| entry.metadata().expect("it exists").permissions().mode();
     assert_eq!(entries(store).map(|entry| mode(&entry) & 0o777).collect::<Vec<_>>(), [0o700; 2]);
     for file in entries(store).flat_map(|directory| entries(&directory.path())) {
         assert_eq!(mode(&file) & 0o777, 0o600, "{file:?}");
@@ -402,7 +404,9 @@ async fn only_a_keyspace_with_unsaved_changes_gets_old() {
             let times = cluster.archivers.backup_times(later_ms).into_iter();
             let tenants = times.filter(|time| time.keyspace != "default");
             let hours = |seconds| (later_ms / 1000 - seconds) / 3600;
-            tenants.map(|time| format!("{} {}", time.keyspace, hours(time.seconds))).collect::<Vec<_>>()
+            tenants
+                .map(|time| format!("{} {}", time.keyspace, hours(time.seconds)))
+                .collect::<Vec<_>>()
         };
         assert_eq!(hours(now_ms() + HOUR_MS), ["busy 1", "idle 0"]);
         cluster.back_up().await;

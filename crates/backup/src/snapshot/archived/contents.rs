@@ -70,15 +70,14 @@ impl Contents {
         self.tenants.iter().filter(move |label| label.cluster == cluster)
     }
 
-    /// The directories of one cluster or of all, each with a description.
-    pub(super) fn titles(&self, only: Option<ClusterId>) -> Vec<(ClusterId, String)> {
+    /// The directories of one cluster or of all, those of tenants with their labels.
+    pub(super) fn directories(
+        &self,
+        only: Option<ClusterId>,
+    ) -> Vec<(ClusterId, Option<&KeyspaceLabel>)> {
         let clusters = only.map_or_else(|| self.clusters.clone(), |only| vec![only]);
-        let clusters = clusters.into_iter().map(|id| (id, format!("cluster {:016x}", id.0)));
         let tenants = self.tenants.iter().filter(|it| only.is_none_or(|only| only == it.cluster));
-        let tenants = tenants.map(|label| {
-            let (name, id, cluster) = (&label.name, label.directory(), label.cluster.0);
-            (id, format!("keyspace {name} ({:016x}) of cluster {cluster:016x}", id.0))
-        });
-        clusters.chain(tenants).collect()
+        let tenants = tenants.map(|label| (label.directory(), Some(label)));
+        clusters.into_iter().map(|id| (id, None)).chain(tenants).collect()
     }
 }

@@ -6,6 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
 
+use serde_json::json;
 use testkit::finished::run;
 use testkit::programs::{bare, metastore, metastorectl};
 use testkit::{Member, Setup, http1, metrics};
@@ -40,6 +41,18 @@ impl Shell {
     fn ctl(&self, member: &Member, line: &str, part: &str) {
         let output = self.output(metastorectl(), &format!("--endpoints={} {line}", member.client));
         assert!(output.contains(part), "{line}: {output}");
+    }
+
+    /// The last line of a command with `-w json`. All of them must be JSON.
+    #[track_caller]
+    fn json(&self, line: &str) -> serde_json::Value {
+        let mut command = bare(metastore(), self.directory.path());
+        command.envs(self.s3.variables()).args(line.split(' ')).args(["-w", "json"]);
+        let finished = run(&mut command, b"").expect("it can be run");
+        assert_eq!(finished.code, Some(0), "{}", String::from_utf8_lossy(&finished.stderr));
+        let text = String::from_utf8(finished.stdout).expect("a text");
+        let values = text.lines().map(|line| serde_json::from_str(line).expect(line));
+        values.collect::<Vec<_>>().pop().expect("a line")
     }
 
     /// Checks that the source has the second value of `shop`, with the cluster id that its clients see.
@@ -132,6 +145,23 @@ fn keyspaces_are_restored_alone_and_together() {
     shell.metastore(&format!("defrag {data_dir}"), " after");
     shell.metastore(&format!("repair {data_dir} repaired.db"), "saved revision 2");
     shell.restore_cluster("repaired.db", "from-repair", engine);
+    for (line, field, expected) in [
+        (format!("check {data_dir}"), "/state/tenants", json!(2)),
+        (format!("defrag {data_dir}"), "/defragmented", json!(true)),
+        (format!("repair {data_dir} again.db"), "/revision", json!(2)),
+        (format!("snapshot list {STORE}"), "/keyspaces/1/branches/0/revisions/0/last", json!(4)),
+        (format!("snapshot export {STORE} json.db --keyspace shop"), "/revision", json!(4)),
+        ("snapshot keys all.db".to_owned(), "/value", json!("default")),
+        ("snapshot restore all.db --dry-run --skip-keyspace idle".to_owned(), "/tenants", json!(1)),
+        (
+            format!("import --from-snapshot all.db --skip-existing {data_dir}"),
+            "/created",
+            json!(false),
+        ),
+    ] {
+        assert_eq!(shell.json(&line).pointer(field), Some(&expected), "{line}");
+    }
+    assert!(shell.json(&format!("dump-log {data_dir}"))["index"].as_u64() > Some(5));
 
     member.serve();
     for (name, _, value) in exports {
