@@ -37,6 +37,8 @@ const UNKNOWN_LEASE_TTL_S: i64 = 60;
 pub enum ArchiveError {
     #[error(transparent)]
     Backup(#[from] BackupError),
+    #[error("{} is cut off", path.display())]
+    Cut { path: PathBuf },
     #[error("{} contains revision {}", path.display(), found.0)]
     Name { path: PathBuf, found: Revision },
     #[error("{} was stored as {stored_as}", path.display())]
@@ -69,7 +71,11 @@ struct Piece {
 
 impl Piece {
     fn open(&self, master: Option<&MasterKeys>) -> Result<Arc<dyn EngineView>, ArchiveError> {
-        let backup = Backup::open_with(&self.path, Digest::Required, master, &mut |_| {})?;
+        let backup = match Backup::open_with(&self.path, Digest::Required, master, &mut |_| {}) {
+            // Its advice is for snapshots: an archive is always checked.
+            Err(BackupError::NoDigest { path }) => return Err(ArchiveError::Cut { path }),
+            opened => opened?,
+        };
         // With another name, it could hide that revisions are missing.
         if let Some(stored_as) = backup.stored_as.filter(|name| *name != self.name) {
             return Err(ArchiveError::Renamed { path: self.path.clone(), stored_as });
@@ -335,6 +341,8 @@ mod tests {
         bytes[100] ^= 1;
         std::fs::write(path(&increment), bytes).expect("write a file");
         assert!(open(&[full, increment]).contains("is damaged"));
+        std::fs::write(path(&increment), "x").expect("write a file");
+        assert!(open(&[full, increment]).ends_with("is cut off"));
     }
 
     #[test]
