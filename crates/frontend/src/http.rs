@@ -11,6 +11,7 @@
 //! GET /debug/vars                  command line and state of raft: see `variables`
 //! GET /debug/pprof/…               the stacks of its threads: see `stacks`
 //! GET /revision/300                the newest revision 300 seconds ago, for everybody: `/metrics` shows the revision, too
+//! GET /revision/ages/7,9           the milliseconds since these revisions, or null, as a JSON array
 //! GET /members                     the list of members, on the peer port only
 //! POST /v3/…                       every call of the API as JSON: see `gateway`
 //! /kv/KEY, /leases, /locks, …      the REST API: see `rest`
@@ -79,6 +80,7 @@ pub fn router(cluster: Arc<ClusterApi>, origins: Origins, services: Option<Servi
     });
     Router::new()
         .route("/revision/{seconds}", get(revision))
+        .route("/revision/ages/{revisions}", get(revision_ages))
         .merge(settings::routes())
         .merge(stacks::routes(cluster.config().diagnosis.shows_stacks))
         .merge(gateway)
@@ -339,6 +341,23 @@ async fn revision(RoutedApi(api): RoutedApi, Path(seconds): Path<u32>) -> Respon
                 StatusCode::NOT_FOUND,
                 format!("this member knows only the last {reach} seconds\n"),
             )
+        }
+    }
+}
+
+async fn revision_ages(RoutedApi(api): RoutedApi, Path(list): Path<String>) -> Response {
+    let age_ms = |text: &str| {
+        let revision = Some(text.parse()?).filter(|it| *it <= api.header().revision);
+        let time =
+            revision.and_then(|it| api.revision_times().of(api.keyspace(), state::Revision(it)));
+        Ok(time.map(|time| time.elapsed().as_millis()))
+    };
+    match list.split(',').map(age_ms).collect::<Result<Vec<_>, std::num::ParseIntError>>() {
+        Ok(ages) => {
+            ([(header::CONTENT_TYPE, JSON)], serde_json::json!(ages).to_string()).into_response()
+        }
+        Err(_) => {
+            error(StatusCode::BAD_REQUEST, "name revisions, with commas in between\n".to_owned())
         }
     }
 }

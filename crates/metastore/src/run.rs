@@ -437,8 +437,13 @@ fn spawn_tasks(
     spawn("region", stop, handle.clone(), region::publish);
     spawn("data-age", stop, handle.clone(), region::measure_data_age);
     spawn("version", stop, handle.clone(), cluster_version::run);
-    let times = (Arc::clone(cluster.default_keyspace().revision_times()), handle.clone());
-    spawn("revision-times", stop, times, |(times, handle)| revision_times::run(times, handle));
+    let keyspace = (Arc::clone(cluster.default_keyspace()), handle.clone());
+    spawn("revision-times", stop, keyspace, |(api, handle)| async move {
+        // The revisions that a startup replays are not new.
+        if api.until_ready().await.is_ok() {
+            revision_times::run(Arc::clone(api.revision_times()), handle).await;
+        }
+    });
     if let Some(source) = config.encryption_key.clone() {
         let key = (source, Arc::clone(&member.data_dir));
         spawn("encryption-key", stop, key, |(source, data_dir)| {
