@@ -21,6 +21,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("metastore-proto", &[], &[]),
     ("standalone", &[], &[]),
     ("interop", &[], &[]),
+    ("admin", &["interop", "metastore-proto"], &[]),
     ("metastore-certificates", &[], &["testkit"]),
     ("metastore-dial", &[], &[]),
     (
@@ -29,7 +30,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
         &["testkit"],
     ),
     ("workload", &["metastore-proto"], &[]),
-    ("ctl-core", &["etcd-schema", "interop", "metastore-client"], &[]),
+    ("ctl-core", &["admin", "etcd-schema", "metastore-client"], &[]),
     ("migrate", &["ctl-core"], &[]),
     ("shadow", &["migrate"], &[]),
     ("ctl", &["member-plan", "region-switch", "shadow", "standalone", "workload"], &["testkit"]),
@@ -40,7 +41,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("member", &["admission", "storage", "telemetry", "tls"], &["testkit"]),
     ("api", &["member"], &["testkit"]),
     ("frontend", &["api"], &["testkit"]),
-    ("console", &["api"], &[]),
+    ("console", &["admin", "api"], &[]),
     ("backup", &["api"], &[]),
     ("metastore", &["backup", "console", "ctl", "frontend"], &["testkit"]),
     // For development.
@@ -94,6 +95,7 @@ pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
 
 /// The crates of the server. The tests in `e2e` see them only as a program, so that an edit does not compile those tests again.
 const SERVER: &[&str] = &[
+    "admin",
     "admission",
     "api",
     "backup",

@@ -1,0 +1,189 @@
+//! The recent changes of a range of keys, with one entry for each revision.
+//!
+//! ```text
+//! 7          put a/1
+//! 8          delete 5,000 keys under a/        one request
+//! 9..=508    delete 500 keys under b/          a series: one request for each key
+//! ```
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use metastore_proto::mvccpb::Event;
+use metastore_proto::mvccpb::event::EventType;
+
+use crate::history::{Replay, revision};
+use crate::store::{Selection, Store, newest_revision};
+use crate::writes::BATCH_WRITES_MAX;
+
+/// A watcher reads forwards. So the search begins this many revisions ago, and again further back until it has enough changes.
+const FIRST_WINDOW_REVISIONS: i64 = 1000;
+const WINDOW_GROWTH: i64 = 8;
+
+/// This many similar revisions in a row are one change. Fewer are probably typed by a person, who may want to undo only the last.
+const SERIES_REVISIONS_MIN: usize = 10;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Change {
+    /// The revision before this one undoes the change.
+    pub first_revision: i64,
+    pub last_revision: i64,
+    pub puts: usize,
+    pub deletions: usize,
+    /// The key, or the common prefix of several.
+    pub prefix: Bytes,
+}
+
+#[derive(Debug)]
+pub struct Recent {
+    /// The oldest first.
+    pub changes: Vec<Change>,
+    /// The revision of the compaction at which the search has ended.
+    pub compacted: Option<i64>,
+    pub has_older: bool,
+}
+
+#[derive(Clone, Debug)]
+pub struct Search {
+    pub keys: Selection,
+    pub changes_max: usize,
+    pub only_deletions: bool,
+    /// The last revision of interest, if that is not the newest.
+    pub until: Option<i64>,
+}
+
+impl Search {
+    pub async fn run<S: Store>(&self, store: &S) -> Result<Recent, S::Error> {
+        let newest = newest_revision(store, &self.keys).await?;
+        let last = self.until.map_or(newest, |until| until.clamp(0, newest));
+        let (mut window, mut compacted) = (FIRST_WINDOW_REVISIONS, None);
+        loop {
+            let oldest = compacted.unwrap_or(1);
+            let first = (last - window).max(oldest);
+            // The window may begin inside a series, so its oldest change does not count.
+            let mut found = Found::new(self.changes_max.saturating_add(1));
+            let replay =
+                Replay { keys: &self.keys, first, last, only_deletions: self.only_deletions };
+            let add = |event: Event| {
+                found.add(&event);
+                Ok(())
+            };
+            if let Some(revision) = replay.run(store, add).await? {
+                compacted = Some(revision);
+                continue;
+            }
+            let mut changes = found.finish();
+            let has_older = changes.len() > self.changes_max;
+            if has_older || first == oldest {
+                changes.drain(..usize::from(has_older));
+                let compacted = compacted.filter(|_| !has_older);
+                return Ok(Recent { changes: changes.into(), compacted, has_older });
+            }
+            window = window.saturating_mul(WINDOW_GROWTH);
+        }
+    }
+}
+
+/// What the revisions of a series have in common.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Series {
+    /// A script deletes one key after the other.
+    Deletions,
+    /// An import or a restore writes full transactions.
+    Batches,
+}
+
+impl Change {
+    pub fn keys(&self) -> usize {
+        self.puts + self.deletions
+    }
+
+    fn of(event: &Event) -> Change {
+        let is_put = event.r#type() == EventType::Put;
+        Change {
+            first_revision: revision(event),
+            last_revision: revision(event),
+            puts: is_put.into(),
+            deletions: (!is_put).into(),
+            // A part of the response would keep all of it in memory.
+            prefix: Bytes::copy_from_slice(event.kv.as_ref().map_or(&[], |kv| &kv.key)),
+        }
+    }
+
+    /// A deletion of several keys belongs to none, so that its revision can always be found.
+    fn series(&self) -> Option<Series> {
+        match (self.puts, self.deletions) {
+            (0, 1) => Some(Series::Deletions),
+            (1.., _) if self.keys() >= BATCH_WRITES_MAX => Some(Series::Batches),
+            _ => None,
+        }
+    }
+
+    fn merge(&mut self, later: &Change) {
+        let common = self.prefix.iter().zip(&later.prefix).take_while(|(a, b)| a == b).count();
+        self.prefix.truncate(common);
+        self.last_revision = later.last_revision;
+        self.puts += later.puts;
+        self.deletions += later.deletions;
+    }
+}
+
+/// The newest changes of a replay.
+struct Found {
+    changes: VecDeque<Change>,
+    changes_max: usize,
+    /// The revision whose events arrive.
+    open: Option<Change>,
+    /// What the newest revisions are, and how many of them.
+    series: Option<Series>,
+    series_revisions: usize,
+}
+
+impl Found {
+    fn new(changes_max: usize) -> Found {
+        Found {
+            changes: VecDeque::new(),
+            changes_max,
+            open: None,
+            series: None,
+            series_revisions: 0,
+        }
+    }
+
+    fn add(&mut self, event: &Event) {
+        let change = Change::of(event);
+        match &mut self.open {
+            Some(open) if open.last_revision == change.last_revision => open.merge(&change),
+            _ => {
+                self.close();
+                self.open = Some(change);
+            }
+        }
+    }
+
+    fn close(&mut self) {
+        let Some(change) = self.open.take() else { return };
+        let is_continued = self.series.is_some() && self.series == change.series();
+        self.series = change.series();
+        self.series_revisions = if is_continued { self.series_revisions + 1 } else { 1 };
+        self.changes.push_back(change);
+        let merged = match self.series_revisions {
+            ..SERIES_REVISIONS_MIN => 0,
+            SERIES_REVISIONS_MIN => SERIES_REVISIONS_MIN - 1,
+            _ => 1,
+        };
+        for _ in 0..merged {
+            let later = self.changes.pop_back().expect("the series is kept");
+            self.changes.back_mut().expect("the series is kept").merge(&later);
+        }
+        if self.changes.len() > self.changes_max.saturating_add(SERIES_REVISIONS_MIN) {
+            self.changes.pop_front();
+        }
+    }
+
+    fn finish(mut self) -> VecDeque<Change> {
+        self.close();
+        self.changes.drain(..self.changes.len().saturating_sub(self.changes_max));
+        self.changes
+    }
+}

@@ -1,0 +1,21 @@
+//! What the console and the command line both do for an operator, so that both give the same results.
+//!
+//! ```text
+//! metastorectl ─┐                                          ┌─▶ a cluster of MetaStore or etcd, over gRPC
+//!               ├─▶ changes, history, restore ─▶ Store ────┤
+//! console ──────┘                                          └─▶ this member, with the rights of the visitor
+//! ```
+//!
+//! It uses only the calls of etcd's API, and prints nothing.
+
+pub mod changes;
+pub mod differences;
+pub mod history;
+pub mod json_line;
+pub mod restore;
+pub mod store;
+#[cfg(test)]
+mod tests;
+pub mod time;
+pub mod who_can;
+pub mod writes;
