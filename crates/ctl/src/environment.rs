@@ -1,8 +1,8 @@
 //! Where options come from: the command line, environment variables, or what `use` has saved.
 //!
-//! ```text
-//! --endpoints=…   before   ETCDCTL_ENDPOINTS   before   `use staging`
-//! ```
+//! [`choice`] decides between them.
+
+mod choice;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -16,6 +16,7 @@ use ctl_core::options::Options;
 use ctl_core::output::say;
 
 use crate::{cli, contexts};
+use choice::{Choice, choose};
 
 const PREFIX: &str = "ETCDCTL_";
 
@@ -34,28 +35,25 @@ pub(crate) fn parse<C: FromArgMatches>(
     definition: &clap::Command,
     arguments: &[OsString],
 ) -> Result<Option<Parsed<C>>, Failure> {
+    let switched_off = switched_off(arguments);
     let arguments = cli::normalise(definition, arguments);
     let Some(mut matches) = matches(definition, &arguments)? else { return Ok(None) };
     let given = given(&matches);
-    let mut more = of_variables(&given)?;
-    let is_known = |name: &str| given.contains_key(name) || more.contains_key(name);
-    let wanted = given.get("context").cloned();
-    let wanted = wanted.or_else(|| Some(more.get("context")?.to_string_lossy().into_owned()));
-    // The options of one cluster must not reach another one: credentials would.
-    let names_cluster = is_known("endpoints") || is_known("discovery-srv");
-    let saved = match (&wanted, names_cluster || definition.get_name() == "etcdctl") {
-        (None, true) => BTreeMap::new(),
-        _ => contexts::options(wanted.as_deref())?,
-    };
-    for (name, value) in saved.into_iter().filter(|(name, _)| !given.contains_key(name)) {
-        more.entry(name).or_insert_with(|| value.into());
+    let mut variables = of_variables()?;
+    variables.retain(|name, _| !switched_off.contains(name));
+    let is_etcdctl = definition.get_name() == "etcdctl";
+    if is_etcdctl && let Some(name) = variables.keys().find(|name| given.contains_key(*name)) {
+        let failure = Failure::error(format!("{} and --{name} are both set", variable(name)));
+        return Err(failure.advise("Unset the environment variable, or omit the flag."));
     }
-    if !more.is_empty() {
-        let more = more.into_iter().map(|(name, value)| {
-            let mut argument = OsString::from(format!("--{name}="));
-            argument.push(value);
-            argument
-        });
+    let has_context = given.contains_key("context") || variables.contains_key("context");
+    let Choice { added, warning } = match is_etcdctl && !has_context {
+        true => Choice { added: variables, warning: None },
+        false => choose(&given, &variables, contexts::options)?,
+    };
+    warning.iter().for_each(|warning| say(format_args!("Warning: {warning}")));
+    if !added.is_empty() {
+        let more = added.iter().map(|(name, value)| format!("--{name}={value}").into());
         let mut words = arguments.iter().cloned();
         let all: Vec<OsString> = words.next().into_iter().chain(more).chain(words).collect();
         let all = cli::normalise(definition, &all);
@@ -80,21 +78,34 @@ fn given(matches: &ArgMatches) -> BTreeMap<String, String> {
     given.collect()
 }
 
+/// The flags such as `--hex=false`, which [`cli::normalise`] removes.
+fn switched_off(arguments: &[OsString]) -> Vec<String> {
+    let flags = arguments.iter().take_while(|word| *word != "--");
+    let flags = flags.filter_map(|word| word.to_str()?.strip_prefix("--")?.split_once('='));
+    let off = flags.filter(|(_, value)| interop::parse_bool(value) == Some(false));
+    let is_switch = |name: &str| {
+        let is_it = |it: &clap::Arg| it.get_long() == Some(name) && !it.get_action().takes_values();
+        Options::definition().get_arguments().any(is_it)
+    };
+    off.filter(|(name, _)| is_switch(name)).map(|(name, _)| name.to_owned()).collect()
+}
+
+fn variable(option: &str) -> String {
+    format!("{PREFIX}{}", option.to_uppercase().replace('-', "_"))
+}
+
 /// The options in environment variables: `ETCDCTL_ENDPOINTS` sets `--endpoints`, and so on.
-fn of_variables(given: &BTreeMap<String, String>) -> Result<BTreeMap<String, OsString>, Failure> {
+fn of_variables() -> Result<BTreeMap<String, String>, Failure> {
     let mut found = BTreeMap::new();
     let mut known: Vec<String> = OTHERS.iter().map(|name| (*name).to_owned()).collect();
     for option in Options::definition().get_arguments() {
         let Some(name) = option.get_long() else { continue };
-        let variable = format!("{PREFIX}{}", name.to_uppercase().replace('-', "_"));
-        let value = std::env::var_os(&variable).filter(|value| !value.is_empty());
-        known.push(variable.clone());
-        let Some(value) = value else { continue };
-        if given.contains_key(name) {
-            let failure = Failure::error(format!("{variable} and --{name} are both set"));
-            return Err(failure.advise("Unset the environment variable, or omit the flag."));
+        let variable = variable(name);
+        if let Some(value) = std::env::var_os(&variable).filter(|value| !value.is_empty()) {
+            let invalid = |_| Failure::arguments(format!("{variable} is not UTF-8"));
+            found.insert(name.to_owned(), value.into_string().map_err(invalid)?);
         }
-        found.insert(name.to_owned(), value);
+        known.push(variable);
     }
     warn_of_unknown(&known);
     Ok(found)
