@@ -1,6 +1,7 @@
 //! Connections to the cluster that the global options describe.
 
 mod regions;
+mod store;
 
 use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, Write as _};
@@ -18,7 +19,8 @@ use crate::calls::Call;
 use crate::failure::{Exit, Failure};
 use crate::input;
 use crate::options::Options;
-use crate::output::Output;
+use crate::output::{Output, Text, print_json};
+pub use store::WatchStream;
 
 /// The size limit of a request, if the options do not set one.
 const REQUEST_BYTES_MAX: usize = 2 * 1024 * 1024;
@@ -28,6 +30,8 @@ const REQUEST_BYTES_MAX: usize = 2 * 1024 * 1024;
 pub struct Context {
     /// The name of the program.
     pub program: String,
+    /// Whether this program also contains the server.
+    pub is_server: bool,
     pub options: Options,
     /// The options of all commands that the command line contains, by name.
     pub given: BTreeMap<String, String>,
@@ -44,6 +48,20 @@ pub struct Cluster {
 impl Context {
     pub fn output(&self) -> Result<Output, Failure> {
         Output::new(&self.options.write_out, self.options.hex)
+    }
+
+    pub fn wants_json(&self) -> bool {
+        self.options.write_out == "json"
+    }
+
+    /// The same for a command whose output etcdctl prints as text in every format. Its scripts rely on that.
+    pub fn adds_json(&self) -> bool {
+        self.wants_json() && self.program != "etcdctl"
+    }
+
+    /// Prints the result of a command that has only the formats `simple` and `json`.
+    pub fn report(&self, text: &Text, json: &serde_json::Value) -> Result<(), Failure> {
+        if self.wants_json() { print_json(json) } else { text.print() }
     }
 
     pub async fn connect(&self) -> Result<Cluster, Failure> {

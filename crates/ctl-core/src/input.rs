@@ -30,6 +30,27 @@ pub fn read_all() -> std::io::Result<Vec<u8>> {
     Ok(value)
 }
 
+/// The text of a file as editors and shells save it: UTF-8, or UTF-16 with a byte order mark. The mark is removed.
+pub fn text_file(file: Vec<u8>) -> Result<String, String> {
+    let (units, unit): (_, fn([u8; 2]) -> u16) = match &file[..] {
+        [0xff, 0xfe, rest @ ..] => (rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => (rest, u16::from_be_bytes),
+        _ => {
+            let mut text = String::from_utf8(file).map_err(|error| {
+                let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
+                format!("line {}: this is not UTF-8", valid.split(|byte| *byte == b'\n').count())
+            })?;
+            if text.starts_with('\u{feff}') {
+                text.remove(0);
+            }
+            return Ok(text);
+        }
+    };
+    let (units, rest) = units.as_chunks();
+    let text = char::decode_utf16(units.iter().copied().map(unit)).collect::<Result<String, _>>();
+    text.ok().filter(|_| rest.is_empty()).ok_or_else(|| "the file is not valid UTF-16".to_owned())
+}
+
 /// The first word of standard input.
 pub fn read_word() -> Result<String, Failure> {
     let mut line = String::new();
@@ -160,4 +181,16 @@ fn escapes_are_those_of_go() {
     assert_eq!((value.as_slice(), rest), (&b"\xc3\xa4A\xff\\"[..], " more"));
     assert_eq!(unquote("none"), None);
     assert_eq!(unquote(r#""\x4"#), None);
+}
+
+#[test]
+fn a_text_file_is_read_in_the_encodings_of_windows() {
+    let utf16 = |unit: fn(u16) -> [u8; 2]| "\u{feff}ä\n".encode_utf16().flat_map(unit).collect();
+    for file in
+        ["ä\n".into(), "\u{feff}ä\n".into(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)]
+    {
+        assert_eq!(text_file(file).as_deref(), Ok("ä\n"));
+    }
+    assert_eq!(text_file(b"a\n\xe4".to_vec()), Err("line 2: this is not UTF-8".to_owned()));
+    assert!(text_file(b"\xff\xfea".to_vec()).is_err());
 }

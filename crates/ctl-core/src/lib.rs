@@ -14,5 +14,4 @@ pub mod input;
 pub mod keyspaces;
 pub mod options;
 pub mod output;
-pub mod permission;
 pub mod snapshot;

@@ -13,7 +13,6 @@
 
 mod change;
 pub mod json;
-mod json_line;
 mod key_values;
 mod progress;
 mod quote;
@@ -28,11 +27,9 @@ use crate::failure::{Exit, Failure};
 pub use change::Change;
 pub use interop::{Table, size};
 use json::Named;
-pub(crate) use json_line::JsonEvent;
-pub use json_line::JsonLine;
 pub use progress::Progress;
 pub(crate) use quote::ESCAPES;
-pub use quote::{quoted, shown};
+pub use quote::{quoted, shown, shown_json};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
@@ -134,6 +131,11 @@ pub fn header(answer: &impl Message) -> Option<pb::ResponseHeader> {
 /// Prints one line, whatever the output format is.
 pub fn print_line(line: impl Display) -> Result<(), Failure> {
     print(format!("{line}\n").as_bytes())
+}
+
+/// Prints one line of JSON.
+pub fn print_json(value: &serde_json::Value) -> Result<(), Failure> {
+    print_line(shown_json(value.to_string()))
 }
 
 /// Prints one line to standard error.

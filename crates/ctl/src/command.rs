@@ -20,6 +20,7 @@ mod prefixes;
 mod recover;
 mod region;
 mod repair;
+mod restore;
 mod role;
 mod snapshot;
 mod top;
@@ -103,15 +104,17 @@ pub(crate) enum Command {
     Migrate(migrate::Migrate),
     Shadow(shadow::Shadow),
     /// Measures whether a cluster is fast enough, and how much memory it needs.
-    #[command(subcommand, infer_subcommands = true)]
+    // Releases have accepted this abbreviation.
+    #[command(subcommand, infer_subcommands = true, alias = "ch")]
     Check(check::Check),
     Bench(bench::Bench),
     Tree(prefixes::Tree),
     Du(prefixes::Du),
     History(history::History),
+    Changes(history::Changes),
     // Releases have accepted this abbreviation.
     #[command(alias = "re")]
-    Restore(history::Restore),
+    Restore(restore::Restore),
     Diff(diff::Diff),
     Export(transfer::Export),
     Import(transfer::Import),
@@ -179,6 +182,7 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<(), Failu
         Command::Tree(command) => command.run(context).await,
         Command::Du(command) => command.run(context).await,
         Command::History(command) => command.run(context).await,
+        Command::Changes(command) => command.run(context).await,
         Command::Restore(command) => command.run(context).await,
         Command::Diff(command) => command.run(context).await,
         Command::Export(command) => command.run(context).await,
@@ -187,10 +191,10 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<(), Failu
         Command::Explain(command) => command.run(context).await,
         Command::Diagnose(command) => command.run(context).await,
         Command::WhoCan(command) => command.run(context).await,
-        Command::Use { name, delete } => contexts::change(name.as_deref(), delete, &context.given),
+        Command::Use { name, delete } => contexts::change(context, name.as_deref(), delete),
         Command::Completion(command) => command.run(context),
         Command::Man(command) => command.run(definition(&context.program)),
-        Command::Version => completion::version(&context.program),
+        Command::Version => completion::version(context),
         Command::Options => completion::options(),
     }
 }

@@ -106,7 +106,7 @@ fn ask(
             return None;
         }
         let program = "metastorectl".to_owned();
-        let context = Context { program, options, given: parsed.given };
+        let context = Context { program, is_server: false, options, given: parsed.given };
         names(&context.connect().await.ok()?).await.ok()
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();

@@ -5,16 +5,17 @@
 //! {"current":"staging","contexts":{"staging":{"endpoints":"10.0.0.1:2379","cacert":"/home/me/ca.crt"}}}
 //! ```
 //!
-//! They are not used if the command line or an environment variable names the cluster, and `etcdctl` uses them only with
-//! `--context`.
+//! `environment` decides when they are used.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use ctl_core::cluster::Context;
 use ctl_core::failure::{Exit, Failure};
-use ctl_core::output::Text;
+use ctl_core::output::{Text, say};
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 /// The name for no saved options.
 const NONE: &str = "default";
@@ -24,6 +25,10 @@ const PATHS: [&str; 4] = ["cacert", "cert", "key", "password-file"];
 
 /// Options that are not saved.
 const SECRETS: [&str; 2] = ["password", "auth-jwt-token"];
+
+/// Variables that name a cluster.
+const OVERRIDING_VARIABLES: [&str; 3] =
+    ["ETCDCTL_ENDPOINTS", "ETCDCTL_DISCOVERY_SRV", "ETCDCTL_CONTEXT"];
 
 /// Options by name.
 type Options = BTreeMap<String, String>;
@@ -63,22 +68,34 @@ fn path() -> Option<PathBuf> {
     Some(folder.join("metastore").join("contexts.json"))
 }
 
-/// The command `use`. `given` contains the options on its command line.
-pub(crate) fn change(name: Option<&str>, delete: bool, given: &Options) -> Result<(), Failure> {
+/// The command `use`.
+pub(crate) fn change(context: &Context, name: Option<&str>, delete: bool) -> Result<(), Failure> {
     let Some(path) = path() else {
         let failure = Failure::new(Exit::Io, "there is no folder for saved options");
         return Err(failure.advise("Set HOME or XDG_CONFIG_HOME."));
     };
     let mut saved = Contexts::read(&path)?;
-    let Some(name) = name else { return saved.list() };
-    let mut given = given.clone();
-    given.retain(|name, _| !["context", "yes"].contains(&name.as_str()));
-    match delete {
-        true => saved.delete(name)?,
-        false => saved.choose(name, given)?,
+    if let Some(name) = name {
+        let mut given = context.given.clone();
+        given.retain(|name, _| !["context", "yes"].contains(&name.as_str()));
+        // By themselves, these are meant for this command, and must not replace the saved endpoints.
+        if given.keys().all(|name| ["write-out", "debug"].contains(&name.as_str())) {
+            given.clear();
+        }
+        match delete {
+            true => saved.delete(name)?,
+            false => saved.choose(name, given)?,
+        }
+        saved.write(&path)?;
     }
-    saved.write(&path)?;
-    saved.list()
+    for variable in OVERRIDING_VARIABLES {
+        if saved.current.is_some() && std::env::var_os(variable).is_some_and(|it| !it.is_empty()) {
+            say(format_args!(
+                "Warning: {variable} is set, so commands ignore the selected context. Unset it, or pass --context."
+            ));
+        }
+    }
+    context.report(&saved.list(), &json!(saved))
 }
 
 impl Contexts {
@@ -149,7 +166,7 @@ impl Contexts {
         Ok(())
     }
 
-    fn list(&self) -> Result<(), Failure> {
+    fn list(&self) -> Text {
         let mut text = Text::default();
         let mark = |is_current| if is_current { '*' } else { ' ' };
         text.line(format_args!("{} {NONE}", mark(self.current.is_none())));
@@ -159,7 +176,7 @@ impl Contexts {
             let mark = mark(self.current.as_ref() == Some(name));
             text.line(format_args!("{mark} {name}{options}"));
         }
-        text.print()
+        text
     }
 }
 

@@ -28,6 +28,7 @@ mod http;
 mod key_range;
 mod obstacle;
 mod regions;
+mod revision_times;
 
 use std::ffi::OsString;
 use std::io::{IsTerminal as _, Write as _};
@@ -40,10 +41,17 @@ use ctl_core::keyspaces;
 use crate::command::Cli;
 use crate::environment::Parsed;
 
+/// The program that contains the command line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Host {
+    Server,
+    Separate,
+}
+
 /// Runs a command. The first argument is the name of the program.
-pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
+pub fn run(arguments: impl IntoIterator<Item = OsString>, host: Host) -> ExitCode {
     let arguments: Vec<OsString> = arguments.into_iter().collect();
-    match execute(&arguments) {
+    match execute(&arguments, host) {
         Ok(()) => ExitCode::SUCCESS,
         Err(mut failure) => {
             // Scripts compare the errors of etcdctl, or take their last line.
@@ -57,7 +65,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     }
 }
 
-fn execute(arguments: &[OsString]) -> Result<(), Failure> {
+fn execute(arguments: &[OsString], host: Host) -> Result<(), Failure> {
     let program = cli::program_name(arguments);
     let definition = command::definition(&program);
     if complete::answer(&definition, arguments)? {
@@ -78,7 +86,8 @@ fn execute(arguments: &[OsString]) -> Result<(), Failure> {
         }
         let has_keyspace =
             options.keyspace.as_deref().is_some_and(|name| name != keyspaces::DEFAULT);
-        let result = command::run(&Context { program, options, given }, cli.command).await;
+        let context = Context { program, is_server: host == Host::Server, options, given };
+        let result = command::run(&context, cli.command).await;
         if has_keyspace { result.map_err(Failure::in_keyspace) } else { result }
     });
     // A thread that waits for standard input would hold up the end.

@@ -20,7 +20,7 @@ fn main() -> ExitCode {
         Outcome::Start(program, loaded) => (program, loaded),
         Outcome::Backup(words) => return ExitCode::from(backup::run(&words)),
         Outcome::Offline(words) => return ExitCode::from(offline::run(&words)),
-        Outcome::Ctl(words) => return ctl::run(words),
+        Outcome::Ctl(words) => return ctl::run(words, ctl::Host::Server),
         Outcome::Print { stdout, stderr, code } => {
             // An error means that the reader has closed the output.
             let _ = std::io::stdout().write_all(stdout.as_bytes());

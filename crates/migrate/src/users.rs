@@ -4,10 +4,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use admin::who_can::grants;
 use bytes::Bytes;
 use ctl_core::calls::Call;
 use ctl_core::failure::Failure;
-use ctl_core::permission::grants;
 use futures_util::future::try_join_all;
 use metastore_client::{Client, Error, Reason};
 use metastore_proto::authpb::Permission;

@@ -30,7 +30,6 @@ use std::time::Duration;
 use clap::Args;
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
-use ctl_core::output::print_line;
 use interop::duration;
 use interop::signals;
 use migrate::{FOLLOWING, Target, compare, has_alarm};
@@ -38,6 +37,7 @@ use tokio::net::TcpListener;
 use tokio::runtime::Builder;
 
 use observer::Observer;
+use report::Report;
 use tls::{Certificates, Connector};
 use traffic::Traffic;
 
@@ -93,7 +93,7 @@ impl Shadow {
         if let Err(failure) = &compared {
             let why = failure.message();
             // If nobody reads the output, clients are served nevertheless.
-            let _ = print_line(format_args!(
+            let _ = Report::new(context.wants_json()).note(format_args!(
                 "the comparison has ended: {why}; clients are served as before"
             ));
             let _ = signals::ctrl_c().await;
@@ -115,7 +115,10 @@ impl Shadow {
         }
         let secondary = Target::open(secondary).await?;
         compare(&primary, secondary.client(), secondary.revision()).await?;
-        Observer::new(primary, secondary, Traffic::new(parts)).await?.run(self.check_interval).await
+        Observer::new(primary, secondary, Traffic::new(parts), Report::new(context.wants_json()))
+            .await?
+            .run(self.check_interval)
+            .await
     }
 }
 

@@ -14,7 +14,7 @@ use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use ctl_core::failure::Failure;
-use ctl_core::output::{print_line, quoted};
+use ctl_core::output::quoted;
 use futures_util::future::join_all;
 use interop::signals;
 use metastore_client::{Client, Error, Event, LeaseId};
@@ -89,6 +89,7 @@ impl Observer {
         primary: Client,
         secondary: Target,
         traffic: Traffic,
+        report: Report,
     ) -> Result<Observer, Failure> {
         let watched = Changes::after(&primary, secondary.revision()).await?;
         let compacted = secondary.client().maintenance().hash_kv(0).await?.compact_revision;
@@ -104,7 +105,7 @@ impl Observer {
             questions_count: 0,
             barriers: BTreeSet::new(),
             answered: 0,
-            report: Report::default(),
+            report,
         })
     }
 
@@ -131,10 +132,10 @@ impl Observer {
                 _ = checks.tick() => {
                     // The next check may succeed, for example after a compaction of the primary has overtaken the secondary.
                     if let Err(failure) = self.secondary.match_leases(&self.primary).await {
-                        print_line(format_args!("the leases were not copied: {}", failure.message()))?;
+                        self.report.note(format_args!("the leases were not copied: {}", failure.message()))?;
                     }
                     if check_interval.is_some() && let Err(failure) = self.compare_hashes().await {
-                        print_line(format_args!("the hashes were not compared: {}", failure.message()))?;
+                        self.report.note(format_args!("the hashes were not compared: {}", failure.message()))?;
                     }
                     checks.reset();
                 }
@@ -147,9 +148,7 @@ impl Observer {
     fn print(&mut self) -> Result<(), Failure> {
         let watched = self.changes.back().map_or(0, |change| revision_of(&change.events));
         let behind = (self.answered.max(watched) - self.secondary.revision()).max(0);
-        print_line(format_args!("{}; {behind} changes behind", self.report))?;
-        self.report.begin_line();
-        Ok(())
+        self.report.print(behind)
     }
 
     /// Gives the secondary the compaction of the primary, and compares all their data.
@@ -162,13 +161,15 @@ impl Observer {
         }
         let found = client.maintenance().hash_kv(revision).await?;
         if found.compact_revision != expected.compact_revision {
-            return print_line("the hashes were not compared: they have different compactions");
+            return self
+                .report
+                .note("the hashes were not compared: they have different compactions");
         }
         if found == expected {
-            return print_line(format_args!("equal hashes at revision {revision}"));
+            return self.report.note(format_args!("equal hashes at revision {revision}"));
         }
         self.report.different += 1;
-        print_line(format_args!("different hashes at revision {revision}"))
+        self.report.note(format_args!("different hashes at revision {revision}"))
     }
 
     /// Takes the calls that have passed the relay. Returns the time before which all answers are known.
@@ -193,7 +194,7 @@ impl Observer {
         }
         if observed.dropped_count > 0 {
             let count = observed.dropped_count;
-            print_line(format_args!(
+            self.report.note(format_args!(
                 "the comparison is too slow: {count} connections are left out"
             ))?;
         }

@@ -4,13 +4,15 @@ use std::fmt::{self, Display};
 use std::time::Duration;
 
 use ctl_core::failure::Failure;
-use ctl_core::output::print_line;
+use ctl_core::output::{print_json, print_line};
+use serde_json::json;
 
 use super::answers::Answer;
 
 /// Since the start, except for the latencies.
 #[derive(Debug, Default)]
 pub(super) struct Report {
+    is_json: bool,
     compared: u64,
     pub(super) different: u64,
     /// Calls that cannot be repeated, and those that came too fast.
@@ -38,6 +40,38 @@ impl Latencies {
 }
 
 impl Report {
+    pub(super) fn new(is_json: bool) -> Report {
+        Report { is_json, ..Report::default() }
+    }
+
+    /// Prints a line about something that has happened.
+    pub(super) fn note(&self, line: impl Display) -> Result<(), Failure> {
+        if self.is_json {
+            print_json(&json!({"message": line.to_string()}))
+        } else {
+            print_line(line)
+        }
+    }
+
+    /// Prints the numbers, and forgets the latencies.
+    pub(super) fn print(&mut self, changes_behind: i64) -> Result<(), Failure> {
+        let latencies = |it: &Latencies| json!({"p50_ms": it.percentile_ms(50), "p99_ms": it.percentile_ms(99)});
+        match self.is_json {
+            true => print_json(&json!({
+                "compared": self.compared,
+                "different": self.different,
+                "left_out": self.left_out,
+                "primary": latencies(&self.primary),
+                "secondary": latencies(&self.secondary),
+                "changes_behind": changes_behind,
+            }))?,
+            false => print_line(format_args!("{self}; {changes_behind} changes behind"))?,
+        }
+        self.primary.0.clear();
+        self.secondary.0.clear();
+        Ok(())
+    }
+
     /// Counts an answer, and prints a line if the secondary has another one.
     pub(super) fn compare(
         &mut self,
@@ -56,19 +90,13 @@ impl Report {
             _ => String::new(),
         };
         let refusals = refusal("primary", expected) + &refusal("secondary", found);
-        print_line(format_args!("different answers to {} at revision {revision}{refusals}", what()))
-    }
-
-    /// Forgets the latencies.
-    pub(super) fn begin_line(&mut self) {
-        self.primary.0.clear();
-        self.secondary.0.clear();
+        self.note(format_args!("different answers to {} at revision {revision}{refusals}", what()))
     }
 }
 
 impl Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Report { compared, different, left_out, primary, secondary } = self;
+        let Report { compared, different, left_out, primary, secondary, .. } = self;
         write!(f, "{compared} answers compared, {different} different, {left_out} left out")?;
         for (name, latencies) in [("primary", primary), ("secondary", secondary)] {
             let (half, most) = (latencies.percentile_ms(50), latencies.percentile_ms(99));

@@ -1,11 +1,13 @@
 //! Answers with keys and values.
 
+use admin::json_line::JsonLine;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::response_op::Response;
 use metastore_proto::mvccpb::{KeyValue, event::EventType};
+use serde::Serialize;
 
 use super::json::{self, Named};
-use super::{Format, JsonEvent, JsonLine, Output, Text, lease_id, print_line, quoted};
+use super::{Format, Output, Text, lease_id, print_line, quoted, shown_json};
 use crate::failure::Failure;
 
 impl Output {
@@ -153,6 +155,21 @@ impl Output {
     }
 }
 
+/// A change of a key, or a revision at which nothing has changed.
+#[derive(Debug, Serialize)]
+struct JsonEvent {
+    r#type: &'static str,
+    revision: i64,
+    #[serde(flatten)]
+    line: Option<JsonLine>,
+}
+
+impl JsonEvent {
+    fn text(&self) -> String {
+        shown_json(serde_json::to_string(self).expect("strings can always be written"))
+    }
+}
+
 fn print_json_lines(answer: &pb::WatchResponse) -> Result<(), Failure> {
     let mut text = Text::default();
     for event in &answer.events {
@@ -160,11 +177,11 @@ fn print_json_lines(answer: &pb::WatchResponse) -> Result<(), Failure> {
         let value = (event.r#type() == EventType::Put).then_some(&*kv.value);
         let line = Some(JsonLine::new(&kv.key, value));
         let kind = event.r#type().as_str_name();
-        text.line(JsonEvent { r#type: kind, revision: kv.mod_revision, line });
+        text.line(JsonEvent { r#type: kind, revision: kv.mod_revision, line }.text());
     }
     if answer.events.is_empty() && !answer.canceled {
         let revision = answer.header.as_ref().map_or(0, |header| header.revision);
-        text.line(JsonEvent { r#type: "PROGRESS", revision, line: None });
+        text.line(JsonEvent { r#type: "PROGRESS", revision, line: None }.text());
     }
     text.print()
 }

@@ -37,7 +37,7 @@ fn printable(bytes: &[u8]) -> String {
 }
 
 /// JSON with the same meaning for standard output. Its library escapes only the control characters below the space.
-pub(super) fn shown_json(json: String) -> String {
+pub fn shown_json(json: String) -> String {
     if *IS_TERMINAL { printable_json(&json) } else { json }
 }
 

@@ -5,8 +5,9 @@ use ctl_core::calls::Call;
 use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::Failure;
 use ctl_core::input;
-use ctl_core::output::print_line;
+use ctl_core::output::{print_json, print_line};
 use metastore_proto::etcdserverpb as pb;
+use serde_json::json;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Auth {
@@ -44,17 +45,17 @@ impl Auth {
         let output = context.output()?;
         if let Auth::Enable { root_password_file: Some(path), .. } = &self {
             enable_with_password(context, input::password_file(path)?).await?;
-            return print_line("Authentication Enabled");
+            return print_switched(context, true);
         }
         let cluster = context.connect().await?;
         match self {
             Auth::Enable { .. } => {
                 enable(&cluster).await?;
-                print_line("Authentication Enabled")
+                print_switched(context, true)
             }
             Auth::Disable { .. } => {
                 cluster.call(pb::AuthDisableRequest {}).await?;
-                print_line("Authentication Disabled")
+                print_switched(context, false)
             }
             Auth::Status { .. } => {
                 let answer = cluster.call(pb::AuthStatusRequest {}).await?;
@@ -63,6 +64,14 @@ impl Auth {
                 output.line(&answer, lines)
             }
         }
+    }
+}
+
+fn print_switched(context: &Context, is_enabled: bool) -> Result<(), Failure> {
+    match (context.adds_json(), is_enabled) {
+        (true, _) => print_json(&json!({"enabled": is_enabled})),
+        (false, true) => print_line("Authentication Enabled"),
+        (false, false) => print_line("Authentication Disabled"),
     }
 }
 

@@ -11,6 +11,7 @@ use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
 use ctl_core::output::Text;
 use interop::duration;
+use serde_json::json;
 use workload::{Answers, Clients, End, Load, Pace, Workload};
 
 use super::load::{Cleanup, Run, report_errors};
@@ -57,15 +58,17 @@ impl Bench {
         let answers = measured?;
         let mut text = Text::default();
         text.line(format_args!("{:.0} requests/s", answers.rate()));
+        let mut latencies_ms = serde_json::Map::new();
         for percent in [50, 90, 99, 100] {
             if let Some(time) = answers.percentile(percent) {
                 let milliseconds = time.as_secs_f64() * 1000.0;
                 text.line(format_args!("{percent:>3} % within {milliseconds:.2} ms"));
+                latencies_ms.insert(format!("p{percent}"), milliseconds.into());
             }
         }
         let mut errors: Vec<String> = answers.errors.iter().map(ToString::to_string).collect();
         report_errors(&mut errors, &mut text);
-        text.print()?;
+        context.report(&text, &json!({"requests_per_second": answers.rate(), "latencies_ms": latencies_ms, "errors": errors.len()}))?;
         if errors.is_empty() { Ok(()) } else { Err(Failure::reported()) }
     }
 

@@ -7,7 +7,8 @@ use clap_complete::env::Shells;
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
 use ctl_core::options::Options;
-use ctl_core::output::{Text, print_line};
+use ctl_core::output::{Text, print_json, print_line};
+use serde_json::json;
 
 use crate::complete;
 
@@ -72,8 +73,12 @@ impl Man {
     }
 }
 
-pub(crate) fn version(program: &str) -> Result<(), Failure> {
+pub(crate) fn version(context: &Context) -> Result<(), Failure> {
+    let program = &context.program;
     let version = if program == "etcdctl" { ETCDCTL_VERSION } else { env!("CARGO_PKG_VERSION") };
+    if context.adds_json() {
+        return print_json(&json!({"version": version, "api_version": API_VERSION}));
+    }
     print_line(format_args!("{program} version: {version}\nAPI version: {API_VERSION}"))
 }
 

@@ -2,17 +2,20 @@
 //!
 //! Both revisions are read without values and compared key by key. Values are read only of keys that have changed.
 
-use std::cmp::Ordering;
 use std::ffi::OsString;
-use std::vec::IntoIter;
 
+use admin::differences::{Pair, Pairs};
+use admin::json_line::JsonLine;
+use admin::store::{Selection, Store as _, newest_revision};
 use clap::Args;
-use ctl_core::cluster::Context;
+use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::Failure;
 use ctl_core::input::bytes;
 use ctl_core::options::integer;
-use ctl_core::output::{Change, print_line, quoted, shown};
-use metastore_client::{Client, Get, KeyRange, KeyValue, Pages};
+use ctl_core::output::{Change, print_json, print_line, quoted, shown};
+use metastore_proto::etcdserverpb as pb;
+use metastore_proto::mvccpb::KeyValue;
+use serde_json::json;
 
 /// Prints the keys that differ between two revisions, with their values.
 ///
@@ -34,73 +37,47 @@ pub(crate) struct Diff {
 
 impl Diff {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
-        let client = context.connect().await?.client;
-        let range = KeyRange::prefix(bytes(self.prefix));
-        let mut old = Keys::open(&client, &range, self.from).await?;
-        let mut new = Keys::open(&client, &range, self.to).await?;
-        loop {
-            let order = match (&old.next, &new.next) {
-                (None, None) => return Ok(()),
-                (Some(_), None) => Ordering::Less,
-                (None, Some(_)) => Ordering::Greater,
-                (Some(before), Some(after)) => before.key.cmp(&after.key),
+        let cluster = context.connect().await?;
+        let keys = Selection::Prefix(bytes(self.prefix).into());
+        let newest = newest_revision(&cluster, &keys).await?;
+        let [from, to] = [self.from, self.to].map(|it| if it > 0 { it } else { newest });
+        let mut pairs =
+            Pairs::new(cluster.list(&keys, from, false), cluster.list(&keys, to, false));
+        while let Some(Pair { mut old, mut new }) = pairs.next().await? {
+            let (change, key) = match (&old, &new) {
+                (Some(old), Some(new)) if old.mod_revision == new.mod_revision => continue,
+                (Some(_), Some(new)) => (Change::Changed, new.key.clone()),
+                (Some(old), None) => (Change::Deleted, old.key.clone()),
+                (None, Some(new)) => (Change::New, new.key.clone()),
+                (None, None) => unreachable!("one of the lists has the key"),
             };
-            let before = if order.is_le() { old.advance().await? } else { None };
-            let after = if order.is_ge() { new.advance().await? } else { None };
-            let (change, key) = match (&before, &after) {
-                (Some(before), Some(after)) if before.mod_revision == after.mod_revision => {
-                    continue;
-                }
-                (Some(_), Some(after)) => (Change::Changed, &after.key),
-                (Some(before), None) => (Change::Deleted, &before.key),
-                (None, Some(after)) => (Change::New, &after.key),
-                (None, None) => unreachable!("one of them has the smaller key"),
-            };
-            let name = shown(key);
-            if self.keys_only {
-                print_line(format_args!("{change} {name}"))?;
+            if !self.keys_only {
+                old = with_value(&cluster, old, from).await?;
+                new = with_value(&cluster, new, to).await?;
+            }
+            let [old, new] = [old, new].map(|kv| kv.map(|kv| kv.value));
+            if context.wants_json() {
+                let line = |value: Option<_>| {
+                    value.map(|it| JsonLine::new(&key, (!self.keys_only).then_some(it)))
+                };
+                print_json(&json!({"old": line(old.as_deref()), "new": line(new.as_deref())}))?;
+            } else if self.keys_only {
+                print_line(format_args!("{change} {}", shown(&key)))?;
             } else {
-                let values = [old.value(&before).await?, new.value(&after).await?];
-                let values: Vec<String> = values.into_iter().flatten().collect();
-                print_line(format_args!("{change} {name} {}", values.join(" -> ")))?;
+                let values: Vec<String> =
+                    [old, new].iter().flatten().map(|it| quoted(it)).collect();
+                print_line(format_args!("{change} {} {}", shown(&key), values.join(" -> ")))?;
             }
         }
+        Ok(())
     }
 }
 
-/// The keys of one revision, one after the other.
-struct Keys {
-    client: Client,
-    pages: Pages,
-    page: IntoIter<KeyValue>,
-    /// The next key; `None` at the end.
-    next: Option<KeyValue>,
-}
-
-impl Keys {
-    async fn open(client: &Client, range: &KeyRange, revision: i64) -> Result<Keys, Failure> {
-        let get = Get::range(range.clone()).revision(revision).keys_only();
-        let (client, pages) = (client.clone(), client.pages(get));
-        let mut keys = Keys { client, pages, page: Vec::new().into_iter(), next: None };
-        keys.advance().await?;
-        Ok(keys)
-    }
-
-    /// Takes the next key.
-    async fn advance(&mut self) -> Result<Option<KeyValue>, Failure> {
-        let mut following = self.page.next();
-        if following.is_none() {
-            self.page = self.pages.next().await?.unwrap_or_default().into_iter();
-            following = self.page.next();
-        }
-        Ok(std::mem::replace(&mut self.next, following))
-    }
-
-    /// The value of one of these keys, in quotes.
-    async fn value(&self, key: &Option<KeyValue>) -> Result<Option<String>, Failure> {
-        let Some(kv) = key else { return Ok(None) };
-        let get = Get::key(kv.key.clone()).revision(self.pages.revision());
-        let answer = self.client.get(get).await?;
-        Ok(answer.first().map(|kv| quoted(&kv.value)))
-    }
+async fn with_value(
+    cluster: &Cluster,
+    kv: Option<KeyValue>,
+    revision: i64,
+) -> Result<Option<KeyValue>, Failure> {
+    let Some(KeyValue { key, .. }) = kv else { return Ok(None) };
+    Ok(cluster.call(pb::RangeRequest { key, revision, ..Default::default() }).await?.kvs.pop())
 }

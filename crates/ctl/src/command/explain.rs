@@ -11,6 +11,7 @@ use futures_util::future::join_all;
 use interop::duration;
 use interop::findings::Finding;
 use metastore_proto::etcdserverpb as pb;
+use serde_json::json;
 
 use crate::findings::{Observed, find, notes, observe};
 use crate::http;
@@ -46,8 +47,14 @@ impl Explain {
                 text.line(format_args!("{endpoint} has no problem: a read took {took}"));
             }
         }
-        add_findings(&mut text, &notes(&observed));
-        text.print()
+        let notes = notes(&observed);
+        add_findings(&mut text, &notes);
+        let error =
+            (!error.is_empty()).then(|| json!({"what": error, "advice": advice::of(&error)}));
+        context.report(
+            &text,
+            &json!({"error": error, "findings": as_json(&found), "notes": as_json(&notes)}),
+        )
     }
 }
 
@@ -76,6 +83,10 @@ fn add_findings(text: &mut Text, found: &[Finding]) {
     for Finding { what, advice } in found {
         text.line(format_args!("{what}\n  {advice}"));
     }
+}
+
+fn as_json(found: &[Finding]) -> Vec<serde_json::Value> {
+    found.iter().map(|it| json!({"what": it.what, "advice": it.advice})).collect()
 }
 
 /// Prints a report about the members, for somebody who can help.
@@ -108,9 +119,9 @@ impl Diagnose {
         let version = env!("CARGO_PKG_VERSION");
         report.section("report", &format!("metastorectl {version}, Unix time {seconds}"));
         let observed = observe_all(context, self.cluster).await?;
-        report.0.line("=== problems");
-        add_findings(&mut report.0, &find(&observed));
-        add_findings(&mut report.0, &notes(&observed));
+        let problems = [find(&observed), notes(&observed)].concat();
+        report.text.line("=== problems");
+        add_findings(&mut report.text, &problems);
         report.of_cluster(context).await;
         for member in &observed {
             report.of_member(context, member).await;
@@ -123,7 +134,10 @@ impl Diagnose {
             lines.reverse();
             report.section(&log.display().to_string(), &lines.join("\n"));
         }
-        report.0.print()?;
+        context.report(
+            &report.text,
+            &json!({"problems": as_json(&problems), "sections": report.sections}),
+        )?;
         match observed.iter().any(|member| member.status.is_ok()) {
             true => Ok(()),
             false => Err(Failure::error("no member has answered")),
@@ -133,13 +147,17 @@ impl Diagnose {
 
 /// Sections with a title. What cannot be found out is a result as well.
 #[derive(Default)]
-struct Report(Text);
+struct Report {
+    text: Text,
+    sections: Vec<serde_json::Value>,
+}
 
 impl Report {
     fn section(&mut self, title: &str, text: &str) {
-        self.0.line(format_args!("=== {title}"));
+        self.sections.push(json!({"title": title, "text": text}));
+        self.text.line(format_args!("=== {title}"));
         // Log files may contain keys.
-        text.trim_end().split('\n').for_each(|line| self.0.key(line.as_bytes()));
+        text.trim_end().split('\n').for_each(|line| self.text.key(line.as_bytes()));
     }
 
     fn answer(&mut self, title: &str, answer: Result<String, Failure>) {

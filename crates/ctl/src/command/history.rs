@@ -1,21 +1,21 @@
-//! `history` and `restore`: what a key was, and how to get it back.
+//! `history` and `changes`: what has happened to a key, or to a prefix.
 
 use std::ffi::OsString;
-use std::time::Duration;
+use std::time::SystemTime;
 
+use admin::changes::{Change, Search};
+use admin::history;
+use admin::json_line::JsonLine;
+use admin::store::{Selection, newest_revision};
 use clap::Args;
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
 use ctl_core::input::bytes;
-use ctl_core::options::integer;
-use ctl_core::output::{Format, Text, json, print_line, quoted, say, shown};
-use metastore_client::{Compare, Get, Put, Txn};
-use metastore_proto::etcdserverpb as pb;
+use ctl_core::output::{Format, Text, json, print_json, print_line, quoted, say, shown};
+use metastore_proto::mvccpb::Event;
+use serde_json::json;
 
-use super::watch::Watches;
-
-/// A member answers a request for progress after it has sent the whole history, and ignores it before.
-const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
+use crate::revision_times::times_of;
 
 /// Prints every change of a key that is still stored, with its revision.
 #[derive(Args, Debug)]
@@ -28,99 +28,104 @@ impl History {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
         let output = context.output()?;
         let cluster = context.connect().await?;
-        let key = bytes(self.key);
-        let mut request =
-            pb::WatchCreateRequest { key: key.into(), start_revision: 1, ..Default::default() };
-        let mut watches = Watches::open(&cluster, request.clone(), Vec::new()).await?;
-        loop {
-            let response = tokio::select! {
-                response = watches.next() => response?,
-                () = tokio::time::sleep(PROGRESS_INTERVAL) => {
-                    watches.request_progress().await;
-                    continue;
+        let key = bytes(self.key).into();
+        let last = newest_revision(&cluster, &Selection::Key(Clone::clone(&key))).await?;
+        let print = |event: Event| {
+            let (revision, kind) = (history::revision(&event), event.r#type().as_str_name());
+            match (output.format, &event.kv) {
+                (Format::Simple, Some(kv)) if kind == "PUT" => {
+                    print_line(format_args!("{revision}  {kind} {}", quoted(&kv.value)))
                 }
-            };
-            if response.compact_revision > 0 {
-                let oldest = response.compact_revision;
-                say(format_args!("The changes before revision {oldest} are deleted."));
-                request.start_revision = oldest;
-                watches = Watches::open(&cluster, request.clone(), Vec::new()).await?;
-                continue;
+                (Format::Simple, _) => print_line(format_args!("{revision}  {kind}")),
+                (Format::Json, _) => print_line(json::message(&event, false)),
+                _ => Err(output.unsupported()),
             }
-            if response.canceled {
-                return Err(Failure::error(response.cancel_reason));
-            }
-            if response.created {
-                continue;
-            }
-            if response.events.is_empty() {
-                return Ok(());
-            }
-            let mut text = Text::default();
-            for event in &response.events {
-                let kv = event.kv.clone().unwrap_or_default();
-                let (revision, kind) = (kv.mod_revision, event.r#type().as_str_name());
-                match output.format {
-                    Format::Simple if kind == "PUT" => {
-                        text.line(format_args!("{revision}  {kind} {}", quoted(&kv.value)));
-                    }
-                    Format::Simple => text.line(format_args!("{revision}  {kind}")),
-                    Format::Json => text.line(json::message(event, false)),
-                    _ => return Err(output.unsupported()),
-                }
-            }
-            text.print()?;
-        }
+        };
+        history::of_key(&cluster, &key, last, print).await?.into_iter().for_each(say_compacted);
+        Ok(())
     }
 }
 
-/// Gives a key the value that it had at a revision.
-#[derive(Args, Debug)]
-pub(crate) struct Restore {
-    #[arg(add = crate::complete::keys())]
-    key: OsString,
-    /// The revision, such as `history` prints it.
-    #[arg(long, value_parser = integer)]
-    rev: i64,
-    /// Change nothing, and print the value that the key would get.
-    #[arg(long)]
-    dry_run: bool,
+fn say_compacted(revision: i64) {
+    say(format_args!("The changes before revision {revision} are deleted."));
 }
 
-impl Restore {
+/// Prints the recent changes, with their revisions and times. A mass deletion is one line.
+///
+/// To undo a change, restore the revision before it: `restore PREFIX --prefix --rev N`.
+#[derive(Args, Debug)]
+pub(crate) struct Changes {
+    /// The prefix of the keys.
+    #[arg(default_value = "", hide_default_value = true, add = crate::complete::keys())]
+    prefix: OsString,
+    /// The number of lines.
+    #[arg(long, default_value = "20", value_parser = clap::value_parser!(u32).range(1..))]
+    limit: u32,
+    /// Only deletions.
+    #[arg(long)]
+    deletions: bool,
+}
+
+impl Changes {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
-        let client = context.connect().await?.client;
-        let name = shown(self.key.as_encoded_bytes()).into_owned();
-        let (key, revision) = (bytes(self.key), self.rev);
-        let old = client.get(Get::key(key.clone()).revision(revision)).await?;
-        let Some(old) = old.first() else {
-            let message = format!("{name} did not exist at revision {revision}");
-            let advice = format!("`{} history {name}` prints its revisions.", context.program);
-            return Err(Failure::error(message).advise(advice));
+        let context = &context.with_password_asked()?;
+        let search = Search {
+            keys: Selection::Prefix(bytes(self.prefix).into()),
+            changes_max: self.limit as usize,
+            only_deletions: self.deletions,
+            until: None,
         };
-        let now = client.get(Get::key(key.clone())).await?;
-        let (current, mod_revision) =
-            now.first().map_or((None, 0), |kv| (Some(&kv.value), kv.mod_revision));
-        if current == Some(&old.value) {
-            return print_line(format_args!("{name} has the value of revision {revision}"));
+        let recent = search.run(&context.connect().await?).await?;
+        let revisions: Vec<i64> = recent.changes.iter().map(|it| it.first_revision).collect();
+        let changes = recent.changes.iter().zip(times_of(context, &revisions).await);
+        if context.wants_json() {
+            return print_json(&json!({
+                "changes": changes.map(|(change, time)| as_json(change, time)).collect::<Vec<_>>(),
+                "compact_revision": recent.compacted,
+                "has_older": recent.has_older,
+            }));
         }
-        if self.dry_run {
-            let now = current.map_or_else(|| "no value".to_owned(), |value| quoted(value));
-            return print_line(format_args!(
-                "{name} has {now}, and would get {}",
-                quoted(&old.value)
+        recent.compacted.into_iter().for_each(say_compacted);
+        let mut text = Text::default();
+        let width = recent.changes.iter().map(|it| revision_text(it).len()).max().unwrap_or(0);
+        for (change, time) in changes {
+            let time = time.map_or("-".to_owned(), admin::time::text);
+            text.line(format_args!(
+                "{:<width$}  {time:<20}  {}",
+                revision_text(change),
+                summary(change)
             ));
         }
-        // A change in the meantime must not be lost. The lease stays as it is.
-        let mut put = Put::new(key.clone(), old.value.clone());
-        if current.is_some() {
-            put = put.keep_lease();
-        }
-        let txn = Txn::new().when(Compare::mod_revision(key).equals(mod_revision)).then(put);
-        if !client.txn(txn).await?.succeeded {
-            let message = format!("{name} was changed in the meantime");
-            return Err(Failure::error(message).advise("Look at it, and try again."));
-        }
-        print_line(format_args!("{name} has the value of revision {revision} again"))
+        text.print()
     }
+}
+
+fn revision_text(change: &Change) -> String {
+    match (change.first_revision, change.last_revision) {
+        (first, last) if first == last => first.to_string(),
+        (first, last) => format!("{first}-{last}"),
+    }
+}
+
+fn summary(change: &Change) -> String {
+    let prefix = shown(&change.prefix);
+    let what = match (change.puts, change.deletions) {
+        (1, 0) => return format!("PUT {prefix}"),
+        (0, 1) => return format!("DELETE {prefix}"),
+        (puts, 0) => format!("PUT {puts} keys"),
+        (0, deletions) => format!("DELETE {deletions} keys"),
+        (puts, deletions) => format!("PUT {puts} and DELETE {deletions} keys"),
+    };
+    if prefix.is_empty() { what } else { format!("{what} with the prefix {prefix}") }
+}
+
+fn as_json(change: &Change, time: Option<SystemTime>) -> serde_json::Value {
+    let mut object = json!(JsonLine::new(&change.prefix, None));
+    object["is_prefix"] = (change.keys() > 1).into();
+    object["first_revision"] = change.first_revision.into();
+    object["last_revision"] = change.last_revision.into();
+    object["time"] = time.map(admin::time::text).into();
+    object["puts"] = change.puts.into();
+    object["deletions"] = change.deletions.into();
+    object
 }

@@ -16,8 +16,8 @@ use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use prost::Message as _;
 
-use crate::http;
 use crate::key_range::KeyRange;
+use crate::revision_times::revision_at;
 
 /// The time to interrupt the deletion of a range without `--range`.
 const RANGE_DELETION_DELAY: Duration = Duration::from_secs(2);
@@ -139,27 +139,6 @@ impl Get {
             max_create_revision: self.max_create_rev.max(0),
         })
     }
-}
-
-/// The newest revision this long ago, from the first member that knows it.
-async fn revision_at(context: &Context, ago: Duration) -> Result<i64, Failure> {
-    let path = format!("/revision/{}", ago.as_secs());
-    let mut first = None;
-    // A member that was started again does not know it, but the others do.
-    for of_cluster in [false, true] {
-        let Ok(endpoints) = context.endpoints(of_cluster).await else { break };
-        for endpoint in endpoints {
-            match http::fetch(context, &endpoint, &path).await {
-                Ok(text) => {
-                    let unknown = |_| Failure::error(format!("{endpoint} answered {text:?}"));
-                    return text.trim().parse().map_err(unknown);
-                }
-                Err(failure) => first = first.or(Some(failure)),
-            }
-        }
-    }
-    let failure = first.unwrap_or_else(|| Failure::arguments("no endpoint"));
-    Err(failure.advise("`history KEY` prints the revisions of a key, for `--rev`."))
 }
 
 fn bounds(name: &str, min: i64, max: i64) -> Result<(), Failure> {
@@ -316,6 +295,9 @@ impl Del {
                 ..Default::default()
             };
             let found = cluster.call(found).await?;
+            if is_dry_run && context.wants_json() {
+                return output.get(&found);
+            }
             if is_dry_run {
                 let mut text = Text::default();
                 found.kvs.iter().for_each(|kv| text.key(&kv.key));
@@ -370,9 +352,13 @@ impl Compaction {
                 failure.advise("Name the revision before which the history is deleted.")
             })?;
         let revision = integer(&revision).map_err(Failure::error)?;
-        context.output()?;
+        let output = context.output()?;
         context.confirm(&format!("This deletes the history before revision {revision}"))?;
-        context.call(pb::CompactionRequest { revision, physical: self.physical }).await?;
+        let answer =
+            context.call(pb::CompactionRequest { revision, physical: self.physical }).await?;
+        if context.adds_json() {
+            return output.message(&answer);
+        }
         print_line(format_args!("compacted revision {revision}"))
     }
 }

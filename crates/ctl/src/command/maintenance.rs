@@ -7,12 +7,13 @@ use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
 use ctl_core::input::exactly;
 use ctl_core::options::parse_member_id;
-use ctl_core::output::{Output, Text, id, list, print_line, say};
+use ctl_core::output::{Output, Text, id, list, print_json, print_line, say};
 use interop::duration;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
 use metastore_proto::etcdserverpb::downgrade_request::DowngradeAction;
 use migrate::FOLLOWING;
+use serde_json::json;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Alarm {
@@ -109,6 +110,11 @@ impl Defrag {
             let member =
                 format!("etcd member[{endpoint}]. took {}", duration::text(started.elapsed()));
             match result {
+                Ok(_) if context.adds_json() => {
+                    print_json(
+                        &json!({"endpoint": endpoint, "seconds": started.elapsed().as_secs_f64()}),
+                    )?;
+                }
                 Ok(_) => print_line(format_args!("Finished defragmenting {member}"))?,
                 Err(failure) => {
                     has_failed = true;

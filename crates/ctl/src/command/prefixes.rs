@@ -9,6 +9,7 @@ use ctl_core::failure::Failure;
 use ctl_core::input::bytes;
 use ctl_core::output::{Text, shown, size};
 use metastore_client::{Client, KeyRange};
+use serde_json::json;
 
 #[derive(Args, Debug)]
 struct Selection {
@@ -89,6 +90,11 @@ impl Node {
         }
     }
 
+    fn as_json(&self, name: &str) -> serde_json::Value {
+        let parts: Vec<_> = self.parts.iter().map(|(name, node)| node.as_json(name)).collect();
+        json!({"name": name, "keys": self.keys, "bytes": self.bytes, "parts": parts})
+    }
+
     /// The prefixes without others below them.
     fn leaves<'a>(&'a self, name: &str, leaves: &mut Vec<(String, &'a Node)>) {
         if self.parts.is_empty() {
@@ -105,11 +111,12 @@ impl Tree {
         let client = context.connect().await?.client;
         let mut text = Text::default();
         text.key(self.selection.prefix.as_encoded_bytes());
-        let separator = self.selection.separator;
+        let (name, separator) =
+            (self.selection.prefix.to_string_lossy().into_owned(), self.selection.separator);
         let root = Node::read(&client, self.selection, self.depth).await?;
         root.add_tree(&mut text, "", separator);
         text.line(format_args!("{} keys", root.keys));
-        text.print()
+        context.report(&text, &root.as_json(&name))
     }
 }
 
@@ -130,7 +137,12 @@ impl Du {
         if leaves.len() > 1 {
             add("total", &root);
         }
-        text.print()
+        let prefixes = leaves.iter().filter(|(_, node)| node.keys > 0);
+        let prefixes =
+            prefixes.map(|(name, it)| json!({"prefix": name, "keys": it.keys, "bytes": it.bytes}));
+        let prefixes: Vec<_> = prefixes.collect();
+        context
+            .report(&text, &json!({"keys": root.keys, "bytes": root.bytes, "prefixes": prefixes}))
     }
 }
 

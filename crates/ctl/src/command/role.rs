@@ -2,12 +2,12 @@
 
 use std::ffi::OsString;
 
+use admin::who_can::grants;
 use clap::{Args, Subcommand};
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
 use ctl_core::input::{bytes, exactly, text};
 use ctl_core::output::{Output, Text, quoted};
-use ctl_core::permission::grants;
 use interop::prefix_end;
 use metastore_proto::authpb::{Permission, permission::Type};
 use metastore_proto::etcdserverpb as pb;

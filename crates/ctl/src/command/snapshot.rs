@@ -6,8 +6,9 @@ use clap::Subcommand;
 use ctl_core::cluster::Context;
 use ctl_core::failure::{Exit, Failure};
 use ctl_core::input::exactly;
-use ctl_core::output::{list, print_line};
+use ctl_core::output::{list, print_json, print_line};
 use ctl_core::snapshot::save;
+use serde_json::json;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Snapshot {
@@ -34,6 +35,9 @@ impl Snapshot {
         let cluster = context.connect().await?;
         let version =
             save(&cluster, &file).await.map_err(|failure| failure.with_exit(Exit::Interrupted))?;
+        if context.adds_json() {
+            return print_json(&json!({"file": file.to_string_lossy(), "version": version}));
+        }
         print_line(format_args!("Snapshot saved at {}", file.display()))?;
         if version.is_empty() { Ok(()) } else { print_line(format!("Server version {version}")) }
     }

@@ -24,6 +24,8 @@ use interop::duration;
 use interop::findings::{CALLS, SINGLE_CALLS, SYNCS};
 use interop::metrics::{Metrics, label};
 use metastore_proto::etcdserverpb as pb;
+use serde::Serialize;
+use serde_json::{Value, json};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::watch::Watches;
@@ -93,15 +95,21 @@ impl Top {
             if std::io::stdout().is_terminal() {
                 text.bytes(CLEAR.as_bytes());
             }
-            let rows = now.iter().zip(&before).map(|(now, before)| now.row(before)).collect();
+            let loads: Vec<_> =
+                now.iter().zip(&before).map(|(now, before)| now.load(before)).collect();
+            let rows = now.iter().zip(&loads).map(|(now, load)| now.row(load.as_ref())).collect();
             text.line(Table { columns: COLUMNS.into(), rows }.framed().trim_end());
-            if let Some(table) = keyspaces::table(&now, &before) {
-                text.line(table.framed().trim_end());
+            let busiest = keyspaces::busiest(&now, &before);
+            if !busiest.is_empty() {
+                text.line(keyspaces::table(&busiest).framed().trim_end());
             }
-            if let Some(changes) = &mut changes {
-                changes.add(&mut text, self.interval);
-            }
-            text.print()?;
+            let prefixes = changes.as_mut().map(|changes| changes.add(&mut text, self.interval));
+            let members: Vec<Value> =
+                now.iter().zip(loads).map(|(now, load)| now.as_json(load)).collect();
+            context.report(
+                &text,
+                &json!({"members": members, "keyspaces": busiest, "prefixes": prefixes}),
+            )?;
             before = now;
             tables += 1;
             if tables == self.count {
@@ -174,12 +182,23 @@ struct Sample {
     metrics: Metrics,
 }
 
+/// What a member has done between two samples.
+#[derive(Serialize)]
+struct Load {
+    role: &'static str,
+    revision: i64,
+    requests_per_second: f64,
+    errors_per_second: Option<f64>,
+    request_seconds_p99: Option<f64>,
+    sync_seconds_p99: Option<f64>,
+    size_bytes: u64,
+    entries_not_applied: u64,
+}
+
 impl Sample {
-    fn row(&self, before: &Sample) -> Vec<String> {
-        let Some(status) = &self.status else {
-            let missing = std::iter::repeat_n(String::new(), COLUMNS.len() - 2);
-            return [self.endpoint.clone(), "down".to_owned()].into_iter().chain(missing).collect();
-        };
+    /// `None` if the member is down.
+    fn load(&self, before: &Sample) -> Option<Load> {
+        let status = self.status.as_ref()?;
         let header = status.header.unwrap_or_default();
         let role = match status.leader {
             _ if status.is_learner => "learner",
@@ -194,29 +213,50 @@ impl Sample {
             let counted = handled.filter(|(labels, _)| {
                 labels.contains(SINGLE_CALLS) && label(labels, "grpc_code").is_some_and(is_counted)
             });
-            let sum: f64 = counted.map(|(_, count)| count).sum();
-            format!("{:.0}", sum / seconds)
-        };
-        let latency = |histogram, label| match recent.quantile(histogram, label, 0.99) {
-            Some(seconds) => format!("{:.1} ms", seconds * 1000.0),
-            None => "-".to_owned(),
+            counted.fold(0.0, |sum, (_, count)| sum + count) / seconds
         };
         let (requests, errors) = match (recent.value(HANDLED), recent.value(keyspaces::REQUESTS)) {
             // Inside a keyspace, a member shows only the metrics of that keyspace.
-            (None, Some(count)) => (format!("{:.0}", count / seconds), "-".to_owned()),
-            _ => (rate(&|_| true), rate(&|code| !GOOD_CODES.contains(&code))),
+            (None, Some(count)) => (count / seconds, None),
+            _ => (rate(&|_| true), Some(rate(&|code| !GOOD_CODES.contains(&code)))),
+        };
+        Some(Load {
+            role,
+            revision: header.revision,
+            requests_per_second: requests,
+            errors_per_second: errors,
+            request_seconds_p99: recent.quantile(CALLS, SINGLE_CALLS, 0.99),
+            sync_seconds_p99: recent.quantile(SYNCS, "", 0.99),
+            size_bytes: u64::try_from(status.db_size).unwrap_or(0),
+            entries_not_applied: status.raft_index.saturating_sub(status.raft_applied_index),
+        })
+    }
+
+    fn row(&self, load: Option<&Load>) -> Vec<String> {
+        let Some(load) = load else {
+            let missing = std::iter::repeat_n(String::new(), COLUMNS.len() - 2);
+            return [self.endpoint.clone(), "down".to_owned()].into_iter().chain(missing).collect();
+        };
+        let latency = |seconds: Option<f64>| {
+            seconds.map_or("-".to_owned(), |it| format!("{:.1} ms", it * 1000.0))
         };
         vec![
             self.endpoint.clone(),
-            role.to_owned(),
-            header.revision.to_string(),
-            requests,
-            errors,
-            latency(CALLS, SINGLE_CALLS),
-            latency(SYNCS, ""),
-            size(u64::try_from(status.db_size).unwrap_or(0)),
-            status.raft_index.saturating_sub(status.raft_applied_index).to_string(),
+            load.role.to_owned(),
+            load.revision.to_string(),
+            format!("{:.0}", load.requests_per_second),
+            load.errors_per_second.map_or("-".to_owned(), |rate| format!("{rate:.0}")),
+            latency(load.request_seconds_p99),
+            latency(load.sync_seconds_p99),
+            size(load.size_bytes),
+            load.entries_not_applied.to_string(),
         ]
+    }
+
+    fn as_json(&self, load: Option<Load>) -> Value {
+        let mut object = load.map_or(json!({"role": "down"}), |load| json!(load));
+        object["endpoint"] = self.endpoint.clone().into();
+        object
     }
 }
 
@@ -267,18 +307,20 @@ impl Changes {
         Ok(())
     }
 
-    /// Prints the changes since the last call.
-    fn add(&mut self, text: &mut Text, interval: Duration) {
+    /// Adds the changes since the last call to the text, and returns them as JSON.
+    fn add(&mut self, text: &mut Text, interval: Duration) -> Value {
         if let Some(why) = &self.refused {
             text.line(format_args!("Changes of keys are not shown: {why}"));
-            return;
+            return Value::Null;
         }
         let mut counts: Vec<(String, u64)> =
             std::mem::take(&mut self.by_prefix).into_iter().collect();
         counts.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
-        for (prefix, count) in counts.iter().take(PREFIXES_MAX) {
+        let rates = counts.iter().take(PREFIXES_MAX).map(|(prefix, count)| {
             let rate = *count as f64 / interval.as_secs_f64().max(0.001);
             text.line(format_args!("{rate:>8.1} changes/s  {}", shown(prefix.as_bytes())));
-        }
+            json!({"prefix": prefix, "changes_per_second": rate})
+        });
+        rates.collect()
     }
 }

@@ -1,25 +1,29 @@
-//! `export` and `import`: keys as lines of JSON.
-//!
-//! ```text
-//! {"key":"users/alice","value":"1"}
-//! {"key":"users/bob","value_base64":"/w=="}       a value that is no text
-//! ```
+//! `export` and `import`: keys as [lines of JSON](admin::json_line).
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
-use std::io::BufRead as _;
 
+use admin::json_line::JsonLine;
+use admin::restore::Leases;
+use admin::store::{Selection, Store as _};
+use admin::writes::{Action, BATCH_WRITES_MAX, Guard, Order, Outcome, Rejection, Write};
 use clap::Args;
-use ctl_core::cluster::Context;
+use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::{Exit, Failure};
-use ctl_core::input::bytes;
-use ctl_core::output::{Change, JsonLine, Text, print_line, shown};
-use metastore_client::{Client, Get, KeyRange, Put, Txn};
+use ctl_core::input::{self, bytes};
+use ctl_core::output::{Change, Progress, Text, print_json, print_line, say, shown, shown_json};
+use futures_util::future::try_join_all;
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use metastore_proto::mvccpb::KeyValue;
+use serde_json::json;
 
-/// Writes of a transaction, and their bytes: both are below the limits of a server without flags.
-const BATCH_WRITES_MAX: usize = 100;
-const BATCH_BYTES_MAX: usize = 512 * 1024;
+/// The lines of one write to standard output.
+const PRINTED_LINES_MAX: usize = 1000;
 
-/// Prints keys and values as lines of JSON, all of the same revision. Leases are left out.
+/// A key may get or lose a lease between the attempts to write it.
+const ATTEMPTS_MAX: usize = 6;
+
+/// Prints keys with their values and leases as lines of JSON, all of the same revision.
 #[derive(Args, Debug)]
 pub(crate) struct Export {
     /// The prefix of the keys.
@@ -27,22 +31,26 @@ pub(crate) struct Export {
     prefix: OsString,
 }
 
-/// Writes the keys that `export` has printed, from standard input.
+/// Writes the keys that `export` has printed, from standard input. It checks all lines first.
 #[derive(Args, Debug)]
 pub(crate) struct Import {
     /// Write nothing, and print which keys are new (`+`) or have another value (`~`).
     #[arg(long)]
     dry_run: bool,
+    /// Also import keys whose lease does not exist. New ones become permanent.
+    #[arg(long)]
+    allow_permanent: bool,
 }
 
 impl Export {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
-        let client = context.connect().await?.client;
-        let mut pages = client.pages(KeyRange::prefix(bytes(self.prefix)));
-        while let Some(page) = pages.next().await? {
+        let cluster = context.connect().await?;
+        let kvs = cluster.list(&Selection::Prefix(bytes(self.prefix).into()), 0, true);
+        let mut pages = kvs.ready_chunks(PRINTED_LINES_MAX);
+        while let Some(page) = pages.next().await {
             let mut text = Text::default();
             for kv in page {
-                text.line(JsonLine::new(&kv.key, Some(&kv.value)));
+                text.line(shown_json(JsonLine::of(&kv?).to_string()));
             }
             text.print()?;
         }
@@ -52,76 +60,149 @@ impl Export {
 
 impl Import {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
-        let client = context.connect().await?.client;
-        let mut batch = Batch::default();
-        let finish = async |batch: &mut Batch| match self.dry_run {
-            true => batch.compare(&client).await,
-            false => batch.write(&client).await,
+        let cluster = context.connect().await?;
+        let mut kvs =
+            parse(input::read_all().map_err(|error| Failure::io("read the input", &error))?)?;
+        let read = kvs.len();
+        let mut leases = Leases::new(&cluster);
+        leases.look_up(kvs.iter().map(|kv| kv.lease).collect()).await?;
+        let has_ended = |kv: &KeyValue| kv.lease != 0 && !leases.lives(kv.lease);
+        let ended = kvs.iter().filter(|kv| has_ended(kv)).count();
+        match self.allow_permanent {
+            _ if ended == 0 => {}
+            true => kvs.iter_mut().filter(|kv| has_ended(kv)).for_each(|kv| kv.lease = 0),
+            false => {
+                say(format_args!(
+                    "Warning: {ended} keys are left out, because their leases do not exist. `--allow-permanent` imports them."
+                ));
+                kvs.retain(|kv| !has_ended(kv));
+            }
+        }
+        let skipped = read - kvs.len();
+        if self.dry_run {
+            return compare(context, &cluster, &kvs, read).await;
+        }
+        let mut outcome = Outcome::default();
+        let result = write(&cluster, kvs, &mut outcome).await;
+        let written = outcome.written;
+        if context.wants_json() {
+            print_json(&json!({"read": read, "written": written, "skipped": skipped}))?;
+        }
+        result.map_err(|failure| {
+            failure
+                .map_message(|why| format!("{why}; at least {written} of {read} keys were written"))
+        })?;
+        if !context.wants_json() {
+            print_line(format_args!("{written} keys imported"))?;
+        }
+        report_rejected(&outcome)
+    }
+}
+
+fn parse(file: Vec<u8>) -> Result<Vec<KeyValue>, Failure> {
+    let invalid =
+        |why: String| Failure::new(Exit::InvalidInput, why).advise("Nothing was written.");
+    let text = input::text_file(file).map_err(invalid)?;
+    let lines = text.lines().zip(1..).filter(|(line, _)| !line.trim().is_empty());
+    // Files that were joined have a byte order mark each.
+    let parse = |(line, number): (&str, u64)| {
+        JsonLine::parse(line.trim_start_matches('\u{feff}'))
+            .map_err(|why| invalid(format!("line {number}: {why}")))
+    };
+    lines.map(parse).collect()
+}
+
+/// A key keeps its lease, unless its line names one.
+async fn write(
+    cluster: &Cluster,
+    kvs: Vec<KeyValue>,
+    outcome: &mut Outcome,
+) -> Result<(), Failure> {
+    let progress = Progress::new(kvs.len() as u64);
+    let first_attempt = |KeyValue { key, value, lease, .. }| {
+        let guard = if lease == 0 { Guard::NoLease } else { Guard::None };
+        Write { key, guard, action: Action::Put { value, lease } }
+    };
+    let mut writes: Vec<Write> = kvs.into_iter().map(first_attempt).collect();
+    let mut result =
+        outcome.write(cluster, &writes, Order::AsGiven, |done| progress.add(done as u64)).await;
+    let is_denied = result.as_ref().is_err_and(|it| it.message().ends_with("permission denied"));
+    if is_denied && outcome.written == 0 && outcome.rejected.is_empty() {
+        // A condition needs the permission to read.
+        writes.iter_mut().for_each(|write| write.guard = Guard::None);
+        result =
+            outcome.write(cluster, &writes, Order::AsGiven, |done| progress.add(done as u64)).await;
+        if outcome.written > 0 {
+            say(
+                "Warning: this user may not read the keys, so those that had a lease have lost it.",
+            );
+        }
+    }
+    for _ in 1..ATTEMPTS_MAX {
+        result?;
+        let conflicts = outcome.rejected.extract_if(.., |(_, why)| *why == Rejection::Guard);
+        let again: Vec<Write> = conflicts.map(|(write, _)| next_attempt(write)).collect();
+        result = outcome.write(cluster, &again, Order::AsGiven, |_| ()).await;
+    }
+    result
+}
+
+fn next_attempt(Write { key, action, .. }: Write) -> Write {
+    match action {
+        Action::Put { value, .. } => {
+            Write { key, guard: Guard::Exists, action: Action::PutKeepingLease { value } }
+        }
+        Action::PutKeepingLease { value } => {
+            Write { key, guard: Guard::NoLease, action: Action::Put { value, lease: 0 } }
+        }
+        Action::Delete => unreachable!("an import deletes nothing"),
+    }
+}
+
+fn report_rejected(outcome: &Outcome) -> Result<(), Failure> {
+    for (write, why) in &outcome.rejected {
+        let why = match why {
+            Rejection::Guard => "keeps getting and losing a lease",
+            Rejection::LeaseEnded => "has lost its lease in the meantime",
+            Rejection::TooLarge => "is larger than the members accept",
         };
-        let mut count = 0_u64;
-        for (index, line) in std::io::stdin().lock().lines().enumerate() {
-            let line = line.map_err(|error| Failure::io("read the input", &error))?;
-            if line.trim().is_empty() {
-                continue;
-            }
-            let parsed = serde_json::from_str::<JsonLine>(&line).map_err(|error| error.to_string());
-            let (key, value) = parsed.and_then(JsonLine::decode).map_err(|why| {
-                Failure::new(Exit::InvalidInput, format!("line {}: {why}", index + 1))
-                    .advise(format!("The lines before are sound ({count} keys)."))
-            })?;
-            if !batch.has_room(&key, &value) {
-                finish(&mut batch).await?;
-            }
-            batch.bytes += key.len() + value.len();
-            batch.writes.push((key, value));
-            count += 1;
-        }
-        finish(&mut batch).await?;
-        print_line(format_args!("{count} keys {}", if self.dry_run { "read" } else { "imported" }))
+        say(format_args!("{} {why}", shown(&write.key)));
+    }
+    match outcome.rejected.len() {
+        0 => Ok(()),
+        count => Err(Failure::error(format!("{count} keys were not written"))),
     }
 }
 
-#[derive(Default)]
-struct Batch {
-    writes: Vec<(Vec<u8>, Vec<u8>)>,
-    bytes: usize,
-}
-
-impl Batch {
-    /// A transaction must not write a key twice.
-    fn has_room(&self, key: &[u8], value: &[u8]) -> bool {
-        self.writes.len() < BATCH_WRITES_MAX
-            && self.bytes + key.len() + value.len() <= BATCH_BYTES_MAX
-            && self.writes.iter().all(|(other, _)| other != key)
-    }
-
-    /// Prints which of the keys would change.
-    async fn compare(&mut self, client: &Client) -> Result<(), Failure> {
-        let writes = std::mem::take(self).writes;
-        if writes.is_empty() {
-            return Ok(());
-        }
-        let gets = writes.iter().map(|(key, _)| Get::key(key.clone()));
-        let now = client.txn(gets.fold(Txn::new(), Txn::then)).await?;
-        let mut text = Text::default();
-        for (index, (key, value)) in writes.iter().enumerate() {
-            let change = match now.get(index).and_then(|answer| answer.first()) {
-                None => Change::New,
-                Some(kv) if kv.value != *value => Change::Changed,
+/// Prints which of the keys would change.
+async fn compare(
+    context: &Context,
+    cluster: &Cluster,
+    kvs: &[KeyValue],
+    read: usize,
+) -> Result<(), Failure> {
+    let (mut text, mut new, mut changed) = (Text::default(), BTreeSet::new(), BTreeSet::new());
+    for batch in kvs.chunks(BATCH_WRITES_MAX) {
+        let gets = batch.iter().map(|kv| async {
+            cluster.list(&Selection::Key(kv.key.clone()), 0, true).try_next().await
+        });
+        for (kv, current) in batch.iter().zip(try_join_all(gets).await?) {
+            let (change, keys) = match current {
+                None => (Change::New, &mut new),
+                Some(current) if current.value != kv.value => (Change::Changed, &mut changed),
                 Some(_) => continue,
             };
-            text.line(format_args!("{change} {}", shown(key)));
+            keys.insert(&kv.key);
+            text.line(format_args!("{change} {}", shown(&kv.key)));
         }
-        text.print()
     }
-
-    async fn write(&mut self, client: &Client) -> Result<(), Failure> {
-        let writes = std::mem::take(self).writes;
-        if writes.is_empty() {
-            return Ok(());
-        }
-        let puts = writes.into_iter().map(|(key, value)| Put::new(key, value));
-        client.txn(puts.fold(Txn::new(), Txn::then)).await?;
-        Ok(())
+    if context.wants_json() {
+        let [new, changed] = [new, changed]
+            .map(|keys| keys.iter().map(|key| JsonLine::new(key, None)).collect::<Vec<_>>());
+        return print_json(
+            &json!({"read": read, "skipped": read - kvs.len(), "new": new, "changed": changed}),
+        );
     }
+    text.line(format_args!("{read} keys read"));
+    text.print()
 }

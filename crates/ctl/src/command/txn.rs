@@ -16,7 +16,7 @@ use ctl_core::cluster::Context;
 use ctl_core::failure::{Exit, Failure};
 use ctl_core::input::{unquote, words};
 use ctl_core::options::parse_lease_id;
-use ctl_core::output::print_line;
+use ctl_core::output::{print_line, say};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use metastore_proto::etcdserverpb::request_op::Request;
@@ -52,22 +52,27 @@ impl Txn {
             return Err(Failure::arguments("txn command does not accept argument"));
         }
         let output = context.output()?;
-        let request = self.read(&mut std::io::stdin().lock())?;
+        let request = self.read(context.adds_json(), &mut std::io::stdin().lock())?;
         output.txn(&context.call(request).await?)
     }
 
-    fn read(&self, input: &mut impl BufRead) -> Result<pb::TxnRequest, Failure> {
-        self.prompt("compares:")?;
+    fn read(&self, is_json: bool, input: &mut impl BufRead) -> Result<pb::TxnRequest, Failure> {
+        self.prompt(is_json, "compares:")?;
         let compare = part(input, comparison)?;
-        self.prompt("success requests (get, put, del):")?;
+        self.prompt(is_json, "success requests (get, put, del):")?;
         let success = part(input, request)?;
-        self.prompt("failure requests (get, put, del):")?;
+        self.prompt(is_json, "failure requests (get, put, del):")?;
         let failure = part(input, request)?;
         Ok(pb::TxnRequest { compare, success, failure })
     }
 
-    fn prompt(&self, line: &str) -> Result<(), Failure> {
-        if self.interactive { print_line(line) } else { Ok(()) }
+    fn prompt(&self, is_json: bool, line: &str) -> Result<(), Failure> {
+        match (self.interactive, is_json) {
+            (true, true) => say(line),
+            (true, false) => print_line(line)?,
+            (false, _) => {}
+        }
+        Ok(())
     }
 }
 
@@ -167,7 +172,7 @@ fn comparison(line: &str) -> Result<pb::Compare, Failure> {
 fn a_transaction_has_three_parts() {
     let read = |text: &str| {
         let txn = Txn { arguments: Vec::new(), interactive: false };
-        txn.read(&mut text.as_bytes())
+        txn.read(false, &mut text.as_bytes())
     };
     let request =
         read("mod(\"a b\") > \"1\"\nlease(\"x\")=\"7b\"\n\nput a 'b c'\n\n\n").expect("valid");

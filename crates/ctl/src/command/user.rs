@@ -142,9 +142,15 @@ async fn get(context: &Context, name: String, detail: bool) -> Result<(), Failur
         let roles: String = answer.roles.iter().map(|role| format!(" {role}")).collect();
         return output.line(&answer, format_args!("User: {name}\nRoles:{roles}"));
     }
-    print_line(format_args!("User: {name}"))?;
+    // As JSON, the first line has the names of the roles, and the others have their permissions.
+    match context.adds_json() {
+        true => output.message(&answer)?,
+        false => print_line(format_args!("User: {name}"))?,
+    }
     for role in answer.roles {
-        print_line("")?;
+        if !context.adds_json() {
+            print_line("")?;
+        }
         let permissions = cluster.call(pb::AuthRoleGetRequest { role: role.clone() }).await?;
         role::print(output, &role, &permissions)?;
     }

@@ -7,22 +7,19 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use clap::{Args, Parser};
-use ctl_core::cluster::{Cluster, Context};
+use ctl_core::cluster::{Cluster, Context, WatchStream};
 use ctl_core::failure::{Exit, Failure};
 use ctl_core::input::{bytes, words};
 use ctl_core::options::integer;
 use ctl_core::output::{Format, Output, list, print_line, quoted, say};
-use metastore_client::Rpc;
 use metastore_proto::etcdserverpb as pb;
-use metastore_proto::etcdserverpb::watch_client::WatchClient;
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
 use tokio::sync::mpsc;
-use tonic::{Response, Streaming};
 
 use crate::key_range::KeyRange;
 
-/// Requests that wait for the connection: more than people type.
-const REQUESTS_MAX: usize = 64;
+/// Lines that wait for the connection: more than people type.
+const LINES_MAX: usize = 64;
 
 /// The pause before a lost connection is opened again.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -82,7 +79,7 @@ impl Watch {
         let mut watches = Watches::open(&cluster, request, command).await?;
         loop {
             let response = watches.next().await?;
-            if watches.print(output, &response).await? {
+            if watches.print(context, output, &response).await? {
                 let message = "watch is canceled by the server";
                 return Err(Failure::new(Exit::Interrupted, message));
             }
@@ -137,7 +134,7 @@ impl Watch {
 /// Reads watches from standard input, all of which use one stream.
 async fn interactive(context: &Context, output: Output) -> Result<(), Failure> {
     let cluster = context.connect().await?;
-    let (sender, mut lines) = mpsc::channel(REQUESTS_MAX);
+    let (sender, mut lines) = mpsc::channel(LINES_MAX);
     // The thread ends with the process, because a read cannot be interrupted.
     std::thread::spawn(move || {
         for line in std::io::stdin().lines() {
@@ -158,7 +155,7 @@ async fn interactive(context: &Context, output: Output) -> Result<(), Failure> {
             response = next => {
                 let response = response?;
                 if let Some(watches) = &mut watches {
-                    watches.print(output, &response).await?;
+                    watches.print(context, output, &response).await?;
                 }
                 continue;
             }
@@ -201,8 +198,7 @@ async fn interactive(context: &Context, output: Output) -> Result<(), Failure> {
 pub(super) struct Watches {
     cluster: Cluster,
     all: Vec<Watched>,
-    requests: mpsc::Sender<pb::WatchRequest>,
-    responses: Streaming<pb::WatchResponse>,
+    stream: WatchStream,
 }
 
 struct Watched {
@@ -219,29 +215,24 @@ impl Watches {
         request: pb::WatchCreateRequest,
         command: Vec<OsString>,
     ) -> Result<Watches, Failure> {
-        let (requests, responses) = open(cluster, &request).await?;
+        let stream = cluster.open_watch(request.clone()).await?;
         let all = vec![Watched { request, command, id: None }];
-        Ok(Watches { cluster: cluster.clone(), all, requests, responses })
+        Ok(Watches { cluster: cluster.clone(), all, stream })
     }
 
     async fn add(&mut self, request: pb::WatchCreateRequest, command: Vec<OsString>) {
-        self.send(RequestUnion::CreateRequest(request.clone())).await;
+        self.stream.send(RequestUnion::CreateRequest(request.clone())).await;
         self.all.push(Watched { request, command, id: None });
     }
 
-    pub(super) async fn request_progress(&self) {
-        self.send(RequestUnion::ProgressRequest(pb::WatchProgressRequest {})).await;
-    }
-
-    async fn send(&self, request: RequestUnion) {
-        // If the stream has ended, the watches are created again with the next one.
-        let _ = self.requests.send(message(request)).await;
+    async fn request_progress(&mut self) {
+        self.stream.send(RequestUnion::ProgressRequest(pb::WatchProgressRequest {})).await;
     }
 
     /// The next response. No response is lost if this is cancelled.
     pub(super) async fn next(&mut self) -> Result<pb::WatchResponse, Failure> {
         loop {
-            if let Ok(Some(response)) = self.responses.message().await {
+            if let Ok(Some(response)) = self.stream.responses.message().await {
                 return Ok(response);
             }
             self.resume().await?;
@@ -254,9 +245,9 @@ impl Watches {
         let Some(first) = self.all.first() else { return Ok(()) };
         loop {
             tokio::time::sleep(PAUSE).await;
-            match open(&self.cluster, &first.request).await {
-                Ok((requests, responses)) => {
-                    (self.requests, self.responses) = (requests, responses);
+            match self.cluster.open_watch(first.request.clone()).await {
+                Ok(stream) => {
+                    self.stream = stream;
                     break;
                 }
                 Err(failure) if failure.is_temporary() => {}
@@ -267,7 +258,7 @@ impl Watches {
             watched.id = None;
         }
         for watched in &self.all[1..] {
-            self.send(RequestUnion::CreateRequest(watched.request.clone())).await;
+            self.stream.send(RequestUnion::CreateRequest(watched.request.clone())).await;
         }
         Ok(())
     }
@@ -275,6 +266,7 @@ impl Watches {
     /// Prints a response, and returns whether it has ended a watch.
     async fn print(
         &mut self,
+        context: &Context,
         output: Output,
         response: &pb::WatchResponse,
     ) -> Result<bool, Failure> {
@@ -303,7 +295,7 @@ impl Watches {
             for watched in self.all.iter_mut().filter(is_for) {
                 watched.request.start_revision =
                     watched.request.start_revision.max(revision.saturating_add(1));
-                if output.format != Format::JsonLines {
+                if output.format != Format::JsonLines && !context.adds_json() {
                     print_line(format_args!("progress notify: {revision}"))?;
                 }
                 output.watch(response)?;
@@ -335,27 +327,6 @@ fn cancel_reason(response: &pb::WatchResponse) -> &str {
         "" => "etcdserver: mvcc: required revision is a future revision",
         reason => reason,
     }
-}
-
-async fn open(
-    cluster: &Cluster,
-    create: &pb::WatchCreateRequest,
-) -> Result<(mpsc::Sender<pb::WatchRequest>, Streaming<pb::WatchResponse>), Failure> {
-    let first = message(RequestUnion::CreateRequest(create.clone()));
-    let send = |channel, request: tonic::Request<pb::WatchRequest>| async move {
-        let (requests, mut more) = mpsc::channel(REQUESTS_MAX);
-        // The channel is empty, and its receiver is here.
-        let _ = requests.try_send(request.get_ref().clone());
-        let stream = futures_util::stream::poll_fn(move |context| more.poll_recv(context));
-        let mut client = WatchClient::new(channel).max_decoding_message_size(usize::MAX);
-        let responses = client.watch(request.map(|_| stream)).await?.into_inner();
-        Ok(Response::new((requests, responses)))
-    };
-    cluster.open(Rpc::repeatable("Watch"), first, send).await
-}
-
-fn message(request: RequestUnion) -> pb::WatchRequest {
-    pb::WatchRequest { request_union: Some(request) }
 }
 
 /// Runs the command for an event.

@@ -8,7 +8,7 @@
 //!
 //! Without Go these tests are skipped with a message; with `METASTORE_REQUIRE_TOOLS=1` they fail.
 //!
-//! `more_commands.rs`, `bad_days.rs`, `shells.rs` and `terminal.rs` test what etcdctl does not have, or prints with random ids.
+//! The modules below test what etcdctl does not have, or prints with random ids.
 //!
 //! These lines on standard error may differ: the log of etcd's client library, and the usage of a command.
 
@@ -18,8 +18,10 @@ mod conformance;
 mod keyspaces;
 mod member;
 mod more_commands;
+mod options;
 mod shells;
 mod terminal;
+mod undo;
 
 use std::path::Path;
 use std::sync::Arc;

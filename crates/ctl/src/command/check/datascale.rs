@@ -7,8 +7,9 @@ use std::time::Instant;
 use clap::Args;
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
-use ctl_core::output::{Progress, Text, print_line};
+use ctl_core::output::{Progress, Text, print_json, print_line};
 use metastore_client::Client;
+use serde_json::json;
 
 use super::Load;
 use crate::command::load::{Answers, Cleanup, Run, random_key, report_errors, send_all};
@@ -34,13 +35,22 @@ impl Datascale {
         let run = Run::begin(context, &self.prefix).await?;
         let before = memory_bytes(context, "before").await?;
         let (keys, bytes, clients) = (load.amount, KEY_BYTES + VALUE_BYTES, load.clients);
-        print_line(format_args!(
-            "Start data scale check for work load [{keys} key-value pairs, {bytes} bytes per key-value, {clients} concurrent clients]."
-        ))?;
+        if !context.adds_json() {
+            print_line(format_args!(
+                "Start data scale check for work load [{keys} key-value pairs, {bytes} bytes per key-value, {clients} concurrent clients]."
+            ))?;
+        }
         let written = write(&run, load).await;
         let after = memory_bytes(context, "after").await;
         run.end(self.cleanup).await?;
         let (mut answers, megabytes) = (written?, (after? - before) / f64::from(1024 * 1024));
+        if context.adds_json() {
+            let errors = answers.errors.len();
+            print_json(
+                &json!({"passes": errors == 0, "keys": keys, "memory_megabytes": megabytes, "errors": errors}),
+            )?;
+            return if errors == 0 { Ok(()) } else { Err(Failure::reported()) };
+        }
         if answers.errors.is_empty() {
             return print_line(format!(
                 "PASS: Approximate system memory used : {megabytes:.2} MB."
@@ -62,7 +72,9 @@ async fn memory_bytes(context: &Context, moment: &str) -> Result<f64, Failure> {
         Ok(None) => Failure::error(format!("no {NAME}")),
         Err(failure) => failure,
     };
-    print_line(format_args!("FAIL: Could not read {NAME} {moment} the put operations."))?;
+    if !context.adds_json() {
+        print_line(format_args!("FAIL: Could not read {NAME} {moment} the put operations."))?;
+    }
     Err(failure)
 }
 

@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
-use ctl_core::output::{Progress, Text};
+use ctl_core::output::{Progress, Text, print_json};
 use metastore_client::Client;
+use serde_json::json;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::Load;
@@ -42,7 +43,7 @@ impl Perf {
         let measured = measure(&run, load).await;
         run.end(self.cleanup).await?;
         let (answers, elapsed) = measured?;
-        report(answers, elapsed, load)
+        report(context, answers, elapsed, load)
     }
 }
 
@@ -76,7 +77,12 @@ async fn write(
     answers
 }
 
-fn report(mut answers: Answers, elapsed: Duration, load: Load) -> Result<(), Failure> {
+fn report(
+    context: &Context,
+    mut answers: Answers,
+    elapsed: Duration,
+    load: Load,
+) -> Result<(), Failure> {
     let mut text = Text::default();
     let seconds: Vec<f64> = answers.times.iter().map(Duration::as_secs_f64).collect();
     let count = seconds.len() as f64;
@@ -107,6 +113,15 @@ fn report(mut answers: Answers, elapsed: Duration, load: Load) -> Result<(), Fai
         format!("Stddev too high: {deviation:.6}s"),
     );
     text.line(if passes { "PASS" } else { "FAIL" });
-    text.print()?;
+    match context.adds_json() {
+        true => print_json(&json!({
+            "passes": passes,
+            "writes_per_second": per_second,
+            "slowest_seconds": slowest,
+            "deviation_seconds": deviation,
+            "errors": answers.errors.len(),
+        }))?,
+        false => text.print()?,
+    }
     if passes { Ok(()) } else { Err(Failure::reported()) }
 }

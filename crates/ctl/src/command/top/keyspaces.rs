@@ -3,6 +3,7 @@
 use ctl_core::keyspaces::DEFAULT;
 use ctl_core::output::{Table, size};
 use interop::metrics::{Metrics, label};
+use serde::Serialize;
 use std::collections::BTreeMap;
 
 use super::Sample;
@@ -16,8 +17,9 @@ const COLUMNS: [&str; 7] =
 const KEYSPACES_MAX: usize = 10;
 
 /// Requests and watchers are sums over the members. The other numbers are replicated.
-#[derive(Default)]
-struct Load {
+#[derive(Default, Serialize)]
+pub(super) struct Load {
+    name: String,
     requests_per_second: f64,
     watchers: f64,
     size_bytes: f64,
@@ -26,8 +28,8 @@ struct Load {
     leases: f64,
 }
 
-/// `None` if the cluster has only `default`.
-pub(super) fn table(now: &[Sample], before: &[Sample]) -> Option<Table> {
+/// None if the cluster has only `default`.
+pub(super) fn busiest(now: &[Sample], before: &[Sample]) -> Vec<Load> {
     let mut loads = BTreeMap::<&str, Load>::new();
     for (now, before) in now.iter().zip(before) {
         let seconds = (now.at - before.at).as_secs_f64();
@@ -51,15 +53,19 @@ pub(super) fn table(now: &[Sample], before: &[Sample]) -> Option<Table> {
         replicated("metastore_keyspace_leases", |load| &mut load.leases);
     }
     if loads.keys().all(|name| *name == DEFAULT) {
-        return None;
+        return Vec::new();
     }
     let mut loads: Vec<(&str, Load)> = loads.into_iter().collect();
     loads.sort_by(|(_, a), (_, b)| {
         let by_requests = b.requests_per_second.total_cmp(&a.requests_per_second);
         by_requests.then(b.size_bytes.total_cmp(&a.size_bytes))
     });
-    let rows = loads.iter().take(KEYSPACES_MAX).map(|(name, load)| load.row(name));
-    Some(Table { columns: COLUMNS.into(), rows: rows.collect() })
+    let busiest = loads.into_iter().take(KEYSPACES_MAX);
+    busiest.map(|(name, load)| Load { name: name.to_owned(), ..load }).collect()
+}
+
+pub(super) fn table(loads: &[Load]) -> Table {
+    Table { columns: COLUMNS.into(), rows: loads.iter().map(Load::row).collect() }
 }
 
 fn by_keyspace<'a>(metrics: &'a Metrics, name: &'a str) -> impl Iterator<Item = (&'a str, f64)> {
@@ -67,11 +73,11 @@ fn by_keyspace<'a>(metrics: &'a Metrics, name: &'a str) -> impl Iterator<Item = 
 }
 
 impl Load {
-    fn row(&self, name: &str) -> Vec<String> {
+    fn row(&self) -> Vec<String> {
         let whole = |number: f64| format!("{number:.0}");
         let bytes = |bytes: f64| size(whole(bytes).parse().unwrap_or(0));
         vec![
-            name.to_owned(),
+            self.name.clone(),
             whole(self.requests_per_second),
             bytes(self.size_bytes),
             if self.quota_bytes > 0.0 { bytes(self.quota_bytes) } else { "-".to_owned() },
@@ -102,8 +108,8 @@ fn keyspaces_are_ordered_by_their_recent_requests() {
     let before = members(0, &[("a", 1000), ("b", 0)]);
     let now = members(2, &[("a", 1002), ("b", 10), ("new", 5000)]);
     assert_eq!(
-        table(&now, &before).expect("there are keyspaces").simple(),
+        table(&busiest(&now, &before)).simple(),
         "b, 10, 2.0 kB, -, 0, 0, 0\na, 2, 2.0 kB, -, 0, 0, 0\nnew, 0, 2.0 kB, -, 0, 0, 0\n"
     );
-    assert!(table(&members(2, &[(DEFAULT, 1)]), &before).is_none());
+    assert!(busiest(&members(2, &[(DEFAULT, 1)]), &before).is_empty());
 }

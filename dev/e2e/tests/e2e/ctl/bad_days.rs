@@ -62,6 +62,8 @@ fn users_with_a_permission_are_found() {
         assert_eq!(answer, format!("{off}alice (role reader)\nbob (role all, reader)\n"));
         assert_eq!(member.run("who-can write app/ --prefix"), format!("{off}bob (role all)\n"));
         assert_eq!(member.run("who-can read other"), off);
+        member.run("user grant-role carol root");
+        assert_eq!(member.run("who-can write other"), format!("{off}carol (role root)\n"));
     }
 }
 
@@ -99,8 +101,6 @@ fn errors_and_members_are_explained() {
         let address = member.server.address.to_string();
         let text = member.run("explain etcdserver: mvcc: database space exceeded");
         assert!(text.contains("`alarm disarm`") && text.contains(&address), "{text}");
-        let text = member.run("explain --endpoints 127.0.0.1:1 --command-timeout 100ms");
-        assert!(text.contains("are both set"), "{text}");
         let mut command = member.command("explain");
         command.env("ETCDCTL_ENDPOINTS", "127.0.0.1:1").env("ETCDCTL_COMMAND_TIMEOUT", "100ms");
         let finished = testkit::finished::run(&mut command, b"").expect("it starts");

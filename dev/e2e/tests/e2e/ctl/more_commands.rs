@@ -31,6 +31,10 @@ fn an_old_value_is_found_and_restored() {
         member.run("compaction 3");
         let compacted = "3  PUT \"2\"\n4  DELETE\n5  PUT \"3\"\n6  PUT \"2\"\nThe changes before revision 3 are deleted.\n";
         assert_eq!(member.run("history a"), compacted);
+        for line in ["put other 1", "compaction 7", "put a mistake"] {
+            member.run(line);
+        }
+        assert!(member.run("history a").starts_with("6  PUT \"2\"\n8  PUT \"mistake\"\n"));
     }
 }
 
@@ -137,12 +141,6 @@ fn errors_say_what_to_do() {
             "{errors}"
         );
         assert_eq!(finished.code, Some(1));
-        let (errors, code) = run("get a --endpoints=x", ("ETCDCTL_X", "1"));
-        assert!(
-            errors.contains("ETCDCTL_ENDPOINTS and --endpoints are both set\nHint: "),
-            "{errors}"
-        );
-        assert_eq!(code, Some(1));
     }
 }
 

@@ -1,0 +1,127 @@
+//! A cluster as the [`Store`] of the crate `admin`.
+
+use std::time::Duration;
+
+use admin::store::{Listed, Selection, Store};
+use futures_util::stream::{self, BoxStream};
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use metastore_client::{Get, KeyRange, Rpc};
+use metastore_proto::etcdserverpb as pb;
+use metastore_proto::etcdserverpb::watch_client::WatchClient;
+use metastore_proto::etcdserverpb::watch_request::RequestUnion;
+use metastore_proto::mvccpb::KeyValue;
+use tokio::sync::mpsc;
+use tonic::{Response, Streaming};
+
+use super::Cluster;
+use crate::calls::Call as _;
+use crate::failure::{Failure, of_status};
+
+/// Requests of a watch stream that wait for the connection: more than people type.
+const WATCH_REQUESTS_MAX: usize = 64;
+
+/// A member responds to a request for progress after it has sent the whole history, and ignores it before.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(50);
+
+pub struct WatchStream {
+    requests: mpsc::Sender<pb::WatchRequest>,
+    pub responses: Streaming<pb::WatchResponse>,
+}
+
+impl Cluster {
+    /// Opens a stream with its first watcher.
+    pub async fn open_watch(&self, create: pb::WatchCreateRequest) -> Result<WatchStream, Failure> {
+        let first = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+        let send = |channel, request: tonic::Request<pb::WatchRequest>| async move {
+            let (requests, mut more) = mpsc::channel(WATCH_REQUESTS_MAX);
+            // The channel is empty, and its receiver is here.
+            let _ = requests.try_send(request.get_ref().clone());
+            let stream = stream::poll_fn(move |context| more.poll_recv(context));
+            let mut client = WatchClient::new(channel).max_decoding_message_size(usize::MAX);
+            let responses = client.watch(request.map(|_| stream)).await?.into_inner();
+            Ok(Response::new(WatchStream { requests, responses }))
+        };
+        self.open(Rpc::repeatable("Watch"), first, send).await
+    }
+}
+
+impl WatchStream {
+    /// The end of the stream shows in its responses.
+    pub async fn send(&mut self, request: RequestUnion) {
+        let _ = self.requests.send(pb::WatchRequest { request_union: Some(request) }).await;
+    }
+
+    async fn next_with_progress(&mut self) -> Result<pb::WatchResponse, Failure> {
+        loop {
+            match tokio::time::timeout(PROGRESS_INTERVAL, self.responses.message()).await {
+                Ok(Ok(Some(response))) if response.canceled && response.compact_revision == 0 => {
+                    return Err(Failure::error(response.cancel_reason));
+                }
+                Ok(Ok(Some(response))) => return Ok(response),
+                Ok(Ok(None)) => return Err(Failure::error("the member has ended the watch")),
+                Ok(Err(status)) => return Err(Failure::error(of_status(&status))),
+                Err(_) => {
+                    self.send(RequestUnion::ProgressRequest(pb::WatchProgressRequest {})).await
+                }
+            }
+        }
+    }
+}
+
+impl Store for Cluster {
+    type Error = Failure;
+
+    fn message(error: &Failure) -> &str {
+        error.message()
+    }
+
+    async fn range(&self, request: pb::RangeRequest) -> Result<pb::RangeResponse, Failure> {
+        self.call(request).await
+    }
+
+    fn list(&self, keys: &Selection, revision: i64, has_values: bool) -> Listed<'_, Failure> {
+        let range = match keys {
+            Selection::Key(key) => KeyRange::key(key.clone()),
+            Selection::Prefix(prefix) => KeyRange::prefix(prefix.clone()),
+        };
+        let get = Get::range(range).revision(revision);
+        let pages = self.client.pages(if has_values { get } else { get.keys_only() });
+        let pages = stream::try_unfold(pages, |mut pages| async move {
+            let page = pages.next().await?.map(|page| page.into_iter().map(message).map(Ok));
+            Ok::<_, Failure>(page.map(|page| (stream::iter(page), pages)))
+        });
+        pages.try_flatten().boxed()
+    }
+
+    fn watch(
+        &self,
+        request: pb::WatchCreateRequest,
+    ) -> BoxStream<'_, Result<pb::WatchResponse, Failure>> {
+        let responses = |watch: WatchStream| {
+            stream::try_unfold(watch, |mut watch| async move {
+                Ok(Some((watch.next_with_progress().await?, watch)))
+            })
+        };
+        stream::once(self.open_watch(request)).map_ok(responses).try_flatten().boxed()
+    }
+
+    /// Without the size limit of this client: whatever was stored can be written again.
+    async fn txn(&self, request: pb::TxnRequest) -> Result<bool, Failure> {
+        Ok(request.send_to(&self.client).await?.succeeded)
+    }
+
+    async fn has_lease(&self, id: i64) -> Result<bool, Failure> {
+        Ok(self.call(pb::LeaseTimeToLiveRequest { id, keys: false }).await?.granted_ttl > 0)
+    }
+}
+
+fn message(kv: metastore_client::KeyValue) -> KeyValue {
+    KeyValue {
+        key: kv.key,
+        value: kv.value,
+        create_revision: kv.create_revision,
+        mod_revision: kv.mod_revision,
+        version: kv.version,
+        lease: kv.lease.map_or(0, |id| id.0),
+    }
+}

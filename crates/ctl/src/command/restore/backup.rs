@@ -1,0 +1,143 @@
+//! `restore --from`: the earlier state from a snapshot or a backup store.
+//!
+//! Only the server's program reads those formats, so this runs `metastore snapshot keys`.
+
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::PathBuf;
+use std::process::Stdio;
+use std::time::SystemTime;
+
+use admin::json_line::JsonLine;
+use admin::store::{Listed, Selection, Store as _};
+use clap::Args;
+use ctl_core::cluster::{Cluster, Context};
+use ctl_core::failure::{Exit, Failure};
+use ctl_core::output::say;
+use futures_util::{StreamExt as _, stream};
+use metastore_proto::etcdserverpb as pb;
+use serde::Deserialize;
+use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
+use tokio::process::{Child, ChildStdout, Command};
+
+const SERVER: &str = "metastore";
+
+#[derive(Args, Debug)]
+pub(super) struct Backup {
+    /// Take the earlier state from this snapshot or backup store: its newest state, unless --rev or --time selects another.
+    #[arg(long, value_name = "FILE|STORE")]
+    from: Option<OsString>,
+    /// The keyspace in that backup, if it has several. The default is that of --keyspace.
+    #[arg(long, value_name = "NAME", requires = "from")]
+    from_keyspace: Option<String>,
+    /// The id of the cluster, if the store has the backups of several.
+    #[arg(long, value_name = "ID", requires = "from")]
+    from_cluster: Option<String>,
+    /// The file with the keys of an encrypted backup.
+    #[arg(long, value_name = "FILE", requires = "from")]
+    encryption_key_file: Option<PathBuf>,
+}
+
+/// The first line of the server's output.
+#[derive(Deserialize)]
+struct Head {
+    revision: i64,
+    cluster_id: Option<String>,
+}
+
+struct Reader {
+    child: Child,
+    lines: Lines<BufReader<ChildStdout>>,
+}
+
+impl Backup {
+    pub(super) fn is_given(&self) -> bool {
+        self.from.is_some()
+    }
+
+    /// The revision of the earlier state, and its keys.
+    pub(super) async fn read(
+        &self,
+        context: &Context,
+        cluster: &Cluster,
+        keys: &Selection,
+        revision: Option<i64>,
+        time: Option<SystemTime>,
+    ) -> Result<(i64, Listed<'static, Failure>), Failure> {
+        let first = pb::RangeRequest { count_only: true, ..keys.range() };
+        let cluster_id = cluster.range(first).await?.header.map_or(0, |header| header.cluster_id);
+        let mut reader = Reader::start(self.command(context, keys, revision, time))?;
+        let head = reader.line().await?.unwrap_or_default();
+        let head: Head = serde_json::from_str(&head).map_err(|why| unreadable(why.to_string()))?;
+        if let Some(id) = head.cluster_id.filter(|id| u64::from_str_radix(id, 16) != Ok(cluster_id))
+        {
+            say(format_args!(
+                "Warning: the backup is of the cluster or keyspace {id}, and this one is {cluster_id:x}."
+            ));
+        }
+        let kvs = stream::try_unfold(reader, |mut reader| async move {
+            let kv = reader.line().await?.map(|line| JsonLine::parse(&line).map_err(unreadable));
+            Ok(kv.transpose()?.map(|kv| (kv, reader)))
+        });
+        Ok((head.revision, kvs.boxed()))
+    }
+
+    fn command(
+        &self,
+        context: &Context,
+        keys: &Selection,
+        revision: Option<i64>,
+        time: Option<SystemTime>,
+    ) -> Command {
+        let mut command = Command::new(server(context));
+        command.arg0(SERVER).args(["snapshot", "keys"]);
+        let mut add = |name: &str, value: Option<&OsStr>| {
+            command.args(value.map(|value| [OsStr::new(name), value].join(OsStr::new("="))));
+        };
+        match keys {
+            Selection::Key(key) => add("--key", Some(OsStr::from_bytes(key))),
+            Selection::Prefix(prefix) => add("--prefix", Some(OsStr::from_bytes(prefix))),
+        }
+        let keyspace = self.from_keyspace.as_ref().or(context.options.keyspace.as_ref());
+        add("--keyspace", keyspace.map(OsStr::new));
+        add("--revision", revision.map(|it| it.to_string()).as_ref().map(OsStr::new));
+        add("--time", time.map(admin::time::text).as_ref().map(OsStr::new));
+        add("--from-cluster", self.from_cluster.as_ref().map(OsStr::new));
+        add("--encryption-key-file", self.encryption_key_file.as_ref().map(|it| it.as_os_str()));
+        command.arg("--").args(&self.from);
+        command
+    }
+}
+
+/// The server's program: this one, or the one alongside it, or the one in `PATH`.
+fn server(context: &Context) -> PathBuf {
+    let own = std::env::current_exe().unwrap_or_default();
+    let alongside = if context.is_server { own } else { own.with_file_name(SERVER) };
+    if alongside.is_file() { alongside } else { SERVER.into() }
+}
+
+impl Reader {
+    fn start(mut command: Command) -> Result<Reader, Failure> {
+        let child = command.stdin(Stdio::null()).stdout(Stdio::piped()).kill_on_drop(true).spawn();
+        let mut child = child.map_err(|error| {
+            Failure::io(&format!("run {SERVER}"), &error)
+                .advise("`--from` needs the server's program, alongside this one or in PATH.")
+        })?;
+        let lines = BufReader::new(child.stdout.take().expect("it is piped")).lines();
+        Ok(Reader { child, lines })
+    }
+
+    /// A list that ends early would delete the other keys, so the end counts only if the program succeeds.
+    async fn line(&mut self) -> Result<Option<String>, Failure> {
+        let failed = |error| Failure::io("read the backup", &error);
+        let line = self.lines.next_line().await.map_err(failed)?;
+        if line.is_none() && !self.child.wait().await.map_err(failed)?.success() {
+            return Err(Failure::new(Exit::Io, "the backup cannot be read; nothing was changed"));
+        }
+        Ok(line)
+    }
+}
+
+fn unreadable(why: String) -> Failure {
+    Failure::new(Exit::Io, format!("read the output of `{SERVER} snapshot keys`: {why}"))
+}

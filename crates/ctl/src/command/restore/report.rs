@@ -1,0 +1,169 @@
+//! What `restore` prints before and after its writes.
+
+use admin::json_line::JsonLine;
+use admin::restore::{Counts, Kind, Step};
+use admin::store::Selection;
+use admin::writes::{Outcome, Rejection};
+use ctl_core::cluster::Context;
+use ctl_core::failure::Failure;
+use ctl_core::output::{Change, Text, print_json, print_line, quoted, say, shown};
+use serde_json::json;
+
+use super::Preview;
+
+/// The keys of each kind that are listed before the question, and the rejected ones afterwards.
+const LISTED_KEYS_MAX: usize = 10;
+
+impl Preview {
+    /// Prints the whole plan.
+    pub(super) fn print(&self, context: &Context) -> Result<(), Failure> {
+        let (name, revision) = (self.name(), self.revision);
+        match (&self.keys, self.steps.first()) {
+            _ if context.wants_json() => print_json(&self.as_json(None)),
+            (Selection::Prefix(_), _) => self.text(usize::MAX).print(),
+            (Selection::Key(_), None) => {
+                print_line(format_args!("{name} has the value of revision {revision}"))
+            }
+            (Selection::Key(_), Some(step)) => {
+                let now =
+                    step.current.as_ref().map_or("no value".to_owned(), |kv| quoted(&kv.value));
+                self.say_lease(step);
+                print_line(format_args!("{name} has {now}, and would get {}", quoted(&step.value)))
+            }
+        }
+    }
+
+    /// Shows the plan, and asks. A script needs `--yes`.
+    pub(super) fn confirm(&self, context: &Context) -> Result<(), Failure> {
+        let is_unconfirmed = !context.asks() && !context.options.yes;
+        match context.wants_json() {
+            true if is_unconfirmed => self.print(context)?,
+            true => say(String::from_utf8_lossy(self.text(LISTED_KEYS_MAX).as_bytes()).trim_end()),
+            false => self.text(LISTED_KEYS_MAX).print()?,
+        }
+        if is_unconfirmed {
+            return Err(
+                Failure::error("nothing was changed").advise("Add `--yes` to make these changes.")
+            );
+        }
+        context.confirm(&format!("This writes {}", keys(self.counts.writes())))
+    }
+
+    pub(super) fn print_outcome(
+        &self,
+        context: &Context,
+        outcome: &Outcome,
+    ) -> Result<(), Failure> {
+        let (name, revision) = (self.name(), self.revision);
+        match (&self.keys, outcome.rejected.first()) {
+            _ if context.wants_json() => print_json(&self.as_json(Some(outcome)))?,
+            (Selection::Key(_), Some((_, why))) => {
+                let failure = Failure::error(format!("{name} {}", reason(*why)));
+                return Err(failure.advise("Look at it, and try again."));
+            }
+            (Selection::Key(_), None) => {
+                self.steps.iter().for_each(|step| self.say_lease(step));
+                print_line(format_args!("{name} has the value of revision {revision} again"))?;
+            }
+            (Selection::Prefix(_), _) => {
+                print_line(format_args!(
+                    "Restored {} to revision {revision}.",
+                    keys(outcome.written)
+                ))?;
+            }
+        }
+        for (write, why) in outcome.rejected.iter().take(LISTED_KEYS_MAX) {
+            say(format_args!("{} {}", shown(&write.key), reason(*why)));
+        }
+        match outcome.rejected.len() {
+            0 => Ok(()),
+            count => Err(Failure::error(format!("{} could not be restored", keys(count)))
+                .advise(format!("`--dry-run --rev {revision}` lists what still differs."))),
+        }
+    }
+
+    fn say_lease(&self, step: &Step) {
+        if step.loses_lease {
+            say(format_args!(
+                "Warning: its lease has ended, so {} is restored as a permanent key.",
+                self.name()
+            ));
+        }
+    }
+
+    fn text(&self, listed_max: usize) -> Text {
+        let (mut text, mut listed) = (Text::default(), [0; 4]);
+        for step in &self.steps {
+            listed[step.kind as usize] += 1;
+            if listed[step.kind as usize] <= listed_max {
+                text.line(line(step));
+            }
+        }
+        let omitted: usize = listed.iter().map(|count| count.saturating_sub(listed_max)).sum();
+        if omitted > 0 {
+            text.line(format_args!("... and {omitted} more, which --dry-run lists"));
+        }
+        let Counts { created, changed, deleted, skipped, made_permanent, deleted_with_lease } =
+            self.counts;
+        let revision = self.revision;
+        text.line(format_args!("Back to revision {revision}: {created} to create, {changed} to change, {deleted} to delete."));
+        for (count, note) in [
+            (skipped, "Left alone, because the lease has ended (see --allow-permanent)"),
+            (made_permanent, "Without a lease afterwards, and so permanent"),
+            (deleted_with_lease, "To delete, although a running client holds the lease"),
+        ] {
+            if count > 0 {
+                text.line(format_args!("{note}: {}.", keys(count)));
+            }
+        }
+        text
+    }
+
+    /// Without an `outcome`, nothing was written.
+    fn as_json(&self, outcome: Option<&Outcome>) -> serde_json::Value {
+        let step = |step: &Step| {
+            let mut object = json!(JsonLine::new(&step.key, None).with_lease(step.lease));
+            object["action"] = ["create", "change", "delete", "skip"][step.kind as usize].into();
+            object["loses_lease"] = step.loses_lease.into();
+            object
+        };
+        let rejected = outcome.iter().flat_map(|it| &it.rejected).map(|(write, why)| {
+            let mut object = json!(JsonLine::new(&write.key, None));
+            object["reason"] = reason(*why).into();
+            object
+        });
+        json!({
+            "revision": self.revision,
+            "steps": self.steps.iter().map(step).collect::<Vec<_>>(),
+            "written": outcome.map_or(0, |outcome| outcome.written),
+            "rejected": rejected.collect::<Vec<_>>(),
+        })
+    }
+}
+
+fn line(step: &Step) -> String {
+    let name = shown(&step.key);
+    let (change, has_lease) = match step.kind {
+        Kind::Create => (Change::New, step.lease != 0),
+        Kind::Change => (Change::Changed, step.lease != 0),
+        Kind::Delete => (Change::Deleted, step.current.as_ref().is_some_and(|kv| kv.lease != 0)),
+        Kind::Skip => return format!("  {name} (its lease has ended)"),
+    };
+    match (step.loses_lease, has_lease) {
+        (true, _) => format!("{change} {name} (loses its lease)"),
+        (false, true) => format!("{change} {name} (with a lease)"),
+        (false, false) => format!("{change} {name}"),
+    }
+}
+
+fn reason(rejection: Rejection) -> &'static str {
+    match rejection {
+        Rejection::Guard => "was changed in the meantime",
+        Rejection::LeaseEnded => "has lost its lease in the meantime",
+        Rejection::TooLarge => "is larger than the members accept",
+    }
+}
+
+fn keys(count: usize) -> String {
+    if count == 1 { "1 key".to_owned() } else { format!("{count} keys") }
+}

@@ -1,0 +1,183 @@
+//! `changes`, `restore` and `import` against real members. The crate `admin` tests their decisions.
+
+use std::time::Instant;
+
+use serde_json::{Value, json};
+use testkit::PATIENCE;
+
+use crate::ctl::member::Member;
+
+fn fill(member: &Member, prefix: &str, count: usize) {
+    let line =
+        |number| format!("{}\n", json!({"key": format!("{prefix}{number:03}"), "value": "v"}));
+    let lines: String = (0..count).map(line).collect();
+    assert_eq!(member.run_with("import", &lines), format!("{count} keys imported\n"));
+}
+
+fn grant(member: &Member) -> String {
+    let granted = member.run("lease grant 600");
+    granted.split(' ').nth(1).expect("an id").trim_start_matches('0').to_owned()
+}
+
+fn parsed(member: &Member, line: &str) -> Value {
+    let text = member.run(&format!("{line} -w json"));
+    serde_json::from_str(&text).unwrap_or_else(|error| panic!("{line}: {error}: {text}"))
+}
+
+#[test]
+fn a_deleted_prefix_is_found_and_restored() {
+    for member in Member::each() {
+        fill(&member, "app/", 250);
+        let before = member.run("export app/");
+        for line in ["del app/ --prefix", "put app/rubbish x", "put other new"] {
+            member.run(line);
+        }
+        let without_times = |text: String| -> Vec<String> {
+            let line = |line: &str| format!("{} {}", &line[..1], &line[25..]);
+            text.lines().map(line).collect()
+        };
+        let changes = without_times(member.run("changes app/ --limit 2"));
+        assert_eq!(changes, ["5 DELETE 250 keys with the prefix app/", "6 PUT app/rubbish"]);
+        assert_eq!(without_times(member.run("changes --deletions")), changes[..1]);
+
+        let unconfirmed = member.run("restore app/ --prefix --rev 4");
+        let end = "- app/rubbish\n... and 240 more, which --dry-run lists\n\
+            Back to revision 4: 250 to create, 0 to change, 1 to delete.\nError: nothing was changed\n";
+        assert!(
+            unconfirmed.starts_with("+ app/000\n") && unconfirmed.ends_with(end),
+            "{unconfirmed}"
+        );
+        let declined = member.run_on_terminal("restore app/ --prefix --rev 4", "n\n");
+        assert!(
+            declined.contains("This writes 251 keys") && declined.contains("nothing was"),
+            "{declined}"
+        );
+        assert_eq!(member.run("restore app/ --prefix --rev 4 --dry-run").lines().count(), 252);
+        assert_eq!(member.run("get --prefix  --print-value-only"), "x\nnew\n");
+
+        let done = member.run("restore app/ --prefix --rev 4 --yes");
+        assert!(done.ends_with("Restored 251 keys to revision 4.\n"), "{done}");
+        assert_eq!(member.run("export app/"), before);
+        assert_eq!(member.run("get other"), "other\nnew\n");
+        let again = member.run("restore app/ --prefix --rev 4");
+        assert_eq!(again, "Back to revision 4: 0 to create, 0 to change, 0 to delete.\n");
+    }
+}
+
+#[test]
+fn the_time_of_a_change_restores_the_state_before_it() {
+    let member = Member::each().next().expect("a member of MetaStore");
+    let newest = || parsed(&member, "changes a --limit 1")["changes"][0].clone();
+    // Times are precise to a few seconds, and a member knows none from before it was ready.
+    let deadline = Instant::now() + PATIENCE;
+    member.run("put a good");
+    while member.run("get a --at 2s") != "a\ngood\n" {
+        assert!(Instant::now() < deadline, "the member does not note its revision");
+    }
+    member.run("del a");
+    let time = newest()["time"].as_str().expect("the time is known").to_owned();
+    assert_eq!(
+        member.run(&format!("restore a --time {time}")),
+        "a has the value of revision 2 again\n"
+    );
+    let future = member.run("restore a --time 2999-01-01T00:00:00Z");
+    assert!(future.contains("in the future"), "{future}");
+}
+
+#[test]
+fn restore_and_import_make_no_leased_key_permanent_unless_asked() {
+    for member in Member::each() {
+        let lease = grant(&member);
+        let leased = format!("{}\n", json!({"key": "a", "lease": lease, "value": "1"}));
+        let exported = || {
+            member
+                .run("export")
+                .lines()
+                .map(|it| format!("{}\n", it.parse::<Value>().expect("JSON")))
+                .collect::<String>()
+        };
+        member.run(&format!("put a 1 --lease {lease}"));
+        member.run("del a");
+        assert_eq!(member.run("restore a --rev 2"), "a has the value of revision 2 again\n");
+        assert_eq!(exported(), leased);
+        assert_eq!(member.run_with("import", r#"{"key":"a","value":"1"}"#), "1 keys imported\n");
+        assert_eq!(exported(), leased);
+        member.run("del a");
+        assert_eq!(member.run_with("import", &leased), "1 keys imported\n");
+        assert_eq!(exported(), leased);
+
+        member.run(&format!("lease revoke {lease}"));
+        assert_eq!(
+            member.run("restore a --rev 2"),
+            "Error: the lease that a had at revision 2 has ended\n"
+        );
+        let skipped = member.run("restore a --prefix --rev 2 --yes");
+        assert!(skipped.starts_with("  a (its lease has ended)\n"), "{skipped}");
+        let skipped = member.run_with("import", &leased);
+        assert!(skipped.starts_with("0 keys imported\nWarning: 1 keys are left out"), "{skipped}");
+        assert_eq!(exported(), "");
+        assert_eq!(member.run_with("import --allow-permanent", &leased), "1 keys imported\n");
+        member.run("del a");
+        let permanent = member.run("restore a --rev 2 --allow-permanent");
+        assert!(permanent.ends_with("a is restored as a permanent key.\n"), "{permanent}");
+        assert_eq!(exported(), "{\"key\":\"a\",\"value\":\"1\"}\n");
+    }
+}
+
+#[test]
+fn an_import_checks_all_lines_first_and_reports_what_it_has_written() {
+    for member in Member::each() {
+        let line =
+            |key: &str, bytes| format!("{}\r\n", json!({"key": key, "value": "v".repeat(bytes)}));
+        let lines: String = (0..150).map(|number| line(&format!("a{number}"), 1)).collect();
+        let error = member.run_with("import", &format!("{lines}{{\"key\":\"b\"\n"));
+        assert!(error.starts_with("Error: line 151: "), "{error}");
+        assert_eq!(member.run("export"), "");
+        let report =
+            member.run_with("import", &format!("\u{feff}{}{lines}", line("large", 3 << 20)));
+        assert_eq!(report, "150 keys imported\nlarge is larger than the members accept\n");
+
+        for line in [
+            "user add root:pw",
+            "user grant-role root root",
+            "user add writer:pw",
+            "role add writer",
+            "role grant-permission writer write a --prefix",
+            "user grant-role writer writer",
+            "auth enable",
+        ] {
+            member.run(line);
+        }
+        let blind = member.run_with("import --user writer:pw", &line("a", 1));
+        assert!(blind.starts_with("1 keys imported\nWarning: this user may not read"), "{blind}");
+        let denied = member.run_with("import --user writer:pw", &line("b", 1));
+        assert!(
+            denied.ends_with("permission denied; at least 0 of 1 keys were written\n"),
+            "{denied}"
+        );
+    }
+}
+
+#[test]
+fn compacted_keys_are_restored_from_a_snapshot() {
+    for member in Member::each() {
+        let file = member.server.folder().join("backup.db").display().to_string();
+        for line in ["put a/1 old", "put a/1 good", "put a/2 good", "put b old"] {
+            member.run(line);
+        }
+        member.run(&format!("snapshot save {file}"));
+        for line in ["del a/ --prefix", "put a/3 rubbish", "put b new", "compaction 8"] {
+            member.run(line);
+        }
+        let error = member.run("restore a/ --prefix --rev 5 --yes");
+        assert_eq!(error, "Error: etcdserver: mvcc: required revision has been compacted\n");
+        let restore = format!("restore a/ --prefix --yes --from {file}");
+        member.run(&format!("{restore}.missing"));
+        assert_eq!(member.run("get --prefix  --print-value-only"), "rubbish\nnew\n");
+        let done = member.run(&restore);
+        assert!(done.contains("Restored 3 keys to revision 5.\n"), "{done}");
+        assert_eq!(member.run("get --prefix  --print-value-only"), "good\ngood\nnew\n");
+        member.run(&format!("restore a/1 --rev 2 --from {file}"));
+        assert_eq!(member.run("get a/1"), "a/1\nold\n");
+    }
+}
