@@ -93,7 +93,8 @@ test("a key is created, edited, restored, deleted and found in the past", async 
   await expect(page.locator(".history li").first().locator("del, ins")).toHaveText(["first", "second"]);
 
   await press(page, "Restore");
-  await press(page, "Save");
+  await press(page, "Restore");
+  await press(page, "Back");
   await expect(page.locator(".history li")).toHaveCount(3);
   expect(cluster.value("app/mode").toString()).toBe("\nfirst\n");
 

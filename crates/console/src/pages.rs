@@ -4,18 +4,21 @@
 //! |---|---|
 //! | [`overview`], [`operations`], [`keyspaces`] | the cluster |
 //! | [`keys`], [`key`], [`edit`], [`watch`], [`leases`], [`download`] | the data |
+//! | [`changes`], [`history`], [`restore`], `store` | undo, by the code of the crate `admin` |
 //! | [`users`], [`login`] | users and roles |
 //! | [`confirm`], `action` | the changes that need a confirmation |
 //! | [`error_page`] | the page for a problem |
 //! | `layout`, `command`, `diff`, `listing`, `members` | the shared parts: the frame, the equivalent command, differences, lists of keys, the table of members |
 
 mod action;
+pub(crate) mod changes;
 mod command;
 pub(crate) mod confirm;
 mod diff;
 pub(crate) mod download;
 pub(crate) mod edit;
 pub(crate) mod error_page;
+pub(crate) mod history;
 pub(crate) mod key;
 pub(crate) mod keys;
 pub(crate) mod keyspaces;
@@ -26,5 +29,7 @@ pub(crate) mod login;
 mod members;
 pub(crate) mod operations;
 pub(crate) mod overview;
+pub(crate) mod restore;
+mod store;
 pub(crate) mod users;
 pub(crate) mod watch;

@@ -296,9 +296,12 @@ fn is_standby(visit: &Visit) -> bool {
 }
 
 fn link_to_past(visit: &Visit, page: &str, parameter: &str, deleted_at: i64) -> Markup {
-    let link =
-        visit.link(page, &[(parameter, visit.text("key")), ("at", &(deleted_at - 1).to_string())]);
-    html! { p { a href=(link) { (visit.t("See what was deleted", "查看被删除的内容")) } } }
+    let before = (deleted_at - 1).to_string();
+    let link = |page| visit.link(page, &[(parameter, visit.text("key")), ("at", &before)]);
+    html! { p.actions {
+        a href=(link(page)) { (visit.t("See what was deleted", "查看被删除的内容")) }
+        a href=(link("restore")) { (visit.t("Undo", "撤销")) }
+    } }
 }
 
 async fn add(visit: &Visit) -> Result<Markup> {

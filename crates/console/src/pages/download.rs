@@ -1,9 +1,8 @@
 //! Files: a value, an export and a snapshot. An error in the middle breaks the connection, so the browser reports it.
 
+use admin::json_line::JsonLine;
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use futures_util::stream::try_unfold;
 use http::header;
@@ -39,18 +38,10 @@ pub(crate) async fn export(visit: &Visit) -> Result<Response> {
         tokio::task::yield_now().await;
         let chunk = list.next(EXPORT_STEP_BYTES).await?;
         let kvs = chunk.kvs.into_iter().map(listing::decode);
-        let lines =
-            kvs.map(|kv| format!("{{{},{}}}\n", field("key", &kv.key), field("value", &kv.value)));
+        let lines = kvs.map(|kv| format!("{}\n", JsonLine::of(&kv)));
         Ok(Some((lines.collect::<String>(), chunk.end.is_none().then_some(list))))
     });
     Ok(file("export.jsonl", Body::from_stream(lines)))
-}
-
-fn field(name: &str, bytes: &[u8]) -> String {
-    match str::from_utf8(bytes) {
-        Ok(text) => format!("\"{name}\":{}", serde_json::Value::from(text)),
-        Err(_) => format!("\"{name}_base64\":\"{}\"", BASE64_STANDARD.encode(bytes)),
-    }
 }
 
 pub(crate) async fn snapshot(visit: &Visit) -> Result<Response> {

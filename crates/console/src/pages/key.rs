@@ -23,15 +23,14 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
         let content = html! {
             (tree.path(&key))
             h1.key { (name) }
-            section.card { (layout::empty(visit.t(
-                "This key does not exist. If it was deleted, look at it as of an earlier revision or time.",
-                "此键不存在。如果它已被删除，请在较早的修订号或时间点查看。",
-            ))) }
+            p.notice { (visit.t("This key does not exist.", "此键不存在。")) }
             (layout::filter_form(visit, "key", html! {
                 input type="hidden" name="key" value=(name);
                 label { (visit.t("As of", "时间点")) input name="at" placeholder=(visit.t("revision, or 5m", "修订号，或 5m")); }
                 button { (visit.t("Show", "查看")) }
             }))
+            h2 { (visit.t("History", "历史")) }
+            (super::history::list(visit, &key).await?)
         };
         return Ok(layout::with_status(
             http::StatusCode::NOT_FOUND,
@@ -124,7 +123,7 @@ async fn history(visit: &Visit, newest: &KeyValue, is_current: bool) -> Result<M
                 @if is_current && versions.is_empty() {
                     span.badge.good { (visit.t("current", "当前")) }
                 } @else if visit.is_writable() {
-                    a.button href=(visit.link("edit", &[("key", &name), ("restore", &readable_at.to_string())])) {
+                    a.button href=(visit.link("restore", &[("key", &name), ("at", &readable_at.to_string())])) {
                         (visit.t("Restore", "恢复"))
                     }
                 }
@@ -138,6 +137,8 @@ async fn history(visit: &Visit, newest: &KeyValue, is_current: bool) -> Result<M
         ol.history { @for (_, version) in &versions { (version) } }
         @if let Some((oldest, _)) = versions.last().filter(|_| next.is_some()) {
             p { a.button href=(visit.link_here(&[("at", &(oldest - 1).to_string())])) { (visit.t("Older versions", "更早的版本")) } }
+        } @else {
+            p { a href=(visit.link("history", &[("key", &name)])) { (visit.t("All changes, with deletions", "全部变更（含删除）")) } }
         }
     })
 }

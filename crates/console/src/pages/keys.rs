@@ -105,6 +105,11 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
                         }
                     }
                 }
+                @if has_all && tree.revision == 0 {
+                    a.button href=(visit.link("changes", &[("prefix", &prefix_text), ("deletions", "on")])) { (visit.t("Deleted keys", "已删除的键")) }
+                } @else if has_all && visit.is_writable() {
+                    a.button.primary href=(tree.link("restore", "prefix", &prefix)) { (visit.t("Restore all", "全部恢复")) }
+                }
                 @if has_all { a.button href=(tree.link("export", "prefix", &prefix)) download { (visit.t("Export", "导出")) } }
             }
         }

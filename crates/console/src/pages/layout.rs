@@ -22,9 +22,10 @@ struct Section {
 }
 
 #[rustfmt::skip]
-const SECTIONS: [Section; 7] = [
+const SECTIONS: [Section; 8] = [
     Section { page: "", others: &[], shortcut: "o", english: "Overview", chinese: "概览" },
-    Section { page: "keys", others: &["key", "edit"], shortcut: "k", english: "Keys", chinese: "键" },
+    Section { page: "keys", others: &["key", "edit", "history"], shortcut: "k", english: "Keys", chinese: "键" },
+    Section { page: "changes", others: &["restore"], shortcut: "c", english: "Changes", chinese: "变更记录" },
     Section { page: "watch", others: &[], shortcut: "w", english: "Watch", chinese: "监听" },
     Section { page: "leases", others: &["lease"], shortcut: "l", english: "Leases", chinese: "租约" },
     Section { page: "users", others: &[], shortcut: "u", english: "Users and roles", chinese: "用户与角色" },

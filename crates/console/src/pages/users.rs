@@ -1,15 +1,13 @@
 //! Users, roles, and who can read or write a key.
 
-use std::collections::BTreeMap;
-
+use admin::store::Selection;
+use admin::who_can::{Roles, allowing};
 use axum::response::Response;
 use interop::prefix_end;
 use maud::{Markup, html};
+use metastore_proto::authpb::Permission;
 use metastore_proto::authpb::permission::Type;
 use metastore_proto::etcdserverpb as pb;
-use state::KeyRange;
-use state::auth::ROOT;
-use state::command::auth::Permission;
 
 use super::command::Command;
 use super::layout;
@@ -18,7 +16,6 @@ use crate::{Result, Visit};
 
 /// The roles of each user.
 type Users = Vec<(String, Vec<String>)>;
-type Roles = BTreeMap<String, Vec<Permission>>;
 
 async fn roles_of(visit: &Visit, user: &str) -> Result<Vec<String>> {
     let request = pb::AuthUserGetRequest { name: user.to_owned() };
@@ -27,7 +24,11 @@ async fn roles_of(visit: &Visit, user: &str) -> Result<Vec<String>> {
 
 async fn permissions_of(visit: &Visit, role: &str) -> Result<Vec<Permission>> {
     let request = pb::AuthRoleGetRequest { role: role.to_owned() };
-    Ok(visit.api.role_get(&visit.caller, request).await?.outcome.permissions)
+    let permissions =
+        visit.api.role_get(&visit.caller, request).await?.outcome.permissions.into_iter();
+    Ok(permissions
+        .map(|it| Permission { perm_type: it.kind, key: it.key, range_end: it.range_end })
+        .collect())
 }
 
 pub(crate) async fn page(visit: &Visit) -> Result<Response> {
@@ -74,16 +75,8 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
 
 fn who_can(visit: &Visit, users: &Users, roles: &Roles) -> Markup {
     let key = visit.bytes("key");
-    let through = |own: &[String], access: Type| -> Vec<String> {
-        let allows = |given: &Permission| {
-            [i32::from(access), Type::Readwrite.into()].contains(&given.kind)
-                && KeyRange::from_request(given.key.clone(), given.range_end.clone()).contains(&key)
-        };
-        let has = |role: &&String| {
-            *role == ROOT || roles.get(*role).is_some_and(|it| it.iter().any(allows))
-        };
-        own.iter().filter(has).cloned().collect()
-    };
+    let keys = Selection::Key(key.clone());
+    let through = |own, access| allowing(roles, own, access, &keys);
     let able = users
         .iter()
         .map(|(name, own)| (name, [Type::Read, Type::Write].map(|it| through(own, it))));
@@ -112,8 +105,8 @@ fn who_can(visit: &Visit, users: &Users, roles: &Roles) -> Markup {
 }
 
 fn permission_list(visit: &Visit, permissions: &[Permission]) -> Markup {
-    html! { ul.plain { @for Permission { kind, key, range_end } in permissions { li {
-        span.badge { (match Type::try_from(*kind) {
+    html! { ul.plain { @for Permission { perm_type, key, range_end } in permissions { li {
+        span.badge { (match Type::try_from(*perm_type) {
             Ok(Type::Read) => visit.t("read", "读"),
             Ok(Type::Write) => visit.t("write", "写"),
             _ => visit.t("read, write", "读、写"),

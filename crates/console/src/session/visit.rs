@@ -219,14 +219,13 @@ impl Visit {
         if text.bytes().all(|byte| byte.is_ascii_digit()) {
             return Ok(self.number("at")?.unwrap_or(0));
         }
-        let time = humantime::parse_rfc3339_weak(text).ok();
-        let since = |time| SystemTime::now().duration_since(time).unwrap_or_default();
-        let Some(ago) = time.map(since).or_else(|| interop::duration::parse(text).ok()) else {
+        let Some(time) = admin::time::parse(text, SystemTime::now()) else {
             return Err(Problem::invalid(self.t(
                 "“As of” takes a revision (42), an age (5m) or a time in UTC (2030-01-31 12:00:00).",
                 "“时间点”可以是修订号（42）、距今时长（5m）或 UTC 时间（2030-01-31 12:00:00）。",
             )));
         };
+        let ago = time.elapsed().unwrap_or_default();
         let (times, keyspace) = (self.api.revision_times(), self.api.keyspace());
         let revision = Instant::now().checked_sub(ago).and_then(|time| times.at(keyspace, time));
         revision.map(|revision| revision.0).ok_or_else(|| {
@@ -252,7 +251,8 @@ impl Visit {
         let is_changed = |name: &str| changes.iter().any(|(changed, _)| *changed == name);
         let kept = self.query.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         let kept = kept.filter(|(name, _)| !is_changed(name) && !["lang", "theme"].contains(name));
-        let has_get = self.is_get || ["edit", "confirm", "login"].contains(&self.page.as_str());
+        let has_get =
+            self.is_get || ["edit", "confirm", "login", "restore"].contains(&self.page.as_str());
         let changes = changes.iter().copied().filter(|(_, value)| !value.is_empty());
         url(if has_get { &self.page } else { "" }, kept.chain(changes))
     }

@@ -1,0 +1,47 @@
+const { Cluster, expect, expectAccessible, press, test } = require("./cluster.js");
+
+let cluster;
+test.beforeAll(async () => (cluster = await Cluster.start(1)));
+test.afterAll(() => cluster.stop());
+
+const open = (page, name, query) => page.goto(`${cluster.url(1)}/ui/${name}?${new URLSearchParams(query)}`);
+
+test("a deleted prefix is found and restored, except for a key that changes after the preview", async ({ page }) => {
+  cluster.put(Array.from({ length: 150 }, (_, number) => [`app/<b>${number}`, "good"]));
+  cluster.ctl("del", "app/", "--prefix");
+  await open(page, "keys", { prefix: "app/" });
+  await press(page, "Deleted keys");
+  await expect(page.locator("tbody tr")).toHaveText([/DELETE 150app\/<b>…/]);
+  await expectAccessible(page);
+  await press(page, "Restore");
+  await expect(page.locator("#summary")).toContainText("150 to create, 0 to change, 0 to delete");
+  await expectAccessible(page);
+
+  cluster.ctl("put", "app/<b>7", "newer");
+  await press(page, "Restore");
+  await expect(page.getByRole("status")).toHaveText("Keys restored: 149");
+  await expect(page.locator("tbody tr")).toHaveText([/app\/<b>7It was changed after the preview/]);
+  expect(["app/<b>6", "app/<b>7"].map((key) => cluster.value(key).toString())).toEqual(["good", "newer"]);
+});
+
+test("a deleted key shows its history, and returns with its lease", async ({ page }) => {
+  const lease = cluster.ctl("lease", "grant", "600").split(" ")[1];
+  cluster.ctl("put", "leader", "node1", `--lease=${lease}`);
+  cluster.ctl("del", "leader");
+  await open(page, "key", { key: "leader" });
+  await expect(page.locator(".history li")).toHaveText([/deleted/, /node1/]);
+  await expectAccessible(page);
+  await press(page, "Restore");
+  await press(page, "Restore");
+  await expect(page.getByRole("status")).toHaveText("Keys restored: 1");
+  expect(cluster.ctl("lease", "timetolive", lease, "--keys")).toContain("[leader]");
+
+  cluster.ctl("lease", "revoke", lease);
+  await open(page, "key", { key: "leader" });
+  await press(page.locator(".history li").last(), "Restore");
+  await expect(page.getByRole("button", { name: "Restore" })).toHaveCount(0);
+  await press(page, "Restore them as permanent keys");
+  await press(page, "Restore");
+  await expect(page.getByRole("status")).toHaveText("Keys restored: 1");
+  expect(cluster.value("leader").toString()).toBe("node1");
+});

@@ -1,0 +1,95 @@
+//! The recent changes of a prefix, with the ways to undo each.
+
+use std::time::SystemTime;
+
+use admin::changes::{Change, Search};
+use admin::store::Selection;
+use axum::response::Response;
+use maud::{Markup, html};
+use state::Revision;
+
+use super::command::Command;
+use super::layout::{self, count};
+use crate::formats::escaped::{LINKED_KEY_BYTES_MAX, escape};
+use crate::{Result, Visit};
+
+const PAGE_CHANGES: usize = 50;
+
+pub(crate) async fn page(visit: &Visit) -> Result<Response> {
+    let (prefix, only_deletions) = (visit.bytes("prefix"), visit.has("deletions"));
+    let search = Search {
+        keys: Selection::Prefix(prefix.clone()),
+        changes_max: PAGE_CHANGES,
+        only_deletions,
+        until: visit.number("until")?,
+    };
+    let recent = search.run(visit).await?;
+    let fields = html! {
+        label.wide { (visit.t("Prefix", "前缀")) input.key name="prefix" value=(visit.text("prefix")); }
+        label { (visit.t("Only deletions", "仅删除")) input type="checkbox" name="deletions" checked[only_deletions]; }
+        button { (visit.t("Show", "查看")) }
+    };
+    let headings = visit.t(
+        ["#Revision", "Time", "Change", "Key", "Undo"],
+        ["#修订号", "时间", "变更", "键", "撤销"],
+    );
+    let rows = html! { @for change in recent.changes.iter().rev() { (row(visit, change)) } };
+    let title = visit.t("Changes", "变更记录");
+    let content = html! {
+        h1 { (title) }
+        (layout::filter_form(visit, "changes", fields))
+        section.card.flush {
+            @if recent.changes.is_empty() {
+                (layout::empty(visit.t("The history has no such change.", "历史中没有此类变更。")))
+            } @else { (layout::table(&headings, rows)) }
+        }
+        @if let Some(oldest) = recent.changes.first().filter(|_| recent.has_older) {
+            p { a.button href=(visit.link_here(&[("until", &(oldest.first_revision - 1).to_string())])) {
+                (visit.t("Older changes", "更早的变更"))
+            } }
+        }
+        @if recent.compacted.is_some() {
+            p.muted { (visit.t(
+                "Older changes were compacted. metastorectl restore --from takes keys from a backup.",
+                "更早的变更已被压缩。可用 metastorectl restore --from 从备份中恢复键。",
+            )) }
+        }
+        (Command::new(if only_deletions { "changes --deletions" } else { "changes" }).operand(&prefix).show(visit))
+    };
+    Ok(layout::page(visit, title, content))
+}
+
+fn row(visit: &Visit, change: &Change) -> Markup {
+    let Change { first_revision, last_revision, puts, deletions, prefix } = change;
+    let (name, before) = (escape(prefix), (first_revision - 1).to_string());
+    let is_single = change.keys() == 1;
+    let link = || match is_single {
+        true => visit.link("history", &[("key", &name)]),
+        false => visit.link("keys", &[("prefix", &name), ("at", &before)]),
+    };
+    // The restore of a single key does not delete it, so it cannot undo a creation. Its history has the earlier values.
+    let can_undo = visit.is_writable()
+        && prefix.len() <= LINKED_KEY_BYTES_MAX
+        && (!is_single || *deletions > 0);
+    html! { tr {
+        td.number { (first_revision) @if last_revision > first_revision { "–" (last_revision) } }
+        td { (time(visit, *first_revision)) }
+        td {
+            @if *puts > 0 { span.badge.good { "PUT" @if !is_single { " " (count(puts)) } } " " }
+            @if *deletions > 0 { span.badge.bad { "DELETE" @if !is_single { " " (count(deletions)) } } }
+        }
+        td { (layout::key_link("", prefix, prefix, link)) @if !is_single { "…" } }
+        td { @if can_undo {
+            a.button href=(visit.link("restore", &[(if is_single { "key" } else { "prefix" }, &name), ("at", &before)])) {
+                (visit.t("Restore", "恢复"))
+            }
+        } }
+    } }
+}
+
+/// When a revision was written, if this member knows it.
+pub(super) fn time(visit: &Visit, revision: i64) -> Markup {
+    let time = visit.api.revision_times().of(visit.api.keyspace(), Revision(revision));
+    let time = time.and_then(|time| SystemTime::now().checked_sub(time.elapsed()));
+    html! { @if let Some(time) = time { time { (admin::time::text(time)) } } }
+}
