@@ -104,7 +104,10 @@ impl Backup {
         add("--time", time.map(admin::time::text).as_ref().map(OsStr::new));
         add("--from-cluster", self.from_cluster.as_ref().map(OsStr::new));
         add("--encryption-key-file", self.encryption_key_file.as_ref().map(|it| it.as_os_str()));
-        command.arg("--").args(&self.from);
+        let source = self.from.clone().unwrap_or_default();
+        // It must not look like a flag.
+        let directory = if source.as_bytes().starts_with(b"-") { "./" } else { "" };
+        command.arg([directory.as_ref(), &*source].join(OsStr::new("")));
         command
     }
 }
