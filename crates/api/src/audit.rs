@@ -205,6 +205,7 @@ fn auth_action(operation: &AuthOperation) -> Action {
             action.with(Access::On, &revoke.key, &revoke.range_end)
         }
         AuthOperation::IssueToken(issue) => on("Authenticate", &issue.user),
+        AuthOperation::RevokeToken(_) => Action::new(AuditLevel::Admin, "Logout"),
         AuthOperation::RenewTokens(_) => Action::new(AuditLevel::All, "member"),
     }
 }

@@ -11,7 +11,7 @@
 //! time MS | compact N | sweep | hash [N] | alarm raise|clear|list [nospace|corrupt|N] | quota BYTES
 //! auth on|off|show | auth add-user|delete-user|password NAME | auth add-role|delete-role NAME
 //! auth grant-role|revoke-role USER ROLE | auth permit ROLE read|write|both KEY [END] | auth forbid ROLE KEY [END]
-//! auth issue TOKEN USER TTL-MS AUTH-REVISION | auth renew TOKEN
+//! auth issue TOKEN USER TTL-MS AUTH-REVISION | auth renew TOKEN | auth revoke TOKEN
 //! as USER[@AUTH-REVISION] COMMAND   `-` has no name
 //! turn ... end      several commands that readers see at once
 //! events            all events since the last time
@@ -200,6 +200,7 @@ fn auth(rest: &str) -> Auth {
             auth_revision: number(words[4]).cast_unsigned(),
         }),
         "renew" => AuthOperation::RenewTokens(RenewTokens { digests: vec![bytes(words[1])] }),
+        "revoke" => AuthOperation::RevokeToken(bytes(words[1])),
         other => panic!("auth does not know {other}"),
     };
     Auth { operation: Some(operation) }

@@ -41,6 +41,10 @@ impl Keyspace {
             AuthOperation::RevokePermission(revoke) => self.revoke_permission(&revoke),
             AuthOperation::IssueToken(issue) => self.issue_token(issue),
             AuthOperation::RenewTokens(renew) => Ok(self.renew_tokens(renew.digests)),
+            AuthOperation::RevokeToken(digest) => {
+                self.remove_token(&digest);
+                Ok(Changed::No)
+            }
         }?;
         Ok(self.count_change(changed))
     }

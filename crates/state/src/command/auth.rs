@@ -7,7 +7,7 @@ use prost::Message;
 #[derive(Clone, PartialEq, Message)]
 pub struct Auth {
     /// What to change; a server never logs an empty one.
-    #[prost(oneof = "AuthOperation", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
+    #[prost(oneof = "AuthOperation", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
     pub operation: Option<AuthOperation>,
 }
 
@@ -41,6 +41,9 @@ pub enum AuthOperation {
     IssueToken(IssueToken),
     #[prost(message, tag = "12")]
     RenewTokens(RenewTokens),
+    /// End the token with this SHA-256.
+    #[prost(bytes = "bytes", tag = "13")]
+    RevokeToken(Bytes),
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]

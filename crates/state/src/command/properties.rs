@@ -5,6 +5,7 @@
 
 use crate::format_level::FormatLevel;
 
+use super::auth::{Auth, AuthOperation};
 use super::keyspace::{DeleteInSteps, InKeyspace, KeyspaceChange, KeyspaceOperation, RestorePart};
 use super::{Alarm, DeleteRange, LeaseRevoke, Operation, Put, RaiseLevel, Range, Replay, Txn};
 
@@ -89,7 +90,7 @@ impl Operation {
             Self::LeaseGrant(_)      => (Keyspace, FIRST,     Changes::OtherData, Adds::Lease,       Needs::AnyUser),
             Self::LeaseRevoke(it)    => (Keyspace, FIRST,     Changes::Lease(it), Adds::Nothing,     Needs::Lease(it)),
             Self::Alarm(alarm)       => (Keyspace, FIRST,     Changes::Nothing,   Adds::Nothing,     alarm_needs(alarm)),
-            Self::Auth(_)            => (Keyspace, FIRST,     Changes::Nothing,   Adds::Nothing,     Needs::Root),
+            Self::Auth(it)           => (Keyspace, known(it), Changes::Nothing,   Adds::Nothing,     Needs::Root),
             Self::MemberUpdate(_)    => (Cluster,  FIRST,     Changes::Nothing,   Adds::Nothing,     Needs::Root),
             Self::Downgrade(_)       => (Cluster,  FIRST,     Changes::Nothing,   Adds::Nothing,     Needs::Root),
             Self::Placement(_)       => (Cluster,  REGIONS,   Changes::Nothing,   Adds::Nothing,     Needs::Root),
@@ -123,6 +124,13 @@ fn alarm_needs(alarm: &Alarm) -> Needs<'_> {
 /// Members of the first level do not know the operation that raises it.
 fn level(raise: &RaiseLevel) -> FormatLevel {
     FormatLevel(raise.level.max(2))
+}
+
+fn known(change: &Auth) -> FormatLevel {
+    match change.operation {
+        Some(AuthOperation::RevokeToken(_)) => FormatLevel::REPAIR,
+        _ => FormatLevel::FIRST,
+    }
 }
 
 fn since(change: &KeyspaceChange) -> FormatLevel {
