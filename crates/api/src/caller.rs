@@ -48,6 +48,8 @@ pub struct Caller {
     pub identified: Option<Box<Principal>>,
     /// Whether its commands wait for their outcome beyond the request timeout, because they take long or may have to be undone.
     pub awaits_late_outcome: bool,
+    /// There is no quorum, and the caller accepts what this member has: keys, users and keyspaces may be old.
+    pub reads_own_copy: bool,
 }
 
 /// Keys and times of a request. Clones share them.
@@ -209,6 +211,7 @@ impl Caller {
             notes: RequestNotes::default(),
             identified: None,
             awaits_late_outcome: false,
+            reads_own_copy: false,
         }
     }
 

@@ -14,6 +14,7 @@
 //! | [`own_place`] | asks for the vote of a member that has filled a place, and finds out that one was removed |
 //! | `place_request` | tells a process that is no member who has data, and whether it has a place |
 //! | `rejoin_request` | adds a standby for a member that a recovery has lost |
+//! | [`transfer_request`] | asks the leader to hand over to another member |
 
 pub mod catch_up;
 pub mod cluster_version;
@@ -26,4 +27,5 @@ pub mod quorum;
 pub mod recovery;
 pub mod region;
 pub(crate) mod rejoin_request;
+pub mod transfer_request;
 pub mod upgrade;

@@ -5,10 +5,9 @@
 use std::ops::Deref;
 use std::time::Instant;
 
-use member::cluster::{progress, quorum, recovery};
+use member::cluster::{progress, quorum, recovery, transfer_request};
 use member::handle::{MemberHandle, MemberInfo};
 use member::requests::messages::{ApplierMessage, CoreInput};
-use node::messages::ConsensusInput;
 use node::quorum::Risk;
 use node::recovery::{Contact, Failed, Position};
 use state::members::MemberChange;
@@ -94,13 +93,14 @@ impl ClusterStore {
         self.member.connected_for(member).is_some()
     }
 
-    pub(crate) fn transfer_leadership(
+    /// Asks the leader, which may be this member, to hand over to `target`.
+    pub(crate) async fn transfer_leadership(
         &self,
         request: &Authorized<Maintenance>,
         target: MemberId,
     ) -> Result<()> {
-        let transfer = ConsensusInput::Transfer(Some(target));
-        Ok(self.member_for(request).send(CoreInput::Consensus([transfer].into()))?)
+        let is_known = transfer_request::send(self.member_for(request), target).await?;
+        is_known.then_some(()).ok_or(EtcdError::NotLeader)
     }
 
     /// Whether the member may hand its leadership to `target`.

@@ -36,7 +36,7 @@ impl KeyspaceApi {
     pub(crate) async fn identify(&self, caller: &Caller) -> Result<Principal> {
         match self.identify_now(caller) {
             Err(EtcdError::InvalidAuthToken) if self.may_have_new_token(caller) => {
-                self.store.read_barrier().await?;
+                self.confirm_copy(caller).await?;
                 self.identify_now(caller)
             }
             identified => identified,
@@ -59,7 +59,7 @@ impl KeyspaceApi {
     /// Whether the token may depend on an entry that this member has not applied yet.
     fn may_have_new_token(&self, caller: &Caller) -> bool {
         let (Some(token), Some(jwt)) = (&caller.token, &self.shared.jwt) else { return true };
-        jwt.verify(self.tenant_cluster_id(), token.text()).is_some()
+        token.is_session() || jwt.verify(self.tenant_cluster_id(), token.text()).is_some()
     }
 
     fn identify_by(&self, published: &Published, caller: &Caller) -> Result<Principal> {
@@ -71,7 +71,7 @@ impl KeyspaceApi {
             return Ok(auth.identify_again(principal)?);
         }
         let name = match (&caller.token, &self.shared.jwt) {
-            (Some(token), Some(jwt)) => {
+            (Some(token), Some(jwt)) if !token.is_session() => {
                 let login = jwt
                     .verify(self.tenant_cluster_id(), token.text())
                     .ok_or(EtcdError::InvalidAuthToken)?;
@@ -87,7 +87,7 @@ impl KeyspaceApi {
                 }
                 return Ok(principal);
             }
-            (Some(token), None) => {
+            (Some(token), _) => {
                 let now = self.store.cluster_time().max(published.time);
                 Some(self.user_of_token(auth, token, now)?)
             }

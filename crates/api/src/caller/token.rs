@@ -12,6 +12,9 @@ use sha2::{Digest as _, Sha256};
 /// Bytes of a token in a request. JSON web tokens of other programs can be long.
 const TOKEN_BYTES_MAX: usize = 8 << 10;
 
+/// How the tokens of the console begin. No other token has a colon.
+pub(crate) const SESSION_PREFIX: &str = "session:";
+
 pub struct Token {
     text: Box<[u8]>,
     digest: OnceLock<[u8; 32]>,
@@ -30,6 +33,11 @@ impl Token {
 
     pub(crate) fn text(&self) -> &[u8] {
         &self.text
+    }
+
+    /// Whether it is a simple token even on a member that issues JSON web tokens.
+    pub(crate) fn is_session(&self) -> bool {
+        self.text.starts_with(SESSION_PREFIX.as_bytes())
     }
 
     /// The form in which members store a simple token.

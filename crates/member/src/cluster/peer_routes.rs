@@ -2,12 +2,13 @@
 
 use axum::Router;
 
-use super::{history_request, place_request, progress, rejoin_request};
+use super::{history_request, place_request, progress, rejoin_request, transfer_request};
 use crate::handle::MemberHandle;
 use crate::peer;
 
 pub fn router(handle: MemberHandle) -> Router {
-    let of_members = peer::incoming::router(handle.peers.clone(), progress::router(handle.clone()));
+    let requests = progress::router(handle.clone()).merge(transfer_request::router(handle.clone()));
+    let of_members = peer::incoming::router(handle.peers.clone(), requests);
     of_members
         .merge(peer::remaining_etcd::router(handle.peers.clone()))
         .merge(history_request::router(handle.clone()))

@@ -180,7 +180,7 @@ impl ClusterApi {
 
     /// Waits for the newest catalog, and checks the permission before anything else.
     async fn prepare_keyspace_call(&self, keyspace: &KeyspaceApi, caller: &Caller) -> Result<()> {
-        keyspace.store.read_barrier().await.map_err(EtcdError::from)?;
+        keyspace.confirm_copy(caller).await?;
         let _ = keyspace.authorize(caller, Maintenance::KEYSPACES).await?;
         Ok(())
     }

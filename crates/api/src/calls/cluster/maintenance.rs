@@ -7,6 +7,7 @@ use state::MemberId;
 use telemetry::metrics::{Counted, METRICS};
 use tokio::time::Instant;
 
+use crate::access::authorize::Authorized;
 use crate::access::permissions::Maintenance;
 use crate::{Caller, ClusterApi, EtcdError, KeyspaceApi, Result};
 
@@ -20,11 +21,31 @@ impl ClusterApi {
         request: MoveLeaderRequest,
     ) -> Result<()> {
         let permission = keyspace.authorize(caller, Maintenance::MOVE_LEADER).await?;
-        let target = MemberId(request.target_id);
         if !self.store.leads() {
             return Err(EtcdError::NotLeader);
         }
-        if !self.store.is_voter(&permission, target.0) {
+        self.transfer_leadership(&permission, MemberId(request.target_id)).await
+    }
+
+    /// The same on any member: one that does not lead asks the leader. etcd rejects the call there.
+    pub async fn move_leader_from_any_member(
+        &self,
+        keyspace: &KeyspaceApi,
+        caller: &Caller,
+        request: MoveLeaderRequest,
+    ) -> Result<()> {
+        // The leader does not check the permission again.
+        self.store.read_barrier().await?;
+        let permission = keyspace.authorize(caller, Maintenance::MOVE_LEADER).await?;
+        self.transfer_leadership(&permission, MemberId(request.target_id)).await
+    }
+
+    async fn transfer_leadership(
+        &self,
+        permission: &Authorized<Maintenance>,
+        target: MemberId,
+    ) -> Result<()> {
+        if !self.store.is_voter(permission, target.0) {
             return Err(EtcdError::BadLeaderTransferee);
         }
         let timing = self.config().raft;
@@ -37,7 +58,7 @@ impl ClusterApi {
             if Instant::now() >= next_attempt {
                 // The first may be lost.
                 next_attempt = Instant::now() + 2 * timing.election;
-                self.store.transfer_leadership(&permission, target)?;
+                self.store.transfer_leadership(permission, target).await?;
             }
             tokio::time::sleep(LEADER_POLL).await;
         }

@@ -10,7 +10,8 @@ use metastore_proto::metastore::v1 as own_pb;
 use metastore_proto::metastore::v1::catch_up::Phase;
 use metastore_proto::metastore::v1::region_member::Role;
 use node::placement::survived_failures;
-use state::command::Operation;
+use state::auth::ROOT;
+use state::command::{Operation, Principal};
 use state::members::Member;
 use state::placement::Placement;
 use state::view::Tables;
@@ -47,6 +48,25 @@ impl ClusterApi {
             }),
             warnings: warnings(tables, &responses, &self.config().region),
         }))
+    }
+
+    /// Whether a member that is not ready may serve a caller who [reads its own copy](Caller::reads_own_copy) of a keyspace: it has
+    /// restarted without a quorum, and has all the data and the users that it had before.
+    pub async fn has_own_copy(&self, keyspace: &KeyspaceApi) -> bool {
+        let status = self.store.status();
+        let is_loaded = status.applied >= self.store.committed_at_start().0;
+        let is_fit = is_loaded && status.leader == 0 && self.store.has_sound_data();
+        let Some(known_users) = self.known_users().filter(|_| is_fit) else { return false };
+        if keyspace.is_auth_enabled() {
+            return true;
+        }
+        let permission = self.default.authorize_principal(Principal::Member, Survey::RegionStatus);
+        let Ok(permission) = permission else { return false };
+        let responses = self.store.survey(&permission).await;
+        // An entry that it has not applied may have enabled authentication, which needs the user root.
+        let has_root = keyspace.store.inspect(|it| it.tables.auth.user(ROOT).is_some());
+        let has_all = responses.values().all(|it| it.position.last <= status.applied);
+        (has_all || !has_root) && !known_users.are_outdated(&responses)
     }
 
     /// Sets the region to which the leadership returns; none if the name is empty.

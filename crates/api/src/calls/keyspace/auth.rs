@@ -7,6 +7,7 @@ use config::AuditLevel;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::metastore::v1::Credentials;
 use prost::Message;
+use state::FormatLevel;
 use state::auth::{Auth, ROOT, RoleRow, UserRow};
 use state::command::auth::{
     self, AddUser, AuthOperation, ChangePassword, GrantPermission, IssueToken, Permission,
@@ -17,9 +18,18 @@ use state::command::{Operation, Principal, User};
 use crate::access::identity::TOKEN_RENEWALS_PER_LIFETIME;
 use crate::access::jwt::Login;
 use crate::access::passwords::{self, new_token};
-use crate::access::permissions::{AuthRead, AuthStatus, PasswordHash};
+use crate::access::permissions::{AuthRead, AuthStatus, PasswordHash, RequiresPermission as _};
 use crate::audit::log::Action;
+use crate::caller::token::SESSION_PREFIX;
 use crate::{AuthState, Caller, EtcdError, KeyspaceApi, Reply, Result, Token};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum TokenKind {
+    /// As `--auth-token` says.
+    Configured,
+    /// Always a simple token, which can be revoked.
+    Session,
+}
 
 impl KeyspaceApi {
     /// Turns authentication on or off.
@@ -39,10 +49,50 @@ impl KeyspaceApi {
         caller: &Caller,
         request: pb::AuthenticateRequest,
     ) -> Result<Reply<String>> {
+        self.log_in(caller, request, TokenKind::Configured).await
+    }
+
+    /// The same with a token that [`KeyspaceApi::end_session`] can revoke.
+    pub async fn begin_session(
+        &self,
+        caller: &Caller,
+        request: pb::AuthenticateRequest,
+    ) -> Result<Reply<String>> {
+        // An older member would take it for a JSON web token.
+        let kind =
+            if self.can_revoke_tokens() { TokenKind::Session } else { TokenKind::Configured };
+        self.log_in(caller, request, kind).await
+    }
+
+    /// Revokes the token of the caller on all members. Returns whether it could: a JSON web token cannot be revoked, and no token
+    /// before the upgrade is finalized.
+    pub async fn end_session(&self, caller: &Caller) -> Result<bool> {
+        let principal = self.identify(caller).await?;
+        let is_simple = |token: &&Token| token.is_session() || self.shared.jwt.is_none();
+        let token = caller.token.as_deref().filter(is_simple);
+        let Some(token) = token.filter(|_| self.can_revoke_tokens()) else { return Ok(false) };
+        let revoke = AuthOperation::RevokeToken(Bytes::copy_from_slice(token.digest()));
+        let revoke = Operation::Auth(auth::Auth { operation: Some(revoke) });
+        let record = self.begin_audit(caller, Some(principal), revoke.action());
+        let reply = self.store.propose_as_member(revoke).await;
+        record.end(reply.as_ref().map(|reply| reply.header.revision).map_err(|error| *error));
+        reply.map(|_| true)
+    }
+
+    fn can_revoke_tokens(&self) -> bool {
+        self.store.inspect_cluster(|cluster| cluster.tables.format_level) >= FormatLevel::REPAIR
+    }
+
+    async fn log_in(
+        &self,
+        caller: &Caller,
+        request: pb::AuthenticateRequest,
+        kind: TokenKind,
+    ) -> Result<Reply<String>> {
         let action = || Action::new(AuditLevel::Admin, "Authenticate").on([&request.name]);
         self.check_audit(action)?;
         let record = self.begin_audit(caller, None, action());
-        let token = self.issue_token(caller, request).await;
+        let token = self.issue_token(caller, request, kind).await;
         record.end(token.as_ref().map(|reply| reply.header.revision).map_err(|error| *error));
         token
     }
@@ -51,6 +101,7 @@ impl KeyspaceApi {
         &self,
         caller: &Caller,
         request: pb::AuthenticateRequest,
+        kind: TokenKind,
     ) -> Result<Reply<String>> {
         self.check_rate(&Principal::Client(None))?;
         let pb::AuthenticateRequest { name, password } = request;
@@ -65,12 +116,16 @@ impl KeyspaceApi {
             }
             self.check_password(caller, auth, &name, &password).await?;
             if let Some(jwt) = &self.shared.jwt {
-                let login = Login::new(auth, name);
+                // A member without the private key accepts no password, not even for a session.
+                let login = Login::new(auth, name.clone());
                 let token =
                     jwt.issue(self.tenant_cluster_id(), login).ok_or(EtcdError::VerifyOnlyKey)?;
-                return Ok(self.reply(token));
+                if kind == TokenKind::Configured {
+                    return Ok(self.reply(token));
+                }
             }
-            let token = new_token()?;
+            let prefix = if kind == TokenKind::Session { SESSION_PREFIX } else { "" };
+            let token = format!("{prefix}{}", new_token()?);
             let ttl_ms =
                 u64::try_from(self.config().auth.token_ttl.as_millis()).unwrap_or(u64::MAX);
             let issue = IssueToken {
@@ -105,7 +160,7 @@ impl KeyspaceApi {
     }
 
     /// Identifies the caller by a password, with the users that this member knows. That needs no quorum, unlike a token.
-    pub(crate) async fn with_credentials(
+    pub async fn with_credentials(
         &self,
         caller: &Caller,
         credentials: Option<Credentials>,
@@ -268,7 +323,7 @@ impl KeyspaceApi {
     }
 
     async fn read_auth(&self, caller: &Caller, read: AuthRead<'_>) -> Result<Auth> {
-        self.store.read_barrier().await?;
+        self.confirm_copy(caller).await?;
         Ok(self.store.users_and_roles(&self.authorize(caller, read).await?))
     }
 

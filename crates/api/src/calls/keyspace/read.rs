@@ -40,9 +40,17 @@ const READ_STEP_BYTES: usize = 512 << 10;
 impl KeyspaceApi {
     /// Waits until a read sees every write that was acknowledged before it.
     pub(crate) async fn read_barrier(&self, caller: &Caller) -> Result<()> {
-        if !self.store.is_sole_member() {
+        if !self.store.is_sole_member() && !caller.reads_own_copy {
             self.store.read_barrier().await?;
             caller.notes.set_times(RequestTimes::Read { confirmed: Instant::now() });
+        }
+        Ok(())
+    }
+
+    /// The same for users, tokens and keyspaces, without a note of the time.
+    pub(crate) async fn confirm_copy(&self, caller: &Caller) -> Result<()> {
+        if !caller.reads_own_copy {
+            self.store.read_barrier().await?;
         }
         Ok(())
     }
