@@ -20,6 +20,9 @@ The GNU C Library (glibc), copyright Free Software Foundation, Inc. and others, 
 GNU Lesser General Public License, version 2.1 or later: https://www.gnu.org/licenses/old-licenses/lgpl-2.1.html
 To link the programs with another version of it, run `make dist` in the source of MetaStore on a machine with that version.
 
+The console contains the names and numbers of fields from k8s.io/api and k8s.io/apimachinery, copyright The Kubernetes Authors,
+which are licensed under the Apache License, version 2.0.
+
 ";
 
 /// Where Debian and Fedora have the texts for glibc.
