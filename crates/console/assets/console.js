@@ -77,9 +77,10 @@ addEventListener("pageshow", () => document.body.classList.remove("loading"));
 const editor = document.getElementById("editor");
 editor?.addEventListener("input", () => {
   editor.toggleAttribute("data-unsaved", true);
-  editor.querySelector("[value=save]")?.remove();
-  element("[value=review]").classList.add("primary");
+  editor.querySelector("button[value=save]")?.remove();
+  element("button[value=review]").classList.add("primary");
 });
+editor?.querySelector("select")?.addEventListener("change", () => element("button[value=convert]").click());
 editor?.addEventListener("submit", () => editor.removeAttribute("data-unsaved"));
 addEventListener("beforeunload", (event) => editor?.hasAttribute("data-unsaved") && event.preventDefault());
 

@@ -73,7 +73,13 @@ test("a user has the rights of the user, and no others", async ({ page }) => {
   expect(root("get", "team/a", "--print-value-only")).toBe("1");
   root("put", "team/b", "2");
 
+  const [{ value: token }] = await page.context().cookies();
+  const watch = await page.context().newPage();
+  await watch.goto(`${ui}/watch?prefix=team/`);
+  await expect(watch.getByRole("status")).toHaveText("live");
   await press(page, "Log out");
+  await expect(watch.getByRole("alert")).toContainText("Your login has ended.");
+  expect(await status("/ui/keys?prefix=team/", { cookie: `${session}=${token}` })).toBe(401);
   await logIn(page, "root", "secret");
   await expect(page.locator("#slow tr", { hasText: "team/b" })).toContainText(/KV.Put.*apply \d/);
   await press(page, "Users and roles");

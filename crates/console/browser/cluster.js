@@ -74,7 +74,7 @@ const test = base.extend({
       if (dialog.type() !== "beforeunload") faults.push(dialog.message());
       dialog.accept();
     });
-    page.on("request", (request) => new URL(request.url()).hostname !== "127.0.0.1" && faults.push(request.url()));
+    page.on("request", (request) => !/^127\.0\.0\.1$|\.test$/.test(new URL(request.url()).hostname) && faults.push(request.url()));
     await use(page);
     expect(faults).toEqual([]);
   },
@@ -92,4 +92,4 @@ function press(within, name) {
   return within.getByRole("button", options).or(within.getByRole("link", options)).click();
 }
 
-module.exports = { Cluster, expect, expectAccessible, press, test };
+module.exports = { Cluster, expect, expectAccessible, port, press, test };

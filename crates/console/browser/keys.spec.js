@@ -21,6 +21,16 @@ async function download(page, name) {
   return fs.readFileSync(await file.path());
 }
 
+/** An object as Kubernetes stores it, with one entry of data. */
+function kubernetes(kind, mode) {
+  const field = (number, ...parts) => {
+    const bytes = Buffer.concat(parts.map((part) => Buffer.from(part)));
+    return Buffer.concat([Buffer.from([(number << 3) | 2, bytes.length]), bytes]);
+  };
+  const object = field(2, field(1, field(1, "settings")), field(2, field(1, "mode"), field(2, mode)));
+  return Buffer.concat([Buffer.from("k8s\0"), field(1, field(1, "v1"), field(2, kind)), object]);
+}
+
 test("the tree has folders over any separator, and pages", async ({ page }) => {
   const many = Array.from({ length: 5000 }, (_, index) => [`tree/big/${String(index).padStart(4, "0")}`, `v${index}`]);
   cluster.put([...many, ["tree/a", "1"], ["tree/big", "2"], ["tree/z::x::1", "3"], [Buffer.from("tree/\xff/\xff", "latin1"), "4"]]);
@@ -50,15 +60,7 @@ test("the tree has folders over any separator, and pages", async ({ page }) => {
 });
 
 test("a value is shown as JSON, YAML, hex, or an object of Kubernetes", async ({ page }) => {
-  const field = (number, ...parts) => {
-    const bytes = Buffer.concat(parts.map((part) => Buffer.from(part)));
-    return Buffer.concat([Buffer.from([(number << 3) | 2, bytes.length]), bytes]);
-  };
-  const object = field(2, field(1, field(1, "settings")), field(2, field(1, "mode"), field(2, "fast")));
-  cluster.put([
-    ["json", '{"b":[1,2],"a":"x"}'],
-    ["object", Buffer.concat([Buffer.from("k8s\0"), field(1, field(1, "v1"), field(2, "ConfigMap")), object])],
-  ]);
+  cluster.put([["json", '{"b":[1,2],"a":"x"}'], ["object", kubernetes("ConfigMap", "fast")]]);
   await open(page, "key", { key: "json" });
   await expect(page.locator("#value")).toHaveText('{ "b": [ 1, 2 ], "a": "x" }');
   await expectAccessible(page);
@@ -70,6 +72,68 @@ test("a value is shown as JSON, YAML, hex, or an object of Kubernetes", async ({
   await expect(page.locator("#value")).toHaveText("apiVersion: v1 kind: ConfigMap metadata: name: settings data: mode: fast");
   await open(page, "keys", { prefix: "object" });
   await expect(page.locator(".preview")).toHaveText("ConfigMap settings");
+});
+
+test("a Secret is masked on every page until the visitor asks for it", async ({ page }) => {
+  const from = cluster.revision() + 1;
+  cluster.put([["secret/json", '{"kind":"Secret","data":{"mode":"hunter0"}}']]);
+  for (const mode of ["hunter1", "hunter2"]) cluster.put([["secret/a", kubernetes("Secret", mode)]]);
+  const pages = ["keys?prefix=secret/", "keys?value=unte", "key?key=secret/json", "edit?key=secret/a", `edit?key=secret/a&restore=${from + 1}`];
+  pages.push("history?key=secret/a", `restore?key=secret/a&at=${from + 1}`);
+  for (const name of [...pages, ...["text", "hex", "JSON"].map((view) => `key?key=secret/a&view=${view}`)]) {
+    const response = await page.request.get(`${cluster.url(1)}/ui/${name}`);
+    expect([response.status(), /hunter|68 75 6e/.test(await response.text())], name).toEqual([200, false]);
+  }
+  await open(page, "watch", { prefix: "secret/", from });
+  await expect(page.locator("tbody .preview")).toHaveText(["Secret settings", "Secret settings", "Secret"]);
+  await open(page, "key", { key: "secret/a" });
+  await expect(page.locator(".history li").first().locator("ins")).toHaveText('mode: "•••••• (changed)"');
+  await expectAccessible(page);
+  await press(page.locator(".tabs"), "Show the Secret");
+  await expect(page.locator("#value")).toContainText("mode: hunter2");
+  await expect(page.locator(".history li").first().locator("del")).toHaveText("mode: hunter1");
+  await press(page, "Edit");
+  await press(page, "Show the Secret");
+  await expect(text(page)).toHaveValue(/^6b 38 73 00/);
+});
+
+test("the editor converts its text, and warns of broken JSON", async ({ page }) => {
+  cluster.put([["convert", "[1,2]"]]);
+  await open(page, "edit", { key: "convert" });
+  const notation = page.getByLabel("Notation");
+  await notation.selectOption("hex");
+  await expect(text(page)).toHaveValue("5b 31 2c 32 5d");
+  await text(page).fill("ff");
+  await notation.selectOption("text");
+  await expect(page.getByRole("alert")).toContainText("stays in hex");
+  await expect(notation).toHaveValue("hex");
+  await text(page).fill("5b 31 0d 0a 32 5d");
+  await notation.selectOption("text");
+  await expect(text(page)).toHaveValue("[1\n2]");
+  await expect(notation).toHaveValue("text, CR LF");
+  await press(page, "Review");
+  await expect(page.getByRole("alert")).toContainText("not valid JSON: expected `,` or `]` at line 2");
+  await press(page, "Save");
+  await expect(page.locator(".history li")).toHaveCount(2);
+  expect(cluster.value("convert").toString()).toBe("[1\r\n2]");
+});
+
+test("a search reads past large values", async ({ page }) => {
+  cluster.put([...Array.from({ length: 34 }, (_, index) => [`large/${index}`, "x".repeat(1e6)]), ["large/needle", "found"]]);
+  await open(page, "keys", { prefix: "large/", name: "needle" });
+  await expect(page.locator("tbody .preview")).toHaveText(["found"]);
+  cluster.ctl("del", "--prefix", "large/");
+});
+
+test("the overview explains the alarms of a migration", async ({ page, request }) => {
+  const alarm = (action, number) => request.post(`${cluster.url(1)}/v3/maintenance/alarm`, { data: { action, alarm: number } });
+  for (const [number, words] of [[1000, "follows another one"], [1001, "taken over the leases"], [2, "A migration has moved the data"]]) {
+    await alarm("ACTIVATE", number);
+    await open(page, "");
+    await expect(page.locator("#verdict")).toContainText(words);
+    await expect(page.locator("#verdict")).not.toContainText("repair");
+    await alarm("DEACTIVATE", number);
+  }
 });
 
 test("a key is created, edited, restored, deleted and found in the past", async ({ page }) => {

@@ -38,6 +38,7 @@ test("the overview follows requests, a killed leader and a lost quorum", async (
   }).toPass({ timeout: 30_000 });
   await expectAccessible(page);
 
+  cluster.ctl(`--endpoints=${cluster.url(own)}`, "put", "before", "1");
   await cluster.kill(first);
   await expect(verdict(page)).toHaveText("Degraded, and does not survive the loss of a voter");
   await expect(page.locator("#verdict")).toContainText(/Regions that it cannot do without: \w+, \w+\./);
@@ -57,6 +58,13 @@ test("the overview follows requests, a killed leader and a lost quorum", async (
   await expect(page.getByRole("status")).toHaveText("connecting…");
   await press(page, "Overview");
   await expect(verdict(page)).toContainText("No quorum");
+  await expect(page.getByRole("note")).toContainText(`own copy of the member m${own}`);
+  await press(page, "Keys");
+  await expect(page.locator("tbody tr")).toContainText(["before"]);
+  await expect(page.locator(".title .button")).toHaveText(["Export"]);
+  await expectAccessible(page);
+  await press(page, "Overview");
+  await expect(verdict(page)).toContainText("No quorum");
   await cluster.kill(own);
   await expect(page.getByRole("alert")).toContainText("This page is not up to date");
 });
@@ -69,8 +77,6 @@ test("the leader moves, and a member is added, promoted and removed", async ({ p
   await expectAccessible(page);
   await press(row(page, `m${next}`), "Make leader…");
   await expect(page.locator(".command")).toContainText(`--endpoints=${cluster.url(first)} move-leader`);
-  await press(page, "Continue at the leader");
-  await page.waitForURL(`${cluster.url(first)}/**`);
   await confirm(page, "Make leader");
   await press(page, "Back");
   expect(await leader(page)).toBe(next);

@@ -8,5 +8,10 @@ module.exports = {
   reporter: "list",
   timeout: 90_000,
   expect: { timeout: 20_000 },
-  use: { locale: "en-US", launchOptions: { executablePath: process.env.CHROMIUM } },
+  use: {
+    locale: "en-US",
+    ignoreHTTPSErrors: true,
+    // A browser treats a name differently from the local machine.
+    launchOptions: { executablePath: process.env.CHROMIUM, args: ["--host-resolver-rules=MAP *.test 127.0.0.1", "--no-proxy-server"] },
+  },
 };

@@ -3,23 +3,28 @@
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use axum::response::{IntoResponse as _, Response};
-use http::{HeaderMap, StatusCode, header};
+use http::{HeaderMap, StatusCode, Uri, header};
 
 use crate::session::guard;
 
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
 /// Name, content type and content.
-const ASSETS: [(&str, &str, &str); 5] = [
+const ASSETS: [(&str, &str, &str); 6] = [
     ("console.css", "text/css; charset=utf-8", include_str!("../assets/console.css")),
     ("icon.svg", "image/svg+xml", include_str!("../assets/icon.svg")),
     ("console.js", SCRIPT, include_str!("../assets/console.js")),
     ("overview.js", SCRIPT, include_str!("../assets/overview.js")),
+    ("slash.js", SCRIPT, include_str!("../assets/slash.js")),
     ("watch.js", SCRIPT, include_str!("../assets/watch.js")),
 ];
 
-pub(crate) fn find(path: &str, request: &HeaderMap) -> Option<Response> {
-    let name = path.strip_prefix("/ui/assets/")?;
+pub(crate) fn find(uri: &Uri, request: &HeaderMap) -> Option<Response> {
+    let name = match (uri.path(), uri.query()) {
+        // Only a URL without a path reaches the member from a page that needs this script.
+        ("/ui", Some(name @ "slash.js")) => name,
+        (path, _) => path.strip_prefix("/ui/assets/")?,
+    };
     let (_, content_type, content) = ASSETS.into_iter().find(|(known, ..)| *known == name)?;
     let mut hasher = DefaultHasher::new();
     content.hash(&mut hasher);

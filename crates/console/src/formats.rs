@@ -4,10 +4,14 @@
 //! |---|---|
 //! | [`escaped`] | keys that survive pages, forms and links |
 //! | [`value`] | the views of a value, and its text for an edit |
+//! | [`difference`] | the lines in which two values differ |
+//! | [`secret`] | Kubernetes' Secrets without their contents |
 //! | `document` | nested values as JSON or YAML |
 //! | `kubernetes` | the objects that Kubernetes stores |
 
+pub(crate) mod difference;
 mod document;
 pub(crate) mod escaped;
 mod kubernetes;
+pub(crate) mod secret;
 pub(crate) mod value;

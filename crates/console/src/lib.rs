@@ -11,7 +11,8 @@
 //! | `session` | the guard, the visit and its cookies |
 //! | `formats` | keys and values as text |
 //!
-//! `maud` escapes all text. `GET` changes nothing. The modules in `assets` only keep pages live, and add keyboard shortcuts.
+//! `maud` escapes all text. `GET` changes nothing. All URLs are relative, because a proxy may serve the console under any path.
+//! The modules in `assets` only keep pages live, and add keyboard shortcuts.
 
 mod assets;
 mod formats;
@@ -27,9 +28,13 @@ use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::any;
 use http::Method;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use problem::{Problem, Result};
+use session::arrival::Arrival;
+use session::guard::{self, Sender};
+use session::local_sessions::LocalSessions;
 use session::visit::Visit;
 
 /// How the requests of a router arrive.
@@ -39,55 +44,67 @@ pub enum Transport {
     Tls,
 }
 
-/// The paths under `/ui`, if the console is on. `stopping` ends the streams of the watch page.
-pub fn router(
-    cluster: &Arc<ClusterApi>,
-    transport: Transport,
+/// The console of a member, for all its listeners.
+pub struct Console {
+    cluster: Arc<ClusterApi>,
+    /// Ends the streams of the watch page.
     stopping: CancellationToken,
-) -> Router {
-    if session::guard::Access::of(&cluster.config()) == session::guard::Access::Off {
-        return Router::new();
-    }
-    let cluster = Arc::clone(cluster);
-    let handler = any(async move |request: Request| {
-        let mut response = respond(cluster, transport, stopping, request).await;
-        session::guard::add_headers(response.headers_mut());
-        response
-    });
-    Router::new()
-        .route("/ui", handler.clone())
-        .route("/ui/", handler.clone())
-        .route("/ui/{*page}", handler)
+    started: Instant,
+    local_sessions: LocalSessions,
 }
 
-async fn respond(
-    cluster: Arc<ClusterApi>,
-    transport: Transport,
-    stopping: CancellationToken,
-    request: Request,
-) -> Response {
-    if let Err(refusal) = session::guard::check_sender(&cluster.config(), transport, &request) {
-        return refusal.into_response();
+impl Console {
+    pub fn new(cluster: Arc<ClusterApi>, stopping: CancellationToken) -> Arc<Console> {
+        let (started, local_sessions) = (Instant::now(), LocalSessions::default());
+        Arc::new(Console { cluster, stopping, started, local_sessions })
     }
-    if let Some(asset) = assets::find(request.uri().path(), request.headers()) {
+
+    /// The paths under `/ui`, if the console is on.
+    pub fn router(self: &Arc<Console>, transport: Transport) -> Router {
+        if guard::Access::of(&self.cluster.config()) == guard::Access::Off {
+            return Router::new();
+        }
+        let console = Arc::clone(self);
+        let handler = any(async move |request: Request| {
+            let mut response = respond(console, transport, request).await;
+            guard::add_headers(response.headers_mut());
+            response
+        });
+        Router::new()
+            .route("/ui", handler.clone())
+            .route("/ui/", handler.clone())
+            .route("/ui/{*page}", handler)
+    }
+}
+
+async fn respond(console: Arc<Console>, transport: Transport, request: Request) -> Response {
+    let (head, body) = request.into_parts();
+    let arrival = Arrival::of(transport, &head);
+    let sender = match guard::check_sender(&console.cluster.config(), &arrival, &head) {
+        Ok(sender) => sender,
+        Err(refusal) => return refusal.into_response(),
+    };
+    if let Some(asset) = assets::find(&head.uri, &head.headers) {
         return asset;
     }
-    let (head, body) = request.into_parts();
-    let mut visit = Visit::new(cluster, transport, &head);
+    let mut visit = Visit::new(console, arrival, &head);
     let response = async {
         visit.enter().await?;
         if head.method == Method::POST {
             visit.read_form(body).await?;
         }
-        page(&visit, &head.method, stopping).await
+        if sender == Sender::NeedsProof {
+            visit.check_proof()?;
+        }
+        page(&visit, &head.method).await
     };
     let response = response.await;
     let mut response = response.unwrap_or_else(|problem| pages::error_page::page(&visit, &problem));
-    visit.keep_preferences(response.headers_mut());
+    visit.set_cookies(response.headers_mut());
     response
 }
 
-async fn page(visit: &Visit, method: &Method, stopping: CancellationToken) -> Result<Response> {
+async fn page(visit: &Visit, method: &Method) -> Result<Response> {
     if visit.api.is_learner() {
         let why = visit.t(
             "This member is a learner. Open the console of another member.",
@@ -98,7 +115,7 @@ async fn page(visit: &Visit, method: &Method, stopping: CancellationToken) -> Re
     match (method.as_str(), visit.page.as_str()) {
         ("GET", "login") => return Ok(pages::login::form(visit, None)),
         ("POST", "login") => return pages::login::log_in(visit).await,
-        ("POST", "logout") => return Ok(pages::login::log_out(visit)),
+        ("POST", "logout") => return Ok(pages::login::log_out(visit).await),
         // This one keeps the text of a visitor whose login has ended.
         ("POST", "edit") => return Ok(pages::edit::submit(visit).await),
         _ => visit.api.check_identity(&visit.caller).await?,
@@ -116,7 +133,7 @@ async fn page(visit: &Visit, method: &Method, stopping: CancellationToken) -> Re
         ("GET", "value") => pages::download::value(visit).await,
         ("POST", "snapshot") => pages::download::snapshot(visit).await,
         ("GET", "watch") => Ok(pages::watch::page(visit)),
-        ("GET", "events") => pages::watch::events(visit, stopping).await,
+        ("GET", "events") => pages::watch::events(visit).await,
         ("GET", "leases") => pages::leases::list(visit).await,
         ("GET", "lease") => pages::leases::show(visit).await,
         ("GET", "users") => pages::users::page(visit).await,

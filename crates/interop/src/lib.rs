@@ -1,5 +1,6 @@
 //! Conventions that the server and the command line share with each other and with etcd's tools.
 
+pub mod console;
 pub mod duration;
 pub mod findings;
 pub mod metrics;

@@ -29,6 +29,21 @@ impl Node {
         }
     }
 
+    /// Whether it is empty, 0 or false.
+    pub(crate) fn is_zero(&self) -> bool {
+        match self {
+            Node::Text(text) => text.is_empty(),
+            Node::Literal(literal) => literal == "0" || literal == "false",
+            Node::List(_) | Node::Map(_) => !self.is_nested(),
+        }
+    }
+
+    /// The field of a map.
+    pub(crate) fn field(&self, wanted: &str) -> Option<&Node> {
+        let Node::Map(fields) = self else { return None };
+        fields.iter().find(|(name, _)| name == wanted).map(|(_, node)| node)
+    }
+
     /// `None` if it would be too long.
     pub(crate) fn json(&self) -> Option<String> {
         let mut text = String::new();

@@ -2,12 +2,14 @@
 
 use std::fmt::Write as _;
 
+use serde::de::IgnoredAny;
+
 use super::document::Node;
 use super::escaped::{escape_except, hex_byte, is_hidden};
-use super::kubernetes;
+use super::{kubernetes, secret};
 
-/// A page shows no more of a value, and formats no larger one.
-pub(crate) const SHOWN_BYTES_MAX: usize = 256 << 10;
+/// A page shows no more of a value, and formats no larger JSON.
+const SHOWN_BYTES_MAX: usize = 256 << 10;
 
 const PREVIEW_BYTES: usize = 120;
 const HEX_LINE_BYTES: usize = 16;
@@ -32,44 +34,82 @@ impl View {
 }
 
 pub(crate) struct Value<'a> {
+    /// Empty if the value is masked.
     bytes: &'a [u8],
     document: Option<Node>,
+    /// Its views, the best first.
+    views: &'static [View],
 }
 
 impl Value<'_> {
     pub(crate) fn new(bytes: &[u8]) -> Value<'_> {
-        let parse = || kubernetes::decode(bytes).or_else(|| Node::from_json(bytes));
-        let document = (bytes.len() <= SHOWN_BYTES_MAX).then(parse).flatten();
-        Value { bytes, document: document.filter(Node::is_nested) }
+        let object = kubernetes::decode(bytes).filter(|object| object.json().is_some());
+        let json = || (bytes.len() <= SHOWN_BYTES_MAX).then(|| Node::from_json(bytes))?;
+        let (document, views): (_, &[View]) = match object {
+            Some(object) => (Some(object), &[View::Yaml, View::Json, View::Text, View::Hex]),
+            None => match json().filter(Node::is_nested) {
+                Some(json) => (Some(json), &[View::Json, View::Yaml, View::Text, View::Hex]),
+                None if str::from_utf8(bytes).is_err() => (None, &[View::Hex, View::Text]),
+                None => (None, &[View::Text, View::Hex]),
+            },
+        };
+        Value { bytes, document, views }
     }
 
-    /// The views that it has, the best first.
+    /// See [`secret::masked`].
+    pub(crate) fn masked(bytes: &[u8], earlier: &[u8]) -> Value<'static> {
+        let document = (!bytes.is_empty()).then(|| secret::masked(bytes, earlier));
+        Value { bytes: b"", document, views: &[View::Yaml, View::Json] }
+    }
+
     pub(crate) fn views(&self) -> &'static [View] {
-        match (&self.document, Notation::of(self.bytes)) {
-            (Some(_), _) if self.bytes.starts_with(b"k8s") => {
-                &[View::Yaml, View::Json, View::Text, View::Hex]
-            }
-            (Some(_), _) => &[View::Json, View::Yaml, View::Text, View::Hex],
-            (None, Notation::Hex) if str::from_utf8(self.bytes).is_err() => {
-                &[View::Hex, View::Text]
-            }
-            (None, _) => &[View::Text, View::Hex],
-        }
+        self.views
+    }
+
+    /// Whether [`Value::show`] has only the beginning.
+    pub(crate) fn is_cut(&self, view: View) -> bool {
+        self.bytes.len() > SHOWN_BYTES_MAX && matches!(view, View::Text | View::Hex)
     }
 
     pub(crate) fn show(&self, view: View) -> String {
-        let shown = &self.bytes[..self.bytes.len().min(SHOWN_BYTES_MAX)];
+        self.show_part(view, &self.bytes[..self.bytes.len().min(SHOWN_BYTES_MAX)])
+    }
+
+    pub(super) fn show_all(&self, view: View) -> String {
+        self.show_part(view, self.bytes)
+    }
+
+    fn show_part(&self, view: View, part: &[u8]) -> String {
         let formatted = match view {
             View::Json => self.document.as_ref().and_then(Node::json),
             View::Yaml => self.document.as_ref().and_then(Node::yaml),
-            View::Hex => return dump(shown),
+            View::Hex => return dump(part),
             View::Text => None,
         };
-        visible(formatted.as_ref().map_or(shown, String::as_bytes))
+        visible(formatted.as_ref().map_or(part, String::as_bytes))
     }
+}
 
-    pub(crate) fn best(&self) -> String {
-        self.show(self.views()[0])
+/// How an edit has broken the format of a value.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Damage {
+    /// With the error of the parser.
+    Json(String),
+    Kubernetes,
+}
+
+impl Damage {
+    /// A new value counts as JSON if the old one was, or if it begins like an object.
+    pub(crate) fn find(old: &[u8], new: &[u8]) -> Option<Damage> {
+        if kubernetes::decode(old).is_some() || new.starts_with(kubernetes::MAGIC) {
+            return kubernetes::decode(new).is_none().then_some(Damage::Kubernetes);
+        }
+        let parse = |bytes| serde_json::from_slice::<IgnoredAny>(bytes);
+        let was_json = matches!(old.trim_ascii_start(), [b'{' | b'[', ..]) && parse(old).is_ok();
+        let mut start = new.iter().filter(|byte| !byte.is_ascii_whitespace() && **byte != b'[');
+        let is_object = [start.next(), start.next()] == [Some(&b'{'), Some(&b'"')];
+        let error = (was_json || is_object).then(|| parse(new).err())??;
+        Some(Damage::Json(error.to_string()))
     }
 }
 
@@ -78,11 +118,16 @@ pub(crate) fn visible(bytes: &[u8]) -> String {
     escape_except(bytes, |character| "\n\t\\".contains(character))
 }
 
-/// The beginning, in one line.
+/// The beginning, in one line. Of an object of Kubernetes it has the kind and the name, and of a Secret never more.
 pub(crate) fn preview(bytes: &[u8]) -> String {
-    if let Some(summary) = kubernetes::summary(bytes) {
-        return preview(summary.as_bytes());
+    match (kubernetes::kind(bytes), kubernetes::name(bytes)) {
+        (Some(kind), Some(name)) => beginning(format!("{kind} {name}").as_bytes()),
+        _ if secret::is_secret(bytes) => "Secret".to_owned(),
+        _ => beginning(bytes),
     }
+}
+
+fn beginning(bytes: &[u8]) -> String {
     let mut end = bytes.len().min(PREVIEW_BYTES);
     // A character has up to three continuation bytes.
     while end > PREVIEW_BYTES - 3 && bytes.get(end).is_some_and(|byte| byte >> 6 == 0b10) {
@@ -145,6 +190,17 @@ impl Notation {
         }
     }
 
+    /// The notation in which to show a value after the visitor has chosen this one; `None` if the value is no text.
+    pub(crate) fn fitting(self, bytes: &[u8]) -> Option<Notation> {
+        match Notation::of(bytes) {
+            _ if self == Notation::Hex => Some(self),
+            Notation::Hex => None,
+            // Otherwise the ends of its lines would change.
+            own if bytes.contains(&b'\n') => Some(own),
+            _ => Some(self),
+        }
+    }
+
     /// `None` if it is not hexadecimal, but should be.
     pub(crate) fn read(self, text: &str) -> Option<Vec<u8>> {
         let lines = || text.replace("\r\n", "\n").replace('\r', "\n");
@@ -179,4 +235,24 @@ fn a_value_comes_back_from_a_text_area_unchanged() {
         assert_eq!(notation.read(&sent).as_deref(), Some(value));
     }
     assert_eq!([Hex.read("f"), Hex.read("fg")], [None, None]);
+}
+
+#[test]
+fn only_text_is_converted_to_text() {
+    use Notation::{CrLf, Hex, Lf};
+    let values: [&[u8]; 4] = [b"a", b"a\nb", b"a\r\nb", b"\xff"];
+    assert_eq!(values.map(|it| CrLf.fitting(it)), [Some(CrLf), Some(Lf), Some(CrLf), None]);
+    assert_eq!(values.map(|it| Hex.fitting(it)), [Some(Hex); 4]);
+}
+
+#[test]
+fn an_edit_that_breaks_the_format_is_found() {
+    let is_broken = |old: &str, new: &str| Damage::find(old.as_bytes(), new.as_bytes()).is_some();
+    let large = format!("[{}1]", "1,".repeat(SHOWN_BYTES_MAX));
+    assert!(is_broken("[1, 2]", "[1 2]") && is_broken("{}", "") && is_broken(&large, &large[1..]));
+    assert!(is_broken("", "{ \"a\": 1,}") && is_broken("text", "[{\"a\"}]"));
+    assert!(!is_broken("{}", "[]") && !is_broken("5", "five") && !is_broken("", "[section]"));
+    let pod = kubernetes::tests::object("v1", "Pod", &[b"\x0a\x00"]);
+    assert_eq!(Damage::find(&pod, &pod[..pod.len() - 1]), Some(Damage::Kubernetes));
+    assert_eq!(Damage::find(&pod, &pod), None);
 }

@@ -33,8 +33,6 @@ pub(crate) struct Plan {
     pub(crate) subject: String,
     pub(crate) effect: String,
     pub(crate) command: Command,
-    /// The URL of the leader, if only that member can do it.
-    pub(crate) elsewhere: Option<String>,
 }
 
 impl Plan {
@@ -44,7 +42,7 @@ impl Plan {
         effect: impl Into<String>,
         command: Command,
     ) -> Plan {
-        Plan { title, subject: subject.into(), effect: effect.into(), command, elsewhere: None }
+        Plan { title, subject: subject.into(), effect: effect.into(), command }
     }
 }
 
@@ -207,7 +205,11 @@ impl Action {
             Action::Member(MemberAction::MoveLeader) => {
                 visit
                     .cluster
-                    .move_leader(api, caller, pb::MoveLeaderRequest { target_id: visit.id()? })
+                    .move_leader_from_any_member(
+                        api,
+                        caller,
+                        pb::MoveLeaderRequest { target_id: visit.id()? },
+                    )
                     .await?;
             }
         }
@@ -264,21 +266,14 @@ impl MemberAction {
                     members.0.members.iter().find(|it| {
                         it.id == members.0.leader && it.id != visit.api.header().member_id
                     });
-                // Members choose their URLs, and only these schemes are safe in a link.
-                let is_web =
-                    |url: &&String| url.starts_with("http://") || url.starts_with("https://");
-                let elsewhere =
-                    leader.and_then(|leader| leader.client_urls.iter().find(is_web)).cloned();
-                let effect = visit.t("Writes pause for a moment.", "写入会短暂暂停。");
-                Plan {
-                    elsewhere,
-                    ..Plan::new(
-                        visit.t("Make leader", "设为领导者"),
-                        name,
-                        effect,
-                        Command::new("move-leader").operand(id),
-                    )
-                }
+                // The command works only at the leader.
+                let endpoint = leader.and_then(|leader| leader.client_urls.first()).cloned();
+                Plan::new(
+                    visit.t("Make leader", "设为领导者"),
+                    name,
+                    visit.t("Writes pause for a moment.", "写入会短暂暂停。"),
+                    Command::new("move-leader").operand(id).sent_to(endpoint),
+                )
             }
         })
     }

@@ -4,7 +4,7 @@ use maud::{Markup, html};
 
 use crate::Visit;
 use crate::formats::escaped::{escape_except, is_hidden};
-use crate::session::guard;
+use crate::session::arrival::Arrival;
 
 pub(crate) struct Command {
     /// The name of the command and its flags.
@@ -13,7 +13,7 @@ pub(crate) struct Command {
     /// A redirection, with its leading space.
     redirection: &'static str,
     /// `None` for the member that serves the page.
-    pub(crate) endpoint: Option<String>,
+    endpoint: Option<String>,
 }
 
 impl Command {
@@ -37,6 +37,11 @@ impl Command {
         self
     }
 
+    /// For another member than this one.
+    pub(crate) fn sent_to(self, endpoint: Option<String>) -> Command {
+        Command { endpoint, ..self }
+    }
+
     pub(crate) fn redirected(self, redirection: &'static str) -> Command {
         Command { redirection, ..self }
     }
@@ -54,10 +59,12 @@ impl Command {
 
     pub(crate) fn show(&self, visit: &Visit) -> Markup {
         let mut program = Command::new("metastorectl");
+        let Arrival { host, transport, is_proxied, is_relayed, .. } = &visit.arrival;
         if let Some(endpoint) = &self.endpoint {
             program = program.flag("endpoints", endpoint);
-        } else if let Some(host) = guard::text(&visit.headers, "host") {
-            let scheme = if visit.transport == crate::Transport::Tls { "https://" } else { "" };
+        } else if !is_proxied && !is_relayed && !host.is_empty() {
+            // The host of a proxy may serve nothing but the console.
+            let scheme = if *transport == crate::Transport::Tls { "https://" } else { "" };
             program = program.flag("endpoints", &format!("{scheme}{host}"));
         } else if let Some(url) = visit.api.config().advertise_client_urls.first() {
             program = program.flag("endpoints", url.as_str());

@@ -9,18 +9,14 @@ use crate::{Result, Visit};
 
 pub(crate) async fn page(visit: &Visit) -> Result<Response> {
     let action = Action::of(visit)?;
-    let Plan { title, subject, effect, mut command, elsewhere } = action.plan(visit).await?;
-    command.endpoint.clone_from(&elsewhere);
+    let Plan { title, subject, effect, command } = action.plan(visit).await?;
     let content = html! { section.card.dialog {
         h1 { (title) " " span.key { (subject) } }
         p { (effect) }
         (command.show(visit))
         form.actions method="post" action=(visit.link_here(&[])) {
-            @if let Some(leader) = elsewhere {
-                a.button.primary href={ (leader) (visit.link_here(&[])) } { (visit.t("Continue at the leader", "到领导者上继续")) }
-            } @else {
-                button.primary.danger[action.is_destructive()] { (title) }
-            }
+            (layout::proof(visit))
+            button.primary.danger[action.is_destructive()] { (title) }
             a href=(visit.link(action.section(), &[])) { (visit.t("Cancel", "取消")) }
         }
     } };

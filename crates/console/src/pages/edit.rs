@@ -17,7 +17,8 @@ use metastore_proto::mvccpb::KeyValue;
 use super::command::Command;
 use super::{diff, layout, listing};
 use crate::formats::escaped::{escape, unescape};
-use crate::formats::value::Notation;
+use crate::formats::secret::is_secret;
+use crate::formats::value::{Damage, Notation};
 use crate::{Problem, Result, Visit};
 
 /// A longer value is not part of the command that is shown.
@@ -27,6 +28,7 @@ const COMMAND_VALUE_BYTES_MAX: usize = 400;
 struct Draft {
     key: String,
     text: String,
+    /// That in which `text` is written.
     notation: Notation,
     /// The revision of the version that it replaces; 0 for a new key.
     base: i64,
@@ -58,6 +60,9 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
         review.difference =
             Some(html! { (diff::show(visit, &current.value, &value)) (command.show(visit)) });
     }
+    if is_secret(&value) && !visit.shows_secrets() {
+        return Ok(ask_for_secret(visit));
+    }
     let notation = Notation::of(&value);
     let draft = Draft {
         key: escape(&key),
@@ -68,32 +73,78 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
     Ok(form(visit, &draft, &review))
 }
 
+/// The form would show the contents.
+fn ask_for_secret(visit: &Visit) -> Response {
+    let title = visit.t("Edit a key", "编辑键");
+    let content = html! { section.card.dialog {
+        h1 { (title) " " span.key { (visit.text("key")) } }
+        p { (visit.t("This value is a Secret, and the editor shows its contents.", "此值是一个 Secret，编辑器会显示其内容。")) }
+        p.actions {
+            (layout::secret_switch(visit))
+            a href=(visit.link("key", &[("key", visit.text("key"))])) { (visit.t("Cancel", "取消")) }
+        }
+    } };
+    layout::page(visit, title, content)
+}
+
 pub(crate) async fn submit(visit: &Visit) -> Response {
-    let notation = Notation::ALL.into_iter().find(|it| it.name() == visit.text("notation"));
+    let notation = |field| Notation::ALL.into_iter().find(|it| it.name() == visit.text(field));
+    let chosen = notation("notation").unwrap_or(Notation::Lf);
     let mut draft = Draft {
         key: visit.text("key").to_owned(),
         text: visit.text("text").to_owned(),
-        notation: notation.unwrap_or(Notation::Lf),
+        notation: notation("written").unwrap_or(chosen),
         base: visit.text("base").parse().unwrap_or(0),
     };
-    match review_or_save(visit, &mut draft).await {
+    match review_or_save(visit, &mut draft, chosen).await {
         Ok(None) => layout::redirect(&visit.link("key", &[("key", &draft.key)])),
         Ok(Some(review)) => form(visit, &draft, &review),
         Err(problem) => form(visit, &draft, &Review { problem: Some(problem), difference: None }),
     }
 }
 
+impl Draft {
+    fn value(&self, visit: &Visit) -> Result<Bytes> {
+        let not_hex = visit.t(
+            "Hex needs two digits for each byte, such as 0a ff.",
+            "十六进制的每个字节需要两位，例如 0a ff。",
+        );
+        Ok(self.notation.read(&self.text).ok_or_else(|| Problem::invalid(not_hex))?.into())
+    }
+
+    /// Writes the same value in another notation. Only a choice between the two kinds of text changes it: the ends of its lines.
+    fn convert(&mut self, visit: &Visit, chosen: Notation) -> Result<()> {
+        if self.notation != Notation::Hex && chosen != Notation::Hex {
+            self.notation = chosen;
+            return Ok(());
+        }
+        let no_text = visit.t(
+            "This value stays in hex: as text, some of its bytes would be lost.",
+            "此值将保持十六进制：转为文本会丢失部分字节。",
+        );
+        let value = self.value(visit)?;
+        self.notation = chosen.fitting(&value).ok_or_else(|| Problem::invalid(no_text))?;
+        self.text = self.notation.write(&value);
+        Ok(())
+    }
+}
+
 /// `None` if the draft was saved.
-async fn review_or_save(visit: &Visit, draft: &mut Draft) -> Result<Option<Review>> {
+async fn review_or_save(
+    visit: &Visit,
+    draft: &mut Draft,
+    chosen: Notation,
+) -> Result<Option<Review>> {
+    let is_converted = chosen != draft.notation;
+    if is_converted {
+        draft.convert(visit, chosen)?;
+    }
+    if visit.text("step") == "convert" {
+        return Ok(Some(Review::default()));
+    }
     visit.check_writable()?;
-    let not_hex = visit.t(
-        "Hex needs two digits for each byte, such as 0a ff.",
-        "十六进制的每个字节需要两位，例如 0a ff。",
-    );
-    let value: Bytes =
-        draft.notation.read(&draft.text).ok_or_else(|| Problem::invalid(not_hex))?.into();
-    let key: Bytes = unescape(&draft.key).into();
-    if visit.text("step") == "save" {
+    let (key, value) = (Bytes::from(unescape(&draft.key)), draft.value(visit)?);
+    if visit.text("step") == "save" && !is_converted {
         // The key keeps its lease.
         let put = pb::PutRequest {
             key: key.clone(),
@@ -122,8 +173,28 @@ async fn review_or_save(visit: &Visit, draft: &mut Draft) -> Result<Option<Revie
         true => command.redirected(" < FILE"),
         false => command.operand(&value),
     };
-    let difference = html! { (diff::show(visit, &current.value, &value)) (command.show(visit)) };
+    let difference = html! {
+        (damage_warning(visit, &current.value, &value))
+        (diff::show(visit, &current.value, &value))
+        (command.show(visit))
+    };
     Ok(Some(Review { problem, difference: Some(difference) }))
+}
+
+fn damage_warning(visit: &Visit, old: &[u8], new: &[u8]) -> Markup {
+    html! { @if let Some(damage) = Damage::find(old, new) { p #damage .notice role="alert" {
+        @match damage {
+            Damage::Json(error) => (visit.t(
+                format!("The new value is not valid JSON: {error}. "),
+                format!("新值不是有效的 JSON：{error}。"),
+            )),
+            Damage::Kubernetes => (visit.t(
+                "The new value is not a valid object of Kubernetes. ",
+                "新值不是有效的 Kubernetes 对象。",
+            )),
+        }
+        (visit.t("Programs may fail to read it if you save it.", "如果保存，程序可能无法读取它。"))
+    } } }
 }
 
 fn conflict(visit: &Visit, base: i64, current: &KeyValue) -> Problem {
@@ -182,6 +253,8 @@ fn form(visit: &Visit, draft: &Draft, review: &Review) -> Response {
             section.card { h2 { (visit.t("What will change", "将要进行的更改")) } (difference) }
         }
         form #editor .card data-unsaved[!visit.text("step").is_empty()] method="post" action=(visit.link_here(&[("restore", "")])) {
+            (layout::proof(visit))
+            input type="hidden" name="written" value=(draft.notation.name());
             input type="hidden" name="base" value=(draft.base);
             div.fields {
                 label.wide { (visit.t("Key", "键")) input.key name="key" value=(draft.key) required readonly[visit.has("key")] autofocus[!visit.has("key")]; }
@@ -195,6 +268,8 @@ fn form(visit: &Visit, draft: &Draft, review: &Review) -> Response {
             p.actions {
                 button.primary[review.difference.is_none()] name="step" value="review" { (visit.t("Review", "预览更改")) }
                 @if review.difference.is_some() { button.primary name="step" value="save" { (visit.t("Save", "保存")) } }
+                // `console.js` presses it. Without scripts, a review converts the text too.
+                button name="step" value="convert" formnovalidate hidden {}
                 a href=(back) { (visit.t("Cancel", "取消")) }
             }
         }

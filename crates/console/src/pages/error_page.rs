@@ -25,7 +25,7 @@ pub(crate) fn page(visit: &Visit, problem: &Problem) -> Response {
                 a.button href=(visit.link_here(&[("at", "")])) { (visit.t("Back to now", "回到当前")) }
             }
             button type="button" data-back { (visit.t("Back", "返回")) }
-            a.button href="/ui/" { (visit.t("To the overview", "返回概览")) }
+            a.button href=(visit.url("", [])) { (visit.t("To the overview", "返回概览")) }
         }
     };
     layout::with_status(problem.status(), layout::page(visit, title, content))

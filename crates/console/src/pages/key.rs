@@ -9,7 +9,8 @@ use super::command::Command;
 use super::keys::Tree;
 use super::{diff, layout, listing};
 use crate::formats::escaped::escape;
-use crate::formats::value::{SHOWN_BYTES_MAX, Value, View};
+use crate::formats::secret;
+use crate::formats::value::{Value, View};
 use crate::{Problem, Result, Visit};
 
 /// A page of the history ends after so many versions, or bytes of them.
@@ -77,7 +78,9 @@ fn facts(visit: &Visit, kv: &KeyValue) -> Markup {
 }
 
 fn value(visit: &Visit, bytes: &[u8]) -> Markup {
-    let value = Value::new(bytes);
+    let is_secret = secret::is_secret(bytes);
+    let is_masked = is_secret && !visit.shows_secrets();
+    let value = if is_masked { Value::masked(bytes, b"") } else { Value::new(bytes) };
     let chosen = value.views().iter().find(|view| view.name() == visit.text("view"));
     let chosen = *chosen.unwrap_or(&value.views()[0]);
     html! { section.card.flush {
@@ -85,14 +88,16 @@ fn value(visit: &Visit, bytes: &[u8]) -> Markup {
             a href=(visit.link_here(&[("view", view.name())])) aria-current=[(*view == chosen).then_some("true")] {
                 @if *view == View::Text { (visit.t("text", "文本")) } @else { (view.name()) }
             }
-        } }
+        }
+            @if is_secret { span.end { (layout::secret_switch(visit)) } }
+        }
         @if bytes.is_empty() {
             (layout::empty(visit.t("The value is empty.", "值为空。")))
         } @else {
             // A browser drops the first line feed.
             pre #value .columns[chosen == View::Hex] tabindex="0" { "\n" (value.show(chosen)) }
         }
-        @if bytes.len() > SHOWN_BYTES_MAX {
+        @if value.is_cut(chosen) {
             (layout::empty(visit.t("This is the beginning. Download the value to see all of it.", "这里只显示开头。请下载以查看完整的值。")))
         }
     } }

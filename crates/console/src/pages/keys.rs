@@ -166,6 +166,8 @@ fn entries(tree: &Tree<'_>, prefix: &[u8], listing: &Listing, is_search: bool) -
         section.card.flush {
             @if !listing.entries.is_empty() {
                 (layout::table(&headings, rows))
+            } @else if is_search && listing.next.is_some() {
+                (layout::empty(visit.t("No match so far. The search has not reached the last key.", "目前没有匹配项。搜索尚未到达最后一个键。")))
             } @else if is_search {
                 (layout::empty(visit.t("Nothing matches. The search tells upper case from lower case.", "没有匹配项。搜索区分大小写。")))
             } @else {

@@ -5,7 +5,6 @@ use maud::html;
 
 use super::command::Command;
 use super::layout::{self, count};
-use crate::session::visit::url;
 use crate::{Result, Visit};
 
 pub(crate) async fn page(visit: &Visit) -> Result<Response> {
@@ -13,7 +12,7 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
     let rows = html! { @for keyspace in &keyspaces { tr {
         @let quota = keyspace.settings.as_ref().and_then(|settings| settings.quota_bytes);
         td {
-            a href=(url("keys", [("keyspace", keyspace.name.as_str())].into_iter())) { (keyspace.name) }
+            a href=(visit.url("keys", [("keyspace", keyspace.name.as_str())])) { (keyspace.name) }
             @for alarm in &keyspace.alarms { " " span.badge.bad { (alarm) } }
             @if keyspace.is_restoring { " " span.badge { (visit.t("being restored", "恢复中")) } }
         }

@@ -9,6 +9,7 @@ use maud::{DOCTYPE, Markup, html};
 use crate::Visit;
 use crate::formats::escaped::{LINKED_KEY_BYTES_MAX, escape};
 use crate::formats::value;
+use crate::session::visit::PROOF;
 
 /// A page of the navigation.
 struct Section {
@@ -41,14 +42,15 @@ pub(crate) fn page(visit: &Visit, title: &str, content: Markup) -> Response {
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 title { (title) " · MetaStore" }
-                link rel="icon" href="/ui/assets/icon.svg";
-                link rel="stylesheet" href="/ui/assets/console.css";
-                script type="module" src="/ui/assets/console.js" {}
+                link rel="icon" href=(visit.url("assets/icon.svg", []));
+                link rel="stylesheet" href=(visit.url("assets/console.css", []));
+                script type="module" src=(visit.url("assets/console.js", [])) {}
+                @if visit.arrival.root == "ui/" { script type="module" src="?slash.js" {} }
             }
             body {
                 a.skip href="#content" { (visit.t("Skip to the content", "跳到正文")) }
                 (sidebar(visit))
-                main #content { (content) }
+                main #content { div #own-copy data-live { (own_copy(visit)) } (content) }
                 (shortcuts(visit))
             }
         }
@@ -72,11 +74,21 @@ impl AsRef<[u8]> for Charged {
     }
 }
 
+fn own_copy(visit: &Visit) -> Markup {
+    html! { @if visit.is_own_copy() {
+        @let (name, revision) = (visit.api.config().name.clone(), visit.api.header().revision);
+        p.notice role="note" { (visit.t(
+            format!("There is no quorum. This is the own copy of the member {name} at revision {revision}, which may be out of date. Nothing can be changed."),
+            format!("没有法定人数。这是成员 {name} 自己的副本（修订号 {revision}），可能已过时。目前无法进行任何更改。"),
+        )) }
+    } }
+}
+
 fn sidebar(visit: &Visit) -> Markup {
     let page = visit.page.as_str();
     html! {
         header.side {
-            a.brand href="/ui/" { img src="/ui/assets/icon.svg" alt="" width="26" height="26"; "MetaStore" }
+            a.brand href=(visit.url("", [])) { img src=(visit.url("assets/icon.svg", [])) alt="" width="26" height="26"; "MetaStore" }
             @if let Some(name) = visit.caller.notes.tenant() {
                 p.scope { (visit.t("Keyspace", "键空间")) " " strong { (name) } }
             }
@@ -85,7 +97,7 @@ fn sidebar(visit: &Visit) -> Markup {
                 @let is_tenant = visit.caller.notes.tenant().is_some() && !visit.has("keyspace");
                 @for section in SECTIONS.iter().filter(|it| it.page != "keyspaces" || !is_tenant) {
                     @let is_current = section.page == page || section.others.contains(&page);
-                    @let url = if section.page == "keyspaces" { "/ui/keyspaces".to_owned() } else { visit.link(section.page, &[]) };
+                    @let url = if section.page == "keyspaces" { visit.url("keyspaces", []) } else { visit.link(section.page, &[]) };
                     a href=(url) data-shortcut=(section.shortcut)
                         aria-current=[is_current.then_some("page")] {
                         (visit.t(section.english, section.chinese))
@@ -93,10 +105,11 @@ fn sidebar(visit: &Visit) -> Markup {
                 }
             }
             div.settings {
-                @if !visit.is_writable() { span.badge { (visit.t("read-only", "只读")) } }
+                @if !visit.is_writable() && !visit.is_own_copy() { span.badge { (visit.t("read-only", "只读")) } }
                 @if let Some(user) = &visit.user { strong { (user) } }
-                @if visit.caller.token.is_some() {
+                @if visit.session.is_some() || visit.arrival.is_relayed {
                     form method="post" action=(visit.link("logout", &[])) {
+                        (proof(visit))
                         button.plain { (visit.t("Log out", "退出")) }
                     }
                 }
@@ -130,10 +143,24 @@ pub(crate) fn redirect(url: &str) -> Response {
     Redirect::to(url).into_response()
 }
 
+/// The hidden field that every form with the method `post` needs behind a proxy.
+pub(crate) fn proof(visit: &Visit) -> Markup {
+    html! { @if let Some(proof) = &visit.proof { input type="hidden" name=(PROOF) value=(proof); } }
+}
+
+/// A link to the same page with the contents of its Secrets, or without them.
+pub(crate) fn secret_switch(visit: &Visit) -> Markup {
+    html! { @if visit.shows_secrets() {
+        a href=(visit.link_here(&[("secrets", "")])) { (visit.t("Mask the Secret", "隐藏 Secret")) }
+    } @else {
+        a href=(visit.link_here(&[("secrets", "show")])) { (visit.t("Show the Secret", "显示 Secret")) }
+    } }
+}
+
 /// A form whose fields become the parameters of a page.
 pub(crate) fn filter_form(visit: &Visit, page: &str, fields: Markup) -> Markup {
     html! {
-        form.fields method="get" action={ "/ui/" (page) } {
+        form.fields method="get" action=(visit.url(page, [])) {
             @if visit.has("keyspace") { input type="hidden" name="keyspace" value=(visit.text("keyspace")); }
             (fields)
         }

@@ -25,6 +25,8 @@ fn next_page(visit: &Visit, skipped: usize, total: usize) -> Markup {
 }
 
 pub(crate) async fn list(visit: &Visit) -> Result<Response> {
+    // Only the leader times leases.
+    visit.check_quorum()?;
     let ids = visit.api.leases(&visit.caller).await?.outcome;
     let skip: usize = visit.number("skip")?.unwrap_or(0);
     let shown = ids.iter().skip(skip).take(PAGE_LEASES).map(async |id| {
@@ -56,6 +58,7 @@ pub(crate) async fn list(visit: &Visit) -> Result<Response> {
 
 /// The lease in the parameter `id`, with its keys.
 pub(crate) async fn find(visit: &Visit) -> Result<node::messages::LeaseInfo> {
+    visit.check_quorum()?;
     let request = pb::LeaseTimeToLiveRequest { id: visit.id()?.cast_signed(), keys: true };
     let lease = visit.api.lease_time_to_live(&visit.caller, request).await?.outcome;
     lease.ok_or_else(|| {

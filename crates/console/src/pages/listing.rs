@@ -4,6 +4,8 @@
 //! /a/1 /a/2 … /a/999999 /b /c/1        the entries of `/` are `a/`, `b` and `c/`: after `/a/1` the list goes on at `/a0`
 //! ```
 
+use std::time::{Duration, Instant};
+
 use api::List;
 use bytes::Bytes;
 use interop::prefix_end;
@@ -20,9 +22,8 @@ const PAGE_ENTRIES: usize = 100;
 const FOLDER_STEP_BYTES: usize = 2 << 10;
 const SEARCH_STEP_BYTES: usize = 256 << 10;
 
-/// A search stops after so many keys or bytes, and offers to go on.
-const SEARCH_KEYS_MAX: usize = 200_000;
-const SEARCH_BYTES_MAX: usize = 32 << 20;
+/// A search stops after this time, and offers to go on.
+const SEARCH_TIME_MAX: Duration = Duration::from_secs(5);
 
 pub(crate) enum Entry {
     /// With the beginning of its value.
@@ -58,7 +59,10 @@ pub(crate) fn decode(kv: Bytes) -> KeyValue {
 }
 
 pub(crate) async fn get(visit: &Visit, key: &Bytes, revision: i64) -> Result<Option<KeyValue>> {
-    let request = pb::RangeRequest { key: key.clone(), revision, ..Default::default() };
+    read(visit, pb::RangeRequest { key: key.clone(), revision, ..Default::default() }).await
+}
+
+async fn read(visit: &Visit, request: pb::RangeRequest) -> Result<Option<KeyValue>> {
     Ok(visit.api.range(&visit.caller, request).await?.outcome.kvs.into_iter().next().map(decode))
 }
 
@@ -76,20 +80,12 @@ pub(crate) async fn count(visit: &Visit, prefix: &Bytes, serializable: bool) -> 
 
 impl Scope {
     pub(crate) async fn open(&self, visit: &Visit) -> Result<List> {
-        self.open_at(visit, &self.start, self.revision, false).await
+        Ok(visit.api.range_stream(&visit.caller, self.request(&self.start)).await?)
     }
 
-    async fn open_at(
-        &self,
-        visit: &Visit,
-        start: &Bytes,
-        revision: i64,
-        serializable: bool,
-    ) -> Result<List> {
+    fn request(&self, start: &Bytes) -> pb::RangeRequest {
         let all = with_prefix(&self.prefix);
-        let key = all.key.clone().max(start.clone());
-        let request = pb::RangeRequest { key, revision, serializable, ..all };
-        Ok(visit.api.range_stream(&visit.caller, request).await?)
+        pb::RangeRequest { key: all.key.clone().max(start.clone()), revision: self.revision, ..all }
     }
 
     /// Keys, and folders for the keys that have `separator` after the prefix. An empty separator makes no folders.
@@ -128,7 +124,9 @@ impl Scope {
                 return Ok(listing);
             }
             if let Some(after) = after {
-                list = self.open_at(visit, &after, revision, true).await?;
+                let rest =
+                    pb::RangeRequest { revision, serializable: true, ..self.request(&after) };
+                list = visit.api.range_stream(&visit.caller, rest).await?;
             }
             tokio::task::yield_now().await;
         }
@@ -141,20 +139,25 @@ impl Scope {
         in_key: &[u8],
         in_value: &[u8],
     ) -> Result<Listing> {
-        let mut list = self.open(visit).await?;
-        let (mut listing, mut bytes) = (Listing::default(), 0);
+        let all = self.request(&self.start);
+        let request = pb::RangeRequest { keys_only: in_value.is_empty(), ..all };
+        let mut list = visit.api.range_stream(&visit.caller, request).await?;
+        let (mut listing, deadline) = (Listing::default(), Instant::now() + SEARCH_TIME_MAX);
         let contains = |text: &[u8], part: &[u8]| part.is_empty() || find(text, part).is_some();
         loop {
             let chunk = list.next(SEARCH_STEP_BYTES).await?;
+            let is_late = listing.searched > 0 && Instant::now() >= deadline;
             for kv in chunk.kvs.into_iter().map(decode) {
-                let is_spent = listing.searched == SEARCH_KEYS_MAX || bytes > SEARCH_BYTES_MAX;
-                if is_spent || listing.entries.len() == PAGE_ENTRIES {
+                if is_late || listing.entries.len() == PAGE_ENTRIES {
                     return Ok(Listing { next: Some(kv.key), ..listing });
                 }
                 listing.searched += 1;
-                bytes += kv.key.len() + kv.value.len();
                 if contains(&kv.key, in_key) && contains(&kv.value, in_value) {
-                    listing.entries.push(key_entry(kv));
+                    let whole = match in_value.is_empty() {
+                        true => self.read_again(visit, kv.key).await?,
+                        false => Some(kv),
+                    };
+                    listing.entries.extend(whole.map(key_entry));
                 }
             }
             if chunk.end.is_some() {
@@ -162,6 +165,13 @@ impl Scope {
             }
             tokio::task::yield_now().await;
         }
+    }
+
+    /// A key that was listed without its value; `None` if it has been deleted since.
+    async fn read_again(&self, visit: &Visit, key: Bytes) -> Result<Option<KeyValue>> {
+        let revision = self.revision;
+        read(visit, pb::RangeRequest { key, revision, serializable: true, ..Default::default() })
+            .await
     }
 }
 

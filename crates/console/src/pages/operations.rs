@@ -33,6 +33,7 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
                 h2 { (visit.t("Snapshot", "快照")) }
                 p.muted { (visit.t("All data in one file, for metastore snapshot restore.", "将所有数据保存为一个文件，供 metastore snapshot restore 使用。")) }
                 form method="post" action=(visit.link("snapshot", &[])) data-download {
+                    (layout::proof(visit))
                     button { (visit.t("Download a snapshot", "下载快照")) }
                 }
                 (Command::new("snapshot save snapshot.db").show(visit))

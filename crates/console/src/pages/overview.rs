@@ -3,19 +3,20 @@
 
 use std::time::Duration;
 
-use api::{EtcdError, MemberStatus};
+use api::MemberStatus;
 use axum::response::Response;
 use interop::findings::{CALLS, Finding, Findings, SINGLE_CALLS, SYNCS};
 use interop::metrics::Metrics;
 use maud::{Markup, html};
 use prometheus::TextEncoder;
+use state::outcome::{AlarmMember, AlarmType};
 use telemetry::metrics::METRICS;
 
 use super::command::Command;
 use super::layout::{self, count};
 use super::members::{Members, is_alive, is_voter};
 use crate::formats::escaped::escape;
-use crate::{Problem, Result, Visit};
+use crate::{Result, Visit};
 
 const SLOW_CALLS_SHOWN: usize = 8;
 const PREFIXES_SHOWN: usize = 8;
@@ -54,7 +55,7 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
             }
         }
         section #slow .card data-live { (slow_calls(visit)) }
-        script type="module" src="/ui/assets/overview.js" {}
+        script type="module" src=(visit.url("assets/overview.js", [])) {}
     };
     Ok(layout::page(visit, title, content))
 }
@@ -67,6 +68,7 @@ fn metrics() -> Metrics {
 
 fn verdict(visit: &Visit, status: &MemberStatus, members: Option<&Members>) -> Markup {
     let alarms = visit.api.active_alarms();
+    let has = |kind| alarms.iter().any(|active| active.alarm == kind);
     let spare = members.map(|members| members.spare(is_voter));
     let is_degraded = members.is_some_and(|it| it.0.members.iter().any(|member| !is_alive(member)));
     let survives = spare.flatten().map(|spare| match spare {
@@ -89,8 +91,11 @@ fn verdict(visit: &Visit, status: &MemberStatus, members: Option<&Members>) -> M
             )
         }
         _ if status.node.leader == 0 => ("bad", visit.t("No leader", "没有领导者"), None),
-        _ if !alarms.is_empty() => {
+        _ if has(AlarmType::CORRUPT) || has(AlarmType::NO_SPACE) => {
             ("bad", visit.t("An alarm stops writes", "告警正在阻止写入"), None)
+        }
+        _ if has(AlarmType::FOLLOWING) => {
+            ("warn", visit.t("A copy of another cluster", "另一个集群的副本"), survives)
         }
         _ if is_degraded => ("warn", visit.t("Degraded", "已降级"), survives),
         _ => ("good", visit.t("Healthy", "健康"), survives),
@@ -109,17 +114,41 @@ fn verdict(visit: &Visit, status: &MemberStatus, members: Option<&Members>) -> M
     html! {
         h1 class={ "verdict " (class) } { (state) (survives.unwrap_or_default()) }
         @if let Some(sentence) = of_regions { p.muted { (sentence) } }
-        @for alarm in &alarms {
-            p.notice.bad {
-                strong { (alarm.alarm) } " "
-                @if alarm.alarm.to_string() == "NOSPACE" {
-                    (Problem::from(EtcdError::NoSpace).text(visit.is_chinese))
-                } @else {
-                    (visit.t("A member has other data than the rest: see docs/repair.md.", "有成员的数据与其他成员不一致：请参阅 docs/repair.md。"))
-                }
-            }
+        @for active in &alarms {
+            p.notice.bad[active.alarm != AlarmType::FOLLOWING] { strong { (active.alarm) } " " (alarm_text(visit, *active)) }
         }
     }
+}
+
+fn alarm_text(visit: &Visit, active: AlarmMember) -> String {
+    let (english, chinese) = match active.alarm {
+        AlarmType::NO_SPACE => (
+            "The quota is used up, or the disk of a member is full: see docs/operations/out-of-space.md.",
+            "配额已用尽，或有成员的磁盘已满：请参阅 docs/operations/out-of-space.md。",
+        ),
+        // `migrate --cutover` raises it without a member.
+        AlarmType::CORRUPT if active.member.0 == 0 => (
+            "A migration has moved the data to another cluster: see docs/migration.md. If there was none, the members disagree: see docs/operations/monitoring.md#alarms.",
+            "迁移已将数据移至另一个集群：请参阅 docs/migration.md。如果没有进行迁移，则成员之间的数据不一致：请参阅 docs/operations/monitoring.md#alarms。",
+        ),
+        AlarmType::CORRUPT => (
+            "A member has other data than the rest: see docs/repair.md.",
+            "有成员的数据与其他成员不一致：请参阅 docs/repair.md。",
+        ),
+        AlarmType::FOLLOWING => (
+            "This cluster follows another one in a migration, and accepts writes after the cutover. Do not disarm the alarm: see docs/migration.md.",
+            "此集群正在迁移中跟随另一个集群，切换之后才接受写入。请勿解除此告警：请参阅 docs/migration.md。",
+        ),
+        AlarmType::MOVED => (
+            "Another cluster has taken over the leases. Move the clients there: see docs/migration.md.",
+            "另一个集群已接管租约。请将客户端迁移过去：请参阅 docs/migration.md。",
+        ),
+        _ => (
+            "A client has raised this alarm, which blocks nothing. metastorectl alarm disarm clears it.",
+            "此告警由客户端触发，不会阻止任何操作。可用 metastorectl alarm disarm 解除。",
+        ),
+    };
+    visit.t(english, chinese).to_owned()
 }
 
 fn figures(visit: &Visit, status: &MemberStatus) -> Markup {

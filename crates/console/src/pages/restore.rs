@@ -121,6 +121,7 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
         }
         (request.command().show(visit))
         form.actions method="post" action=(visit.link_here(&[("at", &revision)])) {
+            (layout::proof(visit))
             input type="hidden" name="preview" value=(preview_revision);
             @if counts.writes() > 0 { button.primary.danger[counts.deleted > 0] { (title) } }
             a href=(request.link(visit)) { (visit.t("Cancel", "取消")) }

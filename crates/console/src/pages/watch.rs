@@ -8,21 +8,19 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{AuthorizedWatch, KeyspaceApi};
+use api::{AuthorizedWatch, Caller, KeyspaceApi};
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream::{once, unfold};
-use http::header;
 use maud::html;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::mvccpb::Event;
 use metastore_proto::mvccpb::event::EventType;
 use prost::Message as _;
 use serde_json::json;
-use tokio::time::timeout;
-use tokio_util::sync::CancellationToken;
+use tokio::time::{Instant, timeout};
 use watch::{Outbox, WatchCreate, WatchRequest};
 
 use super::command::Command;
@@ -33,6 +31,10 @@ use crate::session::guard;
 use crate::{Problem, Result, Visit};
 
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Proxies end a response that is silent for long: nginx after a minute.
+const SILENCE_MAX: Duration = Duration::from_secs(15);
+/// A message that browsers ignore. It also reveals a broken connection.
+const COMMENT: &str = ":\n\n";
 
 const OUTBOX_BYTES: usize = 64 << 10;
 const OUTBOX_RESPONSES: usize = 64;
@@ -70,12 +72,13 @@ pub(crate) fn page(visit: &Visit) -> Response {
             (layout::empty(visit.t("No changes yet. They appear here as soon as a key is written or deleted.", "尚无变更。写入或删除键后，会立即显示在这里。")))
         }
         (Command::new("watch --prefix").at(visit.text("from").parse().unwrap_or(0)).operand(visit.bytes("prefix")).show(visit))
-        script type="module" src="/ui/assets/watch.js" {}
+        script type="module" src=(visit.url("assets/watch.js", [])) {}
     };
     layout::page(visit, title, content)
 }
 
-pub(crate) async fn events(visit: &Visit, stopping: CancellationToken) -> Result<Response> {
+pub(crate) async fn events(visit: &Visit) -> Result<Response> {
+    let stopping = visit.console.stopping.clone();
     let body = match open(visit).await {
         Ok((stream, revision)) => {
             let messages = unfold(Some(stream), async |stream| {
@@ -92,13 +95,16 @@ pub(crate) async fn events(visit: &Visit, stopping: CancellationToken) -> Result
         Err(problem) if problem.status().is_server_error() => Body::empty(),
         Err(problem) => failure(&problem.text(visit.is_chinese)).into(),
     };
-    Ok(([(header::CONTENT_TYPE, "text/event-stream")], body).into_response())
+    // The second keeps nginx from collecting the messages.
+    let headers = [("content-type", "text/event-stream"), ("x-accel-buffering", "no")];
+    Ok((headers, body).into_response())
 }
 
 /// The stream, and the revision after which it begins.
 async fn open(visit: &Visit) -> Result<(Changes, i64)> {
     let prefix = visit.bytes("prefix");
-    // This checks the permission, and that there is a leader.
+    visit.check_quorum()?;
+    // This checks the permission.
     listing::count(visit, &prefix, false).await?;
     let seen = guard::text(&visit.headers, "last-event-id").and_then(|id| id.parse().ok());
     let before_start = visit.number::<i64>("from")?.map(|from| from.max(1) - 1);
@@ -116,7 +122,8 @@ async fn open(visit: &Visit) -> Result<(Changes, i64)> {
         watch: AuthorizedWatch::open(Arc::clone(&visit.api), visit.caller.clone())?,
         outbox: Outbox::new(OUTBOX_BYTES, OUTBOX_RESPONSES),
         part: visit.bytes("part"),
-        compacted: Problem::from(api::EtcdError::Compacted).text(visit.is_chinese),
+        caller: visit.caller.clone(),
+        is_chinese: visit.is_chinese,
         _memory: visit.caller.memory().hold(OUTBOX_BYTES as u64)?,
     };
     changes.watch.request(WatchRequest::Create(create), &mut changes.outbox)?;
@@ -129,14 +136,15 @@ struct Changes {
     outbox: Outbox,
     /// The filter.
     part: Bytes,
-    /// The text for a watch that is behind the compaction.
-    compacted: String,
+    caller: Caller,
+    is_chinese: bool,
     _memory: api::limits::memory_budget::MemoryReservation,
 }
 
 impl Changes {
     /// The next messages, and whether more may follow.
     async fn next(&mut self) -> (String, bool) {
+        let begun = Instant::now();
         while self.outbox.is_empty() {
             tokio::task::yield_now().await;
             let step = poll_fn(|context| self.watch.poll_step(context, &mut self.outbox));
@@ -146,21 +154,27 @@ impl Changes {
                 Err(_) if !self.api.has_leader() => return (String::new(), false),
                 Ok(Ok(())) | Err(_) => {}
             }
+            // A stream outlives its token, but that of a page must end with the logout.
+            if let Err(error) = self.api.check_identity(&self.caller).await {
+                return (failure(&Problem::from(error).text(self.is_chinese)), false);
+            }
+            if self.outbox.is_empty() && begun.elapsed() >= SILENCE_MAX {
+                return (COMMENT.to_owned(), true);
+            }
         }
         let mut text = String::new();
         for response in self.outbox.take().messages() {
             let response = pb::WatchResponse::decode(response).expect("the stream has encoded it");
             if response.canceled {
                 let why = if response.compact_revision > 0 {
-                    &self.compacted
+                    Problem::from(api::EtcdError::Compacted).text(self.is_chinese)
                 } else {
-                    &response.cancel_reason
+                    response.cancel_reason
                 };
-                return (text + &failure(why), false);
+                return (text + &failure(&why), false);
             }
             let Some(last) = response.events.last().and_then(|event| event.kv.as_ref()) else {
-                // A comment, so that a broken connection is noticed.
-                text.push_str(":\n\n");
+                text.push_str(COMMENT);
                 continue;
             };
             let newest_first = response.events.iter().rev().filter_map(|event| self.row(event));

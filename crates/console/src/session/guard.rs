@@ -2,11 +2,13 @@
 
 use std::net::IpAddr;
 
-use axum::extract::Request;
 use config::{Config, ConsoleAccess, RestAccess};
+use http::request::Parts;
 use http::uri::Authority;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+use interop::console::is_same_origin;
 
+use super::arrival::Arrival;
 use crate::Transport;
 
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
@@ -15,7 +17,7 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Access {
     Off,
-    /// Unless the keyspace has users, or clients need certificates.
+    /// Unless the keyspace has users, or clients need certificates. Then only `metastorectl console` is served.
     Unsecured,
     ReadOnly,
     On,
@@ -32,48 +34,72 @@ impl Access {
     }
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Sender {
+    Accepted,
+    /// A form from another origin than the host of the request, which a proxy may have replaced. It must repeat the value of a
+    /// cookie, which other sites cannot read.
+    NeedsProof,
+}
+
+type Refusal = (StatusCode, &'static str);
+
 /// Refuses a request for a foreign host name, and a form of another site.
 pub(crate) fn check_sender(
     config: &Config,
-    transport: Transport,
-    request: &Request,
-) -> Result<(), (StatusCode, &'static str)> {
-    let host = text(request.headers(), "host");
-    let host =
-        host.or_else(|| request.uri().authority().map(Authority::as_str)).unwrap_or_default();
-    // With TLS, the browser has checked the name against the certificate.
+    arrival: &Arrival,
+    head: &Parts,
+) -> Result<Sender, Refusal> {
     let urls = config.advertise_client_urls.iter().filter_map(|url| url.host());
-    let names = urls.chain(config.host_names.iter().map(String::as_str));
-    if transport == Transport::Plain && !is_own_host(host, names) {
-        let advice = "open the console by its IP address, or add this host name to --host-whitelist, as in '*,NAME'\n";
-        return Err((StatusCode::MISDIRECTED_REQUEST, advice));
+    let names: Vec<&str> = urls.chain(config.host_names.iter().map(String::as_str)).collect();
+    check(&names, arrival, head)
+}
+
+fn check(names: &[&str], arrival: &Arrival, head: &Parts) -> Result<Sender, Refusal> {
+    const UNKNOWN_NAME: &str = "open the console by its IP address or with TLS, or add this host name to --host-whitelist, as in '*,NAME'\n";
+    const OTHER_SITE: &str = "only the pages of the console may send this request\n";
+    if arrival.is_relayed {
+        return Ok(Sender::Accepted);
     }
-    if request.method() != Method::GET && !is_same_origin(request.headers(), host) {
-        return Err((
-            StatusCode::FORBIDDEN,
-            "only the pages of the console may send this request\n",
-        ));
+    let [site, origin, forwarded_scheme] =
+        ["sec-fetch-site", "origin", "x-forwarded-proto"].map(|name| text(&head.headers, name));
+    // With TLS, the browser has checked the name against the certificate. A page can claim that a proxy has ended TLS, but it
+    // cannot add `Sec-Fetch-Site`, which a browser does not send to a name without TLS.
+    let has_tls = arrival.transport == Transport::Tls
+        || forwarded_scheme == Some("https")
+            && site.is_some()
+            && (origin.is_none() || arrival.is_https);
+    if !has_tls && !is_own_host(&arrival.host, names) {
+        return Err((StatusCode::MISDIRECTED_REQUEST, UNKNOWN_NAME));
     }
-    Ok(())
+    if head.method == Method::GET || is_same_origin(site, origin, &arrival.host) {
+        return Ok(Sender::Accepted);
+    }
+    let origin = origin.filter(|_| site.is_none()).and_then(|it| Some(it.split_once("://")?.1));
+    // All ports of a host share their cookies, so the proof would not stop a page on another port of the member.
+    let origin = origin.filter(|it| arrival.is_proxied || name(it) != name(&arrival.host));
+    match origin {
+        Some(origin) if arrival.is_https || is_own_host(origin, names) => Ok(Sender::NeedsProof),
+        // Another site may have pointed its name at the proxy.
+        Some(_) => Err((StatusCode::FORBIDDEN, UNKNOWN_NAME)),
+        None => Err((StatusCode::FORBIDDEN, OTHER_SITE)),
+    }
 }
 
 /// Another site can point its own name at a member (DNS rebinding), but no address, and none of these names.
-fn is_own_host<'a>(host: &str, mut names: impl Iterator<Item = &'a str>) -> bool {
-    let Ok(authority) = host.parse::<Authority>() else { return false };
-    let host = authority.host();
-    host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
-        || host.eq_ignore_ascii_case("localhost")
-        || names.any(|name| name != "*" && name.eq_ignore_ascii_case(host))
+fn is_own_host(host: &str, names: &[&str]) -> bool {
+    let Some(own) = name(host) else { return false };
+    // nginx sends the name of its `upstream` block. No site has a name without a dot, and no member the default port.
+    let is_upstream = host.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it));
+    is_upstream
+        || own.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
+        || own == "localhost"
+        || names.iter().any(|name| *name != "*" && name.eq_ignore_ascii_case(&own))
 }
 
-/// Browsers send `Sec-Fetch-Site` only with TLS or to the local machine, and `Origin` with every form.
-fn is_same_origin(headers: &HeaderMap, host: &str) -> bool {
-    match text(headers, "sec-fetch-site") {
-        Some(site) => site == "same-origin",
-        None => text(headers, "origin")
-            .and_then(|origin| origin.split_once("://"))
-            .is_some_and(|(_, origin)| origin == host),
-    }
+/// A host without its port.
+fn name(host: &str) -> Option<String> {
+    Some(host.parse::<Authority>().ok()?.host().to_ascii_lowercase())
 }
 
 pub(crate) fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
@@ -91,11 +117,44 @@ pub(crate) fn add_headers(headers: &mut HeaderMap) {
 
 #[test]
 fn only_addresses_and_known_names_are_hosts() {
-    let is_own = |host| is_own_host(host, ["*", "store.example"].into_iter());
-    for host in ["127.0.0.1:2379", "[::1]:2379", "localhost", "Store.Example:1"] {
+    let is_own = |host| is_own_host(host, &["*", "store.example"]);
+    for host in ["127.0.0.1:2379", "[::1]:2379", "localhost", "Store.Example:1", "members"] {
         assert!(is_own(host), "{host}");
     }
-    for host in ["", "*", "other.example", "127.0.0.1.other.example", "localhost.other.example"] {
+    let others = ["other.example", "127.0.0.1.other.example", "localhost.other.example"];
+    for host in others.into_iter().chain(["", "*", "members:2379", "members."]) {
         assert!(!is_own(host), "{host}");
+    }
+}
+
+#[test]
+fn a_proxy_lets_the_forms_of_the_console_pass_and_no_others() {
+    use http::Version;
+    let send = |version, headers: &str| {
+        let headers = headers.split(' ').filter_map(|header| header.split_once('='));
+        let request = http::Request::post("/ui/edit").version(version);
+        let request = headers.fold(request, |request, (name, value)| request.header(name, value));
+        let (head, ()) = request.body(()).expect("valid headers").into_parts();
+        let checked = check(&["store.example"], &Arrival::of(Transport::Plain, &head), &head);
+        checked.map_err(|(status, _)| status.as_u16())
+    };
+    let (accepted, needs_proof) = (Ok(Sender::Accepted), Ok(Sender::NeedsProof));
+    let (nginx, direct) = (Version::HTTP_10, Version::HTTP_11);
+    #[rustfmt::skip]
+    let requests = [
+        (nginx, "host=10.0.0.1:2379 origin=https://ops.example sec-fetch-site=same-origin", accepted),
+        (nginx, "host=10.0.0.1:2379 origin=https://other.example sec-fetch-site=cross-site", Err(403)),
+        (nginx, "host=10.0.0.1:2379 origin=http://10.0.0.1", needs_proof),
+        (nginx, "host=members origin=http://store.example", needs_proof),
+        (nginx, "host=10.0.0.1:2379 origin=http://other.example", Err(403)),
+        (nginx, "host=10.0.0.1:2379 origin=null", Err(403)),
+        (nginx, "host=other.example origin=http://other.example", Err(421)),
+        (nginx, "host=ops.example origin=https://ops.example sec-fetch-site=same-origin x-forwarded-proto=https", accepted),
+        (direct, "host=10.0.0.1:2379 origin=http://10.0.0.1:8080", Err(403)),
+        (direct, "host=other.example origin=http://other.example x-forwarded-proto=https", Err(421)),
+        (direct, "host=other.example sec-metastore-relay=1", Err(421)),
+    ];
+    for (version, headers, expected) in requests {
+        assert_eq!(send(version, headers), expected, "{headers}");
     }
 }

@@ -15,14 +15,19 @@ use http_body_util::BodyExt as _;
 use percent_encoding::percent_decode_str;
 use url::form_urlencoded;
 
-use super::cookies;
+use super::arrival::Arrival;
 use super::guard::{self, Access};
+use super::local_sessions::LocalSession;
+use super::{cookies, quorum};
 use crate::formats::escaped;
-use crate::{Problem, Result, Transport};
+use crate::{Console, Problem, Result};
 
 /// Each preference and its values.
 const PREFERENCES: [(&str, [&str; 2]); 2] = [("lang", ["en", "zh"]), ("theme", ["light", "dark"])];
 const PREFERENCE_SECONDS: u32 = 365 * 24 * 3600;
+
+/// The cookie and the field of a form whose values must be equal: see [`guard::Sender::NeedsProof`].
+pub(crate) const PROOF: &str = "proof";
 
 const FORM_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -36,17 +41,22 @@ const FORM_COPIES: u64 = 4;
 const FIELDS_MAX: usize = 32;
 
 pub(crate) struct Visit {
+    pub(crate) console: Arc<Console>,
     pub(crate) cluster: Arc<ClusterApi>,
     /// That of the keyspace, after [`Visit::enter`].
     pub(crate) api: Arc<KeyspaceApi>,
     pub(crate) caller: Caller,
     /// The path after `/ui/`.
     pub(crate) page: String,
-    pub(crate) transport: Transport,
+    pub(crate) arrival: Arrival,
     pub(crate) headers: HeaderMap,
     pub(crate) is_chinese: bool,
     /// The name in the session or in the certificate. It is only shown: the token proves the user.
     pub(crate) user: Option<String>,
+    /// The [key](Visit::session_key) of the token, if that is from a cookie.
+    pub(crate) session: Option<String>,
+    /// The value of [`PROOF`], unless the browser itself tells where its forms come from.
+    pub(crate) proof: Option<String>,
     /// The query of the URL.
     query: BTreeMap<String, String>,
     form: BTreeMap<String, String>,
@@ -55,16 +65,21 @@ pub(crate) struct Visit {
 }
 
 impl Visit {
-    pub(crate) fn new(cluster: Arc<ClusterApi>, transport: Transport, head: &Parts) -> Visit {
+    pub(crate) fn new(console: Arc<Console>, arrival: Arrival, head: &Parts) -> Visit {
         let caller = head.extensions.get::<Caller>().expect("the connection adds it").clone();
         let query = head.uri.query().unwrap_or_default().as_bytes();
+        let needs_proof = !arrival.is_relayed && !head.headers.contains_key("sec-fetch-site");
+        let proof = cookies::find(&head.headers, PROOF).map(str::to_owned);
         let mut visit = Visit {
-            api: Arc::clone(cluster.default_keyspace()),
-            cluster,
+            api: Arc::clone(console.cluster.default_keyspace()),
+            cluster: Arc::clone(&console.cluster),
+            console,
+            session: None,
+            proof: proof.or_else(|| needs_proof.then(cookies::random_value)?.ok()),
             user: caller.connection.certificate.clone(),
             caller,
             page: head.uri.path().trim_start_matches("/ui").trim_matches('/').to_owned(),
-            transport,
+            arrival,
             headers: head.headers.clone(),
             is_chinese: false,
             query: form_urlencoded::parse(query).into_owned().take(FIELDS_MAX).collect(),
@@ -80,22 +95,21 @@ impl Visit {
 
     /// Finds the keyspace, checks that the console is on in it, and takes the token from the session.
     pub(crate) async fn enter(&mut self) -> Result<()> {
-        self.api.until_ready_or_timeout().await.map_err(|error| match self.api.repair_wait() {
-            Some(wait) => Problem::new(StatusCode::SERVICE_UNAVAILABLE, wait),
-            None => error.into(),
-        })?;
         if !self.text("keyspace").is_empty() {
             self.caller.keyspace = Some(self.text("keyspace").to_owned().into());
         }
-        self.api = self.cluster.route_when_known(&mut self.caller).await?;
+        self.caller.reads_own_copy =
+            !quorum::is_confirmed(&self.console, &self.caller, !self.is_get).await?;
+        // With a quorum, this member has just learned of all keyspaces.
+        self.api = self.cluster.route(&mut self.caller)?;
         let config = self.api.config();
         let is_secured = self.api.is_auth_enabled() || config.client_tls.requires_certificates();
-        if is_secured && Access::of(&config) == Access::Unsecured {
+        if is_secured && Access::of(&config) == Access::Unsecured && !self.arrival.is_relayed {
             return Err(Problem::new(
                 StatusCode::FORBIDDEN,
                 self.t(
-                    "This member is secured. Start it with --enable-console=on to use the console.",
-                    "此成员已启用安全保护。请使用 --enable-console=on 启动它，才能使用控制台。",
+                    "This member is secured. Run metastorectl console, or start the member with --enable-console=on.",
+                    "此成员已启用安全保护。请运行 metastorectl console，或使用 --enable-console=on 启动此成员。",
                 ),
             ));
         }
@@ -108,14 +122,28 @@ impl Visit {
         format!("{:x}", self.api.header().cluster_id)
     }
 
+    /// The key of a token in the local sessions.
+    pub(crate) fn session_key(&self, token: &str) -> String {
+        format!("{}={token}", self.session_name())
+    }
+
     fn resume_session(&mut self) {
         let session = cookies::find(&self.headers, &self.session_name())
             .filter(|_| self.api.is_auth_enabled());
         let Some((user, token)) = session.and_then(|session| session.split_once(':')) else {
             return;
         };
-        let [user, token] =
+        let [user, mut token] =
             [user, token].map(|it| percent_decode_str(it).decode_utf8_lossy().into_owned());
+        let session = self.session_key(&token);
+        match self.console.local_sessions.find(&session, self.api.config().auth.token_ttl) {
+            Some(LocalSession::LoggedIn(principal)) if self.is_own_copy() => {
+                self.caller.identified = Some(Box::new(principal));
+            }
+            Some(_) => token.clear(),
+            None => {}
+        }
+        self.session = Some(session);
         self.caller.token = Some(Token::new(token.as_bytes()).into());
         self.user = Some(user);
     }
@@ -127,17 +155,17 @@ impl Visit {
         choices.into_iter().flatten().find(|choice| values.contains(choice))
     }
 
-    pub(crate) fn keep_preferences(&self, response: &mut HeaderMap) {
+    /// Keeps the preferences in the URL, and a new proof.
+    pub(crate) fn set_cookies(&self, response: &mut HeaderMap) {
         for (name, values) in PREFERENCES {
             if values.contains(&self.text(name)) {
-                cookies::set(
-                    response,
-                    self.transport,
-                    name,
-                    self.text(name),
-                    Some(PREFERENCE_SECONDS),
-                );
+                cookies::set(response, name, self.text(name), Some(PREFERENCE_SECONDS), false);
             }
+        }
+        // A form of another site comes without the cookie, and must not replace it.
+        let is_new = self.is_get && cookies::find(&self.headers, PROOF).is_none();
+        if let Some(proof) = self.proof.as_ref().filter(|_| is_new) {
+            cookies::set(response, PROOF, proof, None, false);
         }
     }
 
@@ -168,11 +196,41 @@ impl Visit {
         Ok(())
     }
 
+    pub(crate) fn check_proof(&self) -> Result<()> {
+        let proof = cookies::find(&self.headers, PROOF).filter(|proof| !proof.is_empty());
+        let why = self.t(
+            "This form is not from a page of the console, or its cookie is missing. Reload the page, and try again.",
+            "此表单并非来自控制台的页面，或缺少其 Cookie。请刷新页面后重试。",
+        );
+        let is_proved = proof == Some(self.text(PROOF));
+        is_proved.then_some(()).ok_or_else(|| Problem::new(StatusCode::FORBIDDEN, why))
+    }
+
+    /// Whether there is no quorum, so that all reads of the visit show what this member has.
+    pub(crate) fn is_own_copy(&self) -> bool {
+        self.caller.reads_own_copy
+    }
+
+    pub(crate) fn check_quorum(&self) -> Result<()> {
+        let why = self.t(
+            "This needs a quorum, and this member reaches none. Nothing was changed. See the overview.",
+            "此操作需要法定人数，但此成员目前无法达到。未做任何更改。请查看概览。",
+        );
+        let has_quorum = !self.is_own_copy();
+        has_quorum.then_some(()).ok_or_else(|| Problem::new(StatusCode::SERVICE_UNAVAILABLE, why))
+    }
+
+    /// Whether the visitor has asked for the contents of the Secrets on this page.
+    pub(crate) fn shows_secrets(&self) -> bool {
+        self.text("secrets") == "show"
+    }
+
     pub(crate) fn is_writable(&self) -> bool {
-        Access::of(&self.api.config()) != Access::ReadOnly
+        Access::of(&self.api.config()) != Access::ReadOnly && !self.is_own_copy()
     }
 
     pub(crate) fn check_writable(&self) -> Result<()> {
+        self.check_quorum()?;
         let why = self.t(
             "This console is read-only. Make the change with metastorectl.",
             "此控制台为只读。请使用 metastorectl 进行更改。",
@@ -240,7 +298,7 @@ impl Visit {
     /// The URL of a page in the same keyspace. Empty parameters are left out.
     pub(crate) fn link(&self, page: &str, parameters: &[(&str, &str)]) -> String {
         let keyspace = [("keyspace", self.query.get("keyspace").map_or("", String::as_str))];
-        url(
+        self.url(
             page,
             parameters.iter().chain(&keyspace).copied().filter(|(_, value)| !value.is_empty()),
         )
@@ -254,13 +312,19 @@ impl Visit {
         let has_get =
             self.is_get || ["edit", "confirm", "login", "restore"].contains(&self.page.as_str());
         let changes = changes.iter().copied().filter(|(_, value)| !value.is_empty());
-        url(if has_get { &self.page } else { "" }, kept.chain(changes))
+        self.url(if has_get { &self.page } else { "" }, kept.chain(changes))
     }
-}
 
-pub(crate) fn url<'a>(page: &str, parameters: impl Iterator<Item = (&'a str, &'a str)>) -> String {
-    match form_urlencoded::Serializer::new(String::new()).extend_pairs(parameters).finish() {
-        query if query.is_empty() => format!("/ui/{page}"),
-        query => format!("/ui/{page}?{query}"),
+    /// The URL of a page or an asset, with exactly these parameters.
+    pub(crate) fn url<'a>(
+        &self,
+        page: &str,
+        parameters: impl IntoIterator<Item = (&'a str, &'a str)>,
+    ) -> String {
+        let root = &self.arrival.root;
+        match form_urlencoded::Serializer::new(String::new()).extend_pairs(parameters).finish() {
+            query if query.is_empty() => format!("{root}{page}"),
+            query => format!("{root}{page}?{query}"),
+        }
     }
 }

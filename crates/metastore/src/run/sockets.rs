@@ -5,7 +5,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result};
 use api::ClusterApi;
 use config::{Config, ListenSocket, Schemes, Url};
-use console::Transport;
+use console::{Console, Transport};
 use frontend::grpc::Services;
 use frontend::http::{self, HostNames, Origins};
 use frontend::listen::{Bound, Endpoint, Routes};
@@ -98,9 +98,10 @@ impl Sockets {
     ) -> Vec<Endpoint> {
         let full = http::router(Arc::clone(cluster), origins, Some(services.clone()));
         let names = HostNames(cluster.config().host_names.clone().into());
+        let console = Console::new(Arc::clone(cluster), stopping.clone());
         let routes = |transport: Transport| {
             // The console is outside of the CORS headers: no other page may read it.
-            let full = full.clone().merge(console::router(cluster, transport, stopping.clone()));
+            let full = full.clone().merge(console.router(transport));
             // HTTP with listeners of its own is not served beside gRPC as well.
             let beside_grpc = if self.http.is_empty() { full.clone() } else { http::nothing() };
             let protect = |http| match transport {

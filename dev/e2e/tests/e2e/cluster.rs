@@ -16,6 +16,7 @@
 //! | [`addresses`] | silent DNS, addresses that drop packets, and peer URLs that do not work yet |
 //! | [`liveness`] | members that are frozen or hear nothing, and standbys that are full |
 //! | [`repair_reports`] | emptied members, as an operator sees them |
+//! | [`console`] | a power cut, as the console shows it |
 //! | [`regions`] | long links, regions that are cut off, and planned switches |
 //! | [`recovery`] | quorums that are lost for good |
 //! | [`catch_up`] | members that need a snapshot, and do not get it at once |
@@ -37,6 +38,7 @@ mod alerts;
 mod backups;
 mod catch_up;
 mod clients;
+mod console;
 mod crashes;
 mod disks;
 #[cfg(feature = "rocksdb")]

@@ -1,25 +1,32 @@
 //! Runs the tests in `crates/console/browser`: Playwright drives Chromium through the console of real members.
+//!
+//! `cluster/console.rs` and `ctl/console.rs` have the tests that need no browser.
 
+use std::path::PathBuf;
 use std::process::Command;
 
 use testkit::ports::PortBlock;
 use testkit::programs::{self, checkout};
 
-/// Two for each member, whose numbers begin with 1.
+/// Two for proxies, and two for each member.
 const PORTS: u16 = 10;
 
 #[test]
 fn every_page_works_in_a_browser() {
+    play(|playwright| playwright.arg("--grep-invert=@nginx"));
+}
+
+#[test]
+fn the_console_works_behind_nginx() {
+    let Some(nginx) = installed("nginx") else { return };
+    play(|playwright| playwright.arg("--grep=@nginx").env("PROXY_PROGRAM", nginx));
+}
+
+fn play(choose: impl FnOnce(&mut Command) -> &mut Command) {
     let Some(modules) = programs::built("crates/console/browser/install", &[]) else { return };
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let chromium =
-        std::env::split_paths(&path).map(|it| it.join("chromium")).find(|it| it.exists());
-    let Some(chromium) = chromium.or_else(|| programs::skipped("chromium is not installed")) else {
-        return;
-    };
+    let Some(chromium) = installed("chromium") else { return };
     let (ports, data) = (PortBlock::of(PORTS), tempfile::tempdir().expect("a directory"));
-    let status = Command::new(modules.join(".bin/playwright"))
-        .arg("test")
+    let status = choose(Command::new(modules.join(".bin/playwright")).arg("test"))
         .current_dir(checkout().join("crates/console/browser"))
         .env("NODE_PATH", &modules)
         .env("CHROMIUM", chromium)
@@ -30,4 +37,11 @@ fn every_page_works_in_a_browser() {
         .env("OUTPUT_DIR", data.path().join("output"))
         .status();
     assert!(status.expect("Playwright starts").success());
+}
+
+fn installed(name: &str) -> Option<PathBuf> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let directories = std::env::split_paths(&path).chain(["/usr/sbin".into()]);
+    let program = directories.map(|it| it.join(name)).find(|it| it.exists());
+    program.or_else(|| programs::skipped(&format!("{name} is not installed")))
 }

@@ -23,6 +23,7 @@
 //! ```
 
 mod binaries;
+mod browser;
 mod clients;
 mod cluster;
 mod compat;

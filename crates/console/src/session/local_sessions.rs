@@ -1,0 +1,61 @@
+//! The logins and logouts that only this member knows, because no quorum could record them. A restart forgets them.
+
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use state::command::Principal;
+
+/// One more replaces the session that has been unused for longest. Only users with a password or a valid token add one.
+const SESSIONS_MAX: usize = 1024;
+
+/// By the name of their cookie and their token.
+#[derive(Default)]
+pub(crate) struct LocalSessions(Mutex<HashMap<String, Entry>>);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum LocalSession {
+    /// The password matches the users that this member has. That counts only while there is no quorum.
+    LoggedIn(Principal),
+    /// The cluster still accepts the token.
+    LoggedOut,
+}
+
+struct Entry {
+    session: LocalSession,
+    last_used: Instant,
+}
+
+impl LocalSessions {
+    pub(crate) fn insert(&self, cookie: String, session: LocalSession) {
+        let mut sessions = self.0.lock();
+        if sessions.len() >= SESSIONS_MAX {
+            let oldest = sessions.values().map(|entry| entry.last_used).min();
+            sessions.retain(|_, entry| Some(entry.last_used) != oldest);
+        }
+        sessions.insert(cookie, Entry { session, last_used: Instant::now() });
+    }
+
+    /// A login ends when it has been unused for `ttl`.
+    pub(crate) fn find(&self, cookie: &str, ttl: Duration) -> Option<LocalSession> {
+        let mut sessions = self.0.lock();
+        let entry = sessions.get_mut(cookie)?;
+        if std::mem::replace(&mut entry.last_used, Instant::now()).elapsed() >= ttl {
+            entry.session = LocalSession::LoggedOut;
+        }
+        Some(entry.session.clone())
+    }
+}
+
+#[test]
+fn an_unused_login_ends_for_good_and_the_number_of_sessions_is_limited() {
+    let (sessions, hour) = (LocalSessions::default(), Duration::from_secs(3600));
+    let login = LocalSession::LoggedIn(Principal::Client(None));
+    sessions.insert("a".to_owned(), login.clone());
+    assert_eq!([sessions.find("a", hour), sessions.find("b", hour)], [Some(login), None]);
+    for ttl in [Duration::ZERO, hour] {
+        assert_eq!(sessions.find("a", ttl), Some(LocalSession::LoggedOut));
+    }
+    (0..SESSIONS_MAX).for_each(|it| sessions.insert(it.to_string(), LocalSession::LoggedOut));
+    assert_eq!(sessions.find("a", hour), None);
+}
