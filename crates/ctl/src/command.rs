@@ -5,6 +5,7 @@ mod bench;
 mod check;
 mod completion;
 mod concurrency;
+mod console;
 mod diff;
 mod endpoint;
 mod explain;
@@ -119,6 +120,7 @@ pub(crate) enum Command {
     Export(transfer::Export),
     Import(transfer::Import),
     Top(top::Top),
+    Console(console::Console),
     Explain(explain::Explain),
     Diagnose(explain::Diagnose),
     WhoCan(who_can::WhoCan),
@@ -188,6 +190,7 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<(), Failu
         Command::Export(command) => command.run(context).await,
         Command::Import(command) => command.run(context).await,
         Command::Top(command) => command.run(context).await,
+        Command::Console(command) => command.run(context).await,
         Command::Explain(command) => command.run(context).await,
         Command::Diagnose(command) => command.run(context).await,
         Command::WhoCan(command) => command.run(context).await,

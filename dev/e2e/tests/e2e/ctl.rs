@@ -15,6 +15,7 @@
 mod bad_days;
 mod binaries;
 mod conformance;
+mod console;
 mod keyspaces;
 mod member;
 mod more_commands;
