@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use ctl_core::cluster::Context;
 use ctl_core::failure::{Exit, Failure, advice};
+use ctl_core::output::say;
 use http::request::{Builder, Parts};
 use http::{Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, Full, Limited};
@@ -75,15 +76,19 @@ impl Relay {
             session: Mutex::default(),
             timeout: context.options.command_timeout.saturating_add(QUORUM_WAIT),
         };
-        let mut first_failure = None;
+        let mut last_failure = None;
         for index in 0..relay.members.len() {
             relay.current.store(index, Ordering::Relaxed);
             match relay.check().await {
                 Ok(()) => return Ok(relay),
-                Err(failure) => first_failure = first_failure.or(Some(failure)),
+                Err(failure) => {
+                    if let Some(earlier) = last_failure.replace(failure) {
+                        say(earlier.message());
+                    }
+                }
             }
         }
-        Err(first_failure.unwrap_or_else(|| Failure::arguments("there is no endpoint")))
+        Err(last_failure.unwrap_or_else(|| Failure::arguments("there is no endpoint")))
     }
 
     pub(super) fn endpoint(&self) -> &str {
