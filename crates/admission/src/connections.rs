@@ -13,11 +13,14 @@
 //! even if it is idle, and counts for its address.
 //!
 //! One address may be a proxy with all clients behind it. It only has to leave a few *spare* slots, for probes and operators.
+//!
+//! A connection also counts for the first tenant that it reaches. A tenant may hold as many slots as remain free, unless it has a
+//! limit of its own.
 
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -25,7 +28,7 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use crate::shares::CONNECTION_BYTES;
-use crate::{Admission, Budget, Client, Clients, Reservation};
+use crate::{Admission, Budget, Client, Clients, Reservation, TenantAccount};
 
 /// An endpoint without clients gets at most one of so many parts of the connections.
 pub const PARTS_MIN: usize = 8;
@@ -78,6 +81,9 @@ impl SlotCounts {
 pub struct ConnectionSlot {
     endpoint: Arc<EndpointSlots>,
     reservation: Reservation,
+    /// Set when it reaches a tenant; `None` if that has too many connections.
+    of_tenant: OnceLock<Option<Reservation>>,
+    rejected: Notify,
 }
 
 impl ConnectionLimits {
@@ -132,7 +138,9 @@ impl EndpointSlots {
             self.freed.notified().await;
             self.follow_memory();
             if let Some(reservation) = self.slots.take(1) {
-                return ConnectionSlot { endpoint: Arc::clone(self), reservation };
+                let (endpoint, of_tenant, rejected) =
+                    (Arc::clone(self), OnceLock::new(), Notify::new());
+                return ConnectionSlot { endpoint, reservation, of_tenant, rejected };
             }
             // A notification that nobody waits for would close the next connection at once.
             if self.unopened_count.load(Ordering::Relaxed) > 0 {
@@ -152,6 +160,14 @@ impl EndpointSlots {
         let wanted = if may_grow { ahead } else { ahead.min(self.slots.max()) };
         self.slots.set_max(wanted.clamp(counts.min, counts.max));
     }
+
+    /// The slots that are free, or that [`EndpointSlots::follow_memory`] would still add.
+    fn free_count(&self) -> u64 {
+        let (max, taken) = (self.counts.lock().max, self.slots.taken());
+        // The slots stop growing when the connections use as much memory as is free.
+        let by_memory = (self.admission.free_memory_bytes() / CONNECTION_BYTES).midpoint(taken);
+        by_memory.min(max).max(self.slots.max()).saturating_sub(taken)
+    }
 }
 
 impl ConnectionSlot {
@@ -168,6 +184,35 @@ impl ConnectionSlot {
         let default = if is_spare { slots.max().div_ceil(2) } else { u64::MAX };
         client.connections.set_max(counts.address_max.unwrap_or(default));
         client.connections.take(1)
+    }
+
+    /// Whether the connection counts for a tenant, or need not.
+    pub fn is_charged(&self) -> bool {
+        !self.endpoint.is_for_clients || self.of_tenant.get().is_some_and(Option::is_some)
+    }
+
+    /// Counts the connection for a tenant, whose limit is `own_max` unless that is 0. Returns `false` if the connection must be
+    /// closed instead.
+    pub fn charge_to(&self, tenant: &TenantAccount, own_max: u64) -> bool {
+        let charge = || {
+            let counted = tenant.client.connections.take(1)?;
+            let (own, free) = (tenant.connections(), self.endpoint.free_count());
+            let is_fair = own <= free + 1;
+            // Even with a high limit, a tenant leaves the spare slots to the others.
+            let leaves_spare = is_fair || free >= self.endpoint.counts.lock().spare();
+            let fits = if own_max == 0 { is_fair } else { own <= own_max && leaves_spare };
+            fits.then_some(counted)
+        };
+        let is_charged = self.of_tenant.get_or_init(charge).is_some();
+        if !is_charged {
+            self.rejected.notify_one();
+        }
+        is_charged
+    }
+
+    /// Returns when [`ConnectionSlot::charge_to`] has failed.
+    pub async fn until_rejected(&self) {
+        self.rejected.notified().await;
     }
 
     /// Waits until the client has begun, which `opening` tells. `None` if the connection is to be closed instead.
@@ -264,6 +309,30 @@ mod tests {
         assert_eq!(fill(&slots, 8).await.len(), 10, "the spare slots stay");
         drop(proxy);
         assert_eq!(fill(&slots, 7).await.len(), 150);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_tenant_leaves_as_many_slots_as_it_takes_unless_it_has_a_limit() {
+        let fill = async |slots: &Arc<EndpointSlots>, own_max| {
+            let (tenant, mut held) = (slots.admission.tenant(1), Vec::new());
+            loop {
+                let slot = slots.take().await;
+                if !slot.charge_to(&tenant, own_max) {
+                    slot.until_rejected().await;
+                    assert_eq!(tenant.connections(), held.len() as u64);
+                    return held;
+                }
+                held.push(slot);
+            }
+        };
+        let (_, slots) = endpoint(160);
+        let first = fill(&slots, 0).await;
+        assert_eq!((first.len(), fill(&slots, 0).await.len()), (80, 40));
+        drop(first);
+        assert_eq!((fill(&slots, 3).await.len(), fill(&slots, 999).await.len()), (3, 150));
+        let growing = Arc::clone(&limits(&[true], &(160..=1000)).0[0]);
+        growing.admission.resize(Some(5000 * CONNECTION_BYTES));
+        assert_eq!(fill(&growing, 0).await.len(), 500);
     }
 
     #[tokio::test(start_paused = true)]

@@ -7,6 +7,7 @@
 //! | file | job |
 //! |---|---|
 //! | `identity` | finds the user of a token or a certificate |
+//! | `host` | the same for a root of `default` in a tenant |
 //! | `passwords`, [`jwt`] | check passwords, and sign and verify tokens |
 //! | `permissions` | what each kind of request needs |
 //! | `authorize` | checks it, together with the rate of requests |
@@ -16,6 +17,7 @@
 
 pub(crate) mod authorize;
 pub(crate) mod cluster_store;
+mod host;
 pub(crate) mod identity;
 pub mod jwt;
 pub(crate) mod passwords;

@@ -66,10 +66,8 @@ fn record(
     principal: Option<&Principal>,
     result: Result<i64, &'static str>,
 ) {
-    let user = match principal {
-        Some(Principal::Client(Some(user))) => Some(user.name.as_str()),
-        _ => None,
-    };
+    let action = if principal.is_some_and(Principal::is_host) { action.of_host() } else { action };
+    let user = principal.and_then(Principal::user_name);
     audit.record(action, user, caller.connection.remote_address.tcp(), result);
 }
 
@@ -88,6 +86,10 @@ impl PendingRecord<'_> {
         if let Some(action) = &mut self.action {
             action.succeeded = Some(succeeded);
         }
+    }
+
+    pub(super) fn set_principal(&mut self, principal: Principal) {
+        self.principal = Some(principal);
     }
 
     pub(super) fn end(mut self, result: Result<i64>) {

@@ -8,8 +8,9 @@ pub(crate) mod token;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
+use admission::connections::ConnectionSlot;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, header};
 use prost::Message as _;
@@ -129,6 +130,8 @@ pub struct Connection {
     pub(super) has_peer_certificate: bool,
     /// The member has known all keyspaces that existed when the connection was opened.
     pub(super) is_route_confirmed: AtomicBool,
+    /// Counts it for its tenant. Weak, because a request may outlive its connection.
+    pub(super) slot: Weak<ConnectionSlot>,
     /// Limits the memory of its requests and answers, except those of tenants.
     pub memory: MemoryBudget,
     /// Limits the logins of this connection that need bcrypt.
@@ -171,6 +174,7 @@ impl Connection {
             way_in: WayIn::default(),
             has_peer_certificate: false,
             is_route_confirmed: false.into(),
+            slot: Weak::new(),
             memory,
             logins: ConnectionLogins::default(),
             first_token: FirstToken::default(),
@@ -180,6 +184,10 @@ impl Connection {
 
     pub fn with_way_in(self, way_in: WayIn) -> Connection {
         Connection { way_in, ..self }
+    }
+
+    pub fn with_slot(self, slot: &Arc<ConnectionSlot>) -> Connection {
+        Connection { slot: Arc::downgrade(slot), ..self }
     }
 
     pub fn with_peer_certificate(self, has_peer_certificate: bool) -> Connection {

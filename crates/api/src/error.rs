@@ -93,6 +93,7 @@ errors! {
     // Limits that etcd does not have.
     TooManyWatches = ResourceExhausted, "etcdserver: too many watches";
     TooManyLeases = ResourceExhausted, "etcdserver: too many leases";
+    TooManyConnections = ResourceExhausted, "etcdserver: too many connections of this keyspace";
     RateExceeded = ResourceExhausted, "etcdserver: too many requests per second";
     NoLeader = Unavailable, "etcdserver: no leader";
     NotLeader = FailedPrecondition, "etcdserver: not leader";

@@ -218,12 +218,7 @@ impl MemberHandle {
     ) -> impl Future<Output = Result<AppliedCommand, RequestError>> {
         let Proposer { principal, client_info, span, timeout } = proposer;
         let (request, operation) = (self.next_request_id(), operation.in_keyspace(self.keyspace));
-        let command = match principal {
-            Principal::Member => Command::of_member(request, operation),
-            Principal::Client(user) => {
-                Command { user, client_info, ..Command::new(request, operation) }
-            }
-        };
+        let command = Command { client_info, ..Command::of(principal, request, operation) };
         let (reply, receiver) = ReplySender::new(timeout);
         let begun = reply.submitted();
         let command = command.encode_to_vec();

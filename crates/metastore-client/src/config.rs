@@ -40,6 +40,7 @@ pub struct Config {
     pub(crate) tls: Option<Tls>,
     pub(crate) connect_timeout: Duration,
     pub(crate) request_timeout: Duration,
+    pub(crate) rate_limit_wait: Duration,
     pub(crate) ping_interval: Duration,
     pub(crate) ping_timeout: Duration,
 }
@@ -61,6 +62,7 @@ impl Config {
             tls: None,
             connect_timeout: CONNECT_TIMEOUT,
             request_timeout: REQUEST_TIMEOUT,
+            rate_limit_wait: Duration::ZERO,
             ping_interval: PING_INTERVAL,
             ping_timeout: PING_TIMEOUT,
         }
@@ -147,6 +149,20 @@ impl Config {
     #[must_use]
     pub fn request_timeout(mut self, timeout: Duration) -> Config {
         self.request_timeout = timeout;
+        self
+    }
+
+    /// Repeats a request for up to `wait` while members reject it with [`Reason::RateExceeded`](crate::Reason::RateExceeded).
+    /// That time does not count for the [`request_timeout`](Config::request_timeout). By default, such a request fails at once.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # use metastore_client::Config;
+    /// let bulk_load = Config::from("10.0.0.1:2379").rate_limit_wait(Duration::from_secs(60));
+    /// ```
+    #[must_use]
+    pub fn rate_limit_wait(mut self, wait: Duration) -> Config {
+        self.rate_limit_wait = wait;
         self
     }
 

@@ -179,7 +179,7 @@ impl Connection {
         rpc: Rpc,
         message: &M,
         token: &Token,
-        deadline: Instant,
+        mut deadline: Instant,
         send: &impl Fn(Channel, Request<M>) -> A,
     ) -> Result<Answer<R>, Error>
     where
@@ -188,6 +188,7 @@ impl Connection {
     {
         let mut pause = Pause::new();
         let mut last: Option<ChosenEndpoint> = None;
+        let mut limited_until = None;
         loop {
             let endpoints = self.endpoints();
             let endpoint = endpoints.choose(last.as_ref());
@@ -215,7 +216,14 @@ impl Connection {
                 endpoint.report(false);
             }
             let next_attempt = Instant::now() + pause.next(endpoints.count());
-            if !failure.allows(rpc.repeat) || next_attempt >= deadline {
+            let wait_end = || later(Instant::now(), self.config.rate_limit_wait);
+            // The reason for which a watch is rejected has a prefix.
+            if status.message().ends_with(Reason::RateExceeded.text())
+                && !self.config.rate_limit_wait.is_zero()
+                && next_attempt < *limited_until.get_or_insert_with(wait_end)
+            {
+                deadline = later(next_attempt, self.config.request_timeout);
+            } else if !failure.allows(rpc.repeat) || next_attempt >= deadline {
                 return Err(failure.into_error(status));
             }
             let address = endpoint.address();

@@ -73,6 +73,8 @@ pub struct Keyspace {
     pub max_watches: Option<u64>,
     /// See [`KeyspaceSettings::max_leases`].
     pub max_leases: Option<u64>,
+    /// See [`KeyspaceSettings::max_connections`].
+    pub max_connections: Option<u64>,
 }
 
 impl Client {
@@ -230,6 +232,7 @@ impl Keyspace {
             max_requests_per_second: settings.max_requests_per_second.filter(|rate| *rate > 0),
             max_watches: settings.max_watches.filter(|count| *count > 0),
             max_leases: settings.max_leases.filter(|count| *count > 0),
+            max_connections: settings.max_connections.filter(|count| *count > 0),
         }
     }
 }

@@ -22,7 +22,7 @@ use state::outcome::Refusal;
 use state::recovery::Recovery;
 use state::repair::Cause;
 use state::state::StateError;
-use state::tenant::Tenant;
+use state::tenant::{AlarmChange, Tenant};
 use state::view::Tables;
 use state::{KeyspaceId, LeaseId, LogIndex, MemberId, RequestId, Term};
 use watch::HubInput;
@@ -360,6 +360,8 @@ pub enum ApplierOutput {
     },
     /// Users or roles of a tenant have changed: its watch streams must check their permissions.
     PermissionsChanged(KeyspaceId),
+    /// The alarms of a tenant have changed, which the operator should learn.
+    AlarmsChanged(AlarmChange),
     /// Drop these on a thread that may take long.
     Discard(DeletedTenants),
 }

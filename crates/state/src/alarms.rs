@@ -170,7 +170,7 @@ impl Keyspace {
         }
     }
 
-    fn clear_alarm(&mut self, alarm: AlarmMember) {
+    pub(crate) fn clear_alarm(&mut self, alarm: AlarmMember) {
         if Arc::make_mut(&mut self.tables).alarms.remove(alarm) {
             self.delete_row(Table::Alarm, row_key(alarm));
         }

@@ -167,7 +167,9 @@ impl State {
         request: &Request,
         operation: Operation,
     ) -> Result<CommandResult, EngineError> {
-        if let Err(refusal) = self.default.admit(&request.principal, &operation) {
+        if let Err(refusal) =
+            self.default.admit(&self.default.tables, &request.principal, &operation)
+        {
             return Ok(Err(refusal));
         }
         match operation {

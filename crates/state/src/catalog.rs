@@ -49,6 +49,9 @@ pub struct Definition {
     /// from before [`FormatLevel::REPAIR`](crate::FormatLevel::REPAIR).
     #[prost(fixed64, tag = "5")]
     pub random_id: u64,
+    /// The highest revision of the keyspaces that restores have replaced with this one, or 0. Their clients may still know it.
+    #[prost(int64, tag = "6")]
+    pub replaced_revision: i64,
 }
 
 /// 0 means that there is no such setting.
@@ -70,6 +73,8 @@ pub struct Settings {
     pub watches_max: u64,
     #[prost(uint64, tag = "7")]
     pub leases_max: u64,
+    #[prost(uint64, tag = "8")]
+    pub connections_max: u64,
 }
 
 /// A way to a keyspace, other than its name.
@@ -135,6 +140,7 @@ impl Settings {
                 .unwrap_or(self.requests_per_second_max),
             watches_max: configure.watches_max.unwrap_or(self.watches_max),
             leases_max: configure.leases_max.unwrap_or(self.leases_max),
+            connections_max: configure.connections_max.unwrap_or(self.connections_max),
         }
     }
 

@@ -62,6 +62,9 @@ pub struct Command {
     /// An encoded [`ClientInfo`](client_info::ClientInfo). It stays encoded, because applying a command does not need it.
     #[prost(bytes = "bytes", tag = "4")]
     pub client_info: Bytes,
+    /// `user` is one of `default`, although the operation is for a tenant. Needs format level 4.
+    #[prost(bool, tag = "5")]
+    pub is_of_host: bool,
     /// What to do.
     #[prost(
         oneof = "Operation",
@@ -79,6 +82,17 @@ impl Command {
     /// A command of a member that acts for the cluster.
     pub fn of_member(request: RequestId, operation: Operation) -> Command {
         Command { is_of_member: true, ..Command::new(request, operation) }
+    }
+
+    /// A command on behalf of this principal.
+    pub fn of(principal: Principal, request: RequestId, operation: Operation) -> Command {
+        match principal {
+            Principal::Member => Command::of_member(request, operation),
+            Principal::Client(user) => Command { user, ..Command::new(request, operation) },
+            Principal::Host(user) => {
+                Command { user: Some(user), is_of_host: true, ..Command::new(request, operation) }
+            }
+        }
     }
 
     /// Reads one command.
@@ -100,7 +114,11 @@ impl Command {
 
     /// On whose behalf it is executed.
     pub fn principal(&self) -> Principal {
-        if self.is_of_member { Principal::Member } else { Principal::Client(self.user.clone()) }
+        match self.user.clone() {
+            _ if self.is_of_member => Principal::Member,
+            Some(user) if self.is_of_host => Principal::Host(user),
+            user => Principal::Client(user),
+        }
     }
 
     /// The request that waits for the answer.
@@ -126,6 +144,22 @@ pub enum Principal {
     Member,
     /// A client; `None` if it has not said who it is.
     Client(Option<User>),
+    /// A user of `default` in a tenant; see [`Tables::rights`](crate::view::Tables::rights).
+    Host(User),
+}
+
+impl Principal {
+    pub fn is_host(&self) -> bool {
+        matches!(self, Principal::Host(_))
+    }
+
+    /// The name of its user, who may be one of another keyspace.
+    pub fn user_name(&self) -> Option<&str> {
+        match self {
+            Principal::Client(Some(user)) | Principal::Host(user) => Some(&user.name),
+            Principal::Client(None) | Principal::Member => None,
+        }
+    }
 }
 
 /// What a command does.

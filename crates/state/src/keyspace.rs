@@ -135,6 +135,7 @@ impl Keyspace {
             definition: None,
             is_deleting: false,
             is_deleted: false,
+            is_replaced: false,
             has_garbage: false,
             unloaded_keys: None,
             hashes: self.hashes.view(self.revision, compacted),

@@ -108,7 +108,7 @@ impl State {
         if mutants::is(Mutant::AppliedIndexNotReplaced) {
             new.default.entry.index = self.applied();
         }
-        new.tenants.take_readers(std::mem::take(&mut self.tenants), &new.default.reader);
+        new.tenants.take_readers(std::mem::take(&mut self.tenants), &new.default);
         self.default.reader.follow(&new.default.reader);
         new.default.reader = self.default.reader.clone();
         *self = State { totals: self.totals, ..new };
@@ -186,7 +186,7 @@ impl State {
 
     /// Lets readers see everything applied so far.
     fn show(&mut self) {
-        self.tenants.publish_tables(&self.default.reader);
+        self.tenants.publish_tables(&self.default);
         let published = Published {
             engine: Some(self.engine.view()),
             size: self.engine.size(),

@@ -13,14 +13,14 @@ use bytes::Bytes;
 use prost::Message as _;
 
 use crate::alarms::{self, Quota};
-use crate::catalog::Definition;
+use crate::catalog::{Catalog, Definition};
 use crate::command::auth::AuthOperation;
 use crate::command::{Alarm, Operation, Principal};
 use crate::engine::{EngineError, EngineSize, EngineView};
 use crate::keyspace::{Keyspace, Opening};
 use crate::limits::LEASE_OVERHEAD_BYTES;
 use crate::mutants::{self, Mutant};
-use crate::outcome::{AlarmType, CommandResult, Event, Refusal};
+use crate::outcome::{AlarmMember, AlarmType, CommandResult, Event, Refusal};
 use crate::recovery::Recovery;
 use crate::schema::{Table, meta};
 use crate::types::{KeyspaceId, RequestId, Revision};
@@ -52,6 +52,8 @@ pub struct Tenant {
     skips_events: bool,
     /// Whether authentication was on, and its revision, at the last [`Tenant::take_changes`].
     reported_auth: (bool, u64),
+    /// The alarms at that time.
+    reported_alarms: Vec<AlarmMember>,
 }
 
 /// What a turn has changed in a tenant.
@@ -62,6 +64,15 @@ pub struct TenantChanges {
     pub events: Option<Vec<Event>>,
     /// Users or roles have changed.
     pub has_new_permissions: bool,
+    pub alarms: Option<AlarmChange>,
+}
+
+/// The alarms of a tenant before and after a turn, which differ.
+#[derive(Debug)]
+pub struct AlarmChange {
+    pub keyspace: String,
+    pub old: Vec<AlarmMember>,
+    pub new: Vec<AlarmMember>,
 }
 
 /// Who has sent a command.
@@ -94,6 +105,7 @@ impl Tenant {
         let auth = &keyspace.tables.auth;
         let mut tenant = Tenant {
             reported_auth: (auth.is_enabled, auth.revision),
+            reported_alarms: keyspace.tables.alarms.iter().collect(),
             keyspace,
             definition,
             deletion: None,
@@ -186,7 +198,7 @@ impl Tenant {
             return Err(Refusal::PermissionDenied);
         }
         cluster.check_alarms(operation)?;
-        self.keyspace.admit(&request.principal, operation)?;
+        self.keyspace.admit(cluster, &request.principal, operation)?;
         let is_step = matches!(operation, Operation::DeleteStep(_));
         if self.deletion.is_some() && !is_step && alarms::changes_data(operation) {
             return Err(Refusal::Deleting);
@@ -209,6 +221,17 @@ impl Tenant {
         let (member, alarm) = (member.map_or(0, |member| member.id), AlarmType::NO_SPACE.number());
         self.keyspace.apply_alarm(&Alarm { action: RAISE, member, alarm, is_disk: false })?;
         Err(Refusal::NoSpace)
+    }
+
+    /// Clears the alarm of the quota, if there is room now.
+    pub(crate) fn quota_raised(&mut self) {
+        if !self.fits(1) {
+            return;
+        }
+        let alarms = self.keyspace.tables.alarms.iter();
+        for alarm in alarms.filter(|it| it.alarm == AlarmType::NO_SPACE).collect::<Vec<_>>() {
+            self.keyspace.clear_alarm(alarm);
+        }
     }
 
     fn fits(&self, cost_bytes: u64) -> bool {
@@ -251,10 +274,16 @@ impl Tenant {
     }
 
     /// Tells its readers that it no longer exists. They keep its last published state, while the engine removes it.
-    pub(crate) fn publish_end(&self) {
+    pub(crate) fn publish_end(&self, catalog: &Catalog) {
+        let is_replaced = catalog.id_of(&self.definition.name).is_some();
         let engine = Some(self.keyspace.reader.engine_view());
         let last = Published::clone(&self.keyspace.published.load());
-        self.keyspace.published.store(Arc::new(Published { engine, is_deleted: true, ..last }));
+        self.keyspace.published.store(Arc::new(Published {
+            engine,
+            is_deleted: true,
+            is_replaced,
+            ..last
+        }));
     }
 
     pub(crate) fn take_changes(&mut self) -> TenantChanges {
@@ -266,7 +295,17 @@ impl Tenant {
             revision: self.keyspace.revision,
             events: (!std::mem::take(&mut self.skips_events)).then_some(events),
             has_new_permissions: std::mem::replace(&mut self.reported_auth, auth) != auth,
+            alarms: self.take_alarm_change(),
         }
+    }
+
+    fn take_alarm_change(&mut self) -> Option<AlarmChange> {
+        let new: Vec<AlarmMember> = self.keyspace.tables.alarms.iter().collect();
+        (new != self.reported_alarms).then(|| AlarmChange {
+            keyspace: self.definition.name.clone(),
+            old: std::mem::replace(&mut self.reported_alarms, new.clone()),
+            new,
+        })
     }
 }
 

@@ -14,7 +14,6 @@ use crate::outcome::Refusal;
 use crate::recovery::Recovery;
 use crate::tenant::{Applied, Request, Tenant, TenantChanges};
 use crate::types::{ClusterTime, KeyspaceId, Revision};
-use crate::view::Reader;
 use removal::Removal;
 
 #[derive(Default)]
@@ -59,7 +58,7 @@ impl Tenants {
     }
 
     /// Lets the readers of the `old` tenants see these. Those that no longer exist count as deleted.
-    pub(crate) fn take_readers(&mut self, old: Tenants, default: &Reader) {
+    pub(crate) fn take_readers(&mut self, old: Tenants, default: &Keyspace) {
         self.deleted = old.deleted;
         for (id, old) in old.all {
             match self.all.get_mut(&id) {
@@ -173,8 +172,8 @@ impl Tenants {
     }
 
     /// The part of a publish that precedes that of `default`, whose catalog leads clients to the tenants.
-    pub(crate) fn publish_tables(&mut self, default: &Reader) {
-        self.deleted.iter().for_each(Tenant::publish_end);
+    pub(crate) fn publish_tables(&mut self, default: &Keyspace) {
+        self.deleted.iter().for_each(|tenant| tenant.publish_end(&default.tables.catalog));
         for id in &self.unpublished {
             self.all.get_mut(id).into_iter().for_each(|tenant| tenant.publish_tables());
         }
@@ -184,7 +183,7 @@ impl Tenants {
         }
         if !std::mem::replace(&mut self.are_readers_published, true) {
             let readers = self.all.iter().map(|(id, tenant)| (*id, tenant.keyspace.reader.clone()));
-            default.set_tenants(readers.collect());
+            default.reader.set_tenants(readers.collect());
         }
     }
 

@@ -79,6 +79,8 @@ pub struct Published {
     pub is_deleting: bool,
     /// The keyspace no longer exists. Readers see its last state, until [`WeakReader::release`].
     pub is_deleted: bool,
+    /// It is deleted, and another keyspace has its name.
+    pub is_replaced: bool,
     /// The sweep has work left in some keyspace; `false` for a tenant.
     pub has_garbage: bool,
     /// `Some` while the data is [unloaded](crate::State::unload): the number of keys before that.

@@ -169,7 +169,9 @@ impl WatchStream {
                     self.control(refused, history.revision(), out);
                 }
             },
-            WatchRequest::Cancel { watch_id } => self.end_watcher(watch_id, "", history, out),
+            WatchRequest::Cancel { watch_id } => {
+                self.end_watcher(Control { watch_id, ..Control::default() }, history, out);
+            }
             WatchRequest::Progress => self.request_progress(history),
         }
         None
@@ -205,20 +207,27 @@ impl WatchStream {
         Ok(CreatedWatcher { watch_id: id, revision })
     }
 
-    fn end_watcher(
-        &mut self,
-        watch_id: i64,
-        cancel_reason: &str,
-        history: &dyn History,
-        out: &mut Outbox,
-    ) {
+    /// `why` names the watcher.
+    fn end_watcher(&mut self, why: Control<'_>, history: &dyn History, out: &mut Outbox) {
         // Like etcd, which does not answer for an unknown id.
-        let Some((_, unwanted)) = self.watchers.remove(watch_id) else { return };
+        let Some((_, unwanted)) = self.watchers.remove(why.watch_id) else { return };
         if let Some(range) = unwanted {
             self.to_hub.push(HubInput::Unwatch { stream: self.config.stream, range });
         }
-        let canceled = Control { watch_id, canceled: true, cancel_reason, ..Control::default() };
-        self.control(canceled, history.revision(), out);
+        self.control(Control { canceled: true, ..why }, history.revision(), out);
+    }
+
+    /// Cancels a watcher whose revisions belong to a history that a restore has replaced. It is told of a compaction, because
+    /// that is what makes clients read their keys again.
+    pub fn cancel_replaced(&mut self, watch_id: i64, history: &dyn History, out: &mut Outbox) {
+        let (compact_revision, cancel_reason) = (Revision::FIRST, REASON_COMPACTED);
+        let why = Control { watch_id, compact_revision, cancel_reason, ..Control::default() };
+        self.end_watcher(why, history, out);
+    }
+
+    /// The ids of all watchers.
+    pub fn watch_ids(&self) -> Vec<i64> {
+        self.watchers.iter().map(|watcher| watcher.id).collect()
     }
 
     /// Cancels the watchers of ranges that the client may no longer read.
@@ -231,7 +240,8 @@ impl WatchStream {
         let check = |watcher: &Watcher| Some((watcher.id, permission.check(&watcher.range).err()?));
         let refused: Vec<(i64, String)> = self.watchers.iter().filter_map(check).collect();
         for (watch_id, reason) in refused {
-            self.end_watcher(watch_id, &reason, history, out);
+            let why = Control { watch_id, cancel_reason: &reason, ..Control::default() };
+            self.end_watcher(why, history, out);
         }
     }
 
@@ -392,8 +402,7 @@ impl WatchStream {
     /// Ends the stream. Returns the last messages for the hub, in order.
     pub fn close(&mut self) -> Vec<HubInput> {
         let stream = self.config.stream;
-        let ids: Vec<i64> = self.watchers.iter().map(|watcher| watcher.id).collect();
-        for id in ids {
+        for id in self.watch_ids() {
             if let Some((_, Some(range))) = self.watchers.remove(id) {
                 self.to_hub.push(HubInput::Unwatch { stream, range });
             }

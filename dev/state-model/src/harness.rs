@@ -67,12 +67,7 @@ impl Harness {
         for operation in operations {
             self.next_request += 1;
             let request = RequestId(self.next_request);
-            let command = match &self.principal {
-                Principal::Member => Command::of_member(request, operation),
-                Principal::Client(user) => {
-                    Command { user: user.clone(), ..Command::new(request, operation) }
-                }
-            };
+            let command = Command::of(self.principal.clone(), request, operation);
             push_command(&mut batch, &command.encode_to_vec());
         }
         let batch = batch.freeze();

@@ -58,6 +58,10 @@ impl TenantAccount {
         self.requests.load(Ordering::Relaxed)
     }
 
+    pub fn connections(&self) -> u64 {
+        self.client.connections.taken()
+    }
+
     /// Whether a tenant that holds `own` of something may take one more, if the member has `free` left. Without a limit of its
     /// own, it may hold as many as remain free.
     pub fn has_room(own: usize, own_max: u64, free: usize) -> bool {

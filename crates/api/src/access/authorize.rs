@@ -13,10 +13,11 @@
 
 use std::num::NonZeroU32;
 
-use state::auth::{Auth, needs};
+use state::auth::{Auth, Rights, needs};
 use state::command::{Operation, Principal};
 use state::lease::Leases;
 use state::outcome::Refusal;
+use state::view::Tables;
 use state::{KeyRange, KeyspaceId};
 use telemetry::metrics::METRICS;
 
@@ -72,6 +73,9 @@ impl KeyspaceApi {
                 return Err(error);
             }
         };
+        if principal.is_host() {
+            self.check_audit(|| request.action().of_host())?;
+        }
         let checked = self.check_permission(&request, &principal, None);
         if self.shared.audit.is_some() && (!T::IS_AUDITED_LATER || checked.is_err()) {
             let result = checked.map(|_| self.header().revision);
@@ -89,9 +93,13 @@ impl KeyspaceApi {
         };
         let (clients, limits) = (&self.shared.admission.clients, &self.config().limits);
         let is_admitted = match &self.tenancy {
+            // The clients of a tenant must not keep its host out.
+            Some(_) if principal.is_host() => clients.admit_request(principal.user_name(), limits),
             None => clients.admit_request(user, limits),
             Some(tenancy) => {
+                // The copy of a migration must be able to catch up with a source that has the same limit.
                 let rate = self.setting(|it| it.requests_per_second_max).and_then(NonZeroU32::new);
+                let rate = rate.filter(|_| !self.store.is_following());
                 clients.admit_request_in(&tenancy.account, rate, user, limits)
             }
         };
@@ -109,7 +117,7 @@ impl KeyspaceApi {
             if !tables.auth.is_enabled {
                 return Ok(());
             }
-            let rights = tables.auth.rights(&command.principal);
+            let rights = self.rights(tables, &command.principal);
             needs::permit(&rights, &Leases::default(), &command.request).or_else(|refusal| {
                 // The error of an alarm has precedence.
                 tables.check_alarms(&command.request).and(Err(refusal))
@@ -187,13 +195,20 @@ impl KeyspaceApi {
             if published.is_deleted {
                 return Err(EtcdError::KeyspaceChanged);
             }
-            let auth = &published.tables.auth;
-            let state = AuthState::of(auth);
-            if checked_with != Some(state) {
-                request.check(&auth.rights(principal))?;
+            let state = AuthState::of(&published.tables.auth);
+            // The permissions of a host depend on the users of `default`.
+            if checked_with != Some(state) || principal.is_host() {
+                request.check(&self.rights(&published.tables, principal))?;
             }
             Ok(state)
         })
+    }
+
+    fn rights<'a>(&self, tables: &'a Tables, principal: &'a Principal) -> Rights<'a> {
+        match principal.is_host() {
+            true => self.store.inspect_cluster(|cluster| tables.rights(&cluster.tables, principal)),
+            false => tables.auth.rights(principal),
+        }
     }
 }
 

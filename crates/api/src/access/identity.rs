@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Each of them proves a user only in its own keyspace. A certificate belongs to the tenant that has its common name, or else to
-//! `default`.
+//! `default`. The only exception is the [host](super::host).
 //!
 //! Another member may have issued a token a moment ago. So an unknown token or password is looked up again after a read barrier.
 
@@ -16,7 +16,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use state::ClusterTime;
 use state::auth::Auth;
 use state::command::auth::{self, AuthOperation, RenewTokens};
 use state::command::{Operation, Principal, User};
@@ -59,7 +58,10 @@ impl KeyspaceApi {
     /// Whether the token may depend on an entry that this member has not applied yet.
     fn may_have_new_token(&self, caller: &Caller) -> bool {
         let (Some(token), Some(jwt)) = (&caller.token, &self.shared.jwt) else { return true };
-        token.is_session() || jwt.verify(self.tenant_cluster_id(), token.text()).is_some()
+        let is_for = |keyspace| jwt.verify(keyspace, token.text()).is_some();
+        token.is_session()
+            || is_for(self.tenant_cluster_id())
+            || self.tenancy.is_some() && is_for(None)
     }
 
     fn identify_by(&self, published: &Published, caller: &Caller) -> Result<Principal> {
@@ -70,47 +72,55 @@ impl KeyspaceApi {
         if let Some(principal) = &caller.identified {
             return Ok(auth.identify_again(principal)?);
         }
+        match self.user_in(published, caller) {
+            own @ (Ok(None) | Err(EtcdError::InvalidAuthToken)) => {
+                self.identify_host(caller).map_or(own.map(Principal::Client), Ok)
+            }
+            own => own.map(Principal::Client),
+        }
+    }
+
+    /// The user that the token or the certificate proves in this keyspace, or in `default`.
+    pub(super) fn user_in(&self, published: &Published, caller: &Caller) -> Result<Option<User>> {
+        let (auth, tenant) = (&published.tables.auth, published.definition.as_ref());
         let name = match (&caller.token, &self.shared.jwt) {
             (Some(token), Some(jwt)) if !token.is_session() => {
                 let login = jwt
-                    .verify(self.tenant_cluster_id(), token.text())
+                    .verify(tenant.and(self.tenant_cluster_id()), token.text())
                     .ok_or(EtcdError::InvalidAuthToken)?;
-                let is_outdated = login.user.auth_revision < auth.revision;
-                let has_other_password = login.has_other_password(auth);
-                let principal = Principal::Client(Some(login.user));
-                if is_outdated {
+                if login.user.auth_revision < auth.revision {
                     // Nobody can take a signature back. But it must not outlive its user or its password.
-                    auth.identify_again(&principal)?;
+                    auth.identify_again(&Principal::Client(Some(login.user.clone())))?;
                 }
-                if has_other_password {
+                if login.has_other_password(auth) {
                     return Err(EtcdError::InvalidAuthToken);
                 }
-                return Ok(principal);
+                return Ok(Some(login.user));
             }
-            (Some(token), _) => {
-                let now = self.store.cluster_time().max(published.time);
-                Some(self.user_of_token(auth, token, now)?)
-            }
+            (Some(token), _) => Some(self.user_of_token(published, token)?),
             (None, _) if caller.ignores_certificate => None,
-            (None, _) => caller.connection.certificate.clone().filter(|name| {
-                published
-                    .definition
-                    .as_ref()
-                    .is_none_or(|it| it.settings.common_names.contains(name))
-            }),
+            (None, _) => {
+                let is_own =
+                    |name: &String| tenant.is_none_or(|it| it.settings.common_names.contains(name));
+                caller.connection.certificate.clone().filter(is_own)
+            }
         };
-        Ok(Principal::Client(name.map(|name| User { name, auth_revision: auth.revision })))
+        Ok(name.map(|name| User { name, auth_revision: auth.revision }))
     }
 
-    fn user_of_token(&self, auth: &Auth, token: &Token, now: ClusterTime) -> Result<String> {
-        let digest = token.digest();
-        let stored = auth.tokens.get(digest).ok_or(EtcdError::InvalidAuthToken)?;
+    fn user_of_token(&self, published: &Published, token: &Token) -> Result<String> {
+        let (digest, now) = (token.digest(), self.store.cluster_time().max(published.time));
+        let stored = published.tables.auth.tokens.get(digest).ok_or(EtcdError::InvalidAuthToken)?;
         let left_ms = stored.deadline_ms.saturating_sub(now.0);
         if left_ms == 0 {
             // The state machine removes it with the next command.
             return Err(EtcdError::InvalidAuthToken);
         }
-        if stored.ttl_ms - left_ms.min(stored.ttl_ms) >= stored.ttl_ms / TOKEN_RENEWALS_PER_LIFETIME
+        // A tenant cannot renew the token of the host, who logs in again.
+        let is_own = published.definition.is_some() == self.tenancy.is_some();
+        if is_own
+            && stored.ttl_ms - left_ms.min(stored.ttl_ms)
+                >= stored.ttl_ms / TOKEN_RENEWALS_PER_LIFETIME
         {
             self.renew_token(Bytes::copy_from_slice(digest));
         }

@@ -33,11 +33,11 @@ impl HubSubscription {
         HubSubscription { member, stream, watches: 0, all_watches, tenant }
     }
 
-    /// Whether there may be one more watcher.
+    /// Whether there may be one more watcher. The limit of a tenant does not apply to its host.
     ///
     /// # Errors
     /// [`EtcdError::TooManyWatches`]
-    pub(crate) fn check_limits(&self) -> Result<()> {
+    pub(crate) fn check_limits(&self, is_host: bool) -> Result<()> {
         let limits = self.member.config().limits;
         let free = limits.watches.saturating_sub(self.all_watches.load(Ordering::Relaxed));
         let has_room = |tenant: &Arc<TenantAccount>| {
@@ -48,7 +48,7 @@ impl HubSubscription {
         };
         if self.watches < limits.stream_watches
             && free > 0
-            && self.tenant.as_ref().is_none_or(has_room)
+            && (is_host || self.tenant.as_ref().is_none_or(has_room))
         {
             return Ok(());
         }

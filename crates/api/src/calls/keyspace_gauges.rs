@@ -1,9 +1,11 @@
-//! The metrics of tenants. Only the largest and the busiest ones get a label, so that thousands do not flood a monitoring system.
+//! The metrics of tenants. Only the largest ones, the busiest ones and those that alerts are about get a label, so that thousands
+//! do not flood a monitoring system.
 
 use std::cmp::Reverse;
 use std::sync::atomic::Ordering;
 
 use state::KeyspaceId;
+use state::outcome::AlarmType;
 use telemetry::metrics::METRICS;
 use telemetry::metrics::backup_times::BackupTime;
 
@@ -15,6 +17,10 @@ use crate::{ClusterApi, KeyspaceApi};
 /// Tenants that are shown for their size, and as many for their requests.
 const SHOWN_MAX: usize = 50;
 
+/// Clients can raise alarms with any other number, which have no effect.
+const ALARMS: [AlarmType; 4] =
+    [AlarmType::NO_SPACE, AlarmType::CORRUPT, AlarmType::FOLLOWING, AlarmType::MOVED];
+
 struct Sample {
     name: String,
     store: AuthorizedStore,
@@ -22,6 +28,8 @@ struct Sample {
     quota_bytes: u64,
     requests: u64,
     watchers: u64,
+    connections: u64,
+    alarms: Vec<AlarmType>,
 }
 
 impl ClusterApi {
@@ -70,7 +78,8 @@ fn backup_gauge(times: impl IntoIterator<Item = BackupTime>) -> Gauge {
 fn gauges(tenant_count: usize, mut samples: Vec<Sample>) -> (Vec<Gauge>, Gauge) {
     samples.sort_by_key(|sample| Reverse(sample.size_bytes));
     samples.get_mut(SHOWN_MAX..).unwrap_or_default().sort_by_key(|sample| Reverse(sample.requests));
-    samples.truncate(2 * SHOWN_MAX);
+    let others = samples.split_off(samples.len().min(2 * SHOWN_MAX));
+    samples.extend(others.into_iter().filter(Sample::needs_attention));
     let gauge = |name, help, value: fn(&Sample) -> u64| {
         let value = |sample: &Sample| GaugeValue {
             labels: vec![("keyspace", sample.name.clone())],
@@ -102,6 +111,16 @@ fn gauges(tenant_count: usize, mut samples: Vec<Sample>) -> (Vec<Gauge>, Gauge) 
         gauge("metastore_keyspace_watchers", "Watchers of a keyspace on this member.", |it| {
             it.watchers
         }),
+        gauge(
+            "metastore_keyspace_connections",
+            "Connections of a keyspace to this member.",
+            |it| it.connections,
+        ),
+        Gauge {
+            name: "metastore_keyspace_alarms",
+            help: "The active alarms of a keyspace.",
+            values: samples.iter().flat_map(Sample::alarm_values).collect(),
+        },
     ];
     (
         gauges,
@@ -125,6 +144,24 @@ impl Sample {
             quota_bytes: definition.settings.quota_bytes,
             requests: account.map_or(0, |account| account.requests()),
             watchers: account.map_or(0, |account| account.watches.load(Ordering::Relaxed) as u64),
+            connections: account.map_or(0, |account| account.connections()),
+            alarms: ALARMS
+                .into_iter()
+                .filter(|it| published.tables.alarms.is_active(*it))
+                .collect(),
+        })
+    }
+
+    /// Whether it has an alarm, or has used three quarters of its quota.
+    fn needs_attention(&self) -> bool {
+        !self.alarms.is_empty()
+            || self.quota_bytes != 0 && self.size_bytes > self.quota_bytes / 4 * 3
+    }
+
+    fn alarm_values(&self) -> impl Iterator<Item = GaugeValue> {
+        self.alarms.iter().map(|alarm| GaugeValue {
+            labels: vec![("keyspace", self.name.clone()), ("alarm_type", alarm.to_string())],
+            value: 1,
         })
     }
 }

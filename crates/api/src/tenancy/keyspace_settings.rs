@@ -52,6 +52,7 @@ pub(crate) fn configure(
         requests_per_second_max: settings.max_requests_per_second,
         watches_max: settings.max_watches,
         leases_max: settings.max_leases,
+        connections_max: settings.max_connections,
     };
     let numbers = Settings {
         server_names: Vec::new(),

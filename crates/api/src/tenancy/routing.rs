@@ -39,10 +39,10 @@ pub(crate) struct Tenancy {
 }
 
 impl ClusterApi {
-    /// The calls in the keyspace of a request, which is charged to that keyspace from now on.
+    /// The calls in the keyspace of a request, which is charged to that keyspace from now on. So is its connection.
     ///
     /// # Errors
-    /// See the module. [`ClusterApi::route_when_known`] confirms an error.
+    /// See the module, or the tenant has too many connections. [`ClusterApi::route_when_known`] confirms an error.
     pub fn route(&self, caller: &mut Caller) -> Result<Arc<KeyspaceApi>> {
         let id = self.default.keyspace_of(caller)?;
         if id.is_default() {
@@ -50,8 +50,9 @@ impl ClusterApi {
         }
         let known = self.tenants.read().get(&id).cloned();
         let api = known.or_else(|| self.open_tenant(id)).ok_or(EtcdError::KeyspaceNotFound)?;
-        if let Some(Tenancy { name, memory, .. }) = &api.tenancy {
+        if let Some(Tenancy { name, account, memory }) = &api.tenancy {
             caller.notes.set_tenant(name);
+            api.charge_connection(caller, account)?;
             caller.tenant_memory = Some(memory.clone());
         }
         Ok(api)
@@ -62,11 +63,12 @@ impl ClusterApi {
     /// # Errors
     /// See the module, or there is no leader to ask.
     pub async fn route_when_known(&self, caller: &mut Caller) -> Result<Arc<KeyspaceApi>> {
-        if self.route(caller).is_err() {
-            let _memory = caller.memory().take()?;
-            self.default.until_ready_or_timeout().await?;
-            self.store.read_barrier().await?;
+        if let routed @ (Ok(_) | Err(EtcdError::TooManyConnections)) = self.route(caller) {
+            return routed;
         }
+        let _memory = caller.memory().take()?;
+        self.default.until_ready_or_timeout().await?;
+        self.store.read_barrier().await?;
         self.route(caller)
     }
 
@@ -131,6 +133,14 @@ impl KeyspaceApi {
     /// Looks at the settings of this tenant. `default` has none.
     pub(crate) fn setting<T>(&self, look: impl FnOnce(&Settings) -> T) -> Option<T> {
         self.store.inspect(|published| published.definition.as_ref().map(|it| look(&it.settings)))
+    }
+
+    fn charge_connection(&self, caller: &Caller, account: &TenantAccount) -> Result<()> {
+        let Some(slot) = caller.connection.slot.upgrade() else { return Ok(()) };
+        let is_admitted = slot.is_charged()
+            || self.identify_now(caller).is_ok_and(|principal| principal.is_host())
+            || slot.charge_to(account, self.setting(|it| it.connections_max).unwrap_or(0));
+        is_admitted.then_some(()).ok_or(EtcdError::TooManyConnections)
     }
 
     /// Fails unless the request still belongs to this keyspace.

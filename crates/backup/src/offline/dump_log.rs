@@ -65,6 +65,9 @@ struct Line {
     time_ms: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     user: Option<String>,
+    /// Instead of `user`: a root of `default` in a tenant.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    host: Option<String>,
     /// Its address, certificate and trace.
     #[serde(skip_serializing_if = "Option::is_none")]
     client: Option<String>,
@@ -79,6 +82,9 @@ impl fmt::Display for Line {
         }
         if let Some(user) = &self.user {
             write!(f, " user={user:?}")?;
+        }
+        if let Some(host) = &self.host {
+            write!(f, " host={host:?}")?;
         }
         if let Some(client) = &self.client {
             write!(f, " {client}")?;
@@ -104,9 +110,12 @@ fn lines(index: u64, entry: &Entry) -> Vec<Line> {
     };
     let lines = commands.iter().map(|command| {
         let client = ClientInfo::decode(&command.client_info[..]).unwrap_or_default().to_string();
+        let name = command.user.as_ref().map(|user| user.name.clone());
+        let (host, user) = if command.is_of_host { (name, None) } else { (None, name) };
         Line {
             time_ms: Some(time.0),
-            user: command.user.as_ref().map(|user| user.name.clone()),
+            user,
+            host,
             client: client.strip_prefix(' ').map(str::to_owned),
             ..line(slow::describe(command))
         }

@@ -110,8 +110,8 @@ const KEYSPACE_LIMIT: &str = "The keyspace or the member has reached a limit. `k
 const KEYSPACE_ADVICE: &[(&str, &str)] = &[
     (
         "database space exceeded",
-        "The keyspace has reached its quota, or the cluster is full. Delete keys and run `compaction`, or raise the quota with \
-         `keyspace update`. Then run `alarm disarm`.",
+        "The keyspace has reached its quota, or the cluster is full. Raise the quota with `keyspace update`. Or delete keys, and run \
+         `compaction` and `alarm disarm`.",
     ),
     (
         "corrupt cluster",
@@ -121,6 +121,12 @@ const KEYSPACE_ADVICE: &[(&str, &str)] = &[
     ("too many requests per second", KEYSPACE_LIMIT),
     ("too many watches", KEYSPACE_LIMIT),
     ("too many leases", KEYSPACE_LIMIT),
+    ("too many connections", KEYSPACE_LIMIT),
+    (
+        "user name is empty",
+        "Requests need a user here: add `--user NAME`. The root of `default` counts only if `default` has authentication: \
+         docs/keyspaces.md#help-a-tenant",
+    ),
 ];
 
 /// Parts of the errors of a connection, and what to do.

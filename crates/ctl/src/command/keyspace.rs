@@ -9,8 +9,8 @@ use ctl_core::calls::send;
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
 use ctl_core::keyspaces::{delete, keyspace_of, list, rejected};
-use ctl_core::output::Format;
-use metastore_client::Rpc;
+use ctl_core::output::{Format, say};
+use metastore_client::{Client, Rpc};
 use metastore_proto::metastore::v1 as own_pb;
 use metastore_proto::metastore::v1::keyspaces_client::KeyspacesClient;
 
@@ -63,8 +63,11 @@ impl Keyspace {
                 let request =
                     own_pb::KeyspaceCreateRequest { name, settings: Some(settings.into()) };
                 let send = send!(KeyspacesClient.keyspace_create);
-                let response = connect().await?.call(Rpc::once("Create"), request, send).await;
-                report::changed(output, &keyspace_of(response)?, "created")
+                let client = connect().await?;
+                let created = keyspace_of(client.call(Rpc::once("Create"), request, send).await)?;
+                report::changed(output, &created, "created")?;
+                note_first_tenant(&client).await;
+                Ok(())
             }
             Keyspace::List => report::all(output, &list(&connect().await?).await?),
             Keyspace::Get { name } => {
@@ -101,5 +104,17 @@ impl Keyspace {
                 report::changed(output, &restored, &done)
             }
         }
+    }
+}
+
+/// Follows the creation of a tenant. The first one changes what existing backup jobs get.
+async fn note_first_tenant(client: &Client) {
+    let serving = |all: Vec<own_pb::Keyspace>| all.iter().filter(|it| !it.is_restoring).count();
+    // `default` is the other one. If the list is unknown, a needless note is better than none.
+    if !list(client).await.is_ok_and(|all| serving(all) > 2) {
+        say(
+            "Note: `snapshot save` now saves all keyspaces in MetaStore's own format, which etcdutl cannot read. It fails on members \
+             with `--snapshot-format etcd`. For a file that etcd can restore, run `metastorectl --keyspace default snapshot save`.",
+        );
     }
 }

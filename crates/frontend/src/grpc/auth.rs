@@ -14,7 +14,7 @@ impl<B: RequestBody> Call<'_, B> {
             "AuthEnable" => forward!(self, auth_enable(true) => only_header),
             "AuthDisable" => forward!(self, auth_enable(false) => only_header),
             "AuthStatus" => forward!(self, auth_status() => status),
-            "Authenticate" => forward!(self, authenticate(request) => token),
+            "Authenticate" => forward!(self, cluster.authenticate(request) => token),
             "UserAdd" => forward!(self, user_add(request) => only_header),
             "UserGet" => forward!(self, user_get(request) => user),
             "UserList" => forward!(self, user_list() => users),

@@ -24,7 +24,7 @@ use api::limits::memory_budget::MemoryBudget;
 use bytes::Bytes;
 use config::Limits;
 use futures_util::FutureExt as _;
-use http::{Method, Request, Response, StatusCode, Version, header};
+use http::{HeaderMap, Method, Request, Response, StatusCode, Version, header};
 use http_body::{Body, Frame, SizeHint};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -184,7 +184,7 @@ impl Server {
         let Ok(_of_address) = count() else { return };
         let memory = MemoryBudget::new(&self.admission, client);
         let _counted = Counted::new(&METRICS.connections);
-        self.serve(opened, address, memory).await;
+        self.serve(opened, address, memory, slot).await;
     }
 
     /// Waits for the handshake of TLS, if the endpoint has it, and until the client has begun its protocol.
@@ -243,14 +243,26 @@ impl Server {
         }
     }
 
-    async fn serve(self, opened: Opened, address: RemoteAddress, memory: MemoryBudget) {
+    async fn serve(
+        self,
+        opened: Opened,
+        address: RemoteAddress,
+        memory: MemoryBudget,
+        slot: &Arc<ConnectionSlot>,
+    ) {
         let Opened { socket, certificate, way_in, member } = opened;
         let Server { protocols, shutdown, grace, .. } = &self;
         let is_plain = matches!(socket.socket, Either::Left(_));
         let routes = self.plain_routes.as_ref().filter(|_| is_plain).unwrap_or(&self.routes);
         let socket = ClientSocket::new(socket, Arc::clone(memory.client()), &self.limits);
-        let connection =
-            Arc::new(Connection::new(address, certificate, memory).with_way_in(way_in));
+        let connection = Connection::new(address, certificate, memory).with_way_in(way_in);
+        let connection = Arc::new(connection.with_slot(slot));
+        if let Some(services) = &routes.grpc {
+            // A connection counts for the tenant of its port or its names, even if it sends no request.
+            let _ = services
+                .cluster()
+                .route(&mut Caller::new(Arc::clone(&connection), &HeaderMap::new()));
+        }
         let routes = Arc::new(routes.clone());
         let next_protocol = NextProtocol::default();
         let (next, header_bytes_max) = (next_protocol.clone(), self.limits.header_bytes);
@@ -269,6 +281,13 @@ impl Server {
         tokio::pin!(connection);
         let ended = tokio::select! {
             ended = socket.run(connection.as_mut()) => ended,
+            () = slot.until_rejected() => {
+                METRICS.refused("connections");
+                tracing::debug!(%address, "rejected connection: too many of its keyspace");
+                connection.as_mut().graceful_shutdown();
+                let _ = tokio::time::timeout(FINAL_MESSAGES_MAX, socket.run(connection.as_mut())).await;
+                return;
+            }
             () = shutdown.draining.cancelled() => {
                 connection.as_mut().graceful_shutdown();
                 let ended = tokio::select! {

@@ -489,6 +489,7 @@ impl ApplierOutputs for Outputs {
             ApplierOutput::PermissionsChanged(keyspace) => {
                 self.streams.permissions_changed(Some(keyspace), self.pending.batcher());
             }
+            ApplierOutput::AlarmsChanged(change) => table_changes::log_tenant_alarms(&change),
             ApplierOutput::Discard(tenants) => {
                 tenants.0.iter().for_each(|tenant| self.pressure.keep_deleted(tenant));
                 // Without a thread they are dropped here.

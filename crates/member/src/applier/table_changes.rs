@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use state::catalog::Catalog;
+use state::tenant::AlarmChange;
 use state::view::Tables;
 
 /// Logs the differences.
@@ -58,6 +59,15 @@ pub(crate) fn log(old: &Tables, new: &Tables) {
     }
     if !Arc::ptr_eq(&old.catalog, &new.catalog) {
         log_keyspaces(&old.catalog, &new.catalog);
+    }
+}
+
+pub(crate) fn log_tenant_alarms(AlarmChange { keyspace, old, new }: &AlarmChange) {
+    for alarm in new.iter().filter(|alarm| !old.contains(alarm)) {
+        tracing::warn!(keyspace, member = %alarm.member, alarm = %alarm.alarm, "alarm raised");
+    }
+    for alarm in old.iter().filter(|alarm| !new.contains(alarm)) {
+        tracing::info!(keyspace, member = %alarm.member, alarm = %alarm.alarm, "alarm cleared");
     }
 }
 

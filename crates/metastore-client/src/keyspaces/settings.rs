@@ -114,6 +114,18 @@ impl KeyspaceSettings {
         self.0.max_leases = Some(count);
         self
     }
+
+    /// The most connections to each member.
+    ///
+    /// ```
+    /// # use metastore_client::KeyspaceSettings;
+    /// let settings = KeyspaceSettings::new().max_connections(200);
+    /// ```
+    #[must_use]
+    pub fn max_connections(mut self, count: u64) -> KeyspaceSettings {
+        self.0.max_connections = Some(count);
+        self
+    }
 }
 
 fn list<N: Into<String>>(names: impl IntoIterator<Item = N>) -> own_pb::KeyspaceNames {

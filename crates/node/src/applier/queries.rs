@@ -29,7 +29,7 @@ impl Applier {
         query: Query,
         outputs: &mut dyn ApplierOutputs,
     ) {
-        if matches!(principal, Principal::Client(_)) && self.state.is_unloaded() {
+        if *principal != Principal::Member && self.state.is_unloaded() {
             // Without the leases, its permission is unknown. It times out, unless the shell has rejected it.
             return;
         }
@@ -46,9 +46,10 @@ impl Applier {
             (Some(keyspace), _) => keyspace,
             // The other member may be ahead of this one. Then this one does not lead, and tells it so.
             (None, Principal::Member) => return Ok(()),
-            (None, Principal::Client(_)) => return Err(Refusal::KeyspaceNotFound),
+            (None, _) => return Err(Refusal::KeyspaceNotFound),
         };
-        let (rights, leases) = (keyspace.tables().auth.rights(principal), keyspace.leases());
+        let (rights, leases) =
+            (keyspace.tables().rights(self.state.tables(), principal), keyspace.leases());
         rights.any_user()?;
         match query {
             Query::KeepAlive(id) => needs::permit_lease(&rights, leases, *id, Access::Write),

@@ -95,8 +95,11 @@ impl Tenants {
         deleted: Vec<Tenant>,
         outputs: &mut dyn ApplierOutputs,
     ) {
-        for TenantChanges { id, revision, events, has_new_permissions } in changes {
+        for TenantChanges { id, revision, events, has_new_permissions, alarms } in changes {
             self.touched.insert(id);
+            if let Some(alarms) = alarms {
+                outputs.emit(ApplierOutput::AlarmsChanged(alarms));
+            }
             let Some(hub) = self.hubs.get_mut(&id) else { continue };
             match events {
                 Some(events) => inform_watchers(hub, revision, events, outputs),

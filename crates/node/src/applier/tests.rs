@@ -79,7 +79,9 @@ impl ApplierOutputs for RecordedOutputs {
             }
             ApplierOutput::Consensus(ConsensusInput::Tables(_)) => {}
             ApplierOutput::Consensus(input) => panic!("the applier has sent {input:?}"),
-            ApplierOutput::PermissionsChanged(_) | ApplierOutput::Discard(_) => {}
+            ApplierOutput::PermissionsChanged(_)
+            | ApplierOutput::AlarmsChanged(_)
+            | ApplierOutput::Discard(_) => {}
             ApplierOutput::Send { to, message } => {
                 let message = PeerMessage::decode(&message).expect("it was just encoded");
                 let PeerMessage::Applier(message) = message else { panic!("{message:?}") };

@@ -16,6 +16,7 @@ use crate::types::{KeyRange, LeaseId};
 /// # Errors
 /// The command must not be applied.
 pub fn permit(rights: &Rights, leases: &Leases, operation: &Operation) -> Result<(), Refusal> {
+    rights.command(operation)?;
     match operation.properties().needs {
         Needs::Nothing => Ok(()),
         Needs::AnyUser => rights.any_user(),

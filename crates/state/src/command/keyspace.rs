@@ -93,6 +93,9 @@ pub struct Configure {
     pub watches_max: Option<u64>,
     #[prost(uint64, optional, tag = "8")]
     pub leases_max: Option<u64>,
+    /// Needs format level 4.
+    #[prost(uint64, optional, tag = "9")]
+    pub connections_max: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]

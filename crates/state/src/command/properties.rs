@@ -6,7 +6,9 @@
 use crate::format_level::FormatLevel;
 
 use super::auth::{Auth, AuthOperation};
-use super::keyspace::{DeleteInSteps, InKeyspace, KeyspaceChange, KeyspaceOperation, RestorePart};
+use super::keyspace::{
+    BeginRestore, DeleteInSteps, InKeyspace, KeyspaceChange, KeyspaceOperation, RestorePart,
+};
 use super::{Alarm, DeleteRange, LeaseRevoke, Operation, Put, RaiseLevel, Range, Replay, Txn};
 
 /// The action of an [`Alarm`] that only lists the alarms.
@@ -138,6 +140,11 @@ fn since(change: &KeyspaceChange) -> FormatLevel {
         Some(KeyspaceOperation::RestorePart(part)) if part.source_version.is_some() => {
             FormatLevel::REPAIR
         }
+        Some(
+            KeyspaceOperation::Create(configure)
+            | KeyspaceOperation::Update(configure)
+            | KeyspaceOperation::BeginRestore(BeginRestore { configure, .. }),
+        ) if configure.connections_max.is_some() => FormatLevel::REPAIR,
         _ => FormatLevel::KEYSPACES,
     }
 }

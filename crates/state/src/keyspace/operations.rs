@@ -20,17 +20,19 @@ use crate::mvcc::write::Change;
 use crate::outcome::{AlarmMember, AlarmType, CommandResult, Outcome, Refusal};
 use crate::schema::{Table, meta};
 use crate::types::{LeaseId, MemberId, Revision, Term};
+use crate::view::Tables;
 
 impl Keyspace {
-    /// Refuses what an alarm forbids, or what the principal may not do.
+    /// Refuses what an alarm forbids, or what the principal may not do. `cluster` are the tables of `default`.
     pub(crate) fn admit(
         &self,
+        cluster: &Tables,
         principal: &Principal,
         operation: &Operation,
     ) -> Result<(), Refusal> {
         self.tables.check_alarms(operation)?;
         self.admit_while_following(operation)?;
-        needs::permit(&self.tables.auth.rights(principal), &self.leases, operation)
+        needs::permit(&self.tables.rights(cluster, principal), &self.leases, operation)
     }
 
     pub(crate) fn apply_operation(

@@ -9,6 +9,7 @@ use crate::command::keyspace::{
 };
 use crate::engine::memory::MemoryEngine;
 use crate::engine::{Engine, EngineError, Write};
+use crate::format_level::FormatLevel;
 use crate::keyspace::{Keyspace, Opening};
 use crate::mutants::{self, Mutant};
 use crate::outcome::{CommandResult, Outcome, Refusal};
@@ -66,7 +67,16 @@ impl Tenants {
             let settings = next.settings.changed(configure);
             self.redefine(default, Definition { settings, ..Definition::clone(&next) });
         }
-        Ok(self.redefine(default, Definition { settings, ..Definition::clone(&old) }))
+        let updated = self.redefine(default, Definition { settings, ..Definition::clone(&old) });
+        let quota = |it: &Definition| it.settings.quota_bytes.checked_sub(1).unwrap_or(u64::MAX);
+        // Older releases keep the alarm.
+        if default.tables.format_level >= FormatLevel::REPAIR
+            && quota(&updated) > quota(&old)
+            && let Some(tenant) = self.begin_change(updated.keyspace_id(), default)
+        {
+            tenant.quota_raised();
+        }
+        Ok(updated)
     }
 
     fn begin_restore(&mut self, default: &mut Keyspace, begin: &BeginRestore) -> Managed {
@@ -97,8 +107,11 @@ impl Tenants {
     ) -> Result<Managed, EngineError> {
         let (id, catalog) = (KeyspaceId(finish.keyspace), Arc::clone(&default.tables.catalog));
         let replaced = self.all.get(&id).and_then(|tenant| catalog.id_of(&tenant.definition.name));
-        let loses_data =
-            replaced.and_then(|id| self.all.get(&id)).is_some_and(|it| !it.is_unused());
+        let old = replaced.and_then(|id| self.all.get(&id));
+        let loses_data = old.is_some_and(|it| !it.is_unused());
+        let replaced_revision = old
+            .filter(|_| default.tables.format_level >= FormatLevel::REPAIR)
+            .map_or(0, |it| it.keyspace.revision.0.max(it.definition.replaced_revision));
         let Some(tenant) = self.begin_change(id, default) else {
             return Ok(Err(Refusal::KeyspaceNotFound));
         };
@@ -122,7 +135,7 @@ impl Tenants {
         }
         Ok(Ok(self.redefine(
             default,
-            Definition { is_restoring: false, ..Definition::clone(&definition) },
+            Definition { is_restoring: false, replaced_revision, ..Definition::clone(&definition) },
         )))
     }
 
@@ -155,6 +168,7 @@ impl Tenants {
             settings,
             is_restoring: false,
             random_id,
+            replaced_revision: 0,
         })
     }
 

@@ -8,7 +8,8 @@ use state::command::keyspace::{
     RestoredChange,
 };
 use state::command::{
-    Compact, DeleteRange, LeaseGrant, LeaseRevoke, Operation, Principal, Put, RaiseLevel, Range,
+    Alarm, Compact, DeleteRange, LeaseGrant, LeaseRevoke, Operation, Principal, Put, RaiseLevel,
+    Range, User,
 };
 use state::engine::Engine;
 use state::mvcc::hash::{HashKv, hash_kv};
@@ -191,6 +192,63 @@ fn a_full_tenant_refuses_the_write_and_raises_the_alarm_for_itself_alone() {
     }
     let has_alarm = |id| member.reader(id).published().tables.alarms.is_active(AlarmType::NO_SPACE);
     assert_eq!([DEFAULT, full, other].map(has_alarm), [false, true, false]);
+}
+
+#[test]
+fn a_higher_quota_with_room_clears_the_alarm_from_format_level_4_on() {
+    let mut member = Member::new();
+    let quota = |bytes| Configure { quota_bytes: Some(bytes), ..named("full") };
+    let id = member.create(quota(6_000));
+    member.apply_each(id, [put("a", &"x".repeat(1_000), 0)]);
+    let is_full_with = |member: &mut Member, bytes| {
+        let too_large = put("b", &"x".repeat(10_000), 0);
+        assert_eq!(member.apply(id, too_large).err(), Some(Refusal::NoSpace));
+        member.manage(KeyspaceOperation::Update(quota(bytes))).expect("it exists");
+        member.restart();
+        member.reader(id).published().tables.is_out_of_space()
+    };
+    assert!(is_full_with(&mut member, 7_000), "older releases would keep it");
+    member.apply_each(DEFAULT, [Operation::RaiseLevel(RaiseLevel { level: 4 })]);
+    let are_full = [7_000, 6_000, 4_500, 4_600, 8_000, 0].map(|it| is_full_with(&mut member, it));
+    assert_eq!(are_full, [true, true, true, true, false, false]);
+}
+
+#[test]
+fn a_host_is_checked_with_the_users_of_default_when_its_command_is_applied() {
+    let mut member = Member::new();
+    let id = member.create(named("one"));
+    let role = |user: &str| UserRole { user: user.to_owned(), role: "root".to_owned() };
+    let ada = AddUser { name: "ada".to_owned(), ..AddUser::default() };
+    for id in [DEFAULT, id] {
+        member.apply_each(id, [add_root(), auth(AuthOperation::AddUser(ada.clone()))]);
+        member.apply_each(id, ["root", "ada"].map(|it| auth(AuthOperation::GrantRole(role(it)))));
+    }
+    member.apply_each(id, [put("a", "1", 0), auth(AuthOperation::Enable(true))]);
+    let auth_revision = member.reader(DEFAULT).published().tables.auth.revision;
+    let as_host = |member: &mut Member, name: &str, id, operation| {
+        member.harness.principal = Principal::Host(User { name: name.to_owned(), auth_revision });
+        let refusal = member.apply(id, operation).err();
+        member.harness.principal = Principal::Member;
+        refusal
+    };
+    let disarm = || Operation::Alarm(Alarm { action: 2, member: 0, alarm: 1, is_disk: false });
+    let (no_user, denied) = (Some(Refusal::UserEmpty), Some(Refusal::PermissionDenied));
+
+    member.apply_each(DEFAULT, [Operation::RaiseLevel(RaiseLevel { level: 4 })]);
+    assert_eq!(as_host(&mut member, "ada", id, disarm()), no_user, "`default` is open to all");
+    member.apply_each(DEFAULT, [auth(AuthOperation::Enable(true))]);
+    assert_eq!(as_host(&mut member, "ada", id, disarm()), None);
+    assert_eq!(as_host(&mut member, "ada", id, Operation::Compact(Compact { revision: 2 })), None);
+    let disable = auth(AuthOperation::Enable(false));
+    for change in [put("a", "2", 0), delete("a"), Operation::LeaseGrant(grant(7)), disable] {
+        assert_eq!(as_host(&mut member, "ada", id, change), denied);
+    }
+    assert_eq!(as_host(&mut member, "bob", id, disarm()), no_user);
+
+    let password = ChangePassword { user: "root".to_owned(), password_hash: "new".to_owned() };
+    let changes = [AuthOperation::RevokeRole(role("ada")), AuthOperation::ChangePassword(password)];
+    member.apply_each(DEFAULT, changes.map(auth));
+    assert_eq!(["ada", "root"].map(|it| as_host(&mut member, it, id, disarm())), [no_user; 2]);
 }
 
 #[test]

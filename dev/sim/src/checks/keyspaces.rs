@@ -8,7 +8,7 @@ use state::command::keyspace::{Configure, KeyspaceOperation, RestorePart};
 use state::command::{Operation, decode_batch};
 use state::members::MembershipEntry;
 use state::view::Reader;
-use state::{ClusterTime, EntryId, KeyspaceId, LeaseId, LogIndex, MemberId, Term};
+use state::{ClusterTime, EntryId, FormatLevel, KeyspaceId, LeaseId, LogIndex, MemberId, Term};
 
 use super::Violation;
 use super::model::{Context, Model};
@@ -20,6 +20,7 @@ pub struct Keyspaces {
     all: Vec<Keyspace>,
     members: BTreeSet<MemberId>,
     time: ClusterTime,
+    level: FormatLevel,
     /// What members must publish, by log index.
     expected: Vec<Summaries>,
 }
@@ -56,12 +57,15 @@ struct Summary {
     revision: i64,
     /// `None` for `default`, whose size is that of the member's engine.
     size_bytes: Option<u64>,
+    /// Whether a tenant has the alarm NOSPACE.
+    is_full: bool,
 }
 
 impl Default for Keyspaces {
     fn default() -> Keyspaces {
-        let (members, time) = Default::default();
-        let mut keyspaces = Keyspaces { all: Vec::new(), members, time, expected: Vec::new() };
+        let (members, time, level) = Default::default();
+        let mut keyspaces =
+            Keyspaces { all: Vec::new(), members, time, level, expected: Vec::new() };
         keyspaces.add(
             &Configure { name: "default".into(), ..Configure::default() },
             Phase::Serving,
@@ -121,7 +125,8 @@ impl Keyspaces {
         let summary = |id: KeyspaceId| {
             let reader = reader.keyspace(id)?;
             let size_bytes = (!id.is_default()).then(|| reader.published().size.total_bytes);
-            Some((id, Summary { revision: reader.revision().0, size_bytes }))
+            let is_full = !id.is_default() && reader.published().tables.is_out_of_space();
+            Some((id, Summary { revision: reader.revision().0, size_bytes, is_full }))
         };
         let ids = tenants.map(|tenant| tenant.keyspace_id()).chain([KeyspaceId::DEFAULT]);
         let found: Summaries = ids.filter_map(summary).collect();
@@ -146,6 +151,9 @@ impl Keyspaces {
                     false => self.members.insert(MemberId(entry.id)),
                 };
                 if let Some(recovery) = entry.recovery {
+                    if recovery.has_repair_level() {
+                        self.level = self.level.max(FormatLevel::REPAIR);
+                    }
                     self.members.retain(|id| recovery.survivors.contains_key(&id.0));
                     let serving = self.all.iter_mut().filter(|it| it.phase == Phase::Serving);
                     serving.for_each(|it| it.model.recover(&recovery, self.time));
@@ -173,7 +181,14 @@ impl Keyspaces {
     fn expect(&mut self) {
         let summary = |(id, model): (KeyspaceId, &Model)| {
             let size_bytes = (!id.is_default()).then(|| model.size_bytes());
-            (id, Summary { revision: model.revision(), size_bytes })
+            (
+                id,
+                Summary {
+                    revision: model.revision(),
+                    size_bytes,
+                    is_full: model.alarm().is_some(),
+                },
+            )
         };
         let summaries = self.serving().map(summary).collect();
         self.expected.push(summaries);
@@ -186,6 +201,10 @@ impl Keyspaces {
             }
             Operation::InKeyspace(wrapped) => {
                 (wrapped.keyspace, wrapped.operation.expect("decoding has checked it"))
+            }
+            Operation::RaiseLevel(raise) => {
+                self.level = self.level.max(FormatLevel(raise.level));
+                return;
             }
             operation => (0, operation),
         };
@@ -206,7 +225,11 @@ impl Keyspaces {
             }
             KeyspaceOperation::Update(configure) => {
                 if let Some(id) = self.id_of(&configure.name) {
-                    self.all[id.0 as usize].model.set_quota(configure.quota_bytes);
+                    let model = &mut self.all[id.0 as usize].model;
+                    if self.level >= FormatLevel::REPAIR {
+                        model.clear_alarm_for(configure.quota_bytes);
+                    }
+                    model.set_quota(configure.quota_bytes);
                 }
             }
             KeyspaceOperation::Delete(name) => self.delete(name, |_| true),

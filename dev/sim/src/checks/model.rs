@@ -184,6 +184,13 @@ impl Model {
         self.quota_bytes = quota_bytes;
     }
 
+    /// A higher quota that has room ends the alarm.
+    pub(super) fn clear_alarm_for(&mut self, quota_bytes: Option<u64>) {
+        if quota_bytes > self.quota_bytes && quota_bytes > Some(self.size_bytes() + 1) {
+            self.alarm = None;
+        }
+    }
+
     /// The operator of the simulator restores only puts, and each key once.
     pub(super) fn restore(&mut self, context: Context, part: &RestorePart) {
         self.compacted = part.compacted.unwrap_or(self.compacted);

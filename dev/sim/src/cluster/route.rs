@@ -360,7 +360,9 @@ impl Cluster {
         match output {
             ApplierOutput::CommandReply(reply) => self.replied(id, reply),
             ApplierOutput::QueryReply(request, reply) => self.answered(id, request, reply),
-            ApplierOutput::PermissionsChanged(_) | ApplierOutput::Discard(_) => {}
+            ApplierOutput::PermissionsChanged(_)
+            | ApplierOutput::AlarmsChanged(_)
+            | ApplierOutput::Discard(_) => {}
             ApplierOutput::Send { to, message } => self.send(id, to, message),
             ApplierOutput::Consensus(input) => {
                 if let ConsensusInput::ProposeMembership { change, .. } = input {

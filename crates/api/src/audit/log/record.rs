@@ -24,6 +24,8 @@ pub struct Action {
     pub succeeded: Option<bool>,
     /// See [`Record::keyspace`].
     keyspace: Option<Arc<str>>,
+    /// See [`Record::host`].
+    is_of_host: bool,
     /// The first keys that it reads and writes.
     keys: Vec<String>,
     further: BTreeMap<Access, FurtherKeys>,
@@ -55,6 +57,7 @@ impl Action {
             name,
             succeeded: None,
             keyspace: None,
+            is_of_host: false,
             keys: Vec::new(),
             further: BTreeMap::new(),
         }
@@ -62,6 +65,12 @@ impl Action {
 
     pub fn in_keyspace(self, keyspace: Option<Arc<str>>) -> Action {
         Action { keyspace, ..self }
+    }
+
+    /// The same by a root of `default` in a tenant. What it reads is recorded at every level.
+    pub fn of_host(self) -> Action {
+        let level = if self.level == AuditLevel::All { AuditLevel::Admin } else { self.level };
+        Action { level, is_of_host: true, ..self }
     }
 
     /// Only the name, for a caller that could not be identified.
@@ -136,6 +145,9 @@ pub struct Record {
     pub keys: Vec<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
+    /// The user is a root of `default`, and no user of the keyspace.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub host: bool,
     /// The address of the client; none through a unix socket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,
@@ -160,6 +172,7 @@ impl Record {
             action: action.name.to_owned(),
             succeeded: action.succeeded,
             keyspace: action.keyspace.as_deref().map(str::to_owned),
+            host: action.is_of_host,
             keys: action.into_keys(),
             user: user.map(str::to_owned),
             from: from.map(|from| from.to_string()),

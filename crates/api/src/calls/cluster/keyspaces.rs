@@ -194,9 +194,17 @@ impl ClusterApi {
         check_port: PortCheck,
     ) -> Result<Configure> {
         self.prepare_keyspace_call(keyspace, caller).await?;
-        let configure =
+        let mut configure =
             keyspace_settings::configure(name, settings).map_err(KeyspaceError::Invalid)?;
         let cluster = self.store.inspect_cluster(|cluster| Arc::clone(&cluster.tables));
+        // Responses have the value 0, which a client may send back.
+        if cluster.format_level < FormatLevel::REPAIR
+            && configure.connections_max.take().is_some_and(|count| count != 0)
+        {
+            let why =
+                "a limit on connections needs format level 4: run `metastorectl upgrade finalize`";
+            return Err(KeyspaceError::Invalid(why.to_owned()));
+        }
         let check_port = |offset| check_port(&self.config(), offset);
         let checked = keyspace_settings::check_routes(
             &configure,
@@ -256,6 +264,7 @@ impl ClusterApi {
             max_requests_per_second: Some(settings.requests_per_second_max),
             max_watches: Some(settings.watches_max),
             max_leases: Some(settings.leases_max),
+            max_connections: Some(settings.connections_max),
         };
         let keyspace = own_pb::Keyspace {
             id,

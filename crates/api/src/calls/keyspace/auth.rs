@@ -21,7 +21,7 @@ use crate::access::passwords::{self, new_token};
 use crate::access::permissions::{AuthRead, AuthStatus, PasswordHash, RequiresPermission as _};
 use crate::audit::log::Action;
 use crate::caller::token::SESSION_PREFIX;
-use crate::{AuthState, Caller, EtcdError, KeyspaceApi, Reply, Result, Token};
+use crate::{AuthState, Caller, ClusterApi, EtcdError, KeyspaceApi, Reply, Result, Token};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum TokenKind {
@@ -29,6 +29,18 @@ enum TokenKind {
     Configured,
     /// Always a simple token, which can be revoked.
     Session,
+}
+
+impl ClusterApi {
+    /// [`KeyspaceApi::authenticate`], which also accepts the password of the host. Its token is one of `default`.
+    pub async fn authenticate(
+        &self,
+        keyspace: &KeyspaceApi,
+        caller: &Caller,
+        request: pb::AuthenticateRequest,
+    ) -> Result<Reply<String>> {
+        keyspace.log_in(Some(&self.default), caller, request, TokenKind::Configured).await
+    }
 }
 
 impl KeyspaceApi {
@@ -49,7 +61,7 @@ impl KeyspaceApi {
         caller: &Caller,
         request: pb::AuthenticateRequest,
     ) -> Result<Reply<String>> {
-        self.log_in(caller, request, TokenKind::Configured).await
+        self.log_in(None, caller, request, TokenKind::Configured).await
     }
 
     /// The same with a token that [`KeyspaceApi::end_session`] can revoke.
@@ -61,7 +73,7 @@ impl KeyspaceApi {
         // An older member would take it for a JSON web token.
         let kind =
             if self.can_revoke_tokens() { TokenKind::Session } else { TokenKind::Configured };
-        self.log_in(caller, request, kind).await
+        self.log_in(None, caller, request, kind).await
     }
 
     /// Revokes the token of the caller on all members. Returns whether it could: a JSON web token cannot be revoked, and no token
@@ -83,38 +95,58 @@ impl KeyspaceApi {
         self.store.inspect_cluster(|cluster| cluster.tables.format_level) >= FormatLevel::REPAIR
     }
 
+    /// A login that this keyspace rejects may be that of the host in `default`.
     async fn log_in(
         &self,
+        default: Option<&KeyspaceApi>,
         caller: &Caller,
         request: pb::AuthenticateRequest,
         kind: TokenKind,
     ) -> Result<Reply<String>> {
         let action = || Action::new(AuditLevel::Admin, "Authenticate").on([&request.name]);
         self.check_audit(action)?;
-        let record = self.begin_audit(caller, None, action());
-        let token = self.issue_token(caller, request, kind).await;
+        let mut record = self.begin_audit(caller, None, action());
+        let mut token = self.issue_token(self, caller, &request, kind).await;
+        if let Err(EtcdError::AuthFailed | EtcdError::NoPasswordUser | EtcdError::RateExceeded) =
+            token
+            && let Some(default) = default
+            && let Some(host) = self.host_named(caller, &request.name)
+        {
+            match default.issue_token(self, caller, &request, kind).await {
+                Ok(reply) => {
+                    record.set_principal(host);
+                    token = Ok(self.reply(reply.outcome));
+                }
+                Err(
+                    EtcdError::AuthFailed | EtcdError::NoPasswordUser | EtcdError::AuthNotEnabled,
+                ) => {}
+                Err(error) => token = Err(error),
+            }
+        }
         record.end(token.as_ref().map(|reply| reply.header.revision).map_err(|error| *error));
         token
     }
 
+    /// Issues a token of this keyspace for a request that has reached the keyspace `routed`.
     async fn issue_token(
         &self,
+        routed: &KeyspaceApi,
         caller: &Caller,
-        request: pb::AuthenticateRequest,
+        request: &pb::AuthenticateRequest,
         kind: TokenKind,
     ) -> Result<Reply<String>> {
         self.check_rate(&Principal::Client(None))?;
         let pb::AuthenticateRequest { name, password } = request;
         loop {
             self.store.read_barrier().await?;
-            self.check_route(caller)?;
+            routed.check_route(caller)?;
             // Only the tables: the published state has a view, and a login may wait for long.
             let tables = self.store.inspect(|published| published.tables.clone());
             let auth = &tables.auth;
             if !auth.is_enabled {
                 return Err(EtcdError::AuthNotEnabled);
             }
-            self.check_password(caller, auth, &name, &password).await?;
+            self.check_password(routed, caller, auth, name, password).await?;
             if let Some(jwt) = &self.shared.jwt {
                 // A member without the private key accepts no password, not even for a session.
                 let login = Login::new(auth, name.clone());
@@ -148,6 +180,7 @@ impl KeyspaceApi {
 
     async fn check_password(
         &self,
+        routed: &KeyspaceApi,
         caller: &Caller,
         auth: &Auth,
         name: &str,
@@ -155,7 +188,10 @@ impl KeyspaceApi {
     ) -> Result<()> {
         let user = auth.user(name).map(|user| &user.row);
         // Wrong passwords for the `root` of one keyspace must not delay that of another.
-        let account = format!("{}/{name}", self.keyspace().0);
+        let account = match routed.keyspace() == self.keyspace() {
+            true => format!("{}/{name}", self.keyspace().0),
+            false => format!("host/{name}"),
+        };
         self.shared.passwords.check(&caller.connection, &account, user, password).await
     }
 
@@ -171,7 +207,7 @@ impl KeyspaceApi {
             return Ok(caller.clone());
         };
         self.check_rate(&Principal::Client(None))?;
-        self.check_password(caller, auth, &name, &password).await.inspect_err(|error| {
+        self.check_password(self, caller, auth, &name, &password).await.inspect_err(|error| {
             let action = || Action::new(AuditLevel::Admin, "Authenticate").on([&name]);
             self.audit_request(caller, None, action, Err(*error));
         })?;

@@ -70,7 +70,7 @@ impl AuthorizedWatch {
         };
         Ok(AuthorizedWatch {
             principal: Principal::Client(None),
-            context: api.watch_context(),
+            context: api.watch_context(&Principal::Client(None)),
             api,
             caller,
             subscription,
@@ -87,20 +87,27 @@ impl AuthorizedWatch {
     pub fn request(&mut self, request: WatchRequest, outbox: &mut Outbox) -> Result<()> {
         let begun = Instant::now();
         self.check_fence()?;
-        self.api.check_route(&self.caller)?;
+        self.api.check_route(&self.caller).inspect_err(|_| self.cancel_if_replaced(outbox))?;
         self.check_permissions(outbox);
         let mut rights = self.api.watch_rights(&self.caller);
-        let mut memory = None;
+        let (mut memory, mut is_replaced) = (None, false);
         match &request {
-            WatchRequest::Create(create) => match self.reserve(create) {
-                Ok(reserved) => memory = reserved,
-                Err(error) => rights.principal = Err(error),
-            },
+            WatchRequest::Create(create) => {
+                is_replaced = self.api.is_replaced_revision(create.start_revision);
+                match self.reserve(create, rights.principal.as_ref().is_ok_and(Principal::is_host))
+                {
+                    Ok(reserved) => memory = reserved,
+                    Err(error) => rights.principal = Err(error),
+                }
+            }
             WatchRequest::Cancel { watch_id } => drop(self.large_keys.remove(watch_id)),
             WatchRequest::Progress => {}
         }
         let created = self.stream.request(request, self.subscription.reader(), &rights, outbox);
         self.large_keys.extend(created.zip(memory));
+        if let Some(watch_id) = created.filter(|_| is_replaced) {
+            self.stream.cancel_replaced(watch_id, self.subscription.reader(), outbox);
+        }
         if let Ok(principal) = rights.principal {
             self.principal = principal;
         }
@@ -114,6 +121,21 @@ impl AuthorizedWatch {
         context: &mut Context<'_>,
         outbox: &mut Outbox,
     ) -> Poll<Result<()>> {
+        let stepped = ready!(self.poll_input(context)).and_then(|()| self.step(outbox));
+        Poll::Ready(stepped.inspect_err(|_| self.cancel_if_replaced(outbox)))
+    }
+
+    /// Precedes the end of the stream. Otherwise clients would continue at their revisions in the keyspace that a restore has
+    /// put in the place of this one.
+    fn cancel_if_replaced(&mut self, outbox: &mut Outbox) {
+        if self.api.store.inspect(|published| published.is_replaced) {
+            for watch_id in self.stream.watch_ids() {
+                self.stream.cancel_replaced(watch_id, self.subscription.reader(), outbox);
+            }
+        }
+    }
+
+    fn poll_input(&mut self, context: &mut Context<'_>) -> Poll<Result<()>> {
         self.check_fence()?;
         ready!(self.poll_loaded(context))?;
         if !self.has_work() && self.poll_tick(context).is_pending() {
@@ -122,7 +144,7 @@ impl AuthorizedWatch {
                 QueueItem::PermissionsChanged => self.api.check_route(&self.caller)?,
             }
         }
-        Poll::Ready(self.step(outbox))
+        Poll::Ready(Ok(()))
     }
 
     /// Waits while the member installs a snapshot. The watchers continue in the history of that.
@@ -148,8 +170,8 @@ impl AuthorizedWatch {
     }
 
     /// Checks the limits for one more watcher, and reserves the memory of its range if that is large.
-    fn reserve(&self, create: &WatchCreate) -> Result<Option<MemoryReservation>> {
-        self.subscription.check_limits()?;
+    fn reserve(&self, create: &WatchCreate, is_host: bool) -> Result<Option<MemoryReservation>> {
+        self.subscription.check_limits(is_host)?;
         let bytes = create.key.len() + create.range_end.len();
         let memory = self.caller.memory();
         (bytes > UNCHARGED_KEY_BYTES_MAX).then(|| memory.hold(bytes as u64)).transpose()
@@ -168,7 +190,9 @@ impl AuthorizedWatch {
         let begun = self.steps.is_multiple_of(STEPS_PER_SAMPLE).then(Instant::now);
         let done = self.stream.step(self.subscription.reader(), outbox);
         done.map_err(EtcdError::from)?;
-        if outbox.count() > responses && self.api.watch_context().auth != self.context.auth {
+        if outbox.count() > responses
+            && self.api.watch_context(&self.principal).auth != self.context.auth
+        {
             // The step may have read changes that were made after a permission was revoked.
             outbox.take();
             return Err(EtcdError::PermissionsChanged);
@@ -201,7 +225,7 @@ impl AuthorizedWatch {
     /// Ends the watchers that are no longer permitted. A change of permissions is published before later events are
     /// queued, so this check sees it before the stream sends them.
     fn check_permissions(&mut self, outbox: &mut Outbox) {
-        let context = self.api.watch_context();
+        let context = self.api.watch_context(&self.principal);
         self.stream.set_term(context.term);
         if context.auth != self.context.auth {
             let rights = self.api.watch_rights_again(&self.principal);

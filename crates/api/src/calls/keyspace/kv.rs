@@ -9,7 +9,7 @@ use metastore_proto::etcdserverpb::{
 use node::messages::Query;
 use prost::Message;
 use state::command::keyspace::DeleteInSteps;
-use state::command::{Compact, DeleteRange, Operation, Principal, Replay};
+use state::command::{Compact, DeleteRange, Operation, Replay};
 use state::outcome::{DeleteOutcome, Outcome, PutOutcome, RangeOutcome, TxnOutcome, TxnResponse};
 use telemetry::metrics::METRICS;
 
@@ -151,7 +151,7 @@ impl KeyspaceApi {
     /// Whether the caller is a user, or there are no users.
     fn is_authenticated(&self, caller: &Caller) -> bool {
         !self.is_auth_enabled()
-            || matches!(self.identify_now(caller), Ok(Principal::Client(Some(_))))
+            || self.identify_now(caller).is_ok_and(|principal| principal.user_name().is_some())
     }
 
     /// Like [`KeyspaceApi::txn`], with another limit.

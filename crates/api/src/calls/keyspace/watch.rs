@@ -51,13 +51,24 @@ impl KeyspaceApi {
     }
 
     /// The term for the headers of watch responses, and the state of authentication on which they depend.
-    pub(crate) fn watch_context(&self) -> WatchContext {
+    pub(crate) fn watch_context(&self, principal: &Principal) -> WatchContext {
+        let of_default = || self.store.inspect_cluster(|it| AuthState::of(&it.tables.auth));
         let cluster_term =
             self.tenancy.as_ref().map(|_| self.store.inspect_cluster(|cluster| cluster.term));
         self.store.inspect(|published| WatchContext {
             term: cluster_term.unwrap_or(published.term),
-            auth: AuthState::of(&published.tables.auth),
+            auth: match principal.is_host() {
+                true => of_default(),
+                false => AuthState::of(&published.tables.auth),
+            },
         })
+    }
+
+    /// Whether a watcher continues at a revision that only the keyspace before a restore has reached.
+    pub(crate) fn is_replaced_revision(&self, start_revision: i64) -> bool {
+        let replaced = self.store.inspect(|it| Some(it.definition.as_ref()?.replaced_revision));
+        let seen = start_revision.saturating_sub(1);
+        replaced.is_some_and(|replaced| seen <= replaced && seen > self.header().revision)
     }
 }
 
@@ -89,7 +100,9 @@ impl ReadPermission for WatchRights<'_> {
 impl WatchRights<'_> {
     fn authorize(&self, range: &KeyRange) -> Result<()> {
         if self.creator.is_some() {
-            self.api.check_audit(|| range.action())?;
+            let is_host = self.principal.as_ref().is_ok_and(Principal::is_host);
+            self.api
+                .check_audit(|| if is_host { range.action().of_host() } else { range.action() })?;
             self.api.check_rate(self.principal.as_ref().unwrap_or(&Principal::Client(None)))?;
         }
         let authorize = |principal| self.api.authorize_principal(principal, range.clone());

@@ -67,6 +67,7 @@ fn details(keyspace: &Keyspace, hex: bool) -> Text {
         ("Max requests per second", number(settings.max_requests_per_second().into())),
         ("Max watches", number(settings.max_watches())),
         ("Max leases", number(settings.max_leases())),
+        ("Max connections", number(settings.max_connections())),
     ];
     let mut text = Text::default();
     for (name, value) in lines {
@@ -99,6 +100,7 @@ fn object(keyspace: &Keyspace, hex: bool) -> Value {
             "max_requests_per_second": settings.max_requests_per_second(),
             "max_watches": settings.max_watches(),
             "max_leases": settings.max_leases(),
+            "max_connections": settings.max_connections(),
         },
     })
 }

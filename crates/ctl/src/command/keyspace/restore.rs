@@ -7,9 +7,11 @@ use clap::Args;
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
 use ctl_core::keyspaces::{Digest, Ending, EtcdFile, UnfinishedRestore, find};
+use ctl_core::output::say;
 use interop::signals;
 use metastore_proto::metastore::v1 as own_pb;
 
+use super::note_first_tenant;
 use super::settings::Settings;
 use crate::complete;
 
@@ -24,7 +26,7 @@ pub(crate) struct Restore {
     file: PathBuf,
     #[command(flatten)]
     settings: Settings,
-    /// Add this number to the revision, and compact the history, so that watchers list their keys again.
+    /// Add this number to the revision, and compact the history, so that no client takes a new revision for an old one.
     #[arg(long, value_name = "N")]
     bump_revision: Option<u32>,
     /// Take only the changes of `migrate`, until its cut-over.
@@ -43,7 +45,8 @@ impl Restore {
             file.bump_revision(amount)?;
         }
         let (client, name) = (context.connect().await?.client, &self.name);
-        let replace = find(&client, name).await?.is_some();
+        let old = find(&client, name).await?;
+        let replace = old.is_some();
         if replace {
             context.confirm(&format!("This replaces all data of the keyspace {name}"))?;
         }
@@ -53,6 +56,17 @@ impl Restore {
             sent = restore.send(file) => sent,
             _ = signals::ctrl_c() => Err(Failure::error("interrupted")),
         };
-        restore.end(sent, Ending { follow: self.follow, only_if_unused: false }).await
+        let ending = Ending { follow: self.follow, only_if_unused: false };
+        let restored = restore.end(sent, ending).await?;
+        match old {
+            None => note_first_tenant(&client).await,
+            Some(old) if old.revision > restored.revision => say(format_args!(
+                "Note: the revision has gone back from {} to {}, and watches were canceled. For clients that remember revisions, \
+                 such as Kubernetes, restore again with --bump-revision.",
+                old.revision, restored.revision
+            )),
+            Some(_) => {}
+        }
+        Ok(restored)
     }
 }

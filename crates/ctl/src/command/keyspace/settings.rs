@@ -32,6 +32,9 @@ pub(crate) struct Settings {
     /// The most leases.
     #[arg(long, value_name = "N", value_parser = parse_number::<u64>)]
     max_leases: Option<u64>,
+    /// The most connections to each member.
+    #[arg(long, value_name = "N", value_parser = parse_number::<u64>)]
+    max_connections: Option<u64>,
 }
 
 impl From<Settings> for own_pb::KeyspaceSettings {
@@ -49,6 +52,7 @@ impl From<Settings> for own_pb::KeyspaceSettings {
             max_requests_per_second: settings.max_requests_per_second,
             max_watches: settings.max_watches,
             max_leases: settings.max_leases,
+            max_connections: settings.max_connections,
         }
     }
 }

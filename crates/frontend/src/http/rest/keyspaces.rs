@@ -27,6 +27,7 @@ struct Settings {
     max_requests_per_second: Option<u32>,
     max_watches: Option<u64>,
     max_leases: Option<u64>,
+    max_connections: Option<u64>,
 }
 
 pub(super) async fn list(calls: Calls, _request: Request) -> Answer {
@@ -102,6 +103,7 @@ async fn settings(
         max_requests_per_second: settings.max_requests_per_second,
         max_watches: settings.max_watches,
         max_leases: settings.max_leases,
+        max_connections: settings.max_connections,
     }))
 }
 
@@ -119,6 +121,7 @@ fn to_json(keyspace: own_pb::Keyspace) -> Value {
             "max_requests_per_second": settings.max_requests_per_second(),
             "max_watches": settings.max_watches(),
             "max_leases": settings.max_leases(),
+            "max_connections": settings.max_connections(),
         },
         "is_restoring": keyspace.is_restoring,
         "cluster": format!("{:x}", keyspace.cluster_id),

@@ -77,7 +77,9 @@ impl Ctl {
     }
 
     fn json(&self, line: &str) -> Value {
-        serde_json::from_str(&self.ok(&format!("{line} -w json"))).expect("JSON")
+        let finished = run(&mut self.command(&format!("{line} -w json")), b"").expect("it starts");
+        assert_eq!(finished.code, Some(0), "{line}: {}", String::from_utf8_lossy(&finished.stderr));
+        serde_json::from_slice(&finished.stdout).expect("JSON")
     }
 
     fn names(&self) -> Vec<String> {
@@ -168,7 +170,9 @@ fn keyspaces_are_managed() {
     let (members, ports) = member_with_spare_port();
     let ctl = Ctl::new(&members);
     let created = ctl.ok("keyspace create shop --quota 2MiB --port-offset 2 --max-leases 5");
-    assert_eq!(created, "Keyspace shop created\n");
+    assert!(created.starts_with("Keyspace shop created\nNote: `snapshot save`"), "{created}");
+    assert_eq!(ctl.ok("keyspace create second"), "Keyspace second created\n");
+    assert_eq!(ctl.json("keyspace delete second")["name"], "second");
     ctl.fails("keyspace create shop", "keyspace already exists");
     ctl.fails("keyspace create Shop", "name");
     ctl.fails("keyspace create big --quota lots", "expected a size");
@@ -181,7 +185,7 @@ fn keyspaces_are_managed() {
     ctl.ok("keyspace update shop --max-leases 0 --client-cn= --max-watches 9");
     let expected = serde_json::json!({
         "quota_bytes": 2 << 20, "port_offset": 2, "server_names": ["a.example", "b.example"], "client_cns": [],
-        "max_requests_per_second": 0, "max_watches": 9, "max_leases": 0,
+        "max_requests_per_second": 0, "max_watches": 9, "max_leases": 0, "max_connections": 0,
     });
     assert_eq!(ctl.json("keyspace get shop")["settings"], expected);
     ctl.prints("keyspace get shop", "Quota: 2.1 MB\n");
@@ -243,7 +247,7 @@ fn a_snapshot_of_etcd_is_restored() {
     etcd.ok("snapshot save etcd.db");
 
     let ctl = etcd.of(&members);
-    assert_eq!(ctl.ok("keyspace restore shop etcd.db"), "Keyspace shop restored at revision 8\n");
+    ctl.prints("keyspace restore shop etcd.db", "restored at revision 8\nNote: `snapshot save`");
     let shop = ctl.with("--keyspace shop");
     shop.fails("get a", "user name is empty");
     assert_eq!(shop.with(ROOT).contents(), etcd.contents());
@@ -264,9 +268,15 @@ fn a_restore_replaces_a_keyspace_and_bumps_its_revision() {
     let revision = |ctl: &Ctl| ctl.json("get a")["header"]["revision"].as_i64().expect("a number");
     shop.ok("snapshot save first.db");
     let (saved, hash) = (revision(&shop), shop.ok("endpoint hashkv"));
+    let mut watch = shop.command(&format!("watch later --rev {saved}"));
+    let mut watch = Running::start(&mut watch, Follow::Stdout).expect("it starts");
     shop.ok("put later 1");
+    watch.wait_for_line("later");
 
-    ctl.ok("keyspace restore shop first.db --max-watches 7");
+    ctl.prints("keyspace restore shop first.db --max-watches 7", "--bump-revision");
+    assert!(watch.wait().is_some_and(|status| !status.success()), "{}", watch.log());
+    // The same for a watcher that was not connected.
+    shop.fails(&format!("watch later --rev {}", saved + 2), "compacted");
     assert_eq!(shop.ok("endpoint hashkv"), hash);
     ctl.prints("keyspace get shop", "Max watches: 7\nMax leases: 5\n");
     ctl.ok("keyspace restore shop first.db --bump-revision 1000");

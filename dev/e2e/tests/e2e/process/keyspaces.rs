@@ -1,10 +1,13 @@
 //! What tenants share, and what they do not: limits, leases, large deletions, restarts, logs and metrics.
 
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
 use std::path::Path;
 
 use testkit::finished::run;
 use testkit::http1;
 use testkit::metrics::value;
+use testkit::ports::PortBlock;
 use testkit::programs::{bare, metastorectl};
 use testkit::{Follow, Member, Running, Setup};
 
@@ -70,6 +73,11 @@ fn a_full_keyspace_has_the_alarm_alone_and_recovers_as_etcd_does() {
     );
     assert!(ok(&member, "small", "alarm list").contains("NOSPACE"));
     assert_eq!(http(&member, "small", "GET /health", "").0, 503);
+    let alarm = || {
+        let series = r#"metastore_keyspace_alarms{keyspace="small",alarm_type="NOSPACE"}"#;
+        value(&http1::get(member.client_port, "/metrics").1, series)
+    };
+    assert_eq!(alarm(), Some(1.0));
     for keyspace in ["default", "other"] {
         ok(&member, keyspace, &put);
         assert_eq!(
@@ -87,6 +95,48 @@ fn a_full_keyspace_has_the_alarm_alone_and_recovers_as_etcd_does() {
         ok(&member, "other", "get k --rev 2").starts_with("k\n"),
         "the compaction was that of the other"
     );
+    assert!((0..10).any(|_| ctl(&member, "small", &put).is_err()));
+    ok(&member, "default", "keyspace update small --quota 100000");
+    ok(&member, "small", &put);
+    assert_eq!(alarm(), None);
+    member.process().wait_for_lines("alarm cleared", 2);
+    let log = member.log();
+    let names_it = |line: &&str| line.contains("alarm raised") && line.contains("small");
+    assert_eq!(log.lines().filter(names_it).count(), 2, "{log}");
+}
+
+#[test]
+fn connections_are_charged_to_the_keyspace_of_their_port_or_header() {
+    let ports = PortBlock::of(3);
+    let member =
+        setup().ports(ports.port(0), ports.port(1)).flags(["--max-connections=40"]).start();
+    ok(&member, "default", "keyspace create leaky --port-offset 2");
+    ok(&member, "default", "keyspace create limited --max-connections 2");
+    let count = |keyspace: &str| {
+        let series = format!("metastore_keyspace_connections{{keyspace=\"{keyspace}\"}}");
+        value(&http1::get(member.client_port, "/metrics").1, &series)
+    };
+    // Returns the connection if its request is served.
+    let connect = |port, header: &str| {
+        let mut socket = TcpStream::connect(ports.address(port)).ok()?;
+        write!(socket, "GET /health HTTP/1.1\r\nHost: a\r\n{header}\r\n").ok()?;
+        let mut status = [0; 12];
+        socket.read_exact(&mut status).ok()?;
+        status.ends_with(b"200").then_some(socket)
+    };
+    let header = "x-metastore-keyspace: limited\r\n";
+    let mut held: Vec<_> = (0..40).filter_map(|_| connect(0, header)).collect();
+    assert_eq!((held.len(), count("limited")), (2, Some(2.0)));
+    fails(&member, "limited", "get k", "too many connections");
+    held.clear();
+    until("they are free again", async || (count("limited") == Some(0.0)).then_some(()));
+
+    held.push(until("the port is open", async || connect(2, "")));
+    held.extend((0..40).filter_map(|_| connect(2, "")));
+    assert!(held.len() <= 20, "{} connections", held.len());
+    for keyspace in ["default", "limited"] {
+        ok(&member, keyspace, "put k 1");
+    }
 }
 
 #[test]

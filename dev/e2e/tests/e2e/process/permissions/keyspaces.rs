@@ -1,6 +1,7 @@
 //! Every method, for every identity, on every way into a keyspace.
 //!
 //! All keyspaces have the same users, and all of them have the role root. So whatever crosses from one keyspace to another is served.
+//! Only the root of `default` may cross, as the host of a tenant, and changes no keys, leases or users there.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -170,6 +171,12 @@ fn is_for_cluster(path: &str) -> bool {
         || methods.iter().any(|method| path.ends_with(method))
 }
 
+/// Whether the request of this method changes keys, leases or users. That of `Txn` only reads.
+fn is_change(path: &str) -> bool {
+    let parts = ["Put", "Delete", "Grant", "Revoke", "Add", "Change", "able", "v3lockpb"];
+    parts.iter().chain(&["Campaign", "Proclaim", "Resign"]).any(|part| path.contains(part))
+}
+
 /// Sends one request of each method, with each header and token. Returns how many were served, and how many refused.
 async fn check(connection: Connection, way: Way, logins: Logins) -> [usize; 2] {
     let first_case = |path: String| {
@@ -184,7 +191,11 @@ async fn check(connection: Connection, way: Way, logins: Logins) -> [usize; 2] {
     for (header, at) in pairs {
         let login = logins.get(at);
         let (keyspace, token) = (way.keyspace(header), login.map(|(_, token, _)| token));
+        let is_host = keyspace.is_ok_and(|name| name != "default")
+            && way.certificate == "of-default"
+            && login.is_none_or(|(of, ..)| *of == "default");
         let caller = match (keyspace, login) {
+            _ if is_host => "root",
             // The error precedes authentication, so one token shows as much as all.
             (Err(_), Some((of, ..))) if *of != "a" => continue,
             (Ok(keyspace), Some((of, ..))) if *of == keyspace => "root",
@@ -200,6 +211,7 @@ async fn check(connection: Connection, way: Way, logins: Logins) -> [usize; 2] {
                 {
                     Some(Refusal::Denied)
                 }
+                None if is_host && is_change(path) => Some(Refusal::Denied),
                 refusal => refusal,
             };
             if keyspace.is_ok() && expected.is_none() && !case.is_harmless {
@@ -283,11 +295,11 @@ async fn check_all_ways(token_flag: &str) {
 }
 
 #[tokio::test]
-async fn a_token_or_certificate_of_one_keyspace_is_nothing_in_another() {
+async fn a_token_or_certificate_of_a_tenant_is_nothing_in_another_keyspace() {
     check_all_ways("--auth-token=simple").await;
 }
 
 #[tokio::test]
-async fn a_json_web_token_of_one_keyspace_is_nothing_in_another() {
+async fn a_json_web_token_of_a_tenant_is_nothing_in_another_keyspace() {
     check_all_ways("--auth-token=jwt,sign-method=HS256,priv-key=secret").await;
 }
