@@ -20,6 +20,17 @@ pub(super) async fn set_alarm(
     pb::AlarmRequest { action: action.into(), member_id: 0, alarm }.send_to(client).await.map(drop)
 }
 
+/// Clears an alarm, whichever members it names.
+pub(super) async fn disarm(client: &Client, alarm: i32) -> Result<(), Error> {
+    let active = pb::AlarmRequest { alarm, ..pb::AlarmRequest::default() }.send_to(client).await?;
+    for pb::AlarmMember { member_id, alarm } in active.alarms {
+        pb::AlarmRequest { action: AlarmAction::Deactivate.into(), member_id, alarm }
+            .send_to(client)
+            .await?;
+    }
+    Ok(())
+}
+
 /// Whether an alarm is active.
 pub async fn has_alarm(client: &Client, alarm: i32) -> Result<bool, Error> {
     let answer = pb::AlarmRequest::default().send_to(client).await?;

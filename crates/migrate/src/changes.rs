@@ -2,6 +2,8 @@
 //!
 //! A task of its own reads them: after a lost connection, nothing that happens meanwhile keeps it from opening another one.
 //! It reads ahead, because the source may compact what a slow watcher has not received.
+//!
+//! If the clients of the source use up its limit on watches, every change counts as a gap, which a snapshot fills.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -10,10 +12,10 @@ use ctl_core::failure::Failure;
 use metastore_client::{Client, Error, Event, KeyRange, Watch, Watcher};
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
-use super::NEW_SNAPSHOT;
 use super::change::revision_of;
+use super::{NEW_SNAPSHOT, newest_revision};
 
 /// The memory of the events that wait to be copied. It bounds the channel.
 const WAITING_BYTES_MAX: u32 = 256 << 20;
@@ -21,8 +23,14 @@ const WAITING_BYTES_MAX: u32 = 256 << 20;
 /// Waiting responses are joined until they have this many events, so that several changes can be sent at once.
 const JOINED_EVENTS_MAX: usize = 1000;
 
+/// etcd does not have this limit.
+const TOO_MANY_WATCHES: &str = "etcdserver: too many watches";
+
 /// The interval in which a quiet watch is checked for skipped revisions.
 const QUIET_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The interval in which a source without a free watch is checked for changes.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 pub struct Changes {
     /// The first event comes after this revision.
@@ -42,19 +50,24 @@ struct Waiting {
 pub struct WatchEnd {
     /// The source no longer has the next ones.
     pub(super) is_gap: bool,
+    /// The gap is there because the source has rejected the watch.
+    pub(super) is_unwatched: bool,
     failure: Failure,
 }
 
 impl Changes {
     /// Begins with the first change after this revision.
     pub async fn after(client: &Client, revision: i64) -> Result<Changes, Failure> {
-        Ok(Changes::read(client, watch_after(client, revision).await?, revision))
+        Ok(Changes::read(client, unless_limited(watch_after(client, revision).await)?, revision))
     }
 
     /// Begins with the next change.
     pub(super) async fn from_now(client: &Client) -> Result<Changes, Failure> {
-        let watcher = client.watch(Watch::range(KeyRange::all())).await?;
-        let revision = watcher.revision();
+        let watcher = unless_limited(client.watch(Watch::range(KeyRange::all())).await)?;
+        let revision = match &watcher {
+            Some(watcher) => watcher.revision(),
+            None => newest_revision(client).await?,
+        };
         Ok(Changes::read(client, watcher, revision))
     }
 
@@ -70,7 +83,7 @@ impl Changes {
     pub async fn next(&mut self) -> Result<Vec<Event>, WatchEnd> {
         let Some(Waiting { mut events, .. }) = self.waiting.recv().await else {
             let failure = Failure::error("the watch of the source has ended");
-            return Err(self.end.get().cloned().unwrap_or(WatchEnd { is_gap: false, failure }));
+            return Err(self.end.get().cloned().unwrap_or(WatchEnd::new(false, failure)));
         };
         while events.len() < JOINED_EVENTS_MAX
             && let Ok(more) = self.waiting.try_recv()
@@ -80,13 +93,19 @@ impl Changes {
         Ok(events)
     }
 
-    fn read(client: &Client, watcher: Watcher, start: i64) -> Changes {
+    fn read(client: &Client, watcher: Option<Watcher>, start: i64) -> Changes {
         let (sender, waiting) = mpsc::unbounded_channel();
         let end = Arc::new(OnceLock::new());
         let (client, task_end) = (client.clone(), Arc::clone(&end));
         tokio::spawn(async move {
+            let read = async {
+                match watcher {
+                    Some(watcher) => forward(&client, watcher, start, &sender).await,
+                    None => poll(&client, start).await,
+                }
+            };
             tokio::select! {
-                end = forward(&client, watcher, start, &sender) => {
+                end = read => {
                     task_end.get_or_init(|| end);
                 }
                 () = sender.closed() => {}
@@ -126,7 +145,7 @@ async fn forward(
         } else if watcher.revision() > revision {
             if restarted_at.replace(revision) == Some(revision) {
                 let message = format!("the source has no event of revision {}", revision + 1);
-                return WatchEnd { is_gap: true, failure: Failure::error(message) };
+                return WatchEnd::new(true, Failure::error(message));
             }
             watcher = match watch_after(client, revision).await {
                 Ok(watcher) => watcher,
@@ -136,19 +155,54 @@ async fn forward(
     }
 }
 
+/// Waits for a change after `revision`, without a watch.
+async fn poll(client: &Client, revision: i64) -> WatchEnd {
+    loop {
+        sleep(POLL_INTERVAL).await;
+        match newest_revision(client).await {
+            Ok(newest) if newest <= revision => {}
+            Ok(_) => {
+                let failure = Failure::error(TOO_MANY_WATCHES);
+                return WatchEnd { is_gap: true, is_unwatched: true, failure };
+            }
+            Err(failure) => return WatchEnd::new(false, failure),
+        }
+    }
+}
+
+/// `None` if the source has no free watch.
+fn unless_limited(watcher: Result<Watcher, Error>) -> Result<Option<Watcher>, Error> {
+    match watcher {
+        Err(error) if is_watch_limit(&error) => Ok(None),
+        watcher => watcher.map(Some),
+    }
+}
+
+fn is_watch_limit(error: &Error) -> bool {
+    matches!(error, Error::Refused { message, .. } if message == TOO_MANY_WATCHES)
+}
+
 /// It begins one revision early: a watch may begin at the compacted revision, but some of its events can be gone.
 async fn watch_after(client: &Client, revision: i64) -> Result<Watcher, Error> {
     client.watch(Watch::range(KeyRange::all()).start_revision(revision)).await
 }
 
+impl WatchEnd {
+    fn new(is_gap: bool, failure: Failure) -> WatchEnd {
+        WatchEnd { is_gap, is_unwatched: false, failure }
+    }
+}
+
 impl From<Error> for WatchEnd {
     fn from(error: Error) -> WatchEnd {
-        WatchEnd { is_gap: matches!(error, Error::Compacted { .. }), failure: error.into() }
+        let is_unwatched = is_watch_limit(&error);
+        let is_gap = is_unwatched || matches!(error, Error::Compacted { .. });
+        WatchEnd { is_gap, is_unwatched, failure: error.into() }
     }
 }
 
 impl From<WatchEnd> for Failure {
-    fn from(WatchEnd { is_gap, failure }: WatchEnd) -> Failure {
-        if is_gap { failure.advise(NEW_SNAPSHOT) } else { failure }
+    fn from(WatchEnd { is_gap, is_unwatched, failure }: WatchEnd) -> Failure {
+        if is_gap && !is_unwatched { failure.advise(NEW_SNAPSHOT) } else { failure }
     }
 }

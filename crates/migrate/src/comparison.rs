@@ -76,6 +76,19 @@ pub(super) async fn compact_and_compare(
     Err(failure.advise("Run the command again."))
 }
 
+/// Compares the hashes if it can, and removes the history that the source no longer has. `revision` is that of the target.
+pub(super) async fn compact_like_source(
+    source: &Client,
+    target: &Client,
+    revision: i64,
+) -> Result<(), Failure> {
+    if let Keys::SourceCompacted = compact_and_compare(source, target, revision).await? {
+        // Otherwise the history of a copy that is always behind would never shrink.
+        compact(target, revision).await?;
+    }
+    Ok(())
+}
+
 /// Returns whether the revision was not compacted before.
 pub(super) async fn compact(client: &Client, revision: i64) -> Result<bool, Error> {
     match client.compact(revision).await {

@@ -2,7 +2,7 @@
 
 use ctl_core::calls::{Call, send};
 use ctl_core::failure::Failure;
-use metastore_client::{Client, Error, Rpc};
+use metastore_client::{Client, Error, Reason, Rpc};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::AlarmType;
 use metastore_proto::metastore::v1::UpgradeStatusRequest;
@@ -69,6 +69,11 @@ async fn has_other_keyspaces(client: &Client) -> Result<bool, Error> {
     }
 }
 
+/// Whether the client, which has the role root, is in another keyspace than `default`.
+pub(super) async fn is_tenant(client: &Client) -> bool {
+    client.keyspaces().list().await.is_err_and(|it| it.reason() == Some(Reason::PermissionDenied))
+}
+
 /// Refuses to fill a keyspace from itself, or from `default` of its own cluster. `admin` is connected to that `default`, and
 /// `target_id` is the cluster id of the keyspace, if it exists.
 pub(super) async fn check_other_cluster(
@@ -90,9 +95,13 @@ pub(super) async fn check_other_cluster(
     Ok(())
 }
 
-/// Refuses a source whose snapshot [`check_ends`] would refuse later.
-pub(super) async fn check_snapshot_source(source: &Client) -> Result<(), Failure> {
-    for alarm in [AlarmType::Corrupt.into(), AlarmType::Nospace.into(), FOLLOWING] {
+/// Refuses a source that has moved or is a copy itself. With `copies_alarms`, also one whose snapshot [`check_ends`] would refuse.
+pub(super) async fn check_snapshot_source(
+    source: &Client,
+    copies_alarms: bool,
+) -> Result<(), Failure> {
+    let no_space = copies_alarms.then_some(AlarmType::Nospace.into());
+    for alarm in [AlarmType::Corrupt.into(), FOLLOWING].into_iter().chain(no_space) {
         if has_alarm(source, alarm).await? {
             let failure = Failure::error("the source has an alarm, and takes no writes");
             return Err(failure.advise("See its `alarm list`, and remove the cause first."));

@@ -14,7 +14,6 @@ use std::time::Duration;
 
 use ctl_core::calls::Call as _;
 use ctl_core::failure::Failure;
-use ctl_core::output::print_line;
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
@@ -26,6 +25,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use super::alarm::{MOVED, set_alarm};
 use super::ends::is_current_metastore;
+use super::report::Report;
 use super::target::renew;
 
 /// Renewals during one lifetime of a lease, as in etcd's client.
@@ -51,11 +51,16 @@ pub(super) async fn stop_renewals(source: &Client) -> Result<bool, Failure> {
     Ok(can_stop)
 }
 
-/// Renews the leases of the source in the target, until they have expired in the source or the source is stopped.
-pub(super) async fn keep_leases(source: &Client, target: &Client) -> Result<(), Failure> {
+/// Renews the leases of the source in the target, until they have expired in the source or the source is stopped. Returns
+/// what has ended it.
+pub(super) async fn keep_leases(
+    source: &Client,
+    target: &Client,
+    report: Report,
+) -> Result<&'static str, Failure> {
     let mut alive: BTreeSet<LeaseId> = source.leases().await?.into_iter().collect();
     let count = alive.len();
-    print_line(format_args!(
+    report.note(format_args!(
         "keeping {count} leases alive: move the clients, then stop the source"
     ))?;
     let mut kept: FuturesUnordered<_> = alive.iter().map(|id| keep(source, target, *id)).collect();
@@ -78,7 +83,7 @@ pub(super) async fn keep_leases(source: &Client, target: &Client) -> Result<(), 
     };
     // Their owners may have renewed them a moment ago.
     renew(target, &Vec::from_iter(alive)).await?;
-    print_line(end)
+    Ok(end)
 }
 
 /// Returns when the lease has ended in one of the clusters.

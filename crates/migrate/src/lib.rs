@@ -18,7 +18,9 @@ mod comparison;
 mod ends;
 mod gap;
 mod handover;
+mod logins;
 mod migration;
+mod report;
 mod seed;
 mod snapshot;
 mod target;
@@ -30,9 +32,9 @@ mod users;
 use clap::Args;
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
-use ctl_core::output::print_line;
-use metastore_client::{Client, Config, Get};
+use metastore_client::{Client, Get};
 use metastore_proto::etcdserverpb::AlarmType;
+use serde_json::json;
 
 pub use alarm::{FOLLOWING, has_alarm};
 pub use change::{request_of, revision_of};
@@ -40,13 +42,12 @@ pub use changes::Changes;
 pub use comparison::compare;
 use comparison::{Keys, check_origin, compare_hashes};
 use ends::{check_ends, check_no_other_keyspaces, check_snapshot_source};
+use logins::{Logins, TargetLogins, WRONG_PASSWORD, connect, is_of_login};
 use migration::Migration;
+use report::Report;
 use seed::Seed;
 pub use target::Target;
 use to_keyspace::{Fill, ToKeyspace};
-
-/// A part of the error of a failed login.
-const WRONG_PASSWORD: &str = "authentication failed";
 
 /// Copies a cluster to a new one and follows it, until it is interrupted or the new one takes its place.
 #[derive(Args, Debug)]
@@ -63,14 +64,13 @@ pub struct Migrate {
     /// After the cut-over, renew leases in the new cluster as long as the source does. The default on a terminal, unless --yes is given.
     #[arg(long = "keep-leases")]
     keeps_leases: bool,
-    /// The login for the new cluster, if the password of --user has changed since it was copied.
-    #[arg(long, value_name = "NAME[:PASSWORD]")]
-    to_user: Option<String>,
     /// Check both clusters, print what would be done, and change nothing.
     #[arg(long = "dry-run")]
     is_dry_run: bool,
     #[command(flatten)]
     to_keyspace: ToKeyspace,
+    #[command(flatten)]
+    logins: Logins,
     #[command(flatten)]
     seed: Seed,
 }
@@ -79,7 +79,16 @@ impl Migrate {
     pub async fn run(self, context: &Context) -> Result<(), Failure> {
         self.migrate(context).await.map_err(|failure| {
             let message = failure.message();
-            if message.contains(WRONG_PASSWORD) && !message.starts_with(to_keyspace::ADMIN_FAILED) {
+            if message.starts_with(to_keyspace::ADMIN_FAILED) {
+                return failure;
+            }
+            if self.to_keyspace.name.is_some() && is_of_login(&failure) {
+                return failure.advise(
+                    "A keyspace accepts its own root, and that of `default` if `default` has authentication. Check --user and --cert \
+                     for the source, and --to-user, --to-cert and --to-admin for the new cluster.",
+                );
+            }
+            if message.contains(WRONG_PASSWORD) {
                 return failure.advise("If the password has changed, pass the new one with --user, and the old one with --to-user.");
             }
             if self.to_keyspace.name.is_some() { failure.in_keyspace() } else { failure }
@@ -87,47 +96,45 @@ impl Migrate {
     }
 
     async fn migrate(&self, context: &Context) -> Result<(), Failure> {
-        let mut of_target = context.clone();
-        of_target.options.keyspace.clone_from(&self.to_keyspace.name);
+        let report = Report { is_json: context.wants_json() };
+        let context = &context.with_password_asked()?;
+        let logins = self.logins.of_target(context, self.to_keyspace.name.as_ref(), &self.to)?;
         // The question comes first: later, waiting for the answer would delay the renewals of the leases in the target.
         if self.cutover && !self.is_dry_run {
             let mut of_source = context.clone();
             of_source.options.endpoints.clone_from(&self.from);
-            let to = of_target.describe(&self.to);
+            let to = logins.context.describe(&self.to);
             of_source
                 .confirm(&format!("This stops all writes, and lets {to} take them instead"))?;
         }
-        let source = context.connect_to(&self.from).await?;
+        let source = connect(context, &self.from).await?;
         if self.seed.missing_dir().is_some() {
-            check_snapshot_source(&source.client).await?;
+            check_snapshot_source(&source.client, true).await?;
         }
         if self.keeps_leases && !self.cutover && !self.is_dry_run {
-            return self.keep_leases(&of_target, &source.client).await;
+            let target = context.open(logins.choose().await).await?.client;
+            return keep_leases(&source.client, &target, report).await;
         }
         check_no_other_keyspaces(&source.client).await?;
-        let first_login = self.to_user.as_deref().map(|user| of_target.with_login(user));
-        let config = first_login.as_ref().unwrap_or(&of_target).config(&self.to)?;
-        let fill = self.to_keyspace.plan(context, &config, &source.client, &self.to).await?;
+        let fill = self.to_keyspace.plan(&logins, &source.client, &self.to).await?;
         if self.is_dry_run {
-            return self.dry_run(context, config, &source.client, fill).await;
+            let steps = self.dry_run(&logins, &source.client, fill).await?;
+            return report.result(steps.join("\n"), &json!({"dry_run": true, "steps": steps}));
         }
         // Before the snapshot, so that the source may compact while the new member is created.
         let changes = Changes::from_now(&source.client).await?;
         let snapshot_dir = self.seed.snapshot_dir()?;
         if let Some(fill) = fill {
-            fill.run(&source.client, &self.to, &snapshot_dir).await?;
+            fill.run(&source.client, &self.to, &snapshot_dir, report).await?;
         }
-        let target = self.seed.start(context, config, &source, &self.to).await?;
+        let config = logins.choose().await;
+        let target = self.seed.start(context, config, &source, &self.to, report).await?;
         check_ends(&source.client, &target).await?;
         let target = Target::open(target).await?;
-        let mut migration = Migration::start(source.client, target, changes, snapshot_dir).await?;
-        if self.to_user.is_some() {
-            match migration.copy_users().await {
-                // The new password has arrived.
-                Err(failure) if failure.message().contains(WRONG_PASSWORD) => {}
-                copied => copied?,
-            }
-            migration.reconnect(of_target.connect_to(&self.to).await?.client).await?;
+        let mut migration =
+            Migration::start(source.client, target, changes, snapshot_dir, report).await?;
+        if logins.has_own_user {
+            self.change_login(&mut migration, &logins.context).await?;
         }
         migration.copy_users().await?;
         match self.cutover {
@@ -136,65 +143,76 @@ impl Migrate {
         }
     }
 
-    /// Continues after the cut-over of an earlier run.
-    async fn keep_leases(&self, of_target: &Context, source: &Client) -> Result<(), Failure> {
-        let target = of_target.connect_to(&self.to).await?.client;
-        if !has_alarm(source, AlarmType::Corrupt.into()).await?
-            || has_alarm(&target, FOLLOWING).await?
-        {
-            return Err(Failure::arguments(
-                "--keep-leases needs --cutover, now or in an earlier run",
-            ));
+    /// Copies the users with `--to-user`, and goes on with `--user` if the target accepts that now.
+    async fn change_login(
+        &self,
+        migration: &mut Migration,
+        of_target: &Context,
+    ) -> Result<(), Failure> {
+        let is_locked_out = match migration.copy_users().await {
+            // The new password has arrived.
+            Err(failure) if failure.message().contains(WRONG_PASSWORD) => true,
+            copied => copied.map(|()| false)?,
+        };
+        let changed =
+            async { migration.reconnect(connect(of_target, &self.to).await?.client).await };
+        match changed.await {
+            Err(failure) if is_of_login(&failure) && !is_locked_out => Ok(()),
+            changed => changed,
         }
-        handover::keep_leases(source, &target).await
     }
 
-    /// Makes the checks that change nothing, and prints what a real run would do.
+    /// Makes the checks that change nothing, and returns what a real run would do.
     async fn dry_run(
         &self,
-        context: &Context,
-        target: Config,
+        logins: &TargetLogins,
         source: &Client,
         fill: Option<Fill<'_>>,
-    ) -> Result<(), Failure> {
+    ) -> Result<Vec<String>, Failure> {
+        let mut steps = Vec::new();
         if let Some(data_dir) = self.seed.missing_dir() {
             let (data_dir, newest) = (data_dir.display(), newest_revision(source).await?);
-            print_line(format_args!(
-                "would create {data_dir} from a snapshot at revision {newest}"
-            ))?;
+            steps.push(format!("would create {data_dir} from a snapshot at revision {newest}"));
         } else if let Some(Fill { name, .. }) = fill {
             let newest = newest_revision(source).await?;
-            print_line(format_args!(
+            steps.push(format!(
                 "would fill the keyspace {name} from a snapshot at revision {newest}"
-            ))?;
+            ));
         } else {
-            let target = context.open(target).await?.client;
+            let target = logins.context.open(logins.choose().await).await?.client;
             let copied = check_ends(source, &target).await?;
-            match compare_hashes(source, &target, copied).await? {
-                Keys::Equal { hash } => print_line(format_args!("both have the hash {hash}"))?,
-                Keys::NeedCompaction { revision } => print_line(format_args!(
+            steps.push(match compare_hashes(source, &target, copied).await? {
+                Keys::Equal { hash } => format!("both have the hash {hash}"),
+                Keys::NeedCompaction { revision } => format!(
                     "would compact the new cluster at revision {revision}, to compare the hashes"
-                ))?,
+                ),
                 Keys::SourceCompacted | Keys::TargetCompacted => {
                     check_origin(source, &target, copied).await?;
-                    print_line(
-                        "would compare both later: they are compacted at different revisions",
-                    )?;
+                    "would compare both later: they are compacted at different revisions".to_owned()
                 }
-            }
+            });
             if let Some(what) = users::difference(source, &target).await? {
-                print_line(format_args!("would copy the change of {what}"))?;
+                steps.push(format!("would copy the change of {what}"));
             }
             let newest = newest_revision(source).await?;
-            print_line(format_args!("would follow from revision {copied} of {newest}"))?;
+            steps.push(format!("would follow from revision {copied} of {newest}"));
         }
-        match self.cutover {
-            true => {
-                print_line("would stop the writes of the source, and let the new cluster take them")
-            }
-            false => Ok(()),
+        if self.cutover {
+            steps.push(
+                "would stop the writes of the source, and let the new cluster take them".to_owned(),
+            );
         }
+        Ok(steps)
     }
+}
+
+/// Continues after the cut-over of an earlier run.
+async fn keep_leases(source: &Client, target: &Client, report: Report) -> Result<(), Failure> {
+    if !has_alarm(source, AlarmType::Corrupt.into()).await? || has_alarm(target, FOLLOWING).await? {
+        return Err(Failure::arguments("--keep-leases needs --cutover, now or in an earlier run"));
+    }
+    let end = handover::keep_leases(source, target, report).await?;
+    report.result(end, &json!({"source_renews_leases": end == handover::STOP_THE_SOURCE}))
 }
 
 /// The revision after all acknowledged writes.

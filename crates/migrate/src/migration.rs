@@ -5,23 +5,25 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use ctl_core::failure::Failure;
-use ctl_core::output::print_line;
 use interop::signals;
 use metastore_client::{Client, Event, Get, KeyRange};
 use metastore_proto::etcdserverpb::AlarmType;
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
+use serde_json::json;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep};
 
 use super::alarm::{has_alarm, set_alarm};
 use super::changes::{Changes, WatchEnd};
 use super::comparison::{
-    Keys, check_origin, compact, compact_and_compare, compare_contents, is_compacted,
+    Keys, check_origin, compact, compact_and_compare, compact_like_source, compare_contents,
+    is_compacted,
 };
 use super::ends::{check_no_other_keyspaces, is_current_metastore};
 use super::gap::Gap;
 use super::handover::{STOP_THE_SOURCE, keep_leases, stop_renewals};
+use super::report::Report;
 use super::snapshot::{History, Snapshot};
-use super::target::Target;
+use super::target::{Target, is_limit};
 use super::user_copy::UserCopy;
 use super::{newest_revision, not_a_copy};
 
@@ -53,7 +55,10 @@ pub(super) struct Migration {
     /// The first of the failures since the last success.
     failing_since: Option<Instant>,
     snapshot_dir: PathBuf,
-    report: Interval,
+    report: Report,
+    /// The lag is the result of the command, and not a note on its way to a cut-over.
+    is_lag_result: bool,
+    report_timer: Interval,
     reports_count: u32,
 }
 
@@ -64,6 +69,7 @@ impl Migration {
         target: Target,
         mut changes: Changes,
         snapshot_dir: PathBuf,
+        report: Report,
     ) -> Result<Migration, Failure> {
         let copied = target.revision();
         changes.include(&source, copied).await?;
@@ -90,17 +96,19 @@ impl Migration {
         }
         let may_be_open =
             !target.is_following() && has_alarm(&source, AlarmType::Corrupt.into()).await?;
-        let mut report = interval_at(Instant::now() + REPORT_INTERVAL, REPORT_INTERVAL);
-        report.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut report_timer = interval_at(Instant::now() + REPORT_INTERVAL, REPORT_INTERVAL);
+        report_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Ok(Migration {
             source,
             target,
-            users: UserCopy::new(&snapshot_dir, may_be_open),
+            users: UserCopy::new(&snapshot_dir, may_be_open, report),
             changes,
             is_interrupted: false,
             failing_since: None,
             snapshot_dir,
             report,
+            is_lag_result: false,
+            report_timer,
             reports_count: 0,
         })
     }
@@ -117,6 +125,7 @@ impl Migration {
 
     /// Copies each revision, until a failure that lasts.
     pub(super) async fn follow(&mut self) -> Result<(), Failure> {
+        self.is_lag_result = true;
         loop {
             let result = self.step().await;
             self.tolerate(result, FOLLOWING_OUTAGE_MAX).await?;
@@ -131,21 +140,28 @@ impl Migration {
                 break;
             }
         }
-        let proof = self.stop_writes_and_copy().await?;
+        let hash = self.stop_writes_and_copy().await?;
         let has_leases = self.target.has_leases();
         let open = async {
             let is_safe = !has_leases || keeps_leases || stop_renewals(&self.source).await?;
-            self.target.take_writes().await?;
+            // In this order: the root of `default` may change the roles of a keyspace only while that follows.
             self.users.finish(&self.target).await?;
+            self.target.take_writes().await?;
             Ok::<_, Failure>(is_safe)
         };
         let is_safe = open.await.map_err(|failure| failure.advise("Run the command again."))?;
-        print_line(format!("cut over at revision {}: both have {proof}", self.target.revision()))?;
-        print_line("the source refuses writes until `alarm disarm`")?;
+        let (report, revision) = (self.report, self.target.revision());
+        let proof = hash.map_or("the same keys".to_owned(), |hash| format!("the hash {hash}"));
+        let renews = has_leases && (keeps_leases || !is_safe);
+        report.result(
+            format_args!("cut over at revision {revision}: both have {proof}"),
+            &json!({"cut_over": true, "revision": revision, "hash": hash, "source_renews_leases": renews}),
+        )?;
+        report.note("the source refuses writes until `alarm disarm`")?;
         if has_leases && keeps_leases {
-            return keep_leases(&self.source, self.target.client()).await;
+            return report.note(keep_leases(&self.source, self.target.client(), report).await?);
         }
-        if is_safe { Ok(()) } else { print_line(STOP_THE_SOURCE) }
+        if is_safe { Ok(()) } else { report.note(STOP_THE_SOURCE) }
     }
 
     /// Returns whether the rest can be copied quickly: few revisions, and no snapshot. If not, it takes a step.
@@ -161,8 +177,9 @@ impl Migration {
         self.step().await.map(|()| false)
     }
 
-    /// Returns what both clusters have in common. After a failure, the source takes writes again if that is safe.
-    async fn stop_writes_and_copy(&mut self) -> Result<String, Failure> {
+    /// Returns the hash of both clusters, or `None` if their keys were compared. After a failure, the source takes writes again if that
+    /// is safe.
+    async fn stop_writes_and_copy(&mut self) -> Result<Option<u32>, Failure> {
         let alarm = AlarmType::Corrupt.into();
         let was_stopped = has_alarm(&self.source, alarm).await?;
         // The only state in which every version of etcd refuses all changes, also the end of a lease.
@@ -194,19 +211,18 @@ impl Migration {
         Err(failure.map_message(|message| format!("{message}; {source}")))
     }
 
-    async fn copy_the_rest(&mut self) -> Result<String, Failure> {
+    async fn copy_the_rest(&mut self) -> Result<Option<u32>, Failure> {
         self.resume().await?;
         let last = newest_revision(&self.source).await?;
         while self.target.revision() < last {
             let events = self.changes.next().await;
             self.copy(events).await?;
         }
-        self.target.match_leases(&self.source).await?;
         let proof = match compact_and_compare(&self.source, self.target.client(), last).await? {
-            Keys::Equal { hash } => format!("the hash {hash}"),
+            Keys::Equal { hash } => Some(hash),
             Keys::TargetCompacted => {
                 compare_contents(&self.source, self.target.client(), last).await?;
-                "the same keys".to_owned()
+                None
             }
             Keys::SourceCompacted | Keys::NeedCompaction { .. } => {
                 let failure = Failure::error("the source was changed during the cut-over");
@@ -215,6 +231,8 @@ impl Migration {
                 );
             }
         };
+        // After the compaction, which makes room in a quota.
+        self.target.match_leases(&self.source).await?;
         // Last, because the alarm does not stop changes of users.
         self.copy_users().await?;
         Ok(proof)
@@ -225,7 +243,7 @@ impl Migration {
         self.resume().await?;
         tokio::select! {
             events = self.changes.next() => self.copy(events).await,
-            _ = self.report.tick() => self.report().await,
+            _ = self.report_timer.tick() => self.report_lag().await,
         }
     }
 
@@ -246,7 +264,8 @@ impl Migration {
         if !failure.is_temporary() || outage >= outage_max {
             return Err(failure);
         }
-        print_line(format_args!("trying again: {}", failure.cause().unwrap_or(failure.message())))?;
+        self.report
+            .note(format_args!("trying again: {}", failure.cause().unwrap_or(failure.message())))?;
         sleep(RETRY_PAUSE).await;
         Ok(None)
     }
@@ -263,7 +282,7 @@ impl Migration {
     async fn copy(&mut self, events: Result<Vec<Event>, WatchEnd>) -> Result<(), Failure> {
         self.is_interrupted = true;
         match events {
-            Err(end) if end.is_gap => self.fill_gap().await?,
+            Err(end) if end.is_gap => self.fill_gap(end.is_unwatched).await?,
             events => self.target.replay(&self.source, &events?).await?,
         }
         self.is_interrupted = false;
@@ -271,9 +290,13 @@ impl Migration {
     }
 
     /// Brings the target to the revision of a new snapshot.
-    async fn fill_gap(&mut self) -> Result<(), Failure> {
+    async fn fill_gap(&mut self, is_unwatched: bool) -> Result<(), Failure> {
         let copied = self.target.revision();
-        print_line(format_args!("the source has compacted revision {copied}: reading a snapshot"))?;
+        let why = match is_unwatched {
+            true => "the source has reached its --max-watches".to_owned(),
+            false => format!("the source has compacted revision {copied}"),
+        };
+        self.report.note(format_args!("{why}: reading a snapshot"))?;
         self.changes = Changes::from_now(&self.source).await?;
         let snapshot = Snapshot::download(&self.source, &self.snapshot_dir).await?;
         let History { compacted, survivors, later } = snapshot.history_after(copied).await?;
@@ -292,17 +315,25 @@ impl Migration {
         self.changes.include(&self.source, self.target.revision()).await
     }
 
-    async fn report(&mut self) -> Result<(), Failure> {
+    async fn report_lag(&mut self) -> Result<(), Failure> {
         self.users.follow(&self.source, &self.target).await?;
         let (newest, copied) = (newest_revision(&self.source).await?, self.target.revision());
-        print_line(format_args!("revision {copied} of {newest}, {} behind", newest - copied))?;
+        let behind = newest - copied;
+        let line = format!("revision {copied} of {newest}, {behind} behind");
+        match self.is_lag_result {
+            true => self.report.result(
+                line,
+                &json!({"revision": copied, "source_revision": newest, "behind": behind}),
+            )?,
+            false => self.report.note(line)?,
+        }
         self.reports_count += 1;
         if self.reports_count.is_multiple_of(REPORTS_PER_COMPARISON) {
-            self.target.match_leases(&self.source).await?;
-            let keys = compact_and_compare(&self.source, self.target.client(), copied).await?;
-            if let Keys::SourceCompacted = keys {
-                // Otherwise the history of a copy that is always behind would never shrink.
-                compact(self.target.client(), copied).await?;
+            compact_like_source(&self.source, self.target.client(), copied).await?;
+            match self.target.match_leases(&self.source).await {
+                // The leases of an earlier revision still have keys.
+                Err(failure) if is_limit(&failure) => self.target.make_room(&self.source).await?,
+                matched => matched?,
             }
         }
         Ok(())

@@ -12,13 +12,13 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::Failure;
-use ctl_core::output::print_line;
 use ctl_core::snapshot;
 use metastore_client::{Client, Config};
 use tokio::process::Command;
 use tokio::time::{Duration, sleep};
 
 use super::newest_revision;
+use super::report::Report;
 
 /// The time between two attempts to reach the new member.
 const CONNECT_PAUSE: Duration = Duration::from_millis(200);
@@ -60,30 +60,37 @@ impl Seed {
         config: Config,
         source: &Cluster,
         to: &[String],
+        report: Report,
     ) -> Result<Client, Failure> {
         let Some(data_dir) = &self.data_dir else {
             return Ok(context.open(config).await?.client);
         };
         let file = snapshot_path(data_dir)?;
         let restored = match self.missing_dir() {
-            Some(_) => self.create(source, &file, data_dir).await,
+            Some(_) => self.create(source, &file, data_dir, report).await,
             None => Ok(()),
         };
         // It contains all secrets of the cluster. A run that was killed may have left it, too.
         let removed = if file.exists() { tokio::fs::remove_file(&file).await } else { Ok(()) };
         restored?;
         removed.map_err(|error| Failure::io(&format!("remove {}", file.display()), &error))?;
-        wait_for_member(context, &config, to, data_dir).await
+        wait_for_member(context, &config, to, data_dir, report).await
     }
 
-    async fn create(&self, source: &Cluster, file: &Path, data_dir: &Path) -> Result<(), Failure> {
+    async fn create(
+        &self,
+        source: &Cluster,
+        file: &Path,
+        data_dir: &Path,
+        report: Report,
+    ) -> Result<(), Failure> {
         if let Some(parent) = file.parent() {
             let created = tokio::fs::create_dir_all(parent).await;
             created
                 .map_err(|error| Failure::io(&format!("create {}", parent.display()), &error))?;
         }
         snapshot::save(source, file).await?;
-        self.restore(file, data_dir).await?;
+        self.restore(file, data_dir, report).await?;
         if self.missing_dir().is_some() {
             let message = format!("{} is no data directory of etcd", data_dir.display());
             let advice =
@@ -93,13 +100,13 @@ impl Seed {
         Ok(())
     }
 
-    async fn restore(&self, file: &Path, data_dir: &Path) -> Result<(), Failure> {
+    async fn restore(&self, file: &Path, data_dir: &Path, report: Report) -> Result<(), Failure> {
         let program = if self.to_etcd { etcd_tool() } else { metastore() };
         let mut command = Command::new(&program);
         command.args(["snapshot", "restore"]).arg(file).arg("--data-dir").arg(data_dir);
         command.args((!self.to_etcd).then_some("--follow")).args(&self.restore_flags);
         let program = program.display();
-        let status = command.status().await.map_err(|error| {
+        let status = command.stdout(report.child_output()).status().await.map_err(|error| {
             let advice = format!(
                 "Run the command on the machine of the new member, with {program} in PATH."
             );
@@ -140,9 +147,10 @@ async fn wait_for_member(
     config: &Config,
     to: &[String],
     data_dir: &Path,
+    report: Report,
 ) -> Result<Client, Failure> {
     let (endpoints, data_dir) = (to.join(","), data_dir.display());
-    print_line(format_args!("waiting for a member with --data-dir {data_dir} at {endpoints}"))?;
+    report.note(format_args!("waiting for a member with --data-dir {data_dir} at {endpoints}"))?;
     let mut reported = None;
     loop {
         let answered = async {
@@ -155,7 +163,7 @@ async fn wait_for_member(
         };
         // A wrong certificate, for example, would otherwise look like a member that does not run.
         if let Some(cause) = failure.cause().filter(|cause| reported.as_deref() != Some(*cause)) {
-            print_line(format_args!("no answer yet: {cause}"))?;
+            report.note(format_args!("no answer yet: {cause}"))?;
             reported = Some(cause.to_owned());
         }
         sleep(CONNECT_PAUSE).await;

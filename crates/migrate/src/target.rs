@@ -3,24 +3,34 @@
 //! MetaStore in the state [`FOLLOWING`] refuses a change that would get another revision than in the source. So several
 //! changes can be on their way at once, and may be sent again. etcd has no such state: there, one change follows the other,
 //! the revision is checked afterwards, and leases must be renewed.
+//!
+//! A keyspace has room for each single change if it has the limits of its source. But it keeps history and leases for longer, so
+//! these are removed when it reaches a limit.
+
+mod leases;
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use ctl_core::calls::Call;
 use ctl_core::failure::Failure;
-use futures_util::future::{join_all, try_join_all};
+use futures_util::future::join_all;
 use metastore_client::{Client, Error, Event, Get, KeyRange, KeyValue, LeaseId, Reason, Rpc};
 use metastore_proto::etcdserverpb as pb;
+use metastore_proto::etcdserverpb::AlarmType;
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
 use tokio::task::JoinSet;
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
-use super::alarm::{FOLLOWING, has_alarm, set_alarm};
+use super::alarm::{FOLLOWING, disarm, has_alarm, set_alarm};
 use super::change::{Change, key_after, revision_of};
+use super::comparison::compact_like_source;
+use super::ends::is_tenant;
 use super::{newest_revision, not_a_copy};
+pub(super) use leases::renew;
+use leases::renew_leases;
 
 /// Changes on their way to a target that checks their revisions.
 const CHANGES_IN_FLIGHT_MAX: usize = 64;
@@ -30,15 +40,6 @@ const OTHER_REVISION: &str = "etcdserver: the change would get another revision"
 
 /// Attempts to send a change, one after the other.
 const ATTEMPTS_MAX: u32 = 5;
-
-/// The lifetime of a lease that has ended in the source before it was copied. Its keys are deleted by a later event.
-const ENDED_LEASE_TTL: Duration = Duration::from_secs(60);
-
-/// The interval in which etcd's leases are renewed: half of the shortest lifetime.
-const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Leases that are renewed or looked up at the same time.
-const LEASES_AT_ONCE: usize = 100;
 
 /// The answer to an executed request.
 pub struct Answer {
@@ -126,8 +127,7 @@ impl Target {
     ) -> Result<(), Failure> {
         let missing =
             |copied| &changes[changes.partition_point(|change| change.revision <= copied)..];
-        self.grant_leases(source, missing(self.revision).iter().flat_map(Change::leases)).await?;
-        let mut attempts_count = 0;
+        let (mut attempts_count, mut window) = (0, CHANGES_IN_FLIGHT_MAX);
         loop {
             let (before, missing) = (self.revision, missing(self.revision));
             let Some(next) = missing.first() else { return Ok(()) };
@@ -137,9 +137,14 @@ impl Target {
                     before + 1
                 )));
             }
-            let error = match self.send_some(missing).await {
+            let some = &missing[..missing.len().min(window)];
+            let sent = async {
+                self.grant_leases(source, some.iter().flat_map(Change::leases)).await?;
+                self.send_some(some).await
+            };
+            let error = match sent.await {
                 Ok(revision) => {
-                    self.revision = revision;
+                    (self.revision, attempts_count) = (revision, 0);
                     continue;
                 }
                 Err(error @ Error::Unreachable { .. }) => return Err(error.into()),
@@ -151,7 +156,27 @@ impl Target {
             if attempts_count >= ATTEMPTS_MAX || !self.is_following && !error.is_temporary() {
                 return Err(rejected(error));
             }
+            if is_limit(&error.into()) {
+                window = 1;
+                if attempts_count > 1 {
+                    // Leases that the source has granted after this change may be in the way.
+                    self.revoke_unused(&BTreeSet::new()).await?;
+                }
+                self.make_room(source).await?;
+            }
         }
+    }
+
+    /// Removes the leases and the history that the source no longer has.
+    pub(super) async fn make_room(&mut self, source: &Client) -> Result<(), Failure> {
+        self.revoke_unused(&source.leases().await?.into_iter().collect()).await?;
+        let no_space = AlarmType::Nospace.into();
+        // The alarm of a whole cluster stays: after each disarming, it would take one more write above its quota.
+        if has_alarm(&self.client, no_space).await? && is_tenant(&self.client).await {
+            compact_like_source(source, &self.client, self.revision).await?;
+            disarm(&self.client, no_space).await?;
+        }
+        Ok(())
     }
 
     /// Executes at least the first change, and returns the revision of the last one that it has executed.
@@ -240,58 +265,6 @@ impl Target {
         Ok(answers)
     }
 
-    /// Creates the leases of new keys.
-    async fn grant_leases(
-        &mut self,
-        source: &Client,
-        leases: impl Iterator<Item = LeaseId>,
-    ) -> Result<(), Failure> {
-        let new = leases.filter(|id| !self.leases.contains(id)).collect();
-        self.copy_leases(source, new).await
-    }
-
-    async fn copy_leases(
-        &mut self,
-        source: &Client,
-        leases: BTreeSet<LeaseId>,
-    ) -> Result<(), Failure> {
-        let new: Vec<LeaseId> = leases.into_iter().collect();
-        for ids in new.chunks(LEASES_AT_ONCE) {
-            try_join_all(ids.iter().map(|id| self.copy_lease(source, *id))).await?;
-            self.leases.extend(ids);
-        }
-        Ok(())
-    }
-
-    async fn copy_lease(&self, source: &Client, id: LeaseId) -> Result<(), Error> {
-        let ttl = source.lease_status(id).await?.map_or(ENDED_LEASE_TTL, |lease| lease.ttl);
-        let ttl = i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX);
-        let request = pb::LeaseGrantRequest { id: id.0, ttl };
-        let rpc = Rpc::repeatable("LeaseGrant");
-        match self.client.call(rpc, request, Call::send).await {
-            Err(Error::Refused { reason: Reason::LeaseExists, .. }) => Ok(()),
-            result => result.map(drop),
-        }
-    }
-
-    /// Creates the leases that have no keys, and removes those that have ended in the source.
-    pub async fn match_leases(&mut self, source: &Client) -> Result<(), Failure> {
-        let expected: BTreeSet<LeaseId> = source.leases().await?.into_iter().collect();
-        self.leases = self.client.leases().await?.into_iter().collect();
-        let missing = expected.difference(&self.leases).copied().collect();
-        self.copy_leases(source, missing).await?;
-        let ended: Vec<LeaseId> = self.leases.difference(&expected).copied().collect();
-        for id in ended {
-            // The event that deletes its keys may not have arrived. To revoke the lease would delete them, too.
-            let status = self.client.lease_status(id).await?;
-            if status.is_some_and(|lease| lease.keys.is_empty()) {
-                unless_ended(self.client.revoke(id).await)?;
-                self.leases.remove(&id);
-            }
-        }
-        Ok(())
-    }
-
     /// Lets clients write. Each lease begins a whole lifetime.
     pub(super) async fn take_writes(&mut self) -> Result<(), Failure> {
         if self.is_following {
@@ -313,6 +286,11 @@ fn check_revision(answer: &pb::TxnResponse, revision: i64) -> Result<(), Error> 
     }
 }
 
+/// Whether [`Target::make_room`] may help.
+pub(super) fn is_limit(failure: &Failure) -> bool {
+    ["too many leases", "database space exceeded"].iter().any(|it| failure.message().contains(it))
+}
+
 /// Adds the flag that lets the target take a change.
 fn rejected(error: Error) -> Failure {
     let is_too_large = error.to_string().contains("larger than max");
@@ -324,30 +302,4 @@ fn rejected(error: Error) -> Failure {
     };
     Failure::from(error)
         .advise(format!("Raise {flag} of the new cluster, and run the command again."))
-}
-
-/// Their owners renew them in the source.
-async fn renew_leases(client: Client) {
-    loop {
-        // After an error the next round may come in time.
-        let _ = renew(&client, &client.leases().await.unwrap_or_default()).await;
-        tokio::time::sleep(RENEWAL_INTERVAL).await;
-    }
-}
-
-/// Renews each of these leases that still exists, even after an error.
-pub(super) async fn renew(client: &Client, leases: &[LeaseId]) -> Result<(), Error> {
-    let mut result = Ok(());
-    for ids in leases.chunks(LEASES_AT_ONCE) {
-        let renewals = join_all(ids.iter().map(|id| client.keep_alive_once(*id))).await;
-        result = result.and(renewals.into_iter().try_for_each(unless_ended));
-    }
-    result
-}
-
-fn unless_ended<T>(result: Result<T, Error>) -> Result<(), Error> {
-    match result {
-        Ok(_) | Err(Error::Refused { reason: Reason::LeaseNotFound, .. }) => Ok(()),
-        Err(error) => Err(error),
-    }
 }

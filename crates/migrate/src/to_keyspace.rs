@@ -12,15 +12,15 @@ use std::path::Path;
 use clap::Args;
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
-use ctl_core::input;
 use ctl_core::keyspaces::{self, DEFAULT, Digest, Ending, EtcdFile, UnfinishedRestore};
-use ctl_core::output::print_line;
 use futures_util::future::join_all;
-use metastore_client::{Client, Config, Error, Reason};
+use metastore_client::{Client, Error, Reason};
 use metastore_proto::metastore::v1 as own_pb;
 
 use super::alarm::{FOLLOWING, has_alarm};
 use super::ends::{check_other_cluster, check_snapshot_source};
+use super::logins::{TargetLogins, is_of_login};
+use super::report::Report;
 use super::{newest_revision, snapshot};
 
 /// The beginning of the error if the keyspace `default` rejects the login.
@@ -37,9 +37,6 @@ pub(super) struct ToKeyspace {
     #[arg(long = "to-keyspace", id = "to_keyspace", value_name = "NAME")]
     #[arg(conflicts_with = "data_dir")]
     pub(super) name: Option<String>,
-    /// The login as root of the new cluster's keyspace `default`, to fill --to-keyspace.
-    #[arg(long = "to-admin", value_name = "NAME[:PASSWORD]", requires = "to_keyspace")]
-    admin: Option<String>,
 }
 
 /// A keyspace that needs a snapshot of the source.
@@ -51,16 +48,15 @@ pub(super) struct Fill<'a> {
 }
 
 impl ToKeyspace {
-    /// Makes the checks that change nothing. `config` is that of the target. `None` if there is nothing to fill.
+    /// Makes the checks that change nothing. `None` if there is nothing to fill.
     pub(super) async fn plan(
         &self,
-        context: &Context,
-        config: &Config,
+        logins: &TargetLogins,
         source: &Client,
         to: &[String],
     ) -> Result<Option<Fill<'_>>, Failure> {
         let Some(name) = &self.name else { return Ok(None) };
-        match Client::connect(config.clone()).await {
+        match Client::connect(logins.choose().await).await {
             Ok(target) => {
                 if has_alarm(&target, FOLLOWING).await?
                     || newest_revision(&target).await? > FIRST_REVISION
@@ -71,7 +67,7 @@ impl ToKeyspace {
             Err(Error::Refused { reason: Reason::KeyspaceNotFound, .. }) => {}
             Err(error) => return Err(error.into()),
         }
-        let context = self.admin_context(context)?;
+        let context = logins.admin.clone();
         let look_up = async {
             let admin = context.connect_to(to).await?.client;
             keyspaces::find(&admin, name).await.map(|found| (admin, found))
@@ -86,18 +82,9 @@ impl ToKeyspace {
                 "Run `keyspace create` there first, with the quota, ports, server names and certificates of its clients.",
             ));
         }
-        check_snapshot_source(source).await?;
+        // A full source may move: the restore of a keyspace copies no alarms.
+        check_snapshot_source(source, false).await?;
         Ok(Some(Fill { name, context, admin }))
-    }
-
-    /// The login of the source must not reach `default`.
-    fn admin_context(&self, context: &Context) -> Result<Context, Failure> {
-        let mut context = context.with_login(self.admin.as_deref().unwrap_or_default());
-        context.options.keyspace = Some(DEFAULT.to_owned());
-        if self.admin.as_ref().is_some_and(|admin| !admin.contains(':')) {
-            context.options.password = input::password("Password of --to-admin: ")?;
-        }
-        Ok(context)
     }
 }
 
@@ -108,6 +95,7 @@ impl Fill<'_> {
         source: &Client,
         to: &[String],
         snapshot_dir: &Path,
+        report: Report,
     ) -> Result<(), Failure> {
         let file = snapshot::download(source, snapshot_dir).await?;
         let file = EtcdFile::check(file, "the snapshot of the source".to_owned(), Digest::Required);
@@ -123,9 +111,8 @@ impl Fill<'_> {
         let catch_up =
             async |endpoint: &String| self.context.connect_one(endpoint).await?.check_read().await;
         join_all(to.iter().map(catch_up)).await;
-        print_line(format_args!(
-            "filled the keyspace {name} from a snapshot at revision {revision}"
-        ))
+        report
+            .note(format_args!("filled the keyspace {name} from a snapshot at revision {revision}"))
     }
 }
 
@@ -138,14 +125,11 @@ fn is_unused(keyspace: &own_pb::Keyspace) -> bool {
 }
 
 fn as_admin(failure: Failure) -> Failure {
-    let message = failure.message();
-    let is_of_login = ["user name is empty", "permission denied", "authentication failed"]
-        .iter()
-        .any(|part| message.contains(part));
-    if is_of_login || message.contains("more than one keyspace") {
-        return failure.map_message(|why| format!("{ADMIN_FAILED}: {why}")).advise(
-            "That needs root of the new cluster's keyspace `default`: its login in --to-admin, and its addresses in --to.",
-        );
+    if !is_of_login(&failure) {
+        return failure;
     }
-    failure
+    failure.map_message(|why| format!("{ADMIN_FAILED}: {why}")).advise(
+        "That needs root of the new cluster's keyspace `default`: its login in --to-admin or its certificate in --to-admin-cert, and \
+         its addresses in --to.",
+    )
 }

@@ -9,12 +9,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use ctl_core::failure::Failure;
-use ctl_core::output::print_line;
 use metastore_client::Client;
 use tokio::time::{Instant, sleep};
 
 use super::ends::is_current_metastore;
 use super::not_a_copy;
+use super::report::Report;
 use super::snapshot::Snapshot;
 use super::target::Target;
 use super::user_steps::{Step, steps};
@@ -41,6 +41,7 @@ pub(super) struct UserCopy {
     copied: Option<AuthState>,
     has_ahead_role: bool,
     next_check: Instant,
+    report: Report,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -50,9 +51,16 @@ struct AuthState {
 }
 
 impl UserCopy {
-    pub(super) fn new(snapshot_dir: &Path, is_read_only: bool) -> UserCopy {
+    pub(super) fn new(snapshot_dir: &Path, is_read_only: bool, report: Report) -> UserCopy {
         let (snapshot_dir, next_check) = (snapshot_dir.to_owned(), Instant::now());
-        UserCopy { snapshot_dir, is_read_only, copied: None, has_ahead_role: false, next_check }
+        UserCopy {
+            snapshot_dir,
+            is_read_only,
+            copied: None,
+            has_ahead_role: false,
+            next_check,
+            report,
+        }
     }
 
     /// Copies the changes that show without a snapshot. In etcd 3.4, a new password does not.
@@ -169,7 +177,7 @@ impl UserCopy {
         let copy = Users { revision: None, ..Users::of(client).await? };
         match wanted.difference(&copy) {
             Some(what) => Err(not_a_copy(format!("{what} cannot be copied"))),
-            None if is_changed => print_line("copied the changes of users and roles"),
+            None if is_changed => self.report.note("copied the changes of users and roles"),
             None => Ok(()),
         }
     }

@@ -1,5 +1,8 @@
 //! `--keyspace`, the commands of `keyspace`, and migrations from and to keyspaces.
 
+mod hosts;
+mod limits;
+
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
