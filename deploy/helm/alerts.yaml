@@ -112,6 +112,25 @@ groups:
           summary: "the alarm CORRUPT is active: a member has other data than the others"
           runbook_url: docs/repair.md#a-member-differs
 
+      - alert: MetaStoreKeyspaceSpaceLow
+        expr: >
+          max by (job, keyspace) (metastore_keyspace_size_bytes{job="metastore"}
+          / (metastore_keyspace_quota_bytes{job="metastore"} > 0)) > 0.8
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "the keyspace {{ $labels.keyspace }} uses {{ $value | humanizePercentage }} of its quota"
+          runbook_url: docs/keyspaces.md#a-full-tenant
+
+      - alert: MetaStoreKeyspaceAlarm
+        expr: max by (job, keyspace, alarm_type) (metastore_keyspace_alarms{job="metastore", alarm_type=~"NOSPACE|CORRUPT"}) == 1
+        # `migrate` clears the alarm of its copy at once.
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "the keyspace {{ $labels.keyspace }} has the alarm {{ $labels.alarm_type }}: its writes are refused"
+          runbook_url: docs/operations/monitoring.md#tenants
+
       - alert: MetaStoreFilesDamaged
         # A file that is not replaced is counted only once.
         expr: >-
@@ -169,6 +188,18 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot write its scheduled backups"
           runbook_url: docs/operations/backup.md#the-store
+
+      - alert: MetaStoreKeyspaceBackupOld
+        # Without increments, a backup is due only once a day.
+        expr: >
+          max by (job, keyspace) (
+            time() - metastore_keyspace_backup_last_success_timestamp_seconds{job="metastore"} > 25 * 3600
+            or (time() - metastore_keyspace_backup_last_success_timestamp_seconds{job="metastore"} > 3600
+              and on (job, instance) metastore_backups_total{job="metastore", kind="increment"} > 0))
+        labels: { severity: warning }
+        annotations:
+          summary: "the backups of the keyspace {{ $labels.keyspace }} are {{ $value | humanizeDuration }} behind"
+          runbook_url: docs/operations/backup.md#the-age-of-backups
 
       - alert: MetaStoreWatchersBehind
         expr: etcd_debugging_mvcc_slow_watcher_total{job="metastore"} > 0

@@ -204,6 +204,41 @@ tests:
               summary: "the alarm CORRUPT is active: a member has other data than the others"
               runbook_url: docs/repair.md#a-member-differs
 
+  - name: shop has used nine tenths of its quota, blog a half, and wiki has none
+    interval: 1m
+    input_series:
+      - { series: 'metastore_keyspace_size_bytes{job="metastore", instance="m1", keyspace="shop"}', values: "10 90x20" }
+      - { series: 'metastore_keyspace_quota_bytes{job="metastore", instance="m1", keyspace="shop"}', values: "100x21" }
+      - { series: 'metastore_keyspace_size_bytes{job="metastore", instance="m1", keyspace="blog"}', values: "50x21" }
+      - { series: 'metastore_keyspace_quota_bytes{job="metastore", instance="m1", keyspace="blog"}', values: "100x21" }
+      - { series: 'metastore_keyspace_size_bytes{job="metastore", instance="m1", keyspace="wiki"}', values: "90x21" }
+      - { series: 'metastore_keyspace_quota_bytes{job="metastore", instance="m1", keyspace="wiki"}', values: "0x21" }
+    alert_rule_test:
+      - { alertname: MetaStoreKeyspaceSpaceLow, eval_time: 10m, exp_alerts: [] }
+      - alertname: MetaStoreKeyspaceSpaceLow
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: metastore, keyspace: shop }
+            exp_annotations:
+              summary: "the keyspace shop uses 90% of its quota"
+              runbook_url: docs/keyspaces.md#a-full-tenant
+
+  - name: shop is full, and blog is the copy in a migration
+    interval: 1m
+    input_series:
+      - { series: 'metastore_keyspace_alarms{job="metastore", instance="m1", keyspace="shop", alarm_type="NOSPACE"}', values: "_ 1 1" }
+      - { series: 'metastore_keyspace_alarms{job="metastore", instance="m2", keyspace="shop", alarm_type="NOSPACE"}', values: "_ 1 1" }
+      - { series: 'metastore_keyspace_alarms{job="metastore", instance="m1", keyspace="blog", alarm_type="FOLLOWING"}', values: "1 1 1" }
+    alert_rule_test:
+      - { alertname: MetaStoreKeyspaceAlarm, eval_time: 1m, exp_alerts: [] }
+      - alertname: MetaStoreKeyspaceAlarm
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: metastore, keyspace: shop, alarm_type: NOSPACE }
+            exp_annotations:
+              summary: "the keyspace shop has the alarm NOSPACE: its writes are refused"
+              runbook_url: docs/operations/monitoring.md#tenants
+
   - name: m1 has opened nine tenths, m2 a half
     interval: 1m
     input_series:
@@ -251,6 +286,28 @@ tests:
             exp_annotations:
               summary: "m1 cannot write its scheduled backups"
               runbook_url: docs/operations/backup.md#the-store
+
+  - name: the backups of shop have ended, those of blog go on, and m2 has missed the daily one of wiki
+    interval: 1m
+    input_series:
+      - { series: 'metastore_keyspace_backup_last_success_timestamp_seconds{job="metastore", instance="m1", keyspace="shop"}', values: "0x70" }
+      - { series: 'metastore_keyspace_backup_last_success_timestamp_seconds{job="metastore", instance="m1", keyspace="blog"}', values: "0+60x70" }
+      - { series: 'metastore_backups_total{job="metastore", instance="m1", kind="increment", result="written"}', values: "0+6x70" }
+      - { series: 'metastore_keyspace_backup_last_success_timestamp_seconds{job="metastore", instance="m2", keyspace="wiki"}', values: "-86400x70" }
+      - { series: 'metastore_backups_total{job="metastore", instance="m2", kind="increment", result="written"}', values: "0x70" }
+    alert_rule_test:
+      - { alertname: MetaStoreKeyspaceBackupOld, eval_time: 60m, exp_alerts: [] }
+      - alertname: MetaStoreKeyspaceBackupOld
+        eval_time: 61m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: metastore, keyspace: shop }
+            exp_annotations:
+              summary: "the backups of the keyspace shop are 1h 1m 0s behind"
+              runbook_url: docs/operations/backup.md#the-age-of-backups
+          - exp_labels: { severity: warning, job: metastore, keyspace: wiki }
+            exp_annotations:
+              summary: "the backups of the keyspace wiki are 1d 1h 1m 0s behind"
+              runbook_url: docs/operations/backup.md#the-age-of-backups
 
   - name: three clients of m1 read too slowly all the time, one of m2 for a while
     interval: 1m

@@ -10,7 +10,7 @@ use metastore_proto::etcdserverpb::lease_client::LeaseClient;
 use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use metastore_proto::etcdserverpb::watch_client::WatchClient;
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
-use testkit::Member;
+use testkit::{Member, http1};
 use tokio_stream::StreamExt as _;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
@@ -35,6 +35,7 @@ pub(crate) const FAULTS: &[Fault] = &[
         flags: &[NO_SYNCS, "--max-memory-bytes=150000000", "--memory-reserve-bytes=50000000"],
         inject: fill_memory,
     },
+    Fault { job: "tenant", flags: &[NO_SYNCS], inject: fill_tenant },
     Fault { job: "corrupt", flags: &[NO_SYNCS], inject: raise_corrupt_alarm },
     Fault { job: "limit", flags: &[NO_SYNCS, "--max-leases=1"], inject: exceed_limit },
     Fault { job: "files", flags: &[NO_SYNCS], inject: lower_file_limit },
@@ -69,6 +70,18 @@ fn fill_quota(member: &FaultyMember, alerts: &Alerts<'_>) {
     alerts.expect(&["MetaStoreSpaceLow"]);
     alerts.expect_while(&["MetaStoreNoSpace", "MetaStoreFailedRequests"], || {
         drop(member.put(100_000));
+    });
+}
+
+fn fill_tenant(member: &FaultyMember, alerts: &Alerts<'_>) {
+    let send =
+        |line, headers, body: &str| http1::send(member.member.client_port, line, headers, body).0;
+    assert_eq!(send("POST /keyspaces/shop", "", r#"{"quota_bytes": 100000}"#), 201);
+    let put = || send("PUT /kv/key", "x-metastore-keyspace: shop\r\n", &"x".repeat(85_000));
+    assert_eq!(put(), 204);
+    alerts.expect(&["MetaStoreKeyspaceSpaceLow"]);
+    alerts.expect_while(&["MetaStoreKeyspaceAlarm", "MetaStoreFailedRequests"], || {
+        assert_ne!(put(), 204)
     });
 }
 
@@ -146,7 +159,9 @@ fn break_folder_of_snapshots(member: &FaultyMember, alerts: &Alerts<'_>) {
 
 fn break_store_of_backups(member: &FaultyMember, alerts: &Alerts<'_>) {
     member.replace_by_file("backups");
-    alerts.expect_while(&["MetaStoreBackupsFail"], || member.put(1).expect("it goes on"));
+    alerts.expect_while(&["MetaStoreBackupsFail", "MetaStoreKeyspaceBackupOld"], || {
+        member.put(1).expect("it goes on")
+    });
 }
 
 /// The task of the backups reads the clock each second.

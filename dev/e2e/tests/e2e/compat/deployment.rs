@@ -19,6 +19,8 @@ use testkit::programs::metastore;
 use testkit::programs::{checkout, skipped};
 use testkit::{PATIENCE, Running, Setup, http1};
 
+use crate::cluster::members::until;
+
 /// The beginnings of all names of metrics. Labels have others.
 const METRIC_PREFIXES: [&str; 5] = ["etcd_", "grpc_server_", "metastore_", "os_fd_", "process_"];
 
@@ -77,13 +79,20 @@ fn each_alert_has_a_test_and_a_page() {
 
 #[test]
 fn rules_and_dashboard_use_metrics_that_members_have() {
-    // Some metrics appear when there is something to count: other members, and a refusal.
-    let cluster = Setup::new().flags(["--max-leases=1"]).start_cluster(3);
+    // Some metrics appear when there is something to count: other members, a refusal, a tenant with an alarm, and backups.
+    let folder = tempfile::tempdir().expect("make a folder");
+    let store = format!("--backup-store={}", folder.path().display());
+    let cluster = Setup::new().flags(["--max-leases=1", &store]).start_cluster(3);
     let port = cluster[0].client_port;
     let grant = |()| http1::send(port, "POST /v3/lease/grant", "", r#"{"TTL":"60"}"#).0;
     assert_eq!([(), ()].map(grant), [200, 429]);
-    let (status, metrics) = http1::get(port, "/metrics");
-    assert_eq!(status, 200);
+    let create = || http1::send(port, "POST /keyspaces/shop", "", r#"{"quota_bytes": 4097}"#).0;
+    until("the cluster has the format level", async || (create() == 201).then_some(()));
+    http1::send(port, "PUT /kv/key", "x-metastore-keyspace: shop\r\n", "value");
+    let metrics = until("the leader knows the age of the backups", async || {
+        let all = cluster.iter().map(|member| http1::get(member.client_port, "/metrics").1);
+        Some(all.collect::<String>()).filter(|all| all.contains("metastore_keyspace_backup_"))
+    });
     let has = |name: &str| {
         let name = name.strip_suffix("_bucket").unwrap_or(name);
         metrics.contains(&format!("# TYPE {name} "))
