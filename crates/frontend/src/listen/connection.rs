@@ -257,12 +257,7 @@ impl Server {
         let socket = ClientSocket::new(socket, Arc::clone(memory.client()), &self.limits);
         let connection = Connection::new(address, certificate, memory).with_way_in(way_in);
         let connection = Arc::new(connection.with_slot(slot));
-        if let Some(services) = &routes.grpc {
-            // A connection counts for the tenant of its port or its names, even if it sends no request.
-            let _ = services
-                .cluster()
-                .route(&mut Caller::new(Arc::clone(&connection), &HeaderMap::new()));
-        }
+        charge_to_tenant(routes, &connection);
         let routes = Arc::new(routes.clone());
         let next_protocol = NextProtocol::default();
         let (next, header_bytes_max) = (next_protocol.clone(), self.limits.header_bytes);
@@ -313,6 +308,15 @@ impl Server {
                 () = wait_until_closed(shutdown, *grace) => {}
             }
         }
+    }
+}
+
+/// Counts a connection for the tenant of its port or its names, even if it sends no request.
+fn charge_to_tenant(routes: &Routes, connection: &Arc<Connection>) {
+    if let Some(services) = &routes.grpc {
+        // The slot reports a rejection. Other errors are left to the requests.
+        let _ =
+            services.cluster().route(&mut Caller::new(Arc::clone(connection), &HeaderMap::new()));
     }
 }
 
