@@ -332,6 +332,13 @@ async fn a_restore_leaves_out_damaged_tenants_only_on_request() {
     }
     let partial = cluster.run(&format!("{restore} --skip-keyspace cut,lost"));
     assert_ne!(partial.split(',').next(), whole.split(',').next(), "it is another cluster");
+
+    let id = cluster.create("emptied").await;
+    cluster.back_up().await;
+    for name in cluster.folder(id).list().await.expect("a list") {
+        std::fs::remove_file(cluster.folder(id).file(&name).expect("a directory")).expect("a file");
+    }
+    cluster.prints(restore, "keyspace emptied has a directory in the store, but no backup in it");
 }
 
 #[tokio::test]

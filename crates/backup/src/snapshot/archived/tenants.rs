@@ -71,6 +71,8 @@ impl Tenants<'_> {
         let has_predecessor = || {
             self.contents.tenants_of(self.cluster).any(|label| label.name == *name && label.id < id)
         };
+        let has_label =
+            || self.contents.tenants_of(self.cluster).any(|it| it.directory() == directory);
         let plan = match Plan::new(&backups, self.moment) {
             // Its earlier backups may have expired.
             Err(PlanError::TooEarly) => bail!(
@@ -79,6 +81,10 @@ impl Tenants<'_> {
             Err(PlanError::Empty) if has_predecessor() => bail!(
                 "keyspace {name} was replaced, and has no backup since: choose a --time before that from `metastore snapshot list`"
             ),
+            // The label is written with the first backup. Restored empty, the tenant would have no authentication.
+            Err(PlanError::Empty) if backups.is_empty() && has_label() => {
+                bail!("keyspace {name} has a directory in the store, but no backup in it")
+            }
             // It was created a moment before the end, and must not prevent the restore of all others.
             Err(PlanError::Empty) if backups.is_empty() => {
                 default.warn(&format!(
