@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 /// The name for no saved options.
-const NONE: &str = "default";
+pub(crate) const NO_CONTEXT: &str = "default";
 
 /// Options that are paths, which must be valid in every folder.
 const PATHS: [&str; 4] = ["cacert", "cert", "key", "password-file"];
@@ -46,7 +46,7 @@ pub(crate) fn options(name: Option<&str>) -> Result<Options, Failure> {
     let Some(path) = path() else { return Ok(Options::new()) };
     let mut saved = Contexts::read(&path)?;
     match name {
-        Some(NONE) => Ok(Options::new()),
+        Some(NO_CONTEXT) => Ok(Options::new()),
         Some(name) => saved.contexts.remove(name).ok_or_else(|| saved.unknown(name)),
         None => {
             let current = saved.current.and_then(|current| saved.contexts.remove(&current));
@@ -58,7 +58,7 @@ pub(crate) fn options(name: Option<&str>) -> Result<Options, Failure> {
 /// The names of all saved options.
 pub(crate) fn names() -> Vec<String> {
     let saved = path().and_then(|path| Contexts::read(&path).ok()).unwrap_or_default();
-    saved.contexts.into_keys().chain([NONE.to_owned()]).collect()
+    saved.contexts.into_keys().chain([NO_CONTEXT.to_owned()]).collect()
 }
 
 fn path() -> Option<PathBuf> {
@@ -142,9 +142,9 @@ impl Contexts {
             let absolute = absolute.map_err(|error| Failure::io("find the folder", &error))?;
             *path = absolute.to_string_lossy().into_owned();
         }
-        if name == NONE {
+        if name == NO_CONTEXT {
             if !given.is_empty() {
-                return Err(Failure::arguments(format!("{NONE:?} stands for no options")));
+                return Err(Failure::arguments(format!("{NO_CONTEXT:?} stands for no options")));
             }
             self.current = None;
             return Ok(());
@@ -169,7 +169,7 @@ impl Contexts {
     fn list(&self) -> Text {
         let mut text = Text::default();
         let mark = |is_current| if is_current { '*' } else { ' ' };
-        text.line(format_args!("{} {NONE}", mark(self.current.is_none())));
+        text.line(format_args!("{} {NO_CONTEXT}", mark(self.current.is_none())));
         for (name, options) in &self.contexts {
             let options = options.iter().map(|(name, value)| format!(" --{name}={value}"));
             let options: String = options.collect();
@@ -196,7 +196,7 @@ fn options_are_saved_chosen_and_forgotten() {
         ("b", given("password", "x")),
         ("b", given("auth-jwt-token", "x")),
         ("b", given("user", "alice:x")),
-        (NONE, given("endpoints", "a:1")),
+        (NO_CONTEXT, given("endpoints", "a:1")),
     ] {
         assert!(saved.choose(name, given).is_err(), "{name}");
     }

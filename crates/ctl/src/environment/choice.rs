@@ -5,11 +5,13 @@
 //! flags   before   --context   before   variables   before   ETCDCTL_CONTEXT   before   the context that `use` has selected
 //! ```
 //!
-//! The first source with endpoints names the cluster. A later source with other endpoints adds no credentials and no keyspace.
+//! The first source with endpoints names the cluster. A later source with other endpoints adds no credentials.
 
 use std::collections::BTreeMap;
 
 use ctl_core::failure::Failure;
+
+use crate::contexts::NO_CONTEXT;
 
 /// Options by name.
 pub(super) type Options = BTreeMap<String, String>;
@@ -17,6 +19,7 @@ pub(super) type Options = BTreeMap<String, String>;
 const ADDRESS: &[&str] = &["endpoints", "discovery-srv"];
 const LOGIN: &[&str] = &["user", "auth-jwt-token"];
 const PASSWORD: &[&str] = &["password", "password-file"];
+const KEYSPACE: &[&str] = &["keyspace"];
 const CERTIFICATE: &[&str] = &["cert", "key"];
 
 /// The options that mean the same for every cluster.
@@ -53,21 +56,18 @@ pub(super) fn choose(
         check_context(name, flags, &context)?;
         // Flags that name another member of the context's cluster have brought their own credentials.
         add_all(&mut chosen, &context);
-        // Variables with endpoints are meant for those, and not for a context without any.
-        let is_foreign = has(variables, ADDRESS) && !is_part_of(&chosen, variables);
+        let is_foreign = is_other_cluster(&chosen, variables)
+            || (name == NO_CONTEXT && has(variables, ADDRESS) && !has(flags, ADDRESS));
+        if is_foreign && has(variables, KEYSPACE) && !has(&chosen, KEYSPACE) {
+            warning = Some("ETCDCTL_KEYSPACE belongs to other endpoints than the context's, so it is not used.".to_owned());
+        }
         add(&mut chosen, variables, is_foreign);
     } else {
         let is_foreign = is_other_cluster(flags, variables);
         if is_foreign {
             warning = ignored_credentials(flags, variables);
-            // Without its keyspace, a command for a member with another address would reach `default`.
-            chosen.extend(
-                variables
-                    .get_key_value("keyspace")
-                    .filter(|_| !has(flags, &["keyspace"]))
-                    .map(owned),
-            );
         }
+        add_keyspace(&mut chosen, variables);
         add(&mut chosen, variables, is_foreign);
         if let Some(name) = variables.get("context") {
             let context = saved(Some(name))?;
@@ -79,6 +79,7 @@ pub(super) fn choose(
                 return Err(failure
                     .advise("Unset ETCDCTL_CONTEXT or ETCDCTL_ENDPOINTS, or pass `--context`."));
             }
+            add_keyspace(&mut chosen, &context);
             add(&mut chosen, &context, is_foreign);
         } else if !has(&chosen, ADDRESS) {
             add_all(&mut chosen, &saved(None)?);
@@ -106,6 +107,13 @@ fn ignored_credentials(flags: &Options, variables: &Options) -> Option<String> {
         "The variables name other endpoints, so their user and certificates are not used."
             .to_owned()
     })
+}
+
+/// `--endpoints` may be another address of the same cluster, where the command would reach `default` without its keyspace.
+fn add_keyspace(chosen: &mut Options, source: &Options) {
+    if !has(chosen, KEYSPACE) {
+        chosen.extend(source.get_key_value("keyspace").map(owned));
+    }
 }
 
 fn add(chosen: &mut Options, source: &Options, is_foreign: bool) {
@@ -195,6 +203,8 @@ fn a_cluster_is_chosen_together_with_its_credentials() {
         ("endpoints=p2 user=bob", production, Some("cert=p.crt key=p.key keyspace=shop hex=true")),
         ("endpoints=p1", "user=root:p", Some("user=root:p")),
         ("endpoints=p1", "context=staging", Some("context=staging")),
+        ("endpoints=s3", "context=shop", Some("context=shop keyspace=shop")),
+        ("context=bare", "endpoints=p1", Some("endpoints=p1 keyspace=shop")),
         ("", "context=staging endpoints=p1", None),
         (
             "",
@@ -202,8 +212,14 @@ fn a_cluster_is_chosen_together_with_its_credentials() {
             Some("context=staging endpoints=s1,s2 user=bob cacert=s.crt"),
         ),
     ] {
-        let saved =
-            |name: Option<&str>| Ok(options(if name == Some("default") { "" } else { staging }));
+        let saved = |name: Option<&str>| {
+            Ok(options(match name {
+                Some(NO_CONTEXT) => "",
+                Some("shop") => "endpoints=s1 user=ada keyspace=shop",
+                Some("bare") => "keyspace=shop",
+                _ => staging,
+            }))
+        };
         let choice = choose(&options(flags), &options(variables), saved);
         assert_eq!(choice.ok().map(|it| it.added), added.map(options), "{flags} | {variables}");
     }
