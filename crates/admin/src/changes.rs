@@ -22,6 +22,8 @@ const WINDOW_GROWTH: i64 = 8;
 
 /// This many similar revisions in a row are one change. Fewer are probably typed by a person, who may want to undo only the last.
 const SERIES_REVISIONS_MIN: usize = 10;
+/// The revisions of other clients between two of a series.
+const SERIES_GAP_REVISIONS_MAX: i64 = 100;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
@@ -119,9 +121,20 @@ impl Change {
         }
     }
 
+    /// Whether one client may have made both: soon after each other, in one directory or to keys with similar names.
+    fn is_near(&self, later: &Change) -> bool {
+        let directory = |key: &[u8]| key.iter().rposition(|byte| *byte == b'/').unwrap_or(0);
+        let (common, own) = (self.common_bytes(later), directory(&self.prefix));
+        let is_similar = (own > 0 && common > own) || 2 * common >= self.prefix.len().max(1);
+        is_similar && later.first_revision - self.last_revision <= SERIES_GAP_REVISIONS_MAX
+    }
+
+    fn common_bytes(&self, other: &Change) -> usize {
+        self.prefix.iter().zip(&other.prefix).take_while(|(a, b)| a == b).count()
+    }
+
     fn merge(&mut self, later: &Change) {
-        let common = self.prefix.iter().zip(&later.prefix).take_while(|(a, b)| a == b).count();
-        self.prefix.truncate(common);
+        self.prefix.truncate(self.common_bytes(later));
         self.last_revision = later.last_revision;
         self.puts += later.puts;
         self.deletions += later.deletions;
@@ -163,7 +176,9 @@ impl Found {
 
     fn close(&mut self) {
         let Some(change) = self.open.take() else { return };
-        let is_continued = self.series.is_some() && self.series == change.series();
+        let is_continued = self.series.is_some()
+            && self.series == change.series()
+            && self.changes.back().is_some_and(|last| last.is_near(&change));
         self.series = change.series();
         self.series_revisions = if is_continued { self.series_revisions + 1 } else { 1 };
         self.changes.push_back(change);

@@ -8,6 +8,7 @@
 //!
 //! It uses only the calls of etcd's API, and prints nothing.
 
+pub mod backoff;
 pub mod changes;
 pub mod differences;
 pub mod history;

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use metastore_proto::mvccpb::KeyValue;
 
+use crate::backoff::admitted;
 use crate::differences::{Pair, Pairs};
 use crate::store::{Listed, Selection, Store};
 use crate::writes::{Action, Guard, Write};
@@ -101,6 +102,7 @@ impl Restore {
         let keeps_lease = matches!(self.keys, Selection::Key(_)) && current.is_some();
         let has_ended = old.lease != 0 && !lease_lives;
         let lease = match lease_lives {
+            _ if keeps_lease && current_lease != 0 => current_lease,
             true => old.lease,
             false if keeps_lease || has_ended => current_lease,
             false => 0,
@@ -188,8 +190,8 @@ impl<'a, S: Store> Leases<'a, S> {
     pub async fn look_up(&mut self, mut ids: BTreeSet<i64>) -> Result<(), S::Error> {
         ids.retain(|id| !self.known.contains_key(id));
         let store = self.store;
-        let queries =
-            stream::iter(ids).map(|id| async move { Ok((id, store.has_lease(id).await?)) });
+        let queries = stream::iter(ids)
+            .map(|id| async move { Ok((id, admitted::<S, _, _>(|| store.has_lease(id)).await?)) });
         let found: Result<Vec<_>, S::Error> =
             queries.buffer_unordered(LEASE_QUERIES_MAX).try_collect().await;
         self.known.extend(found?);

@@ -31,6 +31,8 @@ struct Data {
     leases: BTreeSet<i64>,
     /// Transactions fail from this revision on.
     fails_at: Option<i64>,
+    /// The next transactions that exceed a rate limit.
+    rejections: u32,
 }
 
 fn put(key: &str, value: &str, lease: i64) -> Event {
@@ -173,6 +175,10 @@ impl Store for Model {
         if data.fails_at.is_some_and(|revision| data.revision() >= revision) {
             return Err("no leader".to_owned());
         }
+        if data.rejections > 0 {
+            data.rejections -= 1;
+            return Err("too many requests per second".to_owned());
+        }
         if request.success.len() > OPERATIONS_MAX {
             return Err("too many operations in txn request".to_owned());
         }
@@ -263,6 +269,8 @@ async fn a_key_loses_its_lease_only_if_the_plan_says_so() {
         (prefix(), ENDED, Some(NEWER), true, "a=old@2", 0, 0),
         (prefix(), 0, Some(NEWER), false, "a=old@0", 1, 0),
         (key(), LIVING, None, false, "a=old@1", 0, 0),
+        (key(), LIVING, Some(0), false, "a=old@1", 0, 0),
+        (key(), LIVING, Some(NEWER), false, "a=old@2", 0, 0),
         (key(), ENDED, None, false, "", 0, 1),
         (key(), ENDED, Some(NEWER), false, "a=old@2", 0, 0),
         (key(), 0, Some(NEWER), false, "a=old@2", 0, 0),
@@ -328,4 +336,27 @@ async fn a_mass_deletion_is_one_change_and_is_found_behind_many_others() {
     assert_eq!(summary(model.changes("", 1).await), ["2205-2205 +1 -0 b/0699"]);
     model.data().compacted = 5;
     assert_eq!(summary(model.changes("a/", 100).await), expected[1..]);
+}
+
+#[tokio::test]
+async fn deletions_of_unrelated_keys_are_no_series() {
+    let model = Model::default();
+    (0..12).for_each(|number| _ = model.data().commit([delete(&format!("{number:x}/key"))]));
+    for key in numbered("a/", 12) {
+        model.data().commit([delete(&key)]);
+        numbered("b/", 100).for_each(|key| _ = model.data().commit([put(&key, "", 0)]));
+    }
+    assert_eq!(model.changes("a/0", 100).await.len(), 12);
+    assert_eq!(model.changes("", 2000).await.iter().filter(|it| it.deletions == 1).count(), 24);
+}
+
+#[tokio::test]
+async fn a_request_over_the_rate_limit_is_sent_again() {
+    let model = Model::default();
+    let good = model.data().commit([put("a", "1", 0)]);
+    model.data().commit([delete("a")]);
+    model.data().rejections = 2;
+    let writes = model.plan(Selection::Key("a".into()), good, false).await.1;
+    assert_eq!(model.write(&writes).await.1, Ok(()));
+    assert_eq!(model.contents(), "a=1@0");
 }

@@ -11,6 +11,7 @@ use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use metastore_proto::etcdserverpb::request_op::Request;
 
+use crate::backoff::admitted;
 use crate::store::Store;
 
 /// Writes of a transaction, and their bytes: both are below the limits of a server without flags.
@@ -113,7 +114,7 @@ async fn write_batch<S: Store>(store: &S, batch: &[Write]) -> (Outcome, Result<(
             success: part.iter().map(Write::operation).collect(),
             failure: Vec::new(),
         };
-        let rejection = match store.txn(txn).await {
+        let rejection = match admitted::<S, _, _>(|| store.txn(txn.clone())).await {
             Ok(true) => {
                 outcome.written += part.len();
                 continue;

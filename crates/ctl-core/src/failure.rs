@@ -99,9 +99,11 @@ impl Failure {
         Failure { advice: Some(advice.into()), ..self }
     }
 
-    /// Replaces advice about the limits of members.
+    /// Replaces advice about the limits of members. A command's own advice stays.
     pub fn in_keyspace(self) -> Failure {
-        match advice::in_keyspace(&self.message) {
+        let is_general =
+            self.advice.is_none() || self.advice.as_deref() == advice::of(&self.message);
+        match advice::in_keyspace(&self.message).filter(|_| is_general) {
             Some(advice) => self.advise(advice),
             None => self,
         }

@@ -10,6 +10,9 @@ use crate::http;
 /// The revisions of one request, whose URL must stay short.
 const REVISIONS_PER_REQUEST: usize = 200;
 
+/// Each attempt allows for a slower response.
+const ATTEMPTS_MAX: usize = 5;
+
 /// Reads `--time`.
 pub(crate) fn parse_time(text: &str) -> Result<SystemTime, String> {
     let now = SystemTime::now();
@@ -20,19 +23,49 @@ pub(crate) fn parse_time(text: &str) -> Result<SystemTime, String> {
     }
 }
 
-/// The newest revision this long ago, from the first member that knows it.
+/// The newest revision this long ago.
 pub(crate) async fn revision_at(context: &Context, ago: Duration) -> Result<i64, Failure> {
-    let path = format!("/revision/{}", ago.as_secs());
+    first_known(context, async |endpoint| ask(context, endpoint, ago.as_secs()).await).await
+}
+
+/// The newest revision at `time`, or a little earlier. A later one could contain the mistake that is to be undone.
+pub(crate) async fn revision_before(context: &Context, time: SystemTime) -> Result<i64, Failure> {
+    let age = || time.elapsed().unwrap_or_default();
+    let ask_in_time = async |endpoint: &str| {
+        // The member counts back from the moment at which it gets the request, which may be as late as its response.
+        let mut margin = Duration::ZERO;
+        for _ in 0..ATTEMPTS_MAX {
+            let asked = age();
+            let seconds = (asked + margin).as_secs() + 1;
+            let revision = ask(context, endpoint, seconds).await?;
+            if age() <= Duration::from_secs(seconds) {
+                return Ok(revision);
+            }
+            margin += age().saturating_sub(asked) * 2;
+        }
+        Err(Failure::error(format!(
+            "{endpoint} responds too slowly to tell the revision of a time"
+        )))
+    };
+    first_known(context, ask_in_time).await
+}
+
+async fn ask(context: &Context, endpoint: &str, seconds_ago: u64) -> Result<i64, Failure> {
+    let text = http::fetch(context, endpoint, &format!("/revision/{seconds_ago}")).await?;
+    text.trim().parse().map_err(|_| Failure::error(format!("{endpoint} answered {text:?}")))
+}
+
+async fn first_known(
+    context: &Context,
+    ask: impl AsyncFn(&str) -> Result<i64, Failure>,
+) -> Result<i64, Failure> {
     let mut first = None;
     // A member that was started again does not know it, but the others do.
     for of_cluster in [false, true] {
         let Ok(endpoints) = context.endpoints(of_cluster).await else { break };
         for endpoint in endpoints {
-            match http::fetch(context, &endpoint, &path).await {
-                Ok(text) => {
-                    let unknown = |_| Failure::error(format!("{endpoint} answered {text:?}"));
-                    return text.trim().parse().map_err(unknown);
-                }
+            match ask(&endpoint).await {
+                Ok(revision) => return Ok(revision),
                 Err(failure) => first = first.or(Some(failure)),
             }
         }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use admin::backoff::Backoff;
 use admin::store::{Listed, Selection, Store};
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt as _, TryStreamExt as _};
@@ -87,7 +88,14 @@ impl Store for Cluster {
         let get = Get::range(range).revision(revision);
         let pages = self.client.pages(if has_values { get } else { get.keys_only() });
         let pages = stream::try_unfold(pages, |mut pages| async move {
-            let page = pages.next().await?.map(|page| page.into_iter().map(message).map(Ok));
+            let mut backoff = Backoff::default();
+            let page = loop {
+                match pages.next().await {
+                    Ok(page) => break page,
+                    Err(error) => backoff.pause::<Cluster>(error.into()).await?,
+                }
+            };
+            let page = page.map(|page| page.into_iter().map(message).map(Ok));
             Ok::<_, Failure>(page.map(|page| (stream::iter(page), pages)))
         });
         pages.try_flatten().boxed()

@@ -6,7 +6,7 @@ mod backup;
 mod report;
 
 use std::ffi::OsString;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use admin::restore::{self, Counts, Step};
 use admin::store::{Selection, Store as _, is_compacted, newest_revision};
@@ -18,7 +18,7 @@ use ctl_core::input::bytes;
 use ctl_core::options::integer;
 use ctl_core::output::{Progress, shown};
 
-use crate::revision_times::{parse_time, revision_at};
+use crate::revision_times::{parse_time, revision_before};
 use backup::Backup;
 
 /// Gives a key, or all keys with a prefix, the state of an earlier revision or time.
@@ -60,6 +60,9 @@ struct Preview {
 
 impl Restore {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
+        if self.rev.is_some_and(|it| it <= 0) && (self.prefix || self.backup.is_given()) {
+            return Err(Failure::arguments("`--rev` must be at least 1"));
+        }
         let context = &context.with_password_asked()?;
         let cluster = context.connect().await?;
         let preview = self.preview(context, &cluster).await.map_err(|failure| {
@@ -88,7 +91,8 @@ impl Restore {
             let failure = failure
                 .map_message(|why| format!("{why}; at least {done} of {all} keys are restored"));
             return Err(failure.advise(format!(
-                "Fix the cause, and run the command again with `--rev {revision}`."
+                "Fix the cause, and run the command again with `--rev {revision}`. Do not compact before that, because the other keys \
+                 are only in the history: if space is short, raise the quota, or save a snapshot for `--from`."
             )));
         }
         preview.print_outcome(context, &outcome)
@@ -100,7 +104,10 @@ impl Restore {
         let (revision, earlier) = match self.backup.is_given() {
             true => self.backup.read(context, cluster, &keys, self.rev, self.time).await?,
             false => {
-                let revision = self.revision(context).await?;
+                let revision = match self.time {
+                    Some(time) => revision_before(context, time).await?,
+                    None => self.rev.unwrap_or(0),
+                };
                 (revision, cluster.list(&keys, revision, true))
             }
         };
@@ -124,18 +131,6 @@ impl Restore {
             return Err(preview.did_not_exist(context));
         }
         Ok(preview)
-    }
-
-    async fn revision(&self, context: &Context) -> Result<i64, Failure> {
-        let Some(time) = self.time else {
-            return match self.rev {
-                Some(..=0) if self.prefix => Err(Failure::arguments("`--rev` must be at least 1")),
-                revision => Ok(revision.unwrap_or(0)),
-            };
-        };
-        // Members take whole seconds. An earlier revision is safe, while a later one may contain the mistake.
-        let ago = time.elapsed().unwrap_or_default() + Duration::from_nanos(999_999_999);
-        revision_at(context, ago).await
     }
 }
 

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 
+use admin::backoff::admitted;
 use admin::json_line::JsonLine;
 use admin::restore::Leases;
-use admin::store::{Selection, Store as _};
+use admin::store::{Selection, Store as _, newest_revision};
 use admin::writes::{Action, BATCH_WRITES_MAX, Guard, Order, Outcome, Rejection, Write};
 use clap::Args;
 use ctl_core::cluster::{Cluster, Context};
@@ -118,33 +119,67 @@ async fn write(
     kvs: Vec<KeyValue>,
     outcome: &mut Outcome,
 ) -> Result<(), Failure> {
-    let progress = Progress::new(kvs.len() as u64);
+    let (lines, mut seen) = (kvs.len(), BTreeSet::new());
     let first_attempt = |KeyValue { key, value, lease, .. }| {
         let guard = if lease == 0 { Guard::NoLease } else { Guard::None };
         Write { key, guard, action: Action::Put { value, lease } }
     };
-    let mut writes: Vec<Write> = kvs.into_iter().map(first_attempt).collect();
-    let mut result =
-        outcome.write(cluster, &writes, Order::AsGiven, |done| progress.add(done as u64)).await;
-    let is_denied = result.as_ref().is_err_and(|it| it.message().ends_with("permission denied"));
-    if is_denied && outcome.written == 0 && outcome.rejected.is_empty() {
-        // A condition needs the permission to read.
-        writes.iter_mut().for_each(|write| write.guard = Guard::None);
-        result =
-            outcome.write(cluster, &writes, Order::AsGiven, |done| progress.add(done as u64)).await;
-        if outcome.written > 0 {
-            say(
-                "Warning: this user may not read the keys, so those that had a lease have lost it.",
-            );
+    // The last line of a key wins, also if it is an earlier one that needs a second attempt.
+    let last_lines = kvs.into_iter().rev().filter(|kv| seen.insert(kv.key.clone()));
+    let mut writes: Vec<Write> = last_lines.map(first_attempt).collect();
+    writes.reverse();
+    let (progress, mut has_warned) = (Progress::new(writes.len() as u64), false);
+    for batch in writes.chunks_mut(BATCH_WRITES_MAX) {
+        let (written, rejected) = (outcome.written, outcome.rejected.len());
+        let mut result = write_batch(cluster, batch, outcome).await;
+        if result.as_ref().is_err_and(is_denied) && remove_unreadable_guards(cluster, batch).await?
+        {
+            outcome.written = written;
+            outcome.rejected.truncate(rejected);
+            result = write_batch(cluster, batch, outcome).await;
+            if outcome.written > written && !std::mem::replace(&mut has_warned, true) {
+                say(
+                    "Warning: this user may not read some of the keys. If those had a lease, they have lost it.",
+                );
+            }
         }
-    }
-    for _ in 1..ATTEMPTS_MAX {
         result?;
-        let conflicts = outcome.rejected.extract_if(.., |(_, why)| *why == Rejection::Guard);
-        let again: Vec<Write> = conflicts.map(|(write, _)| next_attempt(write)).collect();
-        result = outcome.write(cluster, &again, Order::AsGiven, |_| ()).await;
+        progress.add(batch.len() as u64);
     }
-    result
+    outcome.written += lines - writes.len();
+    Ok(())
+}
+
+async fn write_batch(
+    cluster: &Cluster,
+    batch: &[Write],
+    outcome: &mut Outcome,
+) -> Result<(), Failure> {
+    let earlier = outcome.rejected.len();
+    outcome.write(cluster, batch, Order::AsGiven, |_| ()).await?;
+    for _ in 1..ATTEMPTS_MAX {
+        let conflicts = outcome.rejected.extract_if(earlier.., |(_, why)| *why == Rejection::Guard);
+        let again: Vec<Write> = conflicts.map(|(write, _)| next_attempt(write)).collect();
+        outcome.write(cluster, &again, Order::AsGiven, |_| ()).await?;
+    }
+    Ok(())
+}
+
+/// A condition needs the permission to read its key. Returns whether one was removed.
+async fn remove_unreadable_guards(cluster: &Cluster, batch: &mut [Write]) -> Result<bool, Failure> {
+    let checks = batch.iter_mut().filter(|write| write.guard != Guard::None).map(async |write| {
+        let keys = Selection::Key(write.key.clone());
+        match admitted::<Cluster, _, _>(|| newest_revision(cluster, &keys)).await {
+            Err(failure) if is_denied(&failure) => write.guard = Guard::None,
+            read => drop(read?),
+        }
+        Ok::<_, Failure>(write.guard == Guard::None)
+    });
+    Ok(try_join_all(checks).await?.contains(&true))
+}
+
+fn is_denied(failure: &Failure) -> bool {
+    failure.message().ends_with("permission denied")
 }
 
 fn next_attempt(Write { key, action, .. }: Write) -> Write {

@@ -36,6 +36,12 @@ pub(super) struct Backup {
     /// The file with the keys of an encrypted backup.
     #[arg(long, value_name = "FILE", requires = "from")]
     encryption_key_file: Option<PathBuf>,
+    /// The command that prints these keys.
+    #[arg(long, value_name = "COMMAND", requires = "from")]
+    encryption_key_command: Option<OsString>,
+    /// Accept a file without a hash, such as a copy of member/snap/db.
+    #[arg(long, requires = "from")]
+    skip_hash_check: bool,
 }
 
 /// The first line of the server's output.
@@ -71,9 +77,15 @@ impl Backup {
         let head: Head = serde_json::from_str(&head).map_err(|why| unreadable(why.to_string()))?;
         if let Some(id) = head.cluster_id.filter(|id| u64::from_str_radix(id, 16) != Ok(cluster_id))
         {
-            say(format_args!(
-                "Warning: the backup is of the cluster or keyspace {id}, and this one is {cluster_id:x}."
-            ));
+            let message = format!(
+                "the backup is of the cluster or keyspace {id}, and this one is {cluster_id:x}"
+            );
+            // A port or a certificate may have selected a tenant, which must not get the keys of `default`.
+            if self.from_keyspace.is_none() && context.options.keyspace.is_none() {
+                let advice = "Name the keyspace of the backup with `--from-keyspace`, also if that is `default`.";
+                return Err(Failure::error(message).advise(advice));
+            }
+            say(format_args!("Warning: {message}."));
         }
         let kvs = stream::try_unfold(reader, |mut reader| async move {
             let kv = reader.line().await?.map(|line| JsonLine::parse(&line).map_err(unreadable));
@@ -104,6 +116,8 @@ impl Backup {
         add("--time", time.map(admin::time::text).as_ref().map(OsStr::new));
         add("--from-cluster", self.from_cluster.as_ref().map(OsStr::new));
         add("--encryption-key-file", self.encryption_key_file.as_ref().map(|it| it.as_os_str()));
+        add("--encryption-key-command", self.encryption_key_command.as_deref());
+        command.args(self.skip_hash_check.then_some("--skip-hash-check"));
         let source = self.from.clone().unwrap_or_default();
         // It must not look like a flag.
         let directory = if source.as_bytes().starts_with(b"-") { "./" } else { "" };

@@ -83,6 +83,13 @@ impl Preview {
     }
 
     fn say_lease(&self, step: &Step) {
+        if step.current.as_ref().is_some_and(|kv| kv.lease == 0) && step.lease != 0 {
+            say(format_args!(
+                "Warning: {} gets the lease {:x} back, and ends with it.",
+                self.name(),
+                step.lease
+            ));
+        }
         if step.loses_lease {
             say(format_args!(
                 "Warning: its lease has ended, so {} is restored as a permanent key.",

@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use serde_json::{Value, json};
 use testkit::PATIENCE;
+use testkit::finished::run;
 
 use crate::ctl::member::Member;
 
@@ -102,6 +103,9 @@ fn restore_and_import_make_no_leased_key_permanent_unless_asked() {
         assert_eq!(exported(), leased);
         assert_eq!(member.run_with("import", r#"{"key":"a","value":"1"}"#), "1 keys imported\n");
         assert_eq!(exported(), leased);
+        let twice = format!("{}\n{leased}", r#"{"key":"a","value":"earlier"}"#);
+        assert_eq!(member.run_with("import", &twice), "2 keys imported\n");
+        assert_eq!(exported(), leased);
         member.run("del a");
         assert_eq!(member.run_with("import", &leased), "1 keys imported\n");
         assert_eq!(exported(), leased);
@@ -137,19 +141,24 @@ fn an_import_checks_all_lines_first_and_reports_what_it_has_written() {
             member.run_with("import", &format!("\u{feff}{}{lines}", line("large", 3 << 20)));
         assert_eq!(report, "150 keys imported\nlarge is larger than the members accept\n");
 
+        let lease = grant(&member);
+        member.run(&format!("put r 1 --lease {lease}"));
         for line in [
             "user add root:pw",
             "user grant-role root root",
             "user add writer:pw",
             "role add writer",
             "role grant-permission writer write a --prefix",
+            "role grant-permission writer readwrite r",
             "user grant-role writer writer",
             "auth enable",
         ] {
             member.run(line);
         }
-        let blind = member.run_with("import --user writer:pw", &line("a", 1));
-        assert!(blind.starts_with("1 keys imported\nWarning: this user may not read"), "{blind}");
+        let blind = member.run_with("import --user writer:pw", &(line("r", 1) + &lines));
+        let kept = member.run("export r --user root:pw");
+        assert!(kept.contains(&format!(r#""value":"v","lease":"{lease}""#)), "{kept}");
+        assert!(blind.starts_with("151 keys imported\nWarning: this user may not read"), "{blind}");
         let denied = member.run_with("import --user writer:pw", &line("b", 1));
         assert!(
             denied.ends_with("permission denied; at least 0 of 1 keys were written\n"),
@@ -180,4 +189,25 @@ fn compacted_keys_are_restored_from_a_snapshot() {
         member.run(&format!("restore a/1 --rev 2 --from {file}"));
         assert_eq!(member.run("get a/1"), "a/1\nold\n");
     }
+}
+
+#[test]
+fn a_tenant_gets_neither_the_keys_of_default_nor_the_advice_to_compact() {
+    let member = Member::each().next().expect("a member of MetaStore");
+    let file = member.server.folder().join("all.db").display().to_string();
+    member.run("keyspace create shop --quota 100kB");
+    member.run(&format!("--keyspace shop put a {}", "v".repeat(60_000)));
+    member.run("--keyspace shop del a");
+    let failed = run(&mut member.command("--keyspace shop restore a --prefix --rev 2 --yes"), b"");
+    let errors = String::from_utf8(failed.expect("it starts").stderr).expect("text");
+    assert!(errors.contains("space exceeded") && errors.contains("Do not compact"), "{errors}");
+
+    // A port or a certificate can select a tenant without its name. Another cluster has another id too.
+    member.run(&format!("snapshot save {file}"));
+    let other = Member::each().next().expect("a member of MetaStore");
+    let restore = format!("restore a --prefix --yes --from {file}");
+    let unnamed = other.run(&restore);
+    assert!(unnamed.starts_with("Error: the backup is of the cluster or keyspace"), "{unnamed}");
+    let named = other.run(&format!("{restore} --from-keyspace shop --rev 2"));
+    assert!(named.contains("Restored 1 key to revision 2."), "{named}");
 }
