@@ -8,7 +8,7 @@
 use std::num::NonZeroU32;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use config::Config;
 use member::capacity::{Capacity, DataSize};
 use member::startup::{self, encryption_key};
@@ -66,7 +66,8 @@ fn run(arguments: &Arguments, source: &Source) -> Result<String> {
         &config.data_dir,
         &mut report,
     )?;
-    let plan = Plan { master: master.as_ref(), bump, purpose, is_dry_run };
+    let is_unattended = arguments.is_on("skip-existing");
+    let plan = Plan { master: master.as_ref(), bump, purpose, is_dry_run, is_unattended };
     Ok(write_data_dir(&config, &opened, plan, &mut report)?.output(arguments))
 }
 
@@ -77,6 +78,8 @@ pub(crate) struct Plan<'a> {
     pub(crate) bump: RevisionBump,
     pub(crate) purpose: Purpose,
     pub(crate) is_dry_run: bool,
+    /// It runs before every startup, so nobody gives a second restore another token.
+    pub(crate) is_unattended: bool,
 }
 
 /// What the new cluster begins with.
@@ -92,12 +95,18 @@ pub(crate) enum Purpose {
 pub(crate) fn write_data_dir(
     config: &Config,
     opened: &Opened,
-    Plan { master, bump, purpose, is_dry_run }: Plan<'_>,
+    Plan { master, bump, purpose, is_dry_run, is_unattended }: Plan<'_>,
     report: &mut dyn FnMut(Progress),
 ) -> Result<Report> {
     let bootstrap = config.initial_cluster.bootstrap()?;
     require_tenants(&*opened.view())?;
-    let cluster = cluster_id(bootstrap.cluster_id, opened, bump, purpose)?;
+    // With the id of an earlier restore, the volumes that it has left would outvote this one. Several members must compute the same.
+    let cluster = match is_unattended && bootstrap.members.len() == 1 {
+        true => {
+            ClusterId(getrandom::u64().map_err(|error| anyhow!("get a random number: {error}"))?)
+        }
+        false => cluster_id(bootstrap.cluster_id, opened, bump, purpose)?,
+    };
     let state = RestoredState::new(opened.view(), &bootstrap.members, bump);
     let mut state = state.context("read the backup")?;
     let tenant_count = state.view().keyspaces().len();

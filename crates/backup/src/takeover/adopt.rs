@@ -81,7 +81,13 @@ fn import(config: &Config, etcd: EtcdDir<'_>) -> Result<()> {
     );
     let (master, bump) =
         (encryption_key::read(config.encryption_key.as_ref())?, RevisionBump::default());
-    let plan = Plan { master: master.as_ref(), bump, purpose: Purpose::Serve, is_dry_run: false };
+    let plan = Plan {
+        master: master.as_ref(),
+        bump,
+        purpose: Purpose::Serve,
+        is_dry_run: false,
+        is_unattended: false,
+    };
     let created = write_data_dir(config, &opened, plan, &mut report)?;
     created.text.lines().for_each(|line| tracing::info!("{line}"));
     Ok(())

@@ -41,6 +41,10 @@ fn a_restore_that_skips_existing_data_needs_its_backup_only_once() {
             offline(&member, &format!("snapshot restore --data-dir new {arguments}"));
         assert!(code == Some(expected_code) && text.contains(part), "{arguments}: {text}");
     }
+    let plan =
+        |flags: &str| offline(&member, &format!("snapshot restore saved.db --dry-run{flags}"));
+    assert_eq!(plan(""), plan(""));
+    assert_ne!(plan(" --skip-existing"), plan(" --skip-existing"), "another cluster id");
 }
 
 #[test]
