@@ -18,7 +18,7 @@ use node::places::{Applicant, Decision, Obstacle, Volume};
 use node::repair::Directory;
 use state::FormatLevel;
 use state::repair::Cause;
-use storage::data_dir::{DataDir, KnownPeers, Stamp};
+use storage::data_dir::{DataDir, DataDirError, KnownPeers, Stamp};
 use storage::encryption::MasterKeys;
 use storage::log_start::LogMarker as _;
 use tokio::sync::watch;
@@ -69,6 +69,12 @@ pub fn find(config: &Config) -> Result<Found> {
             return Ok(Found::Member(Prepared::existing(config, found)?));
         }
         data_dir = Some(found);
+    } else if config.log_dir.is_some()
+        && let Err(error @ DataDirError::OtherLog { .. }) =
+            DataDir::refuse_content(super::location(config))
+    {
+        // The disk of the data directory may not be mounted. To report no data would let the others bootstrap.
+        return Err(error.into());
     }
     ensure!(
         listed.discovery.is_none(),

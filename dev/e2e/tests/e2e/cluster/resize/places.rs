@@ -162,3 +162,17 @@ fn the_volumes_of_an_old_cluster_do_not_serve_while_a_new_one_has_places_for_the
         String::from_utf8_lossy(&finished.stderr).contains("two clusters").then_some(())
     });
 }
+
+#[test]
+fn a_process_with_a_log_and_no_data_directory_never_reports_that_it_has_no_data() {
+    let mut members = Setup::new().flags(["--initial-cluster-state=auto"]).build_cluster(2);
+    let wal = members[0].folder().join("wal");
+    members[0].add_flag(format!("--wal-dir={}", wal.display()));
+    serve_all(&mut members).expect("they bootstrap");
+    members.iter_mut().for_each(Member::kill);
+    std::fs::remove_dir_all(members[0].data_dir()).expect("it exists");
+    members[0].spawn();
+    // It would wait for the other member, which is down.
+    assert_eq!(members[0].wait_for_end(), Some(1));
+    assert!(members[0].log().contains("contains the log"), "{}", members[0].log());
+}
