@@ -216,7 +216,11 @@ pub enum DataDirError {
         path.display()
     )]
     NoKey { path: PathBuf },
-    #[error("data directory {} is encrypted with another key", path.display())]
+    #[error(
+        "data directory {} is encrypted with another key: add that key as a further line, or delete the directory if its member was \
+         removed",
+        path.display()
+    )]
     OtherKey { path: PathBuf },
     #[error(
         "data directory {} was created without encryption: \

@@ -22,8 +22,8 @@
 - --peer-client-cert-auth
 {{- end }}
 {{- $flags := .Values.flags | default dict }}
-{{- /* `auto` forms a new cluster too. With `new`, an added pod could not join. */}}
-{{- if eq (get $flags "initial-cluster-state" | toString) "new" }}{{ $flags = omit $flags "initial-cluster-state" }}{{ end }}
+{{- /* `auto` forms a new cluster and joins one. With the other states, an added pod could not take its place. */}}
+{{- if has (get $flags "initial-cluster-state" | toString) (list "new" "existing") }}{{ $flags = omit $flags "initial-cluster-state" }}{{ end }}
 {{- include "metastore.flagsOf" $flags }}
 {{- end }}
 

@@ -30,7 +30,7 @@ Renders nothing, and rejects values that cannot work. values.schema.json checks 
 {{- range .Values.env }}
   {{- if has .name (list "POD" "ETCD_CONFIG_FILE" "METASTORE_CONFIG_FILE") }}
     {{- fail (printf "env: %s would replace flags that the chart sets" .name) }}
-  {{- else if regexMatch "^(ETCD|METASTORE)_(FORCE_NEW_CLUSTER|WAL_DIR)$" .name }}
+  {{- else if regexMatch "^(ETCD|METASTORE)_(FORCE_NEW_CLUSTER|WAL_DIR|ENCRYPTION_KEY_(FILE|COMMAND))$" .name }}
     {{- fail (printf "env: set %s in flags instead, where the chart checks it" .name) }}
   {{- end }}
 {{- end }}

@@ -145,6 +145,11 @@ fn values_that_cannot_work_are_rejected() {
         ("flags: { data-dir: /a }", "flags.data-dir"),
         ("flags: { name: a }", "flags.name"),
         ("env: [{ name: ETCD_WAL_DIR, value: /wal }]", "in flags instead"),
+        ("env: [{ name: METASTORE_ENCRYPTION_KEY_FILE, value: /key }]", "in flags instead"),
+        (
+            "topologySpreadConstraints: [{ maxSkew: 1, topologyKey: a, whenUnsatisfiable: Never }]",
+            "whenUnsatisfiable",
+        ),
         ("resources: { limits: { cpu: 500m } }", "exceeds the limit"),
         ("flags: { force-new-cluster: true }", "metastorectl recover"),
         ("flags: { listen-metrics-urls: 'http://0.0.0.0:1' }", "must contain"),
@@ -175,6 +180,8 @@ fn values_of_the_older_chart_keep_working() {
     assert!(rendered.contains("mountPath: /etc/metastore/keys,"), "{rendered}");
     assert!(rendered.contains("--data-dir=/var/lib/metastore/own"), "{rendered}");
     assert!(!rendered.contains("--initial-cluster-state=new"), "{rendered}");
+    let joining = render("flags: { initial-cluster-state: existing }").expect("Helm has run");
+    assert!(!joining.contains("--initial-cluster-state=existing"), "{joining}");
 }
 
 #[test]

@@ -18,6 +18,9 @@ pub(super) fn parse(list: &str) -> Result<Vec<Wanted>, Failure> {
             .advise("List all members: `m1=http://10.0.0.1:2380,m2=http://10.0.0.2:2380`."));
         };
         check_url(url).map_err(|failure| failure.with_exit(Exit::BadArguments))?;
+        if url.contains("://:") {
+            return Err(Failure::arguments(format!("the URL of {name} has no host: {url}")));
+        }
         if wanted.iter().any(|it| it.peer_urls.contains(url)) {
             return Err(Failure::arguments(format!("the list has {url} twice")));
         }
@@ -36,9 +39,16 @@ fn each_entry_needs_a_name_and_a_url_of_its_own() {
     let wanted = parse("a=http://a:1, b=http://b:1,a=http://a:2").expect("it is valid");
     let counts: Vec<_> = wanted.iter().map(|it| (it.name.as_str(), it.peer_urls.len())).collect();
     assert_eq!(counts, [("a", 2), ("b", 1)]);
-    for list in
-        ["", "a", "a=", "=http://a:1", "a=a:1", "a=http://a:1,", "a=http://a:1,b=http://a:1"]
-    {
+    for list in [
+        "",
+        "a",
+        "a=",
+        "=http://a:1",
+        "a=a:1",
+        "a=http://:1",
+        "a=http://a:1,",
+        "a=http://a:1,b=http://a:1",
+    ] {
         assert!(parse(list).is_err(), "{list}");
     }
 }
