@@ -25,7 +25,6 @@
 pub mod archive;
 mod arguments;
 mod etcdutl_log;
-mod json_line;
 pub mod offline;
 mod snapshot;
 mod stopped;

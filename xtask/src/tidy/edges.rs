@@ -42,7 +42,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("api", &["member"], &["testkit"]),
     ("frontend", &["api"], &["testkit"]),
     ("console", &["admin", "api"], &[]),
-    ("backup", &["api"], &[]),
+    ("backup", &["admin", "api"], &[]),
     ("metastore", &["backup", "console", "ctl", "frontend"], &["testkit"]),
     // For development.
     ("state-model", &["state"], &[]),

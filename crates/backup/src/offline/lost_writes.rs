@@ -11,6 +11,7 @@
 use std::io::{BufWriter, Write};
 use std::ops::ControlFlow;
 
+use admin::json_line::JsonLine;
 use anyhow::{Context as _, Result};
 use serde_json::Value;
 use state::catalog::DEFAULT_NAME;
@@ -19,7 +20,6 @@ use state::view::Reader;
 use state::{KeyspaceId, Revision, Version};
 
 use crate::arguments::Arguments;
-use crate::json_line::field;
 use crate::stopped::StoppedMember;
 use crate::stopped::newest_state::newest_state;
 
@@ -77,12 +77,9 @@ fn print_changes(
 
 /// As `metastorectl watch --json-lines` prints a change, with its keyspace.
 fn line(keyspace: &str, record: &Record) -> String {
-    let (kind, value) = if record.is_put() {
-        ("PUT", format!(",{}", field("value", record.value())))
-    } else {
-        ("DELETE", String::new())
-    };
-    let (keyspace, revision, key) =
-        (Value::from(keyspace), record.revision().0, field("key", record.key()));
-    format!(r#"{{"keyspace":{keyspace},"type":"{kind}","revision":{revision},{key}{value}}}"#)
+    let kind = if record.is_put() { "PUT" } else { "DELETE" };
+    let (keyspace, revision) = (Value::from(keyspace), record.revision().0);
+    let line = JsonLine::new(record.key(), record.is_put().then(|| record.value())).to_string();
+    let fields = line.strip_prefix('{').expect("it is an object");
+    format!(r#"{{"keyspace":{keyspace},"type":"{kind}","revision":{revision},{fields}"#)
 }

@@ -14,6 +14,7 @@ use std::io::{self, BufWriter, Write};
 use std::ops::ControlFlow;
 use std::time::UNIX_EPOCH;
 
+use admin::json_line::JsonLine;
 use anyhow::{Context as _, Result, ensure};
 use state::catalog::DEFAULT_NAME;
 use state::checkpoint::CheckpointHeader;
@@ -26,7 +27,6 @@ use super::opened::master_keys;
 use super::progress::Reporter;
 use super::source::Source;
 use crate::arguments::{Arguments, BadArguments};
-use crate::json_line::field;
 
 pub(crate) fn run(arguments: &Arguments) -> Result<String> {
     let keys = Keys::read(arguments)?;
@@ -87,11 +87,7 @@ impl Keys {
         }
         writeln!(out, "}}")?;
         for (key, Value { bytes, lease }) in &self.values {
-            write!(out, "{{{},{}", field("key", key), field("value", bytes))?;
-            if *lease != LeaseId::NONE {
-                write!(out, r#","lease":"{:x}""#, lease.0.cast_unsigned())?;
-            }
-            writeln!(out, "}}")?;
+            writeln!(out, "{}", JsonLine::new(key, Some(bytes)).with_lease(lease.0))?;
         }
         Ok(())
     }

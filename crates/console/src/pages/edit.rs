@@ -1,4 +1,4 @@
-//! Creates, edits and restores a key.
+//! Creates and edits a key.
 //!
 //! ```text
 //! form ─▶ review: the difference ─▶ save, if the key still has the revision of the review
@@ -50,16 +50,13 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
         let draft = Draft { key, text: String::new(), notation: Notation::Lf, base: 0 };
         return Ok(form(visit, &draft, &Review::default()));
     }
-    let current = listing::get(visit, &key, 0).await?.unwrap_or_default();
-    let (mut value, mut review) = (current.value.clone(), Review::default());
-    if let Some(revision) = visit.number("restore")? {
-        let missing =
-            || Problem::not_found(visit.t("The key did not exist then.", "当时此键不存在。"));
-        value = listing::get(visit, &key, revision).await?.ok_or_else(missing)?.value;
-        let command = Command::new("restore").at(revision).operand(&key);
-        review.difference =
-            Some(html! { (diff::show(visit, &current.value, &value)) (command.show(visit)) });
+    if visit.has("restore") {
+        // A released URL.
+        let parameters = [("key", visit.text("key")), ("at", visit.text("restore"))];
+        return Ok(layout::redirect(&visit.link("restore", &parameters)));
     }
+    let current = listing::get(visit, &key, 0).await?.unwrap_or_default();
+    let value = current.value;
     if is_secret(&value) && !visit.shows_secrets() {
         return Ok(ask_for_secret(visit));
     }
@@ -70,7 +67,7 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
         notation,
         base: current.mod_revision,
     };
-    Ok(form(visit, &draft, &review))
+    Ok(form(visit, &draft, &Review::default()))
 }
 
 /// The form would show the contents.
@@ -252,7 +249,7 @@ fn form(visit: &Visit, draft: &Draft, review: &Review) -> Response {
         @if let Some(difference) = &review.difference {
             section.card { h2 { (visit.t("What will change", "将要进行的更改")) } (difference) }
         }
-        form #editor .card data-unsaved[!visit.text("step").is_empty()] method="post" action=(visit.link_here(&[("restore", "")])) {
+        form #editor .card data-unsaved[!visit.text("step").is_empty()] method="post" action=(visit.link_here(&[])) {
             (layout::proof(visit))
             input type="hidden" name="written" value=(draft.notation.name());
             input type="hidden" name="base" value=(draft.base);
