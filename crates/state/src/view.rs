@@ -203,8 +203,11 @@ impl Reader {
         unloaded_keys.unwrap_or_else(|| source.index.latest().count(&KeyRange::all()))
     }
 
-    /// The newest state, unless the data is unloaded.
-    pub(crate) fn latest_loaded(&self) -> Result<ReadView, ViewError> {
+    /// The newest state.
+    ///
+    /// # Errors
+    /// The data is unloaded.
+    pub fn latest_loaded(&self) -> Result<ReadView, ViewError> {
         let source = self.source.load();
         let index = source.loaded_index()?.latest();
         let store_revision = index.revision();

@@ -6,6 +6,7 @@
 use std::ops::ControlFlow;
 
 use state::engine::EngineError;
+use state::mvcc::index::IndexView;
 use state::mvcc::record::{BadRecord, Record, RecordKind};
 use state::types::{Revision, Version};
 use state::view::Reader;
@@ -34,6 +35,19 @@ pub trait History {
         last: Revision,
         visit: &mut dyn FnMut(&Record) -> ControlFlow<()>,
     ) -> Result<(), EngineError>;
+
+    /// The key index at the newest revision. Without one, every catch-up scans.
+    fn index(&self) -> Option<IndexView> {
+        None
+    }
+
+    /// The changes with their values, or `None` if one of them is not stored.
+    ///
+    /// # Errors
+    /// The storage failed.
+    fn records(&self, versions: &[Version]) -> Result<Option<Vec<Record>>, EngineError> {
+        Ok(versions.iter().map(|version| self.stored(*version).ok()).collect())
+    }
 
     /// The version of `key` at `revision`, with its value. `None` also if it is no longer known: clients
     /// do not rely on previous values.
@@ -67,6 +81,14 @@ impl History for Reader {
     ) -> Result<(), EngineError> {
         let (from, until) = (Version::first_of(first), Version::first_of(last.next()));
         self.engine_view().scan_history(from, until, visit)
+    }
+
+    fn index(&self) -> Option<IndexView> {
+        Some(self.latest_loaded().ok()?.index().clone())
+    }
+
+    fn records(&self, versions: &[Version]) -> Result<Option<Vec<Record>>, EngineError> {
+        Ok(self.engine_view().records(versions)?.into_iter().collect())
     }
 
     fn value_at(&self, key: &[u8], revision: Revision) -> Option<Record> {

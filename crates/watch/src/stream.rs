@@ -37,6 +37,7 @@
 mod catch_up;
 mod job;
 mod progress;
+mod search;
 
 use std::collections::VecDeque;
 
@@ -51,6 +52,7 @@ use crate::request::{
 use crate::watchers::{Watcher, WatcherState, Watchers};
 use job::Job;
 use progress::Progress;
+use search::IndexSearch;
 use state::engine::EngineError;
 use state::mutants::{self, Mutant};
 use state::types::{Revision, Term};
@@ -73,6 +75,12 @@ pub struct StreamConfig {
     pub catch_up_bytes_max: usize,
 }
 
+impl StreamConfig {
+    fn is_slice_full(&self, revisions: usize, bytes: usize) -> bool {
+        revisions >= self.catch_up_revisions_max || bytes >= self.catch_up_bytes_max
+    }
+}
+
 /// The state of one watch stream.
 #[derive(Debug)]
 pub struct WatchStream {
@@ -83,6 +91,10 @@ pub struct WatchStream {
     pub(crate) state: StreamState,
     /// What is being sent.
     pub(crate) job: Option<Job>,
+    /// The catch-up of one watcher by the key index.
+    search: Option<IndexSearch>,
+    /// No search begins at or below this revision, because one was given up.
+    scans_through: Revision,
     /// Something was received since the last step: a step comes before the next message, so that
     /// watchers that are behind catch up.
     needs_step: bool,
@@ -126,6 +138,8 @@ impl WatchStream {
             position: Revision(0),
             state: StreamState::Joined { answered: HubRequestId(0) },
             job: None,
+            search: None,
+            scans_through: Revision(0),
             needs_step: false,
             awaiting: VecDeque::new(),
             progress: Progress::new(now_ms, config.progress_period_ms),

@@ -3,6 +3,8 @@
 //! A [`Slot`] is shared by all copies of its leaf, so that storing a newer version into it is seen through each of them. A packed
 //! key has one version and no slot.
 
+use std::ops::RangeInclusive;
+
 use bytes::Bytes;
 use triomphe::Arc;
 
@@ -76,6 +78,17 @@ impl Entry<'_> {
             Entry::Slot { slot, .. } => Record::load(slot.newest()).expect("a slot has a version"),
             Entry::Packed { block, at } => {
                 Row { key: &block.key(at), ..block.short_row(at) }.to_record()
+            }
+        }
+    }
+
+    /// The newest version in `revisions`, even if it is a deletion. It decodes no other packed key.
+    pub(super) fn newest_in(self, revisions: &RangeInclusive<Revision>) -> Option<Record> {
+        match self {
+            Entry::Slot { slot, .. } => Record::load_at(slot.newest(), *revisions.end())
+                .filter(|record| revisions.contains(&record.revision())),
+            Entry::Packed { block, at } => {
+                revisions.contains(&block.short_row(at).revision()).then(|| self.newest())
             }
         }
     }

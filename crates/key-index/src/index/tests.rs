@@ -96,6 +96,23 @@ impl Pair {
         assert_eq!(shown, expected);
     }
 
+    /// Both indexes have all changes of the history from `first` on.
+    fn check_changes(&mut self, rng: &mut Rng, first: Revision) {
+        let range = KeyRange::from_request(key(rng.usize(..KEYS)), vec![0]);
+        let revisions = first..=Revision(self.revision.0 - rng.i64(0..100));
+        let mut expected: Vec<Record> = self.history.values().map(|it| it.0.clone()).collect();
+        expected.retain(|it| range.contains(it.key()) && revisions.contains(&it.revision()));
+        for view in self.views(self.revision) {
+            let mut found = Vec::new();
+            view.scan_changes(&range, revisions.clone(), &mut { usize::MAX }, &mut |record| {
+                found.push(record.version());
+                ControlFlow::Continue(())
+            });
+            found.sort_unstable();
+            assert!(found.into_iter().eq(expected.iter().map(Record::version)), "{revisions:?}");
+        }
+    }
+
     /// Only the keys that need a slot have one, and both indexes know the same leases.
     fn check_packing(&self) {
         self.indexes[1].tree.scan(&KeyRange::all(), |entry| {
@@ -162,6 +179,7 @@ fn a_packed_index_and_its_old_views_read_like_a_plain_one() {
                 pair.check_packing();
             }
             compare(rng, &pair.views(compacted));
+            pair.check_changes(rng, compacted.next());
         }
     }
 }

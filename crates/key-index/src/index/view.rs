@@ -1,6 +1,6 @@
 //! The readers' side: views that never change and never wait.
 
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, RangeInclusive};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -208,6 +208,34 @@ impl IndexView {
                 Some(record) => visit(record).map_break(|()| ScanEnd::Stopped),
                 None => ControlFlow::Continue(()),
             }
+        });
+        end.unwrap_or(ScanEnd::Done)
+    }
+
+    /// Visits the changes of `range` in `revisions`, deletions included: key by key, and the newest first. `slots` limits the keys
+    /// as in [`IndexView::scan`].
+    ///
+    /// The view must be at least as new as these revisions. The result is complete only if they are above the compacted revision
+    /// afterwards: a sweep may cut the others from their keys at any time.
+    pub fn scan_changes(
+        &self,
+        range: &KeyRange,
+        revisions: RangeInclusive<Revision>,
+        slots: &mut usize,
+        visit: &mut dyn FnMut(&Record) -> ControlFlow<()>,
+    ) -> ScanEnd {
+        assert!(*revisions.end() <= self.revision, "{revisions:?} in a view at {}", self.revision);
+        let end = self.published.tree.scan(range, |entry| {
+            if *slots == 0 {
+                return ControlFlow::Break(ScanEnd::Budget(entry.key()));
+            }
+            *slots -= 1;
+            let mut next = entry.newest_in(&revisions);
+            while let Some(record) = next.filter(|record| revisions.contains(&record.revision())) {
+                visit(&record).map_break(|()| ScanEnd::Stopped)?;
+                next = record.previous();
+            }
+            ControlFlow::Continue(())
         });
         end.unwrap_or(ScanEnd::Done)
     }

@@ -11,12 +11,14 @@
 //! that needs a revision of the slice gets its events in one response, and then needs the revision after
 //! the slice.
 //!
-//! Between slices only the next revision of each watcher is kept.
+//! Between slices only the next revision of each watcher is kept. A watcher of few keys gets its slices from a
+//! [search of the index](super::search) instead.
 
 use std::ops::ControlFlow;
 
 use super::WatchStream;
 use super::job::{Job, Recipients, Window};
+use super::search::{IndexSearch, SearchStep};
 use crate::batch::EventBatch;
 use crate::encode::Control;
 use crate::history::History;
@@ -38,10 +40,13 @@ impl WatchStream {
         let target = self.target(history);
         self.position = target;
         self.cancel_compacted(history, out);
-        let Some(BehindWatcher { next: first, .. }) = self.watchers.farthest_behind() else {
+        let Some(BehindWatcher { next: first, slot }) = self.watchers.farthest_behind() else {
             return Ok(());
         };
         if first > target || out.is_full() {
+            return Ok(());
+        }
+        if self.search_index(BehindWatcher { next: first, slot }, target, history, out)? {
             return Ok(());
         }
         let (events, last) = self.read_slice(first, target, history)?;
@@ -53,6 +58,63 @@ impl WatchStream {
         let batch = (!events.is_empty()).then(|| EventBatch::new(events));
         self.job = Some(Job::CatchUp { batch, window: Window { first, last, target }, recipients });
         Ok(())
+    }
+
+    /// Continues the search, or begins one for the watcher that is `farthest` behind. Returns false if the history must be scanned.
+    fn search_index(
+        &mut self,
+        farthest: BehindWatcher,
+        target: Revision,
+        history: &dyn History,
+        out: &mut Outbox,
+    ) -> Result<bool, EngineError> {
+        let running = self.search.take().and_then(|search| {
+            let watcher = self.watchers.get(search.slot)?;
+            let WatcherState::Behind { next } = watcher.state() else { return None };
+            (watcher.request_id == search.request_id).then_some((search, next))
+        });
+        let Some(index) = history.index().filter(|index| index.revision() >= target) else {
+            return Ok(false);
+        };
+        let begin = || {
+            let BehindWatcher { next, slot } = farthest;
+            let (watcher, sharers) = (self.watchers.get(slot)?, self.watchers.behind_count());
+            let revisions = Some((next, target)).filter(|_| next > self.scans_through)?;
+            Some((IndexSearch::begin(&index, (slot, watcher), revisions, sharers)?, next))
+        };
+        let Some((mut search, first)) = running.or_else(begin) else { return Ok(false) };
+        let step = search.step(&index, &self.config);
+        let records = match &step {
+            SearchStep::Slice { versions, .. } => history.records(versions)?,
+            SearchStep::Unfinished | SearchStep::GivenUp => None,
+        };
+        // Of the compacted revision itself, only the history has all changes. The scan also cancels a watcher that is below it.
+        if history.compacted().is_some_and(|compacted| compacted >= first) {
+            return Ok(false);
+        }
+        match (step, records) {
+            (SearchStep::Unfinished, _) => {}
+            (SearchStep::Slice { last, .. }, Some(records)) => {
+                let events = records.into_iter().map(|record| Event { record, previous: None });
+                let batch = (events.len() > 0).then(|| EventBatch::new(events.collect()));
+                let (window, slots) = (Window { first, last, target }, vec![search.slot]);
+                // This must not become a job: another watcher could take the slot, and the batch lacks its keys.
+                let is_sent = self.send_window(
+                    batch.as_ref(),
+                    window,
+                    &mut Recipients::new(slots),
+                    history,
+                    out,
+                )?;
+                assert!(is_sent, "the outbox has room for one watcher");
+            }
+            (SearchStep::GivenUp, _) | (SearchStep::Slice { .. }, None) => {
+                self.scans_through = target;
+                return Ok(false);
+            }
+        }
+        self.search = Some(search).filter(|search| !search.is_finished());
+        Ok(true)
     }
 
     /// Returns whole revisions from `first` on, and the last revision that is covered.
@@ -67,9 +129,7 @@ impl WatchStream {
         history.scan(first, target, &mut |record| {
             let revision = record.revision();
             let begins = events.last().is_none_or(|event| event.record.revision() < revision);
-            let enough = revisions >= self.config.catch_up_revisions_max
-                || bytes >= self.config.catch_up_bytes_max;
-            if begins && enough {
+            if begins && self.config.is_slice_full(revisions, bytes) {
                 last = Revision(revision.0 - 1);
                 return ControlFlow::Break(());
             }

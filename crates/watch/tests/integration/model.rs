@@ -448,3 +448,26 @@ fn a_watcher_that_gets_events_first_gets_no_progress_notification() {
     let got = world.settle(&[true]);
     assert_eq!((got.len(), got[0].1.events.len(), got[0].1.revision()), (1, 0, 2));
 }
+
+#[test]
+fn a_resumed_watcher_of_few_keys_reads_only_its_own_changes() {
+    let mut world = World::new();
+    for number in 0..600 {
+        let key = format!("{}/{}", number % 10, number % 400);
+        let is_deleted = number >= 400 && number % 3 == 0;
+        world.write(&[if is_deleted { Change::Delete(key) } else { Change::Put(key, "v".into()) }]);
+    }
+    for (key, range_end, events) in [("3/", "30", 60), ("3/13", "", 2), ("none", "", 0)] {
+        // Low limits, so that the search takes several steps and several slices.
+        let connection = world.open(Sizes { catch_up_revisions: 2, ..Sizes::default() });
+        let (key, range_end) = (Bytes::from(key), Bytes::from(range_end));
+        let create = WatchCreate { key, range_end, start_revision: 1, ..WatchCreate::default() };
+        world.request(connection, WatchRequest::Create(create));
+        let responses = world.settle(&vec![true; connection + 1]);
+        let received = responses.iter().flat_map(|(_, response)| &response.events);
+        let revisions: Vec<i64> =
+            received.flat_map(|it| &it.kv).map(|it| it.mod_revision).collect();
+        assert!(revisions.is_sorted() && revisions.len() == events, "{revisions:?}");
+        assert_eq!(world.store.reads.take(), events);
+    }
+}

@@ -4,6 +4,7 @@
 
 pub mod client;
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::ControlFlow;
 use std::sync::{Arc, Weak};
@@ -11,6 +12,7 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use prost::Message;
 use state::engine::EngineError;
+use state::mvcc::index::{IndexView, KeyIndex};
 use state::mvcc::record::{BadRecord, PutFields, Record};
 use state::outcome::Event;
 use state::{ClusterId, LeaseId, MemberId, Revision, Term, Version};
@@ -92,17 +94,27 @@ pub enum Change {
 }
 
 /// All changes ever made, and those that compaction has left.
-#[derive(Debug)]
 pub struct Store {
     pub all: Vec<Record>,
     kept: Vec<Record>,
+    index: KeyIndex,
+    /// The changes that streams have read.
+    pub reads: Cell<usize>,
     pub revision: Revision,
     pub compacted: Option<Revision>,
 }
 
 impl Store {
     pub fn new() -> Store {
-        Store { all: Vec::new(), kept: Vec::new(), revision: Revision(1), compacted: None }
+        let (index, reads) = (KeyIndex::small(Revision(1), None), Cell::new(0));
+        Store {
+            all: Vec::new(),
+            kept: Vec::new(),
+            index,
+            reads,
+            revision: Revision(1),
+            compacted: None,
+        }
     }
 
     /// Applies a transaction. Deleting an absent key changes nothing.
@@ -130,12 +142,15 @@ impl Store {
                 (None, Some(_)) => Record::tombstone(Version { main, sub }, key.as_bytes()),
                 (None, None) => continue,
             };
+            let add = if record.is_put() { KeyIndex::put } else { KeyIndex::delete };
+            add(&mut self.index, record.without_value());
             self.all.push(record.clone());
             self.kept.push(record.clone());
             events.push(Event { record, previous });
         }
         if !events.is_empty() {
             self.revision = main;
+            self.index.publish(main);
         }
         events
     }
@@ -156,11 +171,14 @@ impl Store {
     pub fn compact(&mut self, revision: Revision) {
         assert!(self.compacted.is_none_or(|before| before < revision) && revision <= self.revision);
         self.compacted = Some(revision);
+        self.index.compact(revision);
     }
 
     /// Removes the changes that are no longer needed after a compaction.
     pub fn sweep(&mut self) {
         let Some(compacted) = self.compacted else { return };
+        self.index.sweep(usize::MAX);
+        self.index.publish(self.revision);
         let mut newest: BTreeMap<Vec<u8>, Version> = BTreeMap::new();
         for record in self.kept.iter().filter(|record| record.revision() <= compacted) {
             newest.insert(record.key().to_vec(), record.version());
@@ -190,11 +208,16 @@ impl History for Store {
     ) -> Result<(), EngineError> {
         for record in &self.kept {
             let wanted = record.revision() >= first && record.revision() <= last;
+            self.reads.set(self.reads.get() + usize::from(wanted));
             if wanted && visit(record).is_break() {
                 break;
             }
         }
         Ok(())
+    }
+
+    fn index(&self) -> Option<IndexView> {
+        Some(self.index.reader().latest())
     }
 
     fn value_at(&self, key: &[u8], revision: Revision) -> Option<Record> {
@@ -205,6 +228,7 @@ impl History for Store {
     }
 
     fn stored(&self, version: Version) -> Result<Record, EngineError> {
+        self.reads.set(self.reads.get() + 1);
         let found = self.kept.iter().find(|record| record.version() == version);
         Ok(found.cloned().ok_or(BadRecord { version })?)
     }
