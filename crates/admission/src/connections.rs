@@ -14,13 +14,14 @@
 //!
 //! One address may be a proxy with all clients behind it. It only has to leave a few *spare* slots, for probes and operators.
 //!
-//! A connection also counts for the first tenant that it reaches. A tenant may hold as many slots as remain free, unless it has a
+//! A connection also counts for each tenant that it reaches. A tenant may hold as many slots as remain free, unless it has a
 //! limit of its own.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -81,8 +82,8 @@ impl SlotCounts {
 pub struct ConnectionSlot {
     endpoint: Arc<EndpointSlots>,
     reservation: Reservation,
-    /// Set when it reaches a tenant; `None` if that has too many connections.
-    of_tenant: OnceLock<Option<Reservation>>,
+    /// By the id of each keyspace that it has reached; `None` if that has too many connections.
+    of_tenants: Mutex<BTreeMap<u32, Option<Reservation>>>,
     rejected: Notify,
 }
 
@@ -138,9 +139,9 @@ impl EndpointSlots {
             self.freed.notified().await;
             self.follow_memory();
             if let Some(reservation) = self.slots.take(1) {
-                let (endpoint, of_tenant, rejected) =
-                    (Arc::clone(self), OnceLock::new(), Notify::new());
-                return ConnectionSlot { endpoint, reservation, of_tenant, rejected };
+                let (endpoint, of_tenants, rejected) =
+                    (Arc::clone(self), Mutex::default(), Notify::new());
+                return ConnectionSlot { endpoint, reservation, of_tenants, rejected };
             }
             // A notification that nobody waits for would close the next connection at once.
             if self.unopened_count.load(Ordering::Relaxed) > 0 {
@@ -186,9 +187,10 @@ impl ConnectionSlot {
         client.connections.take(1)
     }
 
-    /// Whether the connection counts for a tenant, or need not.
-    pub fn is_charged(&self) -> bool {
-        !self.endpoint.is_for_clients || self.of_tenant.get().is_some_and(Option::is_some)
+    /// Whether the connection counts for the tenant, or need not.
+    pub fn is_charged_to(&self, tenant: &TenantAccount) -> bool {
+        !self.endpoint.is_for_clients
+            || self.of_tenants.lock().get(&tenant.keyspace).is_some_and(Option::is_some)
     }
 
     /// Counts the connection for a tenant, whose limit is `own_max` unless that is 0. Returns `false` if the connection must be
@@ -203,7 +205,8 @@ impl ConnectionSlot {
             let fits = if own_max == 0 { is_fair } else { own <= own_max && leaves_spare };
             fits.then_some(counted)
         };
-        let is_charged = self.of_tenant.get_or_init(charge).is_some();
+        let is_charged =
+            self.of_tenants.lock().entry(tenant.keyspace).or_insert_with(charge).is_some();
         if !is_charged {
             self.rejected.notify_one();
         }
@@ -329,7 +332,8 @@ mod tests {
         let first = fill(&slots, 0).await;
         assert_eq!((first.len(), fill(&slots, 0).await.len()), (80, 40));
         drop(first);
-        assert_eq!((fill(&slots, 3).await.len(), fill(&slots, 999).await.len()), (3, 150));
+        assert_eq!(fill(&slots, 3).await.len(), 3);
+        assert_eq!(fill(&slots, 999).await.len(), 150);
         let growing = Arc::clone(&limits(&[true], &(160..=1000)).0[0]);
         growing.admission.resize(Some(5000 * CONNECTION_BYTES));
         assert_eq!(fill(&growing, 0).await.len(), 500);

@@ -15,7 +15,7 @@ use crate::{Admission, Budget};
 
 #[derive(Debug)]
 pub struct TenantAccount {
-    keyspace: u32,
+    pub(crate) keyspace: u32,
     /// Its memory for requests and streams, and its token bucket.
     pub client: Arc<Client>,
     pub lists: Budget,

@@ -19,6 +19,7 @@ use admission::TenantAccount;
 use config::Url;
 use parking_lot::RwLock;
 use state::catalog::{Owner, Route, Settings};
+use state::command::Principal;
 use state::members::Members;
 use state::view::Tables;
 use state::{FormatLevel, KeyspaceId};
@@ -137,10 +138,20 @@ impl KeyspaceApi {
 
     fn charge_connection(&self, caller: &Caller, account: &TenantAccount) -> Result<()> {
         let Some(slot) = caller.connection.slot.upgrade() else { return Ok(()) };
-        let is_admitted = slot.is_charged()
-            || self.identify_now(caller).is_ok_and(|principal| principal.is_host())
+        let is_admitted = slot.is_charged_to(account)
+            || self.is_connection_free(caller)
             || slot.charge_to(account, self.setting(|it| it.connections_max).unwrap_or(0));
         is_admitted.then_some(()).ok_or(EtcdError::TooManyConnections)
+    }
+
+    /// Whether the caller is the host, or has only named a tenant with authentication. Any client can send that header, and must
+    /// not use up the connections of the tenant with it.
+    fn is_connection_free(&self, caller: &Caller) -> bool {
+        match self.identify_now(caller) {
+            Ok(principal) if principal.is_host() => true,
+            Ok(Principal::Client(Some(_))) => false,
+            _ => caller.keyspace.is_some() && self.is_auth_enabled(),
+        }
     }
 
     /// Fails unless the request still belongs to this keyspace.

@@ -128,6 +128,13 @@ fn connections_are_charged_to_the_keyspace_of_their_port_or_header() {
     let mut held: Vec<_> = (0..40).filter_map(|_| connect(0, header)).collect();
     assert_eq!((held.len(), count("limited")), (2, Some(2.0)));
     fails(&member, "limited", "get k", "too many connections");
+    // A connection that counts for another tenant is no way around the limit.
+    let mut socket = connect(0, "x-metastore-keyspace: leaky\r\n").expect("it is served");
+    write!(socket, "GET /health HTTP/1.1\r\nHost: a\r\n{header}Connection: close\r\n\r\n")
+        .expect("it is sent");
+    let mut rest = String::new();
+    socket.read_to_string(&mut rest).expect("it is closed");
+    assert!(!rest.contains("HTTP/1.1 200"), "{rest}");
     held.clear();
     until("they are free again", async || (count("limited") == Some(0.0)).then_some(()));
 
@@ -137,6 +144,15 @@ fn connections_are_charged_to_the_keyspace_of_their_port_or_header() {
     for keyspace in ["default", "limited"] {
         ok(&member, keyspace, "put k 1");
     }
+
+    // With authentication, a stranger cannot use them up.
+    ok(&member, "default", "keyspace update limited --max-connections 5");
+    for line in ["user add root:secret", "user grant-role root root", "auth enable"] {
+        ok(&member, "limited", line);
+    }
+    let strangers: Vec<_> = (0..6).filter_map(|_| connect(0, header)).collect();
+    assert_eq!(strangers.len(), 6);
+    ok(&member, "limited", "--user=root:secret put k 2");
 }
 
 #[test]
