@@ -53,14 +53,12 @@ impl KeyspaceApi {
     /// The term for the headers of watch responses, and the state of authentication on which they depend.
     pub(crate) fn watch_context(&self, principal: &Principal) -> WatchContext {
         let of_default = || self.store.inspect_cluster(|it| AuthState::of(&it.tables.auth));
+        let of_host = principal.is_host().then(of_default);
         let cluster_term =
             self.tenancy.as_ref().map(|_| self.store.inspect_cluster(|cluster| cluster.term));
         self.store.inspect(|published| WatchContext {
             term: cluster_term.unwrap_or(published.term),
-            auth: match principal.is_host() {
-                true => of_default(),
-                false => AuthState::of(&published.tables.auth),
-            },
+            auth: (AuthState::of(&published.tables.auth), of_host),
         })
     }
 
@@ -76,7 +74,8 @@ impl KeyspaceApi {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct WatchContext {
     pub(crate) term: Term,
-    pub(crate) auth: AuthState,
+    /// That of the keyspace, and for the host also that of `default`.
+    pub(crate) auth: (AuthState, Option<AuthState>),
 }
 
 /// See [`KeyspaceApi::watch_rights`].

@@ -63,6 +63,27 @@ fn the_host_helps_a_tenant_and_leaves_records() {
 }
 
 #[test]
+fn a_watch_of_the_host_follows_the_authentication_of_both_keyspaces() {
+    let members = [setup(metastore()).start()];
+    let ctl = Ctl::new(&members);
+    let admin = ctl.enable_auth("of-host");
+    admin.ok("keyspace create shop");
+    let shop = ctl.with("--keyspace shop");
+    let owner = shop.enable_auth("of-shop");
+    owner.ok("put k first");
+    let mut watch = shop.with("--user=root:of-host").command("watch k --rev 2");
+    let mut watch = Running::start(&mut watch, Follow::Stdout).expect("it starts");
+    watch.wait_for_line("first");
+    owner.ok("auth disable");
+    admin.ok("auth disable");
+    shop.ok("put k second");
+    watch.wait_for_line("second");
+    shop.ok("auth enable");
+    owner.ok("put k third");
+    assert!(watch.wait().is_some() && !watch.log().contains("third"), "{}", watch.log());
+}
+
+#[test]
 fn the_hosts_move_a_tenant_without_its_password() {
     let (sources, members) = ([setup(metastore()).start()], [setup(metastore()).start()]);
     let old = Ctl::new(&sources);
