@@ -95,6 +95,11 @@ pub(super) async fn check_other_cluster(
     Ok(())
 }
 
+/// The id that the responses of a cluster or a keyspace carry. It changes when that is restored or created again.
+pub(super) async fn cluster_id(client: &Client) -> Result<u64, Error> {
+    Ok(Identity::of(client).await?.cluster_id)
+}
+
 /// Refuses a source that has moved or is a copy itself. With `copies_alarms`, also one whose snapshot [`check_ends`] would refuse.
 pub(super) async fn check_snapshot_source(
     source: &Client,

@@ -18,7 +18,7 @@ use super::comparison::{
     Keys, check_origin, compact, compact_and_compare, compact_like_source, compare_contents,
     is_compacted,
 };
-use super::ends::{check_no_other_keyspaces, is_current_metastore};
+use super::ends::{check_no_other_keyspaces, cluster_id, is_current_metastore};
 use super::gap::Gap;
 use super::handover::{STOP_THE_SOURCE, keep_leases, stop_renewals};
 use super::report::Report;
@@ -47,6 +47,8 @@ const SUBSTITUTES_AT_ONCE: usize = 1000;
 
 pub(super) struct Migration {
     source: Client,
+    /// The cluster id of the source at the start.
+    source_id: u64,
     target: Target,
     users: UserCopy,
     changes: Changes,
@@ -99,6 +101,7 @@ impl Migration {
         let mut report_timer = interval_at(Instant::now() + REPORT_INTERVAL, REPORT_INTERVAL);
         report_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Ok(Migration {
+            source_id: cluster_id(&source).await?,
             source,
             target,
             users: UserCopy::new(&snapshot_dir, may_be_open, report),
@@ -272,6 +275,7 @@ impl Migration {
 
     async fn resume(&mut self) -> Result<(), Failure> {
         if self.is_interrupted {
+            self.check_source().await?;
             self.target.read_revision().await?;
             self.changes = Changes::after(&self.source, self.target.revision()).await?;
             self.is_interrupted = false;
@@ -299,6 +303,7 @@ impl Migration {
         self.report.note(format_args!("{why}: reading a snapshot"))?;
         self.changes = Changes::from_now(&self.source).await?;
         let snapshot = Snapshot::download(&self.source, &self.snapshot_dir).await?;
+        self.check_source().await?;
         let History { compacted, survivors, later } = snapshot.history_after(copied).await?;
         if compacted > copied {
             let present = self.target.keys(KeyRange::all()).await?;
@@ -315,9 +320,18 @@ impl Migration {
         self.changes.include(&self.source, self.target.revision()).await
     }
 
+    /// Returns the revision of the source. Fails if other data has taken its place, whose revisions do not continue the copy.
+    async fn check_source(&self) -> Result<i64, Failure> {
+        let newest = newest_revision(&self.source).await?;
+        if cluster_id(&self.source).await? != self.source_id || newest < self.target.revision() {
+            return Err(not_a_copy("the source was restored or replaced during the migration"));
+        }
+        Ok(newest)
+    }
+
     async fn report_lag(&mut self) -> Result<(), Failure> {
+        let (newest, copied) = (self.check_source().await?, self.target.revision());
         self.users.follow(&self.source, &self.target).await?;
-        let (newest, copied) = (newest_revision(&self.source).await?, self.target.revision());
         let behind = newest - copied;
         let line = format!("revision {copied} of {newest}, {behind} behind");
         match self.is_lag_result {

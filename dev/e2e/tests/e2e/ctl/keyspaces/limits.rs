@@ -70,3 +70,18 @@ fn a_full_source_without_a_free_watch_moves_within_its_rate() {
     limit(0);
     new.ok("put small 1");
 }
+
+#[test]
+fn a_migration_ends_when_its_source_is_replaced() {
+    let (_members, old, new, migrate) = two_shops("");
+    old.ok("put a 1");
+    let mut following = start(&old, &migrate, "0 behind");
+    let host = old.at(old.endpoints.clone());
+    host.ok("keyspace delete shop --yes");
+    host.ok("keyspace create shop");
+    for value in 0..5 {
+        old.ok(&format!("put other {value}"));
+    }
+    assert!(following.wait().is_some_and(|status| !status.success()), "{}", following.log());
+    assert_eq!(new.ok("get other"), "");
+}
