@@ -94,7 +94,7 @@ fn the_most_similar_command_is_suggested() {
 fn a_missing_argument_is_named() {
     for (line, expected) in [
         ("x history", "x history needs <KEY>"),
-        ("x restore a", "x restore needs --rev <REV>"),
+        ("x restore a", "x restore needs <--rev <REV>|--time <TIME>|--from <FILE|STORE>>"),
         ("x who-can", "x who-can needs <ACCESS> and <KEY>"),
     ] {
         let words: Vec<OsString> = line.split(' ').map(OsString::from).collect();
