@@ -61,7 +61,7 @@ test("the overview follows requests, a killed leader and a lost quorum", async (
   await expect(page.getByRole("note")).toContainText(`own copy of the member m${own}`);
   await press(page, "Keys");
   await expect(page.locator("tbody tr")).toContainText(["before"]);
-  await expect(page.locator(".title .button")).toHaveText(["Export"]);
+  await expect(page.locator(".title .button")).toHaveText(["Deleted keys", "Export"]);
   await expectAccessible(page);
   await press(page, "Overview");
   await expect(verdict(page)).toContainText("No quorum");

@@ -13,5 +13,5 @@ pub(crate) mod arrival;
 pub(crate) mod cookies;
 pub(crate) mod guard;
 pub(crate) mod local_sessions;
-mod quorum;
+pub(crate) mod quorum;
 pub(crate) mod visit;

@@ -14,26 +14,32 @@ const PUBLIC_FIELDS: [&str; 5] = ["apiVersion", "kind", "metadata", "type", "imm
 /// More JSON than the largest Secret has. A longer value is masked as a whole.
 const JSON_BYTES_MAX: usize = 2 << 20;
 
-/// Whether a value is a Secret in protobuf, JSON or YAML, even a damaged one.
+/// Whether a value is a Secret in protobuf, JSON or YAML, even a damaged one, or a list with one.
 pub(crate) fn is_secret(value: &[u8]) -> bool {
     #[derive(Deserialize)]
     struct Object {
         kind: Option<String>,
     }
+    let is_kind = |kind: &str| ["Secret", "SecretList"].contains(&kind);
     if value.starts_with(kubernetes::MAGIC) {
-        return kubernetes::kind(value).is_some_and(|kind| kind == "Secret");
+        return kubernetes::kind(value).is_some_and(|kind| is_kind(&kind));
     }
     let has = |part: &str| memmem::find(value, part.as_bytes()).is_some();
-    if !has("Secret") {
+    if !has("Secret") || !has("kind") {
         return false;
     }
+    // Whether a field `kind` names one, in any notation and at any depth.
+    let names_one = || {
+        memmem::find_iter(value, "kind").any(|at| {
+            let rest = value[at..].iter().skip("kind".len());
+            let rest = rest.skip_while(|it| b"\"': \t".contains(it));
+            let word = rest.take("SecretList".len() + 1).take_while(|it| it.is_ascii_alphabetic());
+            is_kind(&word.map(|it| char::from(*it)).collect::<String>())
+        })
+    };
     match serde_json::from_slice::<Object>(value) {
-        // serde also reads a list as a struct.
-        Ok(object) => has("kind") && object.kind.is_some_and(|kind| kind == "Secret"),
-        Err(_) if has(r#""kind":"Secret""#) || has(r#""kind": "Secret""#) => true,
-        Err(_) => {
-            value.split(|it| *it == b'\n').any(|line| line.trim_ascii_end() == b"kind: Secret")
-        }
+        Ok(Object { kind: Some(kind) }) if kind != "List" => is_kind(&kind),
+        _ => names_one(),
     }
 }
 
@@ -98,6 +104,14 @@ fn no_form_of_a_secret_shows_its_contents() {
     }
     let changed = masked(&large, &small).yaml().expect("short");
     assert!(changed.contains("password: \"•••••• (changed)\"\n  user: \"••••••\""), "{changed}");
+    for other in [
+        r#"{"kind":"List","items":[{"kind":"Secret","data":{"a":"hunter2"}}]}"#,
+        r#"{"kind":"SecretList","items":[{"data":{"a":"hunter2"}}]}"#,
+        "items:\n- kind: 'Secret'\r\n  data: {a: hunter2}",
+    ] {
+        let shown = masked(other.as_bytes(), b"").yaml().expect("short");
+        assert!(is_secret(other.as_bytes()) && !shown.contains("hunter2"), "{shown}");
+    }
     let reference = br#"{"kind":"Certificate","issuer":{"kind":"Secret"}}"#;
     assert!(!is_secret(reference) && !is_secret(&object("v1", "ConfigMap", &[yaml])));
 }

@@ -1,17 +1,24 @@
 //! Logs in and out. A session is the name and the token of the user in a cookie.
 
-use api::EtcdError;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::{Caller, EtcdError, KeyspaceApi};
 use axum::response::Response;
 use http::StatusCode;
 use maud::html;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::metastore::v1::Credentials;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use tonic::Code;
 
 use super::layout;
-use crate::session::cookies;
 use crate::session::local_sessions::LocalSession;
-use crate::{Problem, Result, Visit};
+use crate::session::{cookies, quorum};
+use crate::{Console, Problem, Result, Visit};
+
+/// How often a logout without a quorum looks for one.
+const REVOKE_PAUSE: Duration = Duration::from_secs(1);
 
 /// The login form. After the login, the visitor returns to the page that was asked for.
 pub(crate) fn form(visit: &Visit, error: Option<&str>) -> Response {
@@ -88,8 +95,8 @@ pub(crate) async fn log_out(visit: &Visit) -> Response {
             let content = html! { section.card.dialog {
                 h1 { (title) }
                 p.notice role="status" { (visit.t(
-                    "This console no longer accepts your session. The cluster accepts its token until that expires, because there is no quorum or an upgrade is not finalized.",
-                    "此控制台不再接受您的会话。由于没有法定人数或升级尚未完成，集群在其令牌过期之前仍会接受它。",
+                    "This console no longer accepts your session. The cluster still accepts its token, because there is no quorum or an upgrade is not finalized. If this member still runs when a quorum returns, it revokes the token then.",
+                    "此控制台不再接受您的会话。由于没有法定人数或升级尚未完成，集群仍会接受其令牌。如果法定人数恢复时此成员仍在运行，它会随即吊销该令牌。",
                 )) }
                 p { a.button href=(visit.link("login", &[])) { (visit.t("Log in", "登录")) } }
             } };
@@ -112,7 +119,25 @@ async fn revoke(visit: &Visit) -> bool {
     }
     visit.console.local_sessions.insert(session.clone(), LocalSession::LoggedOut);
     // The cluster has never known the token of a local login.
-    visit.caller.identified.is_some()
+    let is_local = visit.caller.identified.is_some();
+    if !is_local {
+        let (console, api) = (Arc::clone(&visit.console), Arc::clone(&visit.api));
+        tokio::spawn(revoke_with_quorum(console, api, visit.caller.clone()));
+    }
+    is_local
+}
+
+/// Revokes the token as soon as the cluster can, unless it has expired by then.
+async fn revoke_with_quorum(console: Arc<Console>, api: Arc<KeyspaceApi>, mut caller: Caller) {
+    caller.reads_own_copy = false;
+    loop {
+        tokio::time::sleep(REVOKE_PAUSE).await;
+        if quorum::is_confirmed(&console, &caller, true).await.is_ok_and(|it| it)
+            && !api.end_session(&caller).await.is_err_and(|it| it.row().0 == Code::Unavailable)
+        {
+            return;
+        }
+    }
 }
 
 fn set_session(visit: &Visit, response: &mut Response, value: &str, seconds: Option<u32>) {

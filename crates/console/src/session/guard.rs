@@ -56,7 +56,7 @@ pub(crate) fn check_sender(
 }
 
 fn check(names: &[&str], arrival: &Arrival, head: &Parts) -> Result<Sender, Refusal> {
-    const UNKNOWN_NAME: &str = "open the console by its IP address or with TLS, or add this host name to --host-whitelist, as in '*,NAME'\n";
+    const UNKNOWN_NAME: &str = "open the console by its IP address or with TLS, or add this host name to --host-whitelist, as in '*,NAME'; a proxy with TLS must send X-Forwarded-Proto\n";
     const OTHER_SITE: &str = "only the pages of the console may send this request\n";
     if arrival.is_relayed {
         return Ok(Sender::Accepted);

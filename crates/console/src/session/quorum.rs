@@ -15,7 +15,7 @@ const LEADER_WAIT_ELECTIONS: u32 = 2;
 const LEADER_WAIT_MIN: Duration = Duration::from_secs(2);
 
 /// A form waits for the end of an election. Fails if the member has no data that it may show.
-pub(super) async fn is_confirmed(
+pub(crate) async fn is_confirmed(
     console: &Console,
     caller: &Caller,
     is_form: bool,

@@ -140,8 +140,9 @@ impl Visit {
             Some(LocalSession::LoggedIn(principal)) if self.is_own_copy() => {
                 self.caller.identified = Some(Box::new(principal));
             }
-            Some(_) => token.clear(),
-            None => {}
+            // After a restart, the copy may lack the logout.
+            None if self.api.is_ready() => {}
+            _ => token.clear(),
         }
         self.session = Some(session);
         self.caller.token = Some(Token::new(token.as_bytes()).into());

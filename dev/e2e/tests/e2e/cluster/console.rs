@@ -4,6 +4,7 @@ use percent_encoding::percent_decode_str;
 use testkit::{Member, Setup, http1, serve_all};
 
 use crate::browser::{Browser, expect, run_commands};
+use crate::cluster::members::until;
 
 const LOGIN: &str = "user=root&password=secret";
 
@@ -43,8 +44,6 @@ fn a_logout_revokes_the_token_and_a_restarted_member_without_a_quorum_shows_its_
     assert_eq!(read_with_token(&members[1], &thief), 401);
     assert!(!lasting.get("/ui/key?key=a").body.contains("own copy"));
 
-    // The log records with this write that the logout is committed.
-    run_commands(&members[0], "--user=root:secret", &["put z last"]);
     members.iter_mut().for_each(Member::kill);
     members[0].spawn();
     members[0].wait_for_line("now serving peer/client/metrics");
@@ -63,13 +62,19 @@ fn a_logout_revokes_the_token_and_a_restarted_member_without_a_quorum_shows_its_
     expect(&browser.get("/ui/leases"), 503, &["needs a quorum"]);
     let edit = "key=a&text=second&base=2&step=save";
     expect(&browser.post("/ui/edit", edit), 503, &["needs a quorum", "second"]);
-    let mut copy = lasting.clone();
-    expect(&lasting.get("/ui/key?key=a"), 200, &["first"]);
-    expect(&lasting.post("/ui/logout", ""), 200, &["until that expires"]);
-    expect(&copy.get("/ui/key?key=a"), 401, &[]);
+    expect(&lasting.get("/ui/key?key=a"), 401, &[]);
 
     members[1].spawn();
     members[0].wait_until_ready();
     expect(&browser.get("/ui/key?key=a"), 401, &["Your login has ended"]);
-    expect(&logged_in(&members[0]).post("/ui/edit", edit), 303, &[]);
+    expect(&lasting.post("/ui/edit", edit), 303, &[]);
+
+    // A logout without a quorum reaches the cluster when that is back.
+    let mut copy = lasting.clone();
+    members[1].kill();
+    expect(&lasting.post("/ui/logout", ""), 200, &["still accepts its token"]);
+    expect(&copy.get("/ui/key?key=a"), 401, &[]);
+    members[1].spawn();
+    members[1].wait_until_ready();
+    until("it is revoked", async || (read_with_token(&members[1], &copy) == 401).then_some(()));
 }
