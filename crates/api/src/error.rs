@@ -138,7 +138,7 @@ errors! {
     RegionsInactive = FailedPrecondition, "etcdserver: regions and standbys need format level 3: run `metastorectl upgrade finalize`";
     RepairsInactive = FailedPrecondition, "etcdserver: repairs need format level 4: run `metastorectl upgrade finalize`";
     RegionNotFound = InvalidArgument, "etcdserver: no member is in this region";
-    SnapshotOfTenants = FailedPrecondition, "etcdserver: --snapshot-format=etcd cannot save a cluster with tenants: save each one with `metastorectl --keyspace NAME snapshot save`, or use --snapshot-format=auto";
+    SnapshotOfTenants = FailedPrecondition, "etcdserver: --snapshot-format=etcd cannot save a cluster with tenants: save each one with metastorectl --keyspace NAME snapshot save, or use --snapshot-format=auto";
     RouteTaken = InvalidArgument, "etcdserver: another keyspace has this port offset, server name or common name";
     TooManyKeyspaces = ResourceExhausted, "etcdserver: too many keyspaces";
     BadRestore = InvalidArgument, "etcdserver: a part of the restore is missing, out of order or damaged";
