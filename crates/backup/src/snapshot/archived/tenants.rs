@@ -71,8 +71,11 @@ impl Tenants<'_> {
         let has_predecessor = || {
             self.contents.tenants_of(self.cluster).any(|label| label.name == *name && label.id < id)
         };
-        let has_label =
-            || self.contents.tenants_of(self.cluster).any(|it| it.directory() == directory);
+        let has_label = || {
+            self.contents
+                .tenants_of(self.cluster)
+                .any(|it| it.directory() == directory && it.name == *name)
+        };
         let plan = match Plan::new(&backups, self.moment) {
             // Its earlier backups may have expired.
             Err(PlanError::TooEarly) => bail!(
