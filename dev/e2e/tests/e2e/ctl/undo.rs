@@ -2,9 +2,11 @@
 
 use std::time::Instant;
 
+use compat::process::Server;
 use serde_json::{Value, json};
 use testkit::PATIENCE;
 use testkit::finished::run;
+use testkit::programs::metastore;
 
 use crate::ctl::member::Member;
 
@@ -204,7 +206,9 @@ fn a_tenant_gets_neither_the_keys_of_default_nor_the_advice_to_compact() {
 
     // A port or a certificate can select a tenant without its name. Another cluster has another id too.
     member.run(&format!("snapshot save {file}"));
-    let other = Member::each().next().expect("a member of MetaStore");
+    let mut other = Member::each().next().expect("a member of MetaStore");
+    let token = ["--initial-cluster-token=other".to_owned()];
+    other.server = Server::start(metastore(), &token).expect("it starts");
     let restore = format!("restore a --prefix --yes --from {file}");
     let unnamed = other.run(&restore);
     assert!(unnamed.starts_with("Error: the backup is of the cluster or keyspace"), "{unnamed}");
