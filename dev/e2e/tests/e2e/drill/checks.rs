@@ -100,4 +100,8 @@ fn a_key_and_a_token_of_another_tenant_are_found() {
     drill.tenants.tokens.insert("stranger".to_owned(), token);
     let violation = until("a violation", || drill.check_tokens().err().ok_or_else(String::new));
     assert!(violation.contains("the token of stranger"), "{violation}");
+    let token = drill.tenants.tokens.remove("stranger").expect("it was planted");
+    drill.tenants.tokens.insert(DEFAULT.to_owned(), token);
+    let violation = until("a violation", || drill.check_tokens().err().ok_or_else(String::new));
+    assert!(violation.contains("the token of default"), "{violation}");
 }

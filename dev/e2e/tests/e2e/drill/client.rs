@@ -80,6 +80,11 @@ impl Client {
         self.wait(self.kv().range(request(keyspace, Some(token), range(KEYS)))).is_ok()
     }
 
+    pub(super) fn can_write_with(&self, keyspace: &str, token: &str) -> bool {
+        let put = pb::PutRequest { key: "intruder".into(), ..Default::default() };
+        self.wait(self.kv().put(request(keyspace, Some(token), put))).is_ok()
+    }
+
     pub(super) fn members(&self) -> Result<Vec<pb::Member>, String> {
         let send = async |it| ClusterClient::new(self.channel.clone()).member_list(it).await;
         Ok(self.call(DEFAULT, pb::MemberListRequest { linearizable: true }, send)?.members)

@@ -1,4 +1,4 @@
-//! Creates tenants and users, and checks that no token opens another keyspace.
+//! Creates tenants and users, and checks that no token opens another keyspace. That of the host may read, but not write.
 
 use std::collections::BTreeMap;
 
@@ -39,8 +39,12 @@ impl Drill {
             let client = self.machines.client(number);
             for (owner, token) in &self.tenants.tokens {
                 let mut others = protected.iter().filter(|keyspace| *keyspace != owner);
-                if let Some(other) = others.find(|other| client.can_read_with(other, token)) {
-                    return Err(format!("the token of {owner} reads {other} at m{number}"));
+                let opens = |other: &&String| match owner == DEFAULT {
+                    true => client.can_write_with(other, token),
+                    false => client.can_read_with(other, token),
+                };
+                if let Some(other) = others.find(opens) {
+                    return Err(format!("the token of {owner} opens {other} at m{number}"));
                 }
             }
         }
