@@ -88,7 +88,7 @@ fn one_deletion_frees_a_disk_that_is_full_of_keys_without_values() {
                     break status;
                 }
             };
-            assert_eq!(rejected.message(), NO_SPACE);
+            assert_eq!(rejected.message(), NO_SPACE, "{engine}: {}", member.log());
             let all = DeleteRangeRequest { key: "k".into(), range_end: "l".into(), prev_kv: false };
             client.kv.delete_range(all).await.expect(engine);
             let compaction =
