@@ -18,7 +18,6 @@
 //!
 //! What it does not do: it does not measure the throughput of puts and gets; `bench compare` does.
 
-mod comparison;
 mod footprint;
 mod lists;
 mod overwrites;
@@ -31,12 +30,12 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use workload::Values;
 
+use crate::comparison::Comparison;
 use crate::load::Data;
 use crate::loaded::{Loaded, Pace};
 use crate::process::load_average;
 use crate::report::Report;
 use crate::servers::{Servers, Subject};
-use comparison::Comparison;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Group {

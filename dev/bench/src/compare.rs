@@ -9,7 +9,6 @@
 
 mod chart;
 mod counters;
-mod deployment;
 mod scenarios;
 mod system_calls;
 mod tables;
@@ -20,10 +19,10 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use workload::{Clients, End, Load, Pace};
 
+use crate::deployment::Deployment;
 use crate::process::{Program, folder};
 use crate::progress::Progress;
 use counters::{Counters, Counting};
-use deployment::Deployment;
 use scenarios::{Case, Figure, Rate, SCENARIOS, Scenario, Server};
 
 /// Before each measurement, so that it finds connections and memory ready.
@@ -93,7 +92,8 @@ pub(crate) async fn measure(options: &Options, progress: &mut Progress) -> Resul
     let mut results = Results::default();
     for (scenario, server) in options.runs() {
         let directory = folder(None)?;
-        let deployment = Deployment::start(&options.program(server)?, scenario, directory).await;
+        let deployment =
+            Deployment::start(&options.program(server)?, scenario.layout, directory).await;
         let deployment = deployment.with_context(|| format!("start {}", server.name()))?;
         for (index, case) in scenario.cases_of(server).enumerate() {
             let what = format!("{}: {}", case.name, server.name());

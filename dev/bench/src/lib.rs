@@ -36,6 +36,8 @@ mod catch_up;
 mod client;
 mod cluster;
 mod compare;
+mod comparison;
+mod deployment;
 mod disturbed;
 mod failover;
 mod interfaces;

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use super::comparison::{Comparison, Limit, Measured};
 use super::{Group, Options};
+use crate::comparison::{Comparison, Limit, Measured};
 use crate::latency::median;
 use crate::load::in_order;
 use crate::loaded::Loaded;

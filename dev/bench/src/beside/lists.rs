@@ -8,10 +8,10 @@ use anyhow::{Result, ensure};
 use metastore_proto::etcdserverpb::{RangeRequest, RangeResponse};
 
 use super::Options;
-use super::comparison::{Comparison, Limit, Measured};
 use super::footprint::KEYS;
 use crate::activity::{PAGE_KEYS, all_keys, list_pages};
 use crate::client::{Connection, method};
+use crate::comparison::{Comparison, Limit, Measured};
 use crate::latency::median;
 use crate::load::Data;
 use crate::loaded::Loaded;

@@ -5,8 +5,8 @@ use std::time::Instant;
 use anyhow::Result;
 
 use super::Options;
-use super::comparison::Comparison;
 use super::footprint::{VALUE_BYTES, WRITTEN, Written, per_s, written};
+use crate::comparison::Comparison;
 use crate::load::{Data, in_order};
 
 const KEYS: u64 = 10_000;

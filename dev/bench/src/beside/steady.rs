@@ -10,8 +10,8 @@
 use anyhow::Result;
 
 use super::Options;
-use super::comparison::{Comparison, Limit, Measured};
 use crate::activity::Activity;
+use crate::comparison::{Comparison, Limit, Measured};
 use crate::disturbed::{Trials, alone_us};
 use crate::load::{Data, in_order, put_all};
 use crate::loaded::Loaded;

@@ -12,9 +12,9 @@ use metastore_proto::etcdserverpb::{
 use tokio::task::JoinSet;
 
 use super::Options;
-use super::comparison::{Comparison, Limit, Measured};
 use super::footprint::per_s;
 use crate::client::{Connection, Responses, method};
+use crate::comparison::{Comparison, Limit, Measured};
 use crate::latency::median;
 use crate::load::Data;
 use crate::loaded::Loaded;

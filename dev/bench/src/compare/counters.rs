@@ -8,8 +8,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use testkit::{http1, metrics};
 
-use super::deployment::Deployment;
 use super::system_calls::SystemCalls;
+use crate::deployment::Deployment;
 use crate::process::{cpu_time, disk_written_bytes, number_after};
 
 /// The metrics of MetaStore and of Go.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use workload::Workload;
 
+use crate::deployment::Layout;
 use Figure::{ContextSwitches, Cpu, DiskBytes, Memory, P50, SystemCalls};
 use Target::{AtMost, RatioMax, RatioMin};
 
@@ -36,9 +37,7 @@ impl Server {
 #[derive(Debug)]
 pub(super) struct Scenario {
     pub(super) name: &'static str,
-    pub(super) members: usize,
-    /// Clients and members show certificates.
-    pub(super) has_tls: bool,
+    pub(super) layout: Layout,
     cases: &'static [Case],
 }
 
@@ -126,10 +125,18 @@ const KUBERNETES: Case = Case {
 const BOTH_OTHERS: &[Server] = &[Server::Rocks, Server::Bare];
 
 pub(super) const SCENARIOS: [Scenario; 4] = [
-    Scenario { name: "kubernetes", members: 3, has_tls: true, cases: &REAL_RATES },
-    Scenario { name: "one", members: 1, has_tls: false, cases: &ONE_MEMBER },
-    Scenario { name: "three", members: 3, has_tls: false, cases: &THREE_MEMBERS },
-    Scenario { name: "watches", members: 1, has_tls: false, cases: &WATCHES },
+    Scenario {
+        name: "kubernetes",
+        layout: Layout { members: 3, has_tls: true },
+        cases: &REAL_RATES,
+    },
+    Scenario { name: "one", layout: Layout { members: 1, has_tls: false }, cases: &ONE_MEMBER },
+    Scenario {
+        name: "three",
+        layout: Layout { members: 3, has_tls: false },
+        cases: &THREE_MEMBERS,
+    },
+    Scenario { name: "watches", layout: Layout { members: 1, has_tls: false }, cases: &WATCHES },
 ];
 
 const REAL_RATES: [Case; 4] = [

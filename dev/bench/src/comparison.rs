@@ -5,23 +5,23 @@ use anyhow::Result;
 use crate::report::{Report, Row};
 use crate::servers::Subject;
 
-pub(super) struct Comparison<'a> {
-    pub(super) reference: Option<&'a Subject>,
-    pub(super) servers: &'a [Subject],
-    pub(super) report: Report<'a>,
+pub(crate) struct Comparison<'a> {
+    pub(crate) reference: Option<&'a Subject>,
+    pub(crate) servers: &'a [Subject],
+    pub(crate) report: Report<'a>,
 }
 
 /// The value of one server.
-pub(super) struct Measured {
+pub(crate) struct Measured {
     /// Lower is better if there is a limit. NaN, if it could not be measured, exceeds every limit.
-    pub(super) value: f64,
+    pub(crate) value: f64,
     /// The text in the table.
-    pub(super) text: String,
+    pub(crate) text: String,
 }
 
 /// The limit for all servers but the reference.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Limit {
+pub(crate) enum Limit {
     None,
     /// The maximum ratio to the reference for each engine.
     OfReference {
@@ -34,12 +34,12 @@ pub(super) enum Limit {
 
 impl<'a> Comparison<'a> {
     /// All servers, the reference first.
-    pub(super) fn subjects(&self) -> impl Iterator<Item = &'a Subject> + use<'a> {
+    pub(crate) fn subjects(&self) -> impl Iterator<Item = &'a Subject> + use<'a> {
         self.reference.into_iter().chain(self.servers)
     }
 
     /// Adds a line for each server, in the order of [`subjects`](Self::subjects).
-    pub(super) fn add(&mut self, what: &str, limit: Limit, measured: &[Measured]) -> Result<()> {
+    pub(crate) fn add(&mut self, what: &str, limit: Limit, measured: &[Measured]) -> Result<()> {
         let reference = self.reference.map(|_| measured[0].value);
         assert_eq!(measured.len(), self.subjects().count(), "{what}: a server is missing");
         for (i, (subject, measured)) in self.subjects().zip(measured).enumerate() {

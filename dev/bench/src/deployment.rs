@@ -1,4 +1,4 @@
-//! The members of a scenario as child processes, each with a port for its metrics.
+//! The members of a measurement as child processes, each with a port for its metrics.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,12 +13,19 @@ use testkit::ports::PortBlock;
 use testkit::{Authority, Member, serve_all};
 use tokio_rustls::TlsConnector;
 
-use super::scenarios::Scenario;
 use crate::client::{Connection, method};
 use crate::process::Program;
 
+/// The members to start.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Layout {
+    pub(crate) members: usize,
+    /// Clients and members show certificates.
+    pub(crate) has_tls: bool,
+}
+
 /// Dropping it kills the members.
-pub(super) struct Deployment {
+pub(crate) struct Deployment {
     /// The leader first.
     members: Vec<Member>,
     metrics_ports: PortBlock,
@@ -27,25 +34,25 @@ pub(super) struct Deployment {
 }
 
 impl Deployment {
-    pub(super) async fn start(
+    pub(crate) async fn start(
         program: &Program,
-        scenario: &Scenario,
+        layout: Layout,
         directory: TempDir,
     ) -> Result<Deployment> {
         let mut setup = program.setup(&directory.path().join("data"));
-        let tls = scenario.has_tls.then(|| write_certificates(directory.path())).transpose()?;
+        let tls = layout.has_tls.then(|| write_certificates(directory.path())).transpose()?;
         if tls.is_some() {
             setup = setup.client_tls().peer_tls().flags(tls_flags(directory.path()));
         }
-        let mut members = setup.build_cluster(scenario.members);
-        let metrics_ports = PortBlock::of(scenario.members.try_into()?);
+        let mut members = setup.build_cluster(layout.members);
+        let metrics_ports = PortBlock::of(layout.members.try_into()?);
         for (member, index) in members.iter_mut().zip(0..) {
             let address = metrics_ports.address(index);
             member.setup.flags.push(format!("--listen-metrics-urls=http://{address}"));
         }
         serve_all(&mut members)?;
         let mut deployment = Deployment { members, metrics_ports, tls, directory };
-        if scenario.members > 1 {
+        if layout.members > 1 {
             deployment.find_leader().await?;
         }
         Ok(deployment)
@@ -65,7 +72,7 @@ impl Deployment {
     }
 
     /// Connections to the members in turn.
-    pub(super) async fn connect(&self, count: usize) -> Result<Vec<Connection>> {
+    pub(crate) async fn connect(&self, count: usize) -> Result<Vec<Connection>> {
         let mut connections = Vec::new();
         for index in 0..count {
             connections.push(self.connect_to(index % self.members.len()).await?);
@@ -81,20 +88,20 @@ impl Deployment {
         }
     }
 
-    pub(super) fn processes(&self) -> Vec<u32> {
+    pub(crate) fn processes(&self) -> Vec<u32> {
         self.members.iter().map(|member| member.process().id()).collect()
     }
 
-    pub(super) fn metrics_ports(&self) -> impl Iterator<Item = u16> {
+    pub(crate) fn metrics_ports(&self) -> impl Iterator<Item = u16> {
         self.members.iter().zip(0..).map(|(_, index)| self.metrics_ports.port(index))
     }
 
-    pub(super) fn directory(&self) -> &Path {
+    pub(crate) fn directory(&self) -> &Path {
         self.directory.path()
     }
 
     /// Of all members together.
-    pub(super) fn resident_bytes(&self) -> Result<u64> {
+    pub(crate) fn resident_bytes(&self) -> Result<u64> {
         let each = self.members.iter().map(|member| member.process().resident_bytes());
         each.sum::<Result<_, _>>().context("read the memory of a member")
     }
