@@ -1,4 +1,4 @@
-//! `make bench`: all benchmarks in ten minutes, as the tables and the chart of the manual.
+//! `make bench`: all benchmarks in half an hour, as the tables and the chart of the manual.
 //!
 //! ```text
 //! performance.md    <!-- bench: NAME -->        a run replaces what stands between the two comments
@@ -23,7 +23,7 @@ use crate::progress::Progress;
 const END: &str = "<!-- end -->";
 
 /// The name of a section, and the command for its table. Words in capitals stand for the servers and for `--shrink`.
-const SECTIONS: [(&str, &str); 12] = [
+const SECTIONS: [(&str, &str); 15] = [
     ("footprint", "beside BOTH ETCD --shrink=5 --seconds=1 --rounds=1 --settle=2"),
     (
         "limits",
@@ -32,6 +32,9 @@ const SECTIONS: [(&str, &str); 12] = [
     ("floods", "limits ONE --only=bounded --seconds=1"),
     ("interfaces", "interfaces ONE --seconds=0.3 --rounds=3"),
     ("security", "security ONE --only=authentication,encryption --seconds=1 --rounds=3"),
+    ("stored", "clients BOTH ETCD SHRINK --only=stored --rounds=1"),
+    ("leases", "clients BOTH ETCD SHRINK --only=leases --rounds=1"),
+    ("reconnects", "clients BOTH ETCD SHRINK --only=failover --rounds=3"),
     ("failover", "failover MEMORY ETCD --times=7"),
     ("catch-up", "catch-up MEMORY ETCD --puts=100000"),
     ("migration", "migration BOTH ETCD --keys=50000 --run-ms=1000 --rounds=1 --settle=0"),
@@ -45,7 +48,6 @@ const SECTIONS: [(&str, &str); 12] = [
 const MINOR_ROWS: &[&str] = &[
     "overwrites of",
     "new watchers",
-    "keys, unary",
     "in pages of",
     "a watch of everything",
     "a streamed list of everything",
@@ -57,7 +59,6 @@ const MINOR_ROWS: &[&str] = &[
     "p99 of puts during",
     "hashes of",
     "failed health checks",
-    "keep-alives of",
     "connections",
     "TLS handshakes",
     "cancelled at once",
@@ -82,7 +83,7 @@ const MINOR_ROWS: &[&str] = &[
 pub(crate) struct Options {
     #[command(flatten)]
     compare: compare::Options,
-    /// Only these sections besides the comparison, separated by commas. Of these, --shrink affects only keyspaces and regions
+    /// Only these sections besides the comparison, separated by commas. Of these, --shrink affects only stored, leases, reconnects, keyspaces and regions
     #[arg(long, value_delimiter = ',', value_parser = SECTIONS.map(|(name, _)| name))]
     sections: Vec<String>,
     /// Skips the comparison, and keeps all of the page but --sections. Use it on the machine that the page names
@@ -108,7 +109,9 @@ pub(crate) fn run(options: &Options, runtime: &Runtime, out: &mut dyn Write) -> 
     let sections: Vec<_> =
         SECTIONS.iter().filter(|(name, line)| options.wants(name, line)).collect();
     // No figure of another machine stays, and a damaged page is noticed at once.
-    let all = ["machine", "figures", "resources"].into_iter().chain(SECTIONS.map(|(name, _)| name));
+    let all = ["machine", "figures", "resources", "slow-syncs"]
+        .into_iter()
+        .chain(SECTIONS.map(|(name, _)| name));
     for name in all.filter(|name| !options.keep_others || sections.iter().any(|it| it.0 == *name)) {
         page = replace(&page, name, "Not measured.\n")?;
     }
@@ -126,10 +129,16 @@ pub(crate) fn run(options: &Options, runtime: &Runtime, out: &mut dyn Write) -> 
         write("machine", &machine)?;
         write("figures", &figures)?;
         write("resources", &results.resources())?;
+        let slow_syncs = results.slow_syncs();
+        if !slow_syncs.is_empty() {
+            write("slow-syncs", &slow_syncs)?;
+        }
         let chart = options.docs.join("performance.svg");
         fs::write(&chart, results.chart()).with_context(|| format!("write {}", chart.display()))?;
         let chart = chart.display();
-        summary = format!("{figures}\n{targets}\ntargets missed above: {missed}\nwrote {chart}\n");
+        summary = format!(
+            "{figures}\n{slow_syncs}\n{targets}\ntargets missed above: {missed}\nwrote {chart}\n"
+        );
     }
     for (name, line) in sections {
         progress.next(name);
@@ -195,7 +204,11 @@ fn machine(options: &Options) -> String {
         1 => String::new(),
         shrink => format!(" The loads had 1/{shrink} of their sizes."),
     };
-    format!("Measured on {cores} cores ({model}) with {}.{shrunk}\n", options.about)
+    let medians = match options.compare.rounds {
+        1 => String::new(),
+        rounds => format!(" The chart and the main table show medians of {rounds} runs."),
+    };
+    format!("Measured on {cores} cores ({model}) with {}.{medians}{shrunk}\n", options.about)
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! ```text
 //! for each server:  1 M keys ─▶ bytes written, memory, restarts
 //!                   1 M overwrites of 10,000 keys ─▶ bytes written
-//! then alternately: A B C A B C …   counts, lists, keep-alives, new watchers
+//! then alternately: A B C A B C …   counts, lists, new watchers
 //!                   A B C A B C …   p99 of puts at a fixed rate, alone and during a compaction, a list
 //!                                   of 500 MB, a snapshot
 //! ```
@@ -16,13 +16,14 @@
 //!     --beside etcd=compat/bin/etcd
 //! ```
 //!
-//! What it does not do: it does not measure the throughput of puts and gets; `bench compare` does.
+//! What it does not do: it does not measure the throughput of puts and gets; `bench compare` does. Unary lists and leases
+//! are in `bench clients`.
 
 mod footprint;
 mod lists;
 mod overwrites;
 mod steady;
-mod streams;
+mod watchers;
 
 use std::io::Write;
 use std::time::Duration;
@@ -45,8 +46,6 @@ pub(crate) enum Group {
     Overwrites,
     /// Counts and lists.
     Lists,
-    /// Keep-alives of many clients.
-    KeepAlives,
     Watchers,
     /// Puts at a fixed rate during a compaction, a list and a snapshot.
     Steady,
@@ -59,10 +58,10 @@ pub(crate) struct Options {
     /// Only these groups, separated by commas
     #[arg(long, value_delimiter = ',')]
     only: Vec<Group>,
-    /// Divides all numbers of keys, clients and watchers
+    /// Divides all numbers of keys and watchers
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=1000))]
     shrink: u64,
-    /// Duration of each run of puts or keep-alives
+    /// Duration of each run of puts
     #[arg(long = "seconds", default_value = "4", value_parser = seconds)]
     lasting: Duration,
     /// Puts per second when their latency is measured
@@ -129,8 +128,7 @@ pub(crate) async fn run(options: &Options, out: &mut dyn Write) -> Result<()> {
     if options.wants(Group::Overwrites) {
         overwrites::measure(options, &mut comparison).await.context("overwrites")?;
     }
-    let others =
-        [Group::Footprint, Group::Lists, Group::KeepAlives, Group::Watchers, Group::Steady];
+    let others = [Group::Footprint, Group::Lists, Group::Watchers, Group::Steady];
     if others.into_iter().any(|group| options.wants(group)) {
         measure_loaded(options, &mut comparison).await?;
     }
@@ -144,11 +142,8 @@ async fn measure_loaded(options: &Options, comparison: &mut Comparison<'_>) -> R
     if options.wants(Group::Lists) {
         lists::measure(&loaded, options, comparison).await.context("lists")?;
     }
-    if options.wants(Group::KeepAlives) {
-        streams::keep_alives(&loaded, options, comparison).await.context("keep-alives")?;
-    }
     if options.wants(Group::Watchers) {
-        streams::new_watchers(&loaded, options, comparison).await.context("watchers")?;
+        watchers::measure(&loaded, options, comparison).await.context("watchers")?;
     }
     if options.wants(Group::Steady) {
         steady::measure(&loaded, options, comparison).await.context("steady puts")?;

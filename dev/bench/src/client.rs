@@ -122,7 +122,7 @@ impl Responses {
         Ok(Some(R::decode(message)?))
     }
 
-    async fn watch_response(&mut self) -> Result<WatchResponse> {
+    pub(crate) async fn watch_response(&mut self) -> Result<WatchResponse> {
         let response: WatchResponse = self.message().await?.context("a watch stream has ended")?;
         ensure!(!response.canceled, "a watcher was canceled: {}", response.cancel_reason);
         Ok(response)
@@ -230,6 +230,7 @@ pub(crate) mod method {
     pub(crate) const COMPACT: &str = "/etcdserverpb.KV/Compact";
     pub(crate) const WATCH: &str = "/etcdserverpb.Watch/Watch";
     pub(crate) const LEASE_GRANT: &str = "/etcdserverpb.Lease/LeaseGrant";
+    pub(crate) const LEASE_REVOKE: &str = "/etcdserverpb.Lease/LeaseRevoke";
     pub(crate) const LEASE_KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
     pub(crate) const SNAPSHOT: &str = "/etcdserverpb.Maintenance/Snapshot";
     pub(crate) const STATUS: &str = "/etcdserverpb.Maintenance/Status";

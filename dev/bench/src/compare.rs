@@ -1,8 +1,8 @@
 //! MetaStore and etcd in turn under the same loads.
 //!
 //! ```text
-//! for each scenario, for each server:  start ─▶ for each case: prepare, count, run, count ─▶ kill
-//! all results ─▶ tables of figures ─▶ table of targets ─▶ chart
+//! for each scenario, round and server:  start ─▶ for each case: prepare, count, run, count ─▶ kill
+//! medians of the rounds ─▶ tables of figures ─▶ table of targets ─▶ chart
 //! ```
 //!
 //! [`scenarios`] lists the loads and their targets. Each server runs alone, but shares the machine with the client.
@@ -19,7 +19,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use workload::{Clients, End, Load, Pace};
 
-use crate::deployment::Deployment;
+use crate::deployment::{Deployment, can_delay_syncs};
+use crate::latency::median;
 use crate::process::{Program, folder};
 use crate::progress::Progress;
 use counters::{Counters, Counting};
@@ -39,7 +40,7 @@ pub(crate) struct Options {
     /// The binary of etcd and its flags
     #[arg(long)]
     pub(crate) etcd: Option<Program>,
-    /// Only these groups, separated by commas: kubernetes, one, three, watches
+    /// Only these groups, separated by commas: kubernetes, slow-syncs, one, three, watches
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// Leave out RocksDB, for a binary without it
@@ -48,6 +49,9 @@ pub(crate) struct Options {
     /// Divides all times and all numbers of keys, requests, clients and watchers
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub(crate) shrink: u32,
+    /// Number of runs of each load, whose median is reported
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) rounds: u32,
     /// Exit with 0 even if a target is missed
     #[arg(long)]
     report_only: bool,
@@ -58,6 +62,12 @@ pub(crate) struct Options {
 struct Measured {
     case: &'static Case,
     server: Server,
+    runs: Vec<Run>,
+}
+
+/// One round of a case.
+#[derive(Clone, Debug, Default)]
+struct Run {
     /// Requests, or seconds if the case has none.
     operations: f64,
     rate: Option<f64>,
@@ -79,7 +89,7 @@ pub(crate) struct Results {
 pub(crate) async fn run(options: &Options, out: &mut dyn Write) -> Result<()> {
     let results = measure(options, &mut Progress::new(options.steps())).await?;
     let (targets, missed) = results.targets();
-    writeln!(out, "{}\n{targets}", results.figures())?;
+    writeln!(out, "{}\n{}\n{targets}", results.figures(), results.slow_syncs())?;
     ensure!(missed == 0 || options.report_only, "targets missed: {missed}");
     Ok(())
 }
@@ -98,8 +108,8 @@ pub(crate) async fn measure(options: &Options, progress: &mut Progress) -> Resul
         for (index, case) in scenario.cases_of(server).enumerate() {
             let what = format!("{}: {}", case.name, server.name());
             progress.next(&what);
-            let measured = measure_case(&deployment, case, server, index, options.shrink).await;
-            results.measured.push(measured.context(what)?);
+            let run = measure_case(&deployment, case, index, options.shrink).await;
+            results.add(case, server, run.context(what)?);
         }
     }
     Ok(results)
@@ -108,10 +118,9 @@ pub(crate) async fn measure(options: &Options, progress: &mut Progress) -> Resul
 async fn measure_case(
     deployment: &Deployment,
     case: &'static Case,
-    server: Server,
     index: usize,
     shrink: u32,
-) -> Result<Measured> {
+) -> Result<Run> {
     let sized = |count: usize| count.div_ceil(shrink as usize);
     let connections = deployment.connect(sized(case.connections)).await?;
     let load = Load {
@@ -146,9 +155,7 @@ async fn measure_case(
         }
     };
     let counted = counting.end()?;
-    Ok(Measured {
-        case,
-        server,
+    Ok(Run {
         operations: answers.as_ref().map_or(time.as_secs_f64(), |it| it.samples.len() as f64),
         rate: answers.as_ref().map(workload::Answers::rate),
         p50: answers.and_then(|answers| answers.percentile(50)),
@@ -166,7 +173,10 @@ impl Options {
 
     fn runs(&self) -> impl Iterator<Item = (&'static Scenario, Server)> {
         let scenarios = SCENARIOS.iter().filter(|scenario| self.wants(scenario.name));
-        let runs = scenarios.flat_map(|scenario| Server::ALL.map(|server| (scenario, server)));
+        let scenarios = scenarios.filter(|it| !it.layout.has_slow_syncs || can_delay_syncs());
+        // The servers alternate, so that a change of the machine's speed affects all of them.
+        let rounds = scenarios.flat_map(|scenario| (0..self.rounds).map(move |_| scenario));
+        let runs = rounds.flat_map(|scenario| Server::ALL.map(|server| (scenario, server)));
         runs.filter(|(scenario, server)| {
             scenario.cases_of(*server).next().is_some()
                 && !(self.without_rocksdb && *server == Server::Rocks)
@@ -189,10 +199,18 @@ impl Options {
 }
 
 impl Measured {
+    /// The median of the runs that have measured it.
+    fn figure(&self, figure: Figure) -> Option<f64> {
+        let values: Vec<f64> = self.runs.iter().filter_map(|run| run.figure(figure)).collect();
+        (!values.is_empty()).then(|| median(values))
+    }
+}
+
+impl Run {
     /// `None` if it was not measured. Times are in microseconds, and counts are those of one operation.
     fn figure(&self, figure: Figure) -> Option<f64> {
         let each = |count: u64| count as f64 / self.operations;
-        let Counters { cpu, system_calls, context_switches, allocations, disk_bytes } =
+        let Counters { cpu, system_calls, context_switches, syncs, allocations, disk_bytes } =
             self.counted;
         match figure {
             Figure::Rate => self.rate,
@@ -201,6 +219,7 @@ impl Measured {
             Figure::SystemCalls => system_calls.map(each),
             Figure::ContextSwitches => Some(each(context_switches)),
             Figure::Allocations => allocations.map(each),
+            Figure::Syncs => syncs.map(each),
             Figure::DiskBytes => disk_bytes.map(each),
             Figure::Memory => Some(self.resident_bytes as f64 / f64::from(1 << 20)),
         }
@@ -208,6 +227,13 @@ impl Measured {
 }
 
 impl Results {
+    fn add(&mut self, case: &'static Case, server: Server, run: Run) {
+        match self.measured.iter_mut().find(|it| it.case.name == case.name && it.server == server) {
+            Some(measured) => measured.runs.push(run),
+            None => self.measured.push(Measured { case, server, runs: vec![run] }),
+        }
+    }
+
     /// The results of MetaStore with the memory engine.
     fn ours(&self) -> impl Iterator<Item = &Measured> {
         self.measured.iter().filter(|measured| measured.server == Server::Memory)
@@ -222,4 +248,16 @@ impl Results {
         let etcd = self.of(measured.case, Server::Etcd)?.figure(figure)?;
         Some(measured.figure(figure)? / etcd).filter(|ratio| ratio.is_finite())
     }
+}
+
+#[test]
+fn each_figure_is_the_median_of_the_rounds_of_its_server() {
+    let case = SCENARIOS[0].cases_of(Server::Etcd).next().expect("a case");
+    let mut results = Results::default();
+    for (ours, etcd) in [(9.0, 4.0), (2.0, 1.0), (1.0, 8.0)] {
+        results.add(case, Server::Etcd, Run { rate: Some(etcd), ..Run::default() });
+        results.add(case, Server::Memory, Run { rate: Some(ours), ..Run::default() });
+    }
+    let ratios = |figure| results.ours().map(|it| results.ratio(it, figure)).collect::<Vec<_>>();
+    assert_eq!((ratios(Figure::Rate), ratios(Figure::P50)), (vec![Some(0.5)], vec![None]));
 }

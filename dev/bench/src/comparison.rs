@@ -30,6 +30,8 @@ pub(crate) enum Limit {
     },
     /// The maximum value, which is a ratio to another value of the same server.
     Itself(f64),
+    /// The maximum value. It gets no ratio, because that of the reference may be 0.
+    AtMost(f64),
 }
 
 impl<'a> Comparison<'a> {
@@ -44,7 +46,7 @@ impl<'a> Comparison<'a> {
         assert_eq!(measured.len(), self.subjects().count(), "{what}: a server is missing");
         for (i, (subject, measured)) in self.subjects().zip(measured).enumerate() {
             let is_reference = i == 0 && reference.is_some();
-            let compares = !is_reference && !matches!(limit, Limit::Itself(_));
+            let compares = !is_reference && !matches!(limit, Limit::Itself(_) | Limit::AtMost(_));
             let compared = reference.filter(|_| compares).map(|of| measured.value / of);
             let cells = vec![
                 what.to_owned(),
@@ -57,6 +59,9 @@ impl<'a> Comparison<'a> {
             let row = match (limit, compared) {
                 (Limit::Itself(most), _) if !is_reference => {
                     row.limited(measured.value, most, &format!("≤ {most}× itself"))
+                }
+                (Limit::AtMost(most), _) if !is_reference => {
+                    row.limited(measured.value, most, &format!("≤ {most}"))
                 }
                 (Limit::OfReference { memory, rocksdb }, Some(ratio)) => {
                     match if is_rocksdb { rocksdb } else { memory } {

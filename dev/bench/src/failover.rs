@@ -113,7 +113,8 @@ async fn after_a_kill(cluster: &mut Cluster) -> Result<Duration> {
     Ok(pause)
 }
 
-async fn first_put(members: &[Connection], since: Instant) -> Duration {
+/// Sends puts to these members until one is acknowledged, and returns the time since `since`.
+pub(crate) async fn first_put(members: &[Connection], since: Instant) -> Duration {
     let mut next = interval(PUT_INTERVAL);
     let mut puts = JoinSet::new();
     loop {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! bench all --server bin/metastore --etcd PATH --docs docs
-//!                                     ─▶ what follows in ten minutes, as the tables and the chart of the manual: `make bench`
+//!                                     ─▶ what follows in half an hour, as the tables and the chart of the manual: `make bench`
 //! bench compare --server bin/metastore --etcd PATH
 //!                                     ─▶ rates, latencies, CPU time and counts of both
 //! bench limits --server bin/metastore ─▶ a table with the measured values and their limits
@@ -11,6 +11,8 @@
 //!                                     ─▶ memory for each key, a restart, and the join of a new member
 //! bench beside --server memory=bin/metastore --beside etcd=PATH
 //!                                     ─▶ the same for several servers, with ratios to the last one
+//! bench clients --server memory=bin/metastore --beside etcd=PATH
+//!                                     ─▶ resumed watches, new connections, lists, renewals, and a failover with 2,000 clients
 //! bench failover --server memory=bin/metastore --beside etcd=PATH
 //!                                     ─▶ how long clusters of three take no writes when their leader changes
 //! bench catch-up --server memory=bin/metastore --beside etcd=PATH
@@ -34,6 +36,7 @@ mod all;
 mod beside;
 mod catch_up;
 mod client;
+mod clients;
 mod cluster;
 mod compare;
 mod comparison;
@@ -83,6 +86,8 @@ enum Command {
     Scale(scale::Options),
     /// Several servers alternately in one run, with ratios to one of them
     Beside(beside::Options),
+    /// What many clients cost: resumed watches, new connections, lists, renewals of leases, and a failover
+    Clients(clients::Options),
     /// Clusters of three members without writes: after their leader was killed, and while it hands over
     Failover(failover::Options),
     /// A member that was away, and what its return costs the clients of the others
@@ -115,6 +120,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, out: &mut dyn Write) -
         Command::Large(options) => runtime.block_on(large::run(&options, out)),
         Command::Scale(options) => runtime.block_on(scale::run(&options, out)),
         Command::Beside(options) => runtime.block_on(beside::run(&options, out)),
+        Command::Clients(options) => runtime.block_on(clients::run(&options, out)),
         Command::Failover(options) => runtime.block_on(failover::run(&options, out)),
         Command::CatchUp(options) => runtime.block_on(catch_up::run(&options, out)),
         Command::Security(options) => runtime.block_on(security::run(&options, out)),

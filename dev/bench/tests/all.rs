@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use testkit::programs::{checkout, metastore};
+use testkit::programs::{checkout, metastore, skipped};
 
 #[test]
 #[ignore = "make test-full runs it: it starts many clusters"]
@@ -15,6 +15,7 @@ fn the_page_gets_new_tables_and_keeps_its_text() {
     bench.args([
         "all",
         "--shrink=200",
+        "--rounds=1",
         "--sections=interfaces,keyspaces,regions",
         "--without-rocksdb",
     ]);
@@ -23,7 +24,8 @@ fn the_page_gets_new_tables_and_keeps_its_text() {
     let output = bench.arg("--docs").arg(docs.path()).output().expect("it starts");
     let progress = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{progress}");
-    assert!(progress.contains("[39/39] "), "{progress}");
+    let has_strace = !progress.contains("slow syncs are not measured");
+    assert!(progress.contains(if has_strace { "[41/41] " } else { "[39/39] " }), "{progress}");
 
     let new = fs::read_to_string(docs.path().join("performance.md")).expect("it is there");
     let is_text =
@@ -37,6 +39,19 @@ fn the_page_gets_new_tables_and_keeps_its_text() {
         // System calls need `perf`, and allocations a longer run.
         let measured = [1, 2, 3, 5].map(|at| cells[at].starts_with(|c: char| c.is_ascii_digit()));
         assert_eq!(measured, [true; 4], "{cells:?}");
+    }
+    if has_strace {
+        let (_, row) = new.split_once("| Kubernetes, 200 writes/s, slow syncs | ").expect("a row");
+        let mut cells = row
+            .split(" | ")
+            .map(|cell| cell.split(' ').next()?.replace(',', "").parse::<f64>().ok());
+        let (p50_us, syncs) = (cells.next().flatten(), cells.next().flatten());
+        assert!(
+            p50_us >= Some(3000.0) && syncs > Some(0.0),
+            "each write waits for a delayed sync\n{new}"
+        );
+    } else {
+        skipped::<()>("strace is missing, or may not trace");
     }
     assert!(new.contains("| Kubernetes, highest rate | memory: "), "{new}");
     let mut tables = new.lines().filter(|line| line.starts_with('|'));

@@ -1,4 +1,4 @@
-//! The time to count a million keys and to list a tenth of them, in all ways of the API.
+//! The time to count a million keys and to list a tenth of them, as a stream and in pages.
 //!
 //! Each request is sent to the servers alternately. The client does not decode a list but checks its size.
 
@@ -24,7 +24,6 @@ const LIST_TURNS: u32 = 10;
 #[derive(Clone, Copy, Debug)]
 enum Request {
     Count,
-    Unary,
     Streamed,
     Paginated,
 }
@@ -44,7 +43,6 @@ pub(super) async fn measure(
     let list = format!("a list of {list_keys} keys");
     for (request, what) in [
         (Request::Count, format!("counting {keys} keys")),
-        (Request::Unary, format!("{list}, unary")),
         (Request::Streamed, format!("{list}, streamed")),
         (Request::Paginated, format!("{list}, in pages of {PAGE_KEYS}")),
     ] {
@@ -85,9 +83,6 @@ async fn read(request: Request, connection: &Connection, data: &Data) -> Result<
             let counted: RangeResponse = connection.call(method::RANGE, &count).await?;
             ensure!(counted.count == i64::try_from(data.keys)?, "counted {}", counted.count);
             return Ok(());
-        }
-        Request::Unary => {
-            connection.begin(method::RANGE, &all, true).await?.drain(&mut bytes).await?
         }
         Request::Streamed => {
             let responses = connection.begin(method::RANGE_STREAM, &all, true).await?;

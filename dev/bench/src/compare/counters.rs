@@ -10,7 +10,7 @@ use testkit::{http1, metrics};
 
 use super::system_calls::SystemCalls;
 use crate::deployment::Deployment;
-use crate::process::{cpu_time, disk_written_bytes, number_after};
+use crate::process::{disk_written_bytes, number_after};
 
 /// The metrics of MetaStore and of Go.
 const ALLOCATION_METRICS: [&str; 2] = ["metastore_allocations_total", "go_memstats_mallocs_total"];
@@ -24,6 +24,7 @@ pub(super) struct Counters {
     pub(super) cpu: Duration,
     pub(super) system_calls: Option<u64>,
     pub(super) context_switches: u64,
+    pub(super) syncs: Option<u64>,
     pub(super) allocations: Option<u64>,
     /// Of all programs on the disk.
     pub(super) disk_bytes: Option<u64>,
@@ -35,6 +36,7 @@ pub(super) struct Counting<'a> {
     cpu: Duration,
     system_calls: Option<SystemCalls>,
     context_switches: HashMap<OsString, u64>,
+    syncs: Option<u64>,
     allocations: Option<u64>,
     /// Those that the request for the metrics causes, which vary.
     metrics_allocations: u64,
@@ -47,7 +49,7 @@ impl Counting<'_> {
         let (first, allocations) = (allocations(deployment), allocations(deployment));
         let metrics_allocations = since(first, allocations).unwrap_or(0);
         // Otherwise the disk would count what earlier cases have left in the page cache.
-        rustix::fs::syncfs(fs::File::open(deployment.directory())?)?;
+        deployment.sync_file_system()?;
         Ok(Counting {
             deployment,
             allocations,
@@ -55,19 +57,21 @@ impl Counting<'_> {
             system_calls: SystemCalls::begin(&deployment.processes()),
             disk_bytes: disk_written_bytes(deployment.directory())?,
             context_switches: context_switches(deployment)?,
-            cpu: cpu(deployment)?,
+            syncs: deployment.syncs()?,
+            cpu: deployment.cpu_time()?,
         })
     }
 
     pub(super) fn end(self) -> Result<Counters> {
         let deployment = self.deployment;
-        let cpu = cpu(deployment)? - self.cpu;
+        let cpu = deployment.cpu_time()? - self.cpu;
         let switches = context_switches(deployment)?.into_iter().map(|(thread, count)| {
             count.saturating_sub(self.context_switches.get(&thread).copied().unwrap_or(0))
         });
         Ok(Counters {
             cpu,
             context_switches: switches.sum(),
+            syncs: since(self.syncs, deployment.syncs()?),
             disk_bytes: since(self.disk_bytes, disk_written_bytes(deployment.directory())?),
             system_calls: self.system_calls.and_then(SystemCalls::end),
             allocations: since(self.allocations, allocations(deployment))
@@ -79,10 +83,6 @@ impl Counting<'_> {
 
 fn since(before: Option<u64>, now: Option<u64>) -> Option<u64> {
     now?.checked_sub(before?)
-}
-
-fn cpu(deployment: &Deployment) -> Result<Duration> {
-    deployment.processes().into_iter().map(cpu_time).sum()
 }
 
 /// Of each thread, voluntary or not. Those of threads that end meanwhile are lost.

@@ -85,6 +85,7 @@ pub(super) enum Figure {
     SystemCalls,
     ContextSwitches,
     Allocations,
+    Syncs,
     DiskBytes,
     Memory,
 }
@@ -124,19 +125,20 @@ const KUBERNETES: Case = Case {
 
 const BOTH_OTHERS: &[Server] = &[Server::Rocks, Server::Bare];
 
-pub(super) const SCENARIOS: [Scenario; 4] = [
+const ONE: Layout = Layout { members: 1, has_tls: false, has_slow_syncs: false };
+const THREE: Layout = Layout { members: 3, ..ONE };
+const THREE_WITH_TLS: Layout = Layout { has_tls: true, ..THREE };
+
+pub(super) const SCENARIOS: [Scenario; 5] = [
+    Scenario { name: "kubernetes", layout: THREE_WITH_TLS, cases: &REAL_RATES },
     Scenario {
-        name: "kubernetes",
-        layout: Layout { members: 3, has_tls: true },
-        cases: &REAL_RATES,
+        name: "slow-syncs",
+        layout: Layout { has_slow_syncs: true, ..THREE_WITH_TLS },
+        cases: &SLOW_SYNCS,
     },
-    Scenario { name: "one", layout: Layout { members: 1, has_tls: false }, cases: &ONE_MEMBER },
-    Scenario {
-        name: "three",
-        layout: Layout { members: 3, has_tls: false },
-        cases: &THREE_MEMBERS,
-    },
-    Scenario { name: "watches", layout: Layout { members: 1, has_tls: false }, cases: &WATCHES },
+    Scenario { name: "one", layout: ONE, cases: &ONE_MEMBER },
+    Scenario { name: "three", layout: THREE, cases: &THREE_MEMBERS },
+    Scenario { name: "watches", layout: ONE, cases: &WATCHES },
 ];
 
 const REAL_RATES: [Case; 4] = [
@@ -172,6 +174,16 @@ const REAL_RATES: [Case; 4] = [
         ..KUBERNETES
     },
 ];
+
+const SLOW_SYNCS: [Case; 1] = [Case {
+    name: "Kubernetes, 200 writes/s, slow syncs",
+    rate: Rate::Fixed(200),
+    time: Duration::from_secs(6),
+    others: &[Server::Rocks],
+    targets: &[(P50, RatioMax(0.5))],
+    is_in_chart: false,
+    ..KUBERNETES
+}];
 
 const ONE_MEMBER: [Case; 7] = [
     Case { name: "put, one client", targets: &[(P50, RatioMax(0.8))], ..ONE_CLIENT },

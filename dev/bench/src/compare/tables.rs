@@ -1,7 +1,7 @@
 //! The results as Markdown tables.
 
-use super::Results;
 use super::scenarios::{Figure, Server, Target};
+use super::{Measured, Results};
 
 const COLUMNS: [Figure; 6] = [
     Figure::Rate,
@@ -12,6 +12,8 @@ const COLUMNS: [Figure; 6] = [
     Figure::Allocations,
 ];
 
+const SLOW_SYNC_COLUMNS: [Figure; 3] = [Figure::P50, Figure::Syncs, Figure::Cpu];
+
 /// A result and its target.
 struct Judged {
     text: String,
@@ -20,11 +22,29 @@ struct Judged {
 }
 
 impl Results {
-    /// The figures of MetaStore, with those of etcd in parentheses.
+    /// The main table.
     pub(crate) fn figures(&self) -> String {
-        let names = COLUMNS.map(|figure| format!("{}{}", figure.name(), figure.unit()));
-        let mut table = format!("| load (etcd) | {} |\n|{}\n", names.join(" | "), "---|".repeat(7));
-        for ours in self.ours() {
+        self.table(COLUMNS, |ours| ours.figure(Figure::Syncs).is_none())
+    }
+
+    /// The table of the loads with slow syncs.
+    pub(crate) fn slow_syncs(&self) -> String {
+        self.table(SLOW_SYNC_COLUMNS, |ours| ours.figure(Figure::Syncs).is_some())
+    }
+
+    /// The figures of MetaStore, with those of etcd in parentheses.
+    fn table<const N: usize>(
+        &self,
+        columns: [Figure; N],
+        is_shown: fn(&&Measured) -> bool,
+    ) -> String {
+        if !self.ours().any(|ours| is_shown(&ours)) {
+            return String::new();
+        }
+        let names = columns.map(|figure| format!("{}{}", figure.name(), figure.unit()));
+        let mut table =
+            format!("| load (etcd) | {} |\n|{}\n", names.join(" | "), "---|".repeat(N + 1));
+        for ours in self.ours().filter(is_shown) {
             let cell = |figure| match self
                 .of(ours.case, Server::Etcd)
                 .and_then(|it| it.figure(figure))
@@ -32,11 +52,11 @@ impl Results {
                 Some(etcd) => format!("{} ({})", number(ours.figure(figure)), number(Some(etcd))),
                 None => number(ours.figure(figure)),
             };
-            table += &format!("| {} | {} |\n", ours.case.name, COLUMNS.map(cell).join(" | "));
+            table += &format!("| {} | {} |\n", ours.case.name, columns.map(cell).join(" | "));
             for other in
                 [Server::Rocks, Server::Bare].iter().filter_map(|it| self.of(ours.case, *it))
             {
-                let cells = COLUMNS.map(|figure| number(other.figure(figure)));
+                let cells = columns.map(|figure| number(other.figure(figure)));
                 table += &format!("| … {} | {} |\n", other.server.name(), cells.join(" | "));
             }
         }
@@ -131,6 +151,7 @@ impl Figure {
             Figure::SystemCalls => "system calls",
             Figure::ContextSwitches => "context switches",
             Figure::Allocations => "allocations",
+            Figure::Syncs => "syncs",
             Figure::DiskBytes => "bytes to disk",
             Figure::Memory => "memory",
         }

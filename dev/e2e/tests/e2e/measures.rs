@@ -2,8 +2,9 @@
 //! that they run and print their tables, not the numbers.
 
 use std::ffi::OsString;
+use std::process::Command;
 
-use testkit::programs::metastore;
+use testkit::programs::{metastore, skipped};
 
 #[test]
 fn several_servers_are_compared() {
@@ -21,10 +22,8 @@ fn several_servers_are_compared() {
         "resident memory 0 s after the last put, 1000 keys",
         "restart to the ready line, 1000 keys",
         "counting 1000 keys",
-        "a list of 100 keys, unary",
         "a list of 100 keys, streamed",
         "a list of 100 keys, in pages of 500",
-        "keep-alives of 1 clients, each on a stream",
         "10 new watchers, streams: 1",
         "10 new watchers, streams: 10",
         "p99 of 500 put/s while 500 revisions are compacted",
@@ -52,6 +51,39 @@ fn a_missed_limit_is_an_error_after_the_table() {
     let missed = table.matches("| **no** |").count();
     let expected = if missed == 0 { Ok(()) } else { Err(format!("limits missed: {missed}")) };
     assert_eq!(result, expected, "{table}");
+}
+
+#[test]
+fn the_work_of_many_clients_is_measured() {
+    // A member fills four segments with zeros when it starts.
+    let server = format!("--server=memory={} --log-segment-bytes=1048576", metastore().display());
+    let line = ["bench", "clients", &server, "--shrink=400", "--rounds=1", "--report-only"];
+    let mut table = Vec::new();
+    bench::run(line.map(OsString::from), &mut table).expect("all keys and events arrive");
+    let table = String::from_utf8(table).expect("a table is text");
+    let slow = match Command::new("strace").arg("true").output() {
+        Ok(traced) if traced.status.success() => {
+            Some("one renewal after the other at the leader, with slow syncs")
+        }
+        _ => skipped("strace is missing, or may not trace"),
+    };
+    let rows = [
+        "1 clients resume a watch from 400 events ago: time",
+        "3 gets, each on a new connection: CPU time",
+        "3 of `/health`, each on a new connection: CPU time",
+        "a list of all 800 keys: CPU time",
+        "2 lists of one prefix: CPU time",
+        "a snapshot: CPU time",
+        "a compaction of the whole history: CPU time",
+        "one renewal after the other at a follower",
+        "5 clients renew a lease each: CPU time per renewal",
+        "time until all 5 watchers are current",
+        "leases lost",
+    ];
+    for what in rows.into_iter().chain(slow) {
+        let (_, measured) = table.split_once(&format!("\n| {what} | memory | ")).expect(what);
+        assert!(measured.starts_with(|first: char| first.is_ascii_digit()), "{what}\n{table}");
+    }
 }
 
 #[test]

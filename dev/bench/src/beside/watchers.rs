@@ -1,14 +1,11 @@
-//! Many streams: keep-alives of leases, and new watchers.
+//! How fast watchers are created.
 
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
-use metastore_proto::etcdserverpb::{
-    LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
-    WatchCreateRequest, WatchRequest, WatchResponse,
-};
+use metastore_proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use tokio::task::JoinSet;
 
 use super::Options;
@@ -19,72 +16,13 @@ use crate::latency::median;
 use crate::load::Data;
 use crate::loaded::Loaded;
 
-/// Clients that renew a lease, each on its own stream.
-const CLIENTS: u64 = 1000;
 const STREAMS_PER_CONNECTION: usize = 10;
-/// Longer than any run.
-const LEASE_S: i64 = 3600;
 const WATCHERS: u64 = 10_000;
 /// The numbers of streams for these watchers.
 const WATCH_STREAMS: [u64; 2] = [1, 100];
 
-/// The number of keep-alives per second, when every client sends the next one after the answer.
-pub(super) async fn keep_alives(
-    servers: &[Loaded],
-    options: &Options,
-    comparison: &mut Comparison<'_>,
-) -> Result<()> {
-    let clients = options.sized(CLIENTS);
-    let mut samples = vec![Vec::new(); servers.len()];
-    for _ in 0..options.rounds {
-        for (loaded, samples) in servers.iter().zip(&mut samples) {
-            samples.push(keep_alives_per_s(loaded, clients, options.lasting).await?);
-        }
-    }
-    let what = format!("keep-alives of {clients} clients, each on a stream");
-    comparison.add(&what, Limit::None, &rates(samples))
-}
-
-async fn keep_alives_per_s(loaded: &Loaded, clients: u64, lasting: Duration) -> Result<f64> {
-    let connections = connect(loaded.server.address, clients).await?;
-    let mut streams = Vec::new();
-    for connection in &connections {
-        let grant = LeaseGrantRequest { ttl: LEASE_S, id: 0 };
-        let granted: LeaseGrantResponse = connection.call(method::LEASE_GRANT, &grant).await?;
-        let request = LeaseKeepAliveRequest { id: granted.id };
-        let mut stream = connection.begin(method::LEASE_KEEP_ALIVE, &request, false).await?;
-        kept_alive(&mut stream).await?;
-        streams.push((stream, request));
-    }
-    let begin = Instant::now();
-    let end = begin + lasting;
-    let mut running = JoinSet::new();
-    for (mut stream, request) in streams {
-        running.spawn(async move {
-            let mut count = 0_u64;
-            while Instant::now() < end {
-                stream.send(&request);
-                kept_alive(&mut stream).await?;
-                count += 1;
-            }
-            anyhow::Ok(count)
-        });
-    }
-    let mut count = 0;
-    while let Some(client) = running.join_next().await {
-        count += client??;
-    }
-    Ok(per_s(count, begin.elapsed()))
-}
-
-async fn kept_alive(stream: &mut Responses) -> Result<()> {
-    let response: LeaseKeepAliveResponse = stream.message().await?.context("the stream ended")?;
-    ensure!(response.ttl == LEASE_S, "lease {} lives for {} s", response.id, response.ttl);
-    Ok(())
-}
-
 /// The number of new watchers per second, each for another key, when each stream requests all its watchers at once.
-pub(super) async fn new_watchers(
+pub(super) async fn measure(
     servers: &[Loaded],
     options: &Options,
     comparison: &mut Comparison<'_>,

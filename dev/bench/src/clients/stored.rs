@@ -1,0 +1,290 @@
+//! The time and the CPU time of operations on one member with data, while another client puts keys.
+//!
+//! ```text
+//! 500 prefixes with 400 keys of 1 KB each ─▶ half of them again, the prefixes in turn: the history ─▶ each operation once
+//! ```
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use bytes::Bytes;
+use metastore_proto::etcdserverpb as pb;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+use workload::{Client, Connection as _, End, Error, Pace, Turn, Values};
+
+use super::writer::{OnError, Writer};
+use super::{Figure, Options, ratio_max};
+use crate::client::{Connection, Rejection, method};
+use crate::deployment::{Deployment, Endpoint, Layout};
+use crate::process::Program;
+
+const PREFIXES: usize = 500;
+const PREFIX_KEYS: usize = 400;
+/// The keys of a prefix that are written twice.
+const PREFIX_EVENTS: usize = PREFIX_KEYS / 2;
+const VALUE_BYTES: usize = 1000;
+/// The puts of a transaction that loads keys.
+const BATCH_KEYS: usize = 100;
+/// Concurrent puts while the history is written.
+const HISTORY_CLIENTS: usize = 256;
+const BACKGROUND_PUTS_PER_S: u32 = 100;
+
+const WATCHERS: usize = 200;
+const NEW_CONNECTIONS: usize = 1000;
+/// The clients that open these connections, and those that list at the same time.
+const CLIENTS: usize = 20;
+/// An operation that takes longer fails the run.
+const TIMEOUT: Duration = Duration::from_mins(5);
+/// The gRPC code for a compacted revision.
+const OUT_OF_RANGE: i32 = 11;
+
+#[derive(Clone, Copy, Debug)]
+enum Operation {
+    ResumeWatches,
+    Connect,
+    CheckHealth,
+    ListAll,
+    ListPrefixes { clients: usize },
+    Snapshot,
+    Compact,
+}
+
+/// The compaction is last, because it removes the history.
+const OPERATIONS: [Operation; 8] = [
+    Operation::ResumeWatches,
+    Operation::Connect,
+    Operation::CheckHealth,
+    Operation::ListAll,
+    Operation::ListPrefixes { clients: 1 },
+    Operation::ListPrefixes { clients: CLIENTS },
+    Operation::Snapshot,
+    Operation::Compact,
+];
+
+/// A member and its data.
+#[derive(Clone)]
+struct Store {
+    endpoint: Endpoint,
+    prefixes: usize,
+    /// The last revision before the history.
+    loaded_revision: i64,
+}
+
+pub(super) async fn measure(program: &Program, options: &Options) -> Result<Vec<Figure>> {
+    let layout = Layout { members: 1, has_tls: true, has_slow_syncs: false };
+    let deployment = options.start(program, layout).await?;
+    let values = Values::like_objects(VALUE_BYTES);
+    let store = Store::load(&deployment, options.sized(PREFIXES), &values).await.context("load")?;
+    let put = move |index| put(format!("/other/{}", index % PREFIX_KEYS).into(), &values);
+    let writer = deployment.connect(1).await?;
+    let mut figures = Vec::new();
+    for operation in OPERATIONS {
+        let what = operation.name(options);
+        let open = deployment.connect(operation.open_connections()).await?;
+        options.settle(&deployment).await?;
+        let writer =
+            Writer::start(writer.clone(), BACKGROUND_PUTS_PER_S, OnError::Stop, put.clone());
+        let (begin, cpu_before) = (Instant::now(), deployment.cpu_time()?);
+        let done = timeout(TIMEOUT, store.run(operation, &open, options)).await;
+        let (time, cpu) = (begin.elapsed(), deployment.cpu_time()? - cpu_before);
+        done.unwrap_or_else(|late| Err(late.into())).with_context(|| what.clone())?;
+        writer.stop()?;
+        let (time_max, cpu_max) = match operation {
+            Operation::ResumeWatches => (0.7, 1.0),
+            Operation::Connect | Operation::CheckHealth => (1.0, 0.6),
+            _ => (1.0, 0.8),
+        };
+        figures.push(Figure::milliseconds(format!("{what}: time"), time, ratio_max(time_max)));
+        figures.push(Figure::milliseconds(format!("{what}: CPU time"), cpu, ratio_max(cpu_max)));
+    }
+    Ok(figures)
+}
+
+impl Operation {
+    fn name(self, options: &Options) -> String {
+        let (prefixes, connections) = (options.sized(PREFIXES), options.sized(NEW_CONNECTIONS));
+        match self {
+            Operation::ResumeWatches => {
+                let (watchers, events) = (options.sized(WATCHERS), prefixes * PREFIX_EVENTS);
+                format!("{watchers} clients resume a watch from {events} events ago")
+            }
+            Operation::Connect => format!("{connections} gets, each on a new connection"),
+            Operation::CheckHealth => {
+                format!("{connections} of `/health`, each on a new connection")
+            }
+            Operation::ListAll => format!("a list of all {} keys", prefixes * PREFIX_KEYS),
+            Operation::ListPrefixes { clients: 1 } => format!("{prefixes} lists of one prefix"),
+            Operation::ListPrefixes { clients } => format!("the same by {clients} clients at once"),
+            Operation::Snapshot => "a snapshot".to_owned(),
+            Operation::Compact => "a compaction of the whole history".to_owned(),
+        }
+    }
+
+    /// The connections that exist before the measurement.
+    fn open_connections(self) -> usize {
+        match self {
+            Operation::ResumeWatches | Operation::Connect | Operation::CheckHealth => 0,
+            Operation::ListAll | Operation::Snapshot | Operation::Compact => 1,
+            Operation::ListPrefixes { clients } => clients,
+        }
+    }
+}
+
+impl Store {
+    async fn load(deployment: &Deployment, prefixes: usize, values: &Values) -> Result<Store> {
+        let endpoint = deployment.endpoint(0);
+        let connection = endpoint.connect().await?;
+        for prefix in 0..prefixes {
+            let puts: Vec<_> = (0..PREFIX_KEYS).map(|it| put(key(prefix, it), values)).collect();
+            for batch in puts.chunks(BATCH_KEYS) {
+                connection.put_all(batch.to_vec()).await?;
+            }
+        }
+        let loaded_revision = get(&connection, 0, 0).await?;
+        let history = History { connection, prefixes, values: values.clone() };
+        let pace = Pace { rate: None, end: End::Requests((prefixes * PREFIX_EVENTS) as u64) };
+        workload::run(&mut vec![history; HISTORY_CLIENTS], pace).await.complete()?;
+        Ok(Store { endpoint, prefixes, loaded_revision })
+    }
+
+    async fn run(
+        &self,
+        operation: Operation,
+        open: &[Connection],
+        options: &Options,
+    ) -> Result<()> {
+        let (clients, requests) = match operation {
+            Operation::ResumeWatches => (options.sized(WATCHERS), options.sized(WATCHERS)),
+            Operation::Connect | Operation::CheckHealth => {
+                (CLIENTS, options.sized(NEW_CONNECTIONS))
+            }
+            Operation::ListPrefixes { clients } => (clients, self.prefixes),
+            Operation::ListAll | Operation::Snapshot | Operation::Compact => (1, 1),
+        };
+        let mut running = JoinSet::new();
+        for client in 0..clients {
+            let (store, connection) = (self.clone(), open.get(client).cloned());
+            running.spawn(async move {
+                for index in (client..requests).step_by(clients) {
+                    store.request(operation, connection.clone(), index).await?;
+                }
+                anyhow::Ok(())
+            });
+        }
+        while let Some(client) = running.join_next().await {
+            client??;
+        }
+        Ok(())
+    }
+
+    /// Opens a connection for this request if it gets none.
+    async fn request(
+        &self,
+        operation: Operation,
+        open: Option<Connection>,
+        index: usize,
+    ) -> Result<()> {
+        let connect = async || match open {
+            Some(connection) => Ok(connection),
+            None => self.endpoint.connect().await,
+        };
+        let (prefix, keys) = (index % self.prefixes, self.prefixes * PREFIX_KEYS);
+        match operation {
+            Operation::ResumeWatches => {
+                resume(&connect().await?, prefix, self.loaded_revision).await
+            }
+            Operation::Connect => get(&connect().await?, prefix, 0).await.map(drop),
+            Operation::CheckHealth => self.endpoint.check_health().await,
+            Operation::ListAll => list(&connect().await?, 0, self.prefixes).await,
+            Operation::ListPrefixes { .. } => list(&connect().await?, prefix, 1).await,
+            Operation::Snapshot => snapshot(&connect().await?, keys * VALUE_BYTES).await,
+            Operation::Compact => compact(&connect().await?).await,
+        }
+    }
+}
+
+/// A client that writes keys for the second time.
+#[derive(Clone)]
+struct History {
+    connection: Connection,
+    prefixes: usize,
+    values: Values,
+}
+
+impl Client for History {
+    async fn send(&mut self, turn: Turn) -> Result<(), Error> {
+        let turn = usize::try_from(turn.index).map_err(Error::new)?;
+        let put = put(key(turn % self.prefixes, turn / self.prefixes * 2), &self.values);
+        self.connection
+            .call::<pb::PutResponse>(method::PUT, &put)
+            .await
+            .map(drop)
+            .map_err(Error::new)
+    }
+}
+
+fn key(prefix: usize, index: usize) -> Bytes {
+    format!("/stored/{prefix:04}/{index:04}").into()
+}
+
+fn put(key: Bytes, values: &Values) -> pb::PutRequest {
+    pb::PutRequest { key, value: values.next(), ..Default::default() }
+}
+
+/// Reads the first key of a prefix, and returns the revision of the store.
+async fn get(connection: &Connection, prefix: usize, revision: i64) -> Result<i64> {
+    let get = pb::RangeRequest { key: key(prefix, 0), revision, ..Default::default() };
+    let found: pb::RangeResponse = connection.call(method::RANGE, &get).await?;
+    ensure!(found.kvs.len() == 1, "a key is missing");
+    Ok(found.header.context("a response has no header")?.revision)
+}
+
+async fn resume(connection: &Connection, prefix: usize, mut revision: i64) -> Result<()> {
+    let keys = key(prefix, 0)..key(prefix + 1, 0);
+    let watcher = pb::WatchCreateRequest {
+        key: keys.start.clone(),
+        range_end: keys.end.clone(),
+        start_revision: revision + 1,
+        ..Default::default()
+    };
+    let (mut stream, mut events) = (connection.watch(vec![watcher]).await?, 0);
+    while events < PREFIX_EVENTS {
+        for event in stream.watch_response().await?.events {
+            let kv = event.kv.context("an event has no key")?;
+            let is_next = kv.mod_revision > revision && kv.version == 2 && keys.contains(&kv.key);
+            ensure!(is_next && kv.value.len() == VALUE_BYTES, "a wrong event for {:?}", kv.key);
+            (revision, events) = (kv.mod_revision, events + 1);
+        }
+    }
+    Ok(())
+}
+
+async fn list(connection: &Connection, first: usize, prefixes: usize) -> Result<()> {
+    let (key, range_end) = (key(first, 0), key(first + prefixes, 0));
+    let list = pb::RangeRequest { key, range_end, ..Default::default() };
+    let found: pb::RangeResponse = connection.call(method::RANGE, &list).await?;
+    let listed = found.kvs.iter().filter(|kv| kv.value.len() == VALUE_BYTES).count();
+    ensure!(listed == prefixes * PREFIX_KEYS, "{listed} keys were listed in {prefixes} prefixes");
+    Ok(())
+}
+
+async fn snapshot(connection: &Connection, bytes_min: usize) -> Result<()> {
+    let mut bytes = 0;
+    let parts = connection.begin(method::SNAPSHOT, &pb::SnapshotRequest {}, true).await?;
+    parts.drain(&mut bytes).await?;
+    ensure!(bytes > bytes_min as u64, "{bytes} bytes came, and the values alone are {bytes_min}");
+    Ok(())
+}
+
+async fn compact(connection: &Connection) -> Result<()> {
+    let revision = get(connection, 0, 0).await?;
+    let request = pb::CompactionRequest { revision, physical: true };
+    connection.call::<pb::CompactionResponse>(method::COMPACT, &request).await?;
+    let error =
+        get(connection, 0, revision - 1).await.err().context("the history is still there")?;
+    match error.downcast_ref() {
+        Some(Rejection { code: OUT_OF_RANGE, .. }) => Ok(()),
+        _ => Err(error),
+    }
+}
