@@ -1,4 +1,4 @@
-//! What clients do all at once after a failure, and what those with a lease do all day. All connections have mutual TLS.
+//! What clients do all at once after a failure, and what those with a lease do all day. The clients have mutual TLS.
 //!
 //! ```text
 //! stored     one member with data   ─▶ resumed watches, new connections, lists, a snapshot, a compaction
@@ -15,13 +15,15 @@ mod stored;
 mod writer;
 
 use std::io::Write;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use clap::ValueEnum as _;
+use testkit::PATIENCE;
+use tokio::time::{sleep, timeout};
 
 use crate::comparison::{Comparison, Limit, Measured};
-use crate::deployment::{Deployment, Layout};
+use crate::deployment::{Deployment, Layout, Links};
 use crate::latency::median;
 use crate::process::{Program, load_average};
 use crate::report::Report;
@@ -29,8 +31,11 @@ use crate::servers::Servers;
 
 /// A server that uses little CPU time for so long has finished its background work.
 const IDLE: Duration = Duration::from_secs(1);
+/// The time between two attempts of a request.
+const RETRY: Duration = Duration::from_millis(10);
 
-const THREE_MEMBERS: Layout = Layout { members: 3, has_tls: true, has_slow_syncs: false };
+/// Without TLS between the members, so that three of etcd have enough CPU time for 2,000 clients on a small machine.
+const THREE_MEMBERS: Layout = Layout { members: 3, links: Links::ClientTls, has_slow_syncs: false };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 enum Group {
@@ -153,6 +158,20 @@ impl Unit {
             Unit::Microseconds => format!("{value:.0} µs"),
             Unit::Milliseconds => format!("{value:.0} ms"),
             Unit::KilobytesPerSecond => format!("{value:.0} KB/s"),
+        }
+    }
+}
+
+/// On a busy machine, etcd closes new connections, and further elections fail requests.
+async fn retry<T, F: Future<Output = Result<T>>>(
+    what: &'static str,
+    request: impl Fn() -> F,
+) -> Result<T> {
+    let begin = Instant::now();
+    loop {
+        match timeout(PATIENCE, request()).await.context(what)? {
+            Err(_) if begin.elapsed() < PATIENCE => sleep(RETRY).await,
+            result => return result.context(what),
         }
     }
 }

@@ -35,10 +35,18 @@ const IDLE_INTERVALS_MAX: u32 = 60;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Layout {
     pub(crate) members: usize,
-    /// Clients and members show certificates.
-    pub(crate) has_tls: bool,
+    pub(crate) links: Links,
     /// Each sync takes 3 ms longer. See [`can_delay_syncs`].
     pub(crate) has_slow_syncs: bool,
+}
+
+/// The connections that have mutual TLS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Links {
+    Plain,
+    ClientTls,
+    /// Also those between the members.
+    AllTls,
 }
 
 /// Where a client connects.
@@ -72,9 +80,14 @@ impl Deployment {
         directory: TempDir,
     ) -> Result<Deployment> {
         let mut setup = program.setup(&directory.path().join("data"));
-        let tls = layout.has_tls.then(|| write_certificates(directory.path())).transpose()?;
+        let tls = (layout.links != Links::Plain)
+            .then(|| write_certificates(directory.path()))
+            .transpose()?;
         if tls.is_some() {
-            setup = setup.client_tls().peer_tls().flags(tls_flags(directory.path()));
+            setup = setup.client_tls().flags(tls_flags(directory.path(), ""));
+        }
+        if layout.links == Links::AllTls {
+            setup = setup.peer_tls().flags(tls_flags(directory.path(), "peer-"));
         }
         let has_slow_syncs = layout.has_slow_syncs;
         if has_slow_syncs {
@@ -231,14 +244,12 @@ fn write_certificates(directory: &Path) -> Result<Tls> {
     Ok(Tls { grpc: connector("h2"), http1: connector("http/1.1") })
 }
 
-fn tls_flags(directory: &Path) -> impl Iterator<Item = String> {
+fn tls_flags(directory: &Path, side: &str) -> [String; 4] {
     let directory = directory.display();
-    ["", "peer-"].into_iter().flat_map(move |side| {
-        [
-            format!("--{side}cert-file={directory}/all.pem"),
-            format!("--{side}key-file={directory}/all.key"),
-            format!("--{side}trusted-ca-file={directory}/ca.pem"),
-            format!("--{side}client-cert-auth"),
-        ]
-    })
+    [
+        format!("--{side}cert-file={directory}/all.pem"),
+        format!("--{side}key-file={directory}/all.key"),
+        format!("--{side}trusted-ca-file={directory}/ca.pem"),
+        format!("--{side}client-cert-auth"),
+    ]
 }

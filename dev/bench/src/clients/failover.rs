@@ -18,7 +18,7 @@ use workload::{Connection as _, Values};
 
 use super::sessions::{CLIENTS, FIRST_MARKER, LAST_MARKER, Sessions, TTL, registered, watched_key};
 use super::writer::{OnError, Writer};
-use super::{Figure, Options, THREE_MEMBERS, Unit, ratio_max};
+use super::{Figure, Options, THREE_MEMBERS, Unit, ratio_max, retry};
 use crate::client::Connection;
 use crate::comparison::Limit;
 use crate::failover::first_put;
@@ -26,12 +26,10 @@ use crate::process::Program;
 
 /// Each has 20 watchers. One transaction writes to all of them.
 const PREFIXES: usize = 100;
-const PUTS_PER_S: u32 = 200;
+const PUTS_PER_S: u32 = 100;
 const VALUE_BYTES: usize = 1000;
 /// The time of puts before the kill.
 const WARM_UP: Duration = Duration::from_secs(3);
-/// The time between two attempts to write the markers.
-const RETRY: Duration = Duration::from_millis(10);
 
 pub(super) async fn measure(program: &Program, options: &Options) -> Result<Vec<Figure>> {
     let mut deployment = options.start(program, THREE_MEMBERS).await?;
@@ -57,7 +55,8 @@ pub(super) async fn measure(program: &Program, options: &Options) -> Result<Vec<
     writer.stop()?;
     mark(&followers[0], prefixes, LAST_MARKER).await?;
     let tally = sessions.wait_for("the last events", |tally| tally.complete == clients).await?;
-    let lost = tally.lost.max(clients.saturating_sub(registered(&followers[0]).await?));
+    let registered = retry("count the clients' keys", || registered(&followers[0])).await?;
+    let lost = tally.lost.max(clients.saturating_sub(registered));
     Ok(vec![
         Figure::milliseconds("time until a put succeeds".to_owned(), pause, Limit::None),
         Figure::milliseconds(
@@ -81,10 +80,5 @@ fn put(prefix: usize, value: Bytes) -> PutRequest {
 
 async fn mark(connection: &Connection, prefixes: usize, marker: &'static [u8]) -> Result<()> {
     let puts: Vec<_> = (0..prefixes).map(|prefix| put(prefix, marker.into())).collect();
-    let attempts = async {
-        while connection.put_all(puts.clone()).await.is_err() {
-            sleep(RETRY).await;
-        }
-    };
-    timeout(PATIENCE, attempts).await.context("write the markers")
+    retry("write the markers", || async { Ok(connection.put_all(puts.clone()).await?) }).await
 }

@@ -19,7 +19,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
-use super::Options;
+use super::{Options, retry};
 use crate::client::{Connection, Rejection, Responses, method};
 use crate::deployment::{Deployment, Endpoint};
 
@@ -30,11 +30,13 @@ pub(super) const FIRST_MARKER: &[u8] = b"first marker";
 pub(super) const LAST_MARKER: &[u8] = b"last marker";
 
 /// Clients that start at the same time.
-const STARTING_MAX: usize = 50;
+const STARTING_MAX: usize = 20;
 /// The pause after a member has rejected a renewal, as in etcd's client.
 const RENEWAL_RETRY: Duration = Duration::from_millis(500);
-/// The pause after a connection has failed, before one to the next member.
-const CONNECT_RETRY: Duration = Duration::from_millis(100);
+/// gRPC's pauses between attempts to connect. Without them, clients would keep an overloaded member overloaded.
+const BACKOFF_MIN: Duration = Duration::from_secs(1);
+const BACKOFF_MAX: Duration = Duration::from_mins(2);
+const BACKOFF_FACTOR: f64 = 1.6;
 
 /// Dropping them ends the clients.
 pub(super) struct Sessions {
@@ -74,21 +76,23 @@ impl Sessions {
                 let phase = epoch + interval.mul_f64(index as f64 / clients as f64);
                 let (endpoints, sender) = (Arc::clone(&endpoints), sender.clone());
                 starting.spawn(async move {
-                    let connection = endpoints[index % endpoints.len()].connect().await?;
-                    let lease = Lease::register(&connection, index, phase, interval).await?;
-                    let watcher = match prefixes {
-                        Some(prefixes) => {
-                            Some(Watcher::create(&connection, index % prefixes).await?)
-                        }
-                        None => None,
+                    let start = || async {
+                        let connection = endpoints[index % endpoints.len()].connect().await?;
+                        let watcher = match prefixes {
+                            Some(count) => Some(Watcher::create(&connection, index % count).await?),
+                            None => None,
+                        };
+                        let lease = Lease::register(&connection, index, phase, interval).await?;
+                        anyhow::Ok((connection, watcher, lease))
                     };
+                    let (connection, watcher, lease) = retry("start a client", start).await?;
                     let session =
                         Session { endpoints, member: index, lease, watcher, tally: sender };
                     anyhow::Ok((session, connection))
                 });
             }
-            for started in timeout(PATIENCE, starting.join_all()).await.context("start clients")? {
-                let (session, connection) = started.context("start a client")?;
+            for started in starting.join_all().await {
+                let (session, connection) = started?;
                 running.spawn(session.run(connection));
             }
         }
@@ -106,13 +110,13 @@ impl Sessions {
         what: &str,
         is_met: impl FnMut(&Tally) -> bool,
     ) -> Result<Tally> {
-        tokio::select! {
+        let met = tokio::select! {
             biased;
             Some(ended) = self.running.join_next() => match ended?? {},
-            met = timeout(PATIENCE, self.tally.wait_for(is_met)) => {
-                Ok(*met.with_context(|| format!("wait for {what}"))??)
-            }
-        }
+            met = timeout(PATIENCE, self.tally.wait_for(is_met)) => met.is_ok(),
+        };
+        ensure!(met, "waited in vain for {what}: {:?}", self.tally());
+        Ok(self.tally())
     }
 }
 
@@ -139,6 +143,8 @@ struct Session {
 
 impl Session {
     async fn run(mut self, mut connection: Connection) -> Result<Infallible> {
+        // A run has one failure, so it is never reset.
+        let mut backoff = Duration::ZERO;
         loop {
             let watching = async {
                 match &mut self.watcher {
@@ -150,17 +156,22 @@ impl Session {
                 () = self.lease.keep(&connection, &self.tally) => {}
                 ended = watching => ended?,
             }
-            connection = self.reconnect().await;
+            connection = self.reconnect(&mut backoff).await;
         }
     }
 
-    async fn reconnect(&mut self) -> Connection {
+    async fn reconnect(&mut self, backoff: &mut Duration) -> Connection {
         self.watcher.iter_mut().for_each(|watcher| watcher.stream = None);
         loop {
-            self.member += 1;
-            match self.endpoints[self.member % self.endpoints.len()].connect().await {
-                Ok(connection) => return connection,
-                Err(_) => sleep(CONNECT_RETRY).await,
+            sleep(*backoff).await;
+            *backoff = backoff.mul_f64(BACKOFF_FACTOR).clamp(BACKOFF_MIN, BACKOFF_MAX);
+            for _ in 0..self.endpoints.len() {
+                self.member += 1;
+                if let Ok(connection) =
+                    self.endpoints[self.member % self.endpoints.len()].connect().await
+                {
+                    return connection;
+                }
             }
         }
     }

@@ -6,7 +6,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
 use metastore_proto::etcdserverpb as pb;
 use tokio::task::JoinSet;
@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use workload::{Client, Connection as _, End, Error, Pace, Turn, Values};
 
 use super::writer::{OnError, Writer};
-use super::{Figure, Options, ratio_max};
+use super::{Figure, Options, THREE_MEMBERS, ratio_max};
 use crate::client::{Connection, Rejection, method};
 use crate::deployment::{Deployment, Endpoint, Layout};
 use crate::process::Program;
@@ -31,6 +31,8 @@ const HISTORY_CLIENTS: usize = 256;
 const BACKGROUND_PUTS_PER_S: u32 = 100;
 
 const WATCHERS: usize = 200;
+/// A watcher whose stream ends so often fails the run.
+const RESUME_ATTEMPTS_MAX: u32 = 5;
 const NEW_CONNECTIONS: usize = 1000;
 /// The clients that open these connections, and those that list at the same time.
 const CLIENTS: usize = 20;
@@ -72,7 +74,7 @@ struct Store {
 }
 
 pub(super) async fn measure(program: &Program, options: &Options) -> Result<Vec<Figure>> {
-    let layout = Layout { members: 1, has_tls: true, has_slow_syncs: false };
+    let layout = Layout { members: 1, ..THREE_MEMBERS };
     let deployment = options.start(program, layout).await?;
     let values = Values::like_objects(VALUE_BYTES);
     let store = Store::load(&deployment, options.sized(PREFIXES), &values).await.context("load")?;
@@ -191,9 +193,7 @@ impl Store {
         };
         let (prefix, keys) = (index % self.prefixes, self.prefixes * PREFIX_KEYS);
         match operation {
-            Operation::ResumeWatches => {
-                resume(&connect().await?, prefix, self.loaded_revision).await
-            }
+            Operation::ResumeWatches => self.resume(prefix).await,
             Operation::Connect => get(&connect().await?, prefix, 0).await.map(drop),
             Operation::CheckHealth => self.endpoint.check_health().await,
             Operation::ListAll => list(&connect().await?, 0, self.prefixes).await,
@@ -201,6 +201,39 @@ impl Store {
             Operation::Snapshot => snapshot(&connect().await?, keys * VALUE_BYTES).await,
             Operation::Compact => compact(&connect().await?).await,
         }
+    }
+
+    /// Like etcd's client, it resumes again if its connection breaks. An overloaded etcd closes new connections.
+    async fn resume(&self, prefix: usize) -> Result<()> {
+        let keys = key(prefix, 0)..key(prefix + 1, 0);
+        let (mut revision, mut events) = (self.loaded_revision, 0);
+        for _ in 0..RESUME_ATTEMPTS_MAX {
+            let watcher = pb::WatchCreateRequest {
+                key: keys.start.clone(),
+                range_end: keys.end.clone(),
+                start_revision: revision + 1,
+                ..Default::default()
+            };
+            let connection = self.endpoint.connect().await?;
+            let Ok(mut stream) = connection.watch(vec![watcher]).await else { continue };
+            while let Ok(response) = stream.watch_response().await {
+                for event in response.events {
+                    let kv = event.kv.context("an event has no key")?;
+                    let is_next =
+                        kv.mod_revision > revision && kv.version == 2 && keys.contains(&kv.key);
+                    ensure!(
+                        is_next && kv.value.len() == VALUE_BYTES,
+                        "a wrong event for {:?}",
+                        kv.key
+                    );
+                    (revision, events) = (kv.mod_revision, events + 1);
+                }
+                if events == PREFIX_EVENTS {
+                    return Ok(());
+                }
+            }
+        }
+        bail!("a watch has ended {RESUME_ATTEMPTS_MAX} times, and has received {events} events")
     }
 }
 
@@ -238,26 +271,6 @@ async fn get(connection: &Connection, prefix: usize, revision: i64) -> Result<i6
     let found: pb::RangeResponse = connection.call(method::RANGE, &get).await?;
     ensure!(found.kvs.len() == 1, "a key is missing");
     Ok(found.header.context("a response has no header")?.revision)
-}
-
-async fn resume(connection: &Connection, prefix: usize, mut revision: i64) -> Result<()> {
-    let keys = key(prefix, 0)..key(prefix + 1, 0);
-    let watcher = pb::WatchCreateRequest {
-        key: keys.start.clone(),
-        range_end: keys.end.clone(),
-        start_revision: revision + 1,
-        ..Default::default()
-    };
-    let (mut stream, mut events) = (connection.watch(vec![watcher]).await?, 0);
-    while events < PREFIX_EVENTS {
-        for event in stream.watch_response().await?.events {
-            let kv = event.kv.context("an event has no key")?;
-            let is_next = kv.mod_revision > revision && kv.version == 2 && keys.contains(&kv.key);
-            ensure!(is_next && kv.value.len() == VALUE_BYTES, "a wrong event for {:?}", kv.key);
-            (revision, events) = (kv.mod_revision, events + 1);
-        }
-    }
-    Ok(())
 }
 
 async fn list(connection: &Connection, first: usize, prefixes: usize) -> Result<()> {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use workload::Workload;
 
-use crate::deployment::Layout;
+use crate::deployment::{Layout, Links};
 use Figure::{ContextSwitches, Cpu, DiskBytes, Memory, P50, SystemCalls};
 use Target::{AtMost, RatioMax, RatioMin};
 
@@ -125,9 +125,9 @@ const KUBERNETES: Case = Case {
 
 const BOTH_OTHERS: &[Server] = &[Server::Rocks, Server::Bare];
 
-const ONE: Layout = Layout { members: 1, has_tls: false, has_slow_syncs: false };
+const ONE: Layout = Layout { members: 1, links: Links::Plain, has_slow_syncs: false };
 const THREE: Layout = Layout { members: 3, ..ONE };
-const THREE_WITH_TLS: Layout = Layout { has_tls: true, ..THREE };
+const THREE_WITH_TLS: Layout = Layout { links: Links::AllTls, ..THREE };
 
 pub(super) const SCENARIOS: [Scenario; 5] = [
     Scenario { name: "kubernetes", layout: THREE_WITH_TLS, cases: &REAL_RATES },
