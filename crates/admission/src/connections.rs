@@ -20,8 +20,8 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -84,6 +84,8 @@ pub struct ConnectionSlot {
     reservation: Reservation,
     /// By the id of each keyspace that it has reached; `None` if that has too many connections.
     of_tenants: Mutex<BTreeMap<u32, Option<Reservation>>>,
+    /// The first keyspace that it counts for. Most connections reach no other, so their requests take no lock.
+    first_tenant: OnceLock<u32>,
     rejected: Notify,
 }
 
@@ -139,9 +141,15 @@ impl EndpointSlots {
             self.freed.notified().await;
             self.follow_memory();
             if let Some(reservation) = self.slots.take(1) {
-                let (endpoint, of_tenants, rejected) =
-                    (Arc::clone(self), Mutex::default(), Notify::new());
-                return ConnectionSlot { endpoint, reservation, of_tenants, rejected };
+                let (of_tenants, first_tenant, rejected) = Default::default();
+                let endpoint = Arc::clone(self);
+                return ConnectionSlot {
+                    endpoint,
+                    reservation,
+                    of_tenants,
+                    first_tenant,
+                    rejected,
+                };
             }
             // A notification that nobody waits for would close the next connection at once.
             if self.unopened_count.load(Ordering::Relaxed) > 0 {
@@ -190,6 +198,7 @@ impl ConnectionSlot {
     /// Whether the connection counts for the tenant, or need not.
     pub fn is_charged_to(&self, tenant: &TenantAccount) -> bool {
         !self.endpoint.is_for_clients
+            || self.first_tenant.get() == Some(&tenant.keyspace)
             || self.of_tenants.lock().get(&tenant.keyspace).is_some_and(Option::is_some)
     }
 
@@ -207,7 +216,9 @@ impl ConnectionSlot {
         };
         let is_charged =
             self.of_tenants.lock().entry(tenant.keyspace).or_insert_with(charge).is_some();
-        if !is_charged {
+        if is_charged {
+            self.first_tenant.get_or_init(|| tenant.keyspace);
+        } else {
             self.rejected.notify_one();
         }
         is_charged
@@ -337,6 +348,21 @@ mod tests {
         let growing = Arc::clone(&limits(&[true], &(160..=1000)).0[0]);
         growing.admission.resize(Some(5000 * CONNECTION_BYTES));
         assert_eq!(fill(&growing, 0).await.len(), 500);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_counts_only_for_the_tenants_that_have_admitted_it() {
+        let (_, slots) = endpoint(160);
+        let tenants = [1, 2, 3].map(|keyspace| slots.admission.tenant(keyspace));
+        let (other, slot) = (slots.take().await, slots.take().await);
+        assert!(other.charge_to(&tenants[0], 1));
+        let charged = || tenants.each_ref().map(|tenant| slot.is_charged_to(tenant));
+        assert!(!slot.charge_to(&tenants[0], 1));
+        assert_eq!(charged(), [false, false, false]);
+        assert!(slot.charge_to(&tenants[1], 1));
+        assert_eq!(charged(), [false, true, false]);
+        assert!(slot.charge_to(&tenants[2], 1));
+        assert_eq!(charged(), [false, true, true]);
     }
 
     #[tokio::test(start_paused = true)]
