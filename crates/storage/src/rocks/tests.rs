@@ -118,6 +118,10 @@ fn changes(view: &dyn EngineView) -> Vec<String> {
         std::ops::ControlFlow::Continue(())
     };
     view.scan_changes(Version::default(), END, &mut visit).expect("no fault");
+    let mut crcs = Vec::new();
+    view.scan_summaries(Version::default(), END, &mut |_, crc| crcs.push(crc)).expect("no fault");
+    assert_eq!(lines.len(), crcs.len());
+    assert!(lines.iter().zip(crcs).all(|(line, crc)| line.ends_with(&format!(" {crc}"))));
     lines
 }
 

@@ -214,9 +214,9 @@ impl EngineView for RocksView {
         until: Version,
         visit: &mut dyn FnMut(&Summary<'_>, u32),
     ) -> Result<(), EngineError> {
-        self.scan_change_rows(from..until, |id, crc, bytes| {
+        self.read_changes_ahead(from..until, |id, crc, bytes| {
             visit(&Summary::decode(id.version, id.is_deletion, bytes)?, crc);
-            Ok(ControlFlow::Continue(()))
+            Ok(())
         })
     }
 

@@ -1,4 +1,6 @@
 //! Reads the changes without their values. A startup reads millions, so another thread reads ahead while the caller builds the index.
+//!
+//! Scans that may stop early do not read ahead: a snapshot scans in steps, and would read most changes several times.
 
 use std::ops::{ControlFlow, Range};
 use std::sync::mpsc;
@@ -36,6 +38,25 @@ impl RocksView {
         versions: Range<Version>,
         mut visit: impl FnMut(ChangeId, u32, &[u8]) -> Result<ControlFlow<()>, EngineError>,
     ) -> Result<(), EngineError> {
+        self.scan_versions(CHANGES, versions, &mut |id, row| {
+            let row = parse_change_row(row);
+            let crc = match row.crc {
+                Some(crc) => crc,
+                None => {
+                    let with_value = self.look_up(id.version, &self.read_options())?;
+                    change_crc(&with_value.ok_or(EngineError::Missing { version: id.version })?)
+                }
+            };
+            visit(id, crc, row.bytes)
+        })
+    }
+
+    /// The same to the end, while another thread reads.
+    pub(super) fn read_changes_ahead(
+        &self,
+        versions: Range<Version>,
+        mut visit: impl FnMut(ChangeId, u32, &[u8]) -> Result<(), EngineError>,
+    ) -> Result<(), EngineError> {
         let (sender, batches) = mpsc::sync_channel(BATCHES_AHEAD);
         std::thread::scope(|scope| {
             let reader = std::thread::Builder::new().name("changes".to_owned());
@@ -43,11 +64,9 @@ impl RocksView {
             let reader =
                 reader.map_err(|source| EngineError::Storage { operation: "scan", source })?;
             // Each way out of this loop drops the receiver, which ends the reader.
-            'batches: for Batch { changes, bytes } in batches {
+            for Batch { changes, bytes } in batches {
                 for change in changes {
-                    if visit(change.id, change.crc, &bytes[change.bytes])?.is_break() {
-                        break 'batches;
-                    }
+                    visit(change.id, change.crc, &bytes[change.bytes])?;
                 }
             }
             reader.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
@@ -61,16 +80,8 @@ impl RocksView {
         batches: &mpsc::SyncSender<Batch>,
     ) -> Result<(), EngineError> {
         let mut batch = Batch::default();
-        self.scan_versions(CHANGES, versions, &mut |id, row| {
-            let row = parse_change_row(row);
-            let crc = match row.crc {
-                Some(crc) => crc,
-                None => {
-                    let with_value = self.look_up(id.version, &self.read_options())?;
-                    change_crc(&with_value.ok_or(EngineError::Missing { version: id.version })?)
-                }
-            };
-            if batch.bytes.len() + row.bytes.len() > BATCH_BYTES {
+        self.scan_change_rows(versions, |id, crc, bytes| {
+            if batch.bytes.len() + bytes.len() > BATCH_BYTES {
                 let changes = Vec::with_capacity(batch.changes.capacity());
                 let next = Batch { changes, bytes: Vec::with_capacity(BATCH_BYTES) };
                 if batches.send(std::mem::replace(&mut batch, next)).is_err() {
@@ -78,11 +89,11 @@ impl RocksView {
                 }
             }
             let start = batch.bytes.len();
-            batch.bytes.extend_from_slice(row.bytes);
+            batch.bytes.extend_from_slice(bytes);
             batch.changes.push(Change { id, crc, bytes: start..batch.bytes.len() });
             Ok(ControlFlow::Continue(()))
         })?;
-        // The caller may have seen enough.
+        // The caller may have failed.
         let _ = batches.send(batch);
         Ok(())
     }
