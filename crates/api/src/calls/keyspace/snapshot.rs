@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use admission::{DutyCycle, Pool, Running};
 use bytes::{Bytes, BytesMut};
 use config::SnapshotFormat;
-use sha2::{Digest, Sha256};
+use ring::digest::{Context, SHA256};
 use state::ClusterId;
 use state::catalog::Catalog;
 use state::checkpoint::CheckpointWriter;
@@ -183,7 +183,8 @@ struct Cutter {
     remaining_bytes: u64,
     /// The beginning of a part that spans chunks. Only such parts are copied.
     buffer: BytesMut,
-    digest: Sha256,
+    /// Of ring, which is faster than `sha2` on processors without instructions for SHA-256.
+    digest: Context,
 }
 
 impl Cutter {
@@ -192,7 +193,8 @@ impl Cutter {
             total_bytes.is_multiple_of(SNAPSHOT_BLOCK_BYTES),
             "a snapshot of {total_bytes} bytes hides the checksum behind it"
         );
-        Cutter { remaining_bytes: total_bytes, buffer: BytesMut::new(), digest: Sha256::new() }
+        let (buffer, digest) = (BytesMut::new(), Context::new(&SHA256));
+        Cutter { remaining_bytes: total_bytes, buffer, digest }
     }
 
     /// Takes the next part from the chunks; `None` if they end before it.
@@ -227,13 +229,15 @@ impl Cutter {
         if self.remaining_bytes > 0 {
             return Err(EngineError::Interrupted);
         }
-        let bytes = Bytes::copy_from_slice(&self.digest.finalize());
+        let bytes = Bytes::copy_from_slice(self.digest.finish().as_ref());
         Ok(SnapshotPart { bytes, remaining_bytes: 0 })
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use sha2::{Digest as _, Sha256};
+
     use super::*;
 
     #[test]
