@@ -13,7 +13,7 @@ use metastore_proto::etcdserverpb::{StatusRequest, StatusResponse};
 use rustls::client::Resumption;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::{ClientConfig, NamedGroup, RootCertStore};
 use tempfile::TempDir;
 use testkit::ports::PortBlock;
 use testkit::{Authority, Member, PATIENCE, http1, serve_all};
@@ -224,16 +224,18 @@ impl Endpoint {
 /// Writes a CA and one certificate for everybody. Returns the TLS of a client.
 #[expect(deprecated, reason = "the provider with post-quantum algorithms needs a C library")]
 fn write_certificates(directory: &Path) -> Result<Tls> {
-    Authority::new(directory, "ca").sign("all");
+    Authority::with_p256(directory, "ca").sign("all");
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(directory.join("ca.pem"))?)?;
     let certificate = CertificateDer::from_pem_file(directory.join("all.pem"))?;
     let key = PrivateKeyDer::from_pem_file(directory.join("all.key"))?;
-    let mut config =
-        ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots)
-            .with_client_auth_cert(vec![certificate], key)?;
+    let mut provider = rustls::crypto::ring::default_provider();
+    // Its first choice is P-384, which would be most of the cost of a handshake.
+    provider.kx_groups.retain(|group| group.name() == NamedGroup::X25519);
+    let mut config = ClientConfig::builder_with_provider(provider.into())
+        .with_safe_default_protocol_versions()?
+        .with_root_certificates(roots)
+        .with_client_auth_cert(vec![certificate], key)?;
     // Each connection stands for another client, and etcd's client resumes no session anyway.
     config.resumption = Resumption::disabled();
     let connector = |protocol: &str| {

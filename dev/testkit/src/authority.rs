@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer, DnType,
     IsCa, KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams, SerialNumber,
+    SignatureAlgorithm,
 };
 use time::{Duration, OffsetDateTime};
 
@@ -12,18 +13,30 @@ use time::{Duration, OffsetDateTime};
 pub struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
     folder: PathBuf,
+    /// Of its own key, and of those that it signs.
+    algorithm: &'static SignatureAlgorithm,
 }
 
 impl Authority {
     pub fn new(folder: &Path, name: &str) -> Authority {
+        Authority::with_key(folder, name, KeyPair::generate().expect("a key"))
+    }
+
+    /// With the keys that most users have, for measurements: a handshake with P-384 costs several times as much.
+    pub fn with_p256(folder: &Path, name: &str) -> Authority {
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
+        Authority::with_key(folder, name, key)
+    }
+
+    fn with_key(folder: &Path, name: &str, key: KeyPair) -> Authority {
         let mut parameters = CertificateParams::default();
         parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         parameters.distinguished_name.push(DnType::CommonName, name);
-        let key = KeyPair::generate().expect("a key");
+        let algorithm = key.algorithm();
         let issuer = CertifiedIssuer::self_signed(parameters, key).expect("an authority");
         std::fs::write(folder.join(format!("{name}.pem")), issuer.pem()).expect("written");
-        Authority { issuer, folder: folder.to_owned() }
+        Authority { issuer, folder: folder.to_owned(), algorithm }
     }
 
     /// Writes a certificate for this machine with the common name `name`, and its key: `NAME.pem` and `NAME.key`.
@@ -38,7 +51,7 @@ impl Authority {
         hosts: &[&str],
         change: impl FnOnce(&mut CertificateParams),
     ) {
-        let key = KeyPair::generate().expect("a key");
+        let key = KeyPair::generate_for(self.algorithm).expect("a key");
         let hosts: Vec<String> = hosts.iter().map(|host| (*host).to_owned()).collect();
         let mut parameters = CertificateParams::new(hosts).expect("names");
         parameters.distinguished_name.push(DnType::CommonName, name);
