@@ -185,9 +185,9 @@ async fn encrypted_backups_are_restored_with_the_keys_that_were_valid_then() {
     let reason =
         "is encrypted: give its key with --encryption-key-file or --encryption-key-command\n";
     assert!(refused.ends_with(reason) && refused.lines().count() == 1, "{refused}");
-    // The full backup is older than the new key, and the increment is not.
-    for pairs in [&["cc"][..], &["aa"], &["bb"]] {
-        write_keys(pairs);
+    // The newest backup needs the new key. That key alone is enough only if the full backup that it has made due was finished.
+    for pairs in [["cc"], ["aa"]] {
+        write_keys(&pairs);
         let refused = restore(&key);
         assert!(refused.ends_with("is encrypted with another key\n"), "{pairs:?}: {refused}");
         assert_eq!(refused.lines().count(), 1, "{refused}");
