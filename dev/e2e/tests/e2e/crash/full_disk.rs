@@ -8,6 +8,7 @@ use metastore_proto::etcdserverpb::{
     AlarmRequest, AlarmType, CompactionRequest, DeleteRangeRequest, PutRequest, RequestOp,
     TxnRequest,
 };
+use testkit::Member;
 use testkit::PATIENCE;
 use testkit::block_on;
 
@@ -40,7 +41,7 @@ fn data_is_rewritten_on_a_small_volume_and_again_after_another_program_has_fille
     let engines = ["--engine=memory", "--engine=rocksdb"];
     for engine in engines.into_iter().take(1 + usize::from(cfg!(feature = "rocksdb"))) {
         let Some(disk) = SmallDisk::mount(DISK_BYTES, 0) else { return };
-        let mut member = member_on(&disk.path().join("data"), &[engine]);
+        let mut member = member_on_disk(&disk, &[engine]);
         member.serve();
         block_on(async {
             let (mut client, mut checker) = (Client::of(&member).await, Checker::default());
@@ -76,7 +77,7 @@ fn one_deletion_frees_a_disk_that_is_full_of_keys_without_values() {
     let engines = ["--engine=memory", "--engine=rocksdb"];
     for engine in engines.into_iter().take(1 + usize::from(cfg!(feature = "rocksdb"))) {
         let Some(disk) = SmallDisk::mount(2 * DISK_BYTES, 0) else { return };
-        let mut member = member_on(&disk.path().join("data"), &[engine]);
+        let mut member = member_on_disk(&disk, &[engine]);
         member.serve();
         block_on(async {
             let mut client = Client::of(&member).await;
@@ -103,7 +104,7 @@ fn one_deletion_frees_a_disk_that_is_full_of_keys_without_values() {
 #[test]
 fn a_member_starts_on_a_full_disk_that_does_not_have_its_log() {
     let Some(disk) = SmallDisk::mount(2 * DISK_BYTES, 0) else { return };
-    let mut member = member_on(&disk.path().join("data"), &["--engine=rocksdb", "--wal-dir=log"]);
+    let mut member = member_on_disk(&disk, &["--engine=rocksdb", "--wal-dir=log"]);
     member.serve();
     member.kill();
     disk.fill();
@@ -112,7 +113,7 @@ fn a_member_starts_on_a_full_disk_that_does_not_have_its_log() {
 
 fn fills_and_recovers(engine: Engine) {
     let Some(disk) = SmallDisk::mount(DISK_BYTES, 0) else { return };
-    let mut member = member_on(&disk.path().join("data"), &[engine.flags, &SMALL[..]].concat());
+    let mut member = member_on_disk(&disk, &[engine.flags, &SMALL[..]].concat());
     let mut checker = Checker::default();
     member.serve();
     let written = block_on(async { fill(&mut Client::of(&member).await, &mut checker).await });
@@ -170,6 +171,11 @@ fn fills_and_recovers(engine: Engine) {
             checker.check(&mut client, None).await.expect("no data is lost");
         });
     }
+}
+
+/// A write may wait for 30 s while its member frees space. The timeout of requests follows that of elections, and must be longer.
+fn member_on_disk(disk: &SmallDisk, flags: &[&str]) -> Member {
+    member_on(&disk.path().join("data"), &[flags, &["--election-timeout=20000"]].concat())
 }
 
 /// Writes until the member is full, and returns the number of successful puts.
