@@ -17,6 +17,7 @@
 //! | [`core_thread`] | the thread of this task, and its standby |
 //! | `applier_runner` | decides whether a turn of the applier runs on that thread or on its own |
 //! | `ticker` | gives raft its ticks |
+//! | `suspension` | notices that the machine has slept |
 //! | `log_reader` | reads old entries for members that are behind |
 //! | `entry_times`, `decisions` | feed the metrics and the flight recorder |
 
@@ -25,6 +26,7 @@ pub mod core_thread;
 mod decisions;
 mod entry_times;
 pub(crate) mod log_reader;
+mod suspension;
 mod ticker;
 
 use std::collections::VecDeque;
@@ -68,6 +70,7 @@ use applier_runner::ApplierRunner;
 use core_thread::{CoreRuntime, Errand, Errands};
 use entry_times::EntryTimes;
 use log_reader::LogReader;
+use suspension::SuspensionWatch;
 use ticker::Ticker;
 
 /// Inputs that one turn of the core thread takes together: bounds how long a turn holds up the
@@ -104,6 +107,7 @@ pub(crate) struct Core {
     consensus_inbox_memory: Vec<Reservation>,
     to_applier: Vec<ApplierMessage>,
     started: Instant,
+    suspension: SuspensionWatch,
     ticker: Ticker,
     /// When deadlines were last checked.
     checked: Instant,
@@ -161,6 +165,7 @@ impl Core {
             consensus_inbox_memory: Vec::new(),
             to_applier: Vec::new(),
             started,
+            suspension: SuspensionWatch::default(),
             ticker: Ticker::new(handle.config().raft.heartbeat, now),
             checked: now,
             is_check_due: true,
@@ -374,6 +379,10 @@ impl Core {
         flight::core_turn();
         if let Some(round) = self.reads.begin_round() {
             self.consensus_inbox.push_back(ConsensusInput::ReadIndex(round));
+        }
+        // After the inbox is read and before the clock is: no batch from before the suspension has a later time than this turn.
+        if self.suspension.has_resumed() {
+            self.to_applier.push(ApplierMessage::Input(ApplierInput::Resumed));
         }
         // Time stands still until the inbox is read again: see `ApplierLoop::turn`.
         let now_ms = u64::try_from(self.started.elapsed().as_millis()).expect("below 2^64 ms");

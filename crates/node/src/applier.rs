@@ -41,7 +41,7 @@ use own_commands::PendingAlarm;
 use progress::ProgressPublisher;
 use tenants::Tenants;
 
-use crate::lessor::Lessor;
+use crate::lessor::{AppliedLog, Lessor};
 use crate::messages::{
     ApplierInput, ApplierOutput, ConsensusInput, Fatal, QueryReply, RaftStatus, ReceivedSnapshot,
 };
@@ -70,6 +70,8 @@ pub struct Applier {
     tenants: Tenants,
     /// When a command was last proposed only to log the time.
     time_proposed: ClusterTime,
+    /// When this member has last renewed a lease.
+    last_renewal: Option<ClusterTime>,
     member: MemberId,
     status: RaftStatus,
     request_ids: RequestIds,
@@ -122,6 +124,7 @@ impl Applier {
             lessor: Lessor::default(),
             tenants: Tenants::default(),
             time_proposed: ClusterTime::default(),
+            last_renewal: None,
             member,
             status: RaftStatus::default(),
             request_ids,
@@ -198,6 +201,7 @@ impl Applier {
                 ApplierInput::Peer { message: ToApplier::Reply { request, reply }, .. } => {
                     self.take_reply(request, reply, now, outputs);
                 }
+                ApplierInput::Resumed => self.lessor.resumed(now),
                 ApplierInput::Unload => {
                     self.publish_and_reply(now, std::mem::take(&mut replies), outputs);
                     self.unload();
@@ -296,9 +300,15 @@ impl Applier {
         let term = is_leader.then_some(self.status.term);
         if self.lessor.term() != term {
             self.tenants.restart_duties(&self.state);
+            self.keep_alives.restart();
         }
         self.lessor.set_leadership(term, since);
-        self.lessor.set_has_peers(self.state.tables().members.iter().count() > 1);
+        let tables = self.state.tables();
+        self.lessor.set_log(AppliedLog {
+            time: self.state.time(),
+            has_peers: tables.members.iter().count() > 1,
+            format_level: tables.format_level,
+        });
     }
 
     /// Makes the streams of `default` read what they have missed from the history.

@@ -1,25 +1,21 @@
 //! Renews and expires leases on the leader.
 //!
 //! ```text
-//!  keep-alive ─▶ is a renewal of the last second in the log? ─ yes ─▶ answer at once
+//!  keep-alive ─▶ in the window of its lease, and the log is current? ─ yes ─▶ answer at once, log it with others later
 //!                  └─ no ─▶ LeaseRenew, one for all that came together ─▶ applied ─▶ answer
 //!  deadline passed ─▶ LeaseExpire ─▶ applied unless a renewal got into the log before it
 //! ```
 //!
-//! A renewal that a client was told of must survive a change of leader. So the newest renewal of a lease
-//! in the log also covers the second after it, and a new leader adds that second to every lease
-//! that it inherits; a renewal outside that second is logged before it is answered:
+//! A renewal that a client was told of must survive a change of leader. So the newest renewal in the log has a *window*, and
+//! a new leader assumes that the lease was renewed as late as that window and its own election allow:
 //!
 //! ```text
-//!  log    renewed at 5000, ttl 60 ──────────────▶ a new leader ends it at 5000 + 1000 + 60 000
-//!  asked  5400 ✓ at once   6000 ✓ at once   6001 ─▶ waits for the log
+//!  log      renewed at 5 s, ttl 60 s ├──────── window ────────┤ 36 s
+//!  asked                               25 s ✓ at once            37 s ─▶ waits for the log
+//!  elected                             27 s ─▶ ends at 88 s      50 s ─▶ ends at 96 s
 //! ```
 //!
-//! A member with peers logs every renewal (`docs/design/leases.md`).
-//!
-//! An inherited lease may end late by up to four seconds, plus the time without a leader beyond three seconds. It never
-//! ends early. `docs/design/leases.md` has
-//! the proof, and why nothing cheaper is safe.
+//! A lease never ends early. `docs/design/leases.md` has the proof, and how late it can end.
 //!
 //! However many leases end together, one command at a time ends a limited number of them: other
 //! requests are applied between these commands.
@@ -32,15 +28,18 @@ use state::command::{LeaseExpire, LeaseRenew, Operation};
 use state::lease::{Lease, Leases, deadline};
 use state::limits::EXPIRIES_PER_COMMAND;
 use state::mutants::{self, Mutant};
-use state::{ClusterTime, LeaseId, Term};
+use state::{ClusterTime, FormatLevel, LeaseId, Term};
 
 use crate::limits::{
     EXPIRED_KEYS_PER_COMMAND, EXPIRY_CANDIDATES_PER_TURN, LEADERLESS_MS_MAX,
-    LEASE_RENEWAL_GRACE_MS, OWN_COMMAND_PAUSE_MS, OWN_COMMAND_RETRY_MS,
+    LEASE_RENEWAL_GRACE_MS, LEASE_RENEWAL_INTERVAL_MS, OWN_COMMAND_PAUSE_MS, OWN_COMMAND_RETRY_MS,
 };
 
 #[cfg(test)]
 mod tests;
+
+/// Renewals that are logged without waiting for the end of their interval. Applying them takes about a millisecond.
+const UNLOGGED_RENEWALS_MAX: usize = 1000;
 
 /// Renews and expires leases, see the module.
 #[derive(Debug, Default)]
@@ -53,15 +52,17 @@ pub struct Lessor {
 struct Leadership {
     term: Term,
     since: ClusterTime,
-    /// Whether the cluster has other members. Then every renewal is logged: another member may lead already, or count time
-    /// during which this machine has slept.
-    has_peers: bool,
-    /// Renewals that are newer than those in the log.
+    log: AppliedLog,
+    /// Batches from this time on are of this term, and the machine has not been suspended since their creation.
+    awake_since: ClusterTime,
+    /// The times from which lifetimes count, where they are later than the log says.
     renewed: BTreeMap<LeaseId, ClusterTime>,
     /// When renewals that the log has caught up with are removed next.
     next_cleanup: ClusterTime,
-    /// Renewals that a client waits for and that have not been proposed.
-    unlogged: BTreeSet<LeaseId>,
+    /// Renewals that have not been proposed, with their times.
+    unlogged: BTreeMap<LeaseId, ClusterTime>,
+    /// When these are proposed.
+    unlogged_due: ClusterTime,
     /// Renewals that have been proposed, with their times.
     logging: BTreeMap<LeaseId, ClusterTime>,
     /// The expiry that has been proposed and not applied.
@@ -73,10 +74,22 @@ struct Leadership {
     searched_at: ClusterTime,
 }
 
+/// What the applied entries say about the whole cluster.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct AppliedLog {
+    /// The time of the last batch.
+    pub time: ClusterTime,
+    /// Whether there are other members, one of which may lead already.
+    pub has_peers: bool,
+    pub format_level: FormatLevel,
+}
+
+/// A command that takes leases off the front of the deadlines: it ends them, or closes their inherited windows.
 #[derive(Debug)]
 struct PendingExpiry {
+    /// Those that it ends.
     leases: BTreeSet<LeaseId>,
-    /// One of them, with its deadline: once it is gone or has another one, the command was applied.
+    /// One of its leases, with its deadline: once it is gone or has another one, the command was applied.
     first: LeaseId,
     first_deadline: ClusterTime,
     /// When the command counts as lost.
@@ -115,10 +128,12 @@ impl Lessor {
             self.leadership = term.map(|term| Leadership {
                 term,
                 since,
-                has_peers: false,
+                log: AppliedLog::default(),
+                awake_since: since,
                 renewed: BTreeMap::new(),
                 next_cleanup: since,
-                unlogged: BTreeSet::new(),
+                unlogged: BTreeMap::new(),
+                unlogged_due: since,
                 logging: BTreeMap::new(),
                 expiry: None,
                 paused_until: ClusterTime::default(),
@@ -127,10 +142,17 @@ impl Lessor {
         }
     }
 
-    /// Tells a leader whether the cluster has other members.
-    pub fn set_has_peers(&mut self, has_peers: bool) {
+    /// Tells a leader what has been applied.
+    pub fn set_log(&mut self, log: AppliedLog) {
         if let Some(leadership) = &mut self.leadership {
-            leadership.has_peers = has_peers;
+            leadership.log = log;
+        }
+    }
+
+    /// The machine was suspended before `now`. Other members have counted that time, and its clock has not.
+    pub fn resumed(&mut self, now: ClusterTime) {
+        if let Some(leadership) = &mut self.leadership {
+            leadership.awake_since = ClusterTime(now.0.saturating_add(1));
         }
     }
 
@@ -158,16 +180,23 @@ impl Lessor {
         if leadership.is_expiring(id) || leadership.ends(id, lease) <= leadership.searched_at {
             return KeepAlive::Ending;
         }
-        leadership.renewed.insert(id, now);
-        let is_covered_by = |logged| !leadership.has_peers && now <= after_grace(logged);
-        if is_covered_by(logged_at(lease)) || mutants::is(Mutant::RenewalNotLogged) {
-            return KeepAlive::Renewed { ttl_s: lease.ttl_s };
+        // The leader before this one may have promised more than this renewal does.
+        leadership.count_from(id, now.max(leadership.inherited_renewal(lease).unwrap_or(now)));
+        let is_proposed = leadership.logging.get(&id).is_some_and(|at| now <= after_grace(*at));
+        if !leadership.covers(lease, now) && !mutants::is(Mutant::RenewalNotLogged) {
+            if !is_proposed {
+                leadership.log_renewal(id, now, now);
+            }
+            return KeepAlive::Logging;
         }
-        let is_proposed = leadership.logging.get(&id).is_some_and(|at| is_covered_by(*at));
-        if !is_proposed {
-            leadership.unlogged.insert(id);
+        let is_logged = lease.has_window && now <= after_grace(logged_at(lease));
+        if leadership.has_windows() && !is_logged && !is_proposed {
+            // The intervals are the same in all keyspaces, so that these share a sync.
+            let due =
+                now.0.saturating_add(LEASE_RENEWAL_INTERVAL_MS - now.0 % LEASE_RENEWAL_INTERVAL_MS);
+            leadership.log_renewal(id, now, ClusterTime(due));
         }
-        KeepAlive::Logging
+        KeepAlive::Renewed { ttl_s: lease.ttl_s }
     }
 
     /// The answer to a keep-alive `asked` for at that time, which had to be logged.
@@ -180,14 +209,12 @@ impl Lessor {
     ) -> KeepAlive {
         let Some(leadership) = &mut self.leadership else { return KeepAlive::NotLeader };
         let Some(lease) = leases.get(id) else { return KeepAlive::Unknown };
-        let covered_until = after_grace(logged_at(lease));
-        if covered_until < asked || leadership.has_peers && logged_at(lease) < asked {
+        if logged_at(lease) < asked && !leadership.covers(lease, asked) {
             return KeepAlive::Logging;
         }
         // The client counts the lifetime from the reply. So the lease is prolonged by the time that
         // logging took, as far as the log covers it.
-        let renewed = leadership.renewed.entry(id).or_insert(asked);
-        *renewed = (*renewed).max(now.min(covered_until));
+        leadership.count_from(id, asked.max(now.min(after_grace(logged_at(lease)))));
         KeepAlive::Renewed { ttl_s: lease.ttl_s }
     }
 
@@ -195,7 +222,9 @@ impl Lessor {
     pub fn refused(&mut self, now: ClusterTime) {
         let Some(leadership) = &mut self.leadership else { return };
         leadership.paused_until = ClusterTime(now.0.saturating_add(OWN_COMMAND_PAUSE_MS));
-        leadership.unlogged.extend(std::mem::take(&mut leadership.logging).into_keys());
+        for (id, at) in std::mem::take(&mut leadership.logging) {
+            leadership.log_renewal(id, at, now);
+        }
         if let Some(expiry) = &mut leadership.expiry {
             expiry.retry_at = leadership.paused_until.min(expiry.retry_at);
         }
@@ -221,13 +250,16 @@ impl Lessor {
         let leadership = other.leadership.as_ref();
         let since = leadership.map(|leadership| leadership.since).unwrap_or_default();
         self.set_leadership(leadership.map(|leadership| leadership.term), since);
-        self.set_has_peers(leadership.is_some_and(|leadership| leadership.has_peers));
+        if let (Some(own), Some(other)) = (&mut self.leadership, leadership) {
+            (own.log, own.awake_since) = (other.log, other.awake_since);
+        }
     }
 
     /// Until then [`Lessor::due`] has nothing to do, unless a lease is granted, a keep-alive comes or a command is refused.
     pub fn next_due(&self, leases: &Leases) -> Option<ClusterTime> {
         let leadership = self.leadership.as_ref()?;
-        let renewals = (!leadership.unlogged.is_empty()).then_some(leadership.paused_until);
+        let due = leadership.unlogged_due.max(leadership.paused_until);
+        let renewals = (!leadership.unlogged.is_empty()).then_some(due);
         leases.by_deadline().next().map(|(deadline, _)| deadline).into_iter().chain(renewals).min()
     }
 
@@ -239,11 +271,11 @@ impl Lessor {
         if now < leadership.paused_until {
             return;
         }
-        if let Some(renew) = leadership.next_renewals(leases) {
+        if let Some(renew) = leadership.next_renewals(leases, now) {
             propose(Operation::LeaseRenew(renew));
         }
-        if let Some(expire) = leadership.next_expiry(leases, now) {
-            propose(Operation::LeaseExpire(expire));
+        if let Some(operation) = leadership.next_expiry(leases, now) {
+            propose(operation);
         }
     }
 }
@@ -253,24 +285,54 @@ impl Leadership {
         self.expiry.as_ref().is_some_and(|expiry| expiry.leases.contains(&id))
     }
 
+    fn has_windows(&self) -> bool {
+        self.log.format_level >= FormatLevel::REPAIR
+    }
+
+    /// Whether every later leader honors a renewal at this time, although the log lacks it.
+    fn covers(&self, lease: &Lease, at: ClusterTime) -> bool {
+        let is_current = self.log.time >= self.awake_since && at <= after_grace(self.log.time);
+        at <= window_end(lease) && (is_current || !self.log.has_peers)
+    }
+
+    fn count_from(&mut self, id: LeaseId, at: ClusterTime) {
+        let renewed = self.renewed.entry(id).or_insert(at);
+        *renewed = (*renewed).max(at);
+    }
+
+    /// Notes a renewal, which is proposed no later than `due`.
+    fn log_renewal(&mut self, id: LeaseId, at: ClusterTime, due: ClusterTime) {
+        self.unlogged_due = if self.unlogged.is_empty() { due } else { self.unlogged_due.min(due) };
+        let unlogged = self.unlogged.entry(id).or_insert(at);
+        *unlogged = (*unlogged).max(at);
+    }
+
     fn ends(&self, id: LeaseId, lease: &Lease) -> ClusterTime {
         let renewed = self.renewed.get(&id).map(|at| deadline(*at, lease.ttl_s));
-        // The log may lack the last renewal of an inherited lease. One that was logged at the very
-        // beginning of this leadership has its whole lifetime anyway.
+        let inherited =
+            self.inherited_renewal(lease).map(|at| self.inherited_ends(at, lease.ttl_s));
+        renewed.into_iter().chain(inherited).fold(lease.deadline, ClusterTime::max)
+    }
+
+    /// The latest renewal that a former leader may have promised; `None` if the last one in the log is of this leader.
+    fn inherited_renewal(&self, lease: &Lease) -> Option<ClusterTime> {
         let is_inherited =
             logged_at(lease) < self.since && !mutants::is(Mutant::InheritedLeaseEndsEarly);
-        let logged = if is_inherited { self.inherited_ends(lease) } else { lease.deadline };
-        renewed.map_or(logged, |renewed| renewed.max(logged))
+        is_inherited.then(|| window_end(lease).min(after_grace(self.since)))
     }
 
     /// The election has used up a part of the TTL, although the client could not renew the lease meanwhile. So a lease that would end right
     /// after the election gets that time back. The limit is relative to the deadline, so that elections do not add up.
-    fn inherited_ends(&self, lease: &Lease) -> ClusterTime {
+    fn inherited_ends(&self, renewed: ClusterTime, ttl_s: i64) -> ClusterTime {
         let after_election =
             |time: ClusterTime| ClusterTime(time.0.saturating_add(LEADERLESS_MS_MAX));
-        let earliest = after_grace(lease.deadline);
-        let renewable = after_election(self.since).min(deadline(self.since, lease.ttl_s));
-        if self.has_peers { renewable.clamp(earliest, after_election(earliest)) } else { earliest }
+        let earliest = deadline(renewed, ttl_s);
+        let renewable = after_election(self.since).min(deadline(self.since, ttl_s));
+        if self.log.has_peers {
+            renewable.clamp(earliest, after_election(earliest))
+        } else {
+            earliest
+        }
     }
 
     /// Keeps the table of renewals no larger than the number of leases. Once a second, because it
@@ -286,12 +348,15 @@ impl Leadership {
         self.logging.retain(|id, at| leases.get(*id).is_some_and(|lease| logged_at(lease) < *at));
     }
 
-    /// All renewals that a client waits for.
-    fn next_renewals(&mut self, leases: &Leases) -> Option<LeaseRenew> {
-        let mut renew = LeaseRenew::default();
-        for id in std::mem::take(&mut self.unlogged) {
-            if let (Some(at), true) = (self.renewed.get(&id), leases.contains(id)) {
-                self.logging.insert(id, *at);
+    /// All renewals that have not been proposed, if one of them is due.
+    fn next_renewals(&mut self, leases: &Leases, now: ClusterTime) -> Option<LeaseRenew> {
+        if now < self.unlogged_due && self.unlogged.len() < UNLOGGED_RENEWALS_MAX {
+            return None;
+        }
+        let mut renew = LeaseRenew { opens_windows: self.has_windows(), ..LeaseRenew::default() };
+        for (id, at) in std::mem::take(&mut self.unlogged) {
+            if leases.contains(id) {
+                self.logging.insert(id, at);
                 renew.ids.push(id.0);
                 renew.at_ms.push(at.0);
             }
@@ -299,38 +364,57 @@ impl Leadership {
         (!renew.ids.is_empty()).then_some(renew)
     }
 
-    /// The next leases that have ended, unless an expiry is on its way already. Both the leases looked at
-    /// and the keys that the command deletes are limited. Leases in front that live on because of a newer
-    /// renewal move back within a second, and inherited ones end within four: those behind them end late by that, at most.
-    fn next_expiry(&mut self, leases: &Leases, now: ClusterTime) -> Option<LeaseExpire> {
+    /// The command for the leases whose deadlines have passed, unless one is on its way already. Both the leases looked at
+    /// and the keys that the command deletes are limited. Leases in front that live on move back, or end within four seconds:
+    /// those behind them end late by that, at most.
+    fn next_expiry(&mut self, leases: &Leases, now: ClusterTime) -> Option<Operation> {
         let is_pending =
             |expiry: &PendingExpiry| !expiry.is_applied(leases) && now < expiry.retry_at;
         if self.expiry.as_ref().is_some_and(is_pending) {
             return None;
         }
         self.expiry = None;
-        let mut ended = Vec::new();
+        let (mut ended, mut moved) = (Vec::new(), LeaseRenew::default());
         let mut keys = 0;
         let candidates = leases.by_deadline().take_while(|(deadline, _)| *deadline <= now);
         for (_, id) in candidates.take(EXPIRY_CANDIDATES_PER_TURN) {
-            let Some(lease) = leases.get(id).filter(|lease| self.ends(id, lease) <= now) else {
-                continue;
-            };
-            ended.push((id, lease.deadline));
-            keys += lease.keys.len();
+            let Some(lease) = leases.get(id) else { continue };
+            if self.ends(id, lease) <= now {
+                ended.push(id.0);
+                keys += lease.keys.len();
+            } else if lease.has_window
+                && !self.renewed.contains_key(&id)
+                && let Some(at) = self.inherited_renewal(lease)
+            {
+                // It would hide the others for up to half its lifetime. Its window is over, so the log can have the result.
+                moved.ids.push(id.0);
+                moved.at_ms.push(at.0);
+            }
             if ended.len() >= EXPIRIES_PER_COMMAND || keys >= EXPIRED_KEYS_PER_COMMAND {
                 break;
             }
         }
-        let (first, first_deadline) = *ended.first()?;
+        let first = LeaseId(*ended.first().or(moved.ids.first())?);
         self.expiry = Some(PendingExpiry {
-            leases: ended.iter().map(|(id, _)| *id).collect(),
+            leases: ended.iter().copied().map(LeaseId).collect(),
             first,
-            first_deadline,
+            first_deadline: leases.get(first)?.deadline,
             retry_at: ClusterTime(now.0.saturating_add(OWN_COMMAND_RETRY_MS)),
         });
-        Some(LeaseExpire { ids: ended.iter().map(|(id, _)| id.0).collect(), term: self.term.0 })
+        Some(match ended.is_empty() {
+            true => Operation::LeaseRenew(moved),
+            false => Operation::LeaseExpire(LeaseExpire { ids: ended, term: self.term.0 }),
+        })
     }
+}
+
+/// The last time at which the lease may be renewed without the log. Clients renew after a third or half of the TTL, and the last
+/// renewal in the log may be a second older than their last. All members must agree on this rule, so a change needs a format level.
+fn window_end(lease: &Lease) -> ClusterTime {
+    let ttl_ms = deadline(ClusterTime(0), lease.ttl_s).0;
+    let window_ms =
+        if lease.has_window { ttl_ms.min(ttl_ms / 2 + LEASE_RENEWAL_GRACE_MS) } else { 0 };
+    ClusterTime(logged_at(lease).0.saturating_add(window_ms.max(LEASE_RENEWAL_GRACE_MS)))
 }
 
 /// The time of the newest renewal in the log, or of the grant.

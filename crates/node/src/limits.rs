@@ -42,9 +42,15 @@ const _: () = assert!(REWRITE_BYTES_MAX < SEGMENT_BYTES);
 const _: () = assert!(HEARTBEAT_TICKS < ELECTION_TICKS);
 const _: () = assert!(state::limits::EXPIRIES_PER_COMMAND <= EXPIRY_CANDIDATES_PER_TURN);
 
-/// How long the newest logged renewal of a lease covers further ones, in milliseconds: a sole member
-/// answers those without logging them, and a lease that a new leader inherits ends later by this.
+/// How long a committed batch lets its leader renew leases without the log, in milliseconds. It is also the window of a lease that
+/// has no other. All members must agree on it.
 pub const LEASE_RENEWAL_GRACE_MS: u64 = 1000;
+
+/// Renewals that no client waits for are logged at multiples of this, in milliseconds. While they come, a leader with peers
+/// logs at least its time as often. The rest of the grace is left for the next turn and the commit.
+pub const LEASE_RENEWAL_INTERVAL_MS: u64 = 400;
+
+const _: () = assert!(2 * LEASE_RENEWAL_INTERVAL_MS < LEASE_RENEWAL_GRACE_MS);
 
 /// Time without a leader that counts for leases, in milliseconds: more than an election takes. The rest of an outage does
 /// not count. After an election, clients have as long to renew their leases.

@@ -271,6 +271,8 @@ pub enum ApplierInput {
     DiskFull,
     /// The disk has room: clear the alarm of [`ApplierInput::DiskFull`], if it is active.
     DiskHasRoom,
+    /// The machine has been suspended since the last turn, and its clock has stood still.
+    Resumed,
 }
 
 /// An engine that holds the state which another member has sent.

@@ -22,6 +22,8 @@ pub struct Lease {
     pub keys: BTreeSet<Bytes>,
     /// Clients cannot renew it, because a [recovery](crate::recovery) may have lost some of its keys.
     pub runs_out: bool,
+    /// A leader may have renewed it again without the log, for about half its lifetime after the last logged renewal.
+    pub has_window: bool,
 }
 
 #[derive(Debug, Default)]
@@ -45,6 +47,9 @@ pub struct LeaseRow {
     /// See [`Lease::runs_out`]. From [`FormatLevel::REPAIR`](crate::FormatLevel::REPAIR) on.
     #[prost(bool, tag = "3")]
     pub runs_out: bool,
+    /// See [`Lease::has_window`]. From the same level on.
+    #[prost(bool, tag = "4")]
+    pub has_window: bool,
 }
 
 /// The row key of a lease: its id, big-endian.
@@ -94,23 +99,40 @@ impl Leases {
     }
 
     pub(crate) fn insert(&mut self, id: LeaseId, ttl_s: i64, deadline: ClusterTime) {
-        let lease = Lease { ttl_s, deadline, keys: BTreeSet::new(), runs_out: false };
+        let lease =
+            Lease { ttl_s, deadline, keys: BTreeSet::new(), runs_out: false, has_window: false };
         let before = self.by_id.insert(id, lease);
         assert!(before.is_none(), "{id} is granted twice");
         self.by_deadline.insert((deadline, id));
         self.digest = self.digest.wrapping_add(checksum(id, ttl_s));
     }
 
-    /// Moves the deadline; never to an earlier one, so that renewals may arrive in any order.
-    pub(crate) fn renew(&mut self, id: LeaseId, at: ClusterTime) -> Option<&Lease> {
+    /// Moves the deadline; never to an earlier one, so that renewals may arrive in any order. The latest says whether there is a window.
+    pub(crate) fn renew(
+        &mut self,
+        id: LeaseId,
+        at: ClusterTime,
+        opens_window: bool,
+    ) -> Option<&Lease> {
         let lease = self.by_id.get_mut(&id)?;
         let renewed = deadline(at, lease.ttl_s);
         if renewed > lease.deadline {
             self.by_deadline.remove(&(lease.deadline, id));
-            lease.deadline = renewed;
+            (lease.deadline, lease.has_window) = (renewed, false);
             self.by_deadline.insert((renewed, id));
         }
+        lease.has_window |= opens_window && renewed == lease.deadline;
         Some(lease)
+    }
+
+    pub(crate) fn open_window(&mut self, id: LeaseId) {
+        if let Some(lease) = self.by_id.get_mut(&id) {
+            lease.has_window = true;
+        }
+    }
+
+    pub(crate) fn close_windows(&mut self) {
+        self.by_id.values_mut().for_each(|lease| lease.has_window = false);
     }
 
     pub(crate) fn let_run_out(&mut self, id: LeaseId) {
@@ -148,8 +170,8 @@ mod tests {
     fn a_renewal_never_shortens_a_lease() {
         let mut leases = Leases::default();
         leases.insert(LeaseId(7), 10, ClusterTime(10_000));
-        leases.renew(LeaseId(7), ClusterTime(5_000));
-        leases.renew(LeaseId(7), ClusterTime(1_000));
+        leases.renew(LeaseId(7), ClusterTime(5_000), false);
+        leases.renew(LeaseId(7), ClusterTime(1_000), false);
         assert_eq!(leases.get(LeaseId(7)).expect("granted").deadline, ClusterTime(15_000));
         assert_eq!(leases.by_deadline().collect::<Vec<_>>(), [(ClusterTime(15_000), LeaseId(7))]);
     }

@@ -6,7 +6,7 @@
 //! |---|---|
 //! | the survivors become the voters, and all others are removed | they are the new quorum |
 //! | each keyspace skips revisions, and is compacted there | a client may have seen revisions that are lost; it must list again |
-//! | each lease gets its whole lifetime | nobody could renew it |
+//! | each lease gets its whole lifetime, and loses its window | nobody could renew it |
 //! | no client can renew these leases | its lock may be lost, and only the end of its lease tells it so |
 //! | the alarms of the removed members end | they are about data and disks that are gone |
 //!
@@ -178,6 +178,7 @@ impl Keyspace {
             let leases: Vec<_> = self.leases.by_deadline().collect();
             leases.into_iter().for_each(|(_, id)| self.leases.let_run_out(id));
         }
+        self.leases.close_windows();
         self.renew_all_leases();
     }
 

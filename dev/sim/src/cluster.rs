@@ -17,6 +17,8 @@ mod faults;
 mod impostor;
 mod keyspaces;
 mod lease_holders;
+#[cfg(test)]
+mod lease_trials;
 mod liveness_trials;
 mod member;
 mod membership;

@@ -228,7 +228,7 @@ impl Generator<'_> {
         let ids = self.leases();
         let now = self.model.time_ms;
         let at_ms = ids.iter().map(|_| now.saturating_sub(500 * self.rng.u64(0..6))).collect();
-        LeaseRenew { ids, at_ms }
+        LeaseRenew { ids, at_ms, opens_windows: false }
     }
 
     fn alarm(&mut self) -> Alarm {

@@ -146,7 +146,7 @@ pub(crate) fn operation(line: &str) -> Operation {
         "renew" => {
             let (id, at) = rest.split_once(" at=").expect("renew N at=MS");
             let at_ms = vec![number(at).cast_unsigned()];
-            Operation::LeaseRenew(LeaseRenew { ids: vec![number(id)], at_ms })
+            Operation::LeaseRenew(LeaseRenew { ids: vec![number(id)], at_ms, opens_windows: false })
         }
         "expire" => {
             let (id, term) = rest.split_once(" term=").unwrap_or((rest, "2"));

@@ -1,7 +1,7 @@
 //! `Lease.LeaseKeepAlive`: a stream of renewals, answered in their order.
 //!
-//! A renewal waits for the log, and clients send those of all their leases on one stream. So the requests that have arrived are
-//! renewed together, and share an entry. One after the other, a thousand leases would take a thousand syncs.
+//! A first renewal waits for the log, and clients send those of all their leases on one stream. So the requests that have arrived
+//! are renewed together, and share an entry. One after the other, a thousand leases would take a thousand syncs.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

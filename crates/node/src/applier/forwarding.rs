@@ -118,9 +118,18 @@ impl Applier {
             return;
         }
         // Nobody waits for a repeated reply.
-        if self.forwarded.asked.remove(&request).is_some() {
-            outputs.emit(ApplierOutput::QueryReply(request, reply));
-        }
+        let Some(AskedQuery { query, .. }) = self.forwarded.asked.remove(&request) else { return };
+        let reply = match (query.unwrapped(), reply) {
+            // This member may have confirmed a revocation that the leader has not applied. The caller finds out who is behind.
+            ((id, Query::KeepAlive(lease)), QueryReply::KeepAlive(ttl_s)) => {
+                let own = self.state.keyspace(id).and_then(|it| it.leases().get(*lease));
+                QueryReply::KeepAlive(
+                    ttl_s.filter(|ttl_s| own.is_some_and(|it| it.ttl_s == *ttl_s)),
+                )
+            }
+            (_, reply) => reply,
+        };
+        outputs.emit(ApplierOutput::QueryReply(request, reply));
     }
 
     /// Sends the queries again that the present leader has not received, or has not answered in time.

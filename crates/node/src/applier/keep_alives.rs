@@ -38,6 +38,12 @@ impl WaitingKeepAlives {
         self.unchecked = self.waiting.len();
     }
 
+    /// The leadership has changed, and with it the clock: all count as new.
+    pub(super) fn restart(&mut self) {
+        self.waiting.iter_mut().for_each(|keep_alive| keep_alive.logging_since = None);
+        self.check_all();
+    }
+
     /// Removes those whose clients no longer wait.
     pub(super) fn withdraw(&mut self, requests: &BTreeSet<RequestId>) {
         self.waiting.retain(|keep_alive| !requests.contains(&keep_alive.request));
@@ -79,6 +85,7 @@ impl Applier {
             KeepAlive::Ending => None,
             KeepAlive::Logging => Some(asked),
             KeepAlive::Renewed { ttl_s } => {
+                self.last_renewal = self.last_renewal.max(Some(asked));
                 return self.reply(request, QueryReply::KeepAlive(Some(ttl_s)), outputs);
             }
             KeepAlive::Unknown => {

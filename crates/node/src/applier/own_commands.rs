@@ -17,7 +17,9 @@ use state::outcome::AlarmType;
 use state::{ClusterTime, RequestId};
 
 use super::{Applier, ApplierOutputs};
-use crate::limits::{LEASE_TIME_MARK_MS, OWN_COMMAND_PAUSE_MS, OWN_COMMAND_RETRY_MS};
+use crate::limits::{
+    LEASE_RENEWAL_INTERVAL_MS, LEASE_TIME_MARK_MS, OWN_COMMAND_PAUSE_MS, OWN_COMMAND_RETRY_MS,
+};
 use crate::messages::{ApplierOutput, ConsensusInput};
 
 /// The same for the leader of several members.
@@ -26,6 +28,9 @@ const LEASE_TIME_MARK_MS_MAX: u64 = 1000;
 const LEASE_TIME_MARK_MS_MIN: u64 = 200;
 /// Between these two, the interval is the age of the term divided by this.
 const LEASE_TIME_MARKS_PER_TERM: u64 = 20;
+
+/// How long after a renewal the log is kept current for the next one. Rarer ones cost less if some of them wait for the log.
+const RENEWALS_EXPECTED_MS: u64 = 60_000;
 
 /// Time after which the end of the disk's alarm is proposed again. Writes are rejected until it is applied.
 const CLEAR_RETRY_MS: u64 = 1000;
@@ -118,8 +123,13 @@ impl Applier {
         let Some(leads_for_ms) = self.lessor.leads_for_ms(now) else { return false };
         // A member that is elected right after its start loses this time, and restarts come in series. So a new leader logs it more often.
         let interval_ms = if self.state.tables().members.iter().count() > 1 {
-            (leads_for_ms / LEASE_TIME_MARKS_PER_TERM)
-                .clamp(LEASE_TIME_MARK_MS_MIN, LEASE_TIME_MARK_MS_MAX)
+            // A renewal needs a recent batch to get its response at once.
+            let is_renewing = self
+                .last_renewal
+                .is_some_and(|at| now.0.saturating_sub(at.0) <= RENEWALS_EXPECTED_MS);
+            let ms_max =
+                if is_renewing { LEASE_RENEWAL_INTERVAL_MS } else { LEASE_TIME_MARK_MS_MAX };
+            (leads_for_ms / LEASE_TIME_MARKS_PER_TERM).clamp(LEASE_TIME_MARK_MS_MIN, ms_max)
         } else {
             LEASE_TIME_MARK_MS
         };

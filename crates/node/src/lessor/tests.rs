@@ -10,6 +10,8 @@ use state::{LogIndex, RequestId, State};
 
 use super::*;
 
+mod windows;
+
 const ID: LeaseId = LeaseId(7);
 const TTL_MS: u64 = 60_000;
 
@@ -22,6 +24,7 @@ struct World {
     now: u64,
     /// Proposed, and not in the log.
     proposed: Vec<Operation>,
+    log: AppliedLog,
 }
 
 impl World {
@@ -29,7 +32,8 @@ impl World {
     fn new() -> World {
         let state = State::open(Box::new(MemoryEngine::new()), Quota(None)).expect("empty");
         let term = Term(2);
-        let mut world = World { state, lessor: Lessor::default(), term, now: 0, proposed: vec![] };
+        let (lessor, log) = (Lessor::default(), AppliedLog::default());
+        let mut world = World { state, lessor, term, now: 0, proposed: vec![], log };
         world.grant(ID, 60);
         world.lessor.set_leadership(Some(term), ClusterTime(0));
         world
@@ -54,6 +58,8 @@ impl World {
         let entry = CommittedEntry { index, term: self.term, payload };
         self.state.apply_entry(entry).expect("the memory engine does not fail");
         self.state.publish();
+        self.log.time = self.state.time();
+        self.lessor.set_log(self.log);
     }
 
     /// Another client's write.
@@ -150,7 +156,7 @@ fn keep_alives_that_come_together_share_a_command_and_those_that_follow_share_it
     let other = world.lessor.keep_alive(leases, LeaseId(8), ClusterTime(20_000));
     assert_eq!(other, KeepAlive::Logging);
     assert_eq!(world.due(), 1);
-    let renew = LeaseRenew { ids: vec![7, 8], at_ms: vec![20_000, 20_000] };
+    let renew = LeaseRenew { ids: vec![7, 8], at_ms: vec![20_000, 20_000], opens_windows: false };
     assert_eq!(world.proposed, [Operation::LeaseRenew(renew)]);
     world.now = 20_900;
     assert_eq!(world.keep_alive(), KeepAlive::Logging);
@@ -268,7 +274,7 @@ fn an_expiry_behind_a_renewal_in_the_log_does_nothing() {
     let mut world = World::new();
     world.now = 60_000;
     assert_eq!(world.due(), 1);
-    let renew = LeaseRenew { ids: vec![7], at_ms: vec![59_000] };
+    let renew = LeaseRenew { ids: vec![7], at_ms: vec![59_000], opens_windows: false };
     world.proposed.insert(0, Operation::LeaseRenew(renew));
     world.commit();
     assert!(world.lives());
@@ -420,22 +426,8 @@ fn a_lease_that_ends_during_an_election_can_be_renewed_and_elections_do_not_add_
     let mut world = World::new();
     for (term, elected_ms, late_ms) in [(3, 1, 1000), (4, TTL_MS, 3000), (5, TTL_MS + 2500, 4000)] {
         world.lessor.set_leadership(Some(Term(term)), ClusterTime(elected_ms));
-        world.lessor.set_has_peers(true);
+        world.lessor.set_log(AppliedLog { has_peers: true, ..world.log });
         let lease = world.state.leases().get(ID).expect("granted");
         assert_eq!(world.lessor.ends(ID, lease), ClusterTime(TTL_MS + late_ms));
-    }
-}
-
-#[test]
-fn a_leader_with_peers_logs_every_renewal() {
-    let mut world = World::new();
-    world.lessor.set_has_peers(true);
-    for asked in [10, 20] {
-        world.now = asked;
-        assert_eq!(world.keep_alive(), KeepAlive::Logging);
-        assert_eq!((world.due(), world.logged(asked)), (1, KeepAlive::Logging));
-        let proposed = std::mem::take(&mut world.proposed);
-        world.apply(proposed);
-        assert_eq!(world.logged(asked), KeepAlive::Renewed { ttl_s: 60 });
     }
 }

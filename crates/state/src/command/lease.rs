@@ -41,4 +41,7 @@ pub struct LeaseRenew {
     /// The cluster time of each renewal, in the same order.
     #[prost(uint64, repeated, tag = "2")]
     pub at_ms: Vec<u64>,
+    /// See [`Lease::has_window`](crate::lease::Lease::has_window). From [`FormatLevel::REPAIR`](crate::FormatLevel::REPAIR) on.
+    #[prost(bool, tag = "3")]
+    pub opens_windows: bool,
 }

@@ -9,7 +9,9 @@ use super::auth::{Auth, AuthOperation};
 use super::keyspace::{
     BeginRestore, DeleteInSteps, InKeyspace, KeyspaceChange, KeyspaceOperation, RestorePart,
 };
-use super::{Alarm, DeleteRange, LeaseRevoke, Operation, Put, RaiseLevel, Range, Replay, Txn};
+use super::{
+    Alarm, DeleteRange, LeaseRenew, LeaseRevoke, Operation, Put, RaiseLevel, Range, Replay, Txn,
+};
 
 /// The action of an [`Alarm`] that only lists the alarms.
 const LIST_ALARMS: i32 = 0;
@@ -102,7 +104,7 @@ impl Operation {
             // Only members propose these.
             Self::DeleteStep(_)      => (Keyspace, KEYSPACES, Changes::Keys,      Adds::Nothing,     Needs::Root),
             Self::LeaseExpire(_)     => (Keyspace, FIRST,     Changes::Keys,      Adds::Nothing,     Needs::Root),
-            Self::LeaseRenew(_)      => (Keyspace, FIRST,     Changes::Nothing,   Adds::Nothing,     Needs::Root),
+            Self::LeaseRenew(it)     => (Keyspace, form(it),  Changes::Nothing,   Adds::Nothing,     Needs::Root),
             Self::Publish(_)         => (Cluster,  FIRST,     Changes::Nothing,   Adds::Nothing,     Needs::Root),
             Self::ClusterVersion(_)  => (Cluster,  FIRST,     Changes::Nothing,   Adds::Nothing,     Needs::Root),
             Self::InKeyspace(it)     => return wrapper_properties(it),
@@ -126,6 +128,10 @@ fn alarm_needs(alarm: &Alarm) -> Needs<'_> {
 /// Members of the first level do not know the operation that raises it.
 fn level(raise: &RaiseLevel) -> FormatLevel {
     FormatLevel(raise.level.max(2))
+}
+
+fn form(renew: &LeaseRenew) -> FormatLevel {
+    if renew.opens_windows { FormatLevel::REPAIR } else { FormatLevel::FIRST }
 }
 
 fn known(change: &Auth) -> FormatLevel {
@@ -165,5 +171,7 @@ fn wrapper_properties(wrapper: &InKeyspace) -> Properties<'_> {
     };
     // It is unwrapped before it is applied, and checked with the users of its keyspace.
     let needs = Needs::Denied;
-    Properties { scope: Scope::Cluster, level: FormatLevel::KEYSPACES, changes, adds, needs }
+    let level = wrapper.operation.as_ref().map_or(FormatLevel::FIRST, Operation::level);
+    let level = level.max(FormatLevel::KEYSPACES);
+    Properties { scope: Scope::Cluster, level, changes, adds, needs }
 }

@@ -228,6 +228,9 @@ fn read_leases(view: &dyn EngineView) -> Result<Leases, EngineError> {
         if row.runs_out {
             leases.let_run_out(LeaseId(id));
         }
+        if row.has_window {
+            leases.open_window(LeaseId(id));
+        }
     }
     Ok(leases)
 }

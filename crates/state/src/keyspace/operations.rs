@@ -141,6 +141,7 @@ impl Keyspace {
             ttl_s: lease.ttl_s,
             deadline_ms: lease.deadline.0,
             runs_out: lease.runs_out,
+            has_window: lease.has_window,
         };
         self.set_row(Table::Lease, lease::row_key(id), Bytes::from(row.encode_to_vec()));
     }
@@ -177,7 +178,11 @@ impl Keyspace {
     fn apply_renew(&mut self, renew: &LeaseRenew) -> CommandResult {
         for (id, at_ms) in renew.ids.iter().zip(&renew.at_ms) {
             let id = LeaseId(*id);
-            if self.leases.renew(id, crate::types::ClusterTime(*at_ms)).is_some() {
+            if self
+                .leases
+                .renew(id, crate::types::ClusterTime(*at_ms), renew.opens_windows)
+                .is_some()
+            {
                 self.write_lease(id);
             }
         }
@@ -186,7 +191,8 @@ impl Keyspace {
 
     /// Gives a lease its whole lifetime from now on.
     pub(crate) fn renew_now(&mut self, id: LeaseId) {
-        if self.leases.renew(id, self.time).is_some() {
+        let has_window = self.leases.get(id).is_some_and(|lease| lease.has_window);
+        if self.leases.renew(id, self.time, has_window).is_some() {
             self.write_lease(id);
         }
     }

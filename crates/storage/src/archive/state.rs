@@ -187,7 +187,9 @@ fn missing_lease(
     };
     let row = row.unwrap_or_else(|| {
         let deadline_ms = lease::deadline(ClusterTime(0), UNKNOWN_LEASE_TTL_S).0;
-        LeaseRow { ttl_s: UNKNOWN_LEASE_TTL_S, deadline_ms, runs_out: false }.encode_to_vec().into()
+        LeaseRow { ttl_s: UNKNOWN_LEASE_TTL_S, deadline_ms, ..LeaseRow::default() }
+            .encode_to_vec()
+            .into()
     });
     Ok(Some(Write::Put(Table::Lease, key, row)))
 }
@@ -254,7 +256,7 @@ mod tests {
     }
 
     fn lease(id: i64, ttl_s: i64) -> Write {
-        let row = LeaseRow { ttl_s, deadline_ms: 0, runs_out: false }.encode_to_vec().into();
+        let row = LeaseRow { ttl_s, deadline_ms: 0, ..LeaseRow::default() }.encode_to_vec().into();
         Write::Put(Table::Lease, lease::row_key(LeaseId(id)), row)
     }
 

@@ -133,7 +133,7 @@ pub(super) fn lease_from_etcd(id: &[u8], lease: &[u8]) -> Option<Row> {
         return None;
     }
     let deadline_ms = u64::try_from(ttl).ok()?.saturating_mul(1000);
-    Some(Row::new(id, LeaseRow { ttl_s: ttl, deadline_ms, runs_out: false }.encode_to_vec()))
+    Some(Row::new(id, LeaseRow { ttl_s: ttl, deadline_ms, ..LeaseRow::default() }.encode_to_vec()))
 }
 
 pub(super) fn lease_to_etcd(id: &[u8], row: &[u8]) -> Option<Row> {

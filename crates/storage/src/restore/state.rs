@@ -169,7 +169,7 @@ fn kept_rows(backup: &dyn EngineView, now: ClusterTime) -> Result<Vec<Write>, En
     let mut writes = backup.rows(Table::Lease, |key, row| {
         let LeaseRow { ttl_s, .. } = LeaseRow::decode(row).ok()?;
         let renewed =
-            LeaseRow { ttl_s, deadline_ms: lease::deadline(now, ttl_s).0, runs_out: false };
+            LeaseRow { ttl_s, deadline_ms: lease::deadline(now, ttl_s).0, ..LeaseRow::default() };
         Some(put(Table::Lease, key, &renewed.encode_to_vec()))
     })?;
     let is_kept =

@@ -55,7 +55,7 @@ fn everything() -> MemoryEngine {
     let alarm = AlarmMember { member: MemberId(300), alarm: AlarmType::CORRUPT };
     let disk = AlarmMember { member: MemberId(300), alarm: AlarmType::NO_SPACE };
     let old_member = Member { id: 300, peer_urls: vec!["http://old".into()], ..Member::default() };
-    let lease_row = LeaseRow { ttl_s: 60, deadline_ms: 100_500, runs_out: false };
+    let lease_row = LeaseRow { ttl_s: 60, deadline_ms: 100_500, ..LeaseRow::default() };
     let writes = vec![
         Write::Append(put(2, 0, "a", "1")),
         Write::Append(put(3, 0, "b", &"x".repeat(100_000))),
@@ -102,7 +102,7 @@ fn many_leases_and_large_values_are_measured_in_steps() {
         count
     };
     let lease = |id| {
-        let row = LeaseRow { ttl_s: 60, deadline_ms: 1, runs_out: false }.encode_to_vec();
+        let row = LeaseRow { ttl_s: 60, deadline_ms: 1, ..LeaseRow::default() }.encode_to_vec();
         Write::Put(Table::Lease, Bytes::copy_from_slice(&lease::row_key(LeaseId(id))), row.into())
     };
     let large = |revision| Write::Append(put(revision, 0, "large", &"x".repeat(1 << 20)));
@@ -261,7 +261,7 @@ fn a_restored_state_has_new_members_and_whole_leases() {
     assert_eq!(ids, [11, 12]);
     let row = state.reader().engine_view().get(Table::Lease, &lease::row_key(LeaseId(7)));
     let lease = LeaseRow::decode(row.expect("memory").expect("it exists")).expect("a lease");
-    assert_eq!(lease, LeaseRow { ttl_s: 60, deadline_ms: 160_000, runs_out: false });
+    assert_eq!(lease, LeaseRow { ttl_s: 60, deadline_ms: 160_000, ..LeaseRow::default() });
     assert!(state.tables().auth.is_enabled && state.tables().auth.user("ada").is_some());
 }
 

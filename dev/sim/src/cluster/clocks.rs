@@ -1,4 +1,4 @@
-//! The monotonic clock of a machine. Members read no other clock for leases.
+//! The monotonic clock of a machine. Leases live by it.
 //!
 //! | what happens | what the clock does |
 //! |---|---|
@@ -24,6 +24,8 @@ pub(super) struct MachineClock {
     /// How long the machine has slept, without the last time.
     slept_ms: u64,
     last_sleep: Sleep,
+    /// How much of all sleep its member knows of.
+    noticed_ms: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -37,13 +39,22 @@ impl MachineClock {
     pub(super) fn new(drift: u64, rng: &mut Rng) -> MachineClock {
         let speed = rng.u64(1_000 - drift..=1_000 + drift);
         let start_ms = rng.u64(..START_MS_MAX);
-        MachineClock { speed, start_ms, slept_ms: 0, last_sleep: Sleep::default() }
+        MachineClock { speed, start_ms, slept_ms: 0, last_sleep: Sleep::default(), noticed_ms: 0 }
     }
 
     pub(super) fn at(&self, now_ms: u64) -> u64 {
+        self.start_ms + (now_ms - self.slept_ms(now_ms)) * self.speed / 1_000
+    }
+
+    /// Whether the machine has slept since the last call. A member learns this from a second clock.
+    pub(super) fn has_resumed(&mut self, now_ms: u64) -> bool {
+        let slept_ms = self.slept_ms(now_ms);
+        std::mem::replace(&mut self.noticed_ms, slept_ms) < slept_ms
+    }
+
+    fn slept_ms(&self, now_ms: u64) -> u64 {
         let Sleep { from_ms, until_ms } = self.last_sleep;
-        let slept_ms = self.slept_ms + now_ms.clamp(from_ms, until_ms) - from_ms;
-        self.start_ms + (now_ms - slept_ms) * self.speed / 1_000
+        self.slept_ms + now_ms.clamp(from_ms, until_ms) - from_ms
     }
 
     /// How long a member waits for an event that is due after so much time by its own clock.

@@ -2,6 +2,7 @@
 //!
 //! Leases of different keyspaces often have the same id at the same time.
 
+use node::limits::LEASE_RENEWAL_GRACE_MS;
 use node::messages::Query;
 use state::command::{LeaseGrant, Operation, Put};
 use state::{KeyspaceId, LeaseId, MemberId};
@@ -54,21 +55,9 @@ impl Cluster {
         match &mut holder.lease {
             Some(lease) if lease.is_granted && lease.renewals > 0 => {
                 lease.renewals -= 1;
-                let (keyspace, id, ttl_ms) = (lease.keyspace, lease.id, lease.ttl_ms());
-                let request = LeaseRequest {
-                    holder: at,
-                    keyspace,
-                    lease: id,
-                    ttl_ms,
-                    called_ms: self.now_ms,
-                };
-                let pause = self.rng.u64(50..=ttl_ms / 2);
+                let pause = self.rng.u64(50..=lease.ttl_ms() / 2);
                 self.after(pause, Event::LeaseHolder(at));
-                self.query(
-                    member,
-                    Query::KeepAlive(id).in_keyspace(keyspace),
-                    Waiting::Lease(request),
-                );
+                self.renew_lease(at, member);
                 Ok(())
             }
             Some(lease) => {
@@ -87,7 +76,15 @@ impl Cluster {
         }
     }
 
-    fn grant_lease(&mut self, at: usize, member: MemberId) -> Result<(), Violation> {
+    /// Sends a keep-alive for the lease of a holder.
+    pub(super) fn renew_lease(&mut self, at: usize, member: MemberId) {
+        let held = self.lease_holders[at].lease.expect("it has one");
+        let (keyspace, lease, ttl_ms) = (held.keyspace, held.id, held.ttl_ms());
+        let request = LeaseRequest { holder: at, keyspace, lease, ttl_ms, called_ms: self.now_ms };
+        self.query(member, Query::KeepAlive(lease).in_keyspace(keyspace), Waiting::Lease(request));
+    }
+
+    pub(super) fn grant_lease(&mut self, at: usize, member: MemberId) -> Result<(), Violation> {
         let keyspace = self.choose_keyspace(member);
         let newest = self.observed.values().map(|observed| observed.last_lease).max().unwrap_or(0);
         let id = newest.max(self.observed(keyspace).last_lease + 1);
@@ -114,7 +111,8 @@ impl Cluster {
         {
             self.broken = Some(format!("{keyspace}: {lease} from before a recovery is renewed"));
         }
-        let drift_ms = ttl_ms * self.settings.clock_drift / 1_000;
+        // Two leaders measure the time between the last batch and an unlogged renewal, each with its own clock.
+        let drift_ms = (ttl_ms + 2 * LEASE_RENEWAL_GRACE_MS) * self.settings.clock_drift / 1_000;
         let promise = Promise { called_ms, answered_ms: self.now_ms, ttl_ms, drift_ms };
         self.observed(keyspace).leases.promised(lease, promise);
         let held = self.lease_holders[holder].lease.as_mut();

@@ -290,6 +290,9 @@ impl Cluster {
         let now_ms = self.local_ms(run.member);
         let member = self.members.get_mut(&run.member).expect("it exists");
         let running = member.running.as_mut().expect("the run is current");
+        if member.clock.has_resumed(self.now_ms) {
+            running.applier_inbox.push_front(ApplierInput::Resumed);
+        }
         let now = running.timer.begin_turn(now_ms);
         // A server loads the snapshot after this turn. Meanwhile, clients meet a member without data.
         let inbox = &mut running.applier_inbox;

@@ -1,6 +1,11 @@
 //! Keep-alives, expiry, and the time in the log.
 
+use state::FormatLevel;
+use state::command::{LeaseRevoke, RaiseLevel};
+
 use super::*;
+use crate::applier_timer::APPLIER_TURN_INTERVAL_MS;
+use crate::limits::LEASE_RENEWAL_INTERVAL_MS;
 
 #[test]
 fn a_keep_alive_is_answered_when_its_renewal_has_been_applied() {
@@ -51,7 +56,11 @@ fn a_new_leader_expires_nothing_before_it_has_applied_all_entries_of_earlier_ter
     let earlier = Term(TERM.0 - 1);
     let granted = CommittedEntry { term: earlier, ..world.decide(&[(1, grant(7, 60))]) };
     world.now = 50_000;
-    let renew = Operation::LeaseRenew(LeaseRenew { ids: vec![7], at_ms: vec![50_000] });
+    let renew = Operation::LeaseRenew(LeaseRenew {
+        ids: vec![7],
+        at_ms: vec![50_000],
+        opens_windows: false,
+    });
     let renewed = CommittedEntry { term: earlier, ..world.decide(&[(2, renew)]) };
 
     world.now = 70_000;
@@ -175,4 +184,67 @@ fn leaders_that_change_each_second_do_not_stop_the_time_of_leases() {
         }
     }
     assert!(world.applier.state().time() >= ClusterTime(10_000));
+}
+
+/// A leader with peers at the highest format level, whose lease 7 has just got a window.
+fn with_a_window() -> World {
+    let mut world = World::new().leads();
+    world.change(1, &add(1));
+    world.change(2, &add(2));
+    let raise = Operation::RaiseLevel(RaiseLevel { level: FormatLevel::HIGHEST.0 });
+    world.apply(&[(3, raise), (4, grant(7, 60))]);
+    world.now = 30_000;
+    world.ask(5, Query::KeepAlive(LeaseId(7)));
+    assert_eq!(world.answer(5), None, "nobody has renewed it before");
+    world.apply_own();
+    assert_eq!(world.answer(5), Some(&QueryReply::KeepAlive(Some(60))));
+    world
+}
+
+#[test]
+fn a_client_that_renews_after_half_the_ttl_never_waits_for_the_log_of_an_idle_cluster() {
+    let mut world = with_a_window();
+    for request in 10..15 {
+        for _ in 0..30_000 / APPLIER_TURN_INTERVAL_MS {
+            // A commit takes a whole turn.
+            world.now += APPLIER_TURN_INTERVAL_MS;
+            if world.outputs.proposed.is_empty() { world.turn() } else { world.apply_own() }
+        }
+        world.ask(request, Query::KeepAlive(LeaseId(7)));
+        assert_eq!(world.answer(request), Some(&QueryReply::KeepAlive(Some(60))));
+    }
+}
+
+#[test]
+fn the_first_keep_alive_after_a_suspension_waits_for_the_log() {
+    let mut world = with_a_window();
+    world.now += 1;
+    world.inbox.push_back(ApplierInput::Resumed);
+    world.ask(6, Query::KeepAlive(LeaseId(7)));
+    assert_eq!(world.answer(6), None);
+    world.now += LEASE_RENEWAL_INTERVAL_MS;
+    world.turn();
+    world.apply_own();
+    assert_eq!(world.answer(6), Some(&QueryReply::KeepAlive(Some(60))));
+}
+
+#[test]
+fn a_follower_does_not_confirm_a_lease_whose_revocation_it_has_applied() {
+    let mut world = World::new();
+    world.status(false);
+    world.apply(&[(1, grant(7, 60)), (2, Operation::LeaseRevoke(LeaseRevoke { id: 7 }))]);
+    world.ask(3, Query::KeepAlive(LeaseId(7)));
+    let message =
+        ToApplier::Reply { request: RequestId(3), reply: QueryReply::KeepAlive(Some(60)) };
+    world.inbox.push_back(ApplierInput::Peer { from: OTHER, message });
+    world.turn();
+    assert_eq!(world.answer(3), Some(&QueryReply::KeepAlive(None)));
+
+    world.apply(&[(4, grant(7, 3))]);
+    world.ask(5, Query::KeepAlive(LeaseId(7)));
+    let message =
+        ToApplier::Reply { request: RequestId(5), reply: QueryReply::KeepAlive(Some(60)) };
+    world.inbox.push_back(ApplierInput::Peer { from: OTHER, message });
+    world.turn();
+    assert_eq!(world.answer(5), Some(&QueryReply::KeepAlive(None)), "its id is used again");
 }

@@ -120,7 +120,7 @@ impl Wild {
             11 => Operation::LeaseExpire(LeaseExpire { ids: self.ids(), term: 2 }),
             12 => {
                 let at_ms = self.ids().iter().map(|id| id.cast_unsigned()).collect();
-                Operation::LeaseRenew(LeaseRenew { ids: self.ids(), at_ms })
+                Operation::LeaseRenew(LeaseRenew { ids: self.ids(), at_ms, opens_windows: true })
             }
             // An active alarm would be in the way of everything else.
             _ => {

@@ -101,7 +101,10 @@ fn a_restore_keeps_each_tenant_without_what_was_unfinished() {
     }
     let leases = view.keyspace(SHOP).rows(Table::Lease, |_, row| LeaseRow::decode(row).ok());
     let deadline_ms = lease::deadline(ClusterTime(16_000), 60).0;
-    assert_eq!(leases.expect("sound"), [LeaseRow { ttl_s: 60, deadline_ms, runs_out: false }]);
+    assert_eq!(
+        leases.expect("sound"),
+        [LeaseRow { ttl_s: 60, deadline_ms, ..LeaseRow::default() }]
+    );
 }
 
 #[test]

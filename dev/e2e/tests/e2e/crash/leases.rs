@@ -8,7 +8,7 @@
 //! ```
 //!
 //! The cluster clock stops while the member is down. A lease may therefore end late by the downtime, and by
-//! the second that a new leader adds.
+//! the second that a new leader adds. One that was renewed may also end late by half its TTL.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -34,6 +34,8 @@ struct Lease {
     ttl_s: i64,
     /// The earliest and the latest time of the last grant or renewal.
     renewed: Range<Instant>,
+    /// A renewal may have been logged.
+    has_window: bool,
     state: LeaseState,
 }
 
@@ -85,7 +87,7 @@ impl LeaseOracle {
     /// Adds an event, in the order in which they happened.
     pub(crate) fn add(&mut self, event: LeaseEvent) {
         let mut grant = |lease, ttl_s, renewed, state| {
-            self.leases.insert(lease, Lease { ttl_s, renewed, state });
+            self.leases.insert(lease, Lease { ttl_s, renewed, has_window: false, state });
         };
         match event {
             LeaseEvent::Granted { lease, ttl_s, during } => {
@@ -94,8 +96,14 @@ impl LeaseOracle {
             LeaseEvent::MaybeGranted { lease, ttl_s, during } => {
                 grant(lease, ttl_s, during, LeaseState::MaybeGranted);
             }
-            LeaseEvent::Renewed { lease, during } => self.lease(lease).renewed = during,
-            LeaseEvent::MaybeRenewed { lease, until } => self.lease(lease).renewed.end = until,
+            LeaseEvent::Renewed { lease, during } => {
+                let lease = self.lease(lease);
+                (lease.renewed, lease.has_window) = (during, true);
+            }
+            LeaseEvent::MaybeRenewed { lease, until } => {
+                let lease = self.lease(lease);
+                (lease.renewed.end, lease.has_window) = (until, true);
+            }
             LeaseEvent::Revoked { lease } => self.lease(lease).state = LeaseState::Ended,
             LeaseEvent::MaybeRevoked { lease } => {
                 self.lease(lease).state = LeaseState::MaybeRevoked;
@@ -163,7 +171,8 @@ impl LeaseOracle {
             return Err(LeaseViolation::Granted { lease: id, granted_s, ttl_s });
         }
         let ran = self.run_time(lease.renewed.end, during.start);
-        let max = ttl_s.min(ttl_s - seconds(ran) + LATE_S);
+        let window_s = if lease.has_window { (ttl_s + 1) / 2 } else { 0 };
+        let max = ttl_s.min(ttl_s - seconds(ran) + LATE_S + window_s);
         // One second for rounding in the report, one for rounding here.
         let min = ttl_s - seconds(during.end.saturating_duration_since(lease.renewed.start)) - 2;
         if remaining_s > max || remaining_s < min {
