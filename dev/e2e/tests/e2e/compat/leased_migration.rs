@@ -35,8 +35,9 @@ fn the_source_renews_no_leases_or_the_operator_is_told_to_stop_it() {
 #[test]
 fn kept_leases_last_as_long_as_the_source_renews_them() {
     in_both_directions(&[], |tools, source, target, _| {
+        // The holder gives up if the restart of the source takes longer than the TTL.
         let mut holder = Command::new(&tools.binaries.etcdctl);
-        holder.arg(format!("--endpoints={}", source.address)).args(["lock", "--ttl=3", "lock"]);
+        holder.arg(format!("--endpoints={}", source.address)).args(["lock", "--ttl=12", "lock"]);
         let holder = Running::start(&mut holder, Follow::Stdout).expect("it can be run");
         let lock = holder.wait_for_line("lock/");
         let mut command = tools.migrate_with_timeout(source.address, target.address, "3s");
@@ -47,7 +48,7 @@ fn kept_leases_last_as_long_as_the_source_renews_them() {
         // A restart is not the end of the source.
         source.restart(End::Killed).expect("it starts again");
         // Without renewals, the lock would expire before this key.
-        put_leased(tools, target, "clock", 4);
+        put_leased(tools, target, "clock", 14);
         until("the key expires", async || {
             tools.etcdctl(target, "get clock").is_empty().then_some(())
         });

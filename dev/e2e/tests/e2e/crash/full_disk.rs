@@ -50,8 +50,9 @@ fn data_is_rewritten_on_a_small_volume_and_again_after_another_program_has_fille
                 fastrand::fill(&mut value);
                 let (key, value) = (format!("{}", at % KEYS).into(), value.clone().into());
                 let written = client.kv.put(PutRequest { key, value, ..Default::default() }).await;
-                let revision =
-                    written.expect(engine).into_inner().header.expect("a header").revision;
+                let written =
+                    written.unwrap_or_else(|it| panic!("{engine}, {it}: {}", member.log()));
+                let revision = written.into_inner().header.expect("a header").revision;
                 client
                     .kv
                     .compact(CompactionRequest { revision, physical: true })
