@@ -230,8 +230,8 @@ fn write_certificates(directory: &Path) -> Result<Tls> {
     let certificate = CertificateDer::from_pem_file(directory.join("all.pem"))?;
     let key = PrivateKeyDer::from_pem_file(directory.join("all.key"))?;
     let mut provider = rustls::crypto::ring::default_provider();
-    // Its first choice is P-384, which would be most of the cost of a handshake.
-    provider.kx_groups.retain(|group| group.name() == NamedGroup::X25519);
+    // Like Go's client, it sends a share for X25519, and lets the server insist on another group.
+    provider.kx_groups.sort_by_key(|group| group.name() != NamedGroup::X25519);
     let mut config = ClientConfig::builder_with_provider(provider.into())
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)
