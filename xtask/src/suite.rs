@@ -41,7 +41,7 @@ const RELEASES: [(&str, &str); 2] =
 /// Most doctests wait for a member.
 const DOCTEST_THREADS: &str = "--test-threads=8";
 
-/// The scripts that put etcd, its tests, the client programs, Playwright, an older release and Kubernetes' API server into the user's cache.
+/// The scripts that put etcd, its tests, the client programs, Playwright and Kubernetes' API server into the user's cache.
 const REFERENCE_BUILDS: &[&[&str]] = &[
     &["compat/build"],
     &["compat/older/build", "3.5"],
@@ -53,9 +53,11 @@ const REFERENCE_BUILDS: &[&[&str]] = &[
     &["compat/clients/build", "python"],
     &["compat/clients/build", "rust"],
     &["crates/console/browser/install"],
-    &["scripts/build-release", "ca0a8d4"],
     &["scripts/install-kube-apiserver"],
 ];
+
+/// The same for the tests of upgrades, which only `test-all` runs.
+const OLDER_RELEASES: &[&[&str]] = &[&["scripts/build-release", "ca0a8d4"]];
 
 /// The tests that `coverage` runs. The others take half of the time and execute few further lines: most of that time goes to the
 /// simulator, comparisons with etcd, other clients, and the commands of the documents.
@@ -70,7 +72,7 @@ pub(crate) fn test(root: &Path) -> anyhow::Result<bool> {
 /// Runs the tests that `make test` leaves out, and those that differ with RocksDB.
 pub(crate) fn test_full(root: &Path) -> anyhow::Result<bool> {
     let mut suite = Suite::new(root)?;
-    suite.build_references()?;
+    suite.build_references(REFERENCE_BUILDS)?;
     let mut build = cargo(root);
     build.args(["test", "--no-run"]).args(&suite.build);
     if suite.step("build the tests", build)? {
@@ -87,7 +89,7 @@ pub(crate) fn test_full(root: &Path) -> anyhow::Result<bool> {
 pub(crate) fn test_all(root: &Path) -> anyhow::Result<bool> {
     let mut suite = Suite::new(root)?;
     suite.search_scale = std::env::var_os(SEARCH_SCALE).is_none().then_some(LONG_SEARCHES);
-    suite.build_references()?;
+    suite.build_references(&[REFERENCE_BUILDS, OLDER_RELEASES].concat())?;
     suite.build_releases()?;
     suite.begin_coverage()?;
     suite.run_tests("tests", "all", &["--run-ignored=all"])?;
@@ -148,9 +150,9 @@ impl Suite<'_> {
     }
 
     /// The tests call these scripts as well, but a compiler would then take the cores from the members of other tests.
-    fn build_references(&self) -> anyhow::Result<()> {
+    fn build_references(&self, builds: &[&[&str]]) -> anyhow::Result<()> {
         timed("build etcd and the client programs", || {
-            for build in REFERENCE_BUILDS {
+            for build in builds {
                 let mut script = Command::new(self.root.join(build[0]));
                 script.args(&build[1..]).stdout(Stdio::null());
                 // The test that needs the program decides whether a failure is a reason to skip or to fail.
