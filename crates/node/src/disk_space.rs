@@ -41,6 +41,8 @@ pub struct DiskUsage {
     pub can_shrink: bool,
     /// Whether a save or another remedy is running.
     pub is_busy: bool,
+    /// Whether the engine rewrites files by itself. Until it is done, the old and the new ones take space.
+    pub is_rewriting: bool,
 }
 
 /// What the consensus knows about the disk. The default is a disk with ample room.
@@ -80,7 +82,7 @@ pub struct DiskPlanner {
 #[derive(Debug)]
 struct Shortage {
     since_ms: u64,
-    /// When a remedy was last due or running.
+    /// When space was last about to be freed.
     remedy_ms: u64,
 }
 
@@ -129,7 +131,7 @@ impl DiskPlanner {
         }
         let shortage =
             self.shortage.get_or_insert(Shortage { since_ms: now_ms, remedy_ms: now_ms });
-        if usage.is_busy || remedy.is_some() {
+        if usage.is_busy || usage.is_rewriting || remedy.is_some() {
             shortage.remedy_ms = now_ms;
         }
         let end_ms = (shortage.remedy_ms + SETTLE_MS).min(shortage.since_ms + RECLAIM_MS_MAX);
@@ -192,6 +194,18 @@ mod tests {
         assert_eq!(plan(usage(99, 50)), None, "it would fail");
         assert_eq!(plan(usage(105, 1)), None, "it would free nothing");
         assert_eq!(plan(DiskUsage { log_free_bytes: 60, ..usage(1000, 50) }), Some(Remedy::Save));
+    }
+
+    #[test]
+    fn a_rewrite_by_the_engine_delays_the_alarm_but_no_remedy() {
+        let mut planner = DiskPlanner::default();
+        let rewriting = |stale_bytes| DiskUsage { is_rewriting: true, ..usage(110, stale_bytes) };
+        for now_ms in [0, 2 * SETTLE_MS] {
+            assert_eq!(planner.plan(now_ms, &rewriting(0)), None);
+            assert!(planner.room().is_reclaiming);
+        }
+        assert_eq!(planner.plan(RECLAIM_MS_MAX, &rewriting(50)), Some(Remedy::Save));
+        assert!(planner.room().is_full);
     }
 
     #[test]

@@ -122,6 +122,12 @@ impl SaveMethod for FlushMethod {
         FREE_SPACE_BUFFERS * self.buffer_bytes + self.flusher.file_bytes().min(compaction_bytes)
     }
 
+    /// A compaction that finds no room counts as running, and frees nothing.
+    fn is_rewriting(&self) -> bool {
+        let activity = self.flusher.activity();
+        activity.compactions + activity.flushes > 0 && activity.failures == 0
+    }
+
     /// A tombstone is about as large as a change without its value, and two column families store it. One deletion makes one
     /// file in each, however large, and RocksDB rewrites these one at a time.
     fn tombstone_bytes(&self, key_count: u64, data: DataSize) -> u64 {

@@ -47,6 +47,9 @@ const RETRY_PAUSE: Duration = Duration::from_secs(3);
 /// regular check.
 const FREE_SPACE_CHECK_BYTES: u64 = 256 << 10;
 
+/// The most time that counts between two checks of the disk. A member that has stood still has not freed any space meanwhile.
+const CHECK_STEP_MAX: Duration = Duration::from_millis(500);
+
 /// The least time between two counts of the keys. Each visits all keyspaces.
 const KEY_COUNT_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -131,6 +134,11 @@ pub trait SaveMethod: Send + Sync {
         0
     }
 
+    /// See [`DiskUsage::is_rewriting`].
+    fn is_rewriting(&self) -> bool {
+        false
+    }
+
     /// About how much the deletion of `key_count` keys of `data` writes, before a compaction can free anything.
     fn tombstone_bytes(&self, _key_count: u64, _data: DataSize) -> u64 {
         0
@@ -176,7 +184,10 @@ pub struct StateSaver {
     is_rewrite: bool,
     running: Option<RunningJob>,
     volumes: Volumes,
-    started: Instant,
+    /// When the disk was checked last.
+    checked: Instant,
+    /// The clock of the planner.
+    running_time: Duration,
     /// The disk was short at the last check.
     is_short: bool,
     /// A save would have fit at the last check.
@@ -233,7 +244,8 @@ impl StateSaver {
             is_rewrite: false,
             running: None,
             volumes,
-            started: Instant::now(),
+            checked: Instant::now(),
+            running_time: Duration::ZERO,
             is_short: false,
             fits: true,
             can_shrink: true,
@@ -327,7 +339,10 @@ impl StateSaver {
             // The files have data that this state lacks.
             (usage.stale_bytes, usage.can_shrink) = (0, false);
         }
-        let now_ms = u64::try_from(self.started.elapsed().as_millis()).expect("below 2^64 ms");
+        usage.is_rewriting = self.is_short && self.method.is_rewriting();
+        let step = std::mem::replace(&mut self.checked, Instant::now()).elapsed();
+        self.running_time += step.min(CHECK_STEP_MAX);
+        let now_ms = u64::try_from(self.running_time.as_millis()).expect("below 2^64 ms");
         let remedy = planner.plan(now_ms, &usage);
         self.is_short = planner.room().is_short;
         self.fits = usage.save_bytes <= usage.free_bytes;

@@ -15,6 +15,8 @@ pub struct RocksActivity {
     pub compaction_backlog_bytes: u64,
     /// Compactions that run now.
     pub compactions: u64,
+    /// Flushes and compactions that have failed since the engine was opened.
+    pub failures: u64,
     /// Flushes that run now.
     pub flushes: u64,
     /// No write is taken until compactions have caught up.
@@ -34,6 +36,12 @@ impl RocksActivity {
             block_cache_bytes: value(HISTORY, properties::BLOCK_CACHE_USAGE),
             compaction_backlog_bytes: FAMILIES.into_iter().map(backlog).sum(),
             compactions: value(HISTORY, properties::NUM_RUNNING_COMPACTIONS),
+            failures: shared
+                .db
+                .property_int_value(properties::BACKGROUND_ERRORS)
+                .ok()
+                .flatten()
+                .unwrap_or(0),
             flushes: value(HISTORY, properties::NUM_RUNNING_FLUSHES),
             stops_writes: value(HISTORY, properties::IS_WRITE_STOPPED) != 0,
         }

@@ -174,7 +174,7 @@ fn fills_and_recovers(engine: Engine) {
     }
 }
 
-/// A write may wait for 30 s while its member frees space. The timeout of requests follows that of elections, and must be longer.
+/// A write may wait for about 30 s while its member frees space. The timeout of requests follows that of elections, and must be longer.
 fn member_on_disk(disk: &SmallDisk, flags: &[&str]) -> Member {
     member_on(&disk.path().join("data"), &[flags, &["--election-timeout=20000"]].concat())
 }
