@@ -38,7 +38,7 @@ use crate::limits::{
 #[cfg(test)]
 mod tests;
 
-/// Renewals that are logged without waiting for the end of their interval. Applying them takes about a millisecond.
+/// With this many unlogged renewals, the leader does not wait for the end of the interval. A larger command would delay other requests.
 const UNLOGGED_RENEWALS_MAX: usize = 1000;
 
 /// Renews and expires leases, see the module.
@@ -386,7 +386,7 @@ impl Leadership {
                 && !self.renewed.contains_key(&id)
                 && let Some(at) = self.inherited_renewal(lease)
             {
-                // It would hide the others for up to half its lifetime. Its window is over, so the log can have the result.
+                // It would stay among the candidates for up to half its TTL. Its window has ended, so its new deadline is final.
                 moved.ids.push(id.0);
                 moved.at_ms.push(at.0);
             }

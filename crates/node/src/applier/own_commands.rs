@@ -29,7 +29,7 @@ const LEASE_TIME_MARK_MS_MIN: u64 = 200;
 /// Between these two, the interval is the age of the term divided by this.
 const LEASE_TIME_MARKS_PER_TERM: u64 = 20;
 
-/// How long after a renewal the log is kept current for the next one. Rarer ones cost less if some of them wait for the log.
+/// How long after a renewal an idle leader logs the time more often. For rarer renewals, that would take more syncs than it saves.
 const RENEWALS_EXPECTED_MS: u64 = 60_000;
 
 /// Time after which the end of the disk's alarm is proposed again. Writes are rejected until it is applied.
