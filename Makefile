@@ -21,6 +21,9 @@ DATA ?= metastore-data
 CLIENTS ?= 127.0.0.1:2379 127.0.0.1:22379 127.0.0.1:32379
 PEERS ?= 127.0.0.1:2380 127.0.0.1:22380 127.0.0.1:32380
 
+# Tests overload the machine, and would starve the threads of low priority that they wait for. No priority is much lower than this.
+TESTING := nice -n 18
+
 help: ## this list
 	@grep -E '^[a-z-]+:.*## ' Makefile | sed -E 's/^([a-z-]+):.*## /make \1\t/' | expand -t 18
 
@@ -51,16 +54,16 @@ bench: compat build ## measures MetaStore and etcd for half an hour, and rewrite
 
 test: ## runs the tests of the crates, a short simulation and a cluster of three; the last line tells how many passed and failed
 	@scripts/prepare memory
-	@scripts/test
+	@$(TESTING) scripts/test
 
 test-full: ## runs the other tests: RocksDB, crashes, comparisons with etcd, other clients, the console and the manual
 	@scripts/prepare test-full
-	@scripts/with-ccache cargo xtask test-full
+	@$(TESTING) scripts/with-ccache cargo xtask test-full
 
 test-all: ## both with long searches and coverage, and also the mutants, sanitizers, and the release: binaries, packages and image
 	@ARCH= scripts/prepare test-all static
 	@ARCH=arm64 scripts/prepare rocksdb static
-	@scripts/with-ccache cargo xtask test-all
+	@$(TESTING) scripts/with-ccache cargo xtask test-all
 
 compat: ## builds etcd, etcdctl and etcdutl 3.7 from their Go modules and links them into compat/bin
 	@mkdir -p compat/bin

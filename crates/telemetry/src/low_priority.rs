@@ -9,7 +9,7 @@
 use std::io;
 use std::thread::{Builder, JoinHandle};
 
-/// The nice value, of at most 19: under full load the work still gets a tenth of a processor.
+/// What is added to the nice value, which ends at 19. Beside a busy thread, the work still gets a tenth of a processor.
 #[cfg(target_os = "linux")]
 const NICE: i32 = 10;
 
@@ -30,8 +30,7 @@ pub fn spawn<T: Send + 'static>(
 /// Lowers the priority of the current thread. On Linux threads have priorities of their own.
 #[cfg(target_os = "linux")]
 fn lower_priority() {
-    let this = rustix::thread::gettid();
-    if let Err(error) = rustix::process::setpriority_process(Some(this), NICE) {
+    if let Err(error) = rustix::process::nice(NICE) {
         tracing::debug!(%error, "failed to lower the priority of a background thread");
     }
 }
@@ -51,7 +50,7 @@ mod tests {
     fn only_background_threads_have_a_low_priority() {
         let before = priority();
         let background = spawn("test", priority).expect("a thread").join().expect("no panic");
-        assert_eq!(background, NICE.max(before));
+        assert_eq!(background, (before + NICE).min(19));
         assert_eq!(priority(), before);
     }
 }
