@@ -59,6 +59,7 @@ use storage::etcd::with_cluster_version;
 use storage::single_keyspace::single_keyspace;
 use telemetry::{low_priority, supervised};
 use tokio::runtime::Builder;
+use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use age::BackupAge;
@@ -80,6 +81,7 @@ struct Archiver {
     label: Option<KeyspaceLabel>,
     /// The branch that this member writes to; `None` until it has compared the branches with its data.
     branch: Cell<Option<Branch>>,
+    branch_search: Mutex<()>,
     fulls: FullSchedule,
     increments: IncrementSchedule,
     age: BackupAge,
@@ -139,6 +141,7 @@ impl Archiver {
             handle,
             data_dir,
             branch: Cell::default(),
+            branch_search: Mutex::default(),
             fulls: FullSchedule::default(),
             increments: IncrementSchedule::default(),
             age: BackupAge::default(),

@@ -20,6 +20,8 @@ impl Archiver {
     /// # Errors
     /// The store cannot be read, or it has only backups of other data, and this data must not take their place as the newest.
     pub(super) async fn own_branch(&self) -> Result<Branch> {
+        // Full backups and increments both ask, and a search reads whole backups.
+        let _only_search = self.branch_search.lock().await;
         if let Some(branch) = self.branch.get() {
             return Ok(branch);
         }
@@ -57,10 +59,6 @@ impl Archiver {
     }
 
     fn enter(&self, branch: Branch, last_written: Branch) -> Branch {
-        // Full backups and increments may both have looked for it.
-        if let Some(entered) = self.branch.get() {
-            return entered;
-        }
         if branch != last_written {
             tracing::warn!(
                 keyspace = self.tenant_name(),
