@@ -28,13 +28,13 @@ use std::sync::Arc;
 
 use config::{Certificate, CertificateFiles, CipherSuites, TlsConfig, TlsVersion, TlsVersions};
 use metastore_certificates::files::{self, FileError};
-use rustls::crypto::CryptoProvider;
+use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::sign::SingleCertAndKey;
 use rustls::{SupportedProtocolVersion, version};
 
 pub use client::ClientTls;
+pub use metastore_certificates::Authorities;
 pub use metastore_certificates::files::authorities as read_authorities;
-pub use metastore_certificates::{Authorities, provider as all_algorithms};
 pub use reload::{Reloading, TlsFiles};
 pub use server::{Accepted, MemberCertificate, ServerTls};
 
@@ -61,6 +61,15 @@ pub fn check_files(config: &TlsConfig) -> Result<(), TlsError> {
     }
     let Some(files) = &config.client_certificate else { return Ok(()) };
     read_identity(files).map(|_| ())
+}
+
+/// Everything that a member supports, including the key exchange `X25519MLKEM768`, which Go's clients prefer.
+///
+/// Without a post-quantum group, rustls asks for P-384, which costs a second round trip.
+pub fn all_algorithms() -> CryptoProvider {
+    let signature_verification_algorithms =
+        metastore_certificates::provider().signature_verification_algorithms;
+    CryptoProvider { signature_verification_algorithms, ..aws_lc_rs::default_provider() }
 }
 
 /// The algorithms that the configuration allows.

@@ -343,3 +343,34 @@ fn the_configuration_knows_the_cipher_suites_of_the_library() {
     names.sort_unstable();
     assert_eq!(names, config::TLS12_SUITES);
 }
+
+#[tokio::test]
+async fn the_post_quantum_key_exchange_takes_one_round_trip_and_older_ones_still_work() {
+    use aws_lc_rs::kx_group::{SECP256R1, SECP384R1, X25519, X25519MLKEM768};
+    use rustls::HandshakeKind;
+
+    let folder = Folder::new();
+    Authority::new(folder.0.path(), "ca").sign("server");
+    let server = folder.tls("--peer-cert-file=@server.pem --peer-key-file=@server.key");
+    let server = ServerTls::new(&server).expect("valid").expect("it has a certificate");
+    let go_offers = vec![X25519MLKEM768, X25519, SECP256R1, SECP384R1];
+    for kx_groups in [go_offers, vec![X25519], vec![SECP256R1], vec![SECP384R1]] {
+        let preferred = kx_groups[0].name();
+        let provider = CryptoProvider { kx_groups, ..all_algorithms() };
+        let client = rustls::ClientConfig::builder_with_provider(provider.into())
+            .with_safe_default_protocol_versions()
+            .expect("it has suites")
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(metastore_certificates::AnyCertificate))
+            .with_no_client_auth();
+        let client = tokio_rustls::TlsConnector::from(Arc::new(client));
+        let (near, far) = tokio::io::duplex(1 << 16);
+        let name = ServerName::try_from("localhost").expect("a name");
+        let (accepted, _client) =
+            tokio::join!(server.accept(far, None), client.connect(name, near));
+        let (_, connection) = accepted.expect("a handshake").stream.into_inner();
+        let group = connection.negotiated_key_exchange_group().map(|group| group.name());
+        assert_eq!(group, Some(preferred));
+        assert_eq!(connection.handshake_kind(), Some(HandshakeKind::Full), "{preferred:?}");
+    }
+}

@@ -13,7 +13,7 @@ use metastore_proto::etcdserverpb::{StatusRequest, StatusResponse};
 use rustls::client::Resumption;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::{ClientConfig, NamedGroup, RootCertStore};
+use rustls::{ClientConfig, RootCertStore};
 use tempfile::TempDir;
 use testkit::ports::PortBlock;
 use testkit::{Authority, Member, PATIENCE, http1, serve_all};
@@ -222,16 +222,14 @@ impl Endpoint {
 }
 
 /// Writes a CA and one certificate for everybody. Returns the TLS of a client.
-#[expect(deprecated, reason = "the provider with post-quantum algorithms needs a C library")]
 fn write_certificates(directory: &Path) -> Result<Tls> {
     Authority::with_p256(directory, "ca").sign("all");
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(directory.join("ca.pem"))?)?;
     let certificate = CertificateDer::from_pem_file(directory.join("all.pem"))?;
     let key = PrivateKeyDer::from_pem_file(directory.join("all.key"))?;
-    let mut provider = rustls::crypto::ring::default_provider();
-    // Like Go's client, it sends a share for X25519, and lets the server insist on another group.
-    provider.kx_groups.sort_by_key(|group| group.name() != NamedGroup::X25519);
+    // Like Go's client, it sends shares for X25519MLKEM768 and X25519.
+    let provider = rustls::crypto::aws_lc_rs::default_provider();
     let mut config = ClientConfig::builder_with_provider(provider.into())
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)
