@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use node::messages::{LogWrite, SegmentId};
 use state::{LogIndex, Term};
-use storage::log_disk::{LogDir, LogDisk, LogEvent, LogOptions, PairSyncs};
+use storage::log_disk::{LogDir, LogDisk, LogEvent, LogOptions};
 use storage::snapshots::{SnapshotFiles, SnapshotName};
 
 type Failure = Box<dyn std::error::Error>;
@@ -36,16 +36,7 @@ fn main() -> Result<(), Failure> {
     }
     for size in [512, 4 << 10, 64 << 10] {
         writeln!(out, "\nwrites of {size} bytes")?;
-        // Alternating, because the speed of a disk changes within seconds.
-        for _ in 0..3 {
-            for pair_syncs in [PairSyncs::Never, PairSyncs::Always] {
-                let options = LogOptions { pair_syncs, ..LogOptions::default() };
-                let syncs = if pair_syncs == PairSyncs::Always { "paired" } else { "single" };
-                let line = with_log(&folder, &options, |log| log.write_many(size, writes, 1))?;
-                writeln!(out, "  1 in flight, {syncs} sync  {line}")?;
-            }
-        }
-        for depth in [2, 4] {
+        for depth in [1, 2, 4] {
             let options = LogOptions { writers: depth, ..LogOptions::default() };
             let line = with_log(&folder, &options, |log| log.write_many(size, writes, depth))?;
             writeln!(out, "  {depth} in flight, {depth} writers    {line}")?;

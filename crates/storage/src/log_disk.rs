@@ -47,7 +47,6 @@ mod sealed;
 pub(crate) mod segment_files;
 mod shared;
 mod state;
-mod sync_pairing;
 mod trim;
 
 /// Time between two attempts to allocate a segment on a full disk. An operator who frees space sees
@@ -74,7 +73,6 @@ pub use inline_writer::InlineWriter;
 use sealed::LogSealer;
 use segment_files::{FileName, ListedFile, SegmentFiles, segment_name};
 use shared::{Shared, Timing};
-pub use sync_pairing::PairSyncs;
 
 #[derive(Clone, Debug)]
 pub struct LogOptions {
@@ -85,7 +83,6 @@ pub struct LogOptions {
     /// `false` syncs nothing: a power cut loses acknowledged writes. For members whose data does
     /// not matter.
     pub durable: bool,
-    pub pair_syncs: PairSyncs,
     /// Encrypts the records; see [`node::wal::Writer::with_seals`].
     pub keys: Option<Arc<DataKeys>>,
     pub changes: Arc<LogChanges>,
@@ -97,7 +94,6 @@ impl Default for LogOptions {
             segment_bytes: 16 << 20,
             writers: 2,
             durable: true,
-            pair_syncs: PairSyncs::default(),
             keys: None,
             changes: Arc::default(),
         }

@@ -7,7 +7,7 @@ use config::Config;
 use node::messages::SegmentId;
 use node::wal::{CheckedLog, ReplayError};
 use storage::data_dir::{DataDir, Stamp};
-use storage::log_disk::{LogDir, LogOptions, PairSyncs, segment_path};
+use storage::log_disk::{LogDir, LogOptions, segment_path};
 use storage::log_start::{LogStart, LogStartError, Segments};
 
 /// The data directory has had a log, and has none now.
@@ -55,8 +55,6 @@ pub(super) fn folder(config: &Config, data_dir: &DataDir) -> LogDir {
     let options = LogOptions {
         segment_bytes: config.log.segment_bytes,
         durable: config.log.sync,
-        // On disks that complete late while they are idle, a lone put is an order of magnitude faster.
-        pair_syncs: PairSyncs::Adaptive,
         keys: data_dir.keys(),
         changes: data_dir.log_changes(),
         ..LogOptions::default()

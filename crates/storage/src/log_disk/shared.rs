@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use node::messages::{LogWrite, SegmentId};
 
 use super::segment_files::{SegmentFiles, segment_name};
-use super::state::{BatchTimes, DiskState, Spare, UnpairedSync};
+use super::state::{BatchTimes, DiskState, Spare};
 use super::{LogDir, LogError, LogEvent, LogOptions};
 use crate::files::FileError;
 
@@ -42,21 +42,6 @@ pub(crate) struct Timing {
     /// Time between two steps of filling a spare.
     pub(crate) fill_interval: Duration,
     pub(crate) fill_step_bytes: u64,
-}
-
-/// What a writer does next.
-pub(crate) enum Work {
-    /// Write these and sync them.
-    Write(Vec<LogWrite>),
-    /// Sync the same segment as another writer.
-    Pair(UnpairedSync),
-}
-
-/// A sync that began while no other write was queued or in flight.
-pub(crate) struct SingleSync {
-    /// Batches begun until then, its own included.
-    batches_begun: u64,
-    is_paired: bool,
 }
 
 impl Shared {
@@ -124,18 +109,15 @@ impl Shared {
         state.has_quick_write().then(|| state.take_batch())
     }
 
-    /// Waits for work. `None` ends the writer.
-    pub(crate) fn next_work(&self) -> Option<Work> {
+    /// Waits for writes. `None` ends the writer.
+    pub(crate) fn next_batch(&self) -> Option<Vec<LogWrite>> {
         let mut state = self.lock();
         loop {
             if state.has_failed || (state.is_stopping && state.queued.is_empty()) {
                 return None;
             }
             if !state.is_opening_segment && !state.queued.is_empty() {
-                return Some(Work::Write(state.take_batch()));
-            }
-            if let Some(unpaired) = state.unpaired.take() {
-                return Some(Work::Pair(unpaired));
+                return Some(state.take_batch());
             }
             state = wait(&self.work, state);
         }
@@ -192,32 +174,6 @@ impl Shared {
             state.spare_bytes_wanted = Some(bytes);
             self.prepare.notify_one();
             state = wait(&self.ready, state);
-        }
-    }
-
-    /// Called before a sync. Returns `Some` if no other write is queued or in flight, and then
-    /// asks an idle writer for a second sync if one is wanted.
-    pub(crate) fn begin_sync(&self, sync: UnpairedSync) -> Option<SingleSync> {
-        let mut state = self.lock();
-        if state.batches_in_flight > 1 || !state.queued.is_empty() {
-            return None;
-        }
-        let is_paired = state.pairing.is_wanted(self.options.pair_syncs);
-        let single = SingleSync { batches_begun: state.batches_begun, is_paired };
-        if is_paired {
-            state.unpaired = Some(sync);
-            drop(state);
-            self.work.notify_one();
-        }
-        Some(single)
-    }
-
-    /// Called after a successful sync. Its duration counts only if no other write has begun
-    /// meanwhile.
-    pub(crate) fn end_sync(&self, single: SingleSync, duration: Duration) {
-        let mut state = self.lock();
-        if state.batches_begun == single.batches_begun {
-            state.pairing.record(single.is_paired, duration);
         }
     }
 

@@ -12,7 +12,6 @@ use std::time::{Duration, Instant};
 use node::messages::{LogWrite, SegmentId};
 
 use super::LogEvent;
-use super::sync_pairing::{SLOW_SYNC, SyncPairing};
 
 /// Log writes that one sync makes durable. The rest waits for the next writer thread: a batch
 /// without a limit would never be acknowledged.
@@ -20,6 +19,9 @@ const LOG_BATCH_WRITES_MAX: usize = 64;
 
 /// Bytes of a write that the inline writer makes. Larger ones mean load, and then the sync should overlap with other work.
 const QUICK_WRITE_BYTES_MAX: usize = 16 << 10;
+
+/// A disk whose cache survives a power cut needs a tenth of this for a sync.
+const SLOW_SYNC: Duration = Duration::from_millis(1);
 
 #[derive(Default)]
 pub(crate) struct DiskState {
@@ -29,15 +31,8 @@ pub(crate) struct DiskState {
     pub(super) events: VecDeque<LogEvent>,
     /// A thread is reporting `events`.
     pub(super) is_reporting: bool,
-    /// Batches that are being written or synced.
-    pub(super) batches_in_flight: usize,
-    /// Batches since the start.
-    pub(super) batches_begun: u64,
     /// The last batch has taken longer than [`SLOW_SYNC`].
     was_slow: bool,
-    pub(super) pairing: SyncPairing,
-    /// A sync that is alone in flight and should get a second one.
-    pub(super) unpaired: Option<UnpairedSync>,
     /// A writer is turning a spare into the next segment. No other write may begin until the name
     /// of the segment is durable.
     pub(super) is_opening_segment: bool,
@@ -76,14 +71,6 @@ pub(super) struct BatchTimes {
     pub(super) write: Duration,
     /// Zero if syncs are off.
     pub(super) sync: Duration,
-}
-
-/// A sync that is alone in flight.
-#[derive(Clone, Copy)]
-pub(crate) struct UnpairedSync {
-    pub(crate) segment: SegmentId,
-    /// The first write that the sync makes durable.
-    pub(crate) number: u64,
 }
 
 /// An allocated file that can become the next segment.
@@ -156,18 +143,13 @@ impl DiskState {
         {
             batch.extend(self.queued.pop_front());
         }
-        self.batches_in_flight += 1;
-        self.batches_begun += 1;
         batch
     }
 
     /// Records that a batch is durable, and adds the events that may follow from it: a write is
     /// reported after all writes before it, and no write is reported after a failure.
     pub(super) fn finish_batch(&mut self, batch: &[LogWrite], times: BatchTimes) {
-        self.batches_in_flight -= 1;
         self.was_slow = times.write + times.sync > SLOW_SYNC;
-        // The sync has ended, and a second one beside it would be too late.
-        self.unpaired = None;
         for write in batch {
             let unreported = self
                 .unreported

@@ -21,7 +21,7 @@ use bytes::Bytes;
 use node::messages::{LogWrite, SegmentId};
 
 use super::shared::Timing;
-use super::{LogDir, LogDisk, LogError, LogEvent, LogOptions, PairSyncs};
+use super::{LogDir, LogDisk, LogError, LogEvent, LogOptions};
 use crate::tests::error_chain::chain;
 use faulty_disk::FaultyDisk;
 

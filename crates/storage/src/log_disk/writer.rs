@@ -11,8 +11,8 @@ use node::messages::{LogWrite, SegmentId};
 
 use super::LogError;
 use super::segment_files::{SegmentFile, segment_name};
-use super::shared::{Shared, Work};
-use super::state::{BatchTimes, UnpairedSync};
+use super::shared::Shared;
+use super::state::BatchTimes;
 use crate::files::FileError;
 
 #[derive(Default)]
@@ -28,20 +28,9 @@ struct OpenSegment {
 /// The main function of the thread.
 pub(super) fn run(shared: &Shared) {
     let mut writer = Writer::default();
-    while let Some(work) = shared.next_work() {
-        match work {
-            Work::Write(batch) => {
-                let result = writer.write(shared, &batch);
-                shared.finish(&batch, result);
-            }
-            Work::Pair(unpaired) => {
-                // No write depends on this sync, but its error still means that the disk has lost
-                // data.
-                if let Err(error) = writer.pair(shared, unpaired) {
-                    shared.fail(error);
-                }
-            }
-        }
+    while let Some(batch) = shared.next_batch() {
+        let result = writer.write(shared, &batch);
+        shared.finish(&batch, result);
     }
 }
 
@@ -80,28 +69,9 @@ impl Writer {
         if !shared.options.durable {
             return Ok(Some(BatchTimes { write, sync: Duration::ZERO }));
         }
-        // On some virtual machines two concurrent syncs are faster than one: see `sync_pairing`.
-        let single = shared.begin_sync(UnpairedSync { segment, number });
         let begin = Instant::now();
         file.sync().map_err(failed("sync"))?;
-        let duration = begin.elapsed();
-        if let Some(single) = single {
-            shared.end_sync(single, duration);
-        }
-        Ok(Some(BatchTimes { write, sync: duration }))
-    }
-
-    /// Syncs the segment that another writer is syncing. Only the other writer reports the write.
-    fn pair(&mut self, shared: &Shared, unpaired: UnpairedSync) -> Result<(), LogError> {
-        let UnpairedSync { segment, number } = unpaired;
-        let name = segment_name(segment);
-        // The other sync may have ended and the segment may have been released. Then there is
-        // nothing to sync.
-        let Ok(file) = self.file(shared, segment, &name) else { return Ok(()) };
-        file.sync().map_err(|source| {
-            let source = FileError::new("sync", &shared.path.join(&name))(source);
-            LogError::Write { number, source }
-        })
+        Ok(Some(BatchTimes { write, sync: begin.elapsed() }))
     }
 
     fn file(

@@ -1,6 +1,5 @@
 //! Events are in order, true, and end with a failure.
 
-use super::super::sync_pairing::SLOW_SYNC;
 use super::faulty_disk::{FaultyDisk, Planted};
 use super::*;
 
@@ -160,82 +159,4 @@ fn dropping_the_log_finishes_all_appended_writes() {
         log.append(300).expect("append");
     }
     assert_eq!(log.end(), End { events: persisted(1..=200), violations: Vec::new() });
-}
-
-fn log_with(pair_syncs: PairSyncs) -> TestLog {
-    let options = LogOptions { pair_syncs, ..options() };
-    TestLog::with(FaultyDisk::default(), options).expect("the log starts")
-}
-
-#[test]
-fn the_second_sync_of_a_pair_acknowledges_nothing() {
-    let mut log = log_with(PairSyncs::Always);
-    log.disk.lock().faults.hold_syncs = true;
-    log.append(100).expect("append");
-    let second = log.disk.second_sync();
-    log.disk.finish(second);
-    // The writer of the second sync takes the next write, so it has reported everything that it
-    // could.
-    log.append(100).expect("append");
-    log.disk.held_syncs(2);
-    assert_eq!(log.events.try_recv().ok(), None);
-    log.disk.release_syncs();
-    assert_eq!(log.next_events(2), persisted(1..=2));
-    assert_eq!(log.end(), End::clean());
-}
-
-/// Appends a write whose sync is slow and gets no second one.
-fn slow_single_sync(log: &mut TestLog) {
-    log.append(100).expect("append");
-    let held = log.disk.held_syncs(1);
-    let event = log.events.recv_timeout(2 * SLOW_SYNC);
-    assert!(event.is_err(), "acknowledged before it is durable: {event:?}");
-    assert_eq!(log.disk.held_syncs(1), held, "there is no second sync");
-    log.disk.finish(held[0]);
-    assert!(matches!(log.event(), Event::Persisted(_)));
-}
-
-#[test]
-fn three_slow_single_syncs_start_pairing() {
-    let mut log = log_with(PairSyncs::Adaptive);
-    log.disk.lock().faults.hold_syncs = true;
-    slow_single_sync(&mut log);
-    slow_single_sync(&mut log);
-    // A slow sync during which another write begins does not count.
-    log.append(100).expect("append");
-    log.disk.held_syncs(1);
-    log.append(100).expect("append");
-    let both = log.disk.held_syncs(2);
-    assert!(log.events.recv_timeout(2 * SLOW_SYNC).is_err());
-    both.into_iter().for_each(|sync| log.disk.finish(sync));
-    assert_eq!(log.next_events(2), persisted(3..=4));
-    slow_single_sync(&mut log);
-    log.append(100).expect("append");
-    log.disk.second_sync();
-    log.disk.release_syncs();
-    assert_eq!(log.event(), Event::Persisted(6));
-    assert_eq!(log.end(), End::clean());
-}
-
-#[test]
-fn an_error_of_the_second_sync_is_a_failure_of_the_disk() {
-    let mut log = log_with(PairSyncs::Always);
-    log.disk.lock().faults.hold_syncs = true;
-    log.append(100).expect("append");
-    let second = log.disk.second_sync();
-    log.disk.lock().faults.sync_fails_in = Some(0);
-    log.disk.finish(second);
-    assert!(matches!(log.event(), Event::Failed(_)));
-    log.disk.release_syncs();
-    assert_eq!(log.end(), End::clean());
-}
-
-#[test]
-fn every_reported_write_is_durable_with_paired_syncs() {
-    let mut log = log_with(PairSyncs::Always);
-    for number in 1..=300 {
-        log.append(700).expect("append");
-        assert_eq!(log.event(), Event::Persisted(number));
-    }
-    assert_eq!(log.end(), End::clean());
 }

@@ -36,11 +36,8 @@ pub(super) struct State {
     durable_names: BTreeMap<String, usize>,
     pub(super) faults: Faults,
     /// Syncs that wait for the test, in the order in which they began.
-    held_syncs: BTreeMap<SyncId, HeldSync>,
+    held_syncs: BTreeMap<SyncId, Stage>,
     sync_next: u64,
-    /// The open file that was written last.
-    last_writer: u64,
-    open_next: u64,
     pub(super) syncs: u64,
     /// Files that were allocated.
     pub(super) allocated: u64,
@@ -108,12 +105,6 @@ pub(super) enum Planted {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SyncId(u64);
 
-#[derive(Debug)]
-struct HeldSync {
-    stage: Stage,
-    open_file: u64,
-}
-
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Stage {
     Waiting,
@@ -123,7 +114,6 @@ enum Stage {
 }
 
 struct OpenFile {
-    number: u64,
     disk: FaultyDisk,
     /// Its position in `State::files`.
     file: usize,
@@ -157,19 +147,10 @@ impl FaultyDisk {
         state.held_syncs.keys().copied().collect()
     }
 
-    /// Waits until two syncs are held, and returns the one of the file that did not write.
-    pub(super) fn second_sync(&self) -> SyncId {
-        self.held_syncs(2);
-        let state = self.lock();
-        let mut second =
-            state.held_syncs.iter().filter(|(_, held)| held.open_file != state.last_writer);
-        *second.next().expect("two open files, and one of them wrote").0
-    }
-
     /// Lets a held sync take effect, but not return.
     pub(super) fn take_effect(&self, sync: SyncId) {
         self.advance(sync, Stage::MayTakeEffect);
-        drop(self.wait_until(|state| state.held_syncs[&sync].stage == Stage::HasTakenEffect));
+        drop(self.wait_until(|state| state.held_syncs[&sync] == Stage::HasTakenEffect));
     }
 
     /// Lets a held sync take effect and return.
@@ -179,7 +160,7 @@ impl FaultyDisk {
     }
 
     fn advance(&self, sync: SyncId, stage: Stage) {
-        self.lock().held_syncs.get_mut(&sync).expect("the sync is held").stage = stage;
+        *self.lock().held_syncs.get_mut(&sync).expect("the sync is held") = stage;
         self.0.changed.notify_all();
     }
 
@@ -187,7 +168,7 @@ impl FaultyDisk {
     pub(super) fn release_syncs(&self) {
         let mut state = self.lock();
         state.faults.hold_syncs = false;
-        state.held_syncs.values_mut().for_each(|held| held.stage = Stage::MayReturn);
+        state.held_syncs.values_mut().for_each(|held| *held = Stage::MayReturn);
         drop(state);
         self.0.changed.notify_all();
     }
@@ -205,14 +186,14 @@ impl FaultyDisk {
 
     fn wait_for_stage(&self, sync: Option<SyncId>, stage: Stage) {
         let Some(sync) = sync else { return };
-        drop(self.wait_until(|state| state.held_syncs[&sync].stage >= stage));
+        drop(self.wait_until(|state| state.held_syncs[&sync] >= stage));
     }
 
     fn has_taken_effect(&self, sync: Option<SyncId>) {
         let Some(sync) = sync else { return };
         let mut state = self.lock();
         let held = state.held_syncs.get_mut(&sync).expect("the sync is held");
-        held.stage = held.stage.max(Stage::HasTakenEffect);
+        *held = (*held).max(Stage::HasTakenEffect);
         drop(state);
         self.0.changed.notify_all();
     }
@@ -344,12 +325,10 @@ impl SegmentFiles for FaultyDisk {
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn SegmentFile>> {
-        let mut state = self.lock();
+        let state = self.lock();
         let file = state.file(name)?;
         let errors_told = state.files[file].errors;
-        state.open_next += 1;
-        let number = state.open_next;
-        Ok(Box::new(OpenFile { number, disk: self.clone(), file, errors_told }))
+        Ok(Box::new(OpenFile { disk: self.clone(), file, errors_told }))
     }
 
     fn read(&self, name: &str) -> io::Result<Vec<u8>> {
@@ -381,7 +360,6 @@ impl SegmentFile for OpenFile {
                 .push(format!("{name:?} is written, but its durable name is {durable:?}"));
         }
         let offset = usize::try_from(offset).expect("small offsets");
-        state.last_writer = self.number;
         let file = &mut state.files[self.file];
         let bytes = bytes[..count].to_vec();
         file.unsynced.push(UnsyncedWrite { number: file.write_next, offset, bytes });
@@ -396,8 +374,7 @@ impl SegmentFile for OpenFile {
         let held = state.faults.hold_syncs.then_some(SyncId(state.sync_next));
         if let Some(sync) = held {
             state.sync_next += 1;
-            let held = HeldSync { stage: Stage::Waiting, open_file: self.number };
-            state.held_syncs.insert(sync, held);
+            state.held_syncs.insert(sync, Stage::Waiting);
         }
         drop(state);
         self.disk.0.changed.notify_all();
