@@ -45,9 +45,6 @@ use crate::status::{NodeStatus, SharedStatus};
 /// The longest time that a change of the membership waits for a leader and a quorum. etcd has no limit but its client's.
 const MEMBER_CHANGE_MAX: Duration = Duration::from_secs(600);
 
-/// The timeout of a request that ends only when its client leaves.
-const NO_DEADLINE: Duration = Duration::from_hours(24 * 365);
-
 /// How often a transfer of the leadership checks whether the new leader is known.
 pub const LEADER_POLL: Duration = Duration::from_millis(5);
 
@@ -281,18 +278,14 @@ impl MemberHandle {
     /// Asks the applier, which owns leases and compaction.
     ///
     /// # Errors
-    /// See [`RequestError`]. An open view can make [`Query::AwaitSweep`] time out.
+    /// See [`RequestError`]. An open view or a long history can make [`Query::AwaitSweep`] time out.
     pub async fn query(
         &self,
         principal: Principal,
         query: Query,
     ) -> Result<QueryReply, RequestError> {
         let request = self.next_request_id();
-        // With pauses between its batches, a compaction takes as long as the operator wants.
-        let is_paced =
-            matches!(query, Query::AwaitSweep) && self.config().compaction_batches.is_some();
-        let timeout = if is_paced { NO_DEADLINE } else { self.config().raft.request_timeout() };
-        let (reply, receiver) = ReplySender::new(timeout);
+        let (reply, receiver) = ReplySender::new(self.config().raft.request_timeout());
         let query = query.in_keyspace(self.keyspace);
         let query = ApplierMessage::Query { request, principal, query, reply };
         submit(&self.core, CoreInput::Applier(query));

@@ -26,6 +26,7 @@ use crate::{Caller, EtcdError, KeyspaceApi, Result};
 
 /// A request whose caller may do what it asks for. For a command it proves only who the caller is: [`KeyspaceApi::check_command`] and the
 /// state machine check the permission.
+#[derive(Clone)]
 pub(crate) struct Authorized<T> {
     request: T,
     /// The keyspace whose user the principal is.

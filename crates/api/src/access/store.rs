@@ -196,6 +196,16 @@ impl AuthorizedStore {
         }
     }
 
+    /// Repeats a [`Query::AwaitSweep`] until its client leaves, as in etcd: the time grows with the history.
+    pub(crate) async fn await_sweep(&self, query: &Authorized<Query>) -> Result<()> {
+        loop {
+            match self.query(query.clone()).await {
+                Err(EtcdError::Timeout) => {}
+                reply => return reply.map(drop),
+            }
+        }
+    }
+
     /// Whether this member has such a lease. For a keep-alive, one that a recovery lets run out does not count.
     pub(crate) fn has_lease(&self, request: &Authorized<Query>, id: LeaseId) -> Result<bool> {
         let row =

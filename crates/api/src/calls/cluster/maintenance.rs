@@ -74,7 +74,12 @@ impl ClusterApi {
         let permission = keyspace.authorize(caller, Maintenance::DEFRAGMENT).await?;
         let _duration = METRICS.maintenance.defragmentations.start_timer();
         let _running = Counted::new(&METRICS.maintenance.defragmentations_running);
-        match keyspace.store.query(keyspace.authorize(caller, Query::AwaitSweep).await?).await {
+        let sweep = keyspace.authorize(caller, Query::AwaitSweep).await?;
+        match keyspace.store.query(sweep.clone()).await {
+            // With pauses between its batches, a compaction takes as long as the operator wants.
+            Err(EtcdError::Timeout) if keyspace.config().compaction_batches.is_some() => {
+                keyspace.store.await_sweep(&sweep).await?;
+            }
             // A view may be open for longer than the request timeout. The data that it shows is removed later.
             Ok(_) | Err(EtcdError::Timeout) => {}
             Err(error) => return Err(error),

@@ -218,7 +218,7 @@ impl KeyspaceApi {
         // Even if the revision is already compacted, the call waits until the data is removed, and
         // then fails.
         if physical && matches!(compacted, Ok(_) | Err(EtcdError::Compacted)) {
-            self.store.query(self.authorize(caller, Query::AwaitSweep).await?).await?;
+            self.store.await_sweep(&self.authorize(caller, Query::AwaitSweep).await?).await?;
         }
         Ok(Reply { header: compacted?.header, outcome: () })
     }
