@@ -128,24 +128,29 @@ impl KeyspaceApi {
     }
 
     async fn lease_query(&self, caller: &Caller, query: Query) -> Result<QueryReply> {
-        if self.is_auth_enabled() {
-            // This member checks the permission, so it must know the latest ones.
+        use EtcdError::{AuthOldRevision, PermissionDenied, UserEmpty};
+
+        // This member checks the permission, so it must know the latest ones. A renewal shows no data and is far more frequent, so
+        // it asks for them only after a refusal.
+        let is_renewal = matches!(query, Query::KeepAlive(_));
+        if self.is_auth_enabled() && !is_renewal {
             self.store.read_barrier().await?;
         }
-        let query = self.authorize(caller, query).await?;
-        let audited = self
-            .shared
-            .audit
-            .is_some()
-            .then(|| (query.request().clone(), query.principal().clone()));
-        let reply = match self.store.query(query).await {
+        let mut query = self.authorize(caller, query).await?;
+        let mut reply = self.store.query(query.clone()).await;
+        if is_renewal && matches!(reply, Err(PermissionDenied | UserEmpty | AuthOldRevision)) {
+            self.store.read_barrier().await?;
+            query = self.authorize(caller, query.request().clone()).await?;
+            reply = self.store.query(query.clone()).await;
+        }
+        if matches!(reply, Ok(QueryReply::NotLeader)) {
             // Only the leader times leases.
-            Ok(QueryReply::NotLeader) => Err(EtcdError::NoLeader),
-            reply => reply,
-        };
-        if let Some((query, principal)) = audited {
+            reply = Err(EtcdError::NoLeader);
+        }
+        if self.shared.audit.is_some() {
             let result = reply.as_ref().map(|_| self.header().revision).map_err(|error| *error);
-            self.audit_request(caller, Some(&principal), || query.action(), result);
+            let action = || query.request().action();
+            self.audit_request(caller, Some(query.principal()), action, result);
         }
         reply
     }

@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use metastore_proto::etcdserverpb as pb;
+use metastore_proto::etcdserverpb::auth_client::AuthClient;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::lease_client::LeaseClient;
 use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
@@ -23,10 +24,12 @@ use testkit::PATIENCE;
 use testkit::block_on;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tokio_stream::StreamExt as _;
-use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
+use tonic::{Code, Status};
 
-use crate::cluster::members::{Cluster, Endpoints, FOUNDERS, Settings, until};
+use crate::cluster::disks::build_sync_delay;
+use crate::cluster::members::{Cluster, Endpoints, FOUNDERS, Settings, until, with_token};
+use crate::cluster::membership::{enable_authentication, log_in};
 
 const HOLDERS: u64 = 3;
 /// The pause between two looks at a lease.
@@ -282,4 +285,47 @@ fn the_keep_alives_of_one_stream_share_entries_of_the_log() {
         let entries = index().await - before;
         assert!(entries < LEASES.unsigned_abs() / 4, "{entries} entries");
     });
+}
+
+#[test]
+fn a_member_that_lags_accepts_a_renewal_that_was_just_permitted() {
+    let folder = tempfile::tempdir().expect("make a temporary folder");
+    let library = folder.path().join("sync_delay.so");
+    build_sync_delay(&library);
+    let settings = Settings { preload: Some(library), election_ms: 1000, ..Settings::with_syncs() };
+    let cluster = Cluster::start(settings);
+    let leader = cluster.wait_for_leader();
+    let follower = leader % 3 + 1;
+    let id = until("a lease with a key", async || {
+        let grant = pb::LeaseGrantRequest { ttl: 600, id: 0 };
+        let lease = LeaseClient::new(cluster.channel(leader)).lease_grant(grant).await.ok()?;
+        let put = pb::PutRequest { lease: lease.get_ref().id, ..testkit::client::put("lock", "") };
+        KvClient::new(cluster.channel(leader)).put(put).await.ok().map(|_| lease.get_ref().id)
+    });
+    enable_authentication(&cluster, leader);
+    let (root, ada) = (log_in(&cluster, leader, "root"), log_in(&cluster, follower, "ada"));
+    let renew = |token| {
+        until("a renewal or a refusal", async || {
+            let request = with_token(tokio_stream::once(pb::LeaseKeepAliveRequest { id }), token);
+            let mut leases = LeaseClient::new(cluster.channel(follower));
+            let renewed =
+                async { leases.lease_keep_alive(request).await?.get_mut().message().await };
+            match renewed.await {
+                Ok(renewed) => Some(Ok(renewed?.ttl)),
+                Err(status) => Some(Err(status.code())).filter(|it| *it != Err(Code::Unavailable)),
+            }
+        })
+    };
+    assert_eq!(renew(Some(&ada)), Err(Code::PermissionDenied));
+
+    cluster.delay_syncs(follower, 1000);
+    let auth = || AuthClient::new(cluster.channel(leader));
+    let grant = pb::AuthUserGrantRoleRequest { user: "ada".into(), role: "root".into() };
+    until("a role", async || {
+        auth().user_grant_role(with_token(grant.clone(), Some(&root))).await.ok()
+    });
+    assert_eq!(renew(Some(&ada)), Ok(600));
+    let disable = || with_token(pb::AuthDisableRequest {}, Some(&root));
+    until("the end of authentication", async || auth().auth_disable(disable()).await.ok());
+    assert_eq!(renew(None), Ok(600));
 }

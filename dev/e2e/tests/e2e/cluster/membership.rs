@@ -82,7 +82,7 @@ const PASSWORD: &str = "lovelace";
 const FRUIT: &str = "fruit";
 
 /// Creates the users `root` and `ada`, and turns authentication on.
-fn enable_authentication(cluster: &Cluster, member: u16) {
+pub(super) fn enable_authentication(cluster: &Cluster, member: u16) {
     let auth = || AuthClient::new(cluster.channel(member));
     let repeated = Code::FailedPrecondition;
     for name in ["root", "ada"].map(str::to_owned) {
@@ -109,7 +109,7 @@ fn enable_authentication(cluster: &Cluster, member: u16) {
     });
 }
 
-fn log_in(cluster: &Cluster, member: u16, name: &str) -> String {
+pub(super) fn log_in(cluster: &Cluster, member: u16, name: &str) -> String {
     let login = pb::AuthenticateRequest { name: name.to_owned(), password: PASSWORD.to_owned() };
     until("a login", async || {
         let token = AuthClient::new(cluster.channel(member)).authenticate(login.clone()).await;
