@@ -1,6 +1,6 @@
 //! What renewals of leases cost on three members without data.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use metastore_proto::etcdserverpb as pb;
@@ -48,22 +48,32 @@ async fn one_by_one(
         let grants = vec![pb::LeaseGrantRequest { ttl: TTL_S, id: 0 }; options.sized(LEASES)];
         let leases: Vec<pb::LeaseGrantResponse> =
             call_all(connection, method::LEASE_GRANT, grants).await?;
-        options.settle(deployment).await?;
-        let begin = Instant::now();
-        for lease in &leases {
-            let request = pb::LeaseKeepAliveRequest { id: lease.id };
-            let renewed: pb::LeaseKeepAliveResponse =
-                connection.call(method::LEASE_KEEP_ALIVE, &request).await?;
-            ensure!(renewed.ttl == TTL_S, "a renewed lease has a TTL of {} s", renewed.ttl);
+        for renewals in ["first renewals", "later renewals"] {
+            options.settle(deployment).await?;
+            let what = format!("{renewals} one after the other at {member}{suffix}");
+            let each = renew_each(connection, &leases).await?;
+            figures.push(Figure::microseconds(what, each, ratio_max(1.0)));
         }
-        let each = begin.elapsed() / u32::try_from(leases.len())?;
-        let what = format!("one renewal after the other at {member}{suffix}");
-        figures.push(Figure::microseconds(what, each, ratio_max(1.0)));
         // They would expire during a later measurement.
         let revokes = leases.iter().map(|lease| pb::LeaseRevokeRequest { id: lease.id }).collect();
         call_all::<_, pb::LeaseRevokeResponse>(connection, method::LEASE_REVOKE, revokes).await?;
     }
     Ok(figures)
+}
+
+/// Returns the mean time of a renewal.
+async fn renew_each(
+    connection: &Connection,
+    leases: &[pb::LeaseGrantResponse],
+) -> Result<Duration> {
+    let begin = Instant::now();
+    for lease in leases {
+        let request = pb::LeaseKeepAliveRequest { id: lease.id };
+        let renewed: pb::LeaseKeepAliveResponse =
+            connection.call(method::LEASE_KEEP_ALIVE, &request).await?;
+        ensure!(renewed.ttl == TTL_S, "a renewed lease has a TTL of {} s", renewed.ttl);
+    }
+    Ok(begin.elapsed() / u32::try_from(leases.len())?)
 }
 
 async fn call_all<M: workload::Wire, R: workload::Wire>(

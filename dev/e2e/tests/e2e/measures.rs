@@ -63,7 +63,7 @@ fn the_work_of_many_clients_is_measured() {
     let table = String::from_utf8(table).expect("a table is text");
     let slow = match Command::new("strace").arg("true").output() {
         Ok(traced) if traced.status.success() => {
-            Some("one renewal after the other at the leader, with slow syncs")
+            Some("later renewals one after the other at the leader, with slow syncs")
         }
         _ => skipped("strace is missing, or may not trace"),
     };
@@ -75,7 +75,7 @@ fn the_work_of_many_clients_is_measured() {
         "2 lists of one prefix: CPU time",
         "a snapshot: CPU time",
         "a compaction of the whole history: CPU time",
-        "one renewal after the other at a follower",
+        "first renewals one after the other at a follower",
         "5 clients renew a lease each: CPU time per renewal",
         "time until all 5 watchers are current",
         "leases lost",
