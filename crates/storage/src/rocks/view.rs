@@ -307,40 +307,44 @@ impl RocksView {
         Ok(())
     }
 
-    /// Looks up versions in ascending order with one iterator. The keys of a list were often
-    /// written one after the other, and then the next record is one step away.
+    /// Looks up versions in ascending order. The keys of a list were often written one after the other, and then an iterator
+    /// finds the next record in a few steps. A version without neighbors gets a look-up: a seek would visit every level.
     fn look_up_in_order(
         &self,
         versions: &[Missing],
         found: &mut [Option<Record>],
     ) -> Result<(), EngineError> {
-        let shared = self.shared();
-        let family = shared.family(HISTORY);
-        let mut iterator = shared.db.raw_iterator_cf_opt(family, self.read_options());
-        let mut before: Option<Version> = None;
-        for &Missing { version, position } in versions {
-            let wanted = HistoryKey::new(version, false);
-            let wanted = self.scope.key(&wanted);
-            let is_near = |before: Version| version.main.0 - before.main.0 <= STEPS_MAX;
-            // Between distant versions there may be many deletions. A single step visits all of
-            // them, a seek none.
-            let mut steps =
-                if before.replace(version).is_some_and(is_near) { STEPS_MAX } else { 0 };
-            while steps > 0 && iterator.key().is_some_and(|key| key < &*wanted) {
-                iterator.next();
-                steps -= 1;
+        let (shared, options) = (self.shared(), self.read_options());
+        let mut iterator =
+            shared.db.raw_iterator_cf_opt(shared.family(HISTORY), self.read_options());
+        let is_near = |a: &Missing, b: &Missing| b.version.main.0 - a.version.main.0 <= STEPS_MAX;
+        for run in versions.chunk_by(is_near) {
+            if let &[Missing { version, position }] = run {
+                found[position] = self.look_up(version, &options)?;
+                continue;
             }
-            if iterator.key().is_none_or(|key| key < &*wanted) {
-                iterator.seek(&*wanted);
-            }
-            found[position] = match iterator.item() {
-                Some((key, stored)) if key == &*wanted => {
-                    let bytes = shared.rows.open(HISTORY, key, stored)?;
-                    Some(Record::from_wire(version, false, &bytes)?)
+            // Between two runs there may be many deletions. A single step visits all of them, a seek none.
+            let mut steps = 0;
+            for &Missing { version, position } in run {
+                let wanted = HistoryKey::new(version, false);
+                let wanted = self.scope.key(&wanted);
+                while steps > 0 && iterator.key().is_some_and(|key| key < &*wanted) {
+                    iterator.next();
+                    steps -= 1;
                 }
-                // The version is a deletion, or does not exist.
-                _ => self.look_up(version, &self.read_options())?,
-            };
+                if iterator.key().is_none_or(|key| key < &*wanted) {
+                    iterator.seek(&*wanted);
+                }
+                steps = STEPS_MAX;
+                found[position] = match iterator.item() {
+                    Some((key, stored)) if key == &*wanted => {
+                        let bytes = shared.rows.open(HISTORY, key, stored)?;
+                        Some(Record::from_wire(version, false, &bytes)?)
+                    }
+                    // The version is a deletion, or does not exist.
+                    _ => self.look_up(version, &options)?,
+                };
+            }
         }
         iterator.status().map_err(|error| shared.read_error("read records", error))
     }
