@@ -23,10 +23,8 @@ const ROCKS_OPEN_FILES: usize = 4096;
 /// Open files for each shard of RocksDB's table cache, at least. Each shard rounds its capacity up, so that many small ones
 /// exceed the limit on open files.
 const ROCKS_SHARD_FILES_MIN: usize = 64;
-/// Size at which RocksDB starts a new manifest. Opening the engine reads the whole manifest.
-const ROCKS_MANIFEST_BYTES: usize = 64 << 20;
-/// Size of RocksDB's text log. Two files of this size are kept.
-const ROCKS_LOG_FILE_BYTES: usize = 8 << 20;
+/// The largest write buffer that the manifest and the text log grow with. Opening the engine reads the whole manifest.
+const ROCKS_BOOKKEEPING_BYTES_MAX: usize = 32 << 20;
 
 /// The options that an operator can set.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -108,8 +106,11 @@ impl RocksOptions {
         let shards = (self.open_files / ROCKS_SHARD_FILES_MIN).max(1);
         options.set_table_cache_num_shard_bits(shards.ilog2().cast_signed());
         options.set_max_file_opening_threads(threads(self.opening_threads));
-        options.set_max_manifest_file_size(ROCKS_MANIFEST_BYTES);
-        options.set_max_log_file_size(ROCKS_LOG_FILE_BYTES);
+        // These files must not fill a small volume, which has small buffers.
+        let bookkeeping_bytes = buffers.min(ROCKS_BOOKKEEPING_BYTES_MAX);
+        options.set_max_manifest_file_size(2 * bookkeeping_bytes);
+        options.set_manifest_preallocation_size(bookkeeping_bytes / 8);
+        options.set_max_log_file_size(bookkeeping_bytes / 4);
         options.set_keep_log_file_num(2);
         options.set_stats_dump_period_sec(0);
         options.set_stats_persist_period_sec(0);

@@ -380,6 +380,37 @@ fn the_size_includes_garbage_in_files_until_rocksdb_compacts_them() {
 }
 
 #[test]
+fn runs_of_versions_and_single_ones_are_read_in_the_order_of_the_request() {
+    let folder = TestFolder::new();
+    let mut engine = folder.open();
+    (1..=400).for_each(|index| commit_put(&mut engine, index, &index.to_string()));
+    engine.flusher().flush().expect("no fault");
+    drop(engine);
+    // After a startup, the cache has none of them.
+    let mains: Vec<i64> = [399, 1, 250].into_iter().chain(100..120).chain([300, 304, 50]).collect();
+    let versions: Vec<_> = mains.iter().map(|main| Version::first_of(Revision(*main))).collect();
+    let found = folder.open().view().records(&versions).expect("no fault");
+    let values = found.iter().map(|record| record.as_ref().expect("it exists").value());
+    assert!(values.eq(mains.iter().map(|main| main.to_string().into_bytes())));
+}
+
+#[test]
+fn the_manifest_and_the_text_log_of_an_engine_with_small_buffers_stay_small() {
+    use std::os::unix::fs::MetadataExt as _;
+
+    let folder = TestFolder::new();
+    let mut engine = folder.open();
+    for index in 1..=300 {
+        commit_put(&mut engine, index, "value");
+        engine.flusher().flush().expect("no fault");
+    }
+    let files = fs::read_dir(folder.path()).expect("list the folder").flatten();
+    let others = files.filter(|file| file.path().extension().is_none_or(|it| it != "sst"));
+    let bytes: u64 = others.filter_map(|file| Some(file.metadata().ok()?.blocks() * 512)).sum();
+    assert!(bytes < folder.options.write_buffer_bytes, "{bytes} bytes");
+}
+
+#[test]
 fn a_compaction_leaves_no_garbage() {
     let folder = TestFolder::new();
     let mut engine = folder.open();
