@@ -42,6 +42,17 @@ fn the_elf_headers_name_no_loader_and_no_library() {
     }
 }
 
+/// Without them, a member crashes when many clients connect at once.
+#[test]
+fn openssl_has_its_locks() {
+    for release in [released(), released_for_arm64()].into_iter().flatten() {
+        let mut files = Command::new("grep");
+        files.args(["--text", "--only-matching", r"crypto/threads_[a-z]*\.c"]);
+        let files = output(files.arg(release.join("metastore")));
+        assert!(files.contains("threads_pthread") && !files.contains("threads_none"), "{files}");
+    }
+}
+
 #[test]
 fn names_are_resolved_without_the_libraries_and_modules_of_the_host() {
     let Some(release) = released() else { return };
