@@ -23,6 +23,9 @@ const ROCKS_OPEN_FILES: usize = 4096;
 /// Open files for each shard of RocksDB's table cache, at least. Each shard rounds its capacity up, so that many small ones
 /// exceed the limit on open files.
 const ROCKS_SHARD_FILES_MIN: usize = 64;
+/// The smallest write buffer that the manifest and the text log shrink with. Each new text log repeats all options, so a
+/// limit below their size would begin a file for every line.
+const ROCKS_BOOKKEEPING_BYTES_MIN: usize = 1 << 20;
 /// The largest write buffer that the manifest and the text log grow with. Opening the engine reads the whole manifest.
 const ROCKS_BOOKKEEPING_BYTES_MAX: usize = 32 << 20;
 
@@ -107,7 +110,8 @@ impl RocksOptions {
         options.set_table_cache_num_shard_bits(shards.ilog2().cast_signed());
         options.set_max_file_opening_threads(threads(self.opening_threads));
         // These files must not fill a small volume, which has small buffers.
-        let bookkeeping_bytes = buffers.min(ROCKS_BOOKKEEPING_BYTES_MAX);
+        let bookkeeping_bytes =
+            buffers.clamp(ROCKS_BOOKKEEPING_BYTES_MIN, ROCKS_BOOKKEEPING_BYTES_MAX);
         options.set_max_manifest_file_size(2 * bookkeeping_bytes);
         options.set_manifest_preallocation_size(bookkeeping_bytes / 8);
         options.set_max_log_file_size(bookkeeping_bytes / 4);
