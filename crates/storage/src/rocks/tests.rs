@@ -395,6 +395,35 @@ fn runs_of_versions_and_single_ones_are_read_in_the_order_of_the_request() {
 }
 
 #[test]
+fn many_scattered_versions_are_read_and_absent_ones_are_not_found() {
+    for is_encrypted in [false, true] {
+        let folder = TestFolder::with_encryption(is_encrypted);
+        let mut engine = folder.open();
+        (1..=1000).for_each(|index| commit_put(&mut engine, index, &index.to_string()));
+        engine.flusher().flush().expect("no fault");
+        drop(engine);
+        // Each revision has one change, so every second of these does not exist.
+        let version = |it: u32| Version { main: Revision(10 * i64::from(it)), sub: it % 2 };
+        let versions: Vec<_> = (1..100).rev().map(version).collect();
+        let found = folder.open().view().records(&versions).expect("no fault");
+        for (version, record) in versions.iter().zip(found) {
+            let value = (version.sub == 0).then(|| version.main.0.to_string().into_bytes());
+            assert_eq!(record.map(|it| it.value().to_vec()), value, "{version:?}");
+        }
+    }
+}
+
+#[test]
+fn the_first_start_with_tiny_buffers_writes_one_text_log() {
+    let mut folder = TestFolder::new();
+    folder.options.write_buffer_bytes = 64 << 10;
+    let _engine = folder.open();
+    let log = fs::read_to_string(folder.path().join("LOG")).expect("read the log");
+    // RocksDB repeats only the options in a further file.
+    assert!(log.contains("Recovered from manifest file"), "{log}");
+}
+
+#[test]
 fn the_manifest_and_the_text_log_of_an_engine_with_small_buffers_stay_small() {
     use std::os::unix::fs::MetadataExt as _;
 
