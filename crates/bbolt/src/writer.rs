@@ -16,6 +16,10 @@ use crate::{BRANCH, BUCKET_HEAD_BYTES, ELEMENT_BYTES, IS_BUCKET, LEAF, PAGE_HEAD
 /// The page size that is written: that of most machines. All of them can read it.
 const PAGE_BYTES: usize = 4096;
 
+/// A leaf grows by further pages until at most one part in so many is empty. Values of 1 KB would leave a fifth of each
+/// single page empty.
+const LEAF_EMPTY_PART: usize = 16;
+
 /// The first page after the two metas.
 const FIRST_PAGE: u64 = 2;
 
@@ -100,6 +104,13 @@ struct EntrySize {
 impl Leaf {
     fn page_bytes(&self) -> usize {
         PAGE_HEAD_BYTES + self.entries.len() * ELEMENT_BYTES + self.data_bytes
+    }
+
+    /// Whether the next entry belongs into a new leaf. A leaf of [`LEAF_EMPTY_PART`] pages or more never grows.
+    fn is_full(&self, entry_bytes: usize) -> bool {
+        let taken_bytes = self.page_bytes().next_multiple_of(PAGE_BYTES);
+        let empty_bytes = taken_bytes - self.page_bytes();
+        entry_bytes > empty_bytes && empty_bytes <= taken_bytes / LEAF_EMPTY_PART
     }
 
     /// Begins the next page in the same memory, and returns the first key of this one.
@@ -222,7 +233,7 @@ impl ImageWriter {
 
     fn add_to(&mut self, tree: &mut Tree, flags: u32, key: &[u8], value: Value<'_>) {
         let entry_bytes = ELEMENT_BYTES + key.len() + value.length();
-        if !tree.leaf.entries.is_empty() && tree.leaf.page_bytes() + entry_bytes > PAGE_BYTES {
+        if tree.leaf.is_full(entry_bytes) {
             self.end_leaf(tree);
         }
         tree.leaf.push(flags, key, value);

@@ -95,6 +95,16 @@ fn large_trees_have_branches_above_branches() {
 }
 
 #[test]
+fn values_of_any_size_leave_little_of_a_file_empty() {
+    for value_bytes in [700, 1100, 1400, 2100, 4200, 6000, 70_000] {
+        let buckets = numbered(500, value_bytes);
+        let file = write(&buckets);
+        assert!(file.len() < 560 * value_bytes + 5 * 4096, "{} for {value_bytes}", file.len());
+        assert_eq!(read(file).expect("sound"), buckets);
+    }
+}
+
+#[test]
 fn a_cursor_begins_at_any_key() {
     let database = Database::open(write(&numbered(50_000, 9))).expect("sound");
     let numbers = database.bucket(b"numbers").expect("sound").expect("it exists");
