@@ -12,7 +12,7 @@
 
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBCompressionType,
-    Error, Options, WriteBufferManager,
+    Error, LogLevel, Options, WriteBufferManager,
 };
 
 use super::layout::{CHANGES, HISTORY, METADATA, TABLES};
@@ -23,11 +23,8 @@ const ROCKS_OPEN_FILES: usize = 4096;
 /// Open files for each shard of RocksDB's table cache, at least. Each shard rounds its capacity up, so that many small ones
 /// exceed the limit on open files.
 const ROCKS_SHARD_FILES_MIN: usize = 64;
-/// The smallest write buffer that the manifest and the text log shrink with. Each new text log repeats all options, so a
-/// limit below their size would begin a file for every line.
-const ROCKS_BOOKKEEPING_BYTES_MIN: usize = 1 << 20;
-/// The largest write buffer that the manifest and the text log grow with. Opening the engine reads the whole manifest.
-const ROCKS_BOOKKEEPING_BYTES_MAX: usize = 32 << 20;
+/// The largest write buffer that the manifest grows with. Opening the engine reads the whole manifest.
+const ROCKS_MANIFEST_BUFFER_BYTES_MAX: usize = 32 << 20;
 
 /// The options that an operator can set.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -109,12 +106,14 @@ impl RocksOptions {
         let shards = (self.open_files / ROCKS_SHARD_FILES_MIN).max(1);
         options.set_table_cache_num_shard_bits(shards.ilog2().cast_signed());
         options.set_max_file_opening_threads(threads(self.opening_threads));
-        // These files must not fill a small volume, which has small buffers.
-        let bookkeeping_bytes =
-            buffers.clamp(ROCKS_BOOKKEEPING_BYTES_MIN, ROCKS_BOOKKEEPING_BYTES_MAX);
-        options.set_max_manifest_file_size(2 * bookkeeping_bytes);
-        options.set_manifest_preallocation_size(bookkeeping_bytes / 8);
-        options.set_max_log_file_size(bookkeeping_bytes / 4);
+        // The manifest must not fill a small volume, which has small buffers.
+        let manifest_bytes = 2 * buffers.min(ROCKS_MANIFEST_BUFFER_BYTES_MAX);
+        options.set_max_manifest_file_size(manifest_bytes);
+        options.set_manifest_preallocation_size(manifest_bytes / 16);
+        // RocksDB crashes if it fails to create the next text log while it runs, so only a start begins one. Any limit above
+        // zero makes that start delete the oldest log before it needs space.
+        options.set_log_level(LogLevel::Warn);
+        options.set_max_log_file_size(usize::MAX);
         options.set_keep_log_file_num(2);
         options.set_stats_dump_period_sec(0);
         options.set_stats_persist_period_sec(0);

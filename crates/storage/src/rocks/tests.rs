@@ -414,13 +414,17 @@ fn many_scattered_versions_are_read_and_absent_ones_are_not_found() {
 }
 
 #[test]
-fn the_first_start_with_tiny_buffers_writes_one_text_log() {
+fn a_running_engine_never_begins_another_text_log() {
     let mut folder = TestFolder::new();
     folder.options.write_buffer_bytes = 64 << 10;
-    let _engine = folder.open();
-    let log = fs::read_to_string(folder.path().join("LOG")).expect("read the log");
-    // RocksDB repeats only the options in a further file.
-    assert!(log.contains("Recovered from manifest file"), "{log}");
+    let mut engine = folder.open();
+    for index in 1..=100 {
+        commit_put(&mut engine, index, "value");
+        engine.flusher().flush().expect("no fault");
+    }
+    let files = fs::read_dir(folder.path()).expect("list the folder").flatten();
+    let names = files.map(|file| file.file_name().to_string_lossy().into_owned());
+    assert_eq!(names.filter(|name| name.starts_with("LOG")).collect::<Vec<_>>(), ["LOG"]);
 }
 
 #[test]
