@@ -24,8 +24,6 @@ mod changes;
 const ITERATOR_RECORDS_MIN: usize = 16;
 /// Steps of an iterator that take about as long as one seek.
 const STEPS_MAX: i64 = 8;
-/// Look-ups that RocksDB does together. Their blocks stay in memory meanwhile.
-const BATCH_RECORDS: usize = 32;
 
 type VisitEntry<'a> = dyn FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>, EngineError> + 'a;
 type VisitChange<'a> = dyn FnMut(ChangeId, &[u8]) -> Result<ControlFlow<()>, EngineError> + 'a;
@@ -281,7 +279,6 @@ impl EngineView for RocksView {
 }
 
 /// A version that is not in the cache, and its position in the result.
-#[derive(Clone, Copy)]
 struct Missing {
     version: Version,
     position: usize,
@@ -311,7 +308,7 @@ impl RocksView {
     }
 
     /// Looks up versions in ascending order. The keys of a list were often written one after the other, and then an iterator
-    /// finds the next record in a few steps. Versions without neighbors get look-ups: a seek would visit every level.
+    /// finds the next record in a few steps. A version without neighbors gets a look-up: a seek would visit every level.
     fn look_up_in_order(
         &self,
         versions: &[Missing],
@@ -321,10 +318,9 @@ impl RocksView {
         let mut iterator =
             shared.db.raw_iterator_cf_opt(shared.family(HISTORY), self.read_options());
         let is_near = |a: &Missing, b: &Missing| b.version.main.0 - a.version.main.0 <= STEPS_MAX;
-        let mut scattered = Vec::new();
         for run in versions.chunk_by(is_near) {
-            if let &[missing] = run {
-                scattered.push(missing);
+            if let &[Missing { version, position }] = run {
+                found[position] = self.look_up(version, &options)?;
                 continue;
             }
             // Between two runs there may be many deletions. A single step visits all of them, a seek none.
@@ -350,33 +346,7 @@ impl RocksView {
                 };
             }
         }
-        iterator.status().map_err(|error| shared.read_error("read records", error))?;
-        let mut batches = scattered.chunks(BATCH_RECORDS);
-        batches.try_for_each(|batch| self.look_up_batch(batch, &options, found))
-    }
-
-    /// Looks up versions in ascending order. They share the search for their files and the readers of the indexes.
-    fn look_up_batch(
-        &self,
-        versions: &[Missing],
-        options: &ReadOptions,
-        found: &mut [Option<Record>],
-    ) -> Result<(), EngineError> {
-        let shared = self.shared();
-        let keys: Vec<_> = versions.iter().map(|it| HistoryKey::new(it.version, false)).collect();
-        let keys: Vec<_> = keys.iter().map(|key| self.scope.key(key)).collect();
-        let rows = shared.db.batched_multi_get_cf_opt(shared.family(HISTORY), &keys, true, options);
-        for ((&Missing { version, position }, key), row) in versions.iter().zip(&keys).zip(rows) {
-            found[position] = match row.map_err(|error| shared.read_error("read records", error))? {
-                Some(stored) => {
-                    let bytes = shared.rows.open(HISTORY, key, &stored)?;
-                    Some(Record::from_wire(version, false, &bytes)?)
-                }
-                // The version is a deletion, or does not exist.
-                None => self.look_up(version, options)?,
-            };
-        }
-        Ok(())
+        iterator.status().map_err(|error| shared.read_error("read records", error))
     }
 
     /// Fails with [`EngineError::Interrupted`] if the options forbid reading from the disk and the
