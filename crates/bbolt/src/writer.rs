@@ -16,8 +16,8 @@ use crate::{BRANCH, BUCKET_HEAD_BYTES, ELEMENT_BYTES, IS_BUCKET, LEAF, PAGE_HEAD
 /// The page size that is written: that of most machines. All of them can read it.
 const PAGE_BYTES: usize = 4096;
 
-/// A leaf grows by further pages until at most one part in so many is empty. Values of 1 KB would leave a fifth of each
-/// single page empty.
+/// A leaf grows by further pages until at most 1/16 of it is empty. With one page for each leaf, values of 1 KB would
+/// leave a fifth of the file empty.
 const LEAF_EMPTY_PART: usize = 16;
 
 /// The first page after the two metas.
@@ -106,7 +106,7 @@ impl Leaf {
         PAGE_HEAD_BYTES + self.entries.len() * ELEMENT_BYTES + self.data_bytes
     }
 
-    /// Whether the next entry belongs into a new leaf. A leaf of [`LEAF_EMPTY_PART`] pages or more never grows.
+    /// Whether the next entry belongs in a new leaf. A leaf of [`LEAF_EMPTY_PART`] pages or more never grows.
     fn is_full(&self, entry_bytes: usize) -> bool {
         let taken_bytes = self.page_bytes().next_multiple_of(PAGE_BYTES);
         let empty_bytes = taken_bytes - self.page_bytes();
