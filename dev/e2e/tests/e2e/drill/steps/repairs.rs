@@ -32,6 +32,11 @@ pub(super) fn flip(drill: &mut Drill) {
     // Damage to the last record looks like a torn write, and so makes an old copy: see `roll_back`.
     drill.wait_for_writes();
     drill.start_and_perhaps_crash(victim);
+    // RocksDB finds damage only when it reads the block, so a healthy member may still need `repair allow`. A snapshot reads all blocks.
+    until("a snapshot of the damaged member", || {
+        drill.wait_for_health();
+        drill.execute(drill.ctl(&[victim], "snapshot save flipped.db"))
+    });
 }
 
 /// A member is repaired on an empty volume, and then gets its earlier one back.
