@@ -1,13 +1,13 @@
 //! A copy of the member's data, with its checksum at the end.
 //!
 //! ```text
-//! etcd's database ─┬▶ parts of 32 KiB ─▶ SHA-256 ─▶ adapter ─▶ client
-//! or checkpoint    ┘   65536, 32768, 0    0          remaining_bytes
+//! etcd's database ─┬▶ parts of 32 KiB ─┬▶ adapter ─▶ client
+//! or checkpoint    └▶ SHA-256 ─────────┘
 //! ```
 //!
 //! Tools append all parts to a file and take it for whole if its size is a multiple of 512, which that of
-//! both formats is, plus the 32 bytes of the checksum. While the client takes some parts the next are read on
-//! a thread for scans; a client that reads nothing keeps no thread.
+//! both formats is, plus the 32 bytes of the checksum. While the client takes some parts, threads for scans hash
+//! them and read the next ones; a client that reads nothing keeps no thread.
 //!
 //! etcd's format needs a first pass that computes the layout of the file (*measuring*).
 
@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use admission::{DutyCycle, Pool, Running};
 use bytes::{Bytes, BytesMut};
 use config::SnapshotFormat;
-use ring::digest::{Context, SHA256};
+use ring::digest::{Context, Digest, SHA256};
 use state::ClusterId;
 use state::catalog::Catalog;
 use state::checkpoint::CheckpointWriter;
@@ -58,6 +58,8 @@ pub struct SnapshotReader {
     step: Option<Running<Result<Step, EngineError>>>,
     /// Read and in no part yet.
     chunks: VecDeque<Bytes>,
+    /// The hash of all chunks so far, which takes longer than to send them. Without instructions for SHA-256, ring is faster than `sha2`.
+    hashing: Running<Context>,
     /// `None` once the data has ended.
     cutter: Option<Cutter>,
     begun: Instant,
@@ -93,31 +95,40 @@ impl SnapshotReader {
             }
         };
         let (total_bytes, content) = threads.run(open).await??;
-        let cutter = Some(Cutter::new(total_bytes));
-        let step = Some(threads.start(|_| read_step(content)));
-        Ok(SnapshotReader { threads, step, chunks: VecDeque::new(), cutter, begun })
+        Ok(SnapshotReader::of(total_bytes, content, threads, begun))
     }
 
-    /// The next part; none after the checksum.
+    fn of(total_bytes: u64, content: Content, threads: Pool, begun: Instant) -> SnapshotReader {
+        let cutter = Some(Cutter::new(total_bytes));
+        let step = Some(threads.start(|_| read_step(content)));
+        let hashing = threads.start(|_| Context::new(&SHA256));
+        SnapshotReader { threads, step, chunks: VecDeque::new(), hashing, cutter, begun }
+    }
+
+    /// The next part; none after the checksum. The snapshot ends with a call that fails or is cancelled.
     ///
     /// # Errors
     /// The storage failed: the copy is not whole.
     pub async fn next(&mut self) -> Result<Option<SnapshotPart>> {
-        while let Some(cutter) = &mut self.cutter {
+        let Some(mut cutter) = self.cutter.take() else { return Ok(None) };
+        loop {
             if let Some(part) = cutter.cut(&mut self.chunks) {
+                self.cutter = Some(cutter);
                 return Ok(Some(part));
             }
+            let mut hash = self.hashing.finish().await?;
             let Some(step) = &mut self.step else {
                 METRICS.maintenance.snapshots.observe(self.begun.elapsed().as_secs_f64());
-                return self.cutter.take().map(Cutter::finish).transpose().map_err(log_read_error);
+                return cutter.finish(&hash.finish()).map(Some).map_err(log_read_error);
             };
-            let step = step.finish().await;
-            self.step = None;
-            let Step { chunks, rest } = step?.map_err(log_read_error)?;
-            self.chunks = chunks;
+            let Step { chunks, rest } = step.finish().await?.map_err(log_read_error)?;
+            self.chunks.clone_from(&chunks);
+            self.hashing = self.threads.start(move |_| {
+                chunks.iter().for_each(|chunk| hash.update(chunk));
+                hash
+            });
             self.step = rest.map(|content| self.threads.start(|_| read_step(content)));
         }
-        Ok(None)
     }
 }
 
@@ -177,14 +188,12 @@ fn read_step(mut content: Content) -> Result<Step, EngineError> {
     Ok(Step { chunks, rest: Some(content) })
 }
 
-/// Cuts the data into parts, and hashes each just before it is sent: then its bytes come into the cache of one processor only.
+/// Cuts the data into parts.
 struct Cutter {
     /// Bytes that are in no part yet.
     remaining_bytes: u64,
     /// The beginning of a part that spans chunks. Only such parts are copied.
     buffer: BytesMut,
-    /// Of ring, which is faster than `sha2` on processors without instructions for SHA-256.
-    digest: Context,
 }
 
 impl Cutter {
@@ -193,8 +202,7 @@ impl Cutter {
             total_bytes.is_multiple_of(SNAPSHOT_BLOCK_BYTES),
             "a snapshot of {total_bytes} bytes hides the checksum behind it"
         );
-        let (buffer, digest) = (BytesMut::new(), Context::new(&SHA256));
-        Cutter { remaining_bytes: total_bytes, buffer, digest }
+        Cutter { remaining_bytes: total_bytes, buffer: BytesMut::new() }
     }
 
     /// Takes the next part from the chunks; `None` if they end before it.
@@ -219,18 +227,16 @@ impl Cutter {
     }
 
     fn part(&mut self, bytes: Bytes) -> SnapshotPart {
-        self.digest.update(&bytes);
         self.remaining_bytes -= bytes.len() as u64;
         SnapshotPart { bytes, remaining_bytes: self.remaining_bytes }
     }
 
     /// The checksum: only if the data is whole.
-    fn finish(self) -> Result<SnapshotPart, EngineError> {
+    fn finish(self, checksum: &Digest) -> Result<SnapshotPart, EngineError> {
         if self.remaining_bytes > 0 {
             return Err(EngineError::Interrupted);
         }
-        let bytes = Bytes::copy_from_slice(self.digest.finish().as_ref());
-        Ok(SnapshotPart { bytes, remaining_bytes: 0 })
+        Ok(SnapshotPart { bytes: Bytes::copy_from_slice(checksum.as_ref()), remaining_bytes: 0 })
     }
 }
 
@@ -240,33 +246,37 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn the_data_is_followed_by_its_checksum() {
-        let data = [(1, 70_000), (2, 3), (3, 0), (4, 653)].map(|(byte, len)| vec![byte; len]);
-        let whole = data.concat();
-        let total_bytes = whole.len() as u64;
-        let mut cutter = Cutter::new(total_bytes);
-        let mut sent = Vec::new();
-        for chunk in data {
-            let mut chunks = VecDeque::from([chunk.into()]);
-            while let Some(part) = cutter.cut(&mut chunks) {
-                sent.extend_from_slice(&part.bytes);
-                assert!(part.bytes.len() <= 32_768, "a part of {} bytes", part.bytes.len());
-                assert_eq!(part.remaining_bytes, total_bytes - sent.len() as u64);
-            }
-        }
-        assert_eq!(sent, whole);
-        let checksum = cutter.finish().expect("the data is whole");
-        assert_eq!(checksum.remaining_bytes, 0);
-        assert_eq!(checksum.bytes[..], Sha256::digest(&sent)[..]);
+    fn reader(total_bytes: usize, chunks: Vec<Vec<u8>>) -> SnapshotReader {
+        let mut chunks = chunks.into_iter();
+        let content = Box::new(move || Ok(chunks.next().map(Bytes::from)));
+        let threads = Pool::new("scan", 2).expect("threads");
+        SnapshotReader::of(total_bytes as u64, content, threads, Instant::now())
     }
 
-    #[test]
-    fn a_copy_that_ends_early_never_looks_whole() {
-        let mut cutter = Cutter::new(70_144);
-        let mut chunks = VecDeque::from([vec![1; 70_143].into()]);
-        while cutter.cut(&mut chunks).is_some() {}
-        cutter.finish().expect_err("a byte is missing");
+    #[tokio::test]
+    async fn the_data_of_several_steps_is_followed_by_its_checksum() {
+        let sizes = [70_000, SNAPSHOT_STEP_BYTES, 3, 0, SNAPSHOT_STEP_BYTES, 653];
+        let data: Vec<_> = (1..).zip(sizes).map(|(byte, size)| vec![byte; size]).collect();
+        let whole = data.concat();
+        let (mut reader, mut sent) = (reader(whole.len(), data), Vec::new());
+        while sent.len() < whole.len() {
+            let part = reader.next().await.expect("it is read").expect("a part");
+            sent.extend_from_slice(&part.bytes);
+            assert!(part.bytes.len() <= 32_768, "a part of {} bytes", part.bytes.len());
+            assert_eq!(part.remaining_bytes, (whole.len() - sent.len()) as u64);
+        }
+        assert_eq!(sent, whole);
+        let bytes = Bytes::copy_from_slice(&Sha256::digest(&sent));
+        assert_eq!(reader.next().await, Ok(Some(SnapshotPart { bytes, remaining_bytes: 0 })));
+        assert_eq!(reader.next().await, Ok(None));
+    }
+
+    #[tokio::test]
+    async fn a_copy_that_ends_early_never_looks_whole() {
+        let mut reader = reader(33_280, vec![vec![1; 33_279]]);
+        reader.next().await.expect("the first part is there");
+        assert_eq!(reader.next().await, Err(EtcdError::SnapshotCut));
+        assert_eq!(reader.next().await, Ok(None));
     }
 
     #[test]
