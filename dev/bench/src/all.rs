@@ -1,4 +1,4 @@
-//! `make bench`: all benchmarks in half an hour, as the tables and the chart of the manual.
+//! `make bench`: all benchmarks in 40 minutes, as the tables and the chart of the manual.
 //!
 //! ```text
 //! performance.md    <!-- bench: NAME -->        a run replaces what stands between the two comments
@@ -22,7 +22,7 @@ use crate::progress::Progress;
 
 const END: &str = "<!-- end -->";
 
-/// The name of a section, and the command for its table. Words in capitals stand for the servers and for `--shrink`.
+/// The name of a section, and the command for its table. Words in capitals stand for the servers, `--shrink` and `--rounds`.
 const SECTIONS: [(&str, &str); 15] = [
     ("footprint", "beside BOTH ETCD --shrink=5 --seconds=1 --rounds=1 --settle=2"),
     (
@@ -32,9 +32,9 @@ const SECTIONS: [(&str, &str); 15] = [
     ("floods", "limits ONE --only=bounded --seconds=1"),
     ("interfaces", "interfaces ONE --seconds=0.3 --rounds=3"),
     ("security", "security ONE --only=authentication,encryption --seconds=1 --rounds=3"),
-    ("stored", "clients BOTH ETCD SHRINK --only=stored --rounds=1"),
-    ("leases", "clients BOTH ETCD SHRINK --only=leases --rounds=1"),
-    ("reconnects", "clients BOTH ETCD SHRINK --only=failover --rounds=3"),
+    ("stored", "clients BOTH ETCD SHRINK ROUNDS --only=stored"),
+    ("leases", "clients BOTH ETCD SHRINK ROUNDS --only=leases"),
+    ("reconnects", "clients BOTH ETCD SHRINK ROUNDS --only=failover"),
     ("failover", "failover MEMORY ETCD --times=7"),
     ("catch-up", "catch-up MEMORY ETCD --puts=100000"),
     ("migration", "migration BOTH ETCD --keys=50000 --run-ms=1000 --rounds=1 --settle=0"),
@@ -162,13 +162,14 @@ impl Options {
 
     /// The words of a line of [`SECTIONS`].
     fn command(&self, line: &str, etcd: &Program) -> Vec<OsString> {
-        let compare::Options { server, without_rocksdb, shrink, .. } = &self.compare;
+        let compare::Options { server, without_rocksdb, shrink, rounds, .. } = &self.compare;
         let rocksdb = format!("{server} --engine=rocksdb");
         let memory = format!("--server=memory={server}");
         let mut words = vec!["bench".to_owned()];
         for word in line.split(' ') {
             words.extend(match word {
                 "SHRINK" => vec![format!("--shrink={shrink}")],
+                "ROUNDS" => vec![format!("--rounds={rounds}")],
                 "ONE" => vec![format!("--server={server}")],
                 "ROCKSDB" => vec![format!("--server={rocksdb} --quota-backend-bytes=-1")],
                 "ETCD" => vec![format!("--beside=etcd={etcd}")],
