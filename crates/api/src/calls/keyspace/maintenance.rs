@@ -127,10 +127,8 @@ impl KeyspaceApi {
                 (view, format)
             }
         };
-        let (threads, duty_cycle) =
-            (self.shared.scans.clone(), self.shared.admission.busy.duty_cycle());
-        SnapshotReader::open(view, ClusterId(self.header().cluster_id), format, threads, duty_cycle)
-            .await
+        let (threads, busy) = (self.shared.scans.clone(), &self.shared.admission.busy);
+        SnapshotReader::open(view, ClusterId(self.header().cluster_id), format, threads, busy).await
     }
 }
 

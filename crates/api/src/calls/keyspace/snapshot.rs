@@ -15,7 +15,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use admission::{DutyCycle, Pool, Running};
+use admission::{Busy, DutyCycle, Pool, Running};
 use bytes::{Bytes, BytesMut};
 use config::SnapshotFormat;
 use ring::digest::{Context, Digest, SHA256};
@@ -36,7 +36,7 @@ const SNAPSHOT_MESSAGE_BYTES: usize = 32 << 10;
 /// hand-over between threads.
 const SNAPSHOT_STEP_BYTES: usize = 512 << 10;
 
-/// The longest time of one step of measuring a snapshot that counts as work. More is waiting for the disk or a processor.
+/// The longest time of one step of measuring or hashing a snapshot that counts as work. More is waiting for the disk or a processor.
 const SNAPSHOT_STEP_TIME_MAX: Duration = Duration::from_millis(1);
 
 /// Clients tell a snapshot with a checksum by its size: the data is a multiple of this, and the 32
@@ -58,8 +58,8 @@ pub struct SnapshotReader {
     step: Option<Running<Result<Step, EngineError>>>,
     /// Read and in no part yet.
     chunks: VecDeque<Bytes>,
-    /// The hash of all chunks so far, which takes longer than to send them. Without instructions for SHA-256, ring is faster than `sha2`.
-    hashing: Running<Context>,
+    /// Adds the chunks that were read last.
+    hashing: Running<Hasher>,
     /// `None` once the data has ended.
     cutter: Option<Cutter>,
     begun: Instant,
@@ -78,14 +78,14 @@ impl SnapshotReader {
         cluster: ClusterId,
         format: SnapshotFormat,
         threads: Pool,
-        duty_cycle: DutyCycle,
+        busy: &Busy,
     ) -> Result<SnapshotReader> {
-        let begun = Instant::now();
+        let (begun, duty_cycle) = (Instant::now(), busy.duty_cycle());
         let open = move |budget| -> Result<(u64, Content), EngineError> {
             match format {
                 SnapshotFormat::Etcd => {
-                    let pause = pause_between_steps(duty_cycle, budget);
-                    let mut image = EtcdImage::in_steps(view, pause)?;
+                    let between_steps = pause_between_steps(duty_cycle, budget);
+                    let mut image = EtcdImage::in_steps(view, between_steps)?;
                     Ok((image.total_bytes(), Box::new(move || image.next_chunk())))
                 }
                 SnapshotFormat::MetaStore => {
@@ -95,13 +95,20 @@ impl SnapshotReader {
             }
         };
         let (total_bytes, content) = threads.run(open).await??;
-        Ok(SnapshotReader::of(total_bytes, content, threads, begun))
+        Ok(SnapshotReader::of(total_bytes, content, threads, busy, begun))
     }
 
-    fn of(total_bytes: u64, content: Content, threads: Pool, begun: Instant) -> SnapshotReader {
+    fn of(
+        total_bytes: u64,
+        content: Content,
+        threads: Pool,
+        busy: &Busy,
+        begun: Instant,
+    ) -> SnapshotReader {
         let cutter = Some(Cutter::new(total_bytes));
         let step = Some(threads.start(|_| read_step(content)));
-        let hashing = threads.start(|_| Context::new(&SHA256));
+        let hasher = Hasher { hash: Context::new(&SHA256), duty_cycle: busy.duty_cycle() };
+        let hashing = threads.start(|_| hasher);
         SnapshotReader { threads, step, chunks: VecDeque::new(), hashing, cutter, begun }
     }
 
@@ -116,17 +123,14 @@ impl SnapshotReader {
                 self.cutter = Some(cutter);
                 return Ok(Some(part));
             }
-            let mut hash = self.hashing.finish().await?;
+            let hasher = self.hashing.finish().await?;
             let Some(step) = &mut self.step else {
                 METRICS.maintenance.snapshots.observe(self.begun.elapsed().as_secs_f64());
-                return cutter.finish(&hash.finish()).map(Some).map_err(log_read_error);
+                return cutter.finish(&hasher.hash.finish()).map(Some).map_err(log_read_error);
             };
             let Step { chunks, rest } = step.finish().await?.map_err(log_read_error)?;
             self.chunks.clone_from(&chunks);
-            self.hashing = self.threads.start(move |_| {
-                chunks.iter().for_each(|chunk| hash.update(chunk));
-                hash
-            });
+            self.hashing = self.threads.start(move |_| hasher.add(&chunks));
             self.step = rest.map(|content| self.threads.start(|_| read_step(content)));
         }
     }
@@ -159,10 +163,15 @@ fn pause_between_steps(
 ) -> impl FnMut() -> Result<(), EngineError> {
     let mut resumed = Instant::now();
     move || {
-        std::thread::sleep(duty_cycle.pause_after(resumed.elapsed().min(SNAPSHOT_STEP_TIME_MAX)));
+        pause(&mut duty_cycle, resumed);
         resumed = Instant::now();
         budget.check()
     }
+}
+
+/// Pauses after a step of work if other requests have arrived.
+fn pause(duty_cycle: &mut DutyCycle, begun: Instant) {
+    std::thread::sleep(duty_cycle.pause_after(begun.elapsed().min(SNAPSHOT_STEP_TIME_MAX)));
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "for `map_err`")]
@@ -186,6 +195,24 @@ fn read_step(mut content: Content) -> Result<Step, EngineError> {
         chunks.push_back(chunk);
     }
     Ok(Step { chunks, rest: Some(content) })
+}
+
+/// Computes the checksum, which takes longer than to send the data.
+struct Hasher {
+    /// Of ring, which is faster than `sha2` on processors without instructions for SHA-256.
+    hash: Context,
+    duty_cycle: DutyCycle,
+}
+
+impl Hasher {
+    fn add(mut self, chunks: &VecDeque<Bytes>) -> Hasher {
+        for piece in chunks.iter().flat_map(|chunk| chunk.chunks(SNAPSHOT_MESSAGE_BYTES)) {
+            let begun = Instant::now();
+            self.hash.update(piece);
+            pause(&mut self.duty_cycle, begun);
+        }
+        self
+    }
 }
 
 /// Cuts the data into parts.
@@ -250,7 +277,7 @@ mod tests {
         let mut chunks = chunks.into_iter();
         let content = Box::new(move || Ok(chunks.next().map(Bytes::from)));
         let threads = Pool::new("scan", 2).expect("threads");
-        SnapshotReader::of(total_bytes as u64, content, threads, Instant::now())
+        SnapshotReader::of(total_bytes as u64, content, threads, &Busy::default(), Instant::now())
     }
 
     #[tokio::test]
@@ -281,7 +308,7 @@ mod tests {
 
     #[test]
     fn measuring_pauses_for_other_requests_and_ends_when_its_client_leaves() {
-        let (busy, budget) = (admission::Busy::default(), Arc::new(ReadBudget::until_cancelled()));
+        let (busy, budget) = (Busy::default(), Arc::new(ReadBudget::until_cancelled()));
         let mut between_steps = pause_between_steps(busy.duty_cycle(), Arc::clone(&budget));
         let begun = Instant::now();
         while begun.elapsed() < SNAPSHOT_STEP_TIME_MAX {
