@@ -436,7 +436,7 @@ impl ApplierLoop {
         }
         self.outputs.pressure.relieve(now, self.disk_planner.room_bytes());
         if !self.applier.state().is_unloaded() && !self.awaits_sweep() {
-            self.outputs.state_saver.maybe_begin(self.applier.state());
+            self.outputs.state_saver.maybe_begin(self.applier.state(), self.applier.garbage());
         }
     }
 

@@ -52,9 +52,12 @@ impl FlushMethod {
 impl SaveMethod for FlushMethod {
     /// Independent of the size of the data: a flush writes only what is new.
     fn due_bytes(&self, _saved_bytes: u64, _data_bytes: u64) -> u64 {
-        let is_due = self.flusher.unflushed_deletions() >= UNFLUSHED_DELETIONS_MAX
-            || self.flusher.unflushed_garbage_bytes() >= self.buffer_bytes;
+        let is_due = self.flusher.unflushed_deletions() >= UNFLUSHED_DELETIONS_MAX;
         if is_due { 0 } else { self.log_bytes_min }
+    }
+
+    fn frees_much_space(&self) -> bool {
+        self.flusher.unflushed_garbage_bytes() >= self.buffer_bytes
     }
 
     fn save(&self, state: AppliedState, _is_cancelled: &AtomicBool) -> Result<SavedState> {

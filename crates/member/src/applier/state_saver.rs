@@ -23,6 +23,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use node::applier::Garbage;
 use node::disk_space::{DiskPlanner, DiskUsage, Remedy};
 use state::apply::{CommittedEntry, Payload};
 use state::engine::{EngineError, EngineSize, EngineView};
@@ -104,6 +105,11 @@ pub trait SaveMethod: Send + Sync {
 
     /// Whether a save would free space on the disk.
     fn frees_space(&self) -> bool {
+        false
+    }
+
+    /// Whether that space is worth a save, even if the log does not grow.
+    fn frees_much_space(&self) -> bool {
         false
     }
 
@@ -393,12 +399,19 @@ impl StateSaver {
     }
 
     /// Begins to save the published state if the log has grown enough, or it was requested.
-    pub fn maybe_begin(&mut self, state: &State) {
+    ///
+    /// A save that only frees space waits for the end of a sweep. Garbage is spread over all files, and RocksDB would rewrite
+    /// them after each flush.
+    pub fn maybe_begin(&mut self, state: &State, garbage: Garbage) {
         if self.running.is_some() {
             return;
         }
         let data_bytes = state.reader().published().size.in_use_bytes;
-        let is_due = match self.method.due_bytes(self.saved_bytes, data_bytes) {
+        let due_bytes = match garbage != Garbage::Removable && self.method.frees_much_space() {
+            true => 0,
+            false => self.method.due_bytes(self.saved_bytes, data_bytes),
+        };
+        let is_due = match due_bytes {
             // Each failed attempt delays the recovery of RocksDB by a second.
             0 => self.failed.is_none() || Instant::now() >= self.retry_at,
             due_bytes => self.log_bytes >= due_bytes,
@@ -530,163 +543,4 @@ impl Drop for StateSaver {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::path::Path;
-    use std::sync::mpsc::Receiver;
-
-    use bytes::Bytes;
-    use state::alarms::Quota;
-    use state::command::{Command, Operation, Put, begin_batch, push_command};
-    use state::engine::memory::MemoryEngine;
-    use state::{ClusterId, ClusterTime, RequestId};
-    use storage::snapshots::{SnapshotFiles, SnapshotName};
-
-    use super::*;
-    use crate::applier::snapshot_method::SnapshotMethod;
-
-    const LOG_BYTES_MIN: u64 = 100_000;
-
-    struct World {
-        state: State,
-        state_saver: StateSaver,
-        reports: Receiver<CoreInput>,
-    }
-
-    impl World {
-        fn new(folder: &Path) -> World {
-            let state = State::open(Box::new(MemoryEngine::new()), Quota(None)).expect("empty");
-            let (core, reports) = crate::requests::inbox::channel();
-            let files = Arc::new(SnapshotFiles::open(folder).expect("a folder"));
-            let method = SnapshotMethod::new(files, ClusterId(1), LOG_BYTES_MIN);
-            let state_saver = StateSaver::new(
-                core,
-                Arc::new(method),
-                0,
-                Volumes::new(folder.into(), folder.into(), 1 << 20, 0),
-            );
-            World { state, state_saver, reports }
-        }
-
-        /// One entry with a put of this size, and the look for a snapshot that follows each turn.
-        fn put(&mut self, bytes: usize) {
-            let (key, value) = (Bytes::from_static(b"k"), Bytes::from(vec![b'x'; bytes]));
-            let put = Operation::Put(Put { key, value, ..Put::default() });
-            let mut batch = begin_batch(ClusterTime(1));
-            let command = Command::new(RequestId(1), put);
-            push_command(&mut batch, &prost::Message::encode_to_vec(&command));
-            let (index, term) = (LogIndex(self.state.applied().0 + 1), Term(1));
-            let entry = CommittedEntry { index, term, payload: Payload::Batch(batch.freeze()) };
-            // The log is larger than the data, as if most of it were superseded.
-            self.state_saver.count(&[entry.clone(), entry.clone(), entry.clone()]);
-            let applied = self.state.apply_entry(entry);
-            applied.expect("the memory engine does not fail");
-            self.state.publish();
-            self.state_saver.maybe_begin(&self.state);
-        }
-
-        fn report(&mut self) -> Option<SavedState> {
-            match self.reports.recv_timeout(Duration::from_secs(60)).expect("a report") {
-                CoreInput::Applier(ApplierMessage::StateSaved(done)) => {
-                    self.state_saver.finished(done)
-                }
-                _ => panic!("only snapshots are reported here"),
-            }
-        }
-
-        fn is_writing(&self) -> bool {
-            self.state_saver.running.is_some()
-        }
-    }
-
-    #[test]
-    fn a_snapshot_is_written_when_the_log_has_outgrown_the_data_and_the_minimum() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let mut world = World::new(folder.path());
-        world.put(10_000);
-        assert!(!world.is_writing(), "the log is below the minimum");
-        world.put(200_000);
-        let applied = world.state.applied();
-        let saved = SavedState { index: applied, log_kept_after: LogIndex(0) };
-        assert_eq!(world.report(), Some(saved), "there is no older one, so all of the log is kept");
-        let names = SnapshotFiles::open(folder.path()).expect("a folder").list().expect("a list");
-        assert_eq!(names, [SnapshotName { index: applied, term: Term(1) }]);
-        world.put(10_000);
-        assert!(!world.is_writing(), "counting begins anew");
-        world.put(600_000);
-        let saved = SavedState { index: world.state.applied(), log_kept_after: applied };
-        assert_eq!(world.report(), Some(saved));
-    }
-
-    #[test]
-    fn a_short_disk_loses_the_older_snapshot_only_if_the_newest_is_sound() {
-        for is_sound in [true, false] {
-            let folder = tempfile::tempdir().expect("a folder");
-            let mut world = World::new(folder.path());
-            for bytes in [200_000, 600_000] {
-                world.put(bytes);
-                world.report().expect("a snapshot");
-            }
-            let files = SnapshotFiles::open(folder.path()).expect("a folder");
-            let newest = files.list().expect("a list")[0];
-            if !is_sound {
-                std::fs::write(files.path_of(newest), "damaged").expect("a file");
-            }
-            world.state_saver.check_disk(&world.state, &mut DiskPlanner::default(), true);
-            assert_eq!(
-                world.report().map(|it| it.log_kept_after),
-                is_sound.then_some(newest.index)
-            );
-            assert_eq!(files.list().expect("a list").len(), if is_sound { 1 } else { 2 });
-        }
-    }
-
-    #[test]
-    fn a_snapshot_that_fails_is_tried_again_when_the_log_has_grown_again() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let gone = folder.path().join("gone");
-        std::fs::create_dir(&gone).expect("a folder");
-        let mut world = World::new(&gone);
-        std::fs::remove_dir(&gone).expect("empty");
-        world.put(200_000);
-        assert!(world.is_writing());
-        assert_eq!(world.report(), None);
-        assert!(!world.is_writing());
-        std::fs::create_dir(&gone).expect("a folder");
-        world.put(10_000);
-        assert!(!world.is_writing(), "not at once");
-        world.put(600_000);
-        assert_eq!(world.report().map(|saved| saved.index), Some(world.state.applied()));
-    }
-
-    #[test]
-    fn a_failed_save_that_is_always_due_is_repeated_after_a_pause() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let mut world = World::new(folder.path());
-        let files = Arc::new(SnapshotFiles::open(folder.path()).expect("a folder"));
-        world.state_saver.method = Arc::new(SnapshotMethod::new(files, ClusterId(1), 0));
-        world.state_saver.failed = Some(world.state_saver.unsaved());
-        for pause in [Duration::from_secs(3600), Duration::ZERO] {
-            world.state_saver.retry_at = Instant::now() + pause;
-            world.put(1);
-            assert_eq!(world.is_writing(), pause.is_zero());
-        }
-    }
-
-    #[test]
-    fn no_snapshot_is_written_after_the_member_has_ended() {
-        let folder = tempfile::tempdir().expect("a folder");
-        for _ in 0..20 {
-            let mut world = World::new(folder.path());
-            world.put(2_000_000);
-            assert!(world.is_writing());
-            drop(world.state_saver);
-            let left = std::fs::read_dir(folder.path()).expect("a folder");
-            for entry in left {
-                let name = entry.expect("an entry").file_name();
-                assert!(name.to_string_lossy().ends_with(".snap"), "{name:?} is left");
-            }
-            // Its report, if it came to one, waits for nobody.
-            assert!(world.reports.try_iter().count() <= 1);
-        }
-    }
-}
+mod tests;

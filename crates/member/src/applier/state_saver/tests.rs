@@ -1,0 +1,203 @@
+//! When the state is saved.
+
+use std::path::Path;
+use std::sync::mpsc::Receiver;
+
+use bytes::Bytes;
+use state::alarms::Quota;
+use state::command::{Command, Operation, Put, begin_batch, push_command};
+use state::engine::memory::MemoryEngine;
+use state::{ClusterId, ClusterTime, RequestId};
+use storage::snapshots::{SnapshotFiles, SnapshotName};
+
+use super::*;
+use crate::applier::snapshot_method::SnapshotMethod;
+
+const LOG_BYTES_MIN: u64 = 100_000;
+
+struct World {
+    state: State,
+    state_saver: StateSaver,
+    reports: Receiver<CoreInput>,
+}
+
+impl World {
+    fn new(folder: &Path) -> World {
+        let state = State::open(Box::new(MemoryEngine::new()), Quota(None)).expect("empty");
+        let (core, reports) = crate::requests::inbox::channel();
+        let files = Arc::new(SnapshotFiles::open(folder).expect("a folder"));
+        let method = SnapshotMethod::new(files, ClusterId(1), LOG_BYTES_MIN);
+        let state_saver = StateSaver::new(
+            core,
+            Arc::new(method),
+            0,
+            Volumes::new(folder.into(), folder.into(), 1 << 20, 0),
+        );
+        World { state, state_saver, reports }
+    }
+
+    /// One entry with a put of this size, and the look for a snapshot that follows each turn.
+    fn put(&mut self, bytes: usize) {
+        let (key, value) = (Bytes::from_static(b"k"), Bytes::from(vec![b'x'; bytes]));
+        let put = Operation::Put(Put { key, value, ..Put::default() });
+        let mut batch = begin_batch(ClusterTime(1));
+        let command = Command::new(RequestId(1), put);
+        push_command(&mut batch, &prost::Message::encode_to_vec(&command));
+        let (index, term) = (LogIndex(self.state.applied().0 + 1), Term(1));
+        let entry = CommittedEntry { index, term, payload: Payload::Batch(batch.freeze()) };
+        // The log is larger than the data, as if most of it were superseded.
+        self.state_saver.count(&[entry.clone(), entry.clone(), entry.clone()]);
+        let applied = self.state.apply_entry(entry);
+        applied.expect("the memory engine does not fail");
+        self.state.publish();
+        self.state_saver.maybe_begin(&self.state, Garbage::None);
+    }
+
+    fn report(&mut self) -> Option<SavedState> {
+        match self.reports.recv_timeout(Duration::from_secs(60)).expect("a report") {
+            CoreInput::Applier(ApplierMessage::StateSaved(done)) => self.state_saver.finished(done),
+            _ => panic!("only snapshots are reported here"),
+        }
+    }
+
+    fn is_writing(&self) -> bool {
+        self.state_saver.running.is_some()
+    }
+}
+
+#[test]
+fn a_snapshot_is_written_when_the_log_has_outgrown_the_data_and_the_minimum() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut world = World::new(folder.path());
+    world.put(10_000);
+    assert!(!world.is_writing(), "the log is below the minimum");
+    world.put(200_000);
+    let applied = world.state.applied();
+    let saved = SavedState { index: applied, log_kept_after: LogIndex(0) };
+    assert_eq!(world.report(), Some(saved), "there is no older one, so all of the log is kept");
+    let names = SnapshotFiles::open(folder.path()).expect("a folder").list().expect("a list");
+    assert_eq!(names, [SnapshotName { index: applied, term: Term(1) }]);
+    world.put(10_000);
+    assert!(!world.is_writing(), "counting begins anew");
+    world.put(600_000);
+    let saved = SavedState { index: world.state.applied(), log_kept_after: applied };
+    assert_eq!(world.report(), Some(saved));
+}
+
+#[test]
+fn a_short_disk_loses_the_older_snapshot_only_if_the_newest_is_sound() {
+    for is_sound in [true, false] {
+        let folder = tempfile::tempdir().expect("a folder");
+        let mut world = World::new(folder.path());
+        for bytes in [200_000, 600_000] {
+            world.put(bytes);
+            world.report().expect("a snapshot");
+        }
+        let files = SnapshotFiles::open(folder.path()).expect("a folder");
+        let newest = files.list().expect("a list")[0];
+        if !is_sound {
+            std::fs::write(files.path_of(newest), "damaged").expect("a file");
+        }
+        world.state_saver.check_disk(&world.state, &mut DiskPlanner::default(), true);
+        assert_eq!(world.report().map(|it| it.log_kept_after), is_sound.then_some(newest.index));
+        assert_eq!(files.list().expect("a list").len(), if is_sound { 1 } else { 2 });
+    }
+}
+
+#[test]
+fn a_snapshot_that_fails_is_tried_again_when_the_log_has_grown_again() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let gone = folder.path().join("gone");
+    std::fs::create_dir(&gone).expect("a folder");
+    let mut world = World::new(&gone);
+    std::fs::remove_dir(&gone).expect("empty");
+    world.put(200_000);
+    assert!(world.is_writing());
+    assert_eq!(world.report(), None);
+    assert!(!world.is_writing());
+    std::fs::create_dir(&gone).expect("a folder");
+    world.put(10_000);
+    assert!(!world.is_writing(), "not at once");
+    world.put(600_000);
+    assert_eq!(world.report().map(|saved| saved.index), Some(world.state.applied()));
+}
+
+#[test]
+fn a_failed_save_that_is_always_due_is_repeated_after_a_pause() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut world = World::new(folder.path());
+    let files = Arc::new(SnapshotFiles::open(folder.path()).expect("a folder"));
+    world.state_saver.method = Arc::new(SnapshotMethod::new(files, ClusterId(1), 0));
+    world.state_saver.failed = Some(world.state_saver.unsaved());
+    for pause in [Duration::from_secs(3600), Duration::ZERO] {
+        world.state_saver.retry_at = Instant::now() + pause;
+        world.put(1);
+        assert_eq!(world.is_writing(), pause.is_zero());
+    }
+}
+
+#[test]
+fn no_snapshot_is_written_after_the_member_has_ended() {
+    let folder = tempfile::tempdir().expect("a folder");
+    for _ in 0..20 {
+        let mut world = World::new(folder.path());
+        world.put(2_000_000);
+        assert!(world.is_writing());
+        drop(world.state_saver);
+        let left = std::fs::read_dir(folder.path()).expect("a folder");
+        for entry in left {
+            let name = entry.expect("an entry").file_name();
+            assert!(name.to_string_lossy().ends_with(".snap"), "{name:?} is left");
+        }
+        // Its report, if it came to one, waits for nobody.
+        assert!(world.reports.try_iter().count() <= 1);
+    }
+}
+
+/// An engine whose log does not grow, and whose files have much garbage.
+struct WithGarbage;
+
+impl SaveMethod for WithGarbage {
+    fn due_bytes(&self, _saved_bytes: u64, _data_bytes: u64) -> u64 {
+        LOG_BYTES_MIN
+    }
+
+    fn frees_much_space(&self) -> bool {
+        true
+    }
+
+    fn save(&self, state: AppliedState, _is_cancelled: &AtomicBool) -> anyhow::Result<SavedState> {
+        Ok(SavedState { index: state.index, log_kept_after: state.index })
+    }
+
+    fn read_back(&self, _pace: Pace<'_>) -> anyhow::Result<Vec<Damage>> {
+        Ok(Vec::new())
+    }
+
+    fn discard(&self) {}
+
+    fn save_bytes(&self, _data_bytes: u64, _log_bytes: u64) -> u64 {
+        0
+    }
+
+    fn shrink(&self, applied: LogIndex, _is_cancelled: &AtomicBool) -> anyhow::Result<LogIndex> {
+        Ok(applied)
+    }
+}
+
+#[test]
+fn a_save_waits_for_a_running_sweep_only_if_it_just_frees_space() {
+    for (garbage, log_bytes, is_due) in [
+        (Garbage::Removable, 0, false),
+        (Garbage::Removable, LOG_BYTES_MIN, true),
+        (Garbage::Held, 0, true),
+        (Garbage::None, 0, true),
+    ] {
+        let folder = tempfile::tempdir().expect("a folder");
+        let mut world = World::new(folder.path());
+        world.state_saver.method = Arc::new(WithGarbage);
+        world.state_saver.count_segments(log_bytes);
+        world.state_saver.maybe_begin(&world.state, garbage);
+        assert_eq!(world.is_writing(), is_due, "{garbage:?} and {log_bytes} bytes of log");
+    }
+}
