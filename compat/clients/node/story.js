@@ -5,10 +5,10 @@
 // A line that begins with "@" asks whoever runs this to do something to the server, and waits for a
 // line on standard input.
 //
-// The client takes up a broken watch and renews a lease by itself; calls are not tried again.
+// The client takes up a broken watch and renews a lease by itself. It repeats a call three times, without a pause.
 "use strict";
 
-const { Etcd3, EtcdError } = require("etcd3");
+const { Etcd3, EtcdError, isRecoverableError } = require("etcd3");
 const readline = require("node:readline");
 
 const PATIENCE_MS = 30_000;
@@ -52,7 +52,7 @@ async function patiently(call) {
     try {
       return await call();
     } catch (error) {
-      if (!(error instanceof EtcdError) && !/UNAVAILABLE/.test(error.message)) throw error;
+      if (!(error instanceof EtcdError) && !isRecoverableError(error)) throw error;
       if (Date.now() > deadline) throw error;
       await pause(50);
     }
@@ -219,7 +219,10 @@ async function leases(client) {
 }
 
 async function main() {
-  const client = new Etcd3({ hosts: "http://" + process.argv[2] });
+  // By default, a circuit breaker rejects all calls for five seconds after three failures. A restart breaks a watch, a lease
+  // and a call at once, and there is no other host to turn to.
+  const faultHandling = { host: () => ({ execute: async (call) => call() }) };
+  const client = new Etcd3({ hosts: "http://" + process.argv[2], faultHandling });
   for (const scene of [keys, transactions, watch, leases]) await scene(client);
   say("@end");
   process.exit(0);

@@ -53,10 +53,12 @@ pub struct Running {
     program: String,
 }
 
-/// The output that is read; the other one is discarded.
+/// The output that is read; the other one is discarded, unless the variant says otherwise.
 #[derive(Clone, Copy, Debug)]
 pub enum Follow {
     Stdout,
+    /// The standard error becomes that of the test, so a failure shows it.
+    StdoutShowingStderr,
     Stderr,
 }
 
@@ -100,13 +102,16 @@ impl Running {
         command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
         match follow {
             Follow::Stdout => command.stdout(Stdio::piped()),
+            Follow::StdoutShowingStderr => command.stdout(Stdio::piped()).stderr(Stdio::inherit()),
             Follow::Stderr => command.stderr(Stdio::piped()),
         };
         keep_coverage(command);
         let mut child = command.spawn()?;
         let stdin = child.stdin.take();
         let output: Box<dyn Read + Send> = match follow {
-            Follow::Stdout => Box::new(child.stdout.take().expect("piped above")),
+            Follow::Stdout | Follow::StdoutShowingStderr => {
+                Box::new(child.stdout.take().expect("piped above"))
+            }
             Follow::Stderr => Box::new(child.stderr.take().expect("piped above")),
         };
         let (sender, lines) = channel();

@@ -72,34 +72,50 @@ fn difference(expected: &[String], actual: &[String]) -> Option<String> {
 
 /// Runs the program against a server, executes its commands and returns its other lines.
 fn play(server: &Path, flags: &[String], command: impl Fn(&Server) -> Command) -> Vec<String> {
-    play_with(&mut Server::start(server, flags).expect("the server starts"), server, command)
+    let mut member = Server::start(server, flags).expect("the server starts");
+    play_with(&mut member, server, DuringRestarts::Runs, command)
+}
+
+/// What the client does while the server restarts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum DuringRestarts {
+    Runs,
+    /// It then finds all its streams broken at once, as it does on a busy machine.
+    IsPaused,
 }
 
 /// The same with a member that runs the program `server`.
 fn play_with(
     member: &mut Server,
     server: &Path,
+    during_restarts: DuringRestarts,
     command: impl Fn(&Server) -> Command,
 ) -> Vec<String> {
     let endpoint = member.address.to_string();
     let mut command = command(member);
-    let mut client = Running::start(&mut command, Follow::Stdout).expect("the program starts");
+    let mut client =
+        Running::start(&mut command, Follow::StdoutShowingStderr).expect("the program starts");
     let mut lines = Vec::new();
     loop {
         // A scene times out by itself after ten minutes and prints where it was.
         let Some(line) = client.next_line(Instant::now() + PATIENCE * 11) else {
             panic!("{} ends early, after:\n{}", server.display(), lines.join("\n"));
         };
-        match line.as_str() {
-            "@restart" => member.restart(End::Graceful).expect("the server restarts"),
-            "@kill" => member.restart(End::Killed).expect("the server starts again"),
+        let end = match line.as_str() {
+            "@restart" => End::Graceful,
+            "@kill" => End::Killed,
             END => return lines,
             _ => {
                 assert!(!line.starts_with("FATAL"), "{}: {line}", server.display());
                 lines.push(line.replace(&endpoint, "ENDPOINT"));
                 continue;
             }
+        };
+        if during_restarts == DuringRestarts::IsPaused {
+            client.pause().expect("the program waits for the restart");
         }
+        member.restart(end).expect("the server restarts");
+        client.resume().expect("the program waits for the restart");
         client.send_line("done");
     }
 }

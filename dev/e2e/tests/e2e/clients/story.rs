@@ -13,7 +13,7 @@ use testkit::ports::PortBlock;
 use testkit::programs::{self, checkout};
 
 use crate::binaries::{self};
-use crate::clients::{difference, play, play_with};
+use crate::clients::{DuringRestarts, difference, play, play_with};
 
 fn run_story(language: &str) {
     let Some(binaries) = binaries::find() else { return };
@@ -32,7 +32,8 @@ fn run_story(language: &str) {
             let ports = Arc::new(PortBlock::reserve());
             let mut members =
                 Server::start_cluster(&binaries.subject, &[], &ports).expect("they start");
-            let lines = play_with(&mut members[0], &binaries.subject, command);
+            let lines =
+                play_with(&mut members[0], &binaries.subject, DuringRestarts::IsPaused, command);
             assert_eq!(difference(&story, &lines), None, "{language} against three members");
         });
         for (server, flags) in std::iter::once((&binaries.etcd, &[][..])).chain(ours) {

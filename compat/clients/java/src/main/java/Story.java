@@ -5,6 +5,7 @@ import io.etcd.jetcd.Client;
 import io.etcd.jetcd.KV;
 import io.etcd.jetcd.KeyValue;
 import io.etcd.jetcd.Lease;
+import io.etcd.jetcd.Watch;
 import io.etcd.jetcd.common.exception.ErrorCode;
 import io.etcd.jetcd.common.exception.EtcdException;
 import io.etcd.jetcd.kv.TxnResponse;
@@ -44,7 +45,8 @@ import java.util.stream.Collectors;
  * A line that begins with "@" asks whoever runs this to do something to the server, and waits for a
  * line on standard input.
  *
- * The client takes up a broken watch, renews a lease and tries reads again by itself.
+ * The client takes up a broken watch, renews a lease and tries reads again by itself. It gives up if gRPC
+ * finds a connection closed while it writes, because that error has the code UNKNOWN. This program then goes on.
  */
 public final class Story {
     private static final long PATIENCE_SECONDS = 30;
@@ -148,7 +150,7 @@ public final class Story {
             await(kv.delete(bytes("watch/a")));
             await(kv.txn().Then(putOp("watch/b", how), putOp("watch/c", how)).commit());
             ask(how);
-            say("after %s: %s", how, pairs(get("watch/", GetOption.builder().isPrefix(true).build())));
+            say("after %s: %s", how, pairs(listAfterRestart("watch/")));
             put("watch/a", "2", 0);
             events.tell(5);
         }
@@ -218,28 +220,57 @@ public final class Story {
     /** The events of a prefix, in the order in which the client hands them out. */
     private final class Events {
         private final BlockingQueue<WatchEvent> waiting = new LinkedBlockingQueue<>();
+        private final String prefix;
+        private volatile long nextRevision;
+        private volatile boolean isGivenUp;
+        private Watch.Watcher watcher;
 
         Events(String prefix, long revision) {
-            WatchOption option = WatchOption.builder().isPrefix(true).withRevision(revision).withPrevKV(true).build();
-            client.getWatchClient().watch(bytes(prefix), option,
-                    response -> waiting.addAll(response.getEvents()),
+            this.prefix = prefix;
+            nextRevision = revision;
+            open();
+        }
+
+        private void open() {
+            isGivenUp = false;
+            WatchOption option = WatchOption.builder().isPrefix(true).withRevision(nextRevision).withPrevKV(true).build();
+            watcher = client.getWatchClient().watch(bytes(prefix), option,
+                    response -> response.getEvents().forEach(this::take),
                     this::broken);
+        }
+
+        private void take(WatchEvent event) {
+            nextRevision = event.getKeyValue().getModRevision() + 1;
+            waiting.add(event);
         }
 
         /** Told of each break; the client takes the watch up again unless the server refused it. */
         private void broken(Throwable failure) {
-            if (!(failure instanceof EtcdException known) || known.getErrorCode() != ErrorCode.UNAVAILABLE) {
+            if (isClosedConnection(failure)) {
+                isGivenUp = true;
+            } else if (!(failure instanceof EtcdException known) || known.getErrorCode() != ErrorCode.UNAVAILABLE) {
                 fail("a watch has ended", failure);
             }
+        }
+
+        private WatchEvent next() throws InterruptedException {
+            for (long turn = 0; turn < PATIENCE_SECONDS * 10; turn++) {
+                WatchEvent event = waiting.poll(100, TimeUnit.MILLISECONDS);
+                if (event != null) {
+                    return event;
+                }
+                if (isGivenUp) {
+                    watcher.close();
+                    open();
+                }
+            }
+            throw new IllegalStateException("a watch is silent");
         }
 
         /** Prints so many events. */
         void tell(int count) throws InterruptedException {
             for (; count > 0; count--) {
-                WatchEvent event = waiting.poll(PATIENCE_SECONDS, TimeUnit.SECONDS);
-                if (event == null) {
-                    fail("a watch is silent", null);
-                }
+                WatchEvent event = next();
                 KeyValue now = event.getKeyValue();
                 KeyValue before = event.getPrevKV();
                 // Where there was nothing the client hands out a key that was never written.
@@ -257,6 +288,24 @@ public final class Story {
 
     private List<KeyValue> get(String key, GetOption option) throws Exception {
         return await(kv.get(bytes(key), option)).getKvs();
+    }
+
+    private List<KeyValue> listAfterRestart(String prefix) throws Exception {
+        long deadline = System.nanoTime() + TimeUnit.SECONDS.toNanos(PATIENCE_SECONDS);
+        while (true) {
+            try {
+                return get(prefix, GetOption.builder().isPrefix(true).build());
+            } catch (ExecutionException failure) {
+                if (!isClosedConnection(failure) || System.nanoTime() > deadline) {
+                    throw failure;
+                }
+                Thread.sleep(50);
+            }
+        }
+    }
+
+    private static boolean isClosedConnection(Throwable failure) {
+        return String.valueOf(failure.getMessage()).endsWith("channel closed");
     }
 
     private static GetOption at(long revision) {
