@@ -20,7 +20,7 @@ use crate::command::Range;
 use crate::engine::EngineError;
 use crate::mvcc::index::{ScanEnd, ViewError};
 use crate::mvcc::keys::Keys;
-use crate::mvcc::record::Record;
+use crate::mvcc::record::{Record, RecordKind};
 use crate::outcome::{RangeOutcome, Refusal};
 use crate::types::{KeyRange, Revision};
 use crate::view::{ReadView, Reader};
@@ -28,6 +28,9 @@ use crate::view::{ReadView, Reader};
 /// Keys that one step of a cursor visits, existing or not: about 100 µs, so that a long list does not
 /// block a thread that serves others.
 const CURSOR_SLOTS_PER_STEP: usize = 1000;
+
+/// Values on disk from which a step is split. Half of them take much longer to read than a thread takes to wake up.
+const SPLIT_VALUES_MIN: usize = 128;
 
 /// Values of [`Range::sort_order`].
 pub mod sort_order {
@@ -222,6 +225,7 @@ fn key_only(record: &Record) -> Bytes {
 /// A long read in key order, in steps, from one view.
 ///
 /// Holds the view and the next key, not the result.
+#[derive(Clone)]
 pub struct RangeCursor {
     view: ReadView,
     query: Range,
@@ -239,6 +243,28 @@ pub struct RangeChunk {
     pub kvs: Vec<Bytes>,
     /// Set in the last chunk: the answer without its keys.
     pub end: Option<RangeOutcome>,
+}
+
+/// The keys of one step of a [`RangeCursor`], whose values may still be on disk.
+#[derive(Default)]
+pub struct RangeKeys {
+    records: Vec<Record>,
+    end: Option<RangeOutcome>,
+    /// Whether the answer contains values.
+    has_values: bool,
+}
+
+impl RangeKeys {
+    /// Takes the second half of the values on disk, and the end of the list, if a second thread is worthwhile.
+    pub fn split_off(&mut self) -> Option<RangeKeys> {
+        let is_on_disk = |at: &usize| self.records[*at].kind() == RecordKind::Stored;
+        let on_disk: Vec<usize> = (0..self.records.len()).filter(is_on_disk).collect();
+        (self.has_values && on_disk.len() >= SPLIT_VALUES_MIN).then(|| RangeKeys {
+            records: self.records.split_off(on_disk[on_disk.len() / 2]),
+            end: self.end.take(),
+            has_values: true,
+        })
+    }
 }
 
 impl RangeCursor {
@@ -259,16 +285,22 @@ impl RangeCursor {
     /// # Errors
     /// The engine failed.
     pub fn next(&mut self, max_bytes: usize) -> Result<RangeChunk, EngineError> {
-        let mut chunk = RangeChunk::default();
-        let Some(rest) = self.rest.take() else { return Ok(chunk) };
+        let keys = self.next_keys(max_bytes);
+        self.read(keys)
+    }
+
+    /// The first part of [`RangeCursor::next`], which uses only the index.
+    pub fn next_keys(&mut self, max_bytes: usize) -> RangeKeys {
+        let mut keys = RangeKeys { has_values: !self.query.keys_only, ..RangeKeys::default() };
+        let Some(rest) = self.rest.take() else { return keys };
         if self.query.count_only {
             let count = self.view.count(&self.query.keys());
-            chunk.end = Some(self.totals(count, false));
-            return Ok(chunk);
+            keys.end = Some(self.totals(count, false));
+            return keys;
         }
         let (mut bytes, mut left, mut more) = (0, self.left, false);
         let mut next_start = None;
-        let (mut records, query) = (Vec::new(), &self.query);
+        let (records, query) = (&mut keys.records, &self.query);
         let mut slots = CURSOR_SLOTS_PER_STEP;
         let end = self.view.index().scan(&rest, &mut slots, &mut |record| {
             if left == Some(0) {
@@ -284,21 +316,28 @@ impl RangeCursor {
             records.push(record);
             ControlFlow::Continue(())
         });
-        chunk.kvs = output(&self.view, records, query)?;
         self.left = left;
-        self.returned += chunk.kvs.len() as u64;
+        self.returned += keys.records.len() as u64;
         match (end, next_start) {
             (ScanEnd::Budget(start), _) | (ScanEnd::Stopped, Some(start)) => {
                 self.rest = Some(KeyRange { start, end: rest.end });
             }
             (ScanEnd::Done | ScanEnd::Stopped, _) => {
                 // If all keys were returned, they are counted.
-                let keys = self.query.keys();
-                let count = if more { self.view.count_page(&keys) } else { self.returned };
-                chunk.end = Some(self.totals(count, more));
+                let range = self.query.keys();
+                let count = if more { self.view.count_page(&range) } else { self.returned };
+                keys.end = Some(self.totals(count, more));
             }
         }
-        Ok(chunk)
+        keys
+    }
+
+    /// The second part, which reads the values of keys from this cursor or a clone of it.
+    ///
+    /// # Errors
+    /// The engine failed.
+    pub fn read(&self, keys: RangeKeys) -> Result<RangeChunk, EngineError> {
+        Ok(RangeChunk { kvs: output(&self.view, keys.records, &self.query)?, end: keys.end })
     }
 
     /// Whether each step takes a bounded time: it neither waits for a disk nor counts by visiting every key.

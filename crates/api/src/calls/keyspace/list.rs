@@ -7,7 +7,8 @@ use admission::{Pool, Reservation, memory};
 use bytes::Bytes;
 use member::handle::Header;
 use state::command::Range;
-use state::mvcc::range::{RangeChunk, RangeCursor, in_key_order};
+use state::engine::EngineError;
+use state::mvcc::range::{RangeChunk, RangeCursor, RangeKeys, in_key_order};
 use state::outcome::RangeOutcome;
 
 use super::list_pace::{ListCost, ListPace};
@@ -130,10 +131,7 @@ impl List {
         let Some(cursor) = place.take() else { return Err(EtcdError::StorageFailed) };
         let chunk = match cursor.with(|it| it.has_short_steps().then(|| it.next(bytes_max)))? {
             Some(chunk) => chunk?,
-            None => {
-                let cursor = cursor.clone();
-                self.threads.run(move |_| cursor.with(|it| it.next(bytes_max))?).await??
-            }
+            None => next_on_threads(&self.threads, cursor.clone(), bytes_max).await?,
         };
         if let Some(pace) = &self.pace {
             pace.pause_after(ListCost::of_kvs(&chunk.kvs)).await?;
@@ -141,6 +139,36 @@ impl List {
         *place = Some(cursor);
         Ok(chunk)
     }
+}
+
+/// Reads a step whose values may be on disk. A thread waits for each of them in turn, so two threads share a long step.
+async fn next_on_threads(
+    threads: &Pool,
+    cursor: Held<RangeCursor>,
+    bytes_max: usize,
+) -> Result<RangeChunk> {
+    let other_threads = threads.clone();
+    let read_first_half = move |_| {
+        let mut keys = cursor.with(|it| it.next_keys(bytes_max))?;
+        let second_half = keys.split_off().map(|keys| {
+            let cursor = cursor.clone();
+            other_threads.start(move |_| read_values(&cursor, keys))
+        });
+        read_values(&cursor, keys).map(|chunk| (chunk, second_half))
+    };
+    let (mut chunk, second_half) = threads.run(read_first_half).await??;
+    if let Some(mut second_half) = second_half {
+        let RangeChunk { kvs, end } = second_half.finish().await??;
+        chunk.kvs.extend(kvs);
+        chunk.end = end;
+    }
+    Ok(chunk)
+}
+
+/// Reads with a clone of the cursor, because only one thread at a time can use a hold. Work that waits for a thread has no
+/// clone yet, so it keeps no data when the hold ends.
+fn read_values(cursor: &Held<RangeCursor>, keys: RangeKeys) -> Result<RangeChunk, EngineError> {
+    cursor.with(|it| it.clone())?.read(keys)
 }
 
 /// Refuses a large list while the memory of the process is scarce.
@@ -165,4 +193,59 @@ fn next_sorted(
     }
     chunk.end = (kvs.len() == 0).then(|| std::mem::take(totals));
     chunk
+}
+
+#[cfg(test)]
+mod tests {
+    use admission::holds::{Hold, Holds, Owner};
+    use state::KeyspaceId;
+    use state::mvcc::range::range;
+    use state::testing::forgetful::{ForgetfulEngine, Values};
+
+    use super::*;
+    use crate::calls::keyspace::read::tests::{all, puts, state_in};
+
+    fn cursor(state: &state::State, query: &Range) -> RangeCursor {
+        RangeCursor::open(state.reader(), query.clone()).expect("the revision exists")
+    }
+
+    #[test]
+    fn only_a_step_with_many_values_on_disk_is_split() {
+        let page = |limit| Range { limit, ..all() };
+        for (values, query, halves) in [
+            (Values::OnDisk, page(301), Some((150, 151))),
+            (Values::OnDisk, page(100), None),
+            (Values::OnDisk, Range { keys_only: true, ..page(301) }, None),
+            (Values::Resident, page(301), None),
+        ] {
+            let mut cursor = cursor(&state_in(ForgetfulEngine::new(values), puts(400)), &query);
+            let mut first = cursor.next_keys(usize::MAX);
+            let length = |keys| cursor.read(keys).expect("the engine does not fail").kvs.len();
+            let lengths = first.split_off().map(|second| (length(first), length(second)));
+            assert_eq!(lengths, halves, "{values:?}, {query:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn split_steps_return_the_same_as_one_read_with_any_number_of_threads() {
+        let state = state_in(ForgetfulEngine::new(Values::OnDisk), puts(2500));
+        let (owner, keyspace) = (Owner::Client, KeyspaceId::default());
+        let hold = Hold { owner, keyspace, revision: None, view_bytes: 0 };
+        let queries = [all(), Range { limit: 1300, ..all() }, Range { revision: 300, ..all() }];
+        for (threads, query) in [1, 2].into_iter().flat_map(|n| queries.iter().map(move |q| (n, q)))
+        {
+            let threads = Pool::new("reader", threads).expect("threads");
+            let cursor = Holds::default().keep(hold, cursor(&state, query));
+            let (mut kvs, mut ends) = (Vec::new(), Vec::new());
+            for _ in 0..3 {
+                let chunk = next_on_threads(&threads, cursor.clone(), usize::MAX).await;
+                let RangeChunk { kvs: part, end } = chunk.expect("the engine does not fail");
+                kvs.extend(part);
+                ends.extend(end.map(|end| (kvs.len(), end.count, end.more)));
+            }
+            let whole = range(state.reader(), query).expect("the revision exists");
+            assert_eq!(ends, [(whole.kvs.len(), whole.count, whole.more)], "{query:?}");
+            assert_eq!(kvs, whole.kvs, "{query:?}");
+        }
+    }
 }

@@ -144,7 +144,7 @@ fn answer_at_once<T>(
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use bytes::Bytes;
     use state::alarms::Quota;
     use state::apply::{CommittedEntry, Payload};
@@ -152,15 +152,23 @@ mod tests {
         Command, Compare, DeleteRange, Operation, Put, TxnOp, TxnOperation, begin_batch,
         push_command,
     };
+    use state::engine::Engine;
     use state::engine::memory::MemoryEngine;
     use state::txn::read_only;
     use state::{ClusterTime, LogIndex, RequestId, State, Term};
 
     use super::*;
 
-    /// Applies the operations, each in an entry of its own.
     fn state(operations: impl Iterator<Item = Operation>) -> State {
-        let mut state = State::open(Box::new(MemoryEngine::new()), Quota(None)).expect("empty");
+        state_in(MemoryEngine::new(), operations)
+    }
+
+    /// Applies the operations, each in an entry of its own.
+    pub(crate) fn state_in(
+        engine: impl Engine + 'static,
+        operations: impl Iterator<Item = Operation>,
+    ) -> State {
+        let mut state = State::open(Box::new(engine), Quota(None)).expect("empty");
         for (number, operation) in (1..).zip(operations) {
             let mut batch = begin_batch(ClusterTime(1));
             let command = Command::new(RequestId(number), operation);
@@ -173,12 +181,12 @@ mod tests {
         state
     }
 
-    fn puts(count: usize) -> impl Iterator<Item = Operation> {
+    pub(crate) fn puts(count: usize) -> impl Iterator<Item = Operation> {
         let key = |number| Bytes::from(format!("{number:05}"));
         (0..count).map(move |number| Operation::Put(Put { key: key(number), ..Put::default() }))
     }
 
-    fn all() -> Range {
+    pub(crate) fn all() -> Range {
         Range { key: vec![0].into(), range_end: vec![0].into(), ..Range::default() }
     }
 
