@@ -29,7 +29,7 @@ use crate::view::{ReadView, Reader};
 /// block a thread that serves others.
 const CURSOR_SLOTS_PER_STEP: usize = 1000;
 
-/// Values on disk from which a step is split. Half of them take much longer to read than a thread takes to wake up.
+/// A step is split if it has at least this many values on disk. Reading half of them takes much longer than waking a thread.
 const SPLIT_VALUES_MIN: usize = 128;
 
 /// Values of [`Range::sort_order`].

@@ -141,7 +141,7 @@ impl List {
     }
 }
 
-/// Reads a step whose values may be on disk. A thread waits for each of them in turn, so two threads share a long step.
+/// Reads a step whose values may be on disk. A thread reads one value at a time, so a long step is split between two threads.
 async fn next_on_threads(
     threads: &Pool,
     cursor: Held<RangeCursor>,
@@ -165,8 +165,8 @@ async fn next_on_threads(
     Ok(chunk)
 }
 
-/// Reads with a clone of the cursor, because only one thread at a time can use a hold. Work that waits for a thread has no
-/// clone yet, so it keeps no data when the hold ends.
+/// Reads with a clone of the cursor, because only one thread at a time can use a hold. The clone is made here, so that
+/// queued work keeps no view after the hold has ended.
 fn read_values(cursor: &Held<RangeCursor>, keys: RangeKeys) -> Result<RangeChunk, EngineError> {
     cursor.with(|it| it.clone())?.read(keys)
 }

@@ -46,7 +46,7 @@ import java.util.stream.Collectors;
  * line on standard input.
  *
  * The client takes up a broken watch, renews a lease and tries reads again by itself. It gives up if gRPC
- * finds a connection closed while it writes, because that error has the code UNKNOWN. This program then goes on.
+ * finds a connection closed while it writes, because that error has the code UNKNOWN. This program then retries.
  */
 public final class Story {
     private static final long PATIENCE_SECONDS = 30;
