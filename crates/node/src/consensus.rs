@@ -13,17 +13,21 @@
 //!
 //! 1. **Wait for the first write of this run.** Until it is durable, the member commits, sends and applies
 //!    nothing: the log that it read at the start may have been only in the page cache (see [`crate::wal`]).
-//! 2. **Take the inputs**, in order.
-//! 3. **Propose.** The waiting commands become one entry of up to 1 MiB, if fewer than `writes_in_flight_max` writes
-//!    are in flight. Steps 3 to 5 repeat while they create an entry.
-//! 4. **Handle raft's Readies.** Entries and hard state are added to the next write *first*, in raft's order.
+//! 2. **Take the inputs** (`take_input`), in order. `advance_attempt` comes first, so that a vote which has waited for a paused
+//!    process finds its recovery expired.
+//! 3. **Decide who takes part**, before any message leaves: `check_history` judges the proofs against this directory, `campaign_alone`
+//!    begins the term of a sole voter, and `advance_repair` saves a fence and gives a new term its id.
+//! 4. **Propose** (`propose`, `ask_reads`). The waiting commands become one entry of up to 1 MiB, if fewer than
+//!    `writes_in_flight_max` writes are in flight. Steps 4 to 6 repeat while they create an entry.
+//! 5. **Handle raft's Readies** (`handle_ready`). Entries and hard state are added to the next write *first*, in raft's order.
 //!    Then messages are sent or held back. A leader's messages wait until its term is durable. Votes and
 //!    acknowledgements promise durability, so they wait for all writes so far. Raft emits committed entries only up
-//!    to the last entry that is durable on this member, and `committed` sends them to the applier. So every applied
+//!    to the last entry that is durable on this member, and `send_to_applier` sends them to the applier. So every applied
 //!    entry is durable here.
-//! 5. **Append.** All Readies of the turn become one log record. After a crash it is complete or absent, so
+//! 6. **Append** (`append`). All Readies of the turn become one log record. After a crash it is complete or absent, so
 //!    a hard state never commits entries that are missing.
-//! 6. **Report** the raft status.
+//! 7. **Tidy up**, now that the log is as this turn leaves it: `compare_disks`, `free_memory` and `request_old_entries`.
+//! 8. **Report.** `retire` and `expel_removed` end removed members after their last messages, and `report` emits the raft status.
 //!
 //! Two writes may be in flight. The disk acknowledges in order, and a record is durable only with
 //! all before it: recovery takes the longest run of whole records, never one after a gap.
@@ -38,7 +42,8 @@
 //! | `Membership` | whether a change may be proposed, and when a removed member stops |
 //! | `Liveness` | which members and leaders count as alive |
 //! | `Followers` | which followers progress, so that the log is kept for them |
-//! | `RepairState` | which histories and data directories take part |
+//! | `Repair` | which histories and data directories take part |
+//! | `Recovering` | how this member takes part in a recovery |
 //! | `SnapshotTransfers` | when a snapshot for other members is prepared and dropped |
 //!
 //! # Guards around the `raft` crate
@@ -74,6 +79,7 @@ mod catch_up;
 mod clock;
 mod committed;
 mod damaged_files;
+mod directed;
 mod failover;
 mod first_write;
 mod followers;
@@ -84,6 +90,7 @@ mod leadership;
 mod levels;
 mod liveness;
 mod log_bridge;
+mod log_view;
 mod lost_state;
 mod membership;
 mod membership_changes;
@@ -97,6 +104,7 @@ mod raft_storage;
 mod readies;
 mod reads;
 mod recovery;
+mod recovery_entry;
 mod removed_members;
 mod repair;
 mod replacement;
@@ -114,9 +122,9 @@ use std::mem::take;
 use std::sync::Arc;
 
 use raft::{RawNode, StateRole};
+use state::LogIndex;
 use state::mutants::{self, Mutant};
 use state::view::Tables;
-use state::{LogIndex, Term};
 
 use crate::disk_space::DiskRoom;
 use crate::messages::{ConsensusInput, ConsensusOutput, EntryId, Fatal, ProposalError, RaftStatus};
@@ -141,9 +149,10 @@ use preference::Preference;
 use proposals::Proposals;
 use raft_storage::RaftStorage;
 use reads::Reads;
-use recovery::attempt::Attempt;
+use recovery::Recovering;
 use removed_members::RemovedMembers;
-use repair::RepairState;
+use repair::Repair;
+use repair::conditions::Heard;
 use replacement::Replacement;
 pub use restart::Restart;
 use snapshot_transfers::SnapshotTransfers;
@@ -174,8 +183,8 @@ pub struct Consensus {
     followers: Followers,
     preference: Preference,
     replacement: Replacement,
-    repair: RepairState,
-    attempt: Option<Attempt>,
+    repair: Repair,
+    recovering: Recovering,
     /// The log is needed after this entry; see [`ConsensusInput::StateSaved`].
     log_kept_after: u64,
     /// The tables of the applier; `None` before its first turn.
@@ -216,7 +225,8 @@ impl Consensus {
         if !self.finish_first_write(inbox, emit) {
             return Ok(());
         }
-        self.advance_attempt();
+        let synced_record = self.pipeline.synced_record;
+        self.with_recovery(|it, log| it.advance_attempt(log, synced_record));
         for input in inbox.drain(..) {
             if self.membership.is_retired() {
                 self.refuse(input, emit);
@@ -288,8 +298,7 @@ impl Consensus {
 
     /// The last entry of the log.
     pub fn last_entry(&self) -> EntryId {
-        let log = &self.raw.raft.raft_log;
-        EntryId { index: LogIndex(log.last_index()), term: Term(log.last_term()) }
+        self.view().last_entry()
     }
 
     fn take_input(&mut self, input: ConsensusInput, emit: Emit<'_>) -> Result<(), Fatal> {
@@ -311,7 +320,12 @@ impl Consensus {
             }
             ConsensusInput::Peer { from, message } => match message {
                 ToConsensus::Raft(message) => self.take_raft_message(from, message)?,
-                ToConsensus::Condition(condition) => self.take_condition(from, *condition)?,
+                ToConsensus::Condition(condition) => match Heard::read(*condition) {
+                    Some(heard) => {
+                        self.with_repair(|it, log| it.take_condition(log, from, heard))?
+                    }
+                    None => self.invalid_messages += 1,
+                },
                 ToConsensus::Commands(commands) => self.take_forwarded(from, commands, emit),
                 ToConsensus::Refused { request, term, why } => {
                     self.forwarded_refused(request, term, why, emit);
@@ -323,7 +337,7 @@ impl Consensus {
                 self.state_saved(index.0, log_kept_after.0)?;
             }
             ConsensusInput::DiskRoom(room) => self.set_disk_room(room),
-            ConsensusInput::RoomForSnapshot(fits) => self.note_room_for_snapshot(fits),
+            ConsensusInput::RoomForSnapshot(fits) => self.repair.note_room_for_snapshot(fits),
             ConsensusInput::Fetched { low, entries } => self.fetched(low, entries),
             ConsensusInput::SnapshotReady { entry, conf_state } => {
                 self.snapshot_ready(entry, &conf_state)?;
@@ -335,23 +349,19 @@ impl Consensus {
                 self.liveness.note_unreachable(member);
                 self.raw.report_unreachable(member.0);
             }
-            ConsensusInput::Connected { from, handshake } => {
-                self.note_unknown_member(from);
-                self.note_history(from, handshake);
-                self.introduce_to(from);
-                if let Some(highest) = handshake.highest_level {
-                    self.note_level(from, highest);
-                }
+            ConsensusInput::Connected { from, handshake } => self.connected(from, handshake),
+            ConsensusInput::Recovery { from, recovery } => {
+                self.with_recovery(|it, log| it.take_recovery(log, from, recovery))?
             }
-            ConsensusInput::Recovery { from, recovery } => self.take_recovery(from, recovery)?,
             ConsensusInput::RecoveryStep(step, recovery) => {
-                self.take_recovery_step(step, &recovery)
+                let record = self.writer.last_number() + 1;
+                self.with_recovery(|it, log| it.take_recovery_step(log, step, &recovery, record));
             }
             ConsensusInput::Stopped(member) => self.stopped(member),
             ConsensusInput::Transfer(target) => self.transfer(target),
             ConsensusInput::ReplaceState(cause) => {
                 // Its tables may be lost, but a directory has an id only from the format level for repairs on.
-                self.replacement.request(self.own_registration().map(|_| cause));
+                self.replacement.request(self.repair.own_registration(self.view()).map(|_| cause));
             }
             ConsensusInput::Expelled { by, is_recorded } => self.expelled(by, is_recorded),
             ConsensusInput::Damaged(file) => self.replace_file(file),
@@ -369,7 +379,6 @@ impl Consensus {
         let is_installing =
             self.apply_queue.is_installing() || self.apply_queue.sent() > log.applied;
         (is_installing && !mutants::is(Mutant::CampaignsWhileInstalling))
-            || self.waits_for_confirmation()
             || self.must_not_lead()
             || (raft.state != StateRole::Leader
                 && raft.prs().is_singleton()
@@ -395,15 +404,16 @@ impl Consensus {
         self.followers.tick(&self.raw.raft, &self.liveness);
         self.ask_for_state();
         self.find_removed_members();
-        self.tick_repair();
-        if self.waits_for_confirmation() || self.must_not_lead() {
+        let has_work = !self.pipeline.in_flight.is_empty() || self.apply_queue.is_applier_busy();
+        self.with_repair(|it, log| it.tick(log, has_work));
+        if self.must_not_lead() {
             // Raft gets no tick, and would never vote again after it has heard a leader.
             self.raw.raft.election_elapsed = self.raw.raft.election_elapsed.saturating_add(1);
         }
         if self.is_campaign_unsafe() || self.waits_for_peers() {
             return;
         }
-        self.campaign_as_source();
+        self.with_recovery(Recovering::campaign_as_source);
         let timeout = self.election_timeout();
         // The `raft` crate chooses a random timeout; overwrite it before raft compares it.
         self.raw.raft.set_randomized_election_timeout(timeout);
@@ -413,8 +423,9 @@ impl Consensus {
     /// A lone voter needs no election timeout.
     fn campaign_alone(&mut self) {
         let raft = &self.raw.raft;
-        let may =
-            raft.state != StateRole::Leader && self.is_sole_voter() && !self.waits_for_peers();
+        let may = raft.state != StateRole::Leader
+            && self.view().is_sole_voter()
+            && !self.waits_for_peers();
         if may
             && !self.membership.is_retired()
             && !self.is_campaign_unsafe()
@@ -426,10 +437,6 @@ impl Consensus {
                 tracing::debug!("raft declined to campaign: {error}");
             }
         }
-    }
-
-    fn is_sole_voter(&self) -> bool {
-        self.raw.raft.prs().is_singleton() && self.raw.raft.promotable()
     }
 
     /// A removed member refuses all requests, so that no client waits for it.

@@ -7,8 +7,6 @@
 //! Nothing is forgotten: the new segment begins with the hard state, and [`retention`](super::retention) keeps the damaged one until
 //! a saved state has all its entries. After a crash before that, the log is as damaged as it was.
 
-use state::repair::DirectoryId;
-
 use super::Consensus;
 use crate::messages::DamagedFile;
 use crate::wal::writer::LiveSegment;
@@ -29,14 +27,13 @@ impl Consensus {
         DurableFiles {
             segments: self.writer.live_through(self.pipeline.synced_segment),
             last_record: self.pipeline.synced_record,
-            has_directory: self.repair.saved.id != DirectoryId::MISSING,
+            has_directory: self.repair.has_saved_directory(),
         }
     }
 
     pub(super) fn replace_file(&mut self, file: DamagedFile) {
         match file {
-            // The turn saves a directory that differs.
-            DamagedFile::Directory => self.repair.saved = Default::default(),
+            DamagedFile::Directory => self.repair.forget_saved_directory(),
             DamagedFile::Segment(segment) => self.writer.note_damage(segment),
         }
     }

@@ -29,7 +29,7 @@ impl Consensus {
     /// A voter forgets a silent leader when it begins an election. A standby or a fenced member forgets it here, so that its clients
     /// learn of it.
     pub(super) fn forget_silent_leader(&mut self) {
-        let never_campaigns = self.must_not_lead() || self.waits_for_confirmation();
+        let never_campaigns = self.must_not_lead();
         let raft = &mut self.raw.raft;
         let own = self.tables.as_ref().and_then(|tables| tables.members.get(self.config.member));
         let is_silent = raft.election_elapsed >= 2 * self.config.election_ticks;

@@ -48,13 +48,23 @@ impl Consensus {
         others.map(move |(id, progress)| (MemberId(*id), LogIndex(progress.matched.min(committed))))
     }
 
+    /// Another member has connected, or has sent its report.
+    pub(super) fn connected(&mut self, from: MemberId, handshake: Handshake) {
+        self.note_unknown_member(from);
+        self.note_history(from, handshake);
+        self.with_repair(|it, log| it.introduce_to(log, from));
+        if let Some(highest) = handshake.highest_level {
+            self.note_level(from, highest);
+        }
+    }
+
     /// Looks for a proof in the handshake of another member.
-    pub(super) fn note_history(&mut self, peer: MemberId, handshake: Handshake) {
+    fn note_history(&mut self, peer: MemberId, handshake: Handshake) {
         let Some(known) = handshake.known else { return };
         // A member that is alone cannot have missed a recovery. It has lost its data since.
-        let is_comparable = handshake.epoch_term.lineage() == self.lineage()
-            || self.lineage() == 0 && self.is_alone() && self.is_sole_voter();
-        if !is_comparable || self.is_fenced() {
+        let is_comparable = handshake.epoch_term.lineage() == self.view().lineage()
+            || self.view().lineage() == 0 && self.is_alone() && self.view().is_sole_voter();
+        if !is_comparable || self.repair.is_fenced() {
             return;
         }
         let is_taken_for_removed =
@@ -69,7 +79,10 @@ impl Consensus {
         let (member, last) = (self.config.member, self.last_entry().index);
         let proof = if !self.is_member(peer) && self.knows_every_change() {
             Outdated::UnknownMember { member, peer }
-        } else if known > last && !handshake.directory.is_some_and(|it| self.is_other_directory(it))
+        } else if known > last
+            && !handshake
+                .directory
+                .is_some_and(|it| self.repair.is_other_directory(self.view(), it))
         {
             Outdated::LostEntries { member, last, known }
         } else {
@@ -85,10 +98,14 @@ impl Consensus {
     pub(super) fn check_history(&mut self) -> Result<(), Outdated> {
         for (peer, pending) in std::mem::take(&mut self.proofs) {
             match self.applied_members() {
-                _ if self.is_fenced() => {}
-                _ if self.is_member(peer) => self.fence(pending.proof, pending.can_admit)?,
+                _ if self.repair.is_fenced() => {}
+                _ if self.is_member(peer) => {
+                    self.with_repair(|it, log| it.fence(log, pending.proof, pending.can_admit))?
+                }
                 Some(members) if members.was_removed(peer) => {}
-                Some(_) => self.fence(pending.proof, pending.can_admit)?,
+                Some(_) => {
+                    self.with_repair(|it, log| it.fence(log, pending.proof, pending.can_admit))?
+                }
                 None => drop(self.proofs.insert(peer, pending)),
             }
         }
@@ -108,7 +125,8 @@ impl Consensus {
     /// Whether this member is a sole voter that has only just started, or whose learner has more.
     pub(super) fn waits_for_peers(&self) -> bool {
         let is_early = self.clock.running_ms() < self.config.sole_voter_wait_ms;
-        self.is_sole_voter() && (is_early || self.lacks_commits_of_learner())
+        self.view().is_sole_voter()
+            && (is_early || self.repair.lacks_commits_of_learner(self.view()))
     }
 
     /// Whether the membership of this member is the newest of its cluster: a later change would be in its log.
@@ -126,7 +144,7 @@ impl Consensus {
         // A snapshot that has just arrived has changed the membership, and is not in the log yet.
         let has_snapshot = self.raw.snap().is_some();
         is_in_every_quorum
-            && !self.is_fenced()
+            && !self.repair.is_fenced()
             && !self.membership.is_leaving()
             && later.all(is_no_change)
             && !has_snapshot

@@ -15,20 +15,20 @@ impl Consensus {
     /// Another member has said which levels it reads.
     pub(super) fn note_level(&mut self, member: MemberId, highest: FormatLevel) {
         let is_news = self.peer_levels.insert(member, highest) != Some(highest);
-        if is_news && let Err(error) = self.active_level().readable_by(highest) {
+        if is_news && let Err(error) = self.view().active_level().readable_by(highest) {
             tracing::error!(%member, "another member gets no raft messages until it is upgraded: {error}");
         }
     }
 
     /// Whether a member is known not to read the active level. No messages of raft are exchanged with it.
     pub(super) fn is_too_old(&self, member: MemberId) -> bool {
-        self.peer_levels.get(&member).is_some_and(|highest| *highest < self.active_level())
+        self.view().reads_less_than(member, self.view().active_level())
     }
 
     /// Whether an operation that another member has forwarded may enter the log.
     pub(super) fn may_log(&self, operation: &Operation) -> bool {
         let level = operation.level();
-        if level <= self.active_level() {
+        if level <= self.view().active_level() {
             return true;
         }
         // The sender has asked all members. This leader may have learned of a rollback since.
@@ -36,9 +36,5 @@ impl Consensus {
         matches!(operation, Operation::RaiseLevel(_))
             && (members.all(|(_, highest)| *highest >= level)
                 || mutants::is(Mutant::LevelRaisedEarly))
-    }
-
-    pub(super) fn active_level(&self) -> FormatLevel {
-        self.tables.as_ref().map_or(FormatLevel::FIRST, |tables| tables.format_level)
     }
 }

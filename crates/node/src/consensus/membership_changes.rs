@@ -24,7 +24,7 @@ use state::{LogIndex, MemberId};
 use crate::messages::{ConsensusOutput, Fatal, MembershipChange, ProposalError};
 
 use super::raft_storage::RaftStorage;
-use super::recovery::keep_survivors;
+use super::recovery_entry::keep_survivors;
 use super::wire::{self, ConfChange, ConfChangeType, ConfState, Entry, EntryType};
 use super::{Consensus, Emit, membership};
 
@@ -126,16 +126,6 @@ impl Consensus {
         {
             raft.become_follower(raft.term, 0);
         }
-    }
-
-    /// Whether the log has the removal of this member, committed or not.
-    pub(super) fn has_own_removal_in_log(&self) -> bool {
-        let mut changes = self.raw.raft.store().membership_changes_after(self.apply_queue.sent());
-        let is_own = |change: ConfChange| {
-            change.get_change_type() == ConfChangeType::RemoveNode
-                && change.node_id == self.config.member.0
-        };
-        self.membership.is_leaving() || changes.any(|entry| decode(entry).is_ok_and(is_own))
     }
 
     pub(super) fn voters(&self) -> Vec<u64> {

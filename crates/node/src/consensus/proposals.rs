@@ -244,7 +244,7 @@ impl Consensus {
         let message = wire::proposal(me, EntryType::EntryNormal, batch.bytes, Bytes::new());
         match self.raw.raft.step(message) {
             Ok(()) => {
-                let is_final = self.is_sole_voter();
+                let is_final = self.view().is_sole_voter();
                 let term = self.raw.raft.term;
                 for proposal in self.proposals.take_first(batch.commands) {
                     if proposal.origin == me && !proposal.is_of_leader && !is_final {
@@ -264,7 +264,7 @@ impl Consensus {
             _ if self.membership.is_retired() || self.membership.is_leaving() => {
                 ProposalRoute::Refuse
             }
-            _ if self.is_fenced() => ProposalRoute::Wait,
+            _ if self.repair.is_fenced() => ProposalRoute::Wait,
             // Without the data it may not know the cluster time, and it is about to transfer the leadership.
             StateRole::Leader if self.missing_snapshot().is_some() => ProposalRoute::Wait,
             StateRole::Leader if raft.lead_transferee.is_none() => ProposalRoute::Append,

@@ -28,19 +28,23 @@ impl Consensus {
         if self.is_campaign_unsafe() && kind == MessageType::MsgTimeoutNow {
             return Ok(());
         }
-        self.note_for_attempt(&message);
-        if self.is_of_other_lineage(&message) {
+        self.with_recovery(|it, log| it.note_for_attempt(log, &message));
+        if self.recovering.is_of_other_lineage(self.view(), &message) {
             return Ok(());
         }
         if self.is_of_other_history(from)
             || self.is_too_old(from)
-            || !self.accepts(&message, evidence.as_ref())
+            || !self.with_repair(|it, log| it.accepts(log, &message, evidence.as_ref()))
         {
             self.note_unknown_member(from);
             return Ok(());
         }
         match admit::admit(&self.raw.raft, &message) {
-            Ok(()) if !evidence.is_some_and(|it| self.commits_lost_entry(&message, &it)) => {
+            Ok(())
+                if !evidence.is_some_and(|it| {
+                    self.repair.commits_lost_entry(self.view(), &message, &it)
+                }) =>
+            {
                 if evidence.is_some_and(|it| it.is_fenced) {
                     self.liveness.note_fenced_message(from, kind);
                 } else {
@@ -51,7 +55,8 @@ impl Consensus {
             Ok(()) | Err(Inadmissible::LogLost) => {
                 let (last, known) = (self.last_entry().index, LogIndex(message.commit));
                 let proof = Outdated::LostEntries { member: self.config.member, last, known };
-                self.fence(proof, evidence.is_some_and(|it| it.has_repair_level()))?;
+                let can_admit = evidence.is_some_and(|it| it.has_repair_level());
+                self.with_repair(|it, log| it.fence(log, proof, can_admit))?;
             }
             Err(error) => {
                 self.invalid_messages += 1;
@@ -69,7 +74,7 @@ impl Consensus {
             return;
         }
         if kind == MessageType::MsgSnapshot
-            && (self.is_stalled() || self.is_older_than_requested(&message))
+            && (self.repair.is_stalled(self.view()) || self.is_older_than_requested(&message))
         {
             return;
         }
@@ -94,7 +99,7 @@ impl Consensus {
         if let Err(error) = self.raw.step(message) {
             tracing::debug!("raft declined a message: {error}");
         }
-        self.keep_notes(notes);
+        self.with_repair(|it, log| it.keep_notes(log, notes));
         if self.raw.raft.leader_id == from.0
             && matches!(kind, MessageType::MsgHeartbeat | MessageType::MsgAppend)
         {

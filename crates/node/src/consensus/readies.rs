@@ -136,7 +136,8 @@ impl Consensus {
             if kind != MessageType::MsgSnapshot && self.is_too_old(to) {
                 continue;
             }
-            let encoded = wire::encode(&self.evidence_for_message(&message), &message);
+            let encoded =
+                wire::encode(&self.repair.evidence_for_message(self.view(), &message), &message);
             if kind == MessageType::MsgSnapshot {
                 let metadata = message.get_snapshot().get_metadata();
                 let (index, term) = (LogIndex(metadata.index), Term(metadata.term));

@@ -188,7 +188,7 @@ impl Consensus {
         }
         // They wait for a leader as long as their timeout allows. One that has not committed an entry of its term yet would
         // ignore the ReadIndex request.
-        if raft.leader_id == 0 || !raft.commit_to_current_term() || self.is_fenced() {
+        if raft.leader_id == 0 || !raft.commit_to_current_term() || self.repair.is_fenced() {
             return;
         }
         if mutants::is(Mutant::ReadWithoutRound) {

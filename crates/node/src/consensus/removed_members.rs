@@ -75,10 +75,10 @@ impl Consensus {
     /// Another member says that this one was removed. That counts if one of the two has a record of it.
     pub(super) fn expelled(&mut self, by: MemberId, is_recorded: bool) {
         // Unknown members can name any address, so anybody may respond there. An emptied member knows no others.
-        if !self.is_member(by) && !self.is_fenced() {
+        if !self.is_member(by) && !self.repair.is_fenced() {
             return;
         }
-        if is_recorded || self.has_own_removal_in_log() {
+        if is_recorded || self.view().has_own_removal() {
             self.membership.retire();
         } else if !std::mem::replace(&mut self.removed_members.has_ignored_claim, true) {
             tracing::warn!(

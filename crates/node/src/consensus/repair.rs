@@ -28,7 +28,7 @@
 //! | [`resumption`] | continues from the newest log when most members are fenced |
 
 mod admission;
-mod conditions;
+pub(super) mod conditions;
 pub(super) mod evidence;
 mod no_room;
 pub(super) mod notes;
@@ -38,23 +38,24 @@ use std::collections::BTreeMap;
 
 use state::mutants::{self, Mutant};
 use state::repair::{Cause, DirectoryId, Registration};
-use state::{LogIndex, MemberId};
+use state::{LogIndex, MemberId, Term};
 
-use super::{Consensus, Emit, timeouts};
+use super::log_view::{Action, LogView};
+use super::timeouts;
 use crate::identity::Outdated;
-use crate::messages::ConsensusOutput;
+
 use crate::places::LeftOver;
 use crate::repair::{Directory, RepairStatus, Wait};
 use crate::wal::LogEnd;
 use conditions::Peer;
 use notes::Notes;
 
-/// The state of the modules in `repair/`.
+/// Decides which histories and data directories take part. It sees the consensus only through a [`LogView`].
 #[derive(Debug, Default)]
-pub(super) struct RepairState {
+pub(super) struct Repair {
     directory: Directory,
     /// What the shell has. No message leaves while it differs from `directory`.
-    pub(super) saved: Directory,
+    saved: Directory,
     /// A fenced member has caught up when it has applied this entry: the commit index in the first message that it has taken.
     caught_up_at: Option<u64>,
     notes: Notes,
@@ -68,26 +69,26 @@ pub(super) struct RepairState {
     status: RepairStatus,
     /// How many random ids this run has drawn.
     drawn: u64,
+    /// What the consensus has not carried out yet.
+    actions: Vec<Action>,
 }
 
-impl RepairState {
-    pub(super) fn new(directory: Directory, notes: Notes) -> RepairState {
+impl Repair {
+    pub(super) fn new(directory: Directory, notes: Notes) -> Repair {
         // The shell begins with the fence, and must learn if the first turn lifts it.
         let status =
             RepairStatus { is_fenced: directory.fence.is_some(), ..RepairStatus::default() };
-        RepairState { directory, saved: directory, notes, status, ..RepairState::default() }
+        Repair { directory, saved: directory, notes, status, ..Repair::default() }
     }
-}
 
-impl Consensus {
     /// Whether this member has forgotten what it has acknowledged, and has not caught up since.
     pub(super) fn is_fenced(&self) -> bool {
-        self.repair.directory.fence.is_some()
+        self.directory.fence.is_some()
     }
 
     /// Whether the fence keeps this member from beginning an election.
     pub(super) fn must_not_lead(&self) -> bool {
-        self.is_fenced() && self.repair.resumed.is_empty()
+        self.is_fenced() && self.resumed.is_empty()
     }
 
     /// Acts on the proof that this directory is older than its cluster. `can_admit` says that the source of the proof has reached
@@ -95,44 +96,44 @@ impl Consensus {
     ///
     /// # Errors
     /// No repair is possible, so the member must stop.
-    pub(super) fn fence(&mut self, proof: Outdated, can_admit: bool) -> Result<(), Outdated> {
-        if !self.config.auto_repair || !(can_admit || self.has_repair_level()) {
+    pub(super) fn fence(
+        &mut self,
+        log: LogView<'_>,
+        proof: Outdated,
+        can_admit: bool,
+    ) -> Result<(), Outdated> {
+        if !log.config.auto_repair || !(can_admit || self.has_repair_level(log)) {
             return Err(proof);
         }
         tracing::warn!("this member stops voting: {}", proof.finding());
-        self.repair.directory = Directory::fenced(Cause::Outdated);
-        self.repair.directory.id = DirectoryId(self.draw_id());
-        self.repair.caught_up_at = None;
-        self.repair.resumed.clear();
-        self.repair.peers.values_mut().for_each(Peer::forget_verdict);
-        // They would leave under the new id.
-        self.pipeline.held.clear();
-        let raft = &mut self.raw.raft;
-        raft.msgs.clear();
-        raft.become_follower(raft.term, 0);
+        self.directory = Directory::fenced(Cause::Outdated);
+        self.directory.id = DirectoryId(self.draw_id(log));
+        self.caught_up_at = None;
+        self.resumed.clear();
+        self.peers.values_mut().for_each(Peer::forget_verdict);
+        self.actions.push(Action::StopVoting);
         Ok(())
     }
 
     /// Whether what another member knows about `directory` says nothing about this one. If the two have one history, that member
     /// rejects the messages of this one anyway. If not, it must not fence the members of a healthy cluster.
-    pub(super) fn is_other_directory(&self, directory: DirectoryId) -> bool {
-        let own = self.repair.directory;
+    pub(super) fn is_other_directory(&self, log: LogView<'_>, directory: DirectoryId) -> bool {
+        let own = self.directory;
         // The log of a restored directory begins after its state.
-        let may_have_bootstrapped = self.raw.raft.raft_log.first_index() == 1;
-        self.config.auto_repair
+        let may_have_bootstrapped = log.first_index() == 1;
+        log.config.auto_repair
             && ![DirectoryId::MISSING, own.id].contains(&directory)
             && (own.registered_at.0 != 0 || !may_have_bootstrapped)
     }
 
     /// Whether the log begins after a restored state, and no leader has continued it.
-    fn is_just_restored(&self) -> bool {
-        let log = &self.raw.raft.raft_log;
-        log.first_index() > 1 && log.last_term() == 1
+    fn is_just_restored(&self, log: LogView<'_>) -> bool {
+        log.first_index() > 1 && log.last_entry().term == Term(1)
     }
 
     /// What a leader or a recovery would register for this member; `None` if its directory has no id.
-    pub(super) fn own_registration(&self) -> Option<Registration> {
-        let (id, is_encrypted) = (self.repair.directory.id, self.config.has_encrypted_log);
+    pub(super) fn own_registration(&self, log: LogView<'_>) -> Option<Registration> {
+        let (id, is_encrypted) = (self.directory.id, log.config.has_encrypted_log);
         (id != DirectoryId::MISSING).then_some(Registration {
             directory: id.0,
             index: 0,
@@ -140,83 +141,95 @@ impl Consensus {
         })
     }
 
-    /// The step of each turn between its inputs and its first message.
-    pub(super) fn advance_repair(&mut self, emit: Emit<'_>) {
-        self.repair.notes.forget_through(self.apply_queue.applied());
-        let needs_id = self.is_fenced() || self.has_repair_level();
-        if self.repair.directory.id == DirectoryId::MISSING && needs_id {
-            self.repair.directory.id = DirectoryId(self.draw_id());
+    /// Returns the directory if the shell must save it. No message may leave before that.
+    pub(super) fn update_directory(&mut self, log: LogView<'_>) -> Option<Directory> {
+        self.notes.forget_through(log.applied());
+        let needs_id = self.is_fenced() || self.has_repair_level(log);
+        if self.directory.id == DirectoryId::MISSING && needs_id {
+            self.directory.id = DirectoryId(self.draw_id(log));
         }
-        self.note_own_registration();
-        if self.repair.saved != self.repair.directory {
-            self.repair.saved = self.repair.directory;
-            emit(ConsensusOutput::SaveDirectory(self.repair.directory));
-        }
-        self.name_term();
-        self.decide_repairs();
-        self.send_conditions(emit);
-        let status = self.repair_status();
-        if status != self.repair.status {
-            self.repair.status = status.clone();
-            emit(ConsensusOutput::RepairStatus(status));
-        }
+        self.note_own_registration(log);
+        (std::mem::replace(&mut self.saved, self.directory) != self.directory)
+            .then_some(self.directory)
+    }
+
+    /// Returns the status if it differs from the one that was reported last.
+    pub(super) fn new_status(&mut self, log: LogView<'_>) -> Option<RepairStatus> {
+        let status = self.repair_status(log);
+        (status != self.status).then(|| {
+            self.status = status.clone();
+            status
+        })
+    }
+
+    pub(super) fn take_actions(&mut self) -> Vec<Action> {
+        std::mem::take(&mut self.actions)
+    }
+
+    /// Whether the shell has a directory with an id.
+    pub(super) fn has_saved_directory(&self) -> bool {
+        self.saved.id != DirectoryId::MISSING
+    }
+
+    /// The shell has found its copy of the directory damaged, so the next turn saves it again.
+    pub(super) fn forget_saved_directory(&mut self) {
+        self.saved = Directory::default();
     }
 
     /// Lifts the fence once this member has applied its registration and has caught up.
-    fn note_own_registration(&mut self) {
-        let (id, member) = (self.repair.directory.id, self.config.member);
-        if self.repair.directory.registered_at.0 != 0 {
+    fn note_own_registration(&mut self, log: LogView<'_>) {
+        let (id, member) = (self.directory.id, log.member());
+        if self.directory.registered_at.0 != 0 {
             return;
         }
-        let registration = self.current_tables().and_then(|it| it.repairs.registration(member));
-        let has_caught_up = self.repair.caught_up_at <= Some(self.apply_queue.applied());
+        let registration = log.current_tables().and_then(|it| it.repairs.registration(member));
+        let has_caught_up = self.caught_up_at <= Some(log.applied());
         if let Some(own) = registration.filter(|it| it.directory == id.0 && has_caught_up) {
-            self.repair.directory =
-                Directory { id, registered_at: LogIndex(own.index), fence: None };
+            self.directory = Directory { id, registered_at: LogIndex(own.index), fence: None };
         }
     }
 
     /// A recovery ends the log with which this member was catching up.
     pub(super) fn forget_catch_up(&mut self) {
-        self.repair.caught_up_at = None;
+        self.caught_up_at = None;
     }
 
-    fn repair_cause(&self) -> Option<Cause> {
-        let no_room = self.is_stuck().then_some(Cause::NoRoom);
-        self.repair.directory.fence.or(self.replacement.cause()).or(no_room)
+    fn repair_cause(&self, log: LogView<'_>) -> Option<Cause> {
+        let no_room = self.is_stuck(log).then_some(Cause::NoRoom);
+        self.directory.fence.or(log.replacement.cause()).or(no_room)
     }
 
     /// What is wrong with this member now.
-    pub fn repair_status(&self) -> RepairStatus {
-        let (cause, other_histories) = (self.repair_cause(), self.other_histories());
-        let has_leader = self.raw.raft.leader_id != 0;
-        let wait = match self.repair.peers.values().filter_map(Peer::verdict).max() {
+    pub(super) fn repair_status(&self, log: LogView<'_>) -> RepairStatus {
+        let (cause, other_histories) = (self.repair_cause(log), self.other_histories(log));
+        let has_leader = log.leader().is_some();
+        let wait = match self.peers.values().filter_map(Peer::verdict).max() {
             _ if has_leader && cause.is_none() => None,
-            _ if has_leader && self.waits_for_room() => Some(Wait::Room),
+            _ if has_leader && self.waits_for_room(log) => Some(Wait::Room),
             verdict @ Some(_) if cause.is_some() || verdict == Some(Wait::Replaced) => verdict,
             _ if has_leader => Some(Wait::CatchUp),
             _ if !other_histories.is_empty() => Some(Wait::OtherHistory),
             _ if cause.is_some() => Some(Wait::Quorum),
-            _ => self.lacks_commits_of_learner().then_some(Wait::NewerMember),
+            _ => self.lacks_commits_of_learner(log).then_some(Wait::NewerMember),
         };
-        let gives_up_state = self.gives_up_state();
+        let gives_up_state = self.gives_up_state(log);
         RepairStatus { cause, is_fenced: self.is_fenced(), wait, other_histories, gives_up_state }
     }
 
     /// Where the log of this member ends.
-    pub fn left_over(&self) -> LeftOver {
-        let end = |index| LogEnd { index, term_id: self.term_id_at(index).unwrap_or_default().0 };
-        let log = &self.raw.raft.raft_log;
-        LeftOver { committed: end(log.committed), last: end(log.last_index()) }
+    pub(super) fn left_over(&self, log: LogView<'_>) -> LeftOver {
+        let end =
+            |index| LogEnd { index, term_id: self.term_id_at(log, index).unwrap_or_default().0 };
+        LeftOver { committed: end(log.committed()), last: end(log.last_index()) }
     }
 
     /// A random number that is neither 0 nor `u64::MAX`, which mean "missing" and "unknown".
-    fn draw_id(&mut self) -> u64 {
-        self.repair.drawn += 1;
-        timeouts::mix(timeouts::mix(self.config.seed) ^ self.repair.drawn).clamp(1, u64::MAX - 1)
+    fn draw_id(&mut self, log: LogView<'_>) -> u64 {
+        self.drawn += 1;
+        timeouts::mix(timeouts::mix(log.config.seed) ^ self.drawn).clamp(1, u64::MAX - 1)
     }
 
-    fn draw_term_id(&mut self) -> u64 {
-        if mutants::is(Mutant::TermIdsRepeat) { self.raw.raft.term } else { self.draw_id() }
+    fn draw_term_id(&mut self, log: LogView<'_>) -> u64 {
+        if mutants::is(Mutant::TermIdsRepeat) { log.term() } else { self.draw_id(log) }
     }
 }

@@ -76,6 +76,10 @@ impl Replacement {
         self.snapshot_index
     }
 
+    pub(super) fn missing_snapshot(&self) -> Option<LogIndex> {
+        self.is_snapshot_missing.then_some(LogIndex(self.snapshot_index))
+    }
+
     pub(super) fn begin_install(&mut self, snapshot_index: u64) {
         *self = Replacement { pause: self.pause, snapshot_index, ..Replacement::default() };
     }
@@ -84,8 +88,7 @@ impl Replacement {
 impl Consensus {
     /// The last entry of a snapshot that the log continues after, but that the applier could not load.
     pub fn missing_snapshot(&self) -> Option<LogIndex> {
-        let replacement = &self.replacement;
-        replacement.is_snapshot_missing.then_some(LogIndex(replacement.snapshot_index))
+        self.replacement.missing_snapshot()
     }
 
     pub(super) fn install_failed(&mut self, entry: EntryId) {

@@ -37,7 +37,7 @@ use super::proposals::Proposals;
 use super::raft_storage::{RaftStorage, StorageStart};
 use super::reads::Reads;
 use super::removed_members::RemovedMembers;
-use super::repair::RepairState;
+use super::repair::Repair;
 use super::repair::notes::Notes;
 use super::replacement::Replacement;
 use super::snapshot_transfers::SnapshotTransfers;
@@ -298,12 +298,12 @@ fn start(
         followers: Default::default(),
         preference: Default::default(),
         replacement: Replacement::default(),
-        repair: RepairState::new(config.directory, notes),
+        repair: Repair::new(config.directory, notes),
         log_kept_after: log_kept_after.index.0,
         tables: None,
         proofs: Default::default(),
         peer_levels: Default::default(),
-        attempt: None,
+        recovering: Default::default(),
         was_leader: false,
         invalid_messages: 0,
         status: None,

@@ -6,11 +6,13 @@
 use state::repair::{Cause, Registration};
 use state::{FormatLevel, MemberId, Term};
 
+use super::Repair;
 use super::evidence::Evidence;
-use crate::consensus::{Consensus, Emit, admit};
+
+use crate::consensus::admit;
+use crate::consensus::log_view::{Action, LogView};
 use crate::identity::Outdated;
-use crate::messages::{ConsensusOutput, PeerLane};
-use crate::peer::{PeerMessage, ToConsensus};
+
 use crate::repair::{Condition, Verdict, Wait};
 
 /// What this member has lately heard from another one, and has to tell it.
@@ -29,12 +31,18 @@ pub(super) struct Peer {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Heard {
+pub(in crate::consensus) struct Heard {
     pub(super) condition: Condition,
     pub(super) evidence: Evidence,
 }
 
 impl Heard {
+    /// `None` if the condition is invalid.
+    pub(in crate::consensus) fn read(mut condition: Condition) -> Option<Heard> {
+        let evidence = Evidence::take(&mut condition.evidence)?;
+        admit::is_valid_number(condition.term).then_some(Heard { condition, evidence })
+    }
+
     pub(super) fn cause(&self) -> Option<Cause> {
         Cause::of(self.condition.cause)
     }
@@ -79,11 +87,12 @@ impl Peer {
     }
 }
 
-impl Consensus {
-    pub(in crate::consensus) fn tick_repair(&mut self) {
-        self.tick_stall();
-        let (ticks, is_troubled) = (self.config.election_ticks, self.is_troubled());
-        for peer in self.repair.peers.values_mut() {
+impl Repair {
+    /// `has_work` says that the log or the applier has something to complete.
+    pub(in crate::consensus) fn tick(&mut self, log: LogView<'_>, has_work: bool) {
+        self.tick_stall(log, has_work);
+        let (ticks, is_troubled) = (log.config.election_ticks, self.is_troubled(log));
+        for peer in self.peers.values_mut() {
             peer.heard.tick(ticks);
             peer.directory.tick(ticks);
             peer.other_history.tick(ticks);
@@ -92,51 +101,54 @@ impl Consensus {
             peer.is_due =
                 is_troubled || peer.to_send.get().is_some() || peer.other_history.get().is_some();
         }
-        self.repair.yielded_ticks += usize::from(self.yields_first_election());
-        self.plan_resumption();
+        self.yielded_ticks += usize::from(self.yields_first_election(log));
+        self.plan_resumption(log);
     }
 
     /// Another member has connected. It must learn how far this one is before it wins an election.
-    pub(in crate::consensus) fn introduce_to(&mut self, member: MemberId) {
-        let is_troubled = self.is_troubled();
-        self.repair.peers.entry(member).or_default().is_due |= is_troubled;
+    pub(in crate::consensus) fn introduce_to(&mut self, log: LogView<'_>, member: MemberId) {
+        let is_troubled = self.is_troubled(log);
+        self.peers.entry(member).or_default().is_due |= is_troubled;
     }
 
     /// Whether all others need the condition of this member.
-    fn is_troubled(&self) -> bool {
-        let repair = self.tables.as_ref().and_then(|it| it.repairs.under_way(self.config.member));
-        let is_leaderless = !self.hears_leader() && self.has_repair_level();
-        self.repair_cause().is_some() || repair.is_some() || is_leaderless
+    fn is_troubled(&self, log: LogView<'_>) -> bool {
+        let repair = log.tables().and_then(|it| it.repairs.under_way(log.member()));
+        let is_leaderless = !log.hears_leader() && self.has_repair_level(log);
+        self.repair_cause(log).is_some() || repair.is_some() || is_leaderless
     }
 
-    pub(super) fn send_conditions(&mut self, emit: Emit<'_>) {
-        for (&to, peer) in self.repair.peers.iter().filter(|(_, peer)| peer.is_due) {
-            if self.peer_levels.get(&to).is_some_and(|highest| *highest < FormatLevel::REPAIR) {
-                continue;
-            }
-            let condition = Condition {
-                echo: peer.received.get().map_or(0, |verdict| verdict.challenge),
-                verdict: peer.to_send.get().copied(),
-                ..self.own_condition(to).condition
-            };
-            let message =
-                PeerMessage::Consensus(ToConsensus::Condition(Box::new(condition))).encode();
-            emit(ConsensusOutput::Send { to, lane: PeerLane::Control, message });
-        }
-        self.repair.peers.values_mut().for_each(|peer| peer.is_due = false);
+    /// The conditions that are due, with their receivers.
+    pub(in crate::consensus) fn take_conditions(
+        &mut self,
+        log: LogView<'_>,
+    ) -> Vec<(MemberId, Condition)> {
+        let due = self
+            .peers
+            .iter()
+            .filter(|(to, peer)| peer.is_due && !log.reads_less_than(**to, FormatLevel::REPAIR));
+        let conditions = due.map(|(&to, peer)| {
+            let echo = peer.received.get().map_or(0, |verdict| verdict.challenge);
+            let verdict = peer.to_send.get().copied();
+            (to, Condition { echo, verdict, ..self.own_condition(log, to).condition })
+        });
+        let conditions = conditions.collect();
+        self.peers.values_mut().for_each(|peer| peer.is_due = false);
+        conditions
     }
 
-    pub(super) fn own_condition(&self, to: MemberId) -> Heard {
-        let (evidence, last, mut encoded) = (self.evidence_for(to), self.last_entry(), Vec::new());
+    pub(super) fn own_condition(&self, log: LogView<'_>, to: MemberId) -> Heard {
+        let (evidence, last, mut encoded) =
+            (self.evidence_for(log, to), log.last_entry(), Vec::new());
         evidence.encode(&mut encoded);
         let condition = Condition {
             evidence: encoded.into(),
-            term: self.raw.raft.term,
+            term: log.term(),
             last: last.index.0,
             last_term: last.term.0,
-            hears_leader: self.hears_leader(),
-            cause: self.repair_cause().map(Into::into),
-            lacks_data: self.apply_queue.is_installing() || self.current_tables().is_none(),
+            hears_leader: log.hears_leader(),
+            cause: self.repair_cause(log).map(Into::into),
+            lacks_data: log.is_installing() || log.current_tables().is_none(),
             ..Condition::default()
         };
         Heard { condition, evidence }
@@ -146,28 +158,24 @@ impl Consensus {
     /// Another directory has replaced this one, and no repair is possible.
     pub(in crate::consensus) fn take_condition(
         &mut self,
+        log: LogView<'_>,
         from: MemberId,
-        mut condition: Condition,
+        Heard { condition, evidence }: Heard,
     ) -> Result<(), Outdated> {
-        let evidence = Evidence::take(&mut condition.evidence);
-        let Some(evidence) = evidence.filter(|_| admit::is_valid_number(condition.term)) else {
-            self.invalid_messages += 1;
-            return Ok(());
-        };
         // The sides of a recovery differ on purpose. An empty log is on neither side.
-        let is_either_empty = condition.last == 0 || self.last_entry().index.0 == 0;
-        if self.was_removed(from)
-            || Term(condition.term).lineage() != self.lineage() && !is_either_empty
+        let is_either_empty = condition.last == 0 || log.last_entry().index.0 == 0;
+        if log.was_removed(from)
+            || Term(condition.term).lineage() != log.lineage() && !is_either_empty
         {
             return Ok(());
         }
-        let verdict = condition.verdict.filter(|it| it.directory == self.repair.directory.id.0);
+        let verdict = condition.verdict.filter(|it| it.directory == self.directory.id.0);
         let wait = verdict.as_ref().map(Verdict::wait);
         if wait == Some(Wait::OtherHistory) {
             self.keep_apart(from, &evidence);
         }
-        let has_same_history = self.examine(from, Some(condition.term), &evidence);
-        let peer = self.repair.peers.entry(from).or_default();
+        let has_same_history = self.examine(log, from, Some(condition.term), &evidence);
+        let peer = self.peers.entry(from).or_default();
         (peer.heard, peer.received) = Default::default();
         if !has_same_history {
             return Ok(());
@@ -175,9 +183,11 @@ impl Consensus {
         peer.heard.set(Heard { condition, evidence });
         verdict.into_iter().for_each(|verdict| peer.received.set(verdict));
         match wait {
-            Some(Wait::CatchUp) if !self.is_fenced() => self.replacement.admit(),
-            Some(Wait::Replaced) if self.is_replaced_by(&evidence) && !self.is_just_restored() => {
-                return self.fence(Outdated::Replaced { member: self.config.member }, true);
+            Some(Wait::CatchUp) if !self.is_fenced() => self.actions.push(Action::BeginReplacement),
+            Some(Wait::Replaced)
+                if self.is_replaced_by(log, &evidence) && !self.is_just_restored(log) =>
+            {
+                return self.fence(log, Outdated::Replaced { member: log.member() }, true);
             }
             _ => {}
         }
@@ -191,7 +201,7 @@ impl Consensus {
             wait: wait.into(),
             ..Verdict::default()
         };
-        let peer = self.repair.peers.entry(member).or_default();
+        let peer = self.peers.entry(member).or_default();
         peer.is_due |= peer.to_send.get().is_none();
         peer.to_send.set(verdict);
         if wait == Wait::OtherHistory {
@@ -200,53 +210,45 @@ impl Consensus {
     }
 
     fn keep_apart(&mut self, member: MemberId, evidence: &Evidence) {
-        self.repair.peers.entry(member).or_default().other_history.set(evidence.sender.directory);
-        let raft = &mut self.raw.raft;
-        if raft.leader_id == member.0 {
-            raft.become_follower(raft.term, 0);
-        }
+        self.peers.entry(member).or_default().other_history.set(evidence.sender.directory);
+        self.actions.push(Action::ForgetLeader(member));
     }
 
     pub(super) fn has_other_history(&self, member: MemberId, evidence: &Evidence) -> bool {
-        let known = self.repair.peers.get(&member).and_then(|peer| peer.other_history.get());
+        let known = self.peers.get(&member).and_then(|peer| peer.other_history.get());
         known == Some(&evidence.sender.directory)
     }
 
     /// The members whose logs differ from this one in a committed entry.
-    pub(in crate::consensus) fn other_histories(&self) -> Vec<MemberId> {
-        let others =
-            self.repair.peers.iter().filter(|(_, peer)| peer.other_history.get().is_some());
-        others.map(|(member, _)| *member).filter(|member| !self.was_removed(*member)).collect()
+    pub(in crate::consensus) fn other_histories(&self, log: LogView<'_>) -> Vec<MemberId> {
+        let others = self.peers.iter().filter(|(_, peer)| peer.other_history.get().is_some());
+        others.map(|(member, _)| *member).filter(|member| !log.was_removed(*member)).collect()
     }
 
     /// The members that have connected during this run, unless their removal is recorded.
-    pub(super) fn callers(&self) -> impl Iterator<Item = MemberId> {
-        self.repair.peers.keys().copied().filter(|member| !self.was_removed(*member))
-    }
-
-    fn was_removed(&self, member: MemberId) -> bool {
-        self.tables.as_ref().is_some_and(|tables| tables.members.was_removed(member))
+    pub(super) fn callers(&self, log: LogView<'_>) -> impl Iterator<Item = MemberId> {
+        self.peers.keys().copied().filter(move |member| !log.was_removed(*member))
     }
 
     /// The directory that speaks for a member has sent a message.
     pub(super) fn note_directory(&mut self, member: MemberId, evidence: &Evidence) {
-        self.repair.peers.entry(member).or_default().directory.set(evidence.sender);
+        self.peers.entry(member).or_default().directory.set(evidence.sender);
     }
 
     /// The members that have committed entries beyond this log. Unless a majority has lost entries, raft would not elect this
     /// member anyway.
-    pub(super) fn newer_members(&self) -> impl Iterator<Item = MemberId> {
-        let last = self.raw.raft.raft_log.last_index();
+    pub(super) fn newer_members(&self, log: LogView<'_>) -> impl Iterator<Item = MemberId> {
+        let last = log.last_index();
         let is_newer = move |peer: &Peer| {
             peer.heard.get().is_some_and(|it| it.evidence.committed.index.0 > last)
         };
-        let newer = self.repair.peers.iter().filter(move |(_, peer)| is_newer(peer));
-        newer.map(|(member, _)| *member).filter(|member| self.is_member(*member))
+        let newer = self.peers.iter().filter(move |(_, peer)| is_newer(peer));
+        newer.map(|(member, _)| *member).filter(move |member| log.is_member(*member))
     }
 
     /// Whether only members that cannot be elected are known to have more.
-    pub(in crate::consensus) fn lacks_commits_of_learner(&self) -> bool {
-        let mut newer = self.newer_members().peekable();
-        newer.peek().is_some() && newer.all(|member| !self.voters().contains(&member.0))
+    pub(in crate::consensus) fn lacks_commits_of_learner(&self, log: LogView<'_>) -> bool {
+        let mut newer = self.newer_members(log).peekable();
+        newer.peek().is_some() && newer.all(|member| !log.voters().contains(&member.0))
     }
 }

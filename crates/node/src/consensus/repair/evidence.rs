@@ -4,14 +4,15 @@
 //! field in front of raft's own, which older releases skip.
 
 use bytes::{Buf as _, BufMut as _, Bytes};
-use raft::StateRole;
+
 use state::mutants::{self, Mutant};
 use state::repair::{DirectoryId, Registration};
 use state::terms::TermId;
 use state::{EntryId, LogIndex, MemberId, Term};
 
+use super::Repair;
 use super::notes::note_of;
-use crate::consensus::Consensus;
+use crate::consensus::log_view::LogView;
 use crate::consensus::wire::{Message, MessageType};
 use crate::repair::Wait;
 
@@ -106,56 +107,61 @@ fn differ<T: PartialEq>(one: Option<T>, other: Option<T>) -> bool {
     one.zip(other).is_some_and(|(one, other)| one != other)
 }
 
-impl Consensus {
-    pub(in crate::consensus) fn evidence_for_message(&self, message: &Message) -> Evidence {
+impl Repair {
+    pub(in crate::consensus) fn evidence_for_message(
+        &self,
+        log: LogView<'_>,
+        message: &Message,
+    ) -> Evidence {
         let named_id = match message.get_msg_type() {
             // It may have waited for the disk while the log was replaced.
-            _ if message.term != self.raw.raft.term => None,
-            MessageType::MsgAppend => self.term_id_at(message.index),
-            MessageType::MsgHeartbeat => self.term_id_at(message.commit),
+            _ if message.term != log.term() => None,
+            MessageType::MsgAppend => self.term_id_at(log, message.index),
+            MessageType::MsgHeartbeat => self.term_id_at(log, message.commit),
             _ => None,
         };
-        let is_of_later_term = message.term < self.raw.raft.term;
-        Evidence { named_id, is_of_later_term, ..self.evidence_for(MemberId(message.to)) }
+        let is_of_later_term = message.term < log.term();
+        Evidence { named_id, is_of_later_term, ..self.evidence_for(log, MemberId(message.to)) }
     }
 
-    pub(super) fn evidence_for(&self, to: MemberId) -> Evidence {
-        let committed = self.raw.raft.raft_log.committed;
-        let term = Term(self.term_at(committed).unwrap_or(0));
+    pub(super) fn evidence_for(&self, log: LogView<'_>, to: MemberId) -> Evidence {
+        let committed = log.committed();
+        let term = Term(log.term_at(committed).unwrap_or(0));
         Evidence {
-            sender: self.own_directory(),
-            receiver: self.registration_of(to).unwrap_or_default(),
+            sender: self.own_directory(log),
+            receiver: self.registration_of(log, to).unwrap_or_default(),
             committed: EntryId { index: LogIndex(committed), term },
-            committed_id: self.term_id_at(committed),
+            committed_id: self.term_id_at(log, committed),
             named_id: None,
             is_fenced: self.is_fenced(),
-            is_resuming: !self.repair.resumed.is_empty(),
+            is_resuming: !self.resumed.is_empty(),
             is_of_later_term: false,
         }
     }
 
-    fn own_directory(&self) -> Registration {
-        let index = self.repair.directory.registered_at.0;
-        Registration { index, ..self.own_registration().unwrap_or_default() }
+    fn own_directory(&self, log: LogView<'_>) -> Registration {
+        let index = self.directory.registered_at.0;
+        Registration { index, ..self.own_registration(log).unwrap_or_default() }
     }
 
     /// Whether raft may see a message of this member's lineage.
     pub(in crate::consensus) fn accepts(
         &mut self,
+        log: LogView<'_>,
         message: &Message,
         evidence: Option<&Evidence>,
     ) -> bool {
         use MessageType as M;
         let Some(evidence) = evidence else { return !self.is_fenced() };
         let (from, kind) = (MemberId(message.from), message.get_msg_type());
-        if kind == M::MsgAppend && self.has_twin_entry(message, evidence) {
+        if kind == M::MsgAppend && self.has_twin_entry(log, message, evidence) {
             self.object(from, evidence, Wait::OtherHistory);
         }
         // A ReadIndex request has no term, and the response to a pre-vote may have that of its request.
         let is_senders_term =
             message.term != 0 && kind != M::MsgRequestPreVoteResponse && !evidence.is_of_later_term;
         let term = is_senders_term.then_some(message.term);
-        if !self.examine(from, term, evidence) {
+        if !self.examine(log, from, term, evidence) {
             return false;
         }
         let is_vote = matches!(kind, M::MsgRequestVoteResponse | M::MsgRequestPreVoteResponse);
@@ -165,17 +171,17 @@ impl Consensus {
         }
         let is_counted = is_vote
             || matches!(kind, M::MsgAppendResponse | M::MsgHeartbeatResponse | M::MsgReadIndex);
-        if !self.is_addressed(evidence)
-            || !self.is_registered(from, evidence)
-            || is_counted && self.is_being_replaced(from, evidence.sender)
-            || is_vote && !message.reject && self.must_not_win()
+        if !self.is_addressed(log, evidence)
+            || !self.is_registered(log, from, evidence)
+            || is_counted && self.is_being_replaced(log, from, evidence.sender)
+            || is_vote && !message.reject && self.must_not_win(log)
         {
             return false;
         }
         if self.is_fenced() {
-            self.repair.caught_up_at.get_or_insert(evidence.committed.index.0);
+            self.caught_up_at.get_or_insert(evidence.committed.index.0);
             // The candidate has applied the registration of this directory, or has seen the logs of all members.
-            return !asks_for_vote || evidence.is_resuming || self.waits_for_recovery();
+            return !asks_for_vote || evidence.is_resuming || log.waits_for_recovery();
         }
         true
     }
@@ -183,49 +189,48 @@ impl Consensus {
     /// Draws the conclusions from the evidence of a member in this term. Returns `false` if it has another history.
     pub(super) fn examine(
         &mut self,
+        log: LogView<'_>,
         from: MemberId,
         term: Option<u64>,
         evidence: &Evidence,
     ) -> bool {
-        let (raft, index) = (&self.raw.raft, evidence.committed.index.0);
+        let index = evidence.committed.index.0;
         // A leader has every entry that was committed up to its term.
-        let must_have =
-            raft.state == StateRole::Leader && term.is_some_and(|term| term <= raft.term);
-        let is_comparable = must_have || index <= raft.raft_log.committed;
-        if is_comparable && self.lacks_committed_entry(evidence) {
+        let must_have = log.is_leader() && term.is_some_and(|term| term <= log.term());
+        let is_comparable = must_have || index <= log.committed();
+        if is_comparable && self.lacks_committed_entry(log, evidence) {
             self.object(from, evidence, Wait::OtherHistory);
         }
         if self.has_other_history(from, evidence) {
             return false;
         }
-        if self.is_registered(from, evidence) {
+        if self.is_registered(log, from, evidence) {
             self.note_directory(from, evidence);
-        } else if is_comparable && !evidence.is_fenced && self.repair.resumed.is_empty() {
+        } else if is_comparable && !evidence.is_fenced && self.resumed.is_empty() {
             self.object(from, evidence, Wait::Replaced);
         }
         true
     }
 
     /// Whether this log is known not to have the sender's last committed entry.
-    fn lacks_committed_entry(&self, evidence: &Evidence) -> bool {
+    fn lacks_committed_entry(&self, log: LogView<'_>, evidence: &Evidence) -> bool {
         let EntryId { index: LogIndex(index), term: Term(term) } = evidence.committed;
-        index > self.raw.raft.raft_log.last_index()
-            || differ(self.term_at(index), Some(term).filter(|term| *term != 0))
-            || differ(self.term_id_at(index), evidence.committed_id)
+        index > log.last_index()
+            || differ(log.term_at(index), Some(term).filter(|term| *term != 0))
+            || differ(self.term_id_at(log, index), evidence.committed_id)
     }
 
     /// Whether this log is proved to have all committed entries of the sender.
-    pub(super) fn has_history_of(&self, evidence: &Evidence) -> bool {
+    pub(super) fn has_history_of(&self, log: LogView<'_>, evidence: &Evidence) -> bool {
         let index = evidence.committed.index.0;
         let id = evidence.committed_id.filter(|id| *id != TermId::MISSING);
-        index == 0 || id.is_some() && id == self.term_id_at(index)
+        index == 0 || id.is_some() && id == self.term_id_at(log, index)
     }
 
     /// Whether raft would take an entry of an append for one of this log, although another leader has written it.
-    fn has_twin_entry(&self, append: &Message, evidence: &Evidence) -> bool {
-        let log = &self.raw.raft.raft_log;
+    fn has_twin_entry(&self, log: LogView<'_>, append: &Message, evidence: &Evidence) -> bool {
         let is_twin =
-            |index, term, id| log.match_term(index, term) && differ(self.term_id_at(index), id);
+            |index, term, id| log.has_entry(index, term) && differ(self.term_id_at(log, index), id);
         let (mut term, mut id) = (append.log_term, evidence.named_id);
         let mut overlap = append.entries.iter().take_while(|entry| entry.index <= log.last_index());
         is_twin(append.index, term, id)
@@ -241,19 +246,20 @@ impl Consensus {
     /// Whether a heartbeat commits an entry that this member has acknowledged, and in whose place it has an older one.
     pub(in crate::consensus) fn commits_lost_entry(
         &self,
+        log: LogView<'_>,
         message: &Message,
         evidence: &Evidence,
     ) -> bool {
         message.get_msg_type() == MessageType::MsgHeartbeat
-            && message.term >= self.raw.raft.term
-            && differ(self.term_id_at(message.commit), evidence.named_id)
+            && message.term >= log.term()
+            && differ(self.term_id_at(log, message.commit), evidence.named_id)
     }
 
     /// Whether the sender means this directory. What a leader knows about the log of another one would commit wrong entries here.
-    fn is_addressed(&self, evidence: &Evidence) -> bool {
-        let own = self.own_directory();
+    fn is_addressed(&self, log: LogView<'_>, evidence: &Evidence) -> bool {
+        let own = self.own_directory(log);
         match self.is_fenced() {
-            _ if !self.repair.resumed.is_empty() => true,
+            _ if !self.resumed.is_empty() => true,
             true => {
                 own.directory != DirectoryId::MISSING.0
                     && evidence.receiver.directory == own.directory
@@ -263,14 +269,19 @@ impl Consensus {
     }
 
     /// Whether the sender knows a later directory of this member, which still votes with this one.
-    pub(super) fn is_replaced_by(&self, evidence: &Evidence) -> bool {
-        !self.is_fenced() && replaces(evidence.receiver, self.own_directory())
+    pub(super) fn is_replaced_by(&self, log: LogView<'_>, evidence: &Evidence) -> bool {
+        !self.is_fenced() && replaces(evidence.receiver, self.own_directory(log))
     }
 
     /// Whether the sender's directory speaks for its member.
-    pub(super) fn is_registered(&self, from: MemberId, evidence: &Evidence) -> bool {
-        match self.registration_of(from) {
-            _ if evidence.is_resuming => evidence.receiver.directory == self.repair.directory.id.0,
+    pub(super) fn is_registered(
+        &self,
+        log: LogView<'_>,
+        from: MemberId,
+        evidence: &Evidence,
+    ) -> bool {
+        match self.registration_of(log, from) {
+            _ if evidence.is_resuming => evidence.receiver.directory == self.directory.id.0,
             Some(registered) if evidence.is_fenced => {
                 registered.directory == evidence.sender.directory
             }
@@ -280,19 +291,26 @@ impl Consensus {
     }
 
     /// Whether the log registers another directory. That entry may be committed.
-    fn is_being_replaced(&self, member: MemberId, directory: Registration) -> bool {
-        self.repair.resumed.is_empty()
-            && self.logged_registration_of(member).is_some_and(|logged| replaces(logged, directory))
+    fn is_being_replaced(
+        &self,
+        log: LogView<'_>,
+        member: MemberId,
+        directory: Registration,
+    ) -> bool {
+        self.resumed.is_empty()
+            && self
+                .logged_registration_of(log, member)
+                .is_some_and(|logged| replaces(logged, directory))
     }
 
     /// Whether an election of this member would count its own replaced directory, or would drop a committed entry.
-    fn must_not_win(&self) -> bool {
-        let (member, own) = (self.config.member, self.own_directory());
+    fn must_not_win(&self, log: LogView<'_>) -> bool {
+        let (member, own) = (log.member(), self.own_directory(log));
         self.must_not_lead()
-            || self.is_being_replaced(member, own)
-            || self.registration_of(member).is_some_and(|registered| replaces(registered, own))
-            || self.newer_members().next().is_some()
-            || self.yields_first_election()
+            || self.is_being_replaced(log, member, own)
+            || self.registration_of(log, member).is_some_and(|registered| replaces(registered, own))
+            || self.newer_members(log).next().is_some()
+            || self.yields_first_election(log)
     }
 }
 

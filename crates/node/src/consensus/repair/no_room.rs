@@ -18,7 +18,8 @@ use state::MemberId;
 use state::repair::Cause;
 use state::view::Tables;
 
-use crate::consensus::Consensus;
+use super::Repair;
+use crate::consensus::log_view::{Action, LogView};
 use crate::disk_space::RECLAIM_MS_MAX;
 
 /// Election timeouts without progress before a member asks. A short lack of room is not worth a snapshot.
@@ -32,78 +33,76 @@ pub(super) struct Stall {
     has_rejected_snapshot: bool,
 }
 
-impl Consensus {
+impl Repair {
     pub(in crate::consensus) fn note_room_for_snapshot(&mut self, fits: bool) {
-        self.repair.stall.has_rejected_snapshot = !fits;
+        self.stall.has_rejected_snapshot = !fits;
     }
 
-    pub(super) fn tick_stall(&mut self) {
-        let applied = self.apply_queue.applied();
-        if self.repair.stall.applied != applied {
-            self.repair.stall = Stall { applied, ..Stall::default() };
+    pub(super) fn tick_stall(&mut self, log: LogView<'_>, has_work: bool) {
+        let applied = log.applied();
+        if self.stall.applied != applied {
+            self.stall = Stall { applied, ..Stall::default() };
         }
-        let has_work = !self.pipeline.in_flight.is_empty() || self.apply_queue.is_applier_busy();
-        let lacks_room = self.repair.stall.has_rejected_snapshot
-            || self.disk_room.is_reclaiming
-            || self.disk_room.is_full && has_work;
-        let is_stalled = lacks_room && self.may_give_up_state();
-        self.repair.stall.ticks = if is_stalled { self.repair.stall.ticks + 1 } else { 0 };
-        if let Some(missing) = self.missing_snapshot() {
+
+        let lacks_room = self.stall.has_rejected_snapshot
+            || log.disk_room.is_reclaiming
+            || log.disk_room.is_full && has_work;
+        let is_stalled = lacks_room && self.may_give_up_state(log);
+        self.stall.ticks = if is_stalled { self.stall.ticks + 1 } else { 0 };
+        if let Some(missing) = log.replacement.missing_snapshot() {
             // The next startup finds its place by the entry that stays.
-            self.release_before(self.kept_by_others().min(missing.0));
+            self.actions.push(Action::ReleaseBefore(self.kept_by_others(log).min(missing.0)));
         }
     }
 
     /// The data of a member that needs another repair may be evidence, or the only copy.
-    fn may_give_up_state(&self) -> bool {
-        self.config.auto_repair
-            && self.repair.directory.registered_at.0 != 0
-            && self.replacement.cause().is_none()
-            && self.current_tables().is_some()
-            && ![0, self.config.member.0].contains(&self.raw.raft.leader_id)
+    fn may_give_up_state(&self, log: LogView<'_>) -> bool {
+        log.config.auto_repair
+            && self.directory.registered_at.0 != 0
+            && log.replacement.cause().is_none()
+            && log.current_tables().is_some()
+            && log.leader().is_some_and(|leader| leader != log.member())
     }
 
     /// Whether a snapshot could not be installed now. With one in its log, this member could no longer prove its history.
-    pub(in crate::consensus) fn is_stalled(&self) -> bool {
-        self.disk_room.is_full && self.repair.stall.ticks > 1
+    pub(in crate::consensus) fn is_stalled(&self, log: LogView<'_>) -> bool {
+        log.disk_room.is_full && self.stall.ticks > 1
     }
 
-    pub(super) fn is_stuck(&self) -> bool {
+    pub(super) fn is_stuck(&self, log: LogView<'_>) -> bool {
         // An applier that waits for space never reports the end of its attempts to free some.
-        let reclaim_ms = if self.disk_room.is_reclaiming { RECLAIM_MS_MAX } else { 0 };
-        let ticks =
-            self.repair.stall.ticks.checked_sub(STUCK_ELECTIONS * self.config.election_ticks);
-        ticks.is_some_and(|ticks| ticks as u64 * self.config.tick_ms >= reclaim_ms)
-            && self.may_give_up_state()
+        let reclaim_ms = if log.disk_room.is_reclaiming { RECLAIM_MS_MAX } else { 0 };
+        let ticks = self.stall.ticks.checked_sub(STUCK_ELECTIONS * log.config.election_ticks);
+        ticks.is_some_and(|ticks| ticks as u64 * log.config.tick_ms >= reclaim_ms)
+            && self.may_give_up_state(log)
     }
 
-    pub(super) fn gives_up_state(&self) -> bool {
-        self.is_stuck() && self.kept_by_others() > self.apply_queue.applied()
+    pub(super) fn gives_up_state(&self, log: LogView<'_>) -> bool {
+        self.is_stuck(log) && self.kept_by_others(log) > log.applied()
     }
 
-    pub(super) fn waits_for_room(&self) -> bool {
-        self.replacement.cause() == Some(Cause::NoRoom) && self.repair.stall.has_rejected_snapshot
+    pub(super) fn waits_for_room(&self, log: LogView<'_>) -> bool {
+        log.replacement.cause() == Some(Cause::NoRoom) && self.stall.has_rejected_snapshot
     }
 
     /// What the leader has lately said; 0 if nothing.
-    fn kept_by_others(&self) -> u64 {
-        let leader = self.repair.peers.get(&MemberId(self.raw.raft.leader_id));
+    fn kept_by_others(&self, log: LogView<'_>) -> u64 {
+        let leader = log.leader().and_then(|leader| self.peers.get(&leader));
         leader.and_then(|it| it.received.get()).map_or(0, |verdict| verdict.kept_by_others)
     }
 
     /// The last committed entry that a quorum of live voters has which need no repair; 0 without such a quorum.
-    pub(super) fn kept_by_sound_quorum(&self, tables: &Tables) -> u64 {
-        let (raft, voters) = (&self.raw.raft, self.voters());
+    pub(super) fn kept_by_sound_quorum(&self, log: LogView<'_>, tables: &Tables) -> u64 {
+        let voters = log.voters();
         let is_sound = |id: MemberId| {
-            (id == self.config.member || self.liveness.is_alive(id))
-                && self.needs_no_repair(id)
+            (id == log.member() || log.liveness.is_alive(id))
+                && self.needs_no_repair(log, id)
                 && self.heard_from(id).is_none_or(|heard| !heard.condition.lacks_data)
                 && tables.repairs.under_way(id).is_none()
         };
-        let sound =
-            raft.prs().iter().filter(|(id, _)| voters.contains(*id) && is_sound(MemberId(**id)));
-        let mut matched: Vec<u64> = sound.map(|(_, progress)| progress.matched).collect();
+        let sound = log.members().filter(|(id, _)| voters.contains(&id.0) && is_sound(*id));
+        let mut matched: Vec<u64> = sound.map(|(_, matched)| matched).collect();
         matched.sort_unstable();
-        matched.iter().rev().nth(voters.len() / 2).map_or(0, |it| raft.raft_log.committed.min(*it))
+        matched.iter().rev().nth(voters.len() / 2).map_or(0, |it| log.committed().min(*it))
     }
 }

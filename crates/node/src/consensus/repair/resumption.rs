@@ -10,31 +10,32 @@
 
 use std::collections::BTreeMap;
 
-use raft::StateRole;
 use state::MemberId;
 use state::mutants::{self, Mutant};
 use state::repair::{Cause, DirectoryId};
 
+use super::Repair;
 use super::conditions::Heard;
-use crate::consensus::{Consensus, wire};
+use crate::consensus::log_view::{Action, LogView};
 
 /// Election timeouts in which the voter with the longest log begins an election. It may be unable to win one.
 const YIELD_ELECTIONS_MAX: usize = 3;
 
-impl Consensus {
+impl Repair {
     /// Decides once a tick whether all members continue from this log. A leader keeps its decision until that is applied.
-    pub(super) fn plan_resumption(&mut self) {
-        if self.raw.raft.state == StateRole::Leader {
+    pub(super) fn plan_resumption(&mut self, log: LogView<'_>) {
+        if log.is_leader() {
             return;
         }
-        let was_resuming = !std::mem::take(&mut self.repair.resumed).is_empty();
-        if !self.config.auto_repair || self.hears_leader() || self.may_add_member() {
+        let was_resuming = !std::mem::take(&mut self.resumed).is_empty();
+        if !log.config.auto_repair || log.hears_leader() || log.may_add_member() {
             return;
         }
-        let Some(all) = self.conditions_of_all().filter(|all| self.should_resume(all)) else {
+        let Some(all) = self.conditions_of_all(log).filter(|all| self.should_resume(log, all))
+        else {
             return;
         };
-        self.repair.resumed = all.iter().map(|(id, heard)| (*id, heard.evidence.sender)).collect();
+        self.resumed = all.iter().map(|(id, heard)| (*id, heard.evidence.sender)).collect();
         if !was_resuming {
             tracing::warn!(
                 "most members have older copies of their data: all continue from this one, which is the newest; writes after \
@@ -43,55 +44,46 @@ impl Consensus {
         }
         // A fenced member may have forgotten its vote in any term that another one knows.
         let term = all.values().map(|heard| heard.condition.term).max().unwrap_or(0);
-        if term > self.raw.raft.term {
-            self.raw.raft.become_follower(term, 0);
+        if term > log.term() {
+            self.actions.push(Action::Follow(term));
         }
     }
 
     /// Whether this member has had no leader since its startup, and hears a voter with a longer log. If all have started from
     /// copies, the end of that log may be acknowledged, although no copy says that it is committed.
-    pub(super) fn yields_first_election(&self) -> bool {
-        let own = self.last_entry();
+    pub(super) fn yields_first_election(&self, log: LogView<'_>) -> bool {
+        let own = log.last_entry();
         let is_longer = |Heard { condition, evidence }: &Heard| {
             !evidence.is_fenced && (condition.last_term, condition.last) > (own.term.0, own.index.0)
         };
-        !self.liveness.has_had_leader()
-            && self.repair.yielded_ticks < YIELD_ELECTIONS_MAX * self.config.election_ticks
-            && self
+        !log.liveness.has_had_leader()
+            && self.yielded_ticks < YIELD_ELECTIONS_MAX * log.config.election_ticks
+            && log
                 .voters()
                 .iter()
                 .any(|voter| self.heard_from(MemberId(*voter)).is_some_and(is_longer))
     }
 
-    /// Whether the log names a member that raft does not know yet.
-    fn may_add_member(&self) -> bool {
-        let mut changes = self.raw.raft.store().membership_changes_after(self.apply_queue.sent());
-        changes.any(|entry| {
-            !wire::decode_conf_change(&entry.data)
-                .is_ok_and(|it| self.is_member(MemberId(it.node_id)))
-        })
-    }
-
     /// `None` if a member is silent.
-    fn conditions_of_all(&self) -> Option<BTreeMap<MemberId, Heard>> {
-        let members = self.raw.raft.prs().iter().map(|(id, _)| MemberId(*id));
-        let conditions = members.map(|id| match id == self.config.member {
-            true => Some((id, self.own_condition(id))),
+    fn conditions_of_all(&self, log: LogView<'_>) -> Option<BTreeMap<MemberId, Heard>> {
+        let members = log.members().map(|(id, _)| id);
+        let conditions = members.map(|id| match id == log.member() {
+            true => Some((id, self.own_condition(log, id))),
             false => Some((id, self.heard_from(id)?.clone())),
         });
         conditions.filter(|it| it.is_some() || !mutants::is(Mutant::ResumesWithoutAll)).collect()
     }
 
-    fn should_resume(&self, all: &BTreeMap<MemberId, Heard>) -> bool {
+    fn should_resume(&self, log: LogView<'_>, all: &BTreeMap<MemberId, Heard>) -> bool {
         let is_sound = |heard: &Heard| {
             let has_log = !heard.evidence.is_fenced || heard.cause() == Some(Cause::Outdated);
             let has_id = heard.evidence.sender.directory != DirectoryId::MISSING.0;
             has_log
                 && has_id
                 && !heard.condition.hears_leader
-                && self.has_history_of(&heard.evidence)
+                && self.has_history_of(log, &heard.evidence)
         };
-        let voters = self.voters();
+        let voters = log.voters();
         let newest = all.iter().max_by_key(|(id, Heard { condition, evidence })| {
             (condition.last_term, condition.last, voters.contains(&id.0), !evidence.is_fenced)
         });
@@ -101,10 +93,10 @@ impl Consensus {
         let can_elect = voting().count() * 2 > voters.len()
             && voting().any(|(_, heard)| Some(heard.condition.last) >= committed);
         // Only a member that this log does not know can have fenced one that is alone.
-        let knows_all = all.len() > 1 && self.callers().all(|id| all.contains_key(&id));
+        let knows_all = all.len() > 1 && self.callers(log).all(|id| all.contains_key(&id));
         !can_elect
             && knows_all
             && all.values().all(is_sound)
-            && newest.is_some_and(|(id, _)| *id == self.config.member && voters.contains(&id.0))
+            && newest.is_some_and(|(id, _)| *id == log.member() && voters.contains(&id.0))
     }
 }
