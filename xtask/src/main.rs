@@ -9,6 +9,7 @@
 //! | `test-all` | all tests with long searches and coverage, and the tests that need further builds |
 //! | `fuzz` | searches inputs that make a parser panic; see `fuzz.rs` |
 //! | `sim` | simulates clusters under faults: `--hours N --jobs N`, or one run again; see `docs/simulator.md` |
+//! | `startups` | starts simulated members in every combination of faults |
 //! | `mutants` | searches deliberate bugs with the simulator, and records their seeds; `--replay` runs only those |
 //! | `soak` | loads three real members under faults for `--minutes N`: `--engine E`, `--drill`; see `CONTRIBUTING.md` |
 //! | `coverage` | which lines a part of the tests executes; see `coverage.rs`. `test-all` shows it for all tests |
@@ -55,13 +56,14 @@ fn main() -> anyhow::Result<ExitCode> {
         "components" => components::print(root)?,
         "notices" => notices::print(root)?,
         "sim" => simulator::run(root, arguments)?,
+        "startups" => simulator::startups(root, arguments)?,
         "mutants" => simulator::mutants(root, arguments)?,
         "soak" => soak::run(root, arguments)?,
         "coverage" => suite::coverage(root)?,
         "ci" => steps::lint(root)? && suite::test(root)? && suite::test_full(root)?,
         _ => {
             steps::say(
-                "usage: cargo xtask tidy | lint | test | test-full | test-all | fuzz | sim | mutants | soak | \
+                "usage: cargo xtask tidy | lint | test | test-full | test-all | fuzz | sim | startups | mutants | soak | \
                  coverage | ci | compat | compat-table | conformance | api | components | notices",
             )?;
             return Ok(ExitCode::from(2));

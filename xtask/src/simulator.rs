@@ -12,6 +12,14 @@ pub(crate) fn run(root: &Path, arguments: impl Iterator<Item = String>) -> anyho
     simulate(root, &["--"], "run", arguments)
 }
 
+/// Runs the search of startups. Returns whether all promises were kept.
+pub(crate) fn startups(
+    root: &Path,
+    arguments: impl Iterator<Item = String>,
+) -> anyhow::Result<bool> {
+    simulate(root, &["--"], "startups", arguments)
+}
+
 /// Searches deliberate bugs. Returns whether all were found.
 pub(crate) fn mutants(
     root: &Path,

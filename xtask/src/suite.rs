@@ -57,7 +57,8 @@ const REFERENCE_BUILDS: &[&[&str]] = &[
 ];
 
 /// The same for the tests of upgrades, which only `test-all` runs.
-const OLDER_RELEASES: &[&[&str]] = &[&["scripts/build-release", "ca0a8d4"]];
+const OLDER_RELEASES: &[&[&str]] =
+    &[&["scripts/build-release", "ca0a8d4"], &["scripts/build-release", "741b8fbc"]];
 
 /// The tests that `coverage` runs. The others take half of the time and execute few further lines: most of that time goes to the
 /// simulator, comparisons with etcd, other clients, and the commands of the documents.

@@ -49,7 +49,7 @@ use tokio_util::sync::CancellationToken;
 pub use access::authorize::AuthState;
 pub use caller::Caller;
 pub use caller::token::Token;
-pub use calls::cluster::gauges::{Gauge, GaugeValue};
+pub use calls::cluster::gauges::{Gauge, GaugeValue, gauges_while_waiting};
 pub use calls::cluster::keyspaces::KeyspaceError;
 pub use calls::cluster::members::AddedMember;
 pub use calls::cluster::recovery::RecoverError;

@@ -25,7 +25,11 @@ pub(crate) struct StoppedMember {
 impl StoppedMember {
     pub(crate) fn open(arguments: &Arguments) -> Result<StoppedMember> {
         let missing = || BadArguments("--data-dir is missing".to_owned());
-        let path = arguments.get("data-dir").ok_or_else(missing)?;
+        StoppedMember::open_at(arguments, arguments.get("data-dir").ok_or_else(missing)?)
+    }
+
+    /// The same for another data directory than that in the arguments.
+    pub(crate) fn open_at(arguments: &Arguments, path: &str) -> Result<StoppedMember> {
         let stamp = DataDir::stamp_of(Path::new(path))?;
         let stamp = stamp.with_context(|| format!("there is no member in {path}"))?;
         let (data_dir, engine) =

@@ -24,11 +24,12 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use config::{Config, Engine};
 use member::capacity::{Capacity, DataSize};
+use member::cluster::ask::Asker;
 use member::peer::dial::Dialer;
 use member::peer::takeover::Announcement;
-use member::startup::bootstrap::{self, Restarted};
 use member::startup::{self, encryption_key};
 use node::takeover::{Stage, Status, not_yet_swapped};
+use start_plan::{Ask, Purpose, Replayed, check_force};
 use state::members::Member;
 use state::{EntryId, Term};
 use storage::data_dir::{DataDir, Stamp};
@@ -254,10 +255,16 @@ fn check_forced(source: &Source) -> Result<()> {
         members.iter().any(|row| row.member_id() == *member),
         "--force-new-cluster: this member has not received the data of its cluster: continue with another one"
     );
-    let members = members.iter().cloned().collect();
-    bootstrap::reject_if_others_run(
-        config,
-        &Restarted { cluster: *cluster, member: *member, members: &members },
+    let replayed = Replayed { members: members.clone(), ..Replayed::default() };
+    let (ask, dialer) =
+        (Ask::new(Purpose::Restart, replayed.urls_of_others(*member)), Dialer::new(config)?);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    check_force(
+        *cluster,
+        *member,
+        true,
+        &replayed,
+        &runtime.block_on(Asker::new(config, &dialer).ask(&ask)),
     )?;
     if let Some(warning) = &opened.warning {
         tracing::warn!("--force-new-cluster: {warning}");

@@ -26,8 +26,9 @@ async fn a_request_that_panics_leaves_no_secret_in_the_log_and_the_flight_record
     let outputs = format!("--log-outputs={}", log_file.display());
     let config = Config::from_flags(&[&*outputs, "--log-level=debug"]).expect("good flags").config;
     let log = telemetry::start(&config.logging, Program::Metastore, &[]).expect("a log");
+    let place = flight.clone();
     let recorder =
-        FlightRecorder::start(flight.clone(), 10, None, Progress::default).expect("started");
+        FlightRecorder::start(move || place.clone(), 10, None, Progress::default).expect("started");
 
     let any = config::BindAddress::Tcp(([127, 0, 0, 1], 0).into());
     let bound = Bound::bind(&any, false).expect("a free port");

@@ -3,6 +3,8 @@
 //! | file | job |
 //! |---|---|
 //! | [`peer_routes`] | all paths that it serves to other members |
+//! | [`ask`] | the one way to ask the others: a round of reports |
+//! | `listing`, `names` | what a member of etcd's kind lists, and whether two URLs name one host |
 //! | [`cluster_version`] | decides the version of the cluster, as etcd does |
 //! | [`upgrade`] | asks for the format levels of the members |
 //! | [`quorum`] | asks the leader who is alive, before a change of the membership |
@@ -16,9 +18,12 @@
 //! | `rejoin_request` | adds a standby for a member that a recovery has lost |
 //! | [`transfer_request`] | asks the leader to hand over to another member |
 
+pub mod ask;
 pub mod catch_up;
 pub mod cluster_version;
-pub(crate) mod history_request;
+mod history_request;
+mod listing;
+mod names;
 pub mod own_place;
 pub mod peer_routes;
 pub(crate) mod place_request;

@@ -20,6 +20,8 @@
 //! | `urls` | where a member is reached while its listed URLs do not work |
 //! | `outgoing`, `lane_queue`, `lane_log` | the connections on which this member sends, their queues and their failures |
 //! | `incoming`, `peer_inbox` | receives, and charges the messages that wait |
+//! | `sender` | the headers that name a process |
+//! | `callers` | calls a member back before its messages count |
 //! | `frames`, `compression`, `headers` | the bytes on the wire |
 //! | `snapshots` | sends and receives snapshots |
 //! | `requests`, `reports`, `hashes`, [`takeover`] | single requests, and what members ask each other with them |
@@ -42,7 +44,7 @@ use node::roster::Roster;
 use parking_lot::Mutex;
 use state::engine::{EngineError, EngineView};
 use state::members::Members;
-use state::view::Reader;
+use state::view::{Reader, Tables};
 use state::{ClusterId, FormatLevel, LogIndex, MemberId};
 use storage::data_dir::{DataDir, Stamp};
 use storage::snapshots::SnapshotFiles;
@@ -51,6 +53,7 @@ use tls::ClientTls;
 use tokio::runtime::{Builder, Handle};
 use tokio_util::sync::CancellationToken;
 
+mod callers;
 mod compression;
 pub mod dial;
 pub mod etcd;
@@ -66,6 +69,7 @@ pub(crate) mod remaining_etcd;
 pub(crate) mod reports;
 pub(crate) mod requests;
 mod round_trips;
+pub(crate) mod sender;
 mod snapshots;
 pub mod takeover;
 mod urls;
@@ -93,6 +97,8 @@ pub struct Peers(Arc<Shared>);
 struct Shared {
     cluster: ClusterId,
     member: MemberId,
+    /// `--name`.
+    name: String,
     dialer: Dialer,
     /// A connection is closed after this time without a sign of life.
     silence: Duration,
@@ -109,6 +115,8 @@ struct Shared {
     links: Mutex<BTreeMap<MemberId, Link>>,
     /// The URLs that other members have named when they connected. This member may not have applied their last move yet.
     announced: Mutex<BTreeMap<MemberId, Vec<Url>>>,
+    /// Each call back shares it until the consensus has the handshake of its caller.
+    call_backs: tokio::sync::RwLock<()>,
     own_urls: Mutex<OwnUrls>,
     roster: Mutex<Roster>,
     /// Cancelled and replaced when a member is expelled: open streams look whether it is theirs.
@@ -154,6 +162,7 @@ impl Peers {
         let peers = Peers(Arc::new(Shared {
             cluster,
             member,
+            name: config.name.clone(),
             dialer,
             silence: config.raft.outgoing_silence,
             election: config.raft.election,
@@ -165,6 +174,7 @@ impl Peers {
             members: Mutex::default(),
             links: Mutex::default(),
             announced: Mutex::default(),
+            call_backs: tokio::sync::RwLock::default(),
             own_urls: Mutex::new(OwnUrls::new(config)),
             roster: Mutex::new(Roster::new(cluster, member, FormatLevel::HIGHEST)),
             expelling: Mutex::default(),
@@ -268,6 +278,11 @@ impl Peers {
         if self.0.roster.lock().expel(member) {
             std::mem::take(&mut *self.0.expelling.lock()).cancel();
         }
+    }
+
+    /// See [`Roster::note_lost_state`].
+    pub(crate) fn note_lost_state(&self, index: LogIndex, tables: Arc<Tables>) {
+        self.0.roster.lock().note_lost_state(index, tables);
     }
 
     /// See [`Roster::note_acknowledged`].

@@ -1,37 +1,55 @@
-//! Everything between the settings and a running member.
+//! Everything between the settings and a running member. [`start_plan`] decides; this module looks, asks, and carries steps out.
 //!
 //! | file | job |
 //! |---|---|
-//! | [`open`] | opens the data directory, and starts the core thread |
-//! | `log` | checks the log, and explains its errors |
+//! | [`steps`] | [`Startup`]: what the process knows so far, and the steps |
+//! | `inspection`, `log` | reads the flags and the files, and changes nothing |
+//! | [`place`] | waits, and responds to the others meanwhile |
+//! | [`bootstrap`] | finds the members in DNS or a discovery service |
+//! | `directory` | creates the directory and the log of a member |
+//! | `engine_choice`, `conversion` | the engine of a new directory, and the change to another one |
+//! | [`open`], `load` | loads the data, and starts the core thread |
+//! | `ready` | publishes the member |
 //! | `disk_room` | fits the files to a small volume, and makes room on a full one |
-//! | [`repair`] | prepares an empty, outdated or damaged directory for its automatic repair |
-//! | [`directory`] | finds, creates and locks the data directory |
-//! | [`bootstrap`] | the ids of the first start: from the flags, DNS, a discovery service, or a running cluster |
-//! | [`place`] | `--initial-cluster-state=auto`: waits for a place, or until no member has data |
-//! | `engine_choice` | the engine of a new or an existing directory |
-//! | [`conversion`] | converts the directory to another engine |
+//! | [`repair`] | what a running member does about its files |
 //! | [`encryption_key`] | reads the operator's key |
-//! | `rejoin` | `--rejoin`: returns as a standby after a recovery |
+//! | `rejoin` | moves the files of an earlier epoch away |
 //! | [`rebuild`] | `--rebuild`: replaces the data by that of the leader |
 
 pub mod bootstrap;
-pub mod conversion;
-pub mod directory;
+mod conversion;
+mod directory;
 mod disk_room;
 pub mod encryption_key;
 mod engine_choice;
+mod inspection;
+mod load;
 mod log;
 pub mod open;
 pub mod place;
+mod ready;
 pub mod rebuild;
-pub(crate) mod rejoin;
+mod rejoin;
 pub mod repair;
+pub mod steps;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
 
 use config::Config;
-use storage::data_dir::Location;
+use storage::data_dir::{DataDir, Location};
+
+pub use load::engine_state;
+pub use place::USE_OTHER_MEMBER;
+pub use steps::Startup;
 
 /// `--data-dir` and `--wal-dir`.
 pub fn location(config: &Config) -> Location<'_> {
     Location { path: &config.data_dir, log_folder: config.log_dir.as_deref() }
+}
+
+/// The directory, while no member runs in it.
+fn exclusive(data_dir: &mut Arc<DataDir>) -> &mut DataDir {
+    Arc::get_mut(data_dir).expect("no member uses the directory")
 }

@@ -27,8 +27,8 @@ use crate::handle::{HandleParts, MemberHandle};
 use crate::requests::inbox::{CoreReceiver, CoreSender};
 use crate::requests::messages::{ApplierMessage, CoreInput};
 use crate::requests::replies::{ReplyBatcher, RequestError};
-use crate::startup::directory;
-use crate::startup::open::{self, Running};
+use crate::startup::Startup;
+use crate::startup::open::Running;
 use crate::status::SharedStatus;
 
 /// The id that etcd computes for a member with default flags.
@@ -57,9 +57,7 @@ impl TestMember {
         let flags = [data_dir.as_str(), "--unsafe-no-fsync", "--log-segment-bytes=4194304"];
         let mut config = Config::from_flags(&flags).expect("good flags").config;
         change(&mut config);
-        let member_dir = directory::prepare(&config).and_then(|prepared| prepared.lock(&config));
-        let running = open::start(&config, member_dir.expect("an empty directory"))
-            .expect("an empty directory can be opened");
+        let running = Startup::run(&config).await.expect("an empty directory can be opened");
         running.become_ready(&config).await.expect("the member is ready");
 
         let status = Arc::new(SharedStatus::default());

@@ -8,7 +8,7 @@
 //!                                                               after BORN a lost log is an error
 //! ```
 //!
-//! The tests call [`member::startup::open`] in this process. The tests in `crash` kill the real process at
+//! The tests call [`Startup::run`] in this process. The tests in `crash` kill the real process at
 //! these steps, and those in `storage` simulate power failures at each call of [`storage::log_start`].
 
 use std::fs;
@@ -17,8 +17,8 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use config::Config;
 use member::requests::messages::CoreInput;
-use member::startup::directory;
-use member::startup::open::{self, Running};
+use member::startup::Startup;
+use member::startup::open::Running;
 use node::consensus::{self, bootstrap};
 use prost::Message as _;
 use state::command::{Operation, Put};
@@ -124,9 +124,7 @@ impl Interrupted {
 }
 
 async fn ready(config: &Config) -> Result<Running, String> {
-    let started = directory::prepare(config)
-        .and_then(|prepared| prepared.lock(config))
-        .and_then(|directory| open::start(config, directory));
+    let started = Startup::run(config).await;
     let member = started.map_err(|error| format!("{error:#}"))?;
     member.become_ready(config).await.map_err(|error| format!("{error:#}"))?;
     Ok(member)

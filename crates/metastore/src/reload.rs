@@ -9,7 +9,6 @@
 //! Flags and environment variables of a process cannot change. Certificates and keys need no reload: their files are read again
 //! when they change.
 
-use std::future::pending;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -17,8 +16,8 @@ use admission::connections::ConnectionLimits;
 use api::{ClusterApi, SettingsRequest};
 use config::{AutoCompaction, Changes, Config, Loaded, Settings, chain};
 use frontend::listen::ListenSettings;
-use tokio::signal::unix::Signal;
-use tokio::sync::{mpsc, watch};
+
+use tokio::sync::{Notify, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 /// The settings of the running member, and what uses them.
@@ -34,14 +33,14 @@ impl Reloader {
     /// Reloads at each signal, and answers requests, until the member stops.
     pub(crate) async fn run(
         mut self,
-        mut hangups: Option<Signal>,
+        hangups: Arc<Notify>,
         mut requests: mpsc::Receiver<SettingsRequest>,
         draining: CancellationToken,
     ) {
         loop {
             let request = tokio::select! {
                 () = draining.cancelled() => return,
-                () = next(&mut hangups) => None,
+                () = hangups.notified() => None,
                 Some(request) = requests.recv() => Some(request),
             };
             // In each case, the client may have gone.
@@ -99,16 +98,5 @@ impl Reloader {
         let changed = changes.changed.len();
         tracing::info!(changed, refused = changes.refused.len(), "reloaded the configuration");
         changes
-    }
-}
-
-/// Waits for the next signal, if signals are expected.
-async fn next(signals: &mut Option<Signal>) {
-    let received = match signals {
-        Some(signals) => signals.recv().await,
-        None => None,
-    };
-    if received.is_none() {
-        pending().await
     }
 }

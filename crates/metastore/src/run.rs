@@ -1,36 +1,32 @@
-//! Runs the process: lock, bind, open, serve, stop.
+//! Runs a member from its startup to its end. [`run`] knows no signals, and neither exits nor executes anything; `process` does.
 //!
 //! ```text
-//! lock the data ─▶ bind addresses ─▶ open the member ─▶ serve probes ─▶ publish ─▶ serve clients
-//!                          stop the core thread ◀─ drain clients ◀─ SIGTERM, SIGINT or a failure ◀┘
+//! start ─▶ serve probes ─▶ publish ─▶ serve clients ─▶ a stop or a failure ─▶ drain clients ─▶ stop the core thread
 //! ```
 //!
-//! The data directory is locked first: a second start by mistake must not take a unix socket away from the
-//! member that runs. Then addresses are bound, before a long start and before a new directory is created;
-//! clients that connect early wait until the member serves. Probes and metrics do not wait for a quorum.
+//! Clients that connect early wait until the member serves. Probes and metrics do not wait for a quorum.
 
 mod early_listeners;
-mod place;
+mod process;
 mod restart;
 mod signals;
 mod sockets;
+mod start;
 mod takeover;
 
-use std::io::{IsTerminal as _, Write as _};
-use std::process::ExitCode;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use admission::memory;
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, anyhow};
 use api::ClusterApi;
 use api::access::jwt::JwtTokens;
-use backup::{Reporter, Takeover, archive};
-use config::{AutoCompaction, Config, Loaded, Program};
+use backup::archive;
+use config::{AutoCompaction, Config, Loaded};
 use frontend::grpc::Services;
 use frontend::http::{self, Origins};
 use frontend::listen::{self, Frontend, ListenSettings, Routes};
-use interop::read_only;
+
 use member::capacity::TooLarge;
 use member::cluster::peer_routes;
 use member::cluster::{catch_up, cluster_version, own_place, region};
@@ -39,27 +35,26 @@ use member::handle::MemberHandle;
 use member::maintenance::{compactor, corruption, data_memory, read_back, revision_times};
 use member::peer::Peers;
 use member::requests::messages::CoreInput;
-use member::startup::open::{self, Running};
-use member::startup::place::{was_lost, was_lost_at_startup};
-use member::startup::{conversion, encryption_key, rebuild, repair};
+use member::startup::open::Running;
+
+use member::startup::{encryption_key, rebuild, repair};
 use member::status::NodeStatus;
 use storage::data_dir::{DataDir, LogCopier};
-use telemetry::flight::{self, FlightRecorder, Progress, Reason};
+use telemetry::flight::{FlightRecorder, Progress};
 use telemetry::shutdown::Shutdown;
 use telemetry::supervised;
 use telemetry::traces::Traces;
 use tls::TlsFiles;
-use tokio::runtime::{Builder, Runtime};
-use tokio::signal::unix::{Signal, SignalKind, signal};
-use tokio::sync::{mpsc, watch};
+use tokio::runtime::Runtime;
+
+use tokio::sync::{Notify, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
-use self::place::PlaceLost;
-use self::restart::Repairable;
-use self::signals::StopSignals;
+pub use self::process::run_process;
 use self::sockets::{ListenerTls, Socket, Sockets};
+use self::start::Started;
 use crate::reload::Reloader;
-use crate::{log_lines, self_test, systemd};
+use crate::{log_lines, systemd};
 
 /// How often a stop checks whether the core thread has ended.
 const CORE_STOP_POLL: Duration = Duration::from_millis(2);
@@ -67,55 +62,60 @@ const CORE_STOP_POLL: Duration = Duration::from_millis(2);
 /// Reloads that wait for the one before. Each reads one file.
 const RELOADS_WAITING: usize = 4;
 
-/// Starts the log, runs a member, and ends the process. Returns only if there can be no log.
-pub fn run_process(program: Program, loaded: &Loaded) -> ExitCode {
-    let log = match telemetry::start(&loaded.config.logging, program, &loaded.notices) {
-        Ok(log) => log,
-        Err(error) => {
-            let error = read_only::with_hint(&anyhow::Error::new(error));
-            let _ = writeln!(std::io::stderr(), "{}: {error}", program.name());
-            return ExitCode::FAILURE;
-        }
-    };
-    log_lines::starting(loaded);
-    let begun = Instant::now();
-    let ended = run(loaded);
-    // Scripts that run after a shutdown find the files in their new place. Otherwise the next startup moves them.
-    if let Err(error) =
-        ended.as_ref().map_or(Ok(()), |()| DataDir::relocate(&loaded.config.data_dir))
-    {
-        tracing::debug!("the files stay where they are: {:#}", anyhow::Error::new(error));
-    }
-    let has_left = ended.as_ref().is_err_and(|error| error.is::<PlaceLost>());
-    let repairable = ended.as_ref().err().filter(|error| has_left || error.is::<Repairable>());
-    let outgrown = ended.as_ref().is_err_and(TooLarge::asks_for_rocksdb);
-    match repairable {
-        Some(error) if outgrown => tracing::warn!("{}", error.root_cause()),
-        Some(error) if has_left => tracing::warn!("{error}"),
-        Some(error) => tracing::error!("{error:#}"),
-        None => {}
-    }
-    // The reason for the end is the last line: everything before it is written first.
-    drop(log);
-    // A removal is no fault, so it may happen any number of times.
-    let run_time = if has_left { Duration::MAX } else { begun.elapsed() };
-    let ended = if repairable.is_some() { Err(restart::exec(run_time, outgrown)) } else { ended };
-    if let Err(error) = &ended {
-        tracing::error!(target: telemetry::FATAL, "{}", read_only::with_hint(error));
-    }
-    // A normal exit destroys the static objects of RocksDB, and a hash or a backup that still reads from it would crash.
-    signal_hook::low_level::exit(i32::from(ended.is_err()))
+/// How often a member with RocksDB checks that its directory is still in its place.
+const IN_PLACE_POLL: Duration = Duration::from_secs(1);
+
+/// What the owner of a member tells it.
+pub struct Control {
+    pub stop: CancellationToken,
+    /// Lets it read its configuration file again.
+    pub reload: Arc<Notify>,
+    /// Called when the member begins to heed `stop`, and perhaps again. Before that it may load data for minutes, and can be killed.
+    pub on_heed: Box<dyn Fn() -> Result<()>>,
+    /// The run before has ended with [`Restart::Outgrown`].
+    pub has_outgrown_memory: bool,
 }
 
-/// Runs a member until it is told to stop.
-///
-/// # Errors
-/// It could not start, or it had to stop because its disk or its data failed.
-fn run(loaded: &Loaded) -> Result<()> {
+impl Control {
+    fn heed_stop(&self) -> Result<()> {
+        (self.on_heed)()
+    }
+}
+
+/// How a member has ended.
+#[derive(Debug)]
+pub enum End {
+    Stopped,
+    /// It has left work for its next startup.
+    Restart(Restart),
+    Failed(anyhow::Error),
+}
+
+#[derive(Debug)]
+pub enum Restart {
+    /// The next startup repairs the cause of this error.
+    Repair(anyhow::Error),
+    /// The data needs RocksDB.
+    Outgrown(anyhow::Error),
+    /// The member has left its cluster, and its process is to wait for a new place.
+    PlaceLost,
+}
+
+/// Runs a member on this runtime until it is told to stop, or cannot go on.
+pub fn run(loaded: &Loaded, runtime: &Runtime, control: &Control) -> End {
+    match try_run(loaded, runtime, control).unwrap_or_else(End::Failed) {
+        End::Restart(Restart::PlaceLost) if control.stop.is_cancelled() => End::Stopped,
+        End::Restart(Restart::Repair(error) | Restart::Outgrown(error))
+            if control.stop.is_cancelled() =>
+        {
+            End::Failed(error)
+        }
+        end => end,
+    }
+}
+
+fn try_run(loaded: &Loaded, runtime: &Runtime, control: &Control) -> Result<End> {
     let config = &loaded.config;
-    let runtime =
-        Builder::new_current_thread().enable_all().build().context("start the runtime")?;
-    let hangups = expect_hangups(loaded, &runtime)?;
     listen::raise_files_limit();
     memory::disable_huge_pages();
     if config.locks_memory {
@@ -125,54 +125,19 @@ fn run(loaded: &Loaded) -> Result<()> {
     let jwt = config.auth.jwt.clone().map(JwtTokens::new).transpose().context("--auth-token")?;
     reject_read_only_wal(config)?;
     backup::adopt_etcd_data(config)?;
-    let mut stop_signals = None;
-    if let Some(found) = Takeover::find(config)? {
-        let _runtime = runtime.enter();
-        let signals = stop_signals.insert(StopSignals::new()?);
-        if runtime.block_on(takeover::run(config, found, signals))? == takeover::Ended::Stopped {
-            return Ok(());
-        }
-    }
-    let Some(prepared) = place::prepare(config, &runtime, &mut stop_signals)? else {
-        // A lookup of a name may still be under way.
-        runtime.shutdown_background();
-        return Ok(());
-    };
-    let sockets = Sockets::bind(config)?;
-    let directory = prepared.lock(config)?;
-    let (mut reporter, mut extended) = (Reporter::to_log(), None);
-    let mut report = |progress| {
-        reporter.report(progress);
-        systemd::extend_conversion(&mut extended);
-    };
-    let (config, directory) = conversion::convert_if_needed(
-        config,
-        directory,
-        restart::has_outgrown_memory(),
-        &mut report,
-    )?;
-    // From here on, the configuration names the engine in use.
-    let loaded = &Loaded { config, ..loaded.clone() };
-    let config = &loaded.config;
-    self_test::run(config, &directory.data_dir);
     let tls_files = TlsFiles::new(config);
-    let tls = ListenerTls::new(config)?;
-    let member =
-        systemd::extend_while_busy(|| open::start(config, directory)).map_err(|error| {
-            let restarts =
-                TooLarge::asks_for_rocksdb(&error) || was_lost_at_startup(config, &error);
-            if restarts { error.context(Repairable) } else { error }
-        })?;
+    let Started { config, member, sockets, tls } =
+        match runtime.block_on(start::start(config, control))? {
+            Ok(started) => started,
+            Err(end) => return Ok(end),
+        };
+    let loaded = &Loaded { config, ..loaded.clone() };
     let _copier = LogCopier::start(Arc::clone(&member.data_dir)).context("start a thread")?;
-    let _recorder = record_flight(config, &member).context("start the flight recorder")?;
+    let _recorder = record_flight(&loaded.config, &member).context("start the flight recorder")?;
     let _reloading = tls_files
         .watch(tls.clients.clone(), tls.members.clone(), member.peers.tls().clone())
         .context("watch the files of TLS")?;
-    let jwt = jwt.map(Arc::new);
-    let ended = runtime.block_on(serve(loaded, member, sockets, tls, jwt, hangups, stop_signals));
-    // A reload may still wait for its file.
-    runtime.shutdown_background();
-    ended
+    runtime.block_on(serve(loaded, member, sockets, tls, jwt.map(Arc::new), control))
 }
 
 /// The first write would fail too, but its error names the link in the data directory instead of the disk.
@@ -186,39 +151,20 @@ fn reject_read_only_wal(config: &Config) -> Result<()> {
     }
 }
 
-/// Expects SIGHUP from now on, which would otherwise end a member that starts. A member on a terminal without a configuration
-/// file is the exception: it has nothing to reload, and the signal means that the terminal was closed.
-fn expect_hangups(loaded: &Loaded, runtime: &Runtime) -> Result<Option<Signal>> {
-    let _runtime = runtime.enter();
-    let ends_with_terminal = loaded.file.is_none() && std::io::stdin().is_terminal();
-    let hangups = (!ends_with_terminal).then(|| signal(SignalKind::hangup()));
-    hangups.transpose().context("watch for SIGHUP")
-}
-
 /// Starts to record what the member does.
 fn record_flight(config: &Config, member: &Running) -> std::io::Result<FlightRecorder> {
-    let handle = member.handle.clone();
+    let (handle, data_dir) = (member.handle.clone(), Arc::clone(&member.data_dir));
     // Without other inputs, the core thread takes a turn for each heartbeat.
     let stall = config.stall.map(|stall| stall.max(config.raft.election));
     FlightRecorder::start(
-        member.data_dir.flight(),
+        move || data_dir.flight(),
         config.diagnosis.flight_files,
         stall,
         move || {
             let NodeStatus { committed, applied, .. } = handle.status();
-            Progress { committed, applied }
+            Progress { committed, applied, is_waiting: repair::is_waiting(&handle) }
         },
     )
-}
-
-fn record_flight_on_signal() -> Result<()> {
-    let mut record = signal(SignalKind::user_defined1()).context("watch for SIGUSR1")?;
-    tokio::spawn(supervised::vital("signals", async move {
-        while record.recv().await.is_some() {
-            flight::write(Reason::Signal);
-        }
-    }));
-    Ok(())
 }
 
 async fn serve(
@@ -227,12 +173,10 @@ async fn serve(
     mut sockets: Sockets,
     tls: ListenerTls,
     jwt: Option<Arc<JwtTokens>>,
-    hangups: Option<Signal>,
-    stop_signals: Option<StopSignals>,
-) -> Result<()> {
+    control: &Control,
+) -> Result<End> {
     let config = &loaded.config;
-    let mut stop_signals = stop_signals.map_or_else(StopSignals::new, Ok)?;
-    record_flight_on_signal()?;
+    control.heed_stop()?;
     let services = Arc::new(OnceLock::new());
     let members =
         PeerListener::start(config, &member, std::mem::take(&mut sockets.peers), &tls, &services)?;
@@ -258,25 +202,25 @@ async fn serve(
         spawn_tasks(config, &member, &cluster, changes, &shutdown.draining);
         let (file, settings) = (loaded.file.clone(), loaded.settings.clone());
         let reloader = Reloader { file, settings, cluster, connections, compaction };
-        let reloading = reloader.run(hangups, requests, shutdown.draining.clone());
+        let reloading =
+            reloader.run(Arc::clone(&control.reload), requests, shutdown.draining.clone());
         tokio::spawn(supervised::vital("reload", reloading));
         start_serving(config, &member, jwt, &shutdown.draining)
     };
     let started = tokio::select! {
         ready = starting => ready.map(Some),
-        () = stop_signals.received() => Ok(None),
+        () = control.stop.cancelled() => Ok(None),
         error = failure(&member.handle, &member.data_dir) => Err(error),
         never = systemd::extend_startup(|| needs_more_time(&member)) => match never {},
     };
     let (is_requested, served) = match started {
-        Ok(Some(())) => until_shutdown(&mut member, &mut stop_signals).await,
+        Ok(Some(())) => until_shutdown(&mut member, control).await,
         started => (started.is_ok(), started.map(drop)),
     };
-    if member.data_dir.is_giving_up_state() {
-        return served.context(Repairable);
-    }
     let data_dir = Arc::clone(&member.data_dir);
-    let is_repairable = data_dir.has_planned_repair();
+    if data_dir.is_giving_up_state() {
+        return Ok(end_of(config, &data_dir, served));
+    }
     // After a failure the process may start again, and systemd would end one that has announced its shutdown.
     if is_requested {
         systemd::stopping();
@@ -284,32 +228,30 @@ async fn serve(
     // If the core thread has failed, its error is the cause of the others.
     let stopped = stop(config, member, frontend, &shutdown).await;
     members.stop();
-    let has_left = was_lost(config, &data_dir);
-    mark_restart(stopped.and(served), is_repairable, has_left, stop_signals).await
+    Ok(end_of(config, &data_dir, stopped.and(served)))
 }
 
-/// Marks the end of a member whose process is to start again.
-async fn mark_restart(
-    ended: Result<()>,
-    is_repairable: bool,
-    has_left: bool,
-    mut stop_signals: StopSignals,
-) -> Result<()> {
-    let is_repairable = is_repairable || ended.as_ref().is_err_and(TooLarge::asks_for_rocksdb);
+/// The member has recorded in its directory what its next startup must do.
+fn end_of(config: &Config, data_dir: &DataDir, ended: Result<()>) -> End {
+    let has_left =
+        data_dir.left_over().is_some() || matches!(data_dir.superseded_by(), Ok(Some(_)));
+    let has_plan = data_dir.is_setting_aside()
+        || data_dir.is_state_marked_damaged()
+        || data_dir.is_giving_up_state();
     match ended {
-        _ if has_left && !stop_signals.was_received().await => Err(anyhow::Error::msg(PlaceLost)),
-        Err(error) if is_repairable && !stop_signals.was_received().await => {
-            Err(error.context(Repairable))
-        }
-        ended => ended,
+        _ if has_left && config.waits_for_place() => End::Restart(Restart::PlaceLost),
+        Ok(()) => End::Stopped,
+        Err(error) if TooLarge::asks_for_rocksdb(&error) => End::Restart(Restart::Outgrown(error)),
+        Err(error) if has_plan => End::Restart(Restart::Repair(error)),
+        Err(error) => End::Failed(error),
     }
 }
 
-/// Waits while the member serves. Returns whether a signal has ended that, and the failure of a task.
-async fn until_shutdown(member: &mut Running, signals: &mut StopSignals) -> (bool, Result<()>) {
+/// Waits while the member serves. Returns whether it was told to stop, and the failure of a task.
+async fn until_shutdown(member: &mut Running, control: &Control) -> (bool, Result<()>) {
     systemd::ready(member.handle.core().clone());
     tokio::select! {
-        () = signals.received() => (true, Ok(())),
+        () = control.stop.cancelled() => (true, Ok(())),
         // The member has failed: its own error says why.
         _ = &mut member.ended => (false, Ok(())),
         error = failure(&member.handle, &member.data_dir) => (false, Err(error)),
@@ -318,9 +260,17 @@ async fn until_shutdown(member: &mut Running, signals: &mut StopSignals) -> (boo
 
 /// Waits for a reason to end that the core thread does not report.
 async fn failure(handle: &MemberHandle, data_dir: &DataDir) -> anyhow::Error {
+    let displaced = async {
+        while data_dir.is_in_place() {
+            tokio::time::sleep(IN_PLACE_POLL).await;
+        }
+    };
     tokio::select! {
         error = supervised::failure() => error,
-        error = repair::no_room::until_decided(handle, data_dir) => error,
+        () = repair::no_room::until_decided(handle, data_dir) => anyhow!("its disk has no room to catch up alongside its old data"),
+        () = displaced, if handle.config().engine != config::Engine::Memory => {
+            anyhow!("the data directory was moved or removed, and RocksDB would write into whatever takes its place")
+        }
     }
 }
 

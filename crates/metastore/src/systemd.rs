@@ -54,9 +54,9 @@ pub(crate) fn extend_conversion(extended: &mut Option<Instant>) {
     }
 }
 
-/// Keeps a member alive while `load` uses CPU time. After a timeout, it would begin to install the same large snapshot again.
-pub(crate) fn extend_while_busy<T>(load: impl FnOnce() -> T) -> T {
-    let (_loading, loaded) = mpsc::channel::<()>();
+/// Keeps a member alive while it uses CPU time, until the result is dropped. After a timeout, it would begin to install the same large snapshot again.
+pub(crate) fn extend_while_busy() -> impl Sized {
+    let (loading, loaded) = mpsc::channel::<()>();
     let cpu_time =
         || Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default();
     let extend = move || {
@@ -72,7 +72,7 @@ pub(crate) fn extend_while_busy<T>(load: impl FnOnce() -> T) -> T {
         // Without the thread, the timeout of the unit applies.
         let _ = std::thread::Builder::new().name("systemd".to_owned()).spawn(extend);
     }
-    load()
+    loading
 }
 
 /// The member waits for the swap of others, which a blocking restart would hold back. `READY=1` starts the watchdog, so a thread

@@ -104,6 +104,14 @@ mutants! {
     FencedMemberVotes: "A member votes before it has caught up",
     RepairBudgetIgnored: "Repairs have no budget",
     ResumesWithoutAll: "Old copies continue although a member is silent",
+    // Startups.
+    LostLogSetAsideAtOnce: "A member without its log moves its files unadmitted",
+    RecoveryMixesHistories: "A survivor without proof keeps its log",
+    DatalessVoterForgetsMembers: "A member without its state knows no members",
+    StandbyDeletesState: "A standby deletes its state for room",
+    AnyLeaderIsSource: "Damaged files go although no member can replace them",
+    AnySenderConsents: "A response counts for the member that was asked",
+
     // Mistakes of operators, and releases that are mixed.
     ExpelsUnknownMembers: "Leaders expel unknown members",
     NewerHistoryIgnored: "An outdated member keeps running",

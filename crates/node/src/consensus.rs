@@ -15,8 +15,8 @@
 //!    nothing: the log that it read at the start may have been only in the page cache (see [`crate::wal`]).
 //! 2. **Take the inputs** (`take_input`), in order. `advance_attempt` comes first, so that a vote which has waited for a paused
 //!    process finds its recovery expired.
-//! 3. **Decide who takes part**, before any message leaves: `check_history` judges the proofs against this directory, `campaign_alone`
-//!    begins the term of a sole voter, and `advance_repair` saves a fence and gives a new term its id.
+//! 3. **Decide who takes part**, before any message leaves: `check_start_over` and `check_history` end or fence this directory,
+//!    `campaign_alone` begins the term of a sole voter, and `advance_repair` saves a fence and gives a new term its id.
 //! 4. **Propose** (`propose`, `ask_reads`). The waiting commands become one entry of up to 1 MiB, if fewer than
 //!    `writes_in_flight_max` writes are in flight. Steps 4 to 6 repeat while they create an entry.
 //! 5. **Handle raft's Readies** (`handle_ready`). Entries and hard state are added to the next write *first*, in raft's order.
@@ -122,9 +122,9 @@ use std::mem::take;
 use std::sync::Arc;
 
 use raft::{RawNode, StateRole};
-use state::LogIndex;
 use state::mutants::{self, Mutant};
 use state::view::Tables;
+use state::{LogIndex, MemberId};
 
 use crate::disk_space::DiskRoom;
 use crate::messages::{ConsensusInput, ConsensusOutput, EntryId, Fatal, ProposalError, RaftStatus};
@@ -143,7 +143,9 @@ use levels::PeerLevels;
 use liveness::Liveness;
 pub use lost_state::lost_state;
 use membership::Membership;
-pub use open::{Config, EngineState, OpenError, bootstrap, encode_members, join, restored};
+pub use open::{
+    Config, EngineState, LostTables, OpenError, bootstrap, encode_members, join, restored,
+};
 use pipeline::Pipeline;
 use preference::Preference;
 use proposals::Proposals;
@@ -234,6 +236,7 @@ impl Consensus {
                 self.take_input(input, emit)?;
             }
         }
+        self.recovering.check_start_over()?;
         self.check_history()?;
         self.campaign_alone();
         if !self.membership.is_retired() {
@@ -318,19 +321,7 @@ impl Consensus {
                     emit(ConsensusOutput::ReadLost(round));
                 }
             }
-            ConsensusInput::Peer { from, message } => match message {
-                ToConsensus::Raft(message) => self.take_raft_message(from, message)?,
-                ToConsensus::Condition(condition) => match Heard::read(*condition) {
-                    Some(heard) => {
-                        self.with_repair(|it, log| it.take_condition(log, from, heard))?
-                    }
-                    None => self.invalid_messages += 1,
-                },
-                ToConsensus::Commands(commands) => self.take_forwarded(from, commands, emit),
-                ToConsensus::Refused { request, term, why } => {
-                    self.forwarded_refused(request, term, why, emit);
-                }
-            },
+            ConsensusInput::Peer { from, message } => self.take_message(from, message, emit)?,
             ConsensusInput::Persisted { number } => self.persisted(number, emit),
             ConsensusInput::Applied { index } => self.applied(index.0),
             ConsensusInput::StateSaved { index, log_kept_after } => {
@@ -338,6 +329,10 @@ impl Consensus {
             }
             ConsensusInput::DiskRoom(room) => self.set_disk_room(room),
             ConsensusInput::RoomForSnapshot(fits) => self.repair.note_room_for_snapshot(fits),
+            ConsensusInput::RoomWithoutState(fits) => self.repair.note_room_without_state(fits),
+            ConsensusInput::Application(it) => {
+                self.with_repair(|repair, log| repair.take_application(log, it))
+            }
             ConsensusInput::Fetched { low, entries } => self.fetched(low, entries),
             ConsensusInput::SnapshotReady { entry, conf_state } => {
                 self.snapshot_ready(entry, &conf_state)?;
@@ -367,6 +362,26 @@ impl Consensus {
             ConsensusInput::Damaged(file) => self.replace_file(file),
             ConsensusInput::InstallFailed(entry) => self.install_failed(entry),
             ConsensusInput::Tables(tables) => self.set_tables(tables),
+        }
+        Ok(())
+    }
+
+    fn take_message(
+        &mut self,
+        from: MemberId,
+        message: ToConsensus,
+        emit: Emit<'_>,
+    ) -> Result<(), Fatal> {
+        match message {
+            ToConsensus::Raft(message) => self.take_raft_message(from, message)?,
+            ToConsensus::Condition(condition) => match Heard::read(*condition) {
+                Some(heard) => self.with_repair(|it, log| it.take_condition(log, from, heard))?,
+                None => self.invalid_messages += 1,
+            },
+            ToConsensus::Commands(commands) => self.take_forwarded(from, commands, emit),
+            ToConsensus::Refused { request, term, why } => {
+                self.forwarded_refused(request, term, why, emit)
+            }
         }
         Ok(())
     }

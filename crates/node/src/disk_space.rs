@@ -141,6 +141,27 @@ impl DiskPlanner {
     }
 }
 
+/// A member that could delete its state to make room for that of the leader.
+#[derive(Clone, Copy, Debug)]
+pub struct Exchange {
+    /// The data of the leader, uncompressed.
+    pub leader_bytes: u64,
+    /// The size of a sample of the member's own data, before and after its compression.
+    pub sample_bytes: u64,
+    pub compressed_sample_bytes: u64,
+    /// What its volume has room for without its files.
+    pub room_bytes: u64,
+}
+
+impl Exchange {
+    /// Otherwise the member would delete a copy, and gain nothing.
+    pub fn may_fit(&self) -> bool {
+        let compressed = u128::from(self.leader_bytes)
+            * u128::from(self.compressed_sample_bytes.min(self.sample_bytes));
+        compressed <= u128::from(self.room_bytes) * u128::from(self.sample_bytes)
+    }
+}
+
 /// A snapshot of another member, and the disk when it is offered. Only the transfer shows how well it compresses.
 #[derive(Clone, Copy, Debug)]
 pub struct SnapshotOffer {
@@ -161,6 +182,20 @@ impl SnapshotOffer {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_state_is_exchanged_only_for_one_that_fits_when_it_is_compressed() {
+        let fits = |compressed_sample_bytes| {
+            Exchange {
+                leader_bytes: 400,
+                sample_bytes: 10,
+                compressed_sample_bytes,
+                room_bytes: 200,
+            }
+            .may_fit()
+        };
+        assert_eq!([5, 6, 11].map(fits), [true, false, false]);
+    }
 
     /// 100 bytes of data.
     fn usage(free_bytes: u64, stale_bytes: u64) -> DiskUsage {

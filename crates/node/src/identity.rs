@@ -1,74 +1,21 @@
-//! Whether a member may start under its identity, judged by the reports of the others.
+//! The proofs that a data directory is older than its cluster, and what the reports of the others say about a member.
 //!
-//! | startup | rejected if another member reports |
-//! |---|---|
-//! | [bootstrap](check_bootstrap) | that this member has run before, or a running cluster without it |
-//! | [join](check_join) | that this member has run before, or a format level that it cannot read |
-//! | [restart](check_restart) | a confirmed recovery without this member, an entry of this member that its log lacks, or a format level that it cannot read |
-//! | [alone](check_alone) | anything: the others still run |
-//!
-//! A member that has lost data must not vote: it has acknowledged entries and given votes that it no longer knows. If its cluster
-//! can repair it, it [finds its place](find_place) before these checks, and starts fenced.
-//!
-//! If nobody responds, the member starts, because after a power failure all of them ask at the same time. The consensus
-//! repeats the check of a restart for each connection.
+//! A member that has lost data must not vote: it has acknowledged entries and given votes that it no longer knows.
+//! The crate `start-plan` draws the conclusions before a member runs, and the consensus for each connection.
 
 use std::sync::Arc;
 
 use state::auth::Auth;
-use state::format_level::LevelTooHigh;
+
 use state::members::Member;
-use state::mutants::{self, Mutant};
+
 use state::recovery::Recovery;
 use state::repair::Cause;
 use state::view::Reader;
-use state::{ClusterId, FormatLevel, LogIndex, MemberId, Revision, Term};
+use state::{LogIndex, MemberId, Revision, Term};
 
 use crate::repair::{RepairStatus, Wait};
 use crate::roster::ClusterReport;
-
-/// The member that starts.
-#[derive(Clone, Copy, Debug)]
-pub struct Starting {
-    pub cluster: ClusterId,
-    pub member: MemberId,
-    /// The highest format level that its program reads.
-    pub highest_level: FormatLevel,
-    /// `--auto-repair`.
-    pub auto_repair: bool,
-}
-
-/// Why a member must not start. The texts begin as those of etcd.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum StartRejected {
-    #[error(
-        "{0} has already been bootstrapped, and its data directory was lost or emptied since: remove it from the \
-         cluster with `metastorectl member remove`, add it again with `metastorectl member add`, and start it with \
-         --initial-cluster-state=existing"
-    )]
-    AlreadyBootstrapped(MemberId),
-    #[error(
-        "the members in --initial-cluster run a cluster already, which this member would not join: start it with \
-         --initial-cluster-state=existing. If `metastorectl member list` does not show it, add it first with \
-         `metastorectl member add`"
-    )]
-    ClusterExists,
-    #[error(
-        "membership: too many learner members in cluster: start this member with the --max-learners of the others"
-    )]
-    TooManyLearners,
-    #[error(
-        "--force-new-cluster: other members of this cluster still run: stop them for good first. If this member goes on alone \
-         already, start it without this flag"
-    )]
-    NotAlone,
-    #[error(transparent)]
-    Outdated(#[from] Outdated),
-    #[error(transparent)]
-    Superseded(#[from] Superseded),
-    #[error("this member cannot take part in its cluster")]
-    Level(#[from] LevelTooHigh),
-}
 
 /// The proof that the data directory of a member is older than its cluster: it was emptied, restored or cloned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -123,76 +70,6 @@ const REJOIN: &str = "Leave it stopped, remove it with `metastorectl member remo
     --initial-cluster that `member add` prints. If the others have no quorum, first run `metastorectl recover`: \
     see \"Most members are lost\" in docs/repair.md";
 
-/// Checks the first startup of a member that bootstraps its cluster.
-///
-/// # Errors
-/// See the module.
-pub fn check_bootstrap(member: MemberId, report: &ClusterReport) -> Result<(), StartRejected> {
-    match report.member(member) {
-        Some(_) if has_run(member, report) => Err(StartRejected::AlreadyBootstrapped(member)),
-        // One of the first members, which the others did not wait for.
-        Some(_) => Ok(()),
-        // `member add` gives other ids than a bootstrap. Without a member that has started, the list may be incomplete.
-        None if report.members.iter().any(has_served) => Err(StartRejected::ClusterExists),
-        None => Ok(()),
-    }
-}
-
-/// Checks the first startup of a member that was added, and that the report lists.
-///
-/// # Errors
-/// See the module.
-pub fn check_join(
-    starting: Starting,
-    learners_max: usize,
-    report: &ClusterReport,
-) -> Result<(), StartRejected> {
-    if has_run(starting.member, report) {
-        return Err(StartRejected::AlreadyBootstrapped(starting.member));
-    }
-    if report.members.iter().filter(|member| member.is_limited_learner()).count() > learners_max {
-        return Err(StartRejected::TooManyLearners);
-    }
-    report.active_level.readable_by(starting.highest_level)?;
-    Ok(())
-}
-
-/// Checks the restart of a member whose log ends at `last`, and that is in this term.
-///
-/// # Errors
-/// See the module.
-pub fn check_restart(
-    starting: Starting,
-    last: LogIndex,
-    term: Term,
-    report: &ClusterReport,
-) -> Result<(), StartRejected> {
-    let Starting { cluster, member, highest_level, auto_repair } = starting;
-    // A member of an earlier epoch, or of a rival recovery, knows entries that this one has dropped. The consensus judges rivals.
-    if report.cluster != cluster || !report.recoveries.has_lineage(term.lineage()) {
-        return Ok(());
-    }
-    if let Some(recovery) = report.recoveries.loss_of(member).filter(|loss| loss.is_confirmed) {
-        return Err(Superseded { member, recovery: Arc::new(recovery.clone()) }.into());
-    }
-    let known = LogIndex(report.member(member).map_or(0, |own| own.applied));
-    // Its consensus finds the same proof, and fences it.
-    let is_repairable = auto_repair && report.active_level >= FormatLevel::REPAIR;
-    if known > last && !is_repairable && !mutants::is(Mutant::NewerHistoryIgnored) {
-        return Err(Outdated::LostEntries { member, last, known }.into());
-    }
-    report.active_level.readable_by(highest_level)?;
-    Ok(())
-}
-
-/// Checks the startup of a member that is to go on without the others. They would go on as well, with the same identity.
-///
-/// # Errors
-/// See the module.
-pub fn check_alone(cluster: ClusterId, report: &ClusterReport) -> Result<(), StartRejected> {
-    if report.cluster == cluster { Err(StartRejected::NotAlone) } else { Ok(()) }
-}
-
 /// The member that a process without data is, according to the others.
 #[derive(Clone, Copy, Debug)]
 pub struct Place<'a> {
@@ -232,11 +109,12 @@ pub fn has_no_writes(data: &Reader) -> bool {
         && data.tenants().is_empty()
 }
 
-fn has_run(member: MemberId, report: &ClusterReport) -> bool {
+/// Whether it may have voted.
+pub fn has_run(member: MemberId, report: &ClusterReport) -> bool {
     report.member(member).is_some_and(has_served) || report.directories.contains_key(&member)
 }
 
 /// Whether it has served clients: then it has published their URLs.
-fn has_served(member: &Member) -> bool {
+pub fn has_served(member: &Member) -> bool {
     !member.client_urls.is_empty()
 }

@@ -9,7 +9,9 @@ pub mod compactor;
 pub mod comparison;
 pub mod consensus;
 pub mod disk_space;
+pub mod history;
 pub mod identity;
+pub mod known_peers;
 pub mod lessor;
 pub mod peer;
 pub mod placement;
@@ -21,6 +23,7 @@ pub mod replay;
 pub mod request_ids;
 pub mod roster;
 pub mod snapshots;
+
 pub mod takeover;
 pub mod upgrade;
 pub mod wal;

@@ -13,6 +13,8 @@ pub const WAITING_BYTES_MAX: usize = 64 << 20;
 
 /// Ticks without a write after which a marker records that the last one is durable.
 pub const IDLE_TICKS: u32 = 5;
+/// The markers in a row that reads may bring forward.
+pub const EARLY_MARKERS_MAX: u32 = 8;
 
 /// Ticks between heartbeats.
 pub const HEARTBEAT_TICKS: usize = 1;

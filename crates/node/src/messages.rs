@@ -78,6 +78,10 @@ pub enum ConsensusInput {
     DiskRoom(DiskRoom),
     /// A snapshot begins to arrive, or was rejected for lack of room.
     RoomForSnapshot(bool),
+    /// Whether the leader's state would fit if this member deleted its own.
+    RoomWithoutState(bool),
+    /// A process asks for its admission, and this member has found it at the listed peer URL. [`Position::verdicts`](crate::recovery::Position::verdicts) has the response.
+    Application(crate::repair::Application),
     /// Entries that the log was asked for, from `low` on; none if they are not there or cannot be read.
     Fetched { low: u64, entries: Vec<crate::wal::Entry> },
     /// The state at this entry can be sent to other members, until
@@ -420,6 +424,11 @@ pub enum Fatal {
     /// The cluster has been recovered without this member.
     #[error(transparent)]
     Superseded(#[from] Superseded),
+    /// The shell must set the files aside, and start again with this directory.
+    #[error(
+        "nothing proves that the source of a recovery has the history of this member, which takes the data of the source"
+    )]
+    StartOver(state::repair::DirectoryId),
     #[error("storage engine failed")]
     Engine(#[from] state::engine::EngineError),
     /// A committed batch cannot be read.

@@ -21,9 +21,10 @@ use state::mutants::{self, Mutant};
 use state::recovery::Recovery;
 use state::{MemberId, Term};
 
+use crate::history::{Relation, compare};
 pub use position::{Contact, Fork, Position, Stage};
-pub use procedure::{Failed, Procedure, Step};
-pub(crate) use procedure::{Limits, plan_id};
+pub(crate) use procedure::Limits;
+pub use procedure::{Failed, Procedure, Step, plan_id};
 
 /// The low bits of a lineage are those of the id of its source. A plan does not know the recoveries of members that do not respond,
 /// and must not choose one of their lineages.
@@ -39,7 +40,7 @@ pub enum NotRecoverable {
     )]
     QuorumReachable,
     #[error(
-        "{0} has the most, but is loading a snapshot: try again, or stop it to recover without it"
+        "{0} has the most, but is loading a snapshot or waits for one: try again, or stop it to recover without it"
     )]
     Installing(MemberId),
     #[error("no member that responds has the data of the cluster")]
@@ -74,13 +75,14 @@ pub fn plan(positions: &[Position]) -> Result<Recovery, NotRecoverable> {
     // A later last term does not prove that: a deposed leader may have written it.
     let has_newest = |it: &&Position| it.term_at(newest.committed) == Some(newest.committed_term());
     let sources = staying().filter(|it| it.knows(it.member)).filter(has_newest);
-    let source = sources.max_by_key(|it| (it.last_term(), it.last, it.committed, it.member));
+    let source = sources
+        .max_by_key(|it| (it.last_term(), it.last, !it.is_installing, it.committed, it.member));
     let source = source.ok_or(NotRecoverable::NoData)?;
-    let has_candidate = positions
+    let candidates = positions
         .iter()
         .filter(has_newest)
-        .any(|it| source.voters.contains(&it.member) && !it.is_fenced);
-    if has_quorum(source, has_candidate, positions) {
+        .filter(|it| source.voters.contains(&it.member) && !it.is_fenced);
+    if has_quorum(source, candidates.map(|it| (it.last_term(), it.last)).max(), positions) {
         return Err(NotRecoverable::QuorumReachable);
     }
     if source.is_installing {
@@ -89,14 +91,18 @@ pub fn plan(positions: &[Position]) -> Result<Recovery, NotRecoverable> {
     if source.can_rehearse && source.is_unconfirmed() && fork_of(source).is_none() {
         return Err(NotRecoverable::Applying(MemberId(source.member)));
     }
-    let survivors = staying().filter(|it| may_follow(it, source));
-    let survivors: BTreeMap<_, _> =
-        survivors.filter_map(|it| Some((it.member, agreed_index(it, source, newest)?))).collect();
-    let surviving = || positions.iter().filter(|it| survivors.contains_key(&it.member));
-    surviving().try_for_each(|it| check_connections(it, source, positions))?;
-    let directories = surviving()
-        .filter_map(|it| Some((it.member, source.directory.and(it.directory)?)))
-        .collect();
+    let (mut survivors, mut directories) = (BTreeMap::new(), BTreeMap::new());
+    for position in staying().filter(|it| may_follow(it, source)) {
+        let Some(agreed) = agreed_index(position, source, newest) else { continue };
+        let (agreed, directory) = match fate(position, source)? {
+            Fate::Follows => (agreed, position.directory),
+            Fate::StartsOver => (0, position.spare_directory),
+            Fate::LeftOut => continue,
+        };
+        check_connections(position, source, positions)?;
+        survivors.insert(position.member, agreed);
+        directories.extend(source.directory.and(directory).map(|it| (position.member, it)));
+    }
     let known = positions.iter().map(|it| Term(it.term).lineage()).max().unwrap_or(0);
     let lineage =
         ((known >> SOURCE_BITS) + 1) << SOURCE_BITS | (source.member % (1 << SOURCE_BITS));
@@ -110,6 +116,58 @@ pub fn plan(positions: &[Position]) -> Result<Recovery, NotRecoverable> {
         ends_leases: source.directory.is_some(),
         ..Recovery::default()
     })
+}
+
+/// Whether a survivor of this plan sets its files aside, and takes the state of the source.
+pub fn starts_over(position: &Position, recovery: &Recovery) -> bool {
+    position
+        .spare_directory
+        .is_some_and(|it| recovery.directories.get(&position.member) == Some(&it))
+}
+
+/// What a recovery does with a member that responds.
+enum Fate {
+    /// It continues its log.
+    Follows,
+    /// It sets its files aside.
+    StartsOver,
+    /// It cannot start over.
+    LeftOut,
+}
+
+/// Raft takes entries with equal indexes and terms for equal, so only a log that is proved to be of the source's history may continue.
+fn fate(survivor: &Position, source: &Position) -> Result<Fate, NotRecoverable> {
+    let refusal = NotRecoverable::OtherHistory(MemberId(survivor.member), MemberId(source.member));
+    // The entry of a recovery has no term id, and `agreed_index` has judged it.
+    if survivor.member == source.member
+        || survivor.is_unconfirmed()
+        || mutants::is(Mutant::RecoveryMixesHistories)
+    {
+        return Ok(Fate::Follows);
+    }
+    match compare(&survivor.committed_log(), source) {
+        Relation::Behind | Relation::Equal => Ok(Fate::Follows),
+        Relation::Different | Relation::Ahead => Err(refusal),
+        Relation::Unknown
+            if source.proved.contains(&survivor.member)
+                || survivor.proved.contains(&source.member)
+                    && survivor.committed <= source.committed =>
+        {
+            Ok(Fate::Follows)
+        }
+        Relation::Unknown => match (survivor.has_term_ids(), source.has_term_ids()) {
+            (true, false) => Err(refusal),
+            // Before format level 4 there is nothing but indexes and terms.
+            (false, false) => Ok(Fate::Follows),
+            // Without its state it must know whom to ask.
+            _ if survivor.spare_directory.is_some() && survivor.knows(source.member) => {
+                Ok(Fate::StartsOver)
+            }
+            // Two older releases have compared their logs in their conditions.
+            _ if source.spare_directory.is_none() => Ok(Fate::Follows),
+            _ => Ok(Fate::LeftOut),
+        },
+    }
 }
 
 /// One objection outweighs any number of consents.
@@ -137,7 +195,9 @@ fn is_overtaken(position: &Position, positions: &[Position]) -> bool {
 }
 
 /// Whether the voters can elect a leader by themselves. Those of an unconfirmed recovery never do, but those from before it may.
-fn has_quorum(source: &Position, has_candidate: bool, positions: &[Position]) -> bool {
+///
+/// `candidate` is the end of the best log that may be elected. After a vote of an old copy, others can have later terms and fewer commits.
+fn has_quorum(source: &Position, candidate: Option<(Term, u64)>, positions: &[Position]) -> bool {
     let lineage = source.last_term().lineage();
     let (voters, lineage) = match fork_of(source) {
         Some(fork) if !positions.iter().any(|it| it.has_confirmed(lineage)) => {
@@ -149,14 +209,19 @@ fn has_quorum(source: &Position, has_candidate: bool, positions: &[Position]) ->
         voters.iter().filter(|id| counts(**id)).count() * 2 > voters.len()
     };
     let votes_here = |id| {
-        positions
-            .iter()
-            .any(|it| it.member == id && !it.is_fenced && Term(it.term).lineage() == lineage)
+        let is_outranked =
+            |it: &Position| candidate.is_some_and(|end| (it.last_term(), it.last) <= end);
+        positions.iter().any(|it| {
+            it.member == id
+                && !it.is_fenced
+                && Term(it.term).lineage() == lineage
+                && is_outranked(it)
+        })
     };
     let votes_elsewhere = |id| {
         !responds(id, positions) && contacts(positions).any(|it| it.member == id && it.can_vote)
     };
-    has_candidate && is_majority(&votes_here) || is_majority(&votes_elsewhere)
+    is_majority(&votes_here) || is_majority(&votes_elsewhere)
 }
 
 /// Whether the release and the directory of a member may take the data of the source.

@@ -11,8 +11,8 @@ use std::fmt;
 
 use bytes::Bytes;
 use prost::Message;
-use state::repair::{Cause, DirectoryId};
-use state::{LogIndex, MemberId};
+use state::repair::{Cause, DirectoryId, Registration};
+use state::{ClusterId, LogIndex, MemberId};
 
 /// What a data directory knows about its right to vote. The shell keeps it outside the log, which may be lost.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -32,6 +32,30 @@ impl Directory {
     }
 }
 
+/// The request of a process without a usable log to become a member again. It has changed no file yet.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct Application {
+    #[prost(uint64, tag = "1")]
+    pub cluster: u64,
+    #[prost(uint64, tag = "2")]
+    pub member: u64,
+    /// The directory that it will create.
+    #[prost(message, required, tag = "3")]
+    pub directory: Registration,
+    #[prost(enumeration = "Cause", tag = "4")]
+    pub cause: i32,
+}
+
+impl Application {
+    pub fn cluster_id(&self) -> ClusterId {
+        ClusterId(self.cluster)
+    }
+
+    pub fn member_id(&self) -> MemberId {
+        MemberId(self.member)
+    }
+}
+
 /// What is wrong with this member. The default means that nothing is.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RepairStatus {
@@ -46,6 +70,8 @@ pub struct RepairStatus {
     /// The shell is to delete the saved state, start again from the [`lost_state`](crate::consensus::lost_state), and ask for a
     /// replacement with [`Cause::NoRoom`].
     pub gives_up_state: bool,
+    /// A leader with its own state has logged the repair, and a quorum of other voters is sound. Damaged files may go for room.
+    pub has_source: bool,
 }
 
 /// A sentence without its subject, which is the member.
@@ -82,8 +108,10 @@ pub enum Wait {
     NewerMember = 11,
     /// The leader has logged the repair, and has not applied that yet.
     Admission = 12,
-    /// It has given up its state, and the snapshot still does not fit.
+    /// The leader's state does not fit, and it can delete nothing that would change that.
     Room = 13,
+    /// It leads without its state.
+    Source = 14,
 }
 
 impl Wait {
@@ -103,6 +131,7 @@ impl Wait {
             Wait::Admission => "admission",
             Wait::NewerMember => "newer-member",
             Wait::Room => "room",
+            Wait::Source => "source",
         }
     }
 
@@ -122,6 +151,10 @@ impl fmt::Display for Wait {
             }
             Wait::Admission => "it waits until the leader has recorded its repair",
             Wait::Room => "the data of the leader does not fit: add disk space, or delete keys and compact",
+            Wait::Source => {
+                "it has the newest log, and waits until a member with data has caught up with that: start the other members. If they \
+                 are lost, stop this one and run `metastorectl recover`, which loses the writes that only this log has"
+            }
             Wait::CatchUp => "it is catching up with the leader",
             Wait::OldDirectory => "it waits until the leader no longer hears from its earlier data directory",
             Wait::PeerUrl => "it waits until the leader finds it at the peer URL in `metastorectl member list`",
@@ -142,7 +175,8 @@ impl fmt::Display for Wait {
                  and start it again"
             }
             Wait::Replaced => {
-                "it was restored, and other members still run the cluster from before: restore them as well"
+                "it was restored, and other members still run the cluster from before: restore them as well. To return to \
+                 that cluster instead, stop this member, move its data directory away, and start it again"
             }
             Wait::NewerMember => {
                 "another member has committed entries that it lacks: if no voter has them, run `metastorectl recover`"
@@ -191,4 +225,7 @@ pub(crate) struct Verdict {
     /// For an admitted [`Cause::NoRoom`]: a quorum of other voters has sound data and the log up to this entry. Otherwise 0.
     #[prost(uint64, tag = "4")]
     pub(crate) kept_by_others: u64,
+    /// See [`RepairStatus::has_source`].
+    #[prost(bool, tag = "5")]
+    pub(crate) has_source: bool,
 }

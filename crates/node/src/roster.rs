@@ -30,6 +30,8 @@ pub struct Roster {
     expelled: BTreeSet<MemberId>,
     /// The last committed entry that each member has acknowledged while this one led.
     acknowledged: BTreeMap<MemberId, LogIndex>,
+    /// Set if the state is lost: the entry that it had reached, and what stands in for its tables.
+    lost: Option<(LogIndex, Arc<Tables>)>,
 }
 
 /// The sender and the receiver of a connection, as the sender names them.
@@ -83,7 +85,18 @@ impl Roster {
     /// For a member whose program reads the format levels up to `highest_level`.
     pub fn new(cluster: ClusterId, member: MemberId, highest_level: FormatLevel) -> Roster {
         let (expelled, acknowledged) = (BTreeSet::new(), BTreeMap::new());
-        Roster { cluster, member, highest_level, expelled, acknowledged }
+        Roster { cluster, member, highest_level, expelled, acknowledged, lost: None }
+    }
+
+    /// The member has lost its state at this entry.
+    pub fn note_lost_state(&mut self, index: LogIndex, tables: Arc<Tables>) {
+        self.lost = Some((index, tables));
+    }
+
+    /// The report of a member that has applied these tables at this entry. Those of an older state would deny that members have run.
+    pub fn report_at(&self, applied: LogIndex, tables: &Tables) -> ClusterReport {
+        let lost = self.lost.as_ref().filter(|(index, _)| applied < *index);
+        self.report(lost.map_or(tables, |(_, tables)| tables))
     }
 
     /// Checks a connection, or one request of it.

@@ -6,6 +6,7 @@
 //! | 2 | the command [`RaiseLevel`](crate::command::RaiseLevel), the row [`FORMAT_LEVEL`](crate::schema::meta::FORMAT_LEVEL), format 3 of the manifest, and the files in `member/` |
 //! | 3 | [keyspaces](crate::catalog): their commands, queries and table, version 2 of checkpoints, and format 3 of RocksDB. Regions, standbys and [recoveries](crate::recovery) |
 //! | 4 | random ids of [terms](crate::terms), data directories and keyspaces; [repairs](crate::repair) and their messages; [places](crate::members::Member::is_place); the revocation of a token; the row [`SOURCE_VERSION`](crate::schema::meta::SOURCE_VERSION); commands of the [host](crate::command::Principal::Host); in the catalog, a limit on connections and the revision of a replaced tenant; a higher quota clears the alarm of a tenant; the [windows](crate::lease::Lease::has_window) of leases |
+//! | 5 | the marks of a data directory are in its file `DIRECTORY`, instead of six files of their own |
 //!
 //! A program reads all levels up to [`FormatLevel::HIGHEST`]. A cluster has an *active* level, which is replicated and only
 //! rises. Nothing above it is proposed, sent or written, so programs of different releases can be mixed and rolled back until
@@ -39,8 +40,11 @@ impl FormatLevel {
     pub const REGIONS: FormatLevel = FormatLevel(3);
     /// The level from which terms, data directories and keyspaces have random ids, and members repair themselves.
     pub const REPAIR: FormatLevel = FormatLevel(4);
+    /// The level from which a data directory keeps its marks in one file. Programs that read it wait for their admission before they
+    /// change a file.
+    pub const STARTUP: FormatLevel = FormatLevel(5);
     /// The highest level that this program reads.
-    pub const HIGHEST: FormatLevel = FormatLevel::REPAIR;
+    pub const HIGHEST: FormatLevel = FormatLevel::STARTUP;
 
     /// Checks that a program which reads up to `highest` can work at this level.
     ///

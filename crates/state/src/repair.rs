@@ -152,7 +152,8 @@ pub struct Repair {
     pub time_ms: u64,
     #[prost(bool, tag = "5")]
     pub is_of_voter: bool,
-    /// It costs no budget: a person has asked for it, a disk has no room, or all members have continued from the newest log.
+    /// It costs no budget: a person has asked for it, a disk has no room, the replaced directory has acknowledged nothing, or all
+    /// members have continued from the newest log.
     #[prost(bool, tag = "6")]
     pub is_exempt: bool,
     #[prost(bool, tag = "7")]
@@ -196,6 +197,16 @@ impl Repairs {
 
     pub fn registration(&self, member: MemberId) -> Option<Registration> {
         self.registrations.get(&member.0).copied()
+    }
+
+    /// By member.
+    pub fn registrations(&self) -> &BTreeMap<u64, Registration> {
+        &self.registrations
+    }
+
+    /// These directories, and no repairs.
+    pub fn of_registrations(registrations: BTreeMap<u64, Registration>) -> Repairs {
+        Repairs { registrations, ..Repairs::default() }
     }
 
     /// The last repair of a member, if it has not ended.

@@ -59,6 +59,11 @@ impl TermHistory {
         self.starts[..count].last().copied()
     }
 
+    /// Oldest first.
+    pub fn starts(&self) -> &[TermStart] {
+        &self.starts
+    }
+
     /// The id of the term of an applied entry.
     pub fn id_at(&self, index: LogIndex) -> TermId {
         self.at(index).map_or(TermId::MISSING, |start| TermId(start.id))

@@ -12,16 +12,10 @@
 //!     rocksdb/    see rocks; used by the RocksDB engine
 //!     rocksdb-…/  takes its place after a snapshot of another member was installed
 //!     BORN        exists once the log was created; lists the runs since, see `runs.rs`
-//!     DIRECTORY   the random id of the directory, and whether it may vote; see `registration.rs`
+//!     DIRECTORY   the random id of the directory, whether it may vote, its log, and its marks; see `registration.rs` and `marks.rs`
 //!     PEERS       the members, for a startup that has lost its state; see `peers.rs`
 //!     SET_ASIDE   exists while damaged files are moved away; see `set_aside.rs`
-//!     DAMAGED     exists if the last run has found damage in its state; see `damaged_state.rs`
 //!     GIVING_UP, GIVEN_UP   the state makes room for a snapshot; see `no_room.rs`
-//!     RESTORED    exists if a restore or a takeover has created the directory; empty
-//!     OUTDATED    exists if the directory is known to be older than its cluster; says why
-//!     RECOVERY    exists if the cluster was recovered without this member; see `superseded.rs`
-//!     REMOVED     exists while a removed member waits for a new place; see `removed.rs`
-//!     FORCED      exists after a startup with --force-new-cluster; empty
 //! ```
 //!
 //! ```no_run
@@ -45,12 +39,16 @@
 
 mod creation;
 mod damaged_state;
+mod engine_folders;
+mod fingerprint;
 mod keys;
 mod layout;
 mod log_copy;
 mod log_folder;
 mod manifest;
+mod marks;
 mod no_room;
+mod objections;
 mod outdated;
 mod outvoted;
 mod peers;
@@ -69,23 +67,26 @@ use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use node::messages::SegmentId;
 use parking_lot::Mutex;
 use state::format_level::LevelTooHigh;
-use state::{ClusterId, FormatLevel, LogIndex, MemberId};
+use state::{ClusterId, FormatLevel, MemberId};
 
 use crate::encryption::{DataKeys, MasterKeys, NoRandomness};
-use crate::files::{FileError, create_dir, names_in, sync_dir, temporary_name, write_atomically};
+use crate::files::{FileError, create_dir, sync_dir, write_atomically};
 use crate::log_disk::LogChanges;
 use crate::log_start::LogMarker;
+use crate::pinned::PinnedDir;
+use engine_folders::is_engine_folder;
 use keys::DirectoryKeys;
 use manifest::{LEVEL_FORMAT, Manifest};
 
 pub(crate) use creation::{Predecessor, reject_log};
+pub use fingerprint::Fingerprint;
 pub use layout::{Layout, Location};
 pub(crate) use layout::{log_file_of_etcd, names_if_any};
 pub use log_copy::LogCopier;
 pub use manifest::ManifestError;
-pub use peers::KnownPeers;
 pub use set_aside::OldFiles;
 pub use superseded::SetAsideError;
 
@@ -236,10 +237,14 @@ pub enum DataDirError {
 #[derive(Debug)]
 pub struct DataDir {
     /// As the operator has named it.
-    path: PathBuf,
-    home: PathBuf,
-    log: PathBuf,
+    path: PinnedDir,
+    home: PinnedDir,
+    log: PinnedDir,
     stamp: Stamp,
+    /// The file `DIRECTORY`, as it was read or written last.
+    own: Mutex<registration::OwnRecord>,
+    /// The segments before this one are damaged, and the saved state has their entries.
+    log_floor: SegmentId,
     /// `None` if the directory is not encrypted.
     keys: Option<DirectoryKeys>,
     /// Held while the manifest is read and written again.
@@ -331,12 +336,14 @@ impl DataDir {
         if manifest.is_none() {
             keys = create(&home, stamp, master)?;
         }
-        let (path, stamp) = (location.path.to_path_buf(), stamp.clone());
+        let level = manifest.map_or(FormatLevel::FIRST, |manifest| manifest.level);
         Ok(DataDir {
-            path,
-            home,
-            log,
-            stamp,
+            own: Mutex::new(registration::OwnRecord::read(&home, level)?),
+            path: PinnedDir::new(location.path),
+            home: PinnedDir::new(&home),
+            log: PinnedDir::new(&log),
+            log_floor: SegmentId::default(),
+            stamp: stamp.clone(),
             keys,
             manifest_change: Mutex::default(),
             log_changes: Arc::default(),
@@ -351,7 +358,7 @@ impl DataDir {
     /// # Errors
     /// The manifest cannot be written. Then the keys that were valid before are still needed.
     pub fn rotate(&self, master: &MasterKeys) -> Result<bool, DataDirError> {
-        let path = self.path.clone();
+        let path = self.path().to_owned();
         let keys = self.keys.as_ref().ok_or(DataDirError::NotEncrypted { path })?;
         let _change = self.manifest_change.lock();
         keys.rotate(&self.home, &self.stamp, master)
@@ -365,7 +372,9 @@ impl DataDir {
         let _change = self.manifest_change.lock();
         match manifest::read(&self.home)? {
             Some(manifest) if manifest.level < level => {
-                Ok(manifest::write(&self.home, &Manifest { level, ..manifest })?)
+                manifest::write(&self.home, &Manifest { level, ..manifest })?;
+                self.own.lock().level = level;
+                Ok(self.gather_marks()?)
             }
             _ => Ok(()),
         }
@@ -376,7 +385,8 @@ impl DataDir {
     /// # Errors
     /// The manifest cannot be read or written. It may name either engine then.
     pub fn set_engine(&mut self, engine: &str) -> Result<(), DataDirError> {
-        let lost = || DataDirError::ManifestLost { path: self.path.clone(), found: self.log() };
+        let lost =
+            || DataDirError::ManifestLost { path: self.path().to_owned(), found: self.log() };
         let manifest = manifest::read(&self.home)?.ok_or_else(lost)?;
         engine.clone_into(&mut self.stamp.engine);
         Ok(manifest::write(&self.home, &Manifest { stamp: self.stamp.clone(), ..manifest })?)
@@ -398,8 +408,27 @@ impl DataDir {
         manifest::is_ours(path)
     }
 
+    /// As the operator has named it.
     pub fn path(&self) -> &Path {
-        &self.path
+        self.path.named()
+    }
+
+    fn is_flat(&self) -> bool {
+        self.home.named() == self.path.named()
+    }
+
+    /// The level in the manifest.
+    pub fn level(&self) -> FormatLevel {
+        self.own.lock().level
+    }
+
+    /// See [`CheckedLog::open_from`](node::wal::CheckedLog::open_from).
+    pub fn log_floor(&self) -> SegmentId {
+        self.log_floor
+    }
+
+    pub fn set_log_floor(&mut self, floor: SegmentId) {
+        self.log_floor = floor;
     }
 
     pub fn stamp(&self) -> &Stamp {
@@ -417,7 +446,7 @@ impl DataDir {
     }
 
     pub fn log(&self) -> PathBuf {
-        self.log.clone()
+        self.log.to_path_buf()
     }
 
     /// Where the log disk must report its changes, for the [`LogCopier`].
@@ -427,118 +456,16 @@ impl DataDir {
 
     /// The directory for flight records, which the server creates.
     pub fn flight(&self) -> PathBuf {
-        let is_flat = self.home == self.path;
-        let parent = if is_flat { self.path.clone() } else { Location::new(&self.path).member() };
-        parent.join(layout::FLIGHT)
+        match self.is_flat() {
+            true => self.path.join(layout::FLIGHT),
+            false if self.is_in_place() => Location::new(&self.path).member().join(layout::FLIGHT),
+            false => self.home.join("../..").join(layout::FLIGHT),
+        }
     }
 
     pub fn snapshots(&self) -> PathBuf {
         self.home.join(SNAP)
     }
-
-    /// The folder of the RocksDB engine. It does not exist until the engine creates it. After the data was replaced by a
-    /// snapshot of another member, it is another one; see [`DataDir::new_rocksdb`].
-    ///
-    /// # Errors
-    /// The directory cannot be listed.
-    pub fn rocksdb(&self) -> Result<PathBuf, FileError> {
-        // The names have an ascending number of fixed length at the end.
-        let newest = self.rocksdb_folders()?.pop();
-        Ok(self.home.join(newest.as_deref().unwrap_or(ROCKSDB)))
-    }
-
-    /// Fills a new folder for the state at `index`, which replaces the present one as soon as this returns: a crash before
-    /// leaves the old one in use.
-    ///
-    /// # Errors
-    /// `fill` fails, or the folder cannot be renamed.
-    pub fn new_rocksdb<E: From<FileError>>(
-        &self,
-        index: LogIndex,
-        fill: impl FnOnce(&Path) -> Result<(), E>,
-    ) -> Result<PathBuf, E> {
-        let folder = self.next_rocksdb(index)?;
-        let unfinished = temporary_name(&folder);
-        if unfinished.exists() {
-            fs::remove_dir_all(&unfinished).map_err(FileError::new("remove", &unfinished))?;
-        }
-        fill(&unfinished).inspect_err(|_| {
-            // The disk may be full. If the removal fails, the next start tries again.
-            let _ = fs::remove_dir_all(&unfinished);
-        })?;
-        fs::rename(&unfinished, &folder).map_err(FileError::new("rename to", &folder))?;
-        sync_dir(&self.home)?;
-        Ok(folder)
-    }
-
-    /// The same for a snapshot that consists of RocksDB's files. One rename moves them, so a crash leaves them in either place.
-    ///
-    /// # Errors
-    /// The snapshot cannot be renamed.
-    pub fn adopt_rocksdb(&self, index: LogIndex, snapshot: &Path) -> Result<PathBuf, FileError> {
-        let folder = self.next_rocksdb(index)?;
-        fs::rename(snapshot, &folder).map_err(FileError::new("rename to", &folder))?;
-        sync_dir(&self.home)?;
-        sync_dir(&self.snapshots())?;
-        Ok(folder)
-    }
-
-    fn next_rocksdb(&self, index: LogIndex) -> Result<PathBuf, FileError> {
-        // The same state can be installed twice, and the new directory must have the highest number.
-        let newest = self.rocksdb_folders()?.pop().and_then(|name| rocksdb_number(&name));
-        let number = newest.map_or(index.0, |newest| index.0.max(newest.saturating_add(1)));
-        Ok(self.home.join(format!("{ROCKSDB}-{number:016x}")))
-    }
-
-    /// Removes all folders of the engine but the one in use, which is open nowhere else.
-    ///
-    /// # Errors
-    /// One cannot be removed.
-    pub fn remove_old_rocksdb(&self) -> Result<(), FileError> {
-        let mut folders = self.rocksdb_folders()?;
-        folders.pop();
-        let names = names_in(&self.home)?.into_iter();
-        folders.extend(names.filter(|name| is_engine_folder(name) && name.ends_with(".tmp")));
-        for folder in folders {
-            let path = self.home.join(folder);
-            fs::remove_dir_all(&path).map_err(FileError::new("remove", &path))?;
-        }
-        Ok(())
-    }
-
-    /// Removes what a change of the engine has left of RocksDB.
-    ///
-    /// # Errors
-    /// A folder cannot be removed.
-    pub fn remove_rocksdb(&self) -> Result<(), FileError> {
-        self.remove_old_rocksdb()?;
-        let folder = self.rocksdb()?;
-        if folder.exists() {
-            // A kill must not leave a part of the files under a name that is opened.
-            set_aside::rename(&folder, &temporary_name(&folder))?;
-            sync_dir(&self.home)?;
-        }
-        self.remove_old_rocksdb()
-    }
-
-    /// The finished folders, oldest first.
-    fn rocksdb_folders(&self) -> Result<Vec<String>, FileError> {
-        let is_finished = |name: &String| name == ROCKSDB || rocksdb_number(name).is_some();
-        Ok(names_in(&self.home)?.into_iter().filter(is_finished).collect())
-    }
-}
-
-/// Whether it is the name of a directory of RocksDB, finished or not.
-fn is_engine_folder(name: &str) -> bool {
-    let name = name.strip_suffix(".tmp").unwrap_or(name);
-    name == ROCKSDB || rocksdb_number(name).is_some()
-}
-
-/// The number in the name of a directory that was filled from a snapshot.
-fn rocksdb_number(name: &str) -> Option<u64> {
-    let digits =
-        name.strip_prefix(ROCKSDB)?.strip_prefix('-').filter(|digits| digits.len() == 16)?;
-    u64::from_str_radix(digits, 16).ok()
 }
 
 impl LogMarker for DataDir {

@@ -10,9 +10,9 @@
 
 use std::fs;
 use std::io;
-use std::path::PathBuf;
 
 use crate::files::sync_dir;
+use crate::pinned::PinnedDir;
 
 /// Attempts to remove a directory in which another thread creates files.
 const REMOVAL_ATTEMPTS: usize = 8;
@@ -28,7 +28,7 @@ pub(crate) trait Names: Send + Sync {
 /// A folder of the file system.
 #[derive(Debug)]
 pub(crate) struct Folder {
-    pub(crate) path: PathBuf,
+    pub(crate) path: PinnedDir,
     /// `false` syncs and fills nothing: for members whose data does not matter.
     pub(crate) durable: bool,
 }

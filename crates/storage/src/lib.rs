@@ -32,6 +32,7 @@ mod joined_view;
 mod limits;
 pub mod log_disk;
 pub mod log_start;
+mod pinned;
 pub mod read_back;
 pub mod restore;
 #[cfg(feature = "rocksdb")]

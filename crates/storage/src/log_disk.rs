@@ -68,6 +68,7 @@ use crate::encryption::DataKeys;
 use crate::files::FileError;
 use crate::folder::Folder;
 use crate::limits::{LOG_FILL_INTERVAL, LOG_FILL_STEP_BYTES};
+use crate::pinned::PinnedDir;
 pub use changes::LogChanges;
 pub use inline_writer::InlineWriter;
 use sealed::LogSealer;
@@ -155,7 +156,7 @@ pub struct LogDir {
 impl LogDir {
     /// The folder must exist. Nothing is read or written yet.
     pub fn new(path: &Path, options: LogOptions) -> LogDir {
-        let files = Box::new(Folder { path: path.to_path_buf(), durable: options.durable });
+        let files = Box::new(Folder { path: PinnedDir::new(path), durable: options.durable });
         LogDir { files, path: path.to_path_buf(), options }
     }
 

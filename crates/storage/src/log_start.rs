@@ -68,6 +68,8 @@ pub struct LogStart<'a> {
     /// Returns the folder of the log. It is opened several times.
     pub log: &'a (dyn Fn() -> LogDir + Sync),
     pub marker: &'a (dyn LogMarker + Sync),
+    /// See [`CheckedLog::open_from`].
+    pub floor: SegmentId,
 }
 
 impl LogStart<'_> {
@@ -77,7 +79,7 @@ impl LogStart<'_> {
     /// The log is damaged or cannot be read.
     pub fn check(&self) -> Result<Option<CheckedLog<Segments>>, LogStartError> {
         let segments = Segments { folder: (self.log)(), seen: RefCell::default() };
-        match CheckedLog::open(segments, self.cluster, self.member) {
+        match CheckedLog::open_from(segments, self.cluster, self.member, self.floor) {
             // A power cut has torn the very first write. Nothing was acknowledged before it.
             Err(ReplayError::Rot(FIRST_WRITE)) if !self.marker.was_log_created()? => Ok(None),
             checked => Ok(checked?),

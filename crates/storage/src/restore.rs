@@ -165,7 +165,8 @@ fn write_log(
         ..LogOptions::default()
     };
     let log = || LogDir::new(&data_dir.log(), options.clone());
-    let start = LogStart { cluster, member: id, log: &log, marker: data_dir };
+    let start =
+        LogStart { cluster, member: id, log: &log, marker: data_dir, floor: data_dir.log_floor() };
     start.open_or_create(None, LogIndex(0), || {
         let mut config = consensus::Config::new(cluster, id, u64::from(member.salt));
         config.segment_bytes = member.log_segment_bytes;

@@ -49,6 +49,7 @@ use crate::files::FileError;
 use crate::folder::Folder;
 use crate::limits::PACED_SYNC_BYTES;
 
+use crate::pinned::PinnedDir;
 use compressed::CompressedFile;
 pub use received::{ReceiveError, ReceivingSnapshot};
 use snapshot_folder::{OpenSnapshot, SnapshotFile, SnapshotFolder};
@@ -110,7 +111,7 @@ pub enum WriteError<E: std::error::Error + 'static> {
 #[derive(Clone, Debug)]
 pub struct SnapshotFiles {
     folder: Arc<dyn SnapshotFolder>,
-    path: PathBuf,
+    path: Arc<PinnedDir>,
     sync_bytes: u64,
     keys: Option<Arc<DataKeys>>,
     /// `None` if this member cannot use the files of another one.
@@ -124,7 +125,7 @@ impl SnapshotFiles {
     /// # Errors
     /// The folder cannot be listed or synced, or a file cannot be removed.
     pub fn open(path: &Path) -> Result<SnapshotFiles, FileError> {
-        let folder = Folder { path: path.to_path_buf(), durable: true };
+        let folder = Folder { path: PinnedDir::new(path), durable: true };
         SnapshotFiles::open_folder(Arc::new(folder), path)
     }
 
@@ -141,12 +142,11 @@ impl SnapshotFiles {
         Ok(files)
     }
 
-    /// `path` appears in errors only.
     pub(crate) fn open_folder(
         folder: Arc<dyn SnapshotFolder>,
         path: &Path,
     ) -> Result<SnapshotFiles, FileError> {
-        let path = path.to_path_buf();
+        let path = Arc::new(PinnedDir::new(path));
         let files = SnapshotFiles {
             folder,
             path,

@@ -119,7 +119,7 @@ impl FlightRecorder {
     /// # Errors
     /// The thread cannot be started.
     pub fn start(
-        folder: PathBuf,
+        folder: impl Fn() -> PathBuf + Send + 'static,
         files_kept: usize,
         stall_time: Option<Duration>,
         progress: impl Fn() -> Progress + Send + 'static,
@@ -127,7 +127,7 @@ impl FlightRecorder {
         let (requests, inbox) = mpsc::channel();
         let (alive, ended) = mpsc::channel();
         let mut thread = Thread {
-            folder,
+            folder: Box::new(folder),
             files_kept,
             stall_watch: stall_time.map(StallWatch::new),
             last_file: None,
@@ -157,7 +157,8 @@ impl Drop for FlightRecorder {
 }
 
 struct Thread {
-    folder: PathBuf,
+    /// Somebody may move the data directory.
+    folder: Box<dyn Fn() -> PathBuf + Send>,
     files_kept: usize,
     stall_watch: Option<StallWatch>,
     /// When a file was written for a reason that is limited.
@@ -192,7 +193,7 @@ impl Thread {
     fn sample(&mut self, progress: &Progress) {
         RECORD.lock().sample(OffsetDateTime::now_utc(), &METRICS, progress);
         let turns = CORE_TURNS.load(Ordering::Relaxed);
-        let commands = METRICS.raft.proposals_pending.get();
+        let commands = if progress.is_waiting { 0 } else { METRICS.raft.proposals_pending.get() };
         let look =
             |watch: &mut StallWatch| watch.look(Instant::now(), turns, progress.applied, commands);
         if let Some(stall) = self.stall_watch.as_mut().and_then(look) {
@@ -212,13 +213,13 @@ impl Thread {
         }
         let now = OffsetDateTime::now_utc();
         let text = text_for(now, reason.name());
-        match write_file(&self.folder, self.files_kept, now, reason, &text) {
+        match write_file(&(self.folder)(), self.files_kept, now, reason, &text) {
             Ok(path) => {
                 let file = path.display().to_string();
                 tracing::info!(file, reason = reason.name(), "wrote the flight record");
             }
             Err(error) => {
-                let folder = self.folder.display().to_string();
+                let folder = (self.folder)().display().to_string();
                 tracing::warn!(folder, %error, "cannot write the flight record");
             }
         }
@@ -255,8 +256,9 @@ fn write_file(
 fn a_panic_writes_a_file_and_many_panics_do_not_write_many() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("flight");
-    let recorder =
-        FlightRecorder::start(path.clone(), 10, None, Progress::default).expect("a thread");
+    let place = path.clone();
+    let recorder = FlightRecorder::start(move || place.clone(), 10, None, Progress::default)
+        .expect("a thread");
     decided("a decision".to_owned());
     for reason in [Reason::Panic, Reason::Panic, Reason::Signal] {
         write(reason);

@@ -37,6 +37,7 @@ mod route;
 mod scenarios;
 mod settings;
 mod snapshots;
+pub mod startups;
 mod undelayed;
 mod verdict;
 mod volumes;

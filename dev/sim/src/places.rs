@@ -1,16 +1,16 @@
-//! Pods bootstrap a cluster, lose their volumes, and are added and removed. [`node::places`] decides for each one that is no member.
+//! Pods bootstrap a cluster, lose their volumes, and are added and removed. [`start_plan`] decides for each one that is no member.
 //!
-//! The consensus is a model in which an entry reaches its quorum in one step. The responses that a pod gets arrive one by one, so they
+//! The consensus is a model in which an entry reaches its quorum in one step, and a quorum admits everybody. The responses that a pod gets arrive one by one, so they
 //! may be old when it decides. Two promises are checked: there is never a second history, and no place takes a volume that has an entry
 //! which the cluster lacks.
 
 use fastrand::Rng;
-use node::places::{
-    Applicant, Decision, LeftOver, MemberResponse, Response, Responses, Volume, proves_removal,
-};
+use node::places::{LeftOver, MemberResponse, Response, Responses, proves_removal};
 use node::roster::Roster;
 use node::wal::LogEnd;
+use start_plan::{Files, Flags, Found, Founder, InitialState, Listed, Purpose, Round, Step};
 use state::members::Member;
+use state::repair::DirectoryId;
 use state::view::Tables;
 use state::{ClusterId, FormatLevel, MemberId};
 
@@ -185,7 +185,7 @@ impl Release {
             }
             _ if pod.is_down => return Response::Silent(String::new()),
             None => return Response::NoData(ClusterId(pod.listed as u64)),
-            Some(it) if it.is_removed => return Response::FormerMember,
+            Some(it) if it.is_removed => return Response::Waiting,
             Some(it) if it.log.is_empty() && !it.is_fenced => {
                 return Response::NoData(ClusterId(it.cluster));
             }
@@ -194,44 +194,69 @@ impl Release {
         let (members, format_level) = (disk.members.iter().cloned().collect(), FormatLevel::REPAIR);
         let roster = Roster::new(ClusterId(disk.cluster), MemberId(disk.member), format_level);
         let theirs = asking.disk.as_ref();
-        Response::Member(MemberResponse {
-            report: roster.report(&Tables { members, format_level, ..Tables::default() }),
+        Response::Member(Box::new(MemberResponse {
             has_quorum: self.quorum_of(at).is_some() || is_planted(Planted::QuorumAssumed),
             has_entry: theirs.is_some_and(|it| disk.log.starts_with(&it.log))
                 || is_planted(Planted::HistoryIgnored),
             has_removal: theirs.is_some_and(|it| disk.removed.contains(&it.member)),
-        })
+            ..MemberResponse::of(roster.report(&Tables {
+                members,
+                format_level,
+                ..Tables::default()
+            }))
+        }))
     }
 
     fn decide(&mut self, at: usize, responses: &Responses) -> Result<(), Violation> {
         let (pod, report) = (&mut self.pods[at], &mut self.report);
         let cluster = pod.listed as u64;
-        let volume = pod.disk.as_ref().map_or(Volume::Empty(ClusterId(cluster)), |it| {
+        let files = pod.disk.as_ref().map(|it| {
             let last =
                 LogEnd { index: it.log.len() as u64, term_id: it.log.last().copied().unwrap_or(0) };
-            Volume::Removed(LeftOver { committed: last, last })
+            Files {
+                left_over: Some(LeftOver { committed: last, last }),
+                ..Files::new(ClusterId(it.cluster), MemberId(it.member))
+            }
         });
-        let applicant = Applicant { peer_urls: vec![url(at)], volume, auto_repair: true };
-        let new = match applicant.decide(responses) {
-            Err(_) => return Ok(()),
-            Ok(Decision::Bootstrap) => {
-                report.bootstraps_count += 1;
-                let members = (0..pod.listed).map(|at| new_row(at, at as u64 + 1)).collect();
-                Disk { cluster, member: at as u64 + 1, members, ..Disk::default() }
-            }
-            Ok(Decision::Fill(place)) => {
-                report.repairs_count += usize::from(place.has_run);
-                report.joins_count += usize::from(!place.has_run);
-                let (cluster, member) = (place.report.cluster.0, place.member.0);
-                Disk { cluster, member, is_fenced: place.has_run, ..Disk::default() }
-            }
-        };
+        let flags = flags(at, pod.listed);
+        let round = Round::new(Purpose::Place, responses.clone(), &flags.peer_urls);
+        let new =
+            match start_plan::decide(&Found { files, ..Found::default() }, &flags, Some(&round)) {
+                Step::Bootstrap => {
+                    report.bootstraps_count += 1;
+                    let members = (0..pod.listed).map(|at| new_row(at, at as u64 + 1)).collect();
+                    Disk { cluster, member: at as u64 + 1, members, ..Disk::default() }
+                }
+                Step::Enter(entry) => {
+                    let is_fenced = entry.admission.is_some();
+                    report.repairs_count += usize::from(is_fenced);
+                    report.joins_count += usize::from(!is_fenced);
+                    Disk {
+                        cluster: entry.cluster.0,
+                        member: entry.member.0,
+                        is_fenced,
+                        ..Disk::default()
+                    }
+                }
+                _ => return Ok(()),
+            };
         let Some(old) = pod.disk.replace(new) else { return Ok(()) };
         report.left_overs_count += 1;
         match self.history.starts_with(&old.log) {
             true => Ok(()),
             false => Err(format!("the volume of pod {at} was not behind")),
         }
+    }
+}
+
+fn flags(at: usize, listed: usize) -> Flags {
+    let other = |at| (url(at), Listed { name: url(at), member: MemberId(at as u64 + 1) });
+    let founder = Founder { cluster: ClusterId(listed as u64), member: MemberId(at as u64 + 1) };
+    Flags {
+        state: InitialState::Auto,
+        peer_urls: vec![url(at)],
+        others: (0..listed).filter(|other| *other != at).map(other).collect(),
+        ..Flags::new(founder, DirectoryId(1))
     }
 }
 

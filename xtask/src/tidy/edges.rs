@@ -13,6 +13,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("state", &["key-index"], &["state-model"]),
     ("watch", &["state"], &[]),
     ("node", &["watch"], &[]),
+    ("start-plan", &["node"], &[]),
     ("region-switch", &[], &[]),
     ("member-plan", &[], &[]),
     ("bbolt", &[], &[]),
@@ -38,7 +39,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("telemetry", &["config", "metastore-dial", "metastore-proto"], &["node"]),
     ("tls", &["config", "metastore-certificates", "metastore-dial"], &["testkit"]),
     ("admission", &["config"], &[]),
-    ("member", &["admission", "storage", "telemetry", "tls"], &["testkit"]),
+    ("member", &["admission", "start-plan", "storage", "telemetry", "tls"], &["testkit"]),
     ("api", &["member"], &["testkit"]),
     ("frontend", &["api"], &["testkit"]),
     ("console", &["admin", "api"], &[]),
@@ -46,7 +47,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("metastore", &["backup", "console", "ctl", "frontend"], &["testkit"]),
     // For development.
     ("state-model", &["state"], &[]),
-    ("sim", &["node", "region-switch"], &[]),
+    ("sim", &["region-switch", "start-plan"], &[]),
     ("testkit", &["metastore-client"], &[]),
     ("bench", &["testkit", "workload"], &[]),
     ("compat", &["testkit"], &[]),
@@ -63,7 +64,7 @@ const IMPURE: &[&str] =
     &["tokio", "tonic", "hyper", "axum", "mio", "rand", "getrandom", "rocksdb", "rustix", "rayon"];
 
 const PURE: &[&str] =
-    &["key-index", "state", "watch", "node", "region-switch", "member-plan", "sim"];
+    &["key-index", "state", "watch", "node", "start-plan", "region-switch", "member-plan", "sim"];
 
 /// Compares all manifests with the table.
 pub(crate) fn check(tree: &Tree) -> Vec<Violation> {

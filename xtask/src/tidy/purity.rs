@@ -12,6 +12,7 @@ const PURE: &[&str] = &[
     "crates/state/src/",
     "crates/watch/src/",
     "crates/node/src/",
+    "crates/start-plan/src/",
     "crates/region-switch/src/",
     "crates/member-plan/src/",
     "dev/sim/src/",

@@ -53,6 +53,14 @@ pub(super) fn run(arguments: &Arguments) -> Result<String> {
     if let Some(reason) = member.data_dir.outdated()? {
         problems.push(format!("an earlier run has found that {reason}"));
     }
+    if let Some(cause) = member.data_dir.directory().fence {
+        let old = member.data_dir.set_aside_directories();
+        let old: String = old
+            .iter()
+            .map(|path| format!("; its earlier files are in {}", path.display()))
+            .collect();
+        problems.push(format!("the member waits for a repair, because {cause}{old}"));
+    }
     if problems.is_empty() {
         report.text += "No file is damaged.\n";
         return Ok(report.output(arguments));

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result, ensure};
 use member::applier::engines::{self, Installer, OpenEngine};
-use member::startup::open::engine_state;
+use member::startup::engine_state;
 use node::consensus::{self, Restart};
 use node::messages::EntryId;
 use node::replay::ReplayedState;

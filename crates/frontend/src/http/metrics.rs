@@ -92,6 +92,19 @@ fn metrics(
     ([(header::CONTENT_TYPE, PROMETHEUS)], text).into_response()
 }
 
+/// The metrics of a process that waits before its member starts.
+pub(super) fn while_waiting(
+    status: &node::repair::RepairStatus,
+    member: Option<state::MemberId>,
+) -> Response {
+    let mut text =
+        TextEncoder::new().encode_to_string(&METRICS.registry.gather()).unwrap_or_default();
+    for gauge in api::gauges_while_waiting(status, member).into_iter().chain(process::gauges()) {
+        write(&gauge, "gauge", &mut text);
+    }
+    ([(header::CONTENT_TYPE, PROMETHEUS)], text).into_response()
+}
+
 fn keyspace_metrics((gauges, requests): (Vec<Gauge>, Gauge)) -> String {
     let mut text = String::new();
     let metrics = gauges.iter().map(|gauge| (gauge, "gauge")).chain([(&requests, "counter")]);

@@ -227,6 +227,8 @@ impl ApplierLoop {
         if old.format_level != self.tables.format_level
             || old.members != self.tables.members
             || old.terms != self.tables.terms
+            || old.repairs != self.tables.repairs
+            || old.recoveries != self.tables.recoveries
         {
             self.installer.record_peers(self.applier.state().reader());
         }

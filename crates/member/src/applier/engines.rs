@@ -12,6 +12,7 @@ use std::sync::Arc;
 use anyhow::{Result, bail};
 use bytes::Bytes;
 use config::Config;
+use node::known_peers::KnownPeers;
 use node::messages::EntryId;
 use node::snapshots::{LoadError, load};
 use state::checkpoint::restore;
@@ -20,7 +21,7 @@ use state::engine::{Engine, EngineError, EngineView};
 use state::schema::{Table, meta};
 use state::view::Reader;
 use state::{ClusterId, FormatLevel};
-use storage::data_dir::{DataDir, KnownPeers};
+use storage::data_dir::DataDir;
 use storage::files::FileError;
 use storage::snapshots::{SnapshotFiles, SnapshotName};
 
@@ -129,13 +130,11 @@ impl Installer {
     pub(crate) fn record_peers(&self, data: &Reader) {
         let published = data.published();
         let record = || {
-            let (index, conf_state) = (published.applied.0, conf_state(&*data.engine_view())?);
-            let peers = KnownPeers {
-                index,
-                conf_state,
-                term: published.tables.terms.at(published.applied),
-                ..KnownPeers::new(published.tables.members.iter())
-            };
+            let peers = KnownPeers::of(
+                &published.tables,
+                published.applied,
+                conf_state(&*data.engine_view())?,
+            );
             anyhow::Ok(self.data_dir.update_peers(&peers)?)
         };
         if published.tables.format_level >= FormatLevel::REPAIR

@@ -1,4 +1,4 @@
-//! Asks whether the cluster has an entry, for a member that has no room to keep its old files until it has caught up.
+//! Tells a member of an older release whether the cluster has an entry. Later ones [ask about their place](super::place_request).
 //!
 //! ```text
 //! GET …/history/INDEX/TERM_ID    ─▶ 204 if the responder has applied that entry, and has a quorum
@@ -9,27 +9,12 @@
 use axum::Router;
 use axum::extract::{Path, State};
 use axum::routing::get;
-use config::{Config, Url};
+
 use http::StatusCode;
 use node::wal::LogEnd;
-use tokio::time::timeout;
 
 use crate::handle::MemberHandle;
-use crate::peer::dial::Dialer;
-use crate::peer::{PATH, get_once};
-
-/// Whether a member at one of these URLs confirms it.
-pub(crate) async fn send(config: &Config, urls: Vec<Url>, end: LogEnd) -> bool {
-    let Ok(dialer) = Dialer::new(config) else { return false };
-    let path = format!("{PATH}/history/{}/{}", end.index, end.term_id);
-    for url in urls {
-        let response = timeout(config.timeouts.join, get_once(&dialer, &url, &path)).await;
-        if matches!(response, Ok(Ok(response)) if response.status() == StatusCode::NO_CONTENT) {
-            return true;
-        }
-    }
-    false
-}
+use crate::peer::PATH;
 
 pub(crate) fn router(handle: MemberHandle) -> Router {
     Router::new()

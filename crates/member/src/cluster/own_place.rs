@@ -2,21 +2,23 @@
 //! another cluster expects its process.
 
 use anyhow::{Result, ensure};
-use config::{Config, Url};
+use config::Config;
 use futures_util::future::join_all;
 use node::messages::Fatal;
 use node::places::{Question, find_loss, is_survivor, is_wanted_elsewhere, proves_removal};
 use node::wal::LogEnd;
+use start_plan::{Ask, Purpose};
 use state::Term;
 use state::members::MemberChange;
 use tokio::time::{sleep, timeout};
 
+use super::ask::{Asker, texts};
 use super::progress::progress_of;
-use super::{place_request, quorum};
+use super::quorum;
 use crate::error::CoreError;
 use crate::handle::MemberHandle;
 use crate::peer::dial::Dialer;
-use crate::peer::{MEMBERS_PATH, get_once, read_report};
+
 use crate::requests::messages::CoreInput;
 
 /// Election timeouts after which a member stops expecting the election of an ordinary restart.
@@ -49,26 +51,27 @@ pub async fn until_undisputed(handle: &MemberHandle, config: &Config) -> Result<
     if !config.waits_for_place() {
         return Ok(());
     }
-    let (dialer, urls) = (Dialer::new(config)?, config.initial_cluster.urls_of_others());
+    let (dialer, urls) = (Dialer::new(config)?, texts(&config.initial_cluster.urls_of_others()));
+    let asker = Asker::new(config, &dialer);
     let mut waits = Vec::new();
     for url in &urls {
-        waits.push(until_undisputed_by(handle, &dialer, url));
+        waits.push(until_undisputed_by(handle, &asker, url));
     }
     join_all(waits).await.into_iter().collect()
 }
 
 /// A silent member raises no objection, and withdraws none.
-async fn until_undisputed_by(handle: &MemberHandle, dialer: &Dialer, url: &Url) -> Result<()> {
+async fn until_undisputed_by(handle: &MemberHandle, asker: &Asker<'_>, url: &String) -> Result<()> {
     let (cluster, election) = (handle.own_report().cluster, handle.config().raft.election);
     let peer_urls: Vec<String> =
         handle.own_row().iter().flat_map(|own| own.peer_urls.clone()).collect();
     let mut has_objected = false;
     loop {
-        let request = async { read_report(get_once(dialer, url, MEMBERS_PATH).await?).await };
-        let objects = match timeout(election, request).await {
-            Ok(Ok(received)) => is_wanted_elsewhere(cluster, &peer_urls, &received.report),
-            _ => has_objected,
-        };
+        let round = asker.ask(&Ask::new(Purpose::Dispute, [url])).await;
+        let objects = round
+            .members()
+            .next()
+            .map_or(has_objected, |it| is_wanted_elsewhere(cluster, &peer_urls, &it.report));
         if !objects {
             return Ok(());
         }
@@ -89,7 +92,8 @@ async fn until_undisputed_by(handle: &MemberHandle, dialer: &Dialer, url: &Url) 
 /// with an empty log it knows none.
 pub async fn watch_for_removal(handle: MemberHandle) {
     let config = Config::clone(&handle.config());
-    let (cluster, urls) = (handle.own_report().cluster, config.initial_cluster.urls_of_others());
+    let (cluster, urls) =
+        (handle.own_report().cluster, texts(&config.initial_cluster.urls_of_others()));
     let question = Question { member: handle.member_id(), committed: LogEnd::EMPTY };
     while config.waits_for_place() {
         sleep(config.raft.election).await;
@@ -97,7 +101,10 @@ pub async fn watch_for_removal(handle: MemberHandle) {
             continue;
         }
         let Ok(dialer) = Dialer::new(&config) else { continue };
-        let responses = place_request::send(&config, &dialer, &urls, question).await;
+        let responses = Asker::new(&config, &dialer)
+            .ask(&Ask { question, ..Ask::new(Purpose::Place, &urls) })
+            .await
+            .responses;
         let Ok(own) = progress_of(&handle, question.member).await else { continue };
         let term = Term(own.position.term);
         let end = match find_loss(cluster, question.member, term, &responses) {

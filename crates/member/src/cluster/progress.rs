@@ -104,7 +104,7 @@ pub(crate) fn router(handle: MemberHandle) -> Router<Peers> {
     router.with_state(handle)
 }
 
-fn path_of(step: Step) -> &'static str {
+pub(crate) fn path_of(step: Step) -> &'static str {
     match step {
         Step::Rehearse => "recovery/rehearse",
         Step::Begin => "recovery/begin",

@@ -13,8 +13,9 @@ use axum::extract::State;
 use axum::routing::post;
 use axum::{Extension, Router};
 use config::Url;
-use http::{HeaderMap, Request, StatusCode};
+use http::{HeaderMap, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
+use hyper::body::Incoming;
 use state::members::{Member, MemberChange};
 use tls::MemberCertificate;
 
@@ -24,10 +25,10 @@ use crate::peer::headers::PEER_URLS;
 use crate::peer::incoming::Refusal;
 use crate::peer::reports::MEMBER_LIST_BYTES_MAX;
 use crate::peer::requests::send_once;
-use crate::peer::{PATH, ReceivedReport, encode_report, parse, read_report};
+use crate::peer::{PATH, parse};
 
 /// Asks the member at `url` to add a standby with these peer URLs.
-pub(crate) async fn send(dialer: &Dialer, url: &Url, own: &[Url]) -> Result<ReceivedReport> {
+pub(crate) async fn send(dialer: &Dialer, url: &Url, own: &[Url]) -> Result<Response<Incoming>> {
     let own: Vec<&str> = own.iter().map(Url::as_str).collect();
     let request = Request::post(format!("{PATH}/rejoin")).header(PEER_URLS, own.join(","));
     let response = send_once(dialer, url, request).await?;
@@ -36,7 +37,7 @@ pub(crate) async fn send(dialer: &Dialer, url: &Url, own: &[Url]) -> Result<Rece
         let body = body.map_err(anyhow::Error::from_boxed)?.to_bytes();
         bail!("{}", String::from_utf8_lossy(&body).trim());
     }
-    read_report(response).await.context("it is no peer URL of a member that knows --rejoin")
+    Ok(response)
 }
 
 pub(crate) fn router(handle: MemberHandle) -> Router {
@@ -51,7 +52,7 @@ async fn rejoin(
     let urls = headers.get(PEER_URLS).and_then(|urls| Url::parse_list(urls.to_str().ok()?).ok());
     let added = add_standby(&handle, &urls.unwrap_or_default(), certificate.as_deref()).await;
     added.map_err(|error| (StatusCode::CONFLICT, format!("{error:#}\n")))?;
-    Ok(encode_report(handle.member_id(), handle.own_report()))
+    Ok(handle.peers.encode_own_report())
 }
 
 async fn add_standby(

@@ -1,13 +1,15 @@
 //! Asks the members for their format levels, and starts a new cluster at the highest one. [`node::upgrade`] decides.
 
+use std::sync::Arc;
+
 use futures_util::future::join_all;
 use node::upgrade::{Levels, NotFinalizable};
 use state::FormatLevel;
 use state::command::Operation;
+use storage::data_dir::DataDir;
 use tokio::sync::Semaphore;
 
 use crate::handle::MemberHandle;
-use crate::requests::replies::RequestError;
 
 /// The active level as this member has applied it, and what each member reads now.
 pub async fn levels(handle: &MemberHandle) -> Levels {
@@ -25,19 +27,25 @@ pub async fn levels(handle: &MemberHandle) -> Levels {
     Levels { active: own.active_level, members: join_all(members).await.into_iter().collect() }
 }
 
-/// Raises the level of a cluster that has just been created. If some of its members have not started yet, a task goes on trying.
-/// A cluster that is created with an older member stays at its level until the operator finalizes.
+/// Raises the level of a cluster that this member has seen new. If some of its members have not started yet, a task goes on trying, and
+/// so does the next run. A cluster that is created with an older member stays at that one's level until the operator finalizes.
 ///
 /// `is_unanimous` says that all members have consented to the bootstrap, which only releases with [`FormatLevel::REPAIR`] can do.
-pub(crate) async fn start_at_highest_level(handle: &MemberHandle, is_unanimous: bool) {
-    if try_raise_level(handle, is_unanimous).await {
-        return;
-    }
-    let handle = handle.clone();
+pub(crate) async fn start_at_highest_level(
+    handle: &MemberHandle,
+    data_dir: &Arc<DataDir>,
+    is_unanimous: bool,
+) {
+    let is_done = try_raise_level(handle, is_unanimous).await;
+    let (handle, data_dir) = (handle.clone(), Arc::downgrade(data_dir));
     tokio::spawn(async move {
-        while !handle.has_stopped() && !try_raise_level(&handle, is_unanimous).await {
+        while !is_done && !handle.has_stopped() && !try_raise_level(&handle, is_unanimous).await {
             let pause = handle.config().raft.election;
             tokio::time::sleep(pause).await;
+        }
+        if let Some(data_dir) = data_dir.upgrade().filter(|_| !handle.has_stopped()) {
+            // After a failure, the next run finds out again that nothing is left to do.
+            let _ = data_dir.set_founder(false);
         }
     });
 }
@@ -45,7 +53,8 @@ pub(crate) async fn start_at_highest_level(handle: &MemberHandle, is_unanimous: 
 /// Tries once; returns whether another attempt is pointless.
 async fn try_raise_level(handle: &MemberHandle, is_unanimous: bool) -> bool {
     let mut levels = levels(handle).await;
-    if is_unanimous {
+    let is_complete = levels.members.values().all(Option::is_some);
+    if is_unanimous && levels.active < FormatLevel::REPAIR {
         for highest in levels.members.values_mut() {
             highest.get_or_insert(FormatLevel::REPAIR);
         }
@@ -55,7 +64,7 @@ async fn try_raise_level(handle: &MemberHandle, is_unanimous: bool) -> bool {
         Err(NotFinalizable::Silent(_)) => false,
         Ok(Some(raise)) => {
             let applied = handle.propose(Operation::RaiseLevel(raise)).await;
-            matches!(applied, Ok(_) | Err(RequestError::Stopped))
+            applied.is_ok() && is_complete
         }
     }
 }

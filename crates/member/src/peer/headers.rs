@@ -1,8 +1,8 @@
 //! The names of the headers between members.
 
 /// In every request, with [`TO`] and [`CLUSTER`].
-pub(super) const FROM: &str = "x-metastore-from";
-pub(super) const TO: &str = "x-metastore-to";
+pub(crate) const FROM: &str = "x-metastore-from";
+pub(crate) const TO: &str = "x-metastore-to";
 /// This is etcd's name.
 pub(crate) const CLUSTER: &str = "x-etcd-cluster-id";
 /// The peer URLs of the sender, separated by commas. This is etcd's name.
@@ -32,3 +32,11 @@ pub(super) const FRAMED: &str = "x-metastore-framed";
 /// In the response that says how much of a snapshot has arrived: the [format](storage::file_set::FILES_FORMAT) of the files that the
 /// receiver takes instead of a stream.
 pub(super) const FILES: &str = "x-metastore-files";
+/// A random number of the sender's process. A caller counts only if the process at its peer URL has the same.
+pub(crate) const RUN: &str = "x-metastore-run";
+/// In a response: the `--name` of the responder, in base64.
+pub(crate) const NAME: &str = "x-metastore-name";
+/// In a response about a place: the [`Position`](node::recovery::Position) of the responder, in base64.
+pub(crate) const POSITION: &str = "x-metastore-position";
+/// In a request about a place: the [`Application`](node::repair::Application) of the sender, in base64.
+pub(crate) const APPLICATION: &str = "x-metastore-application";

@@ -8,7 +8,8 @@
 //! ```
 //!
 //! Each request names cluster, sender and receiver. One of another cluster, or for another member, is refused with 412, and
-//! one of a member whose removal is recorded with 410: it then knows that it may stop.
+//! one of a member whose removal is recorded with 410: it then knows that it may stop. A stream of a process that is not
+//! [at its peer URL](super::callers) is refused with 421.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -97,7 +98,13 @@ pub(crate) fn sender(peers: &Peers, headers: &HeaderMap) -> Result<MemberId, Ref
             let urls =
                 headers.get(PEER_URLS).and_then(|urls| Url::parse_list(urls.to_str().ok()?).ok());
             peers.0.announced.lock().extend(urls.map(|urls| (from, urls)));
-            peers.report(ConsensusInput::Connected { from, handshake });
+            let (peers, headers) = (peers.clone(), headers.clone());
+            tokio::spawn(async move {
+                let _calling = peers.0.call_backs.read().await;
+                if peers.is_at_own_url(from, &headers).await {
+                    peers.report(ConsensusInput::Connected { from, handshake });
+                }
+            });
         }
         let (local, remote) = (label(peers.0.member), label(from));
         let status = match rejection {
@@ -144,15 +151,14 @@ async fn stream(
     mut body: Body,
 ) -> Result<StatusCode, Refusal> {
     let from = sender(&peers, &headers)?;
-    if let Some(urls) = headers.get(PEER_URLS).and_then(|urls| urls.to_str().ok()) {
-        let urls: Vec<String> = urls.split(',').map(str::to_owned).collect();
-        peers.learn_urls(from, &urls);
-    }
+    let calling = peers.0.call_backs.read().await;
+    check_caller(&peers, from, &headers).await?;
     let mut reader = FrameReader::default();
     let mut pending = peers.0.pending_bytes.child().empty();
     let received = METRICS.peers.received_bytes.with_label_values(&[&label(from)]);
     let failures = METRICS.peers.receive_failures.with_label_values(&[&label(from)]);
     peers.report(ConsensusInput::Connected { from, handshake: reports::read_handshake(&headers) });
+    drop(calling);
     if lane == "control" {
         // Scripts take this for the proof that this member still belongs to its cluster. An outgoing connection is none: its
         // refusal arrives later.
@@ -190,6 +196,25 @@ async fn stream(
             return Err((StatusCode::SERVICE_UNAVAILABLE, text.to_owned()));
         }
     }
+}
+
+/// Learns the URLs of a caller, and calls it back.
+async fn check_caller(peers: &Peers, from: MemberId, headers: &HeaderMap) -> Result<(), Refusal> {
+    if let Some(urls) = headers.get(PEER_URLS).and_then(|urls| urls.to_str().ok()) {
+        let urls: Vec<String> = urls.split(',').map(str::to_owned).collect();
+        peers.learn_urls(from, &urls);
+    }
+    if peers.is_at_own_url(from, headers).await {
+        return Ok(());
+    }
+    if peers.0.members.lock().was_removed(from) {
+        // An empty handshake proves nothing, and lets the consensus expel the caller.
+        peers.report(ConsensusInput::Connected { from, handshake: Default::default() });
+    }
+    Err((
+        StatusCode::MISDIRECTED_REQUEST,
+        format!("the caller does not respond at the peer URL of {from}\n"),
+    ))
 }
 
 /// Waits until the sender of a request is no longer admitted.

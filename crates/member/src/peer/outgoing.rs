@@ -29,11 +29,12 @@ use tokio::io::BufWriter;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::dial::Dialer;
-use super::headers::{CLUSTER, FROM, PEER_URLS, REMOVAL, TO};
+use super::headers::{CLUSTER, FROM, PEER_URLS, REMOVAL, RUN, TO};
 use super::lane_log::LaneLog;
 use super::lane_queue::{self, LaneBody, LaneQueue};
 use super::reports::{self, MEMBERS_PATH, encode_handshake, read_report};
 use super::round_trips::{RoundTrips, timeout_advice};
+use super::sender::own_run;
 use super::urls::MemberUrls;
 use super::{PATH, Peers, parse};
 
@@ -102,6 +103,8 @@ enum LaneError {
     OtherCluster,
     #[error("the other member says that this one was removed")]
     Expelled { is_recorded: bool },
+    #[error("the other member does not find this one at its peer URL")]
+    NotFound,
     #[error("the member has no valid URL")]
     NoUrl,
     #[error("the member responds at its listed URL now")]
@@ -315,6 +318,7 @@ impl LaneTask {
                 // Older releases do not name their cluster.
                 _ => Err(LaneError::OtherIdentity),
             },
+            StatusCode::MISDIRECTED_REQUEST => Err(LaneError::NotFound),
             status => Err(LaneError::Refused(status)),
         }
     }
@@ -375,6 +379,7 @@ pub(super) fn request(
         .header(CLUSTER, format!("{:x}", peers.0.cluster.0))
         .header(FROM, format!("{:x}", peers.0.member.0))
         .header(TO, format!("{:x}", to.0))
+        .header(RUN, own_run())
 }
 
 /// Nobody reads the host, and that of a member may contain characters that HTTP refuses.

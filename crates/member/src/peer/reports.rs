@@ -28,6 +28,7 @@ use node::messages::ConsensusInput;
 use node::roster::{ClusterReport, Handshake};
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
+use start_plan::Sender;
 use state::members::Member;
 use state::recovery::Recoveries;
 use state::repair::DirectoryId;
@@ -217,7 +218,9 @@ impl ReceivedReport {
 impl Peers {
     /// What this member tells the others.
     pub fn own_report(&self) -> ClusterReport {
-        self.0.reader.inspect(|published| self.0.roster.lock().report(&published.tables))
+        self.0.reader.inspect(|published| {
+            self.0.roster.lock().report_at(published.applied, &published.tables)
+        })
     }
 
     /// The response to `GET /members`.
@@ -228,7 +231,13 @@ impl Peers {
             (DATA_BYTES, bytes.to_string()),
             (DATA_VERSIONS, versions.to_string()),
         ]));
+        all.extend(self.identify());
         (all, json)
+    }
+
+    /// The headers by which a response names this member.
+    pub(crate) fn identify(&self) -> HeaderMap {
+        super::sender::identify(&Sender { name: self.0.name.clone(), member: self.0.member })
     }
 
     /// Tells the consensus what the report of another member means for this one.
@@ -244,11 +253,19 @@ impl Peers {
 
     /// Asks another member for its report; `None` if it does not respond.
     pub async fn report_of(&self, member: MemberId) -> Option<ClusterReport> {
+        self.ask_for_report(member).await?.of(self.0.cluster, member)
+    }
+
+    /// The same for the size of its data.
+    pub(crate) async fn data_size_of(&self, member: MemberId) -> Option<DataSize> {
+        Some(self.ask_for_report(member).await?.data)
+    }
+
+    async fn ask_for_report(&self, member: MemberId) -> Option<ReceivedReport> {
         let received = self.get(member, MEMBERS_PATH, REPORT_RESPONSE_MAX, read_report).await;
-        let received = received.inspect_err(|error| {
-            tracing::debug!(%member, "no report of another member: {error:#}");
-        });
-        received.ok()?.of(self.0.cluster, member)
+        received
+            .inspect_err(|error| tracing::debug!(%member, "no report of another member: {error:#}"))
+            .ok()
     }
 }
 

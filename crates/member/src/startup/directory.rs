@@ -1,151 +1,155 @@
-//! Finds, creates and locks the data directory of a member.
-//!
-//! ```text
-//! prepare ─┬▶ there is one: lock it ─────────────────────────┬▶ bind addresses ─▶ lock ─▶ open the member
-//!          └▶ there is none: ask the other members who it is ┘
-//! ```
-//!
-//! A new member asks before it binds its addresses. Members that start at the same time would otherwise wait for each
-//! other: a bound address accepts connections, but no request is answered yet.
+//! Creates the directory and the log of a member, or gives it those of an earlier one.
 
-use anyhow::{Context as _, Result, ensure};
+use std::sync::Arc;
+
+use anyhow::Result;
 use bytes::Bytes;
 use config::{Config, Engine};
 use node::consensus;
-use node::messages::LogWrite;
-use prost::Message;
-use state::FormatLevel;
-use state::members::Member;
-use state::repair::Cause;
-use storage::data_dir::{DataDir, KnownPeers, Layout, Stamp};
-use storage::encryption::MasterKeys;
+use node::known_peers::KnownPeers;
 
-use super::bootstrap::{self, FirstStart, Identity};
-use super::repair::{self, empty};
-use super::{encryption_key, engine_choice, location, rejoin};
+use node::repair::Directory;
+use node::wal::LogEnd;
+use prost::Message;
+use start_plan::{Entry, Files, Log};
+use state::alarms::Quota;
+use state::members::Member;
+use state::repair::{Cause, DirectoryId};
+use state::{ClusterId, FormatLevel, LogIndex, MemberId, State};
+use storage::data_dir::{DataDir, Layout, Stamp};
+
+use super::load::consensus_config;
+use super::log::{self, with_log};
+use super::repair::{self, old_files};
+use super::steps::Startup;
+use super::{disk_room, engine_choice, exclusive, inspection, location};
 use crate::applier::engines;
 
-/// A member before its addresses are bound.
-#[derive(Debug)]
-pub enum Prepared {
-    Existing(MemberDir),
-    New {
-        identity: Identity,
-        engine: Engine,
-        /// To encrypt the new directory with.
-        master: Option<MasterKeys>,
-    },
-}
-
-/// A locked data directory.
-#[derive(Debug)]
-pub struct MemberDir {
-    pub data_dir: DataDir,
-    /// `None` if the member has been started before.
-    pub first_start: Option<FirstStart>,
-}
-
-/// Locks the data directory, or finds out who the member is if it has none.
-///
-/// # Errors
-/// The directory is in use, outdated or not that of this member, the encryption key is missing or wrong, or the member cannot bootstrap or
-/// join a cluster.
-pub fn prepare(config: &Config) -> Result<Prepared> {
-    let master = encryption_key::read(config.encryption_key.as_ref())?;
-    // It also counts for the directory that takes the place of a superseded one.
-    let former = DataDir::stamp_of(&config.data_dir)?;
-    let former = former.map(|stamp| engine_choice::recorded(config, &stamp)).transpose()?;
-    if !config.rejoin.is_empty() {
-        rejoin::set_aside_if_superseded(config, master.as_ref()).context("--rejoin")?;
-    }
-    let Some(stamp) = DataDir::stamp_of(&config.data_dir)? else {
-        return Prepared::new(config, identify(config)?, former, master);
-    };
-    DataDir::reject_shared_log(location(config))?;
-    // The flags that bootstrap a cluster count only for the first start.
-    Prepared::existing(config, empty::open(config, &stamp, master.as_ref())?)
-}
-
-fn identify(config: &Config) -> Result<Identity> {
-    if config.rejoin.is_empty() {
-        Ok(bootstrap::identify(config)?)
-    } else {
-        rejoin::identify(config)
-    }
-}
-
-impl Prepared {
-    /// `former` is the engine of a directory that was moved away.
-    pub(super) fn new(
-        config: &Config,
-        identity: Identity,
-        former: Option<Engine>,
-        master: Option<MasterKeys>,
-    ) -> Result<Prepared> {
-        let engine = former.filter(|_| config.is_engine_automatic).unwrap_or(config.engine);
-        let engine = engine_choice::for_new_member(&engines::configure(config, engine), &identity)?;
-        Ok(Prepared::New { identity, engine, master })
+impl Startup {
+    /// Carries out [`Step::Bootstrap`](start_plan::Step::Bootstrap).
+    pub(super) fn bootstrap(&mut self) -> Result<()> {
+        if self.flags.waits_for_place() {
+            tracing::info!("no member has data: bootstrapping a new cluster");
+        }
+        self.round.iter().for_each(super::bootstrap::warn_of_other_token);
+        let founder = self.listed.bootstrap()?;
+        self.claim(founder.cluster_id, founder.member_id, Layout::Member, self.config.engine)?;
+        self.lift_fence()?;
+        let row = |member: &Member| (member.member_id(), Bytes::from(member.encode_to_vec()));
+        self.create_log(&founder.members.iter().map(row).collect::<Vec<_>>(), Log::Sound)
     }
 
-    pub(super) fn existing(config: &Config, mut data_dir: DataDir) -> Result<Prepared> {
-        repair::resume(config, &data_dir)?;
-        let first_start = empty::follow_cluster(config, &mut data_dir)?;
-        Ok(Prepared::Existing(MemberDir { data_dir, first_start }))
-    }
-
-    /// Creates the directory if there is none.
-    ///
-    /// # Errors
-    /// It cannot be created.
-    pub fn lock(self, config: &Config) -> Result<MemberDir> {
-        match self {
-            Prepared::Existing(directory) => Ok(directory),
-            Prepared::New { identity: Identity { cluster, member, start }, engine, master } => {
-                let stamp = Stamp::new(engine.name(), cluster, member);
-                // Until its cluster is finalized, it can be rolled back to a release that knows only the flat layout.
-                let is_flat = start == FirstStart::Join(FormatLevel::FIRST);
-                let layout = if is_flat { Layout::Flat } else { Layout::Member };
-                let data_dir = DataDir::open_at(location(config), layout, &stamp, master.as_ref())?;
-                Ok(MemberDir { data_dir, first_start: Some(start) })
+    /// Carries out [`Step::Enter`](start_plan::Step::Enter). After a crash at any point the directory is fenced or unused, and asks again.
+    pub(super) async fn enter(&mut self, entry: Entry) -> Result<()> {
+        let Entry { cluster, member, level, admission, members } = entry;
+        match self.found.files.clone() {
+            Some(files) if files.is_superseded => self.leave_epoch()?,
+            Some(files) if !files.is_unused() => {
+                if files.member != member && files.emptied().is_some() {
+                    tracing::info!(%member, "the cluster has another id for this member, whose data directory is empty");
+                }
+                self.set_aside(&files)?;
+                old_files::make_room(&self.config, self.locked()).await;
             }
+            _ => {}
         }
+        if self.flags.waits_for_place() {
+            tracing::info!(%member, "the cluster has a place for this process");
+        }
+        let engine = match &self.data_dir {
+            Some(_) => self.config.engine,
+            None => {
+                engine_choice::for_new_member(&self.config, self.former_engine, self.cluster_data)?
+            }
+        };
+        // Until its cluster is finalized, it can be rolled back to a release that knows only the flat layout.
+        self.claim(
+            cluster,
+            member,
+            if level == FormatLevel::FIRST { Layout::Flat } else { Layout::Member },
+            engine,
+        )?;
+        let Some((cause, id)) = admission else {
+            self.lift_fence()?;
+            return self.create_log(&[], Log::Sound);
+        };
+        self.report_repair();
+        // Before the log exists: with one, the next startup would not ask who it is.
+        self.locked().save_peers(&KnownPeers::new(&members))?;
+        self.locked().raise_level(level)?;
+        self.locked().save_directory(Directory { id, ..Directory::fenced(cause) })?;
+        self.create_log(&[], Log::Blank)
+    }
+
+    /// For a member that has never run, in a directory that another one has left.
+    fn lift_fence(&self) -> Result<()> {
+        if self.locked().directory() != Directory::default() {
+            self.locked().save_directory(Directory::default())?;
+        }
+        Ok(())
+    }
+
+    fn set_aside(&self, files: &Files) -> Result<()> {
+        let (cause, end) =
+            match (files.emptied(), files.left_over.filter(|_| files.log == Log::Sound)) {
+                (Some(cause), _) => (cause, Some(LogEnd::EMPTY)),
+                (None, Some(left_over)) => (Cause::Outdated, Some(left_over.last)),
+                // The terms of the state say nothing about that log.
+                (None, None) if files.log == Log::Other => (Cause::LogDamaged, None),
+                (None, None) => (Cause::LogDamaged, end_of_log(&self.config, self.locked())),
+            };
+        self.locked().plan_set_aside(cause, end, DirectoryId::MISSING)?;
+        repair::finish_set_aside(self.locked())
+    }
+
+    /// Creates the directory for this member, or gives it one without data.
+    fn claim(
+        &mut self,
+        cluster: ClusterId,
+        member: MemberId,
+        layout: Layout,
+        engine: Engine,
+    ) -> Result<()> {
+        let master = self.master.as_ref();
+        let Some(data_dir) = self.data_dir.as_mut().map(exclusive) else {
+            let stamp = Stamp::new(engine.name(), cluster, member);
+            self.data_dir =
+                Some(Arc::new(DataDir::open_at(location(&self.config), layout, &stamp, master)?));
+            return Ok(());
+        };
+        let stamp = Stamp { cluster, member, ..data_dir.stamp().clone() };
+        if stamp != *data_dir.stamp() || master.is_some() != data_dir.keys().is_some() {
+            data_dir.reassign(stamp, master)?;
+            data_dir.save_peers(&KnownPeers::default())?;
+        }
+        Ok(())
+    }
+
+    /// Without `founders`, the leader fills the log.
+    fn create_log(&mut self, founders: &[(MemberId, Bytes)], found: Log) -> Result<()> {
+        let data_dir = self.locked();
+        let config = disk_room::prepare(&self.config, data_dir);
+        let consensus = consensus_config(&config, data_dir)?;
+        let salt =
+            getrandom::u32().map_err(|error| anyhow::anyhow!("get a random number: {error}"))?;
+        let first = match founders {
+            [] => consensus::join(&consensus, salt),
+            founders => consensus::bootstrap(&consensus, salt, founders),
+        };
+        let log = with_log(&config, data_dir, |log| {
+            log.open_or_create(None, LogIndex(0), || anyhow::Ok(first))
+        })?;
+        data_dir.name_log(salt)?;
+        (self.found.files, self.log) = (Some(inspection::describe(data_dir, found)?), Some(log));
+        Ok(())
     }
 }
 
-/// The first write to the log of a new member. `salt` differs from start to start.
-pub(crate) fn first_write(
-    config: &Config,
-    data_dir: &DataDir,
-    consensus: &consensus::Config,
-    first_start: Option<FirstStart>,
-    salt: u32,
-) -> Result<LogWrite> {
-    if consensus.directory.fence.is_some() {
-        return Ok(consensus::join(consensus, salt));
-    }
-    let start = match first_start {
-        Some(start) => start,
-        // The first start was interrupted after it had created the directory.
-        None => {
-            let identity = identify(config)?;
-            ensure!(
-                (identity.cluster, identity.member) == (consensus.cluster, consensus.member),
-                "the first start of this member was interrupted, and the flags --initial-* have changed since: \
-                 start it with the earlier flags, or with a new data directory"
-            );
-            identity.start
-        }
-    };
-    if let FirstStart::Return(members) = &start {
-        tracing::warn!(
-            "this member has run before, and has lost its data: it does not vote until it has caught up"
-        );
-        data_dir.save_peers(&KnownPeers::new(members))?;
-        // Before the log exists: with one, the next startup would not ask who it is.
-        data_dir.fence(Cause::Empty)?;
-    }
-    let FirstStart::Bootstrap(members) = start else { return Ok(consensus::join(consensus, salt)) };
-    let row = |member: &Member| (member.member_id(), Bytes::from(member.encode_to_vec()));
-    let rows: Vec<_> = members.iter().map(row).collect();
-    Ok(consensus::bootstrap(consensus, salt, &rows))
+/// `None` if the damage hides it.
+fn end_of_log(config: &Config, data_dir: &DataDir) -> Option<LogEnd> {
+    let config =
+        engines::configure(config, engine_choice::recorded(config, data_dir.stamp()).ok()?);
+    let search = log::folder(&config, data_dir).search_end()?;
+    let state = State::open(engines::open(&config, data_dir).ok()?.engine, Quota(None)).ok()?;
+    search.finish(&state.tables().terms, state.applied())
 }

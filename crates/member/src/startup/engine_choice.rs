@@ -8,12 +8,9 @@
 use anyhow::{Context as _, Result};
 use config::{Config, Engine};
 use storage::data_dir::Stamp;
-use tokio::runtime::Builder;
 
-use super::bootstrap::{FirstStart, Identity, members};
-use crate::capacity::Capacity;
-use crate::peer::dial::Dialer;
-use crate::peer::parse;
+use crate::applier::engines;
+use crate::capacity::{Capacity, DataSize};
 
 /// The engine of an existing directory.
 pub(super) fn recorded(config: &Config, stamp: &Stamp) -> Result<Engine> {
@@ -28,22 +25,17 @@ pub(super) fn recorded(config: &Config, stamp: &Stamp) -> Result<Engine> {
 }
 
 /// The engine of a new directory. Members of earlier releases do not tell the size of their data, which is then checked as it arrives.
-pub(super) fn for_new_member(config: &Config, identity: &Identity) -> Result<Engine> {
-    let mut urls = [config.initial_cluster.urls_of_others(), config.rejoin.clone()].concat();
-    match &identity.start {
-        FirstStart::Bootstrap(_) => return Ok(config.engine),
-        FirstStart::Join(_) => {}
-        FirstStart::Return(members) => {
-            let others = members.iter().filter(|it| it.member_id() != identity.member);
-            urls = others.flat_map(|it| parse(&it.peer_urls)).collect();
-        }
-    }
-    let dialer = Dialer::new(config)?;
-    let first = Builder::new_current_thread()
-        .enable_all()
-        .build()?
-        .block_on(async { members::ask(&dialer, urls, config.raft.election).recv().await });
-    let data = first.filter(|it| it.report.cluster == identity.cluster).map(|it| it.data);
-    let warn = |excess| tracing::warn!("{excess}");
-    Capacity::new(config).choose(data.unwrap_or_default(), warn).context("join the cluster")
+/// `former` is the engine of a directory that was moved away.
+pub(super) fn for_new_member(
+    config: &Config,
+    former: Option<Engine>,
+    data: DataSize,
+) -> Result<Engine> {
+    let config = engines::configure(
+        config,
+        former.filter(|_| config.is_engine_automatic).unwrap_or(config.engine),
+    );
+    Capacity::new(&config)
+        .choose(data, |excess| tracing::warn!("{excess}"))
+        .context("join the cluster")
 }

@@ -17,7 +17,7 @@ use storage::log_start::{LogStart, LogStartError, Segments};
      snapshot restore --skip-hash-check`",
     .0.display()
 )]
-pub(super) struct LostLog(PathBuf);
+struct LostLog(PathBuf);
 
 /// Calls `work` with the log of this member.
 pub(super) fn with_log<T>(
@@ -27,7 +27,7 @@ pub(super) fn with_log<T>(
 ) -> T {
     let Stamp { cluster, member, .. } = *data_dir.stamp();
     let log = || folder(config, data_dir);
-    work(&LogStart { cluster, member, log: &log, marker: data_dir })
+    work(&LogStart { cluster, member, log: &log, marker: data_dir, floor: data_dir.log_floor() })
 }
 
 /// Checks the log; `None` if the member has none.

@@ -1,203 +1,325 @@
-//! `--initial-cluster-state=auto`: a process that is no member asks the others until [`node::places`] lets it start.
+//! Carries out [`Step::Wait`]: the process shows its reason, asks again, and responds to the others.
 //!
 //! ```text
-//! no data, or that of a former member ─▶ ask ─▶ set old files aside ─▶ start as the member that the others name
-//!                  ▲                                                     │ removed, or lost by a recovery
-//!                  └───────────────── the process starts again ◀─────────┘
+//! unlock ─▶ ask ─▶ pause ─▶ ask ─▶ … ─▶ lock and inspect again ─▶ the next step, or from the beginning if a file has changed
 //! ```
 //!
-//! Nothing is written while it waits. After a crash at any later step, the directory waits again or is fenced.
+//! The directory is unlocked meanwhile, so an operator can check, salvage, mount or restore it.
 
+use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use axum::Router;
-use config::{Config, Url};
-use node::identity::{Place, StartRejected};
-use node::places::{Applicant, Decision, Obstacle, Volume};
-use node::repair::Directory;
-use state::FormatLevel;
-use state::repair::Cause;
-use storage::data_dir::{DataDir, DataDirError, KnownPeers, Stamp};
-use storage::encryption::MasterKeys;
-use storage::log_start::LogMarker as _;
-use tokio::sync::watch;
+use axum::extract::State;
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::{get, post};
+use bytes::Bytes;
+use config::Url;
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, StatusCode};
+use node::recovery::Step as RecoveryStep;
+use node::repair::{RepairStatus, Wait};
+use prost::Message as _;
+use start_plan::{Loading, Log, Reason, Round, Sender, Step, Waiting};
+use state::MemberId;
+use state::recovery::Recovery;
+use storage::data_dir::{DataDirError, Fingerprint};
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep};
 
-use super::bootstrap::{FirstStart, Identity, IdentityError, identity_of};
-use super::directory::{MemberDir, Prepared};
-use super::repair::{self, empty, old_files};
-use super::{encryption_key, engine_choice, log, rejoin};
+use super::location;
+use super::steps::Startup;
 use crate::cluster::place_request;
+use crate::cluster::progress::{Progress, path_of};
 use crate::peer::dial::Dialer;
+use crate::peer::headers::{CLUSTER, PEER_URLS, TO};
+use crate::peer::{MEMBERS_PATH, PATH, reports, sender};
 
 /// The pause between two rounds of requests. Each looks up the names again, and costs a member a read barrier.
 const ASK_PAUSE: Duration = Duration::from_millis(500);
+/// The same while a leader or a recovery is about to admit the process.
+const SHORT_PAUSE: Duration = Duration::from_millis(100);
+/// How long after its rehearsal a recovery may still begin.
+const REHEARSAL_TIME: Duration = Duration::from_secs(20);
 
-/// A data directory, as its startup finds it.
-pub enum Found {
-    /// It starts as with any other `--initial-cluster-state`.
-    Member(Prepared),
-    Placeless(Placeless),
+/// The response to `recover`.
+pub const USE_OTHER_MEMBER: &str = "this member lacks the data of the cluster, and cannot tell who may recover: use the endpoint of a member that has the data";
+const CALLER_URLS_MAX: usize = 16;
+
+/// What a waiting process shows. Clones share it.
+#[derive(Clone)]
+pub struct Shown {
+    state: watch::Sender<WaitState>,
+    rehearsed: Arc<Notify>,
 }
 
-/// A process that is no member.
-pub struct Placeless {
-    applicant: Applicant,
-    urls: Vec<Url>,
-    /// It stays locked during the wait.
-    data_dir: Option<DataDir>,
-    master: Option<MasterKeys>,
+struct WaitState {
+    waiting: Waiting,
+    text: String,
+    round: Option<Round>,
+    sender: Sender,
+    /// The last plan of a recovery, and when it has arrived.
+    plan: Option<(Recovery, Instant)>,
+    /// The URLs that the last members which have called it have named. They may have moved since it has run.
+    callers: VecDeque<String>,
 }
 
-/// Locks the data directory, if there is one.
-///
-/// # Errors
-/// It cannot be used, or the flags `--initial-*` do not fit together.
-pub fn find(config: &Config) -> Result<Found> {
-    let listed = &config.initial_cluster;
-    let master = encryption_key::read(config.encryption_key.as_ref())?;
-    let (mut urls, mut data_dir, mut former) = (listed.urls_of_others(), None, None);
-    if let Some(stamp) = DataDir::stamp_of(&config.data_dir)? {
-        engine_choice::recorded(config, &stamp)?;
-        DataDir::reject_shared_log(super::location(config))?;
-        let found = empty::open(config, &stamp, master.as_ref())?;
-        repair::finish_moves(&found)?;
-        former = former_volume(&found)?;
-        if former.is_some() {
-            urls.extend(repair::urls_of_others(&found));
-        } else if !is_unused(config, &found)? {
-            return Ok(Found::Member(Prepared::existing(config, found)?));
-        }
-        data_dir = Some(found);
-    } else if config.log_dir.is_some()
-        && let Err(error @ DataDirError::OtherLog { .. }) =
-            DataDir::refuse_content(super::location(config))
-    {
-        // The disk of the data directory may not be mounted. To report no data would let the others bootstrap.
-        return Err(error.into());
-    }
-    ensure!(
-        listed.discovery.is_none(),
-        "--initial-cluster-state=auto needs all members in --initial-cluster, and does not work with discovery"
-    );
-    let volume = match former {
-        Some(volume) => volume,
-        None => Volume::Empty(listed.bootstrap()?.cluster_id),
-    };
-    urls.sort();
-    urls.dedup();
-    let own = listed.initial_members.get(&listed.name).unwrap_or(&listed.advertised);
-    let peer_urls = own.iter().map(|url| url.as_str().to_owned()).collect();
-    let applicant = Applicant { peer_urls, volume, auto_repair: config.auto_repair };
-    Ok(Found::Placeless(Placeless { applicant, urls, data_dir, master }))
-}
-
-/// Whether the member that has ended with this directory is to wait for a new place.
-pub fn was_lost(config: &Config, data_dir: &DataDir) -> bool {
-    config.waits_for_place() && matches!(former_volume(data_dir), Ok(Some(_)))
-}
-
-/// The same for a member whose startup has failed with this error.
-pub fn was_lost_at_startup(config: &Config, error: &anyhow::Error) -> bool {
-    config.waits_for_place()
-        && matches!(
-            error.downcast_ref(),
-            Some(IdentityError::Rejected(StartRejected::Superseded(_)))
-        )
-}
-
-fn former_volume(data_dir: &DataDir) -> Result<Option<Volume>> {
-    let superseded = data_dir.superseded_by()?.map(|_| Volume::Superseded(data_dir.stamp().member));
-    Ok(superseded.or(data_dir.left_over().map(Volume::Removed)))
-}
-
-/// Whether the first startup was interrupted before it had created the log.
-fn is_unused(config: &Config, data_dir: &DataDir) -> Result<bool> {
-    Ok(!data_dir.was_log_created()?
-        && data_dir.directory()? == Directory::default()
-        && matches!(log::check(config, data_dir), Ok(None)))
-}
-
-impl Placeless {
-    /// What the process serves to the others while it waits.
-    pub fn router(&self) -> Router {
-        place_request::applicant_router(self.applicant.volume)
+impl Startup {
+    /// What [`Startup::wait`] keeps up to date.
+    pub fn show(&self, waiting: Waiting) -> Shown {
+        let member = self.flags.founder.as_ref().map_or(MemberId(0), |it| it.member);
+        let sender = Sender { name: self.config.name.clone(), member };
+        let state = WaitState {
+            text: self.text_of(&waiting.reason),
+            waiting,
+            round: None,
+            sender,
+            plan: None,
+            callers: VecDeque::new(),
+        };
+        Shown { state: watch::Sender::new(state), rehearsed: Arc::default() }
     }
 
-    /// Asks until the process may start, and keeps the reason for the wait in `shown`. Cancel safe.
+    /// Returns when the next step is no wait. The directory is locked again then.
     ///
     /// # Errors
-    /// This program is too old for the cluster.
-    pub async fn wait(
-        &self,
-        config: &Config,
-        dialer: &Dialer,
-        shown: &watch::Sender<String>,
-    ) -> Result<Identity> {
+    /// The files have changed, and cannot be used.
+    pub async fn wait(&mut self, dialer: &Dialer, shown: &Shown) -> Result<()> {
+        let (mut logged, mut pause) = (String::new(), Duration::ZERO);
+        (self.data_dir, self.log) = (None, None);
+        let mut inspected = Fingerprint::of(location(&self.config));
+        let mut seen = inspected.clone();
         loop {
-            let question = self.applicant.question();
-            let responses = place_request::send(config, dialer, &self.urls, question).await;
-            match self.applicant.decide(&responses) {
-                Ok(Decision::Bootstrap) => {
-                    tracing::info!("no member has data: bootstrapping a new cluster");
-                    return Ok(identity_of(config.initial_cluster.bootstrap()?));
+            if let Step::Wait(mut waiting) = self.decide() {
+                if waiting.ask.application.is_some() {
+                    waiting.ask.urls.extend(shown.state.borrow().callers.iter().cloned());
                 }
-                Ok(Decision::Fill(Place { report, member, has_run })) => {
-                    report.active_level.readable_by(FormatLevel::HIGHEST)?;
-                    tracing::info!(%member, "the cluster has a place for this process");
-                    let start = match has_run {
-                        true => FirstStart::Return(report.members.clone()),
-                        // A new cluster may not have raised its level yet.
-                        false => FirstStart::Join(report.highest_level),
-                    };
-                    return Ok(Identity { cluster: report.cluster, member, start });
+                let is_due = shown.is_rehearsed()
+                    || matches!(waiting.reason, Reason::Repair { wait: Wait::Admission, .. });
+                self.publish(&waiting, shown, &mut logged);
+                let round = async {
+                    sleep(if is_due { pause.min(SHORT_PAUSE) } else { pause }).await;
+                    self.ask(&waiting.ask, dialer, shown.is_rehearsed()).await;
+                };
+                tokio::select! {
+                    () = round => pause = ASK_PAUSE,
+                    () = shown.rehearsed.notified() => {}
                 }
-                Err(obstacle) => self.show(&obstacle, shown),
+            } else {
+                sleep(ASK_PAUSE).await;
             }
-            tokio::time::sleep(ASK_PAUSE).await;
+            // A copy that is still being made must not be taken for a whole one.
+            let now = Fingerprint::of(location(&self.config));
+            let is_at_rest = std::mem::replace(&mut seen, now) == seen;
+            if !is_at_rest || seen == inspected && matches!(self.decide(), Step::Wait(_)) {
+                continue;
+            }
+            if self.inspect_again(&inspected)? {
+                if !matches!(self.decide(), Step::Wait(_)) {
+                    return Ok(());
+                }
+                (self.data_dir, self.log) = (None, None);
+                inspected = Fingerprint::of(location(&self.config));
+            }
         }
     }
 
-    fn show(&self, obstacle: &Obstacle, shown: &watch::Sender<String>) {
-        let cause = match self.applicant.volume {
-            Volume::Empty(_) => "it has no data",
-            Volume::Removed(_) => "its member was removed",
-            Volume::Superseded(_) => "the cluster was recovered without its member",
-        };
-        let reason = format!("this process waits, because {cause}; {obstacle}");
-        if shown.send_replace(reason.clone()) != reason {
-            tracing::warn!("{reason}");
+    /// Returns `false` if another command works on the files. What the others have said holds only for the files as they were.
+    fn inspect_again(&mut self, inspected: &Fingerprint) -> Result<bool> {
+        let (before, was_same) =
+            (self.found.clone(), Fingerprint::of(location(&self.config)) == *inspected);
+        if let Err(error) = self.inspect() {
+            let is_busy = matches!(
+                error.downcast_ref(),
+                Some(DataDirError::InUse { .. } | DataDirError::Unfinished { .. })
+            );
+            return if is_busy { Ok(false) } else { Err(error) };
+        }
+        match was_same && Fingerprint::of(location(&self.config)) == *inspected {
+            true => self.found = before,
+            false => self.round = None,
+        }
+        Ok(true)
+    }
+
+    fn publish(&mut self, waiting: &Waiting, shown: &Shown, logged: &mut String) {
+        let text = self.text_of(&waiting.reason);
+        if matches!(waiting.reason, Reason::Repair { .. }) {
+            self.report_repair();
+        }
+        let status = waiting.reason.repair_status().unwrap_or_default();
+        let cause = status.cause.map(|it| it.name());
+        match status.wait {
+            _ if *logged == text || waiting.reason == Reason::Asking => {}
+            Some(wait) if wait.needs_person() => tracing::error!(cause, "{text}"),
+            _ => tracing::warn!(cause, "{text}"),
+        }
+        logged.clone_from(&text);
+        self.record_objections(waiting);
+        shown.state.send_modify(|it| {
+            (it.waiting, it.text, it.round) = (waiting.clone(), text, self.round.clone())
+        });
+    }
+
+    fn record_objections(&mut self, waiting: &Waiting) {
+        let (Some(round), Some(_)) = (&self.round, waiting.without_data) else { return };
+        let objections = start_plan::objections(&self.found, &self.flags, round);
+        if objections != self.found.objections {
+            let cluster = self.flags.founder.as_ref().map(|it| it.cluster).unwrap_or_default();
+            if let Err(error) = location(&self.config).save_objections(cluster, &objections) {
+                tracing::warn!(
+                    "failed to record which members have data: {:#}",
+                    anyhow::Error::new(error)
+                );
+            }
+            self.found.objections = objections;
         }
     }
 
-    /// Gives the directory to the member that [`Placeless::wait`] has returned.
-    ///
-    /// # Errors
-    /// The old files cannot be moved.
-    pub fn fill(self, config: &Config, identity: Identity) -> Result<Prepared> {
-        let Some(mut data_dir) = self.data_dir else {
-            return Prepared::new(config, identity, None, self.master);
-        };
-        let (cluster, member) = (identity.cluster, identity.member);
-        let stamp = Stamp { cluster, member, ..data_dir.stamp().clone() };
-        let end = match self.applicant.volume {
-            Volume::Superseded(_) => {
-                rejoin::set_aside(data_dir)?;
-                let engine = engine_choice::recorded(config, &stamp)?;
-                return Prepared::new(config, identity, Some(engine), self.master);
+    fn text_of(&self, reason: &Reason) -> String {
+        let cause = match &self.found.files {
+            _ if matches!(reason, Reason::Repair { .. } | Reason::Asking) => {
+                return reason.to_string();
             }
-            Volume::Removed(left_over) => Some(left_over.last),
-            Volume::Empty(_) => None,
+            Some(files) if files.is_superseded => "the cluster was recovered without its member",
+            Some(files) if matches!(files.log, Log::Unmounted(_)) => "it has no log",
+            Some(files) if !files.is_unused() => "its member was removed",
+            _ => "it has no data",
         };
-        if end.is_some() || stamp != *data_dir.stamp() {
-            data_dir.plan_set_aside(Cause::Outdated, end)?;
-            repair::finish_moves(&data_dir)?;
-            old_files::make_room(config, &data_dir)?;
-            data_dir.reassign(stamp, self.master.as_ref())?;
-            data_dir.save_peers(&KnownPeers::default())?;
-            // The first write fences a member that has run.
-            data_dir.save_directory(Directory::default())?;
-        }
-        Ok(Prepared::Existing(MemberDir { data_dir, first_start: Some(identity.start) }))
+        format!("this process waits, because {cause}; {reason}")
     }
+
+    /// Says once what is wrong with the files.
+    pub(super) fn report_repair(&mut self) {
+        let finding = match self.found.files.as_ref().map(|it| (&it.log, &it.loading)) {
+            Some((Log::Damaged(error), _)) => Some(("log", error.as_str())),
+            Some((Log::Other, _)) => Some(("log", start_plan::OTHER_LOG)),
+            Some((_, Loading::Failed(_, error))) => Some(("data", error.as_str())),
+            Some((Log::Sound | Log::Unmounted(_), _)) => return,
+            _ => None,
+        };
+        match finding {
+            _ if std::mem::replace(&mut self.has_reported, true) => {}
+            // The rest of the error is advice for a member that stops.
+            Some((part, error)) => tracing::error!(
+                "this member begins a repair, because its {part} was damaged: {}",
+                without_advice(error)
+            ),
+            None => tracing::warn!(
+                "this member has run before, and has lost its data: it does not vote until it has caught up"
+            ),
+        }
+    }
+}
+
+fn without_advice(error: &str) -> &str {
+    match error.rsplit_once("restore the whole data directory") {
+        Some((_, rest)) if !error.contains("has lost its log") => {
+            rest.split_once(": ").map_or(rest, |(_, cause)| cause)
+        }
+        Some(_) => "the log is lost",
+        None => error,
+    }
+}
+
+impl Shown {
+    /// The text for probes, and the status of a member that waits for its admission.
+    pub fn read(&self) -> (String, Option<RepairStatus>) {
+        let state = self.state.borrow();
+        (state.text.clone(), state.waiting.reason.repair_status())
+    }
+
+    /// The member that it is, if it knows that.
+    pub fn member(&self) -> Option<MemberId> {
+        self.state.borrow().waiting.member.map(|(_, member)| member)
+    }
+
+    /// What the process serves to the other members.
+    pub fn router(&self) -> Router {
+        let place = async |State(shown): State<Shown>| {
+            let state = shown.state.borrow();
+            place_request::without_member(
+                sender::identify(&state.sender),
+                state.waiting.without_data,
+            )
+        };
+        let progress =
+            async |State(shown): State<Shown>, request: HeaderMap| shown.progress(&request, None);
+        let rehearse = async |State(shown): State<Shown>, request: HeaderMap, plan: Bytes| {
+            shown.progress(&request, Recovery::decode(plan).ok())
+        };
+        Router::new()
+            .route(&place_request::route(), get(place))
+            .route(MEMBERS_PATH, get(place))
+            .route(&format!("{PATH}/progress"), get(progress))
+            .route(&format!("{PATH}/contacts"), get(progress))
+            .route(&format!("{PATH}/{}", path_of(RecoveryStep::Rehearse)), post(rehearse))
+            .fallback(async |State(shown): State<Shown>, request: HeaderMap| {
+                shown.note_caller(&request)
+            })
+            .with_state(self.clone())
+    }
+
+    fn is_addressed(&self, request: &HeaderMap) -> bool {
+        let own = self.state.borrow().waiting.member.map(|(cluster, member)| (cluster.0, member.0));
+        own.is_some() && own == reports::id(request, CLUSTER).zip(reports::id(request, TO))
+    }
+
+    fn note_caller(&self, request: &HeaderMap) -> Response {
+        let named = request.get(PEER_URLS).filter(|_| self.is_addressed(request));
+        let urls =
+            named.and_then(|urls| Url::parse_list(urls.to_str().ok()?).ok()).unwrap_or_default();
+        self.state.send_modify(|it| {
+            // A caller cannot lead it from TLS to plain connections.
+            let needs_tls =
+                it.waiting.ask.urls.iter().all(|url| Url::parse(url).is_ok_and(|url| url.is_tls()));
+            for url in urls.iter().filter(|url| url.is_tls() || !needs_tls) {
+                it.callers.retain(|known| known != url.as_str());
+                it.callers.push_front(url.as_str().to_owned());
+            }
+            it.callers.truncate(CALLER_URLS_MAX);
+        });
+        match request
+            .get(CONTENT_TYPE)
+            .is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
+        {
+            // The only call at a peer port is `recover`. The status is `FailedPrecondition`.
+            true => [
+                ("content-type", "application/grpc"),
+                ("grpc-status", "9"),
+                ("grpc-message", USE_OTHER_MEMBER),
+            ]
+            .into_response(),
+            false => unavailable(),
+        }
+    }
+
+    fn progress(&self, request: &HeaderMap, plan: Option<Recovery>) -> Response {
+        if !self.is_addressed(request) {
+            return unavailable();
+        }
+        if let Some(plan) = plan {
+            self.state.send_modify(|it| it.plan = Some((plan, Instant::now())));
+            self.rehearsed.notify_one();
+        }
+        let state = self.state.borrow();
+        let position =
+            state.waiting.position(state.round.as_ref(), state.plan.as_ref().map(|(plan, _)| plan));
+        let repair_wait = state
+            .text
+            .strip_prefix("this member ")
+            .or(state.text.strip_prefix("this process "))
+            .map(str::to_owned);
+        Progress { position, repair_wait, ..Progress::default() }.encode_to_vec().into_response()
+    }
+
+    fn is_rehearsed(&self) -> bool {
+        self.state.borrow().plan.as_ref().is_some_and(|(_, at)| at.elapsed() < REHEARSAL_TIME)
+    }
+}
+
+fn unavailable() -> Response {
+    (StatusCode::SERVICE_UNAVAILABLE, "it waits for a place\n").into_response()
 }

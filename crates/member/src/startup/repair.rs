@@ -1,41 +1,44 @@
-//! The part of an automatic repair that concerns files. The consensus does the rest, see [`node::repair`].
+//! What a running member does about its files. The consensus does the rest of a repair, see [`node::repair`].
 //!
 //! | file | job |
 //! |---|---|
-//! | `damage` | tells damage from mistakes, and takes damaged files out of use |
-//! | `empty` | directories without data: the cluster may know their member by another id, or they have bootstrapped again |
+//! | `second_bootstrap` | ends a member that has bootstrapped although its cluster exists |
 //! | [`no_room`] | deletes a state that is in the way of a snapshot |
 //! | `old_files` | deletes the files that were set aside, once they are proved to be behind |
 //!
 //! A running member moves no files. It records what it has found and ends, and its process starts again.
 
-pub(super) mod damage;
-pub(super) mod empty;
 pub mod no_room;
 pub(super) mod old_files;
+mod second_bootstrap;
 
 use std::sync::Arc;
 
-use anyhow::{Result, bail};
-use config::{Config, Url};
+use anyhow::Result;
+use config::Config;
 use node::identity::has_no_writes;
+use node::known_peers::KnownPeers;
 use node::messages::Fatal;
 use node::repair::Directory;
 use node::wal::LogEnd;
+use start_plan::Log;
 use state::members::Member;
 use state::repair::{Cause, DirectoryId};
 use state::view::Reader;
-use storage::data_dir::{DataDir, KnownPeers};
+use storage::data_dir::DataDir;
 use storage::files::FileError;
 
+use super::inspection;
 use crate::error::CoreError;
 use crate::handle::MemberHandle;
-use crate::peer::parse;
 
 /// Runs alongside a member from its startup on, whether it is ready or not.
 pub async fn run(handle: MemberHandle, data_dir: Arc<DataDir>) {
     if handle.config().auto_repair {
-        tokio::join!(empty::watch(&handle, &data_dir), old_files::watch(&handle, &data_dir));
+        tokio::join!(
+            second_bootstrap::watch(&handle, &data_dir),
+            old_files::watch(&handle, &data_dir)
+        );
     }
 }
 
@@ -57,14 +60,19 @@ pub(super) fn record_failure(
         }
         CoreError::Fatal(Fatal::Superseded(proof)) => data_dir.mark_superseded(proof),
         CoreError::Fatal(Fatal::Engine(error))
-            if damage::is_of_engine(error) && damage::may_repair(config, data_dir) =>
+            if inspection::is_damage_of_engine(error) && may_repair(config, data_dir) =>
         {
             data_dir.mark_state_damaged(true)
         }
         // The applier has ended, so no write can follow this check.
-        CoreError::BootstrappedAgain(members) if has_no_writes(data) => data_dir
-            .save_peers(&KnownPeers::new(members))
-            .and_then(|()| data_dir.plan_set_aside(Cause::Empty, Some(LogEnd::EMPTY))),
+        CoreError::BootstrappedAgain(members) if has_no_writes(data) => {
+            data_dir.save_peers(&KnownPeers::new(members)).and_then(|()| {
+                data_dir.plan_set_aside(Cause::Empty, Some(LogEnd::EMPTY), DirectoryId::MISSING)
+            })
+        }
+        CoreError::Fatal(Fatal::StartOver(directory)) => data_dir
+            .save_peers(&KnownPeers::new(data.published().tables.members.iter()))
+            .and_then(|()| data_dir.plan_set_aside(Cause::Empty, None, *directory)),
         _ => Ok(()),
     });
 }
@@ -90,41 +98,16 @@ pub(super) fn remember(recorded: Result<(), FileError>) {
     }
 }
 
-/// Continues with what an earlier run has found.
-///
-/// # Errors
-/// The member must not start with this directory.
-pub(super) fn resume(config: &Config, data_dir: &DataDir) -> Result<()> {
-    finish_moves(data_dir)?;
-    data_dir.forget_removal()?;
-    no_room::resume(config, data_dir)?;
-    if config.force_new_cluster {
-        return Ok(());
-    }
-    let (path, directory) = (config.data_dir.display(), data_dir.directory()?);
-    if let Some(reason) = data_dir.outdated()? {
-        let is_repairable = directory.fence.is_some() || directory.id != DirectoryId::MISSING;
-        if !config.auto_repair || !is_repairable || data_dir.superseded_by()?.is_some() {
-            bail!("an earlier run with {path} has found that {reason}");
-        }
-        data_dir.fence_outdated()?;
-    }
-    match directory.fence {
-        Some(cause) if !config.auto_repair => bail!(
-            "the member in {path} must not vote, because {cause}: start it without --auto-repair=false, or replace it with \
-             `metastorectl member remove` and `metastorectl member add`"
-        ),
-        _ => Ok(()),
-    }
+/// Whether the next startup would repair damage.
+fn may_repair(config: &Config, data_dir: &DataDir) -> bool {
+    let (flags, files) = (
+        inspection::flags(config, &config.initial_cluster, false),
+        inspection::describe(data_dir, Log::Sound),
+    );
+    flags.is_ok_and(|flags| files.is_ok_and(|files| start_plan::may_repair(&flags, &files)))
 }
 
-/// Brings the files into a state in which their marks can be read.
-pub(super) fn finish_moves(data_dir: &DataDir) -> Result<()> {
-    data_dir.clean_mirror()?;
-    finish_set_aside(data_dir)
-}
-
-fn finish_set_aside(data_dir: &DataDir) -> Result<()> {
+pub(super) fn finish_set_aside(data_dir: &DataDir) -> Result<()> {
     if let Some(place) = data_dir.finish_set_aside()? {
         tracing::warn!(path = %place.display(), "set the files of this member aside");
     }
@@ -137,6 +120,6 @@ pub(super) fn known_others(data_dir: &DataDir) -> impl Iterator<Item = Member> {
     data_dir.known_peers().members.into_iter().filter(move |member| member.member_id() != own)
 }
 
-pub(super) fn urls_of_others(data_dir: &DataDir) -> Vec<Url> {
-    known_others(data_dir).flat_map(|member| parse(&member.peer_urls)).collect()
+fn urls_of_others(data_dir: &DataDir) -> Vec<String> {
+    known_others(data_dir).flat_map(|member| member.peer_urls).collect()
 }

@@ -1,6 +1,8 @@
 //! Starts the program again in the same process, so that a repair or a change of the engine needs no supervisor.
 
 use std::env;
+use std::ffi::{CString, OsString};
+use std::os::unix::ffi::OsStringExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 use std::time::Duration;
@@ -13,19 +15,21 @@ const COUNT_VARIABLE: &str = "_METASTORE_RESTARTS";
 /// Set if the data has outgrown the memory engine. A new program returns all memory of the attempt, and divides its open files anew.
 const OUTGROWN_VARIABLE: &str = "_METASTORE_OUTGROWN";
 
+/// The name of the process. The kernel takes it from the path of the program, which may have been called through a link.
+const NAME_VARIABLE: &str = "_METASTORE_NAME";
 /// A fault that returns more often is not cured by a restart.
 const RESTARTS_MAX: u32 = 3;
 
 /// After a run of this length, the count begins anew.
 const HEALTHY_RUN: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Marks a failure that the next startup repairs.
-#[derive(Debug)]
-pub(super) struct Repairable;
-
-impl std::fmt::Display for Repairable {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("this member must start again to repair itself")
+/// Gives a process that has started again the name by which monitors know it.
+pub(super) fn restore_name() {
+    if let Some(name) =
+        env::var_os(NAME_VARIABLE).and_then(|name| CString::new(name.into_vec()).ok())
+    {
+        // Only monitors need it.
+        let _ = rustix::thread::set_name(&name);
     }
 }
 
@@ -41,7 +45,7 @@ pub(super) fn exec(run_time: Duration, has_outgrown_memory: bool) -> anyhow::Err
     if count >= RESTARTS_MAX {
         return anyhow!("this process has already started again {count} times: check its disk");
     }
-    // After an upgrade of the package, only the link leads to this release. It would change the name of the process.
+    // After an upgrade of the package, only the link leads to this release.
     let program = env::current_exe().ok().filter(|path| path.exists());
     let mut command = Command::new(program.unwrap_or_else(|| "/proc/self/exe".into()));
     // The new program would know nothing of the signal.
@@ -51,6 +55,11 @@ pub(super) fn exec(run_time: Duration, has_outgrown_memory: bool) -> anyhow::Err
     let mut arguments = env::args_os();
     command.arg0(arguments.next().unwrap_or_default()).args(arguments);
     command.envs(has_outgrown_memory.then_some((OUTGROWN_VARIABLE, "1")));
+    command.envs(
+        rustix::thread::name()
+            .ok()
+            .map(|name| (NAME_VARIABLE, OsString::from_vec(name.into_bytes()))),
+    );
     let error = command.env(COUNT_VARIABLE, (count + 1).to_string()).exec();
     anyhow::Error::new(error).context("start the program again")
 }

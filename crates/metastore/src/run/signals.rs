@@ -1,14 +1,20 @@
-//! The signals that stop a member.
+//! Turns the signals of the process into the [`Control`] of its member.
 
+use std::io::IsTerminal as _;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use config::Loaded;
 use interop::signals::catch;
 use signal_hook::consts::{SIGINT, SIGTERM};
-use tokio::signal::unix::{Signal, SignalKind};
-use tokio::time::timeout;
+use telemetry::flight::{self, Reason};
+use telemetry::supervised;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
 
+use super::Control;
 use crate::log_lines;
 
 static IS_STOP_REQUESTED: AtomicBool = AtomicBool::new(false);
@@ -18,37 +24,46 @@ pub(super) fn is_stop_requested() -> bool {
     IS_STOP_REQUESTED.load(Ordering::SeqCst)
 }
 
-/// From its creation on, these signals no longer end the process, so one value must last until the shutdown.
-pub(super) struct StopSignals {
-    terminate: Signal,
-    interrupt: Signal,
-    was_received: bool,
+/// Must be called within the runtime of the member.
+pub(super) fn control(loaded: &Loaded, has_outgrown_memory: bool) -> Result<Control> {
+    let (stop, reload) = (CancellationToken::new(), Arc::new(Notify::new()));
+    // Without a configuration file there is nothing to reload, and on a terminal the signal means that it was closed.
+    if loaded.file.is_some() || !std::io::stdin().is_terminal() {
+        let reload = Arc::clone(&reload);
+        on_each(SignalKind::hangup(), move || reload.notify_one()).context("watch for SIGHUP")?;
+    }
+    on_each(SignalKind::user_defined1(), || flight::write(Reason::Signal))
+        .context("watch for SIGUSR1")?;
+    let (token, is_caught) = (stop.clone(), AtomicBool::new(false));
+    let on_heed = Box::new(move || {
+        if is_caught.swap(true, Ordering::SeqCst) { Ok(()) } else { catch_stop(token.clone()) }
+    });
+    Ok(Control { stop, reload, on_heed, has_outgrown_memory })
 }
 
-impl StopSignals {
-    pub(super) fn new() -> Result<StopSignals> {
-        let signals = StopSignals {
-            terminate: catch(SignalKind::terminate()).context("watch for SIGTERM")?,
-            interrupt: catch(SignalKind::interrupt()).context("watch for SIGINT")?,
-            was_received: false,
-        };
-        for number in [SIGTERM, SIGINT] {
-            signal_hook::flag::register(number, &IS_STOP_REQUESTED).context("watch for signals")?;
+fn on_each(kind: SignalKind, act: impl Fn() + Send + 'static) -> std::io::Result<()> {
+    let mut signals = signal(kind)?;
+    tokio::spawn(supervised::vital("signals", async move {
+        while signals.recv().await.is_some() {
+            act();
         }
-        Ok(signals)
-    }
+    }));
+    Ok(())
+}
 
-    pub(super) async fn received(&mut self) {
+/// From now on, SIGTERM and SIGINT no longer end the process.
+fn catch_stop(stop: CancellationToken) -> Result<()> {
+    let mut terminate = catch(SignalKind::terminate()).context("watch for SIGTERM")?;
+    let mut interrupt = catch(SignalKind::interrupt()).context("watch for SIGINT")?;
+    for number in [SIGTERM, SIGINT] {
+        signal_hook::flag::register(number, &IS_STOP_REQUESTED).context("watch for signals")?;
+    }
+    tokio::spawn(async move {
         tokio::select! {
-            _ = self.terminate.recv() => log_lines::signalled("SIGTERM"),
-            _ = self.interrupt.recv() => log_lines::signalled("SIGINT"),
+            _ = terminate.recv() => log_lines::signalled("SIGTERM"),
+            _ = interrupt.recv() => log_lines::signalled("SIGINT"),
         }
-        self.was_received = true;
-    }
-
-    /// Whether one has arrived by now.
-    pub(super) async fn was_received(&mut self) -> bool {
-        // The runtime delivers signals only while it waits.
-        self.was_received || timeout(Duration::from_millis(1), self.received()).await.is_ok()
-    }
+        stop.cancel();
+    });
+    Ok(())
 }

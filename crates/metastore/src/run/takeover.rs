@@ -9,8 +9,8 @@ use member::peer::takeover::Announcement;
 use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
+use super::Control;
 use super::early_listeners::serve_during;
-use super::signals::StopSignals;
 use crate::systemd;
 
 /// How a takeover has ended.
@@ -21,16 +21,18 @@ pub(super) enum Ended {
     Stopped,
 }
 
-pub(super) async fn run(
-    config: &Config,
-    takeover: Takeover,
-    signals: &mut StopSignals,
-) -> Result<Ended> {
+pub(super) async fn run(config: &Config, takeover: Takeover, control: &Control) -> Result<Ended> {
+    control.heed_stop()?;
     let (announce, shown) = watch::channel(Takeover::first_announcement());
     let peers = peer::takeover::router(shown.clone());
-    let probes = waiting::router("takeover", move || {
+    let probes = waiting::router("takeover", &config.name, move || {
         let shown = shown.borrow();
-        Activity { text: shown.activity.clone(), lets_others_follow: shown.lets_others_follow }
+        Activity {
+            text: shown.activity.clone(),
+            lets_others_follow: shown.lets_others_follow,
+            repair: None,
+            member: None,
+        }
     });
     let notifying = notify_once_passed(announce.subscribe());
     let (finish, mut finished) = oneshot::channel();
@@ -40,9 +42,8 @@ pub(super) async fn run(
         let _stops_at_the_end = stop.clone().drop_guard();
         // After a signal, nobody may wait for the result.
         let work = move || {
-            drop(
-                finish.send(systemd::extend_while_busy(|| takeover.run(&dialer, &announce, &stop))),
-            )
+            let _extending = systemd::extend_while_busy();
+            drop(finish.send(takeover.run(&dialer, &announce, &stop)));
         };
         std::thread::Builder::new()
             .name("takeover".to_owned())
@@ -52,7 +53,7 @@ pub(super) async fn run(
             finished = &mut finished => {
                 finished.context("the takeover panicked")?.map(|()| Ended::Complete)
             }
-            () = signals.received() => Ok(Ended::Stopped),
+            () = control.stop.cancelled() => Ok(Ended::Stopped),
             Err(error) = notifying => Err(error),
         }
     })

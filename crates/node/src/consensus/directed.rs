@@ -12,7 +12,7 @@ use super::log_view::{Action, LogView};
 use super::recovery::Recovering;
 use super::repair::Repair;
 use super::wire::{self, Entry, EntryType};
-use super::{Consensus, Emit};
+use super::{Consensus, Emit, LostTables};
 use crate::messages::{ConsensusOutput, PeerLane};
 use crate::peer::{PeerMessage, ToConsensus};
 use crate::places::LeftOver;
@@ -81,9 +81,11 @@ impl Consensus {
         }
     }
 
-    /// Whether a fence, or a recovery that nobody waits for, keeps this member from beginning an election.
+    /// Whether a fence, lost tables or an expired recovery keep this member from beginning an election.
     pub(super) fn must_not_lead(&self) -> bool {
-        self.repair.must_not_lead() || self.recovering.waits_for_confirmation(self.view())
+        self.repair.must_not_lead()
+            || self.view().abstains()
+            || self.recovering.waits_for_confirmation(self.view())
     }
 
     /// The step of each turn between its inputs and its first message.
@@ -138,6 +140,7 @@ impl Consensus {
 
     /// Takes the tables of the applier. The shell does so before the first turn, so that no message is judged without them.
     pub fn set_tables(&mut self, tables: Arc<Tables>) {
+        let tables = self.view().lost_tables().map_or(tables, LostTables::tables);
         let Some(old) = self.tables.replace(Arc::clone(&tables)) else { return };
         let raft = &mut self.raw.raft;
         if raft.state != StateRole::Leader || Arc::ptr_eq(&old.repairs, &tables.repairs) {

@@ -72,7 +72,10 @@ impl Consensus {
         if is_taken_for_removed || mutants::is(Mutant::NewerHistoryIgnored) {
             return;
         }
-        if self.config.was_forced && !self.is_member(peer) {
+        // The removals that the flag has logged may not be applied yet.
+        let may_be_removed =
+            self.view().applied() < self.view().committed() && !self.view().hears_leader();
+        if self.config.was_forced && (may_be_removed || !self.is_member(peer)) {
             tracing::warn!(%peer, "a member from before --force-new-cluster still runs: stop it");
             return;
         }

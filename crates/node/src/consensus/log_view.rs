@@ -18,7 +18,7 @@ use super::recovery::Recovering;
 use super::repair::Repair;
 use super::replacement::Replacement;
 use super::wire::{self, ConfChangeType};
-use super::{Clock, Config, Consensus};
+use super::{Clock, Config, Consensus, LostTables};
 use crate::disk_space::DiskRoom;
 use crate::messages::EntryId;
 
@@ -167,8 +167,23 @@ impl<'a> LogView<'a> {
         self.tables.filter(|_| is_current)
     }
 
+    /// `None` unless the state was lost, and no snapshot has arrived since.
+    pub(super) fn lost_tables(&self) -> Option<&'a LostTables> {
+        self.config.lost_tables.as_ref().filter(|_| self.replacement.missing_snapshot().is_some())
+    }
+
+    /// Whether this member knows too little to vote.
+    pub(super) fn abstains(&self) -> bool {
+        matches!(self.lost_tables(), Some(LostTables::Unknown))
+    }
+
     pub(super) fn is_installing(&self) -> bool {
         self.apply_queue.is_installing()
+    }
+
+    /// Whether it installs a snapshot, or waits for one.
+    pub(super) fn lacks_state(&self) -> bool {
+        self.is_installing() || self.replacement.missing_snapshot().is_some()
     }
 
     /// Whether a snapshot has just arrived, and is not in the log yet.

@@ -6,29 +6,42 @@
 //!
 //! [`Consensus::without_snapshot`](super::Consensus::without_snapshot) starts there, so the member votes as before.
 
-use bytes::Bytes;
 use state::LogIndex;
+use state::repair::Registration;
+use state::terms::{TermId, TermStart};
 
 use super::membership_changes::{apply_change, is_removal_of_needed_voter};
-use super::open::{Config, OpenError};
+use super::open::{Config, LostTables, OpenError};
+use super::repair::notes::note_of;
 use super::restart::raft_of;
 use super::wire::{self, EntryType};
+use crate::known_peers::KnownPeers;
 use crate::wal::{CheckedLog, IndexedEntry, SegmentSource, SnapshotMark};
 
-/// Describes the state that a replay would have reached. `conf_state` is the membership at the applied entry `known`, and the log has
-/// every later change. `None` if the log alone does not tell where it is.
+/// Describes the state that a replay would have reached, and adds the changes up to there to `peers` and `config`.
 ///
 /// # Errors
-/// The log cannot be read.
+/// The log cannot be read, or does not tell alone where it is.
 pub fn lost_state(
+    config: &mut Config,
+    log: CheckedLog<impl SegmentSource>,
+    peers: &mut KnownPeers,
+) -> Result<SnapshotMark, OpenError> {
+    let known = LogIndex(peers.index);
+    let mark = find_mark(config, log, peers)?.ok_or(OpenError::SnapshotLost(known))?;
+    (config.recorded_term, config.lost_tables) = (peers.term, Some(LostTables::of(peers)));
+    Ok(mark)
+}
+
+fn find_mark(
     config: &Config,
     log: CheckedLog<impl SegmentSource>,
-    LogIndex(known): LogIndex,
-    conf_state: Bytes,
+    peers: &mut KnownPeers,
 ) -> Result<Option<SnapshotMark>, OpenError> {
+    let known = peers.index;
     let mut mark = log.snapshot()?.unwrap_or_default();
     if mark.index < known || mark.conf_state.is_empty() {
-        mark.conf_state = conf_state;
+        mark.conf_state = peers.conf_state.clone();
     }
     let members = wire::decode_conf_state(&mark.conf_state)?;
     if members.voters.is_empty() || !wire::is_valid_conf_state(&members) {
@@ -49,20 +62,26 @@ pub fn lost_state(
                 mark.conf_state = wire::encode_conf_state(&changed.members);
             }
         }
+        let note = note_of(&entry).filter(|_| index > known).unwrap_or_default();
+        if note.term_id != TermId::MISSING.0 {
+            peers.term = Some(TermStart { index, term: entry.term, id: note.term_id });
+        }
+        for (member, new) in note.registrations {
+            if peers.registrations.get(&member).is_none_or(|old| old.directory != new.directory) {
+                peers.registrations.insert(member, Registration { index, ..new });
+            }
+        }
         (mark.index, mark.term) = (index, entry.term);
     }
     if mark.index >= known {
+        (peers.index, peers.conf_state) = (mark.index, mark.conf_state.clone());
         return Ok(Some(mark).filter(|mark| mark.index > 0));
     }
     let rest = replay.finish()?;
     let saved = if rest.entries.is_empty() { rest.hard.commit } else { rest.begins_at - 1 };
     if saved >= known {
         // The segments with all committed entries were released, which happens only after their term is recorded.
-        return Ok(config.recorded_term.map(|it| SnapshotMark {
-            index: saved,
-            term: it.term,
-            ..mark
-        }));
+        return Ok(peers.term.map(|it| SnapshotMark { index: saved, term: it.term, ..mark }));
     }
     // The commit index reaches the log later than the applier.
     let term =

@@ -8,15 +8,20 @@
 //! The engine may be behind the log, never ahead of it: it only holds entries whose records were
 //! durable. A start applies the entries between them again.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use state::members::Member;
 use state::mutants::{self, Mutant};
 use state::terms::TermStart;
+use state::view::Tables;
 use state::{ClusterId, ClusterTime, LogIndex, MemberId, Term};
 
+use crate::known_peers::KnownPeers;
 use crate::limits;
 use crate::messages::{EntryId, Fatal, LogWrite, MembershipChange, SegmentId};
 use crate::repair::Directory;
+
 use crate::wal::writer::Origin;
 use crate::wal::{Entry, EntryKind, HardState, LogRecord, ReplayError, SnapshotMark, Writer};
 
@@ -84,8 +89,38 @@ pub struct Config {
     pub directory: Directory,
     /// The last term that an earlier run has applied, from a file outside the state.
     pub recorded_term: Option<TermStart>,
+    /// Set if the state is lost: what stands in for its tables, until a snapshot arrives.
+    pub lost_tables: Option<LostTables>,
     /// Whether an outdated member asks to be admitted again. Otherwise it stops.
     pub auto_repair: bool,
+}
+
+/// What a member without its state knows about the members and their directories.
+#[derive(Clone, Debug)]
+pub enum LostTables {
+    Recorded(Arc<Tables>),
+    /// It could take an emptied member for the registered one, so it neither votes nor leads.
+    Unknown,
+}
+
+impl LostTables {
+    pub fn of(peers: &KnownPeers) -> LostTables {
+        match peers.tables() {
+            _ if mutants::is(Mutant::DatalessVoterForgetsMembers) => {
+                LostTables::Recorded(Arc::default())
+            }
+            Some(tables) => LostTables::Recorded(Arc::new(tables)),
+            None => LostTables::Unknown,
+        }
+    }
+
+    /// Without members if they are unknown.
+    pub fn tables(&self) -> Arc<Tables> {
+        match self {
+            LostTables::Recorded(tables) => Arc::clone(tables),
+            LostTables::Unknown => Arc::default(),
+        }
+    }
 }
 
 impl Config {
@@ -114,6 +149,7 @@ impl Config {
             was_forced: false,
             directory: Directory::default(),
             recorded_term: None,
+            lost_tables: None,
             auto_repair: false,
         }
     }

@@ -11,7 +11,7 @@
 
 use std::collections::VecDeque;
 
-use crate::limits::IDLE_TICKS;
+use crate::limits::{EARLY_MARKERS_MAX, IDLE_TICKS};
 use crate::messages::SegmentId;
 use crate::wal::LogRecord;
 
@@ -52,6 +52,8 @@ pub(super) struct Pipeline {
     /// The last record that a durable record knows to be durable.
     pub(super) covered_record: u64,
     ticks_since_write: u32,
+    /// The ticks that [`Pipeline::hurry_marker`] has skipped, and that have not passed since.
+    skipped_ticks: u32,
 }
 
 /// The current term and the Ready that carries it: no message of the term is sent before that is
@@ -95,6 +97,18 @@ impl Pipeline {
 
     pub(super) fn tick(&mut self) {
         self.ticks_since_write = self.ticks_since_write.saturating_add(1);
+        self.skipped_ticks = self.skipped_ticks.saturating_sub(1);
+    }
+
+    /// Lets a log without writes in flight count as idle now. Over time that makes markers no more frequent.
+    pub(super) fn hurry_marker(&mut self) {
+        if self.in_flight.is_empty()
+            && !self.is_idle()
+            && self.skipped_ticks < EARLY_MARKERS_MAX * IDLE_TICKS
+        {
+            (self.ticks_since_write, self.skipped_ticks) =
+                (IDLE_TICKS, self.skipped_ticks + IDLE_TICKS);
+        }
     }
 
     /// Whether no write is in flight, and none has begun for a while.

@@ -51,6 +51,10 @@ impl Consensus {
         }
         self.send_messages(&mut ready, emit);
         for read in ready.take_read_states() {
+            // The marker has the commit index. Without it, a member that restarts alone would serve older data than it does now.
+            if read.index > self.pipeline.durable_commit && !self.raw.raft.prs().is_singleton() {
+                self.pipeline.hurry_marker();
+            }
             if let Some(round) = self.reads.answered(&read.request_ctx) {
                 emit(ConsensusOutput::ReadAt { round, index: LogIndex(read.index) });
             }

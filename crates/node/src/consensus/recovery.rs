@@ -11,6 +11,7 @@
 //! - The two sides never mix. The lineage is part of the term, so it is durable before a member votes or acknowledges in it, and
 //!   messages of another lineage are dropped.
 //! - A survivor enters the lineage only if its commit index has not passed what the plan has compared with the log of the source.
+//! - A survivor whose log is not proved to be of the source's history sets its files aside, and returns with an empty one.
 //! - A survivor begins no election until it has the entry, because its voters are still the old ones. The entry is committed in
 //!   every message that carries it.
 //! - Nothing new is acknowledged before a majority of the survivors has it.
@@ -23,12 +24,14 @@ use std::sync::Arc;
 
 use state::mutants::{self, Mutant};
 use state::recovery::Recovery;
+use state::repair::{DirectoryId, Registration};
 use state::{MemberId, Term};
 
-use super::admit;
 use super::log_view::{Action, LogView};
 use super::wire::Message;
+use super::{admit, timeouts};
 use crate::identity::Superseded;
+use crate::messages::Fatal;
 use crate::recovery::Fork;
 use attempt::Attempt;
 
@@ -38,11 +41,19 @@ pub(super) struct Recovering {
     attempt: Option<Attempt>,
     /// What the consensus has not carried out yet.
     actions: Vec<Action>,
+    /// The directory with which a recovery has included this member.
+    next_directory: Option<DirectoryId>,
 }
 
 impl Recovering {
     pub(super) fn take_actions(&mut self) -> Vec<Action> {
         std::mem::take(&mut self.actions)
+    }
+
+    /// # Errors
+    /// This member takes part in a recovery without its log.
+    pub(super) fn check_start_over(&self) -> Result<(), Fatal> {
+        self.next_directory.map(Fatal::StartOver).map_or(Ok(()), Err)
     }
 
     /// See [`ConsensusInput::Recovery`](crate::messages::ConsensusInput::Recovery).
@@ -75,7 +86,10 @@ impl Recovering {
     fn enter_lineage(&mut self, log: LogView<'_>, recovery: Arc<Recovery>) {
         let verb = if recovery.source == log.member().0 { "begins" } else { "takes part in" };
         tracing::warn!(epoch = recovery.epoch, "this member {verb} a recovery");
-        self.actions.push(Action::EnterLineage(recovery));
+        match starts_over(log, &recovery) {
+            true => self.next_directory = Some(DirectoryId(spare_directory(log).directory)),
+            false => self.actions.push(Action::EnterLineage(recovery)),
+        }
     }
 
     /// Whether this member may still enter the lineage of a recovery.
@@ -89,6 +103,7 @@ impl Recovering {
         let has_later_term = log.committed_term().is_some_and(|term| term > recovery.agreed_term);
         recovery.agreed_index(log.member()).is_some_and(|agreed| {
             log.committed() <= agreed.0 && !has_later_term
+                || starts_over(log, recovery)
                 || mutants::is(Mutant::DivergedSurvivorFollows)
         })
     }
@@ -112,7 +127,7 @@ impl Recovering {
     }
 
     fn may_be_source(&self, log: LogView<'_>) -> bool {
-        let is_installing = log.is_installing() || log.has_new_snapshot();
+        let is_installing = log.lacks_state() || log.has_new_snapshot();
         log.is_member(log.member()) && !(is_installing || log.has_own_removal())
     }
 
@@ -126,4 +141,14 @@ impl Recovering {
             && !is_new
             && !mutants::is(Mutant::LineagesMix)
     }
+}
+
+/// See [`Position::spare_directory`](crate::recovery::Position::spare_directory). Only this run of the member knows it.
+pub(super) fn spare_directory(log: LogView<'_>) -> Registration {
+    let directory = timeouts::mix(!log.config.seed).clamp(1, u64::MAX - 1);
+    Registration { directory, index: 0, is_encrypted: log.config.has_encrypted_log }
+}
+
+fn starts_over(log: LogView<'_>, recovery: &Recovery) -> bool {
+    recovery.directories.get(&log.member().0) == Some(&spare_directory(log))
 }

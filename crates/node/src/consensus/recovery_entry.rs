@@ -9,6 +9,7 @@ use state::{EntryId, LogIndex, MemberId, Term};
 
 use super::Consensus;
 use super::raft_storage::RaftStorage;
+use super::recovery::spare_directory;
 use super::wire::{self, ConfState, Message, MessageType};
 use crate::messages::MembershipChange;
 use crate::recovery::Position;
@@ -37,7 +38,7 @@ impl Consensus {
             hears_leader: self.view().hears_leader(),
             leaderless_ms,
             is_leaving: self.membership.is_retired() || self.view().has_own_removal(),
-            is_installing: self.apply_queue.is_installing(),
+            is_installing: self.view().lacks_state(),
             epoch: self.tables.as_ref().map_or(0, |tables| tables.recoveries.epoch()),
             directory: self.repair.own_registration(self.view()),
             is_fenced: self.repair.is_fenced(),
@@ -53,6 +54,10 @@ impl Consensus {
             stage: self.recovering.stage().map_or(0, |(_, stage)| stage.into()),
             fork: self.recovering.fork(self.view()),
             contacts: Vec::new(),
+            term_ids: self.repair.term_ids(self.view()),
+            spare_directory: Some(spare_directory(self.view())),
+            proved: self.repair.proved_members(self.view()),
+            verdicts: self.repair.verdicts(),
         }
     }
 

@@ -38,6 +38,7 @@ use std::collections::BTreeMap;
 
 use state::mutants::{self, Mutant};
 use state::repair::{Cause, DirectoryId, Registration};
+use state::terms::TermStart;
 use state::{LogIndex, MemberId, Term};
 
 use super::log_view::{Action, LogView};
@@ -49,6 +50,9 @@ use crate::repair::{Directory, RepairStatus, Wait};
 use crate::wal::LogEnd;
 use conditions::Peer;
 use notes::Notes;
+
+/// The terms that a position names. A survivor that lags behind by more takes the whole state of the source.
+const TERM_IDS_MAX: usize = 256;
 
 /// Decides which histories and data directories take part. It sees the consensus only through a [`LogView`].
 #[derive(Debug, Default)]
@@ -189,6 +193,20 @@ impl Repair {
         }
     }
 
+    /// See [`Position::term_ids`](crate::recovery::Position::term_ids).
+    pub(super) fn term_ids(&self, log: LogView<'_>) -> Vec<TermStart> {
+        let Some(tables) = log.current_tables() else {
+            return log.config.recorded_term.into_iter().collect();
+        };
+        let starts = tables.terms.starts();
+        let applied = starts[starts.len().saturating_sub(TERM_IDS_MAX)..].iter().copied();
+        let before = (starts.len() <= TERM_IDS_MAX).then(TermStart::default);
+        let mut all: Vec<_> =
+            before.into_iter().chain(applied).chain(self.unapplied_terms(log)).collect();
+        all.sort_by_key(|start| start.index);
+        all
+    }
+
     /// A recovery ends the log with which this member was catching up.
     pub(super) fn forget_catch_up(&mut self) {
         self.caught_up_at = None;
@@ -204,8 +222,11 @@ impl Repair {
         let (cause, other_histories) = (self.repair_cause(log), self.other_histories(log));
         let has_leader = log.leader().is_some();
         let wait = match self.peers.values().filter_map(Peer::verdict).max() {
-            _ if has_leader && cause.is_none() => None,
             _ if has_leader && self.waits_for_room(log) => Some(Wait::Room),
+            _ if has_leader && cause.is_none() => None,
+            _ if log.is_leader() && log.replacement.missing_snapshot().is_some() => {
+                Some(Wait::Source)
+            }
             verdict @ Some(_) if cause.is_some() || verdict == Some(Wait::Replaced) => verdict,
             _ if has_leader => Some(Wait::CatchUp),
             _ if !other_histories.is_empty() => Some(Wait::OtherHistory),
@@ -213,7 +234,14 @@ impl Repair {
             _ => self.lacks_commits_of_learner(log).then_some(Wait::NewerMember),
         };
         let gives_up_state = self.gives_up_state(log);
-        RepairStatus { cause, is_fenced: self.is_fenced(), wait, other_histories, gives_up_state }
+        RepairStatus {
+            cause,
+            is_fenced: self.is_fenced(),
+            wait,
+            other_histories,
+            gives_up_state,
+            has_source: self.has_source(log),
+        }
     }
 
     /// Where the log of this member ends.

@@ -143,11 +143,11 @@ impl<S: SegmentSource> Restart<S> {
         Ok(Payload::Membership { context: entry.context, conf_state })
     }
 
-    /// As [`Restart::finish`], but all other members are removed from the cluster.
+    /// As [`Restart::finish`], but all other members are removed from the cluster. Also returns the last entry before their removal.
     ///
     /// # Errors
     /// As for [`Restart::next_committed`], or this member was removed itself.
-    pub fn finish_alone(self) -> Result<Consensus, OpenError> {
+    pub fn finish_alone(self) -> Result<(Consensus, EntryId), OpenError> {
         let mut recovered = self.log.finish()?;
         let hard = check_fit(&recovered, &self.replayed)?;
         let mut raft = match self.raft {
@@ -158,10 +158,24 @@ impl<S: SegmentSource> Restart<S> {
             }
         };
         let (replayed, member) = (self.replayed.index, self.config.member);
+        let index = recovered.last_index();
+        let last = EntryId {
+            index: LogIndex(index),
+            term: recovered.terms.term_of(index).map_or(self.replayed.term, Term),
+        };
         force_new_cluster::remove_others(&mut recovered, hard, &mut raft, replayed, member)?;
         // The operator has chosen this directory, so the member registers it whatever it has forgotten.
         let directory = Directory { id: self.config.directory.id, ..Directory::default() };
-        start(Config { directory, ..self.config }, recovered, &self.saved, &self.replayed, false)
+        Ok((
+            start(
+                Config { directory, ..self.config },
+                recovered,
+                &self.saved,
+                &self.replayed,
+                false,
+            )?,
+            last,
+        ))
     }
 
     /// The entries after those that [`Restart::next_committed`] has returned, whether or not they are committed. They

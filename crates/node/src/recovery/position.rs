@@ -6,6 +6,9 @@ use prost::Message;
 use state::Term;
 use state::recovery::Recoveries;
 use state::repair::Registration;
+use state::terms::{TermId, TermStart};
+
+use crate::history::{History, LastEntry, Origin};
 
 /// The state of the consensus of one member. Members send it to each other.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -70,6 +73,18 @@ pub struct Position {
     /// The members that it reaches. Its consensus leaves this empty, and the survey for a recovery fills it.
     #[prost(message, repeated, tag = "21")]
     pub contacts: Vec<Contact>,
+    /// Where its last terms begin, oldest first. Nothing is known before the first. One without an id stands for the time before ids.
+    #[prost(message, repeated, tag = "22")]
+    pub term_ids: Vec<TermStart>,
+    /// The directory with which it would start over. `None` for the releases that cannot, which send no `term_ids` either.
+    #[prost(message, optional, tag = "23")]
+    pub spare_directory: Option<Registration>,
+    /// The members whose committed entries its log is proved to have.
+    #[prost(uint64, repeated, tag = "24")]
+    pub proved: Vec<u64>,
+    /// The [`Wait`](crate::repair::Wait) that it has decided for a directory, by the id of that.
+    #[prost(btree_map = "uint64, int32", tag = "25")]
+    pub verdicts: BTreeMap<u64, i32>,
 }
 
 /// How far a member is with a plan.
@@ -136,6 +151,20 @@ impl Fork {
     }
 }
 
+impl History for Position {
+    fn last_index(&self) -> u64 {
+        self.last
+    }
+
+    fn origin_of(&self, index: u64) -> Origin {
+        let term = self.term_at(index).map(|term| term.0);
+        let start = self.term_ids.iter().rfind(|start| start.index <= index);
+        // A later term has no id, or one that this member does not know.
+        let start = start.filter(|it| it.term == 0 || term.is_none_or(|term| term == it.term));
+        Origin { term, id: start.map(|start| TermId(start.id)) }
+    }
+}
+
 impl Position {
     /// `None` outside of `committed..=last`.
     pub fn term_at(&self, index: u64) -> Option<Term> {
@@ -149,6 +178,19 @@ impl Position {
 
     pub(super) fn committed_term(&self) -> Term {
         self.term_at(self.committed).unwrap_or_default()
+    }
+
+    /// Its log up to its last committed entry.
+    pub fn committed_log(&self) -> LastEntry {
+        LastEntry { index: self.committed, origin: self.origin_of(self.committed) }
+    }
+
+    /// Whether a leader has given one of its terms an id.
+    pub fn has_term_ids(&self) -> bool {
+        match self.spare_directory {
+            Some(_) => self.term_ids.iter().any(|start| start.id != TermId::MISSING.0),
+            None => self.directory.is_some(),
+        }
     }
 
     pub(super) fn knows(&self, member: u64) -> bool {

@@ -104,7 +104,7 @@ impl Limits {
 }
 
 /// Equal plans have the same id, so two commands that run at the same time do not disturb each other.
-pub(crate) fn plan_id(recovery: &Recovery) -> u32 {
+pub fn plan_id(recovery: &Recovery) -> u32 {
     crc32c::crc32c(&Recovery { kept_revisions: [].into(), ..recovery.clone() }.encode_to_vec())
 }
 

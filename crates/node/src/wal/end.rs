@@ -11,6 +11,7 @@ use state::repair::LeaderNote;
 use state::terms::{TermHistory, TermId, TermStart};
 
 use super::{EntryKind, LogRecord};
+use crate::history::{Applied, LastEntry, Origin, Relation, compare};
 
 /// The last entry of a log, committed or not.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
@@ -28,8 +29,13 @@ impl LogEnd {
 
     /// Whether a state with these terms, at the entry `applied`, is proved to contain the whole log.
     pub fn is_within(self, terms: &TermHistory, applied: LogIndex) -> bool {
-        let id = terms.at(LogIndex(self.index)).map(|start| start.id);
-        self.term_id != TermId::MISSING.0 && self.index <= applied.0 && id == Some(self.term_id)
+        self != LogEnd::EMPTY && self.relation_to(terms, applied).is_contained()
+    }
+
+    pub fn relation_to(self, terms: &TermHistory, applied: LogIndex) -> Relation {
+        let id = Some(TermId(self.term_id)).filter(|id| *id != TermId::MISSING);
+        let end = LastEntry { index: self.index, origin: Origin { term: None, id } };
+        compare(&end, &Applied { terms, index: applied })
     }
 }
 

@@ -169,6 +169,20 @@ impl<S: SegmentSource> CheckedLog<S> {
         cluster: ClusterId,
         member: MemberId,
     ) -> Result<Option<CheckedLog<S>>, ReplayError> {
+        CheckedLog::open_from(source, cluster, member, SegmentId::default())
+    }
+
+    /// The same as if the segments before `floor` had been released. Each segment begins with term and vote, so the rest is a whole log
+    /// if it [continues](CheckedLog::first_committed) a saved state.
+    ///
+    /// # Errors
+    /// As for [`CheckedLog::open`].
+    pub fn open_from(
+        source: S,
+        cluster: ClusterId,
+        member: MemberId,
+        floor: SegmentId,
+    ) -> Result<Option<CheckedLog<S>>, ReplayError> {
         let mut scans = read_all(&source, cluster, member)?;
         let Some(last) = scans.last() else { return Ok(None) };
         let next_segment = last.id.0.checked_add(1).ok_or(ReplayError::NoName(last.id))?;
@@ -186,14 +200,31 @@ impl<S: SegmentSource> CheckedLog<S> {
             return Ok(None);
         }
         chain.look_behind_the_end(&source)?;
-        chain.judge_headers()?;
+        chain.judge_headers(floor)?;
         if chain.covered == 0 && chain.through == 0 {
             // Torn before its first write was durable: nothing was acknowledged.
             return Ok(None);
         }
-        let oldest = chain.oldest(&source)?;
+        let oldest = chain.oldest(&source)?.max(floor);
         chain.check(oldest)?;
         Ok(Some(CheckedLog { source, chain, oldest, next_segment, salt }))
+    }
+
+    /// The first entry on disk that is known to be committed.
+    pub fn first_committed(self) -> Option<LogIndex> {
+        Some(self.replay(LogIndex(0), 0).next_committed().ok()??.index)
+    }
+
+    /// Whether it is the log of a member that has joined, and has not received an entry or a snapshot.
+    pub fn is_blank(self) -> bool {
+        let mut replay = self.replay(LogIndex(0), 0);
+        matches!(replay.next_committed(), Ok(None))
+            && replay.finish().is_ok_and(|log| log.snapshot.is_some() && log.last_index() == 0)
+    }
+
+    /// The random number in all segments of this log. It tells the log from an earlier one of the same member.
+    pub fn salt(&self) -> u32 {
+        self.salt
     }
 
     /// The end of the last whole record of each segment that has records.

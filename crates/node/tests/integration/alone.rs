@@ -51,7 +51,7 @@ fn alone(disk: Disk) -> Lone {
     while let Some(entry) = restart.next_committed().unwrap() {
         applied.push(entry);
     }
-    let consensus = restart.finish_alone().unwrap();
+    let (consensus, _) = restart.finish_alone().unwrap();
     let mut lone = Lone::of(consensus, disk, EngineState::default());
     lone.applied = applied;
     lone

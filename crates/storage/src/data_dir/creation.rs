@@ -63,7 +63,8 @@ impl DataDir {
             fs::remove_dir_all(&target).map_err(FileError::new("remove", &target))?;
         }
         fs::rename(&unfinished, &target).map_err(FileError::new("rename to", &target))?;
-        Ok(sync_dir(&location.snap())?)
+        sync_dir(&location.snap())?;
+        Ok(location.remove_objections()?)
     }
 
     /// Checks that there is no member and no log yet.

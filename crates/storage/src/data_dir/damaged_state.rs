@@ -1,7 +1,7 @@
 //! Takes a saved state out of use that has failed a checksum, while the log stays.
 //!
 //! ```text
-//!   <home>/DAMAGED            the running member has found the damage; a startup does not read every value
+//!   the mark DAMAGED          the running member has found the damage; a startup does not read every value
 //!   <home>/rocksdb.damaged/   the files of RocksDB, until the member has its data again
 //! ```
 //!
@@ -9,23 +9,22 @@
 
 use node::wal::LogEnd;
 
+use super::marks::DAMAGED;
 use super::set_aside::rename;
 use super::{DataDir, OldFiles};
-use crate::files::{FileError, remove_durably, sync_dir, write_atomically};
+use crate::files::{FileError, remove_durably, sync_dir};
 
-pub(super) const DAMAGED: &str = "DAMAGED";
 pub(super) const DAMAGED_ROCKSDB: &str = "rocksdb.damaged";
 
 impl DataDir {
     /// # Errors
     /// The mark cannot be written or removed.
     pub fn mark_state_damaged(&self, is_damaged: bool) -> Result<(), FileError> {
-        let mark = self.home.join(DAMAGED);
-        if is_damaged { write_atomically(&mark, b"") } else { remove_durably(&mark) }
+        if is_damaged { self.set_mark(DAMAGED, b"") } else { self.remove_marks(&[DAMAGED]) }
     }
 
     pub fn is_state_marked_damaged(&self) -> bool {
-        self.home.join(DAMAGED).exists()
+        self.has_mark(DAMAGED)
     }
 
     /// Lets RocksDB begin empty. It must not be open.

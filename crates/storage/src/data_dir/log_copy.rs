@@ -56,7 +56,7 @@ impl LogCopier {
     /// # Errors
     /// The thread cannot be started.
     pub fn start(data_dir: Arc<DataDir>) -> io::Result<Option<LogCopier>> {
-        if data_dir.home == data_dir.path {
+        if data_dir.is_flat() {
             return Ok(None);
         }
         let changes = data_dir.log_changes();

@@ -1,11 +1,9 @@
 //! Checks the directory of a running member, and its file `DIRECTORY`.
 
-use std::fs::{self, Metadata};
 use std::io::{self, Read as _};
-use std::os::unix::fs::MetadataExt as _;
 
+use super::DataDir;
 use super::registration::DIRECTORY;
-use super::{DataDir, LOCK};
 use crate::files::FileError;
 use crate::read_back::{Damage, READ_BYTES, UncachedFile};
 
@@ -13,9 +11,7 @@ impl DataDir {
     /// Whether its path still leads to the directory that was opened. Somebody may have put the result of a restore there, whose
     /// files would look damaged.
     pub fn is_in_place(&self) -> bool {
-        let identity = |file: io::Result<Metadata>| file.ok().map(|it| (it.dev(), it.ino()));
-        let found = identity(fs::metadata(self.home.join(LOCK)));
-        found.is_some() && found == identity(self._lock.0.metadata())
+        self.home.is_in_place()
     }
 
     /// Reads from the disk what [`DataDir::save_directory`] has written.

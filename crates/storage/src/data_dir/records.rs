@@ -28,13 +28,17 @@ pub(super) fn read<M: Message + Default>(path: &Path) -> Result<Record<M>, FileE
 }
 
 pub(super) fn write(path: &Path, content: &impl Message) -> Result<(), FileError> {
+    write_atomically(path, &encode(content))
+}
+
+pub(super) fn encode(content: &impl Message) -> Vec<u8> {
     let mut bytes = vec![VERSION];
     bytes.extend(content.encode_to_vec());
     bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
-    write_atomically(path, &bytes)
+    bytes
 }
 
-fn decode<M: Message + Default>(bytes: &[u8]) -> Option<M> {
+pub(super) fn decode<M: Message + Default>(bytes: &[u8]) -> Option<M> {
     let (bytes, checksum) = bytes.split_last_chunk()?;
     let is_sound = crc32c::crc32c(bytes) == u32::from_le_bytes(*checksum);
     M::decode(bytes.strip_prefix(&[VERSION])?).ok().filter(|_| is_sound)

@@ -14,14 +14,13 @@ use std::path::Path;
 
 use state::FormatLevel;
 
-use super::damaged_state::DAMAGED;
 use super::layout::{FLIGHT, Layout, Location};
 use super::manifest::{self, MANIFEST};
 use super::no_room::{GIVEN_UP, GIVING_UP};
-use super::outdated::{FORCED, OUTDATED};
+
+use super::marks;
 use super::peers::PEERS;
 use super::registration::DIRECTORY;
-use super::removed::REMOVED;
 use super::set_aside::SET_ASIDE;
 use super::{
     DataDir, DataDirError, DirectoryLock, LOCK, LOG, LOG_CREATED, SNAP, is_engine_folder, lock,
@@ -55,11 +54,10 @@ pub(super) fn move_into_member(location: Location<'_>) -> Result<DirectoryLock, 
         let target = match name.as_str() {
             LOG => location.default_log(),
             FLIGHT => location.member().join(FLIGHT),
-            SNAP | LOG_CREATED | OUTDATED | FORCED => home.join(&name),
-            DIRECTORY | PEERS | DAMAGED | SET_ASIDE | GIVING_UP | GIVEN_UP | REMOVED => {
+            SNAP | LOG_CREATED | DIRECTORY | PEERS | SET_ASIDE | GIVING_UP | GIVEN_UP => {
                 home.join(&name)
             }
-            name if is_engine_folder(name) => home.join(name),
+            name if is_engine_folder(name) || marks::ALL.contains(&name) => home.join(name),
             _ => continue,
         };
         move_or_link(&path.join(&name), &target, &home.join(&name))?;

@@ -16,9 +16,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
-use super::damaged_state::DAMAGED;
-use super::no_room::GIVING_UP;
-use super::removed::REMOVED;
+use super::marks::RESTORED;
 use super::{DataDir, DataDirError, LOG_CREATED};
 use crate::files::{
     FileError, create_truncated, names_in, remove_durably, sync_dir, write_atomically,
@@ -26,7 +24,6 @@ use crate::files::{
 use crate::log_disk::segment_files::FileName;
 
 pub(super) const PREFIX: &str = "RUN-";
-pub(super) const RESTORED: &str = "RESTORED";
 
 /// Earlier releases count their runs from 1, and list none. Every time is above this.
 const COUNTED_RUN_MAX: u64 = 1 << 32;
@@ -36,7 +33,7 @@ const LISTED_RUNS_MAX: usize = 10_000;
 impl DataDir {
     /// Whether a restore or a takeover has created the log and the state.
     pub fn was_restored(&self) -> bool {
-        self.home.join(RESTORED).exists()
+        self.has_mark(RESTORED)
     }
 
     /// To be called at each startup, when the log exists and is not written yet.
@@ -45,7 +42,7 @@ impl DataDir {
     /// The files cannot be changed.
     pub fn count_run(&self) -> Result<(), FileError> {
         // The flat layout is that of older releases.
-        if self.home == self.path {
+        if self.is_flat() {
             return Ok(());
         }
         let (last, mut listed) = (runs(&self.home)?.pop(), listed_runs(&self.home));
@@ -72,14 +69,11 @@ impl DataDir {
     pub fn clean_mirror(&self) -> Result<(), FileError> {
         let mut older_runs = runs(&self.home)?;
         older_runs.pop();
-        if older_runs.is_empty() || self.home == self.path {
+        if older_runs.is_empty() || self.is_flat() {
             return Ok(());
         }
-        // They would discard a later state. If their cause remains, the member finds it again. `SET_ASIDE` and `FORCED` end only
-        // together with `BORN`, so a mirror that has kept them is rejected.
-        for mark in [GIVING_UP, DAMAGED, REMOVED] {
-            remove_durably(&self.home.join(mark))?;
-        }
+        // `SET_ASIDE` and `FORCED` end only together with `BORN`, so a mirror that has kept them is rejected.
+        self.forget_plans()?;
         // With hard links, a spare may be the same file as an old segment.
         for name in names_in(&self.log)? {
             if matches!(FileName::parse(&name), FileName::Spare(_)) {

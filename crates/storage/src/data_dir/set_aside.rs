@@ -9,32 +9,36 @@
 //!
 //! The manifest stays, so the member keeps its ids and its encryption.
 
+use std::io::Read as _;
 use std::os::unix::fs::{MetadataExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use node::wal::LogEnd;
+use node::known_peers::KnownPeers;
+use node::repair::Directory;
+use node::wal::segment::HEADER_BYTES;
+use node::wal::{LogEnd, Segment};
 use prost::Message;
-use state::repair::Cause;
+use state::repair::{Cause, DirectoryId};
 
-use super::damaged_state::{DAMAGED, DAMAGED_ROCKSDB};
-use super::layout::{first_segment, names_if_any};
+use super::damaged_state::DAMAGED_ROCKSDB;
+use super::layout::{first_segment, names_if_any, segments_in};
 use super::log_copy::LOG_COPY;
 use super::manifest::MANIFEST;
+use super::marks;
 use super::no_room::GIVEN_UP;
-use super::outdated::FORCED;
 use super::records::{self, Record};
-use super::removed::REMOVED;
-use super::runs::{self, RESTORED};
+
+use super::runs;
 use super::{
-    DataDir, DataDirError, KnownPeers, LOG, LOG_CREATED, Location, SNAP, Stamp, create,
-    is_engine_folder,
+    DataDir, DataDirError, LOG, LOG_CREATED, Location, SNAP, Stamp, create, is_engine_folder,
 };
 use crate::encryption::MasterKeys;
 use crate::files::{
     FileError, create_dir, names_in, remove_durably, sync_dir, temporary_name, write_atomically,
 };
 use crate::log_disk::segment_files::FileName;
+use crate::volume::Volume;
 
 pub(super) const SET_ASIDE: &str = "SET_ASIDE";
 const PREFIX: &str = "set-aside-";
@@ -48,6 +52,12 @@ struct Plan {
     /// Without it, only a person deletes the files.
     #[prost(message, optional, tag = "3")]
     end: Option<LogEnd>,
+    /// The id of the next directory, if a leader or a recovery has registered it.
+    #[prost(fixed64, tag = "4")]
+    directory: u64,
+    /// The salt of the log that `end` is about, or `u64::MAX` if there was none. Older releases do not say.
+    #[prost(fixed64, optional, tag = "5")]
+    log: Option<u64>,
 }
 
 impl Plan {
@@ -70,13 +80,24 @@ impl DataDir {
     ///
     /// # Errors
     /// The plan cannot be written, or could not be carried out.
-    pub fn plan_set_aside(&self, cause: Cause, end: Option<LogEnd>) -> Result<(), FileError> {
+    pub fn plan_set_aside(
+        &self,
+        cause: Cause,
+        end: Option<LogEnd>,
+        next: DirectoryId,
+    ) -> Result<(), FileError> {
         if !is_same_disk(&self.home, &self.path) {
             let error = io::ErrorKind::CrossesDevices.into();
             return Err(FileError::new("set aside the files in", &self.home)(error));
         }
-        let mut plan = Plan { cause: cause.into(), number: 1, end };
-        while [&self.path, &self.log].iter().any(|parent| parent.join(plan.name()).exists()) {
+        let mut plan = Plan {
+            cause: cause.into(),
+            number: 1,
+            end,
+            directory: next.0,
+            log: Some(self.salt_of_log()),
+        };
+        while [&*self.path, &*self.log].iter().any(|parent| parent.join(plan.name()).exists()) {
             plan.number += 1;
         }
         records::write(&self.home.join(SET_ASIDE), &plan)
@@ -88,13 +109,20 @@ impl DataDir {
     /// A file cannot be moved. The next call continues.
     pub fn finish_set_aside(&self) -> Result<Option<PathBuf>, DataDirError> {
         let file = self.home.join(SET_ASIDE);
-        let plan: Plan = match records::read(&file)? {
+        let mut plan: Plan = match records::read(&file)? {
             Record::Missing => return Ok(None),
             Record::Damaged => {
                 return Err(FileError::new("read", &file)(io::ErrorKind::InvalidData.into()).into());
             }
             Record::Sound(plan) => plan,
         };
+        if first_segment(&self.log)?.is_some()
+            && plan.log.is_some_and(|log| log != self.salt_of_log())
+        {
+            // A mount has returned, and nothing is known about its log.
+            plan.end = None;
+            records::write(&file, &plan)?;
+        }
         self.fence(plan.cause())?;
         self.save_peers(&KnownPeers::new(&self.known_peers().members))?;
         let (path, log) = (self.path.join(plan.name()), self.log.join(plan.name()));
@@ -106,6 +134,13 @@ impl DataDir {
         } else {
             move_log(&self.log, &place.default_log())?;
         }
+        self.remove_marks(&marks::ALL)?;
+        self.edit_record(|it| it.log = None)?;
+        self.set_founder(false)?;
+        self.save_directory(Directory {
+            id: DirectoryId(plan.directory),
+            ..Directory::fenced(plan.cause())
+        })?;
         rename(&file, &path.join(SET_ASIDE))?;
         sync_dir(&path)?;
         sync_dir(&self.home)?;
@@ -116,23 +151,23 @@ impl DataDir {
         Ok(None)
     }
 
+    /// `u64::MAX` if no segment has a readable header.
+    fn salt_of_log(&self) -> u64 {
+        let salt = |file: &PathBuf| {
+            let mut header = [0; HEADER_BYTES];
+            fs::File::open(file).ok()?.read_exact(&mut header).ok()?;
+            Some(u64::from(Segment::decode(&header).ok()?.salt))
+        };
+        segments_in(&self.log).unwrap_or_default().values().rev().find_map(salt).unwrap_or(u64::MAX)
+    }
+
     fn move_state(&self, to: &Path) -> Result<(), FileError> {
         create_dir(to)?;
         let manifest = self.home.join(MANIFEST);
         let manifest = fs::read(&manifest).map_err(FileError::new("read", &manifest))?;
         write_atomically(&to.join(MANIFEST), &manifest)?;
         for name in names_in(&self.home)? {
-            let moved = [
-                SNAP,
-                LOG_COPY,
-                LOG_CREATED,
-                FORCED,
-                RESTORED,
-                DAMAGED,
-                DAMAGED_ROCKSDB,
-                GIVEN_UP,
-                REMOVED,
-            ];
+            let moved = [SNAP, LOG_COPY, LOG_CREATED, DAMAGED_ROCKSDB, GIVEN_UP];
             // After an interruption, an empty `snap` has taken the place of the one that has moved.
             if (moved.contains(&name.as_str())
                 || is_engine_folder(&name)
@@ -155,7 +190,7 @@ impl DataDir {
         stamp: Stamp,
         master: Option<&MasterKeys>,
     ) -> Result<(), DataDirError> {
-        self.plan_set_aside(Cause::Empty, Some(LogEnd::EMPTY))?;
+        self.plan_set_aside(Cause::Empty, Some(LogEnd::EMPTY), DirectoryId::MISSING)?;
         self.finish_set_aside()?;
         self.keys = create(&self.home, &stamp, master)?;
         self.stamp = stamp;
@@ -167,9 +202,23 @@ impl DataDir {
         self.log.is_symlink() && !matches!(first_segment(&self.log), Ok(Some(_)))
     }
 
-    /// Whether the last run has left work for the next startup.
-    pub fn has_planned_repair(&self) -> bool {
-        self.home.join(SET_ASIDE).exists() || self.is_state_marked_damaged()
+    /// Whether [`DataDir::finish_set_aside`] has work.
+    pub fn is_setting_aside(&self) -> bool {
+        self.home.join(SET_ASIDE).exists()
+    }
+
+    /// The data directories with the files that were set aside, whether or not their end is known.
+    pub fn set_aside_directories(&self) -> Vec<PathBuf> {
+        let names = names_if_any(&self.path).unwrap_or_default().into_iter();
+        let paths = names.filter(|name| name.starts_with(PREFIX)).map(|name| self.path.join(name));
+        paths.filter(|path| DataDir::is_home(&Location::new(path).database())).collect()
+    }
+
+    /// What the state could take on its volume if the member had no other files.
+    pub fn room_without_files(&self) -> u64 {
+        let log_bytes =
+            if is_same_disk(&self.log, &self.home) { bytes_in(&self.log.join(".")) } else { 0 };
+        Volume::of(&self.home).free_bytes.saturating_add(bytes_in(&self.home.join(".")) + log_bytes)
     }
 
     /// The files that were set aside with a known end.
@@ -264,7 +313,7 @@ fn a_move_that_is_interrupted_after_any_step_is_finished_by_the_next_startup() {
         let files = |of: &DataDir| [of.log().join(SEGMENT), of.snapshots().join("state")];
         files(&old).iter().for_each(|file| fs::write(file, "data").expect("write"));
         old.mark_log_created().expect("mark");
-        old.plan_set_aside(Cause::LogDamaged, None).expect("plan");
+        old.plan_set_aside(Cause::LogDamaged, None, DirectoryId(7)).expect("plan");
         if steps > 0 {
             old.move_state(&Location::new(&place).database()).expect("move");
         }
@@ -275,7 +324,10 @@ fn a_move_that_is_interrupted_after_any_step_is_finished_by_the_next_startup() {
 
         let new = open();
         assert_eq!(new.finish_set_aside().expect("finish"), Some(place.clone()));
-        assert_eq!(new.directory().expect("read").fence, Some(Cause::LogDamaged));
+        assert_eq!(
+            new.directory(),
+            Directory { id: DirectoryId(7), ..Directory::fenced(Cause::LogDamaged) }
+        );
         assert!(!new.was_log_created().expect("read") && new.old_files().is_empty());
         assert_eq!(files(&new).map(|file| file.exists()), [false; 2]);
         let kept = DataDir::open(&place, &stamp).expect("a data directory");

@@ -1,7 +1,7 @@
 //! The files of a member that a recovery has lost. They are kept, because they may have writes that exist nowhere else.
 //!
 //! ```text
-//!   <home>/RECOVERY                       the recovery, as protobuf; `OUTDATED` exists as well
+//!   the mark RECOVERY                     the recovery, as protobuf; `OUTDATED` exists as well
 //!   <data-dir>/superseded-ID/member/      all files after `set_aside`: a data directory of its own
 //!   <wal-dir>/superseded-ID/              its log, if that was in `--wal-dir`
 //! ```
@@ -13,11 +13,10 @@ use node::identity::Superseded;
 use prost::Message as _;
 use state::recovery::Recovery;
 
+use super::marks::RECOVERY;
 use super::set_aside::{link_log, move_log, rename};
 use super::{DataDir, LOG, Location};
-use crate::files::{FileError, create_dir, sync_dir, write_atomically};
-
-pub(super) const RECOVERY: &str = "RECOVERY";
+use crate::files::{FileError, create_dir, sync_dir};
 
 /// The files of a member are where they were, or partly moved: the next attempt continues.
 #[derive(Debug, thiserror::Error)]
@@ -34,7 +33,7 @@ impl DataDir {
     /// # Errors
     /// The files cannot be written.
     pub fn mark_superseded(&self, proof: &Superseded) -> Result<(), FileError> {
-        write_atomically(&self.home.join(RECOVERY), &proof.recovery.encode_to_vec())?;
+        self.set_mark(RECOVERY, &proof.recovery.encode_to_vec())?;
         self.mark_outdated(&proof.to_string())
     }
 
@@ -43,13 +42,10 @@ impl DataDir {
     /// # Errors
     /// It cannot be read.
     pub fn superseded_by(&self) -> Result<Option<Recovery>, FileError> {
-        let path = self.home.join(RECOVERY);
-        match fs::read(&path)
-            .and_then(|bytes| Recovery::decode(&bytes[..]).map_err(io::Error::other))
-        {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            read => read.map(Some).map_err(FileError::new("read", &path)),
-        }
+        let recovery = self
+            .mark(RECOVERY)?
+            .map(|bytes| Recovery::decode(&bytes[..]).map_err(io::Error::other));
+        recovery.transpose().map_err(FileError::new("read the recorded recovery in", &self.home))
     }
 
     /// Makes room for a new member. Returns the data directory that the files are in now.
@@ -57,8 +53,8 @@ impl DataDir {
     /// # Errors
     /// See [`SetAsideError`].
     pub fn set_aside(self) -> Result<PathBuf, SetAsideError> {
-        if self.home == self.path {
-            return Err(SetAsideError::Flat(self.path.clone()));
+        if self.is_flat() {
+            return Err(SetAsideError::Flat(self.path().to_owned()));
         }
         let name = format!("superseded-{:x}", self.stamp().member.0);
         let link = self.home.join(LOG);

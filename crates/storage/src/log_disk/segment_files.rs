@@ -96,7 +96,7 @@ pub(crate) fn temporary_name(number: u64) -> String {
 impl SegmentFiles for Folder {
     fn list(&self) -> io::Result<Vec<ListedFile>> {
         let mut files = Vec::new();
-        for entry in fs::read_dir(&self.path)? {
+        for entry in fs::read_dir(&*self.path)? {
             let entry = entry?;
             let name = entry.file_name().to_string_lossy().into_owned();
             // Other files are the user's, and may be gone by now.

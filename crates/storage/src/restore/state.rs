@@ -73,14 +73,14 @@ impl RestoredState {
         })
     }
 
-    /// The same for a cluster that continues that of etcd at this entry. No older release can be among its members, so it has the
-    /// highest format level.
+    /// The same for a cluster that continues that of etcd at this entry. All releases that can be among its members read
+    /// format level 4, and all of them must begin with the same state.
     ///
     /// # Errors
     /// As for [`RestoredState::new`].
     pub fn continuing(self, entry: EntryId) -> Result<RestoredState, EngineError> {
         let mut writes = copy_rows(&*self.rows)?;
-        let level = FormatLevel::HIGHEST.0.to_be_bytes();
+        let level = FormatLevel::REPAIR.0.to_be_bytes();
         writes.push(put(
             Table::Meta,
             meta::APPLIED,

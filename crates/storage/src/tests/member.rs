@@ -317,7 +317,13 @@ fn open_log<D: MemberDisk>(
     applied: LogIndex,
 ) -> Result<CheckedLog<Segments>, LogStartError> {
     let log = || log_dir(disk);
-    let start = LogStart { cluster: CLUSTER, member: MEMBER, log: &log, marker: disk };
+    let start = LogStart {
+        cluster: CLUSTER,
+        member: MEMBER,
+        log: &log,
+        marker: disk,
+        floor: Default::default(),
+    };
     start.open_or_create(start.check()?, applied, || Ok(first_write(disk)))
 }
 

@@ -179,7 +179,11 @@ mod tests {
         }
         record.decide(at(9999), format!("decision {FLIGHT_DECISIONS_MAX}"));
         for second in 0..=FLIGHT_SAMPLES_MAX {
-            record.sample(at(second), &METRICS, &Progress { committed: 9, applied: 7 });
+            record.sample(
+                at(second),
+                &METRICS,
+                &Progress { committed: 9, applied: 7, is_waiting: false },
+            );
         }
         let text = record.to_text(at(0), "test");
         let lines: Vec<&str> = text.lines().collect();

@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 pub struct Progress {
     pub committed: u64,
     pub applied: u64,
+    /// The member waits for a repair, and has said so. Its commands wait for that, too.
+    pub is_waiting: bool,
 }
 
 #[derive(Debug)]

@@ -22,6 +22,7 @@
 //! | [`catch_up`] | members that need a snapshot, and do not get it at once |
 //! | [`mistakes`] | data directories that are emptied, restored or cloned |
 //! | [`lost_files`] | empty and damaged data directories that are repaired |
+//! | [`startups`] | missing mounts, forced survivors, and directories that are replaced |
 //! | [`upgrade`] | members of an older release |
 //! | [`disks`] | full, slow and damaged disks |
 //! | [`no_room`] | members whose old data is in the way of catching up |
@@ -65,5 +66,6 @@ mod repair_reports;
 mod resize;
 mod sites;
 mod soak;
+mod startups;
 mod upgrade;
 mod watchers;

@@ -1,6 +1,7 @@
 //! One run whose panics are failures like others.
 
 use std::cell::RefCell;
+use std::panic::UnwindSafe;
 
 use sim::checks::Violation;
 use sim::cluster::Report;
@@ -16,5 +17,11 @@ pub(crate) fn keep_panics_quiet() {
 }
 
 pub(crate) fn attempt(replay: &Replay) -> Result<Report, Violation> {
-    std::panic::catch_unwind(|| replay.run()).unwrap_or_else(|_| Err(LAST_PANIC.take()))
+    guarded(|| replay.run())
+}
+
+pub(crate) fn guarded<T>(
+    run: impl FnOnce() -> Result<T, Violation> + UnwindSafe,
+) -> Result<T, Violation> {
+    std::panic::catch_unwind(run).unwrap_or_else(|_| Err(LAST_PANIC.take()))
 }

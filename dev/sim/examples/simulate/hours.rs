@@ -76,9 +76,7 @@ fn run_seed(seed: u64) -> Result<Report, Violation> {
 
 /// Runs one seed again, and says what happens; with a level also what the members say.
 pub(crate) fn replay(replay: &Replay, log: Option<tracing::Level>) -> bool {
-    if let Some(level) = log {
-        tracing_subscriber::fmt().with_max_level(level).without_time().with_ansi(false).init();
-    }
+    print_log(log);
     println!("{:#?}", replay.settings(&mut fastrand::Rng::with_seed(replay.seed)));
     match attempt(replay) {
         Ok(report) => {
@@ -89,5 +87,11 @@ pub(crate) fn replay(replay: &Replay, log: Option<tracing::Level>) -> bool {
             println!("failed: {what}");
             false
         }
+    }
+}
+
+pub(crate) fn print_log(level: Option<tracing::Level>) {
+    if let Some(level) = level {
+        tracing_subscriber::fmt().with_max_level(level).without_time().with_ansi(false).init();
     }
 }

@@ -3,6 +3,7 @@
 //! ```text
 //! simulate run --hours 10 --jobs 2           new seeds until so much time was simulated
 //! simulate run --seed 7 --without kill       one run, with a part of its settings switched off
+//! simulate startups --from 0 --seeds 1331    the search of startups; `--seed 7 --log debug` shows one run
 //! simulate mutants [NAME…]                   searches deliberate bugs and records their seeds; with the feature `mutants`
 //! simulate mutants --replay [NAME…]          runs only the recorded seeds
 //! ```
@@ -14,6 +15,7 @@ mod hours;
 mod mutant_seeds;
 #[cfg(feature = "mutants")]
 mod mutants;
+mod startups;
 
 use std::process::ExitCode;
 
@@ -52,6 +54,7 @@ fn main() -> ExitCode {
     let passed = match task.as_str() {
         "run" if options.seed.is_some() => hours::replay(&options.replay, options.log),
         "run" => hours::run(options.hours, options.jobs, options.from),
+        "startups" => startups::run(&options),
         #[cfg(feature = "mutants")]
         "mutants" => {
             let seeds = options.seeds.unwrap_or(mutants::SEEDS_MAX);

@@ -4,14 +4,25 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 
+use sim::cluster::startups;
 use sim::shrink::Replay;
 use state::mutants::{Mutant, switch_to};
 
-use crate::attempt::attempt;
+use crate::attempt::{attempt, guarded};
 use crate::mutant_seeds::MutantSeeds;
 
 /// Each must be found with so many seeds.
 pub(crate) const SEEDS_MAX: u64 = 10_000;
+
+/// The seeds of these are those of the search of startups.
+const OF_STARTUPS: [Mutant; 6] = [
+    Mutant::LostLogSetAsideAtOnce,
+    Mutant::RecoveryMixesHistories,
+    Mutant::DatalessVoterForgetsMembers,
+    Mutant::StandbyDeletesState,
+    Mutant::AnyLeaderIsSource,
+    Mutant::AnySenderConsents,
+];
 
 /// Searches those with the given names, or all, prints how many seeds each took, and records the last of these seeds. Returns
 /// whether each was found.
@@ -81,9 +92,14 @@ fn count_in_parallel(
 
 /// Returns the first line of what goes wrong in this seed with the mutant, or why the seed does not catch it.
 fn catch(mutant: Mutant, seed: u64) -> Result<String, String> {
+    let is_of_startup = OF_STARTUPS.contains(&mutant);
     let failure = |mutant| {
         switch_to(mutant);
-        let what = attempt(&Replay::of_seed(seed)).err()?;
+        let what = if is_of_startup {
+            guarded(|| startups::run(seed)).err()?
+        } else {
+            attempt(&Replay::of_seed(seed)).err()?
+        };
         Some(what.lines().next().unwrap_or_default().to_owned())
     };
     let what = failure(Some(mutant)).ok_or_else(|| format!("seed {seed} passes with it"))?;

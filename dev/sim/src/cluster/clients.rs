@@ -424,7 +424,7 @@ fn operation(action: &Action) -> Operation {
 }
 
 /// The key, the value and the mod revision.
-fn read_key(bytes: &Bytes) -> (Bytes, Bytes, i64) {
+pub(super) fn read_key(bytes: &Bytes) -> (Bytes, Bytes, i64) {
     let row = KeyValue::decode(bytes.clone()).expect("the store has encoded it");
     (row.key, row.value, row.mod_revision)
 }

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use node::identity::{StartRejected, Starting, check_join, check_restart};
 use node::messages::ConsensusInput;
 use node::roster::{ClusterReport, ConnectionRejected, Envelope, Handshake};
-use state::{FormatLevel, MemberId};
+use start_plan::{Flags, Founder, Reason, check_join};
+use state::repair::DirectoryId;
+use state::{FormatLevel, LogIndex, MemberId, Term};
 
 use super::member::Member;
 use super::settings::{CLUSTER, LEARNERS_MAX};
@@ -21,7 +22,8 @@ impl Member {
     /// Its report, if it runs.
     pub(super) fn report(&self) -> Option<ClusterReport> {
         let running = self.running.as_ref()?;
-        Some(running.roster.report(running.applier.state().tables()))
+        let state = running.applier.state();
+        Some(running.roster.report_at(state.applied(), state.tables()))
     }
 
     /// What it sends when it connects to another member.
@@ -119,7 +121,7 @@ impl Cluster {
             self.after(JOIN_MS, Event::Start(id));
             return Ok(false);
         };
-        let joined = check_join(self.members[&id].starting(), LEARNERS_MAX, report);
+        let joined = check_join(id, self.members[&id].highest_level, LEARNERS_MAX, report);
         joined.map(|()| true).map_err(|error| format!("{id} does not join: {error}"))
     }
 
@@ -128,23 +130,27 @@ impl Cluster {
         let member = &self.members[&id];
         let consensus = &member.running.as_ref().expect("it has just started").consensus;
         let (last, term) = (consensus.last_entry().index, consensus.status().term);
-        let check = |report| check_restart(member.starting(), last, term, report);
+        let check = |report| member.check_restart(last, term, report);
         let checked = self.reports_for(id).iter().try_for_each(check);
         match checked {
             Ok(()) => Ok(true),
-            Err(StartRejected::Superseded(proof)) => self.superseded(&proof).map(|()| false),
+            Err(Reason::Superseded(proof)) => self.superseded(&proof).map(|()| false),
             Err(error) => Err(format!("{id} does not start: {error}")),
         }
     }
 }
 
 impl Member {
-    pub(super) fn starting(&self) -> Starting {
-        Starting {
-            cluster: self.cluster,
-            member: self.id,
-            highest_level: self.highest_level,
-            auto_repair: false,
-        }
+    /// Without repairs, so that every proof against its directory is an error.
+    pub(super) fn check_restart(
+        &self,
+        last: LogIndex,
+        term: Term,
+        report: &ClusterReport,
+    ) -> Result<(), Reason> {
+        let flags =
+            Flags::new(Founder { cluster: self.cluster, member: self.id }, DirectoryId::MISSING);
+        let flags = Flags { highest_level: self.highest_level, auto_repair: false, ..flags };
+        start_plan::check_restart(&flags, self.cluster, self.id, (last, term), report)
     }
 }

@@ -16,10 +16,10 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use node::identity::{check_bootstrap, check_join, check_restart};
 use node::messages::{ConsensusInput, ConsensusOutput, Fatal};
 use node::peer::PeerMessage;
 use node::roster::Envelope;
+use start_plan::{check_bootstrap, check_join};
 use state::{ClusterId, MemberId};
 
 use super::connections::Response;
@@ -128,8 +128,10 @@ impl Cluster {
         let last = running.consensus.last_entry().index;
         reports.iter().filter(|_| self.rng.u8(..3) == 0).any(|report| match fault {
             Fault::WipedDirectory if is_founder => check_bootstrap(member.id, report).is_err(),
-            Fault::WipedDirectory => check_join(member.starting(), LEARNERS_MAX, report).is_err(),
-            _ => check_restart(member.starting(), last, Default::default(), report).is_err(),
+            Fault::WipedDirectory => {
+                check_join(member.id, member.highest_level, LEARNERS_MAX, report).is_err()
+            }
+            _ => member.check_restart(last, Default::default(), report).is_err(),
         })
     }
 

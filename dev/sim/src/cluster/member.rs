@@ -7,11 +7,13 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use bytes::Bytes;
 use fastrand::Rng;
 use node::applier::Applier;
 use node::applier_timer::ApplierTimer;
-use node::consensus::{Config, Consensus, EngineState, Restart, lost_state};
+use node::consensus::{self, Config, Consensus, EngineState, OpenError, Restart};
 use node::disk_space::{DiskPlanner, DiskUsage, Remedy};
+use node::known_peers::KnownPeers;
 use node::messages::{ApplierInput, ConsensusInput, EntryId, LogWrite, RaftStatus};
 use node::repair::Directory;
 use node::replay::ReplayedState;
@@ -19,15 +21,18 @@ use node::request_ids::RequestIds;
 use node::roster::Roster;
 use node::snapshots::{Reception, TransferId, due_at_startup};
 use node::wal::{CheckedLog, SnapshotMark};
+use prost::Message as _;
+use start_plan::Fault;
 use state::alarms::Quota;
 use state::apply::CommittedEntry;
 use state::command::Publish;
-use state::engine::{Engine, EngineBatch, EngineError, EngineSize, EngineView};
+use state::engine::{Engine, EngineBatch, EngineError, EngineSize, EngineView, Write};
+use state::members::{Member as MemberRow, row_key};
 use state::repair::Cause;
 use state::schema::{Table, meta};
-use state::terms::TermStart;
+
 use state::testing::forgetful::{ForgetfulEngine, Values};
-use state::{ClusterId, FormatLevel, KeyspaceId, LogIndex, MemberId, RequestId, State};
+use state::{ClusterId, FormatLevel, KeyspaceId, LogIndex, MemberId, RequestId, State, Term};
 
 use super::clocks::MachineClock;
 use super::faults::Pauses;
@@ -61,10 +66,23 @@ pub(super) struct Member {
     pub(super) received: BTreeMap<LogIndex, SnapshotFile>,
     /// The last snapshot that it needed could not be loaded.
     lacks_snapshot: bool,
-    pub(super) given_up: Option<GivenUp>,
+    /// What it still knows of a state that is gone, and why that is.
+    pub(super) lost: Option<(KnownPeers, Cause)>,
+    /// It starts with `--force-new-cluster`.
+    pub(super) is_alone: bool,
     pub(super) running: Option<Running>,
     /// It was removed and has stopped, or its log is damaged: it does not start again.
     pub(super) is_retired: bool,
+}
+
+/// The entry that a restored state counts as.
+pub(super) const RESTORED: EntryId = EntryId { index: LogIndex(1), term: Term(1) };
+
+/// A state of a cluster that has removed nobody.
+pub(super) struct Backup {
+    file: SnapshotFile,
+    entry: EntryId,
+    members: Vec<MemberId>,
 }
 
 /// A state that survives a crash.
@@ -74,11 +92,22 @@ struct SavedState {
     entry: EntryId,
 }
 
-/// What a member still knows of a state that it has deleted.
-#[derive(Clone)]
-pub(super) struct GivenUp {
-    state: EngineState,
-    term: Option<TermStart>,
+/// Why a member does not start.
+pub(super) struct Refusal {
+    pub(super) text: Violation,
+    pub(super) fault: Option<Fault>,
+}
+
+impl From<Violation> for Refusal {
+    fn from(text: Violation) -> Refusal {
+        Refusal { text, fault: None }
+    }
+}
+
+impl From<Refusal> for Violation {
+    fn from(refusal: Refusal) -> Violation {
+        refusal.text
+    }
 }
 
 /// A member that runs.
@@ -171,7 +200,8 @@ impl Member {
             keeps_older: rng.bool(),
             received: BTreeMap::new(),
             lacks_snapshot: false,
-            given_up: None,
+            lost: None,
+            is_alone: false,
             running: None,
             is_retired: false,
         }
@@ -193,7 +223,7 @@ impl Member {
             older: None,
             received,
             highest_level,
-            given_up: self.given_up.clone(),
+            lost: self.lost.clone(),
             running: None,
             ..*self
         })
@@ -202,6 +232,17 @@ impl Member {
     /// Whether it has the data that its log continues after, and will keep it.
     pub(super) fn is_sound(&self) -> bool {
         !self.lacks_snapshot && !self.received.values().any(|file| file.is_damaged)
+    }
+
+    /// Whether its log continues after a snapshot that is newer than its state.
+    pub(super) fn continues_after_snapshot(&self) -> bool {
+        let log = CheckedLog::open(&self.disk, self.cluster, self.id).ok().flatten();
+        due_at_startup(log.and_then(|it| it.snapshot().ok().flatten()), self.saved.entry.index)
+            .is_some()
+    }
+
+    pub(super) fn has_state(&self) -> bool {
+        self.lost.is_none() && !self.continues_after_snapshot()
     }
 
     /// Starts like a real member.
@@ -214,23 +255,14 @@ impl Member {
         started_ms: u64,
         rare: &mut Counts<Rare>,
         rng: &mut Rng,
-    ) -> Result<Replayed, Violation> {
+    ) -> Result<Replayed, Refusal> {
         self.choose_saved_state(rare, rng);
         let mut config = Config { directory: self.directory, ..config };
         let disk = self.disk.clone();
         let log = CheckedLog::open(&disk, self.cluster, self.id).map_err(|e| self.refused(&e))?;
         let log = log.ok_or_else(|| self.refused(&"there is no log"))?;
         let mark = log.snapshot().map_err(|error| self.refused(&error))?;
-        let mut missing = due_at_startup(mark, self.saved.entry.index);
-        if let Some(mark) = &missing {
-            rare.add(Rare::InstallContinued);
-            // A server syncs each segment that it reads. Only this step relies on that.
-            self.disk.sync();
-            if self.load(mark.entry())? {
-                missing = None;
-            }
-        }
-        self.received.clear();
+        let missing = self.continue_install(mark, rare)?;
         let missing = self.lost_state(&mut config)?.or(missing);
         tracing::debug!(member = self.id.0, saved = ?self.saved.entry, older = ?self.older.as_ref().map(|older| older.entry), ?missing, "start");
         let engine = SharedEngine(Arc::new(Mutex::new(self.saved.engine.clone())));
@@ -239,16 +271,21 @@ impl Member {
         if has_partial_deletion(&state) {
             rare.add(Rare::LoadedWhileDeleting);
         }
-        let limits = Limits::of(&config);
+        let (limits, mut roster) =
+            (Limits::of(&config), Roster::new(self.cluster, self.id, self.highest_level));
+        if let Some((tables, mark)) = config.lost_tables.as_ref().zip(missing.as_ref()) {
+            roster.note_lost_state(mark.entry().index, tables.tables());
+        }
         let missing_entry = missing.as_ref().map(SnapshotMark::entry);
         let after = missing_entry.unwrap_or(self.saved.entry).index;
         let mut entries = Vec::new();
         let (mut consensus, state) = match missing {
             None => self.replay(config, log, state, &mut entries)?,
+            Some(_) if self.is_alone => return Err(self.refused(&"it has no state").into()),
             Some(mark) => {
                 rare.add(Rare::StartedWithoutSnapshot);
                 let started = Consensus::without_snapshot(config, log, mark, &engine_state(&state));
-                (started.map_err(|error| self.refused(&error))?, state)
+                (started.map_err(|error| self.unfit(&error))?, state)
             }
         };
         consensus.set_tables(Arc::clone(state.tables()));
@@ -271,7 +308,7 @@ impl Member {
             request_ids,
             limits,
             hashed: BTreeMap::new(),
-            roster: Roster::new(self.cluster, self.id, self.highest_level),
+            roster,
             request_count: 0,
             disk_planner: DiskPlanner::default(),
             saved_index: self.saved.entry.index,
@@ -279,39 +316,80 @@ impl Member {
         Ok(Replayed { after, entries })
     }
 
+    /// Returns the snapshot that the log continues after, if that is missing.
+    fn continue_install(
+        &mut self,
+        mark: Option<SnapshotMark>,
+        rare: &mut Counts<Rare>,
+    ) -> Result<Option<SnapshotMark>, Violation> {
+        let mut missing = due_at_startup(mark, self.saved.entry.index);
+        if let Some(mark) = &missing {
+            rare.add(Rare::InstallContinued);
+            // A server syncs each segment that it reads. Only this step relies on that.
+            self.disk.sync();
+            if self.load(mark.entry())? {
+                missing = None;
+            }
+        }
+        self.received.clear();
+        Ok(missing)
+    }
+
     /// Deletes the saved states. The member must crash next.
     pub(super) fn give_up_state(&mut self) {
-        let state = self.running.as_ref().expect("it has decided so").applier.state();
-        let term = state.tables().terms.at(state.applied());
-        self.given_up = Some(GivenUp { state: engine_state(state), term });
+        self.lost =
+            Some((self.running.as_ref().expect("it has decided so").known_peers(), Cause::NoRoom));
+        self.drop_state();
+    }
+
+    pub(super) fn drop_state(&mut self) {
         self.saved =
             SavedState { engine: ForgetfulEngine::new(self.values), entry: EntryId::default() };
         (self.older, self.lacks_snapshot) = (None, true);
     }
 
-    /// Where a member starts that has given up its state.
-    fn lost_state(&mut self, config: &mut Config) -> Result<Option<SnapshotMark>, Violation> {
-        let Some(GivenUp { state, term }) = self.given_up.clone() else { return Ok(None) };
-        config.recorded_term = term;
+    /// Makes the state of a backup that of a new cluster of these members.
+    pub(super) fn restore(
+        &mut self,
+        backup: &Backup,
+        members: &[MemberRow],
+    ) -> Result<(), Violation> {
+        let mut engine = backup.file.load(backup.entry, self.values)?.expect("it is not damaged");
+        let put = |name: &'static [u8], row: Bytes| Write::Put(Table::Meta, name.into(), row);
+        let gone = [meta::FORMAT_LEVEL, meta::RECOVERIES, meta::TERMS, meta::REPAIRS]
+            .map(|name| Write::Delete(Table::Meta, name.into()));
+        let rows = members.iter().map(|it| {
+            Write::Put(Table::Member, row_key(it.member_id()), it.encode_to_vec().into())
+        });
+        let former = backup.members.iter().map(|id| Write::Delete(Table::Member, row_key(*id)));
+        let applied = Bytes::copy_from_slice(&meta::encode_applied(RESTORED.index, RESTORED.term));
+        let own = [
+            put(meta::APPLIED, applied),
+            put(meta::CONF_STATE, consensus::encode_members(members)),
+        ];
+        let writes = former.chain(rows).chain(gone).chain(own).collect();
+        engine.commit(EngineBatch { writes }).map_err(|error| error.to_string())?;
+        engine.flush();
+        self.saved = SavedState { engine, entry: RESTORED };
+        Ok(())
+    }
+
+    /// Where a member starts whose state is gone.
+    fn lost_state(&mut self, config: &mut Config) -> Result<Option<SnapshotMark>, Refusal> {
+        let Some((mut peers, cause)) = self.lost.clone() else { return Ok(None) };
+
         let log = CheckedLog::open(&self.disk, self.cluster, self.id).ok().flatten();
-        let mark = lost_state(
-            config,
-            log.expect("it was just read"),
-            state.index,
-            state.conf_state.clone(),
-        );
-        let mark = mark.map_err(|error| self.refused(&error))?;
-        let mark = mark.ok_or_else(|| self.refused(&"its log does not say where it is"))?;
-        if mark.conf_state != state.conf_state {
-            let (index, conf_state) = (LogIndex(mark.index), mark.conf_state.clone());
-            self.given_up =
-                Some(GivenUp { state: EngineState { index, conf_state, ..state }, term });
+        let mark = consensus::lost_state(config, log.expect("it was just read"), &mut peers);
+        let mark = mark.map_err(|error| self.unfit(&error))?;
+
+        if self.lost.as_ref().is_some_and(|(known, _)| known.is_replaced_by(&peers)) {
+            self.lost = Some((peers, cause));
         }
         Ok(Some(mark))
     }
 
     fn first_input(&self) -> Option<ConsensusInput> {
-        self.given_up.as_ref().map(|_| ConsensusInput::ReplaceState(Cause::NoRoom))
+        self.lost.as_ref().map(|(_, cause)| ConsensusInput::ReplaceState(*cause))
     }
 
     fn choose_saved_state(&mut self, rare: &mut Counts<Rare>, rng: &mut Rng) {
@@ -329,25 +407,31 @@ impl Member {
         log: CheckedLog<&Disk>,
         state: State,
         entries: &mut Vec<CommittedEntry>,
-    ) -> Result<(Consensus, State), Violation> {
+    ) -> Result<(Consensus, State), Refusal> {
         let older = self.older.as_ref().map(|older| older.entry);
         let mut restart = Restart::new(config, log, engine_state(&state), older);
         let mut replayed = ReplayedState::new(state);
-        while let Some(entry) = restart.next_committed().map_err(|error| self.refused(&error))? {
+        while let Some(entry) = restart.next_committed().map_err(|error| self.unfit(&error))? {
             entries.push(entry.clone());
             replayed.apply(entry).map_err(|error| self.refused(&error))?;
         }
         let state = replayed.finish().map_err(|error| self.refused(&error))?;
-        Ok((restart.finish().map_err(|error| self.refused(&error))?, state))
+        let finished =
+            if self.is_alone { restart.finish_alone().map(|(it, _)| it) } else { restart.finish() };
+        Ok((finished.map_err(|error| self.unfit(&error))?, state))
     }
 
-    fn publish(&self) -> Publish {
+    pub(super) fn publish(&self) -> Publish {
         let name = format!("m{}", self.id.0);
         Publish { member: self.id.0, client_urls: vec![format!("http://{name}")], name, applied: 0 }
     }
 
     fn refused(&self, error: &dyn std::fmt::Display) -> Violation {
         format!("{} does not start: {error}", self.id)
+    }
+
+    fn unfit(&self, error: &OpenError) -> Refusal {
+        Refusal { text: self.refused(error), fault: Fault::of(error) }
     }
 
     /// Everything that stands still goes on.
@@ -422,7 +506,7 @@ impl Member {
         let engine = file.map_or(Ok(None), |file| file.load(entry, self.values))?;
         self.lacks_snapshot = engine.is_none();
         let Some(engine) = engine else { return Ok(false) };
-        (self.saved, self.older, self.given_up) = (SavedState { engine, entry }, None, None);
+        (self.saved, self.older, self.lost) = (SavedState { engine, entry }, None, None);
         Ok(true)
     }
 
@@ -449,6 +533,21 @@ impl From<SharedEngine> for node::messages::ReceivedSnapshot {
 }
 
 impl Running {
+    pub(super) fn known_peers(&self) -> KnownPeers {
+        let state = self.applier.state();
+        KnownPeers::of(state.tables(), state.applied(), engine_state(state).conf_state)
+    }
+
+    pub(super) fn backup(&self) -> Backup {
+        let state = self.applier.state();
+        let members = state.tables().members.iter().map(MemberRow::member_id).collect();
+        Backup {
+            file: SnapshotFile::of(state.reader().engine_view()),
+            entry: engine_state(state).last_entry(),
+            members,
+        }
+    }
+
     /// An id for the next request of a client.
     pub(super) fn next_request(&mut self) -> RequestId {
         self.request_count += 1;

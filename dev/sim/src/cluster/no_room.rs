@@ -28,8 +28,7 @@ fn fill_followers(seed: u64, members: u64, count: usize) -> Result<usize, Violat
     let mut given_up = 0;
     while cluster.now_ms < 19_900 {
         cluster.run_until(cluster.now_ms + 100)?;
-        given_up =
-            cluster.members.values().filter(|it| it.given_up.is_some()).count().max(given_up);
+        given_up = cluster.members.values().filter(|it| it.lost.is_some()).count().max(given_up);
     }
     cluster.settings.faults.extend([
         Fault::Kill,

@@ -205,7 +205,9 @@ impl Cluster {
 /// Checks the repairs of a run, which is shorter than a day.
 fn check_budget(repairs: &Repairs, allowed: &[u64], voters: u64) -> Result<(), Violation> {
     let unaided = repairs.recent.iter().filter(|it| {
-        !matches!(it.cause(), Cause::Requested | Cause::NoRoom) && !allowed.contains(&it.member)
+        !it.is_exempt
+            && !matches!(it.cause(), Cause::Requested | Cause::NoRoom)
+            && !allowed.contains(&it.member)
     });
     let members: Vec<u64> = unaided.filter(|it| it.member <= voters).map(|it| it.member).collect();
     let distinct: BTreeSet<&u64> = members.iter().collect();

@@ -6,6 +6,7 @@ mod cluster;
 mod history;
 mod log_disk;
 mod places;
+mod startups;
 mod takeover;
 
 /// The size of a search that has this size in a short run.

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use admission::Admission;
 use config::Stage;
 use member::status::{NodeStatus, member_name};
+use node::repair::RepairStatus;
 use state::members::Member;
 use state::outcome::AlarmMember;
 use state::repair::{BUDGET_MS, Cause};
@@ -55,6 +56,53 @@ fn id(label: &'static str, id: u64) -> (&'static str, String) {
     (label, format!("{id:x}"))
 }
 
+/// The gauges of a process that waits before its member starts.
+pub fn gauges_while_waiting(status: &RepairStatus, member: Option<state::MemberId>) -> Vec<Gauge> {
+    let own = member
+        .into_iter()
+        .flat_map(|member| role_gauges(member.0, 0).into_iter().chain([repair_gauge(true)]));
+    wait_gauges(status).into_iter().chain([fenced_gauge(status.is_fenced)]).chain(own).collect()
+}
+
+fn role_gauges(member: u64, leader: u64) -> [Gauge; 3] {
+    [
+        Gauge::new("etcd_server_has_leader", "Whether a leader is known.", leader != 0),
+        Gauge::new("etcd_server_is_leader", "Whether this member leads.", leader == member),
+        Gauge::info("etcd_server_id", "The id of this member.", [vec![id("server_id", member)]]),
+    ]
+}
+
+fn repair_gauge(is_enabled: bool) -> Gauge {
+    Gauge::new("metastore_repair_enabled", "Whether this member would be repaired.", is_enabled)
+}
+
+fn fenced_gauge(is_fenced: bool) -> Gauge {
+    Gauge::new(
+        "metastore_fenced",
+        "Whether clients are kept away from differing or outdated data.",
+        is_fenced,
+    )
+}
+
+fn wait_gauges(own: &RepairStatus) -> [Gauge; 2] {
+    let waiting =
+        own.wait.map(|wait| vec![cause_label(own.cause), ("reason", wait.name().to_owned())]);
+    let needs_operator =
+        own.wait.is_some_and(|wait| wait.needs_person()) || !own.other_histories.is_empty();
+    [
+        Gauge::info("metastore_repair_waiting", "What this member waits for.", waiting),
+        Gauge::new(
+            "metastore_repair_needs_operator",
+            "Whether a person must decide.",
+            needs_operator,
+        ),
+    ]
+}
+
+fn cause_label(cause: Option<Cause>) -> (&'static str, String) {
+    ("cause", cause.map_or("none", Cause::name).to_owned())
+}
+
 impl ClusterApi {
     /// The prefixes with the most requests, if the caller may read all keys. Neither waits nor counts as a request.
     pub fn prefixes(&self, keyspace: &KeyspaceApi, caller: &Caller) -> Vec<PrefixCount> {
@@ -93,7 +141,7 @@ impl ClusterApi {
             self.store.data_age().map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
         let region = Some(self.config().region.clone()).filter(|region| !region.is_empty());
         let region = region.map(|region| vec![("region", region)]);
-        let fenced = "Whether clients are kept away from differing or outdated data.";
+
         let alarms = published.tables.alarms.iter().map(|AlarmMember { member, alarm }| {
             vec![id("server_id", member.0), ("alarm_type", alarm.to_string())]
         });
@@ -102,9 +150,10 @@ impl ClusterApi {
             let version = version.rsplit_once('.').map_or(version.as_str(), |(minor, _)| minor);
             vec![("cluster_version", version.to_owned())]
         });
+        let [has_leader, is_leader, server_id] = role_gauges(member, leader);
         vec![
-            Gauge::new("etcd_server_has_leader", "Whether a leader is known.", leader != 0),
-            Gauge::new("etcd_server_is_leader", "Whether this member leads.", leader == member),
+            has_leader,
+            is_leader,
             Gauge::new("etcd_server_is_learner", "Whether this member has no vote.", is_learner),
             Gauge::new(
                 "etcd_server_proposals_committed_total",
@@ -131,16 +180,8 @@ impl ClusterApi {
                 published.tables.recoveries.epoch(),
             ),
             Gauge::info("metastore_region", "The region of this member.", region),
-            Gauge::new(
-                "metastore_fenced",
-                fenced,
-                self.store.is_fenced() || self.store.awaits_admission(),
-            ),
-            Gauge::info(
-                "etcd_server_id",
-                "The id of this member.",
-                [vec![id("server_id", member)]],
-            ),
+            fenced_gauge(self.store.is_fenced() || self.store.awaits_admission()),
+            server_id,
             Gauge::info("etcd_cluster_version", "The version of the cluster.", version),
             Gauge::info("etcd_debugging_server_alarms", "Active alarms.", alarms),
         ]
@@ -176,18 +217,15 @@ impl ClusterApi {
     fn repair_gauges(&self, published: &Published) -> [Gauge; 5] {
         let (tables, now) = (&published.tables, self.store.cluster_time());
         let own = self.store.own_repair().borrow().clone();
-        let cause = |cause: Option<Cause>| ("cause", cause.map_or("none", Cause::name).to_owned());
+
         let mut counts = BTreeMap::new();
         for repair in
             tables.repairs.recent.iter().filter(|it| now.0.saturating_sub(it.time_ms) < BUDGET_MS)
         {
             let member = ("member", member_name(tables, MemberId(repair.member)));
-            *counts.entry(vec![member, cause(Some(repair.cause()))]).or_insert(0) += 1;
+            *counts.entry(vec![member, cause_label(Some(repair.cause()))]).or_insert(0) += 1;
         }
-        let waiting =
-            own.wait.map(|wait| vec![cause(own.cause), ("reason", wait.name().to_owned())]);
-        let needs_operator =
-            own.wait.is_some_and(|wait| wait.needs_person()) || !own.other_histories.is_empty();
+        let [waiting, needs_operator] = wait_gauges(&own);
         let is_enabled = self.config().auto_repair
             && (own.is_fenced || tables.format_level >= FormatLevel::REPAIR);
         [
@@ -199,17 +237,9 @@ impl ClusterApi {
                     .map(|(labels, value)| GaugeValue { labels, value })
                     .collect(),
             },
-            Gauge::info("metastore_repair_waiting", "What this member waits for.", waiting),
-            Gauge::new(
-                "metastore_repair_needs_operator",
-                "Whether a person must decide.",
-                needs_operator,
-            ),
-            Gauge::new(
-                "metastore_repair_enabled",
-                "Whether this member would be repaired.",
-                is_enabled,
-            ),
+            waiting,
+            needs_operator,
+            repair_gauge(is_enabled),
             Gauge::new(
                 "metastore_other_histories",
                 "Members with another history.",

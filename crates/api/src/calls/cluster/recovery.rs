@@ -8,7 +8,7 @@ use bytes::Bytes;
 use member::cluster::progress::Progress;
 use member::cluster::recovery::Survey as Responses;
 use metastore_proto::metastore::v1 as own_pb;
-use node::recovery::{Failed, NotRecoverable, Position, plan};
+use node::recovery::{Failed, NotRecoverable, Position, plan, starts_over};
 use prost::Message as _;
 use state::outcome::{AlarmMember, AlarmType};
 use state::recovery::Recovery;
@@ -33,8 +33,10 @@ pub enum RecoverError {
     )]
     NotTrusted,
     #[error(
-        "this member lacks the data of the cluster, and cannot tell who may recover: use the endpoint of a member that has the data"
+        "{0} waits for its --wal-dir, which may have the newest writes: mount it, or stop that member to recover without it"
     )]
+    Unmounted(MemberId),
+    #[error("{}", member::startup::USE_OTHER_MEMBER)]
     UsersUnknown,
     #[error("the revisions to skip must be between 1 and {BUMP_MAX}")]
     Bump,
@@ -127,6 +129,8 @@ impl ClusterApi {
         let confirmed = responses.values().filter(|it| it.position.fork.is_none());
         let epoch = confirmed.map(|it| it.position.epoch).max().unwrap_or(0);
         let positions: Vec<_> = positions.collect();
+        start_plan::find_unmounted(&positions)
+            .map_or(Ok(()), |member| Err(RecoverError::Unmounted(member)))?;
         let planned = plan(&positions);
         let planned = planned.map_err(|why| RecoverError::NotRecoverable { why, epoch })?;
         let recovery =
@@ -191,6 +195,16 @@ impl ClusterApi {
             let is_survivor = recovery.survivors.contains_key(&member.0);
             if is_survivor && !position.can_rehearse {
                 warnings.push(format!("The release of {member} is older: with it, a failed attempt may complete later."));
+            }
+            if starts_over(position, recovery) {
+                warnings.push(format!("The log of {member} is damaged, or not proved to be of this history. It sets its files aside."));
+            }
+            if !is_survivor
+                && position.spare_directory.is_none()
+                && position.committed > 0
+                && !position.is_leaving
+            {
+                warnings.push(format!("The release of {member} is older, and nothing proves its log to be of this history, so it is removed."));
             }
             let is_plain = position.directory.is_some_and(|it| !it.is_encrypted);
             if !is_survivor && is_plain && encrypted.contains(&member.0) {

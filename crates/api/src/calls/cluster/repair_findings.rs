@@ -25,6 +25,18 @@ pub struct RepairFinding {
 }
 
 impl RepairFinding {
+    /// For a member or a process that waits.
+    pub fn of_wait(what: String, needs_person: bool) -> RepairFinding {
+        RepairFinding::problem(
+            what,
+            if needs_person {
+                "It waits for you"
+            } else {
+                "It continues by itself as soon as it can"
+            },
+        )
+    }
+
     fn note(what: String, advice: &str) -> RepairFinding {
         RepairFinding { what, advice: format!("{advice}: docs/repair.md"), is_problem: false }
     }
@@ -42,13 +54,10 @@ impl ClusterApi {
         let (name, tables) = (&config.name, &published.tables);
         let own = self.store.own_repair().borrow().clone();
         let mut found = Vec::new();
-        if let Some(wait) = own.wait {
-            let advice = match wait.needs_person() {
-                true => "It waits for you",
-                false => "It continues by itself as soon as it can",
-            };
-            found.push(RepairFinding::problem(format!("{name} {own}"), advice));
-        }
+        found.extend(
+            own.wait
+                .map(|wait| RepairFinding::of_wait(format!("{name} {own}"), wait.needs_person())),
+        );
         for other in &own.other_histories {
             found.push(RepairFinding::problem(
                 format!(

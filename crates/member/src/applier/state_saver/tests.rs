@@ -107,15 +107,18 @@ fn a_short_disk_loses_the_older_snapshot_only_if_the_newest_is_sound() {
 #[test]
 fn a_snapshot_that_fails_is_tried_again_when_the_log_has_grown_again() {
     let folder = tempfile::tempdir().expect("a folder");
-    let gone = folder.path().join("gone");
-    std::fs::create_dir(&gone).expect("a folder");
-    let mut world = World::new(&gone);
-    std::fs::remove_dir(&gone).expect("empty");
+    let mut world = World::new(folder.path());
+    let first = SnapshotName { index: LogIndex(1), term: Term(1) };
+    let obstacle = SnapshotFiles::open(folder.path())
+        .expect("a folder")
+        .path_of(first)
+        .with_extension("snap.tmp");
+    // The attempt that fails removes it.
+    std::fs::create_dir(&obstacle).expect("a folder");
     world.put(200_000);
     assert!(world.is_writing());
     assert_eq!(world.report(), None);
     assert!(!world.is_writing());
-    std::fs::create_dir(&gone).expect("a folder");
     world.put(10_000);
     assert!(!world.is_writing(), "not at once");
     world.put(600_000);

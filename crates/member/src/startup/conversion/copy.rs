@@ -15,7 +15,7 @@ use storage::volume::Volume;
 
 use crate::applier::engines::{self, SNAPSHOT_READ_BYTES};
 use crate::capacity::{Capacity, DataSize};
-use crate::startup::{disk_room, log, open};
+use crate::startup::{disk_room, load, log};
 
 /// What RocksDB stores for a version besides its record: the row without the value, and both keys.
 const ROW_BYTES: u64 = 64;
@@ -47,7 +47,7 @@ fn to_snapshot(
     data_dir: &Arc<DataDir>,
     report: &mut dyn FnMut(Progress),
 ) -> Result<()> {
-    let view = open::newest_data(old, data_dir)?;
+    let view = load::newest_data(old, data_dir)?;
     Capacity::new(new).excess(DataSize::of(&*view)).map_or(Ok(()), Err)?;
     let mut writer = CheckpointWriter::new(view, data_dir.stamp().cluster)?;
     let (header, total_bytes) = (*writer.header(), writer.total_bytes());

@@ -1,54 +1,74 @@
-//! Deletes the saved state when the consensus has decided that it must make room for a snapshot.
+//! Deletes the saved state when the consensus has decided that it must make room for a snapshot, unless that would not fit anyway.
 
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, ensure};
-use config::Config;
+use anyhow::{Context as _, Result, ensure};
+use node::disk_space::Exchange;
+use node::messages::ConsensusInput;
+use node::snapshots::SnapshotSource;
+use state::MemberId;
 use storage::data_dir::DataDir;
 
-use super::damage::may_repair;
+use super::may_repair;
 use crate::handle::MemberHandle;
-use crate::startup::log;
+use crate::requests::messages::CoreInput;
 
 /// The pause after the decision could not be recorded.
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
+/// The pause after the data of the leader was too large. An operator who has deleted keys waits for the result.
+const ROOM_PAUSE: Duration = Duration::from_secs(2);
+/// The bytes of its own data from which a member learns how well the data compresses.
+const SAMPLE_BYTES: usize = 4 << 20;
 
 /// Returns when the decision is recorded. The process must then start again without a shutdown, which would wait for the disk.
-pub async fn until_decided(handle: &MemberHandle, data_dir: &DataDir) -> anyhow::Error {
+pub async fn until_decided(handle: &MemberHandle, data_dir: &DataDir) {
     let mut status = handle.own_repair();
     while status.wait_for(|it| it.gives_up_state).await.is_ok() {
-        match record(&handle.config(), data_dir) {
-            Ok(()) => return anyhow!("its disk has no room to catch up alongside its old data"),
-            Err(error) => tracing::warn!("failed to give up the old data: {error:#}"),
-        }
-        tokio::time::sleep(RETRY_PAUSE).await;
+        let pause = match record(handle, data_dir).await {
+            Ok(true) => return,
+            Ok(false) => ROOM_PAUSE,
+            Err(error) => {
+                tracing::warn!("failed to give up the old data: {error:#}");
+                RETRY_PAUSE
+            }
+        };
+        tokio::time::sleep(pause).await;
     }
     std::future::pending().await
 }
 
-fn record(config: &Config, data_dir: &DataDir) -> Result<()> {
+/// Returns `false` if nothing would be gained.
+async fn record(handle: &MemberHandle, data_dir: &DataDir) -> Result<bool> {
     ensure!(
-        can_start_without_state(config, data_dir),
+        may_repair(&handle.config(), data_dir) && data_dir.known_peers().term.is_some(),
         "this member could not start without it: free some disk space, or restart the member"
     );
-    Ok(data_dir.mark_giving_up_state(true)?)
-}
-
-fn can_start_without_state(config: &Config, data_dir: &DataDir) -> bool {
-    may_repair(config, data_dir) && data_dir.known_peers().term.is_some()
-}
-
-/// Carries out the decision of the last run, unless the flags have changed or the log is damaged.
-pub(super) fn resume(config: &Config, data_dir: &DataDir) -> Result<()> {
-    if !data_dir.is_giving_up_state() {
-        return Ok(());
+    let fits = measure(handle, data_dir).await?.may_fit();
+    handle.send(CoreInput::Consensus([ConsensusInput::RoomWithoutState(fits)].into()))?;
+    let is_decided = fits && handle.own_repair().borrow().gives_up_state;
+    if is_decided {
+        data_dir.mark_giving_up_state(true)?;
     }
-    if !can_start_without_state(config, data_dir)
-        || !matches!(log::check(config, data_dir), Ok(Some(_)))
+    Ok(is_decided)
+}
+
+async fn measure(handle: &MemberHandle, data_dir: &DataDir) -> Result<Exchange> {
+    let leader = handle.peers.data_size_of(MemberId(handle.status().leader)).await;
+    let leader_bytes = leader.context("the leader does not respond")?.bytes;
+    let mut source =
+        SnapshotSource::new(handle.reader().engine_view(), data_dir.stamp().cluster, 0)?;
+    let mut sample = Vec::new();
+    while sample.len() < SAMPLE_BYTES
+        && let Some(part) = source.next_part()?
     {
-        return Ok(data_dir.mark_giving_up_state(false)?);
+        sample.extend_from_slice(&part);
     }
-    data_dir.give_up_state()?;
-    tracing::warn!("deleted the old data to make room for that of the leader");
-    Ok(())
+    let (sample_bytes, compressed_sample_bytes) =
+        (sample.len() as u64, lz4_flex::compress(&sample).len() as u64);
+    Ok(Exchange {
+        leader_bytes,
+        sample_bytes,
+        compressed_sample_bytes,
+        room_bytes: data_dir.room_without_files(),
+    })
 }

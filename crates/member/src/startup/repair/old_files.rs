@@ -3,16 +3,16 @@
 
 use std::time::Duration;
 
-use anyhow::Result;
 use config::Config;
 use node::repair::Wait;
 use node::wal::LogEnd;
+use start_plan::{Ask, Purpose, Round};
 use storage::data_dir::{DataDir, OldFiles};
-use tokio::runtime::Builder;
 
 use super::urls_of_others;
-use crate::cluster::history_request;
+use crate::cluster::ask::Asker;
 use crate::handle::MemberHandle;
+use crate::peer::dial::Dialer;
 
 /// How often a member with such files checks whether it has caught up.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -21,14 +21,22 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const NEW_LOG_SEGMENTS: u64 = 4;
 
 /// Before the member runs: without room, it could not even create its log.
-pub(crate) fn make_room(config: &Config, data_dir: &DataDir) -> Result<()> {
+pub(crate) async fn make_room(config: &Config, data_dir: &DataDir) {
     for files in data_dir.old_files().iter().filter(|files| !leave_room(config, files)) {
-        let runtime = Builder::new_current_thread().enable_all().build()?;
-        if runtime.block_on(history_request::send(config, urls_of_others(data_dir), files.end)) {
+        if has_cluster_all(config, data_dir, files.end).await {
             remove(files);
         }
     }
-    Ok(())
+}
+
+/// Whether a member with a quorum has this entry. Only one history has the random id of its term.
+async fn has_cluster_all(config: &Config, data_dir: &DataDir, end: LogEnd) -> bool {
+    let Ok(dialer) = Dialer::new(config) else { return false };
+    let mut ask = Ask::new(Purpose::Place, &urls_of_others(data_dir));
+    ask.question.committed = end;
+    let is_proved = |round: &Round| round.members().any(|it| it.has_quorum && it.has_entry);
+    end != LogEnd::EMPTY
+        && is_proved(&Asker::new(config, &dialer).ask_until(&ask, is_proved).await.0)
 }
 
 /// Ends when the member has caught up.
@@ -39,15 +47,15 @@ pub(super) async fn watch(handle: &MemberHandle, data_dir: &DataDir) {
         let status = handle.status.repair.borrow().clone();
         let has_caught_up = status.cause.is_none() && handle.read_barrier().await.is_ok();
         for files in std::mem::take(&mut kept) {
-            let is_urgent = status.wait == Some(Wait::CatchUp) && !leave_room(&config, &files);
+            let is_urgent = matches!(status.wait, Some(Wait::CatchUp | Wait::Room))
+                && !leave_room(&config, &files);
             let is_proved = match files.end {
-                LogEnd::EMPTY => has_caught_up || is_urgent,
+                // They may be the last copy of what the log no longer has.
+                LogEnd::EMPTY => has_caught_up || is_urgent && status.has_source,
                 end if has_caught_up => {
                     handle.inspect(|it| end.is_within(&it.tables.terms, it.applied))
                 }
-                end => {
-                    is_urgent && history_request::send(&config, urls_of_others(data_dir), end).await
-                }
+                end => is_urgent && has_cluster_all(&config, data_dir, end).await,
             };
             if is_proved {
                 tokio::task::spawn_blocking(move || remove(&files));

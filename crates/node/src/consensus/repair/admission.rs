@@ -37,12 +37,18 @@ impl Repair {
             {
                 let wait = self.decide(log, tables, member, heard, cause, &mut note);
                 let directory = heard.evidence.sender.directory;
-                let kept_by_others = match (cause, wait) {
-                    (Cause::NoRoom, Wait::CatchUp) => self.kept_by_sound_quorum(log, tables),
-                    _ => 0,
+                let kept = if wait == Wait::CatchUp
+                    && (!member.is_learner || mutants::is(Mutant::StandbyDeletesState))
+                {
+                    self.kept_by_sound_quorum(log, tables)
+                } else {
+                    0
                 };
+                let (kept_by_others, has_source) =
+                    (if cause == Cause::NoRoom { kept } else { 0 }, kept > 0);
                 let (wait, challenge) = (wait.into(), self.challenge(log, directory));
-                verdicts.push((id, Verdict { directory, wait, challenge, kept_by_others }));
+                verdicts
+                    .push((id, Verdict { directory, wait, challenge, kept_by_others, has_source }));
             }
         }
         for (member, verdict) in verdicts {
@@ -135,18 +141,24 @@ impl Repair {
                 }
             }
         }
+        if cause == Cause::NoRoom && member.is_learner && !mutants::is(Mutant::StandbyDeletesState)
+        {
+            return Wait::Room;
+        }
         if cause == Cause::NoRoom && self.kept_by_sound_quorum(log, tables) == 0 {
             return Wait::Quorum;
         }
-        let is_exempt = matches!(cause, Cause::Requested | Cause::NoRoom);
-        if !is_exempt && !mutants::is(Mutant::RepairBudgetIgnored) {
-            if !repairs.has_budget(member, &tables.members, log.now()) {
+        let is_urgent = matches!(cause, Cause::Requested | Cause::NoRoom);
+        let is_exempt =
+            is_urgent || evidence.is_fenced && has_acknowledged_nothing(log, tables, member);
+        if !is_urgent && !mutants::is(Mutant::RepairBudgetIgnored) {
+            if !is_exempt && !repairs.has_budget(member, &tables.members, log.now()) {
                 if !repairs.held.contains_key(&member.id) {
                     note.held.insert(member.id, cause.into());
                 }
                 return Wait::Budget;
             }
-            if !note.repairs.is_empty() || self.repairs_other_than(log, tables, id) {
+            if !note.repairs.is_empty() || self.repairs_other_than(log, tables, member) {
                 return Wait::OtherRepair;
             }
         }
@@ -183,12 +195,16 @@ impl Repair {
     }
 
     /// Whether another member is catching up. One that has gone down meanwhile still counts against the budget, but blocks nobody.
-    fn repairs_other_than(&self, log: LogView<'_>, tables: &Tables, member: MemberId) -> bool {
-        let mut others =
-            tables.members.iter().map(Member::member_id).filter(|other| *other != member);
-        others.any(|other| {
-            let may_run =
-                self.live_directory(log, other).is_some() || !log.liveness.is_established_leader();
+    /// Neither does a learner block a voter.
+    fn repairs_other_than(&self, log: LogView<'_>, tables: &Tables, member: &Member) -> bool {
+        let blocks =
+            |other: &&Member| other.id != member.id && (member.is_learner || !other.is_learner);
+        tables.members.iter().filter(blocks).map(Member::member_id).any(|other| {
+            let may_run = self.live_directory(log, other).is_some()
+                || self
+                    .heard_from(other)
+                    .is_some_and(|it| self.is_registered(log, other, &it.evidence))
+                || !log.liveness.is_established_leader();
             // The wait for room may never end.
             tables.repairs.under_way(other).is_some_and(|it| it.cause() != Cause::NoRoom) && may_run
         })
@@ -206,7 +222,15 @@ impl Repair {
     }
 
     /// A number that only the receiver of this leader's messages learns. A clone at another address can send, but receives nothing.
-    fn challenge(&self, log: LogView<'_>, directory: u64) -> u64 {
+    pub(super) fn challenge(&self, log: LogView<'_>, directory: u64) -> u64 {
         timeouts::mix(log.config.seed ^ directory) | 1
     }
+}
+
+/// Whether the last admitted directory of a member has not taken an entry, as far as this leader knows.
+fn has_acknowledged_nothing(log: LogView<'_>, tables: &Tables, member: &Member) -> bool {
+    let repair = tables.repairs.under_way(member.member_id());
+    repair.is_some_and(|it| it.cause().begins_empty())
+        && member.applied == 0
+        && log.members().any(|(id, matched)| id == member.member_id() && matched == 0)
 }

@@ -3,6 +3,8 @@
 //! Nothing here is acknowledged. A condition is repeated once a tick while it matters, and its receiver forgets it after an election
 //! timeout. A healthy cluster sends none.
 
+use std::collections::BTreeMap;
+
 use state::repair::{Cause, Registration};
 use state::{FormatLevel, MemberId, Term};
 
@@ -13,7 +15,7 @@ use crate::consensus::admit;
 use crate::consensus::log_view::{Action, LogView};
 use crate::identity::Outdated;
 
-use crate::repair::{Condition, Verdict, Wait};
+use crate::repair::{Application, Condition, Verdict, Wait};
 
 /// What this member has lately heard from another one, and has to tell it.
 #[derive(Debug, Default)]
@@ -111,11 +113,17 @@ impl Repair {
         self.peers.entry(member).or_default().is_due |= is_troubled;
     }
 
+    pub(super) fn respond_to(&mut self, member: MemberId) {
+        self.peers.entry(member).or_default().is_due = true;
+    }
+
     /// Whether all others need the condition of this member.
     fn is_troubled(&self, log: LogView<'_>) -> bool {
         let repair = log.tables().and_then(|it| it.repairs.under_way(log.member()));
         let is_leaderless = !log.hears_leader() && self.has_repair_level(log);
-        self.repair_cause(log).is_some() || repair.is_some() || is_leaderless
+        // A verdict is repeated only while its sender hears from this member.
+        let has_verdict = self.peers.values().any(|peer| peer.verdict() == Some(Wait::Replaced));
+        self.repair_cause(log).is_some() || repair.is_some() || is_leaderless || has_verdict
     }
 
     /// The conditions that are due, with their receivers.
@@ -192,6 +200,43 @@ impl Repair {
             _ => {}
         }
         Ok(())
+    }
+
+    /// The application counts as the condition of a fenced member with an empty log. The shell has done the work of the challenge.
+    pub(in crate::consensus) fn take_application(
+        &mut self,
+        log: LogView<'_>,
+        application: Application,
+    ) {
+        let Application { member, directory, .. } = application;
+        let is_other = log.is_member(MemberId(member)) && member != log.member().0;
+        if log.is_leader()
+            && is_other
+            && application.cause().begins_empty()
+            && directory.directory != 0
+        {
+            let (cause, echo) =
+                (Some(application.cause().into()), self.challenge(log, directory.directory));
+            let condition = Condition { cause, echo, lacks_data: true, ..Condition::default() };
+            let heard = Heard { condition, evidence: Evidence::of_applicant(directory) };
+            self.peers.entry(MemberId(member)).or_default().heard.set(heard);
+        }
+    }
+
+    /// What this member lets each directory wait for.
+    pub(in crate::consensus) fn verdicts(&self) -> BTreeMap<u64, i32> {
+        self.peers
+            .values()
+            .filter_map(|peer| peer.to_send.get())
+            .map(|it| (it.directory, it.wait))
+            .collect()
+    }
+
+    /// The members whose last conditions prove that this log has all their committed entries.
+    pub(in crate::consensus) fn proved_members(&self, log: LogView<'_>) -> Vec<u64> {
+        let is_proved =
+            |peer: &Peer| peer.heard.get().is_some_and(|it| self.has_history_of(log, &it.evidence));
+        self.peers.iter().filter(|(_, peer)| is_proved(peer)).map(|(id, _)| id.0).collect()
     }
 
     /// Tells a member why raft does not see its messages.

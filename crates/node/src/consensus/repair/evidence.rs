@@ -14,6 +14,7 @@ use super::Repair;
 use super::notes::note_of;
 use crate::consensus::log_view::LogView;
 use crate::consensus::wire::{Message, MessageType};
+use crate::history::{History, LastEntry, Origin, Relation, compare, differ};
 use crate::repair::Wait;
 
 /// Eight numbers, and a byte of flags.
@@ -43,6 +44,26 @@ pub(in crate::consensus) struct Evidence {
 }
 
 impl Evidence {
+    /// Of a fenced directory without entries.
+    pub(super) fn of_applicant(directory: Registration) -> Evidence {
+        Evidence {
+            sender: Registration { index: 0, ..directory },
+            receiver: Registration::default(),
+            committed: EntryId::default(),
+            committed_id: None,
+            named_id: None,
+            is_fenced: true,
+            is_resuming: false,
+            is_of_later_term: false,
+        }
+    }
+
+    /// The sender's log up to its last committed entry.
+    fn committed_log(&self) -> LastEntry {
+        let term = Some(self.committed.term.0).filter(|term| *term != 0);
+        LastEntry { index: self.committed.index.0, origin: Origin { term, id: self.committed_id } }
+    }
+
     pub(in crate::consensus) fn encode(&self, bytes: &mut Vec<u8>) {
         bytes.put_slice(&HEAD);
         for registration in [self.sender, self.receiver] {
@@ -103,8 +124,17 @@ fn replaces(registered: Registration, directory: Registration) -> bool {
         && !mutants::is(Mutant::DirectoryIdIgnored)
 }
 
-fn differ<T: PartialEq>(one: Option<T>, other: Option<T>) -> bool {
-    one.zip(other).is_some_and(|(one, other)| one != other)
+/// The log of this member.
+struct OwnLog<'a>(&'a Repair, LogView<'a>);
+
+impl History for OwnLog<'_> {
+    fn last_index(&self) -> u64 {
+        self.1.last_index()
+    }
+
+    fn origin_of(&self, index: u64) -> Origin {
+        Origin { term: self.1.term_at(index), id: self.0.term_id_at(self.1, index) }
+    }
 }
 
 impl Repair {
@@ -152,8 +182,12 @@ impl Repair {
         evidence: Option<&Evidence>,
     ) -> bool {
         use MessageType as M;
-        let Some(evidence) = evidence else { return !self.is_fenced() };
         let (from, kind) = (MemberId(message.from), message.get_msg_type());
+        let asks_for_vote = matches!(kind, M::MsgRequestVote | M::MsgRequestPreVote);
+        if asks_for_vote && log.abstains() {
+            return false;
+        }
+        let Some(evidence) = evidence else { return !self.is_fenced() };
         if kind == M::MsgAppend && self.has_twin_entry(log, message, evidence) {
             self.object(from, evidence, Wait::OtherHistory);
         }
@@ -165,12 +199,15 @@ impl Repair {
             return false;
         }
         let is_vote = matches!(kind, M::MsgRequestVoteResponse | M::MsgRequestPreVoteResponse);
-        let asks_for_vote = matches!(kind, M::MsgRequestVote | M::MsgRequestPreVote);
         if mutants::is(Mutant::FencedMemberVotes) && (is_vote || asks_for_vote) {
             return true;
         }
         let is_counted = is_vote
             || matches!(kind, M::MsgAppendResponse | M::MsgHeartbeatResponse | M::MsgReadIndex);
+        if self.is_replaced_by(log, evidence) {
+            // A member without entries sends nothing by itself, and would never get its verdict.
+            self.respond_to(from);
+        }
         if !self.is_addressed(log, evidence)
             || !self.is_registered(log, from, evidence)
             || is_counted && self.is_being_replaced(log, from, evidence.sender)
@@ -181,7 +218,9 @@ impl Repair {
         if self.is_fenced() {
             self.caught_up_at.get_or_insert(evidence.committed.index.0);
             // The candidate has applied the registration of this directory, or has seen the logs of all members.
-            return !asks_for_vote || evidence.is_resuming || log.waits_for_recovery();
+            let is_recovered = log.waits_for_recovery()
+                || log.last_index() == 0 && evidence.committed.term.is_of_recovery();
+            return !asks_for_vote || evidence.is_resuming || is_recovered;
         }
         true
     }
@@ -214,17 +253,13 @@ impl Repair {
 
     /// Whether this log is known not to have the sender's last committed entry.
     fn lacks_committed_entry(&self, log: LogView<'_>, evidence: &Evidence) -> bool {
-        let EntryId { index: LogIndex(index), term: Term(term) } = evidence.committed;
-        index > log.last_index()
-            || differ(log.term_at(index), Some(term).filter(|term| *term != 0))
-            || differ(self.term_id_at(log, index), evidence.committed_id)
+        evidence.committed.index.0 > log.last_index()
+            || compare(&evidence.committed_log(), &OwnLog(self, log)) == Relation::Different
     }
 
     /// Whether this log is proved to have all committed entries of the sender.
     pub(super) fn has_history_of(&self, log: LogView<'_>, evidence: &Evidence) -> bool {
-        let index = evidence.committed.index.0;
-        let id = evidence.committed_id.filter(|id| *id != TermId::MISSING);
-        index == 0 || id.is_some() && id == self.term_id_at(log, index)
+        compare(&evidence.committed_log(), &OwnLog(self, log)).is_contained()
     }
 
     /// Whether raft would take an entry of an append for one of this log, although another leader has written it.
@@ -233,7 +268,11 @@ impl Repair {
             |index, term, id| log.has_entry(index, term) && differ(self.term_id_at(log, index), id);
         let (mut term, mut id) = (append.log_term, evidence.named_id);
         let mut overlap = append.entries.iter().take_while(|entry| entry.index <= log.last_index());
-        is_twin(append.index, term, id)
+        // A restored state counts as the first entry of term 1. Only a bootstrap writes further ones in that term.
+        let is_of_bootstrap =
+            append.entries.iter().any(|entry| entry.term == 1 && entry.index > log.last_index());
+        is_of_bootstrap && self.is_just_restored(log)
+            || is_twin(append.index, term, id)
             || overlap.any(|entry| {
                 let named = note_of(entry).map_or(TermId::MISSING, |note| TermId(note.term_id));
                 if named != TermId::MISSING || entry.term != term {

@@ -1,4 +1,4 @@
-//! Lets a follower give up its data when that is in the way of catching up.
+//! Lets a voter that follows give up its data when that is in the way of catching up.
 //!
 //! ```text
 //! member                                          leader
@@ -14,16 +14,20 @@
 //! - That quorum has all that the member deletes, so every later majority includes a member that can replace it.
 //! - A voter whose repair is logged counts for no such quorum, so two members never rely on each other.
 
-use state::MemberId;
-use state::repair::Cause;
+use state::mutants::{self, Mutant};
+
 use state::view::Tables;
+use state::{FormatLevel, MemberId};
 
 use super::Repair;
 use crate::consensus::log_view::{Action, LogView};
 use crate::disk_space::RECLAIM_MS_MAX;
+use crate::repair::Wait;
 
 /// Election timeouts without progress before a member asks. A short lack of room is not worth a snapshot.
 const STUCK_ELECTIONS: usize = 10;
+/// The further ones after which it no longer expects the leader's consent.
+const CONSENT_ELECTIONS: usize = 3;
 
 /// How long the lack of room has kept this member at one entry.
 #[derive(Debug, Default)]
@@ -31,11 +35,17 @@ pub(super) struct Stall {
     applied: u64,
     ticks: usize,
     has_rejected_snapshot: bool,
+    /// The leader's state would not fit without that of this member either.
+    is_hopeless: bool,
 }
 
 impl Repair {
     pub(in crate::consensus) fn note_room_for_snapshot(&mut self, fits: bool) {
         self.stall.has_rejected_snapshot = !fits;
+    }
+
+    pub(in crate::consensus) fn note_room_without_state(&mut self, fits: bool) {
+        self.stall.is_hopeless = !fits;
     }
 
     pub(super) fn tick_stall(&mut self, log: LogView<'_>, has_work: bool) {
@@ -55,9 +65,10 @@ impl Repair {
         }
     }
 
-    /// The data of a member that needs another repair may be evidence, or the only copy.
+    /// The data of a member that needs another repair may be evidence. That of a standby is kept for the loss of all voters.
     fn may_give_up_state(&self, log: LogView<'_>) -> bool {
         log.config.auto_repair
+            && (log.voters().contains(&log.member().0) || mutants::is(Mutant::StandbyDeletesState))
             && self.directory.registered_at.0 != 0
             && log.replacement.cause().is_none()
             && log.current_tables().is_some()
@@ -70,9 +81,13 @@ impl Repair {
     }
 
     pub(super) fn is_stuck(&self, log: LogView<'_>) -> bool {
+        self.is_stuck_for(log, STUCK_ELECTIONS)
+    }
+
+    fn is_stuck_for(&self, log: LogView<'_>, elections: usize) -> bool {
         // An applier that waits for space never reports the end of its attempts to free some.
         let reclaim_ms = if log.disk_room.is_reclaiming { RECLAIM_MS_MAX } else { 0 };
-        let ticks = self.stall.ticks.checked_sub(STUCK_ELECTIONS * log.config.election_ticks);
+        let ticks = self.stall.ticks.checked_sub(elections * log.config.election_ticks);
         ticks.is_some_and(|ticks| ticks as u64 * log.config.tick_ms >= reclaim_ms)
             && self.may_give_up_state(log)
     }
@@ -81,8 +96,24 @@ impl Repair {
         self.is_stuck(log) && self.kept_by_others(log) > log.applied()
     }
 
+    /// Whether nothing that this member may delete would let it catch up.
     pub(super) fn waits_for_room(&self, log: LogView<'_>) -> bool {
-        log.replacement.cause() == Some(Cause::NoRoom) && self.stall.has_rejected_snapshot
+        // A leader that the quorum needs this member for does not consent.
+        let is_needed = self.is_stuck_for(log, STUCK_ELECTIONS + CONSENT_ELECTIONS)
+            && !self.gives_up_state(log);
+        self.stall.has_rejected_snapshot && !self.may_give_up_state(log)
+            || is_needed
+            || self.is_stuck(log) && self.stall.is_hopeless
+    }
+
+    /// See [`RepairStatus::has_source`](crate::repair::RepairStatus::has_source).
+    pub(super) fn has_source(&self, log: LogView<'_>) -> bool {
+        let Some(leader) = log.leader() else { return false };
+        let verdict = self.peers.get(&leader).and_then(|it| it.received.get());
+        // An older leader says only that it has logged the repair.
+        let is_older = log.reads_less_than(leader, FormatLevel::STARTUP);
+        verdict.is_some_and(|it| it.has_source || is_older && it.wait() == Wait::CatchUp)
+            || self.repair_cause(log).is_some() && mutants::is(Mutant::AnyLeaderIsSource)
     }
 
     /// What the leader has lately said; 0 if nothing.

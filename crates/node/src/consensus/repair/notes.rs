@@ -7,7 +7,7 @@
 //! A note must count before it is committed: raft compares uncommitted entries too, and a member does not learn of every commit.
 
 use state::repair::{LeaderNote, Registration};
-use state::terms::TermId;
+use state::terms::{TermId, TermStart};
 use state::view::Tables;
 use state::{FormatLevel, LogIndex, MemberId};
 
@@ -31,7 +31,7 @@ pub(super) struct LoggedNote {
 }
 
 /// The note in an entry. The applier stops the member if it cannot be read.
-pub(super) fn note_of(entry: &Entry) -> Option<LeaderNote> {
+pub(in crate::consensus) fn note_of(entry: &Entry) -> Option<LeaderNote> {
     let is_note = !entry.context.is_empty() && entry.get_entry_type() == EntryType::EntryNormal;
     is_note.then(|| LeaderNote::read(entry.context.clone()).ok()).flatten()
 }
@@ -61,6 +61,11 @@ impl Repair {
 
     fn unapplied_notes(&self, log: LogView<'_>) -> impl Iterator<Item = &LoggedNote> {
         self.notes.unapplied.iter().filter(move |logged| log.has_entry(logged.index, logged.term))
+    }
+
+    pub(super) fn unapplied_terms(&self, log: LogView<'_>) -> impl Iterator<Item = TermStart> {
+        let named = self.unapplied_notes(log).filter(|it| it.note.term_id != TermId::MISSING.0);
+        named.map(|it| TermStart { index: it.index, term: it.term, id: it.note.term_id })
     }
 
     /// The tables, if this member leads and they have every note of its log.

@@ -84,8 +84,8 @@ impl Chain {
 
     /// A header is written with the first record of its segment. If a record behind knows that one
     /// to be durable, the header was, and has rotted.
-    pub(super) fn judge_headers(&self) -> Result<(), ReplayError> {
-        for scan in self.scans.iter().filter(|scan| scan.head.is_none()) {
+    pub(super) fn judge_headers(&self, floor: SegmentId) -> Result<(), ReplayError> {
+        for scan in self.scans.iter().filter(|scan| scan.head.is_none() && scan.id >= floor) {
             let Some(first) = scan.stray.first() else { continue };
             let is_first = first.offset == HEADER_BYTES;
             let head = if is_first { first.number } else { first.number - 1 };

@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use node::identity::{Starting, check_restart};
 use node::messages::{ConsensusInput, Fatal};
 use node::recovery::{Stage, Step};
-use node::roster::{Handshake, Roster};
+use node::roster::Handshake;
+
 use raft::eraftpb::MessageType;
 use state::members::Member as MemberRow;
 use state::recovery::{Recoveries, Recovery};
+
 use state::view::Tables;
-use state::{FormatLevel, LogIndex, MemberId, Term};
+use state::{LogIndex, MemberId, Term};
 
 use super::{Member, append, message};
-use crate::support::CLUSTER;
 
 /// A confirmed recovery of three members that have committed their first three entries. The first survivor is its source.
 fn recovery(lineage: u64, survivors: &[u64]) -> Recovery {
@@ -73,16 +73,6 @@ fn source(lineage: u64) -> Member {
 fn only_a_confirmed_recovery_stops_a_lost_member() {
     assert!(!stops(&mut Member::of(3, 2), unconfirmed(1, &[2, 3])));
     assert!(stops(&mut Member::of(3, 2), recovery(1, &[2, 3])));
-    let starts = |recovery| {
-        let highest_level = FormatLevel::HIGHEST;
-        let report =
-            Roster::new(CLUSTER, MemberId(2), highest_level).report(&tables_after(recovery));
-        let starting =
-            Starting { cluster: CLUSTER, member: MemberId(1), highest_level, auto_repair: false };
-        check_restart(starting, LogIndex(3), Term(1), &report).is_ok()
-    };
-    assert!(starts(unconfirmed(1, &[2, 3])));
-    assert!(!starts(recovery(1, &[2, 3])));
 }
 
 #[test]

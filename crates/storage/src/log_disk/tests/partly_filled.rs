@@ -62,7 +62,7 @@ impl Log {
     }
 
     fn files(&self) -> Folder {
-        Folder { path: self.path().to_path_buf(), durable: true }
+        Folder { path: crate::pinned::PinnedDir::new(self.path()), durable: true }
     }
 
     /// Starts the log, appends this many writes, ends it, and checks its contents.

@@ -17,13 +17,13 @@ const IS_EMPTY: &str = "has lost its data";
 const SET_ASIDE: &str = "set-aside-log-damaged-1";
 
 /// Three members that have the value `precious` after the value `earlier`.
-fn with_data(settings: Settings) -> Cluster {
+pub(super) fn with_data(settings: Settings) -> Cluster {
     let mut cluster = Cluster::start_small(settings, &FOUNDERS);
     write_data(&mut cluster);
     cluster
 }
 
-fn write_data(cluster: &mut Cluster) {
+pub(super) fn write_data(cluster: &mut Cluster) {
     let port = cluster.member(1).peer_port;
     until("three registered directories", async || {
         (http1::get(port, "/members").1.matches("directory").count() == 3).then_some(())
@@ -33,12 +33,12 @@ fn write_data(cluster: &mut Cluster) {
     FOUNDERS.into_iter().for_each(|number| has_data(cluster, number));
 }
 
-fn has_data(cluster: &Cluster, number: u16) {
+pub(super) fn has_data(cluster: &Cluster, number: u16) {
     assert_eq!(get(cluster, number).as_deref(), Some("precious"), "m{number}");
 }
 
 /// Waits until the member is ready, and lets it form a quorum with only one other member.
-fn votes_again(cluster: &mut Cluster, number: u16) {
+pub(super) fn votes_again(cluster: &mut Cluster, number: u16) {
     cluster.member(number).wait_until_ready();
     has_data(cluster, number);
     let other = number % 3 + 1;
@@ -48,7 +48,7 @@ fn votes_again(cluster: &mut Cluster, number: u16) {
 }
 
 /// Changes a byte in each file with this extension for which `find` has an offset.
-fn damage(folder: &Path, extension: &str, find: impl Fn(&[u8]) -> Option<usize>) {
+pub(super) fn damage(folder: &Path, extension: &str, find: impl Fn(&[u8]) -> Option<usize>) {
     let files = fs::read_dir(folder).expect("a folder").map(|file| file.expect("a file").path());
     let mut count = 0;
     for file in files.filter(|file| file.extension().is_some_and(|it| it == extension)) {
@@ -62,7 +62,7 @@ fn damage(folder: &Path, extension: &str, find: impl Fn(&[u8]) -> Option<usize>)
     assert!(count > 0, "nothing to damage in {}", folder.display());
 }
 
-fn damage_value(member: &mut Member, value: &str) -> PathBuf {
+pub(super) fn damage_value(member: &mut Member, value: &str) -> PathBuf {
     member.stop();
     let find = |bytes: &[u8]| bytes.windows(value.len()).position(|it| it == value.as_bytes());
     damage(&member.data_dir().join(LOG), "wal", find);
@@ -104,14 +104,13 @@ fn an_empty_directory_blocks_neither_a_key_nor_the_member_that_replaces_it() {
     replace_directory(cluster.member(3), None);
     cluster.spawn(3);
     cluster.member(3).wait_for_line(IS_EMPTY);
-    cluster.member(3).wait_for_line("last entry of the log");
     cluster.member(3).kill();
     cluster.start_again(&[2]);
 
     let mut removed = cluster.member(3).setup.clone().build();
     cluster.remove(3);
     removed.spawn();
-    removed.wait_for_line("was removed from its cluster");
+    removed.wait_for_line("add it first with `metastorectl member add`");
     removed.wait_for_end();
 
     cluster.announce(3, false);
@@ -183,7 +182,9 @@ fn an_encrypted_log_on_its_own_disk_is_replaced_if_it_is_damaged_but_not_if_it_i
     member.stop();
 
     fs::rename(&wal, &unmounted).expect("rename");
-    assert!(member.try_serve().expect_err("no log").log.contains("has lost its log"));
+    member.spawn();
+    member.wait_for_line("If --wal-dir is not mounted, mount it");
+    member.kill();
     fs::remove_dir_all(&wal).expect("the startup has created it");
     fs::rename(&unmounted, &wal).expect("rename");
 

@@ -59,13 +59,7 @@ fn returns_after_a_deletion(engine: &str) {
     write(&cluster, 0..40);
     cluster.member(SMALL).wait_for_line("the data of the leader does not fit");
     cluster.member(SMALL).kill();
-    let mut salvage = std::process::Command::new(testkit::programs::metastore());
-    salvage.arg("repair").arg("--data-dir").arg(disk.path().join("data"));
-    let salvaged = salvage.arg(cluster.folder().join("saved.db")).output().expect("run it");
-    assert!(
-        String::from_utf8_lossy(&salvaged.stderr).contains("use another member"),
-        "{salvaged:?}"
-    );
+
     cluster.spawn(SMALL);
     let key = format!("k{VALUES_PER_MIB:04}").into();
     let most = pb::DeleteRangeRequest { key, range_end: "l".into(), prev_kv: false };
@@ -103,4 +97,17 @@ fn a_returning_member_takes_a_snapshot_that_fits_only_without_its_old_data() {
     write(&cluster, 28..38);
     cluster.spawn(SMALL);
     expect_data(&mut cluster, 38);
+}
+
+#[test]
+fn a_member_keeps_its_data_if_that_of_the_leader_would_not_fit_either() {
+    let Some(disk) = SmallDisk::mount(16 << 20, 0) else { return };
+    let mut cluster = start(&disk, "memory");
+    write(&cluster, 0..1);
+    cluster.member(SMALL).stop();
+    write(&cluster, 1..24);
+    cluster.spawn(SMALL);
+    cluster.member(SMALL).wait_for_line("the data of the leader does not fit");
+    let log = cluster.member(SMALL).whole_log();
+    assert!(!log.contains(DELETED), "{log}");
 }

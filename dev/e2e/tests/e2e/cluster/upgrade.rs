@@ -1,4 +1,4 @@
-//! Members of this build and of the last release of format level 1, side by side.
+//! Members of this build and of the last releases of the format levels 1 and 4, side by side.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -11,13 +11,16 @@ use testkit::finished::run;
 use testkit::programs::{built, metastore};
 
 use crate::cluster::judge::Load;
+use crate::cluster::lost_files::{damage_value, has_data, votes_again, with_data};
 use crate::cluster::members::{Cluster, FOUNDERS, Settings, until};
 use crate::cluster::mistakes::{get, put, replace_directory};
+use crate::cluster::startups::{WAITS_FOR_QUORUM, salvage};
 
-/// The commit of that release.
+/// The commits of these releases.
 const LEVEL_1: &str = "ca0a8d42a2691e57129e8f4f2703b2eadec6ad0b";
+const LEVEL_4: &str = "741b8fbcad946c3fa9ea2d51c9ed51e7cda2cf69";
 
-/// Its program; `None` if this checkout lacks the history.
+/// The program of level 1; `None` if this checkout lacks the history.
 fn older_release() -> Option<PathBuf> {
     built("scripts/build-release", &[LEVEL_1])
 }
@@ -80,12 +83,12 @@ fn a_cluster_under_load_is_upgraded_rolled_back_upgraded_and_finalized() {
     until_upgrade(
         &cluster,
         "status",
-        Ok("level 1 is active. `upgrade finalize` activates level 4"),
+        Ok("level 1 is active. `upgrade finalize` activates level 5"),
     );
     cluster.member(3).stop();
     until_upgrade(&cluster, "finalize", Err("does not respond"));
     cluster.start_again(&[3]);
-    until_upgrade(&cluster, "finalize", Ok("level 4 is active. The upgrade is finalized."));
+    until_upgrade(&cluster, "finalize", Ok("level 5 is active. The upgrade is finalized."));
 
     let member = cluster.member(1);
     member.wait_for_line("raised the format level");
@@ -122,7 +125,7 @@ fn a_member_that_joins_before_the_cluster_is_finalized_can_be_rolled_back() {
 fn a_new_cluster_has_the_highest_level_and_leaves_out_an_older_member() {
     let Some(older) = older_release() else { return };
     let mut cluster = Cluster::start_small(Settings::with_stable_leader(), &[1, 2]);
-    until_upgrade(&cluster, "status", Ok("level 4 is active"));
+    until_upgrade(&cluster, "status", Ok("level 5 is active"));
     cluster.announce(3, true);
     cluster.member(3).setup.program = older;
     cluster.spawn(3);
@@ -172,4 +175,80 @@ fn an_older_first_member_that_has_lost_its_disk_expels_nobody() {
         cluster.member(number).wait_for_line("shows no record of it");
     }
     assert_eq!(get(&cluster, 3).as_deref(), Some("precious"));
+}
+
+/// Three members of level 4 with data, and their program.
+fn of_level_4() -> Option<(Cluster, PathBuf)> {
+    let older = built("scripts/build-release", &[LEVEL_4])?;
+    Some((
+        with_data(Settings { program: Some(older.clone()), ..Settings::with_stable_leader() }),
+        older,
+    ))
+}
+
+#[test]
+fn members_of_level_4_and_new_ones_repair_each_other_and_roll_back_until_the_finalization() {
+    let Some((mut cluster, older)) = of_level_4() else { return };
+    let newer = metastore();
+    for (leading, repaired) in [(&*older, newer), (newer, &*older)] {
+        [1, 2].into_iter().for_each(|number| restart_with(&mut cluster, number, leading));
+        cluster.move_leader(1);
+        replace_directory(cluster.member(3), None);
+        cluster.member(3).setup.program = repaired.to_owned();
+        cluster.start_again(&[3]);
+        has_data(&cluster, 3);
+    }
+    restart_with(&mut cluster, 3, newer);
+    damage_value(cluster.member(3), "precious");
+    cluster.start_again(&[3]);
+    for program in [&*older, newer] {
+        for number in FOUNDERS {
+            restart_with(&mut cluster, number, program);
+            has_data(&cluster, number);
+        }
+    }
+    until_upgrade(&cluster, "finalize", Ok("level 5 is active. The upgrade is finalized."));
+    let member = cluster.member(1);
+    member.wait_for_line("raised the format level");
+    member.stop();
+    member.setup.program = older;
+    assert!(member.try_serve().expect_err("it is too old").log.contains("format level 5"));
+    member.setup.program = newer.to_owned();
+    member.spawn();
+    votes_again(&mut cluster, 1);
+}
+
+#[test]
+fn directories_that_level_4_has_left_fenced_or_half_set_aside_continue() {
+    for left in ["empty", "set aside", "half set aside"] {
+        let Some((mut cluster, _)) = of_level_4() else { return };
+        cluster.member(2).stop();
+        let kept = damage_value(cluster.member(3), "precious");
+        if left == "empty" {
+            replace_directory(cluster.member(3), None);
+        }
+        cluster.spawn(3);
+        cluster.member(3).wait_for_line("last entry of the log");
+        cluster.member(3).kill();
+        let data_dir = cluster.member(3).data_dir();
+        match left {
+            "set aside" => assert!(salvage(&mut cluster, 3).contains("saved revision 2")),
+            // The last step of the move puts its plan beside the files, and the new log comes after it.
+            "half set aside" => {
+                let (home, log) =
+                    (data_dir.join(testkit::files::HOME), data_dir.join(testkit::files::LOG));
+                std::fs::rename(kept.join("SET_ASIDE"), home.join("SET_ASIDE")).expect("the plan");
+                std::fs::remove_dir_all(&log)
+                    .and_then(|()| std::fs::create_dir(&log))
+                    .expect("no log");
+                std::fs::remove_file(home.join("BORN")).expect("the mark of the log");
+            }
+            _ => {}
+        }
+        cluster.member(3).setup.program = metastore().into();
+        cluster.spawn(3);
+        cluster.member(3).wait_for_line(WAITS_FOR_QUORUM);
+        cluster.start_again(&[2]);
+        votes_again(&mut cluster, 3);
+    }
 }

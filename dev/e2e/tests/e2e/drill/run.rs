@@ -15,8 +15,8 @@ use super::machines::{EAST, Machines, WEST};
 use super::plan::{Options, Plan};
 use super::tenants::Tenants;
 
-/// A release of format level 3, which repairs nothing by itself.
-const OLDER_RELEASE: &str = "648502091398cf74231405dd51efedb6f8c79989";
+/// The last release of format level 4.
+const OLDER_RELEASE: &str = "741b8fbcad946c3fa9ea2d51c9ed51e7cda2cf69";
 /// The pause between two attempts doubles, because many of them start a process.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_millis(500);

@@ -65,10 +65,10 @@ fn an_interrupted_conversion_continues_with_either_engine() {
     member.stop();
     let (data, both) = (member.data_dir(), member.folder().join("both"));
     copy(&data, &both);
-    // It must not change its log, so the startup fails after the conversion.
-    fs::rename(data.join(testkit::files::LOG), member.folder().join("log")).expect("move it");
-    assert!(refused(member.add_flag("--engine=rocksdb")).contains(CONVERTED));
-    copy(&data.join(HOME), &both.join(HOME));
+    member.set_flags(&FLAGS).add_flag("--engine=rocksdb").serve();
+    assert!(member.log().contains(CONVERTED));
+    member.kill();
+    copy(&data, &both);
     fs::create_dir(both.join(HOME).join("rocksdb-00000000000000ff.tmp")).expect("it is new");
     let manifest = fs::read_to_string(both.join(MANIFEST)).expect("a manifest");
     for recorded in ["memory", "rocksdb"] {
@@ -124,7 +124,7 @@ fn a_member_takes_rocksdb_for_the_entries_or_the_report_of_its_cluster() {
     third.stop();
     fs::remove_dir_all(third.data_dir()).expect("remove it");
     assert!(refused(third.add_flag("--engine=memory")).contains(TOO_LARGE));
-    assert!(!third.data_dir().exists());
+    assert!(!third.data_dir().join("member").exists());
     third.add_flag("--engine=auto").serve();
     assert!(third.log().contains(TAKES_ROCKSDB) && !third.log().contains(CONVERTED));
     assert_eq!(hash(third, "default"), expected);

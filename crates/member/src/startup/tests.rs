@@ -1,9 +1,14 @@
-//! Identities, with other members that give prepared answers.
+//! First startups, with other members that give prepared answers.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 
-use super::*;
+use config::Config;
+use config::Url;
+use start_plan::{Entry, Step};
+use state::{ClusterId, FormatLevel, MemberId};
+
+use super::Startup;
 
 /// A member that answers `GET /members` with these headers and members. Returns its URL.
 fn other_member(headers: &'static str, members: impl Fn(&str) -> String) -> String {
@@ -28,13 +33,25 @@ fn other_member(headers: &'static str, members: impl Fn(&str) -> String) -> Stri
 const METASTORE: &str = "X-Etcd-Cluster-ID: c1\r\nX-Metastore-Version: 0.1.0\r\n";
 const OWN_URL: &str = "http://127.0.0.1:1";
 
-/// The first start of the member `new`, which knows another one.
-fn start(state: &str, other: &str) -> Result<Identity, String> {
+/// The step of the member `new` after it has asked another one.
+fn start(state: &str, other: &str) -> Result<Step, String> {
     let initial_cluster = format!("--initial-cluster=other={other},new={OWN_URL}");
     let state = format!("--initial-cluster-state={state}");
     let own = format!("--initial-advertise-peer-urls={OWN_URL}");
-    let config = Config::from_flags(&["--name=new", &initial_cluster, &state, &own]);
-    identify(&config.expect("good flags").config).map_err(|error| error.to_string())
+    let folder = tempfile::tempdir().expect("a directory");
+    let data_dir = format!("--data-dir={}", folder.path().display());
+    let config = Config::from_flags(&["--name=new", &initial_cluster, &state, &own, &data_dir])
+        .expect("good flags")
+        .config;
+    let mut startup = Startup::new(&config, false, false).expect("it is empty");
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    runtime.block_on(startup.carry_out(startup.decide(), &mut |_| {})).expect("it asks");
+    match startup.decide() {
+        Step::Stop(reason) => Err(reason.to_string()),
+        Step::Enter(entry) => Ok(Step::Enter(Entry { members: Vec::new(), ..entry })),
+        step => Ok(step),
+    }
 }
 
 fn started(url: &str) -> String {
@@ -46,11 +63,13 @@ fn a_member_joins_with_the_ids_that_the_others_know() {
     let unstarted = format!(r#"{{"id":162,"peerURLs":["{OWN_URL}"]}}"#);
     let other = other_member(METASTORE, |url| format!("[{},{unstarted}]\n", started(url)));
     let identity = start("existing", &other).expect("it was added");
-    let expected = Identity {
+    let expected = Step::Enter(Entry {
         cluster: ClusterId(0xc1),
         member: MemberId(162),
-        start: FirstStart::Join(FormatLevel::FIRST),
-    };
+        level: FormatLevel::FIRST,
+        admission: None,
+        members: Vec::new(),
+    });
     assert_eq!(identity, expected);
     // As etcd writes localhost.
     let unstarted = unstarted.replace("127.0.0.1", "localhost");
@@ -88,11 +107,8 @@ fn a_member_does_not_join_a_cluster_that_does_not_fit() {
 #[test]
 fn a_member_that_has_lost_its_data_does_not_found_its_cluster_again() {
     // The id depends on the URL, not on the port of the other member.
-    let identity = start("new", "http://127.0.0.1:9").expect("nobody runs yet");
-    let (id, FirstStart::Bootstrap(members)) = (identity.member.0, identity.start) else {
-        panic!("it bootstraps a cluster");
-    };
-    assert_eq!(members.len(), 2);
+    assert_eq!(start("new", "http://127.0.0.1:9"), Ok(Step::Bootstrap));
+    let id = config::member_id(&[Url::parse(OWN_URL).expect("a URL")], "etcd-cluster").0;
     let own = format!(r#"{{"id":{id},"peerURLs":["{OWN_URL}"]}}"#);
     let other = other_member(METASTORE, |url| format!("[{},{own}]", started(url)));
     start("new", &other).expect("the other member was faster");
@@ -118,8 +134,11 @@ fn a_member_that_was_added_needs_the_flag_for_an_existing_cluster() {
 fn a_wiped_member_with_a_new_token_starts_while_the_former_cluster_runs() {
     let former = format!(r#"{{"id":162,"peerURLs":["{OWN_URL}"],"clientURLs":["http://b:1"]}}"#);
     let other = other_member(METASTORE, |url| format!("[{},{former}]", started(url)));
-    let identity = start("new", &other).expect("no id of that cluster comes from its token");
-    assert_ne!(identity.cluster, ClusterId(0xc1));
+    assert_eq!(
+        start("new", &other),
+        Ok(Step::Bootstrap),
+        "no id of that cluster comes from its token"
+    );
 
     // It was added to a cluster that the other one has bootstrapped with the same token.
     let other = other_member(METASTORE, |url| {

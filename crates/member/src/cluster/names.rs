@@ -6,6 +6,24 @@ use std::net::SocketAddr;
 use config::Url;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use state::MemberId;
+use state::members::Member;
+
+use crate::peer::parse;
+
+/// The members with one of these peer URLs, whether they are written with names or with addresses.
+pub(super) async fn members_at(own: &[Url], members: &[&Member]) -> Vec<MemberId> {
+    let mut urls = own.to_vec();
+    urls.extend(members.iter().flat_map(|member| parse(&member.peer_urls)));
+    let find = |names: &Names| {
+        let found = members
+            .iter()
+            .filter(|member| parse(&member.peer_urls).iter().any(|url| names.contains(own, url)));
+        let ids: Vec<_> = found.map(|member| member.member_id()).collect();
+        if ids.is_empty() { Err(()) } else { Ok(ids) }
+    };
+    Names::resolve_until(urls, find).await.unwrap_or_default()
+}
 
 /// The addresses that are known so far, for each `host:port`.
 #[derive(Default)]

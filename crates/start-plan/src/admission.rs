@@ -1,0 +1,148 @@
+//! A member that has run and has no usable log changes nothing until its new directory is registered.
+//!
+//! ```text
+//! process                                     the others
+//! draws an id, and applies ─────────────────▶ the leader calls back, checks the budget, and logs the registration
+//! finds that id in a report ◀──────────────── or `recover` does, for an operator
+//! sets its files aside, and starts fenced
+//! ```
+//!
+//! So a mount that returns finds everything as it was. Nobody else knows the random id, so a report with it is never an old one.
+
+use state::mutants::{self, Mutant};
+use state::repair::{Cause, DirectoryId, Registration};
+use state::{ClusterId, FormatLevel, MemberId};
+
+use super::{
+    Ask, Decision, Entry, Files, Inputs, Log, Purpose, Reason, Round, Step, Waiting, loading,
+};
+use node::identity::Place;
+use node::places::MemberResponse;
+use node::repair::{Application, Wait};
+
+/// For a process whose files say which member it is.
+pub(super) fn decide(inputs: Inputs<'_>, files: &Files, cause: Cause) -> Decision {
+    let (cluster, own) = (files.cluster, files.member);
+    let responses = || {
+        inputs.round.iter().flat_map(|it| it.members()).filter(|it| it.report.cluster == cluster)
+    };
+    if let Some(proof) = responses().find_map(|it| loading::loss(cluster, own, &it.report)) {
+        let has_way_back = inputs.flags.waits_for_place() || !inputs.flags.rejoin.is_empty();
+        return if has_way_back { Ok(Step::MarkSuperseded(proof)) } else { Err(proof.into()) };
+    }
+    // The question may have been about the member that the directory had before.
+    let is_removed = responses().any(|it| it.has_removal && it.report.member(own).is_none());
+    // A cluster that has continued from an older copy knows nothing about this member.
+    let is_unlisted =
+        is_removed || responses().any(|it| it.has_quorum && it.report.member(own).is_none());
+    let place = inputs.round.and_then(|round| round.repairable_place(Some(cluster)));
+    // A member that lags behind may know an earlier id at this URL.
+    match place.filter(|it| it.member != own && (is_unlisted || files.emptied().is_some())) {
+        Some(place @ Place { has_run: false, .. }) => {
+            Ok(Step::Enter(Entry::new(place, place.report.active_level)))
+        }
+        Some(place) => apply(inputs, cluster, place.member, cause),
+        None if is_removed && !inputs.flags.waits_for_place() => Err(Reason::Removed),
+        None => match apply(inputs, cluster, own, cause)? {
+            Step::Wait(waiting) if is_unlisted => {
+                Ok(Step::Wait(Waiting { reason: Reason::NoPlace, ..waiting }))
+            }
+            step => Ok(step),
+        },
+    }
+}
+
+pub(super) fn apply(
+    inputs: Inputs<'_>,
+    cluster: ClusterId,
+    member: MemberId,
+    cause: Cause,
+) -> Decision {
+    let (files, flags) = (inputs.found.files.as_ref(), inputs.flags);
+    // An earlier run may have been admitted with its directory.
+    let own = files
+        .filter(|it| (it.cluster, it.member, it.is_encrypted) == (cluster, member, flags.has_key));
+    let own = own.filter(|it| it.emptied().is_some() && it.directory.id != DirectoryId::MISSING);
+    let id = own.map_or(flags.new_directory, |it| it.directory.id);
+    let responses = || {
+        inputs
+            .round
+            .iter()
+            .flat_map(|it| it.members())
+            .filter(move |it| it.report.cluster == cluster)
+    };
+    for response in responses() {
+        response.report.active_level.readable_by(flags.highest_level)?;
+    }
+    let verdict = responses()
+        .filter_map(|it| Wait::try_from(*it.position.as_ref()?.verdicts.get(&id.0)?).ok())
+        .max();
+    // An older leader admits only members that run. Only a leader says who is alive.
+    let has_newer_leader =
+        responses().any(|it| it.position.as_ref().is_some_and(|it| !it.alive.is_empty()));
+    let leaves_it_to_consensus = |it: &&MemberResponse| {
+        it.has_quorum
+            && it.report.highest_level < FormatLevel::STARTUP
+            && it.report.member(member).is_some()
+            && verdict.is_none()
+            && !has_newer_leader
+    };
+    let admitting = responses().find(|it| it.report.directories.get(&member) == Some(&id));
+    let members =
+        admitting.or_else(|| responses().find(leaves_it_to_consensus)).map(|it| &it.report.members);
+    let members = members.or(files
+        .map(|it| &it.peers.members)
+        .filter(|_| mutants::is(Mutant::LostLogSetAsideAtOnce)));
+    match (members, own.filter(|it| it.log == Log::Blank)) {
+        (Some(_), Some(files)) => Ok(loading::load(flags, files)),
+        (Some(members), None) => {
+            let (level, admission) = (FormatLevel::REPAIR, Some((cause, id)));
+            Ok(Step::Enter(Entry { cluster, member, level, admission, members: members.clone() }))
+        }
+        (None, _) => {
+            let directory = Registration { directory: id.0, index: 0, is_encrypted: flags.has_key };
+            let logged = if cause.begins_empty() { cause } else { Cause::LogDamaged };
+            let application = Application {
+                cluster: cluster.0,
+                member: member.0,
+                directory,
+                cause: logged.into(),
+            };
+            let wait = verdict.unwrap_or(if responses().any(|it| it.has_quorum) {
+                Wait::Admission
+            } else {
+                Wait::Quorum
+            });
+            Ok(wait_for_admission(inputs, application, Reason::Repair { cause, wait }))
+        }
+    }
+}
+
+fn wait_for_admission(inputs: Inputs<'_>, application: Application, reason: Reason) -> Step {
+    let (files, flags) = (inputs.found.files.as_ref().filter(|it| !it.is_unused()), inputs.flags);
+    let (cluster, member) = (application.cluster_id(), application.member_id());
+    // The leader may be in none of its lists.
+    let reports =
+        inputs.round.iter().flat_map(|it| it.members()).filter(|it| it.report.cluster == cluster);
+    let rows =
+        reports.flat_map(|it| &it.report.members).chain(files.iter().flat_map(|it| it.others()));
+    let urls = rows.filter(|it| it.member_id() != member).flat_map(|it| &it.peer_urls);
+    let asked = inputs.round.into_iter().flat_map(|round: &Round| round.responses.keys());
+    let urls = urls.chain(asked).chain(flags.others.keys()).chain(&flags.rejoin);
+    let mut ask = Ask::new(Purpose::Place, urls.filter(|url| !flags.peer_urls.contains(url)));
+    (ask.application, ask.question.member) =
+        (Some(application), files.map_or(member, |it| it.member));
+    let without_data =
+        files.is_none().then(|| flags.founder.as_ref().map_or(cluster, |it| it.cluster));
+    Step::Wait(Waiting { reason, ask, without_data, member: Some((cluster, member)) })
+}
+
+/// No leader can admit it: its log may be whole, on a disk that is not mounted.
+pub(super) fn wait_for_mount(files: &Files, error: &str) -> Step {
+    Step::Wait(Waiting {
+        reason: Reason::Unmounted(error.to_owned()),
+        ask: Ask::new(Purpose::Place, []),
+        without_data: None,
+        member: Some((files.cluster, files.member)),
+    })
+}

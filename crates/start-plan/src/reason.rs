@@ -1,0 +1,284 @@
+//! Every reason for which a member waits or stops at its startup, or waits for a repair. Each has one text and one remedy.
+//!
+//! The log, `/readyz`, `explain`, the console and the table in `docs/repair.md` show these texts. Those that etcd has begin as etcd's.
+
+use state::format_level::LevelTooHigh;
+use state::repair::Cause;
+use state::{FormatLevel, LogIndex, MemberId};
+
+use node::identity::{Outdated, Superseded};
+use node::repair::{RepairStatus, Wait};
+
+/// What an operator does if the members that run do not fit `--initial-cluster`.
+const MUST_FIT: &str =
+    "add this member with `metastorectl member add`, and set --initial-cluster to what it prints";
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Reason {
+    #[error("this member {}", fenced(*.cause, *.wait))]
+    Repair { cause: Cause, wait: Wait },
+    #[error(
+        "{0}. If --wal-dir is not mounted, mount it. If that disk is lost, move the data directory away"
+    )]
+    Unmounted(String),
+    #[error("this process asks the other members")]
+    Asking,
+    #[error(
+        "{0} has had data of this cluster: start that member, or run `metastorectl recover` at one that has the data. To start over, \
+         start it with an empty data directory"
+    )]
+    Objection(String),
+    #[error(
+        "{url} may have data, and does not respond ({error}): start all members in --initial-cluster"
+    )]
+    Silent { url: String, error: String },
+    #[error(
+        "{0} has another --initial-cluster or --initial-cluster-token: give all new members the same"
+    )]
+    OtherFlags(String),
+    #[error(
+        "{0} has data, and no member with a quorum responds: start the other members, or run `metastorectl recover` if they are lost"
+    )]
+    DataWithoutQuorum(String),
+    #[error("no member with a quorum responds")]
+    NoQuorum,
+    #[error("the cluster has no place for its peer URL: open one with `metastorectl member apply`")]
+    NoPlace,
+    #[error("two clusters list its peer URL: stop the members of the wrong one")]
+    TwoClusters,
+    #[error(
+        "nothing proves that the cluster has all of its data: if it does, stop this process, move its data directory away or delete \
+         its volume, and start it again"
+    )]
+    Unproved,
+    #[error(
+        "{0} has lost its data, and a repair needs format level 4 and --auto-repair: run `metastorectl member remove`, \
+         `metastorectl upgrade finalize` and `metastorectl member apply`"
+    )]
+    NoRepair(MemberId),
+
+    /// The text is the error of the settings.
+    #[error("{0}")]
+    Flags(String),
+    #[error(
+        "the first start of this member was interrupted, and the flags --initial-* have changed since: start it with the earlier \
+         flags, or with a new data directory"
+    )]
+    FlagsChanged,
+    #[error(
+        "{0} has already been bootstrapped, and its data directory was lost or emptied since: remove it from the \
+         cluster with `metastorectl member remove`, add it again with `metastorectl member add`, and start it with \
+         --initial-cluster-state=existing"
+    )]
+    AlreadyBootstrapped(MemberId),
+    #[error(
+        "the members in --initial-cluster run a cluster already, which this member would not join: start it with \
+         --initial-cluster-state=existing. If `metastorectl member list` does not show it, add it first with \
+         `metastorectl member add`"
+    )]
+    ClusterExists,
+    #[error(
+        "cannot fetch cluster info from peer urls: could not retrieve cluster information from the given URLs: \
+         --initial-cluster-state is existing, but no other member in --initial-cluster answers"
+    )]
+    NoResponse,
+    /// The text says how the members differ from those in `--initial-cluster`.
+    #[error("error validating peerURLs {0}: {MUST_FIT}")]
+    Misfit(String),
+    #[error(
+        "incompatible with current running cluster: its members are etcd, and a member of MetaStore cannot join them"
+    )]
+    Etcd,
+    #[error(
+        "membership: too many learner members in cluster: start this member with the --max-learners of the others"
+    )]
+    TooManyLearners,
+    #[error("this member cannot take part in its cluster: {0}")]
+    Level(LevelTooHigh),
+    #[error(
+        "--force-new-cluster: other members of this cluster still run, and have a quorum with or without this one: start it without \
+         this flag, or stop them for good first"
+    )]
+    NotAlone,
+    #[error(
+        "--rejoin: no member responds at the URLs of --rejoin: start this one again when they can be reached, or without the flag if it \
+         has rejoined already"
+    )]
+    RejoinSilent,
+    #[error("--rejoin={url}: {error}")]
+    RejoinRefused { url: String, error: String },
+    #[error("this member was removed from its cluster and has stopped")]
+    Removed,
+    #[error(transparent)]
+    Outdated(#[from] Outdated),
+    #[error(transparent)]
+    Superseded(#[from] Superseded),
+    /// The finding is the text of one of the two reasons above.
+    #[error("an earlier run with {path} has found that {finding}")]
+    Marked { path: String, finding: String },
+    #[error(
+        "the member in {path} must not vote, because {cause}: start it without --auto-repair=false, or replace it with \
+         `metastorectl member remove` and `metastorectl member add`"
+    )]
+    RepairDisabled { path: String, cause: Cause },
+    /// No other member can repair the files. The text is their error.
+    #[error("{0}")]
+    Damage(String),
+}
+
+/// What ends a [`Reason`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+pub enum Remedy {
+    #[error("None: it ends by itself.")]
+    Patience,
+    #[error("Start the other members. If they are lost, recover.")]
+    StartOthers,
+    #[error("Start the other members. If they are lost, stop this one and recover.")]
+    RecoverWithout,
+    #[error("Mount the disk.")]
+    Mount,
+    #[error("Run `repair allow`.")]
+    AllowRepair,
+    #[error("Add disk space.")]
+    AddSpace,
+    #[error("Correct the settings, or install a newer release.")]
+    CorrectSettings,
+    #[error("Stop the other process of this member.")]
+    StopClone,
+    #[error("Choose one history, and move the other directories away. Keep them.")]
+    ChooseHistory,
+    #[error("Restore the other members too, or move its directory away.")]
+    RestoreOthers,
+    #[error("Open a place.")]
+    OpenPlace,
+    #[error("Remove the member, and add it again with a new directory. Keep the old one.")]
+    Replace,
+    #[error("Start it with `--rejoin`, which keeps its files.")]
+    Rejoin,
+    #[error(
+        "Replace the member if others have the data. Otherwise salvage its files, or restore a backup."
+    )]
+    Salvage,
+}
+
+impl From<LevelTooHigh> for Reason {
+    fn from(error: LevelTooHigh) -> Reason {
+        Reason::Level(error)
+    }
+}
+
+fn fenced(cause: Cause, wait: Wait) -> RepairStatus {
+    RepairStatus {
+        cause: Some(cause),
+        is_fenced: true,
+        wait: Some(wait),
+        ..RepairStatus::default()
+    }
+}
+
+impl Reason {
+    pub fn remedy(&self) -> Remedy {
+        use Reason as R;
+        match self {
+            R::Repair { wait, .. } => Remedy::of(*wait),
+            R::Asking => Remedy::Patience,
+            R::Unmounted(_) => Remedy::Mount,
+            R::Objection(_)
+            | R::Silent { .. }
+            | R::DataWithoutQuorum(_)
+            | R::NoQuorum
+            | R::NoResponse
+            | R::RejoinSilent => Remedy::StartOthers,
+            R::NoPlace => Remedy::OpenPlace,
+            R::TwoClusters | R::Unproved => Remedy::ChooseHistory,
+            R::OtherFlags(_)
+            | R::Flags(_)
+            | R::FlagsChanged
+            | R::Misfit(_)
+            | R::Etcd
+            | R::TooManyLearners
+            | R::Level(_)
+            | R::NotAlone
+            | R::RejoinRefused { .. }
+            | R::RepairDisabled { .. } => Remedy::CorrectSettings,
+            R::NoRepair(_)
+            | R::AlreadyBootstrapped(_)
+            | R::ClusterExists
+            | R::Removed
+            | R::Outdated(_)
+            | R::Marked { .. } => Remedy::Replace,
+            R::Superseded(_) => Remedy::Rejoin,
+            R::Damage(_) => Remedy::Salvage,
+        }
+    }
+
+    /// The status of a member that waits for its admission; `None` for any other reason.
+    pub fn repair_status(&self) -> Option<RepairStatus> {
+        let Reason::Repair { cause, wait } = self else { return None };
+        Some(fenced(*cause, *wait))
+    }
+
+    /// One example of each reason to wait, for the manual.
+    pub fn waits() -> Vec<Reason> {
+        let url = || "URL".to_owned();
+        let repairs = (1..).map_while(|number| Wait::try_from(number).ok());
+        let others = [
+            Reason::Unmounted("DIR has lost its log".to_owned()),
+            Reason::Objection(url()),
+            Reason::Silent { url: url(), error: "ERROR".to_owned() },
+            Reason::OtherFlags(url()),
+            Reason::DataWithoutQuorum(url()),
+            Reason::NoQuorum,
+            Reason::NoPlace,
+            Reason::TwoClusters,
+            Reason::Unproved,
+            Reason::NoRepair(MemberId(1)),
+        ];
+        repairs.map(|wait| Reason::Repair { cause: Cause::Empty, wait }).chain(others).collect()
+    }
+
+    /// One example of each reason to stop that has a text of its own, for the manual.
+    pub fn stops() -> Vec<Reason> {
+        let member = MemberId(1);
+        vec![
+            Reason::AlreadyBootstrapped(member),
+            Reason::ClusterExists,
+            Reason::NoResponse,
+            Reason::Misfit("MEMBERS".to_owned()),
+            Reason::Etcd,
+            Reason::TooManyLearners,
+            Reason::FlagsChanged,
+            Reason::Level(LevelTooHigh {
+                active: FormatLevel(FormatLevel::HIGHEST.0 + 1),
+                highest: FormatLevel::HIGHEST,
+            }),
+            Reason::NotAlone,
+            Reason::RejoinSilent,
+            Reason::Removed,
+            Outdated::LostEntries { member, last: LogIndex(98), known: LogIndex(120) }.into(),
+            Superseded {
+                member,
+                recovery: state::recovery::Recovery { epoch: 1, ..Default::default() }.into(),
+            }
+            .into(),
+            Reason::RepairDisabled { path: "DIR".to_owned(), cause: Cause::Outdated },
+            Reason::Damage("DIR has lost its log".to_owned()),
+        ]
+    }
+}
+
+impl Remedy {
+    pub fn of(wait: Wait) -> Remedy {
+        match wait {
+            Wait::CatchUp | Wait::Admission | Wait::OtherRepair => Remedy::Patience,
+            Wait::Quorum | Wait::NewerMember => Remedy::StartOthers,
+            Wait::OldDirectory => Remedy::StopClone,
+            Wait::PeerUrl | Wait::Encryption => Remedy::CorrectSettings,
+            Wait::Budget => Remedy::AllowRepair,
+            Wait::OtherHistory | Wait::Unproved => Remedy::ChooseHistory,
+            Wait::Replaced => Remedy::RestoreOthers,
+            Wait::Room => Remedy::AddSpace,
+            Wait::Source => Remedy::RecoverWithout,
+        }
+    }
+}
