@@ -49,8 +49,10 @@ impl Cluster {
         let mut outputs = Vec::new();
         let emit = &mut |output| outputs.push(output);
         let turn = running.consensus.turn(now_ms, &mut running.consensus_inbox, emit);
-        if let Err(Fatal::Superseded(proof)) = &turn {
-            return self.superseded(proof);
+        match &turn {
+            Err(Fatal::Superseded(proof)) => return self.superseded(proof),
+            Err(Fatal::StartOver(directory)) => return self.start_over(id, *directory),
+            _ => {}
         }
         turn.map_err(|error| format!("{id} stops: {error}"))?;
         queues::check(id, &running.consensus, &running.limits)?;

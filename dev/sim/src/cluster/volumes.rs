@@ -17,7 +17,7 @@ use node::repair::{Directory, Wait};
 use node::roster::Handshake;
 use state::MemberId;
 use state::command::Operation;
-use state::repair::{AllowRepair, Cause, Repairs};
+use state::repair::{AllowRepair, Cause, DirectoryId, Repairs};
 use state::terms::TermId;
 
 use super::member::Member;
@@ -94,6 +94,21 @@ impl Cluster {
         self.volumes
             .affected
             .insert(id, whole_ms.max(self.now_ms + 2 * self.settings.network.late_ms));
+    }
+
+    /// A survivor of a recovery sets its files aside.
+    pub(super) fn start_over(
+        &mut self,
+        id: MemberId,
+        directory: DirectoryId,
+    ) -> Result<(), Violation> {
+        if !self.events.values().any(|event| matches!(event, Event::Repairs)) {
+            self.after(OPERATOR_MS, Event::Repairs);
+        }
+        let mut empty = self.empty_volume(id);
+        empty.files.directory.id = directory;
+        self.mount(id, empty, self.now_ms);
+        self.start(id)
     }
 
     fn empty_volume(&mut self, id: MemberId) -> Volume {

@@ -167,7 +167,8 @@ impl Site {
         let (draw, count) = (self.rng.bool(), self.founders);
         match condition {
             Condition::Sound | Condition::Behind | Condition::NoRoom => {}
-            Condition::Down if draw => {
+            // Pods change their addresses.
+            Condition::Down if draw || self.machines[at].state == InitialState::Auto => {
                 self.stand_in = Some((at, (at + self.rng.usize(1..count)) % count))
             }
             Condition::Down => {}

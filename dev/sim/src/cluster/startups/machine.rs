@@ -239,6 +239,7 @@ impl Volume {
     /// Whether it has a log and a state, of a cluster that has run.
     pub(super) fn is_sound(&self) -> bool {
         !self.is_rotten
+            && !self.files.is_giving_up_state
             && self.files.log != Log::Other
             && !matches!(self.files.log, Log::Damaged(_) if self.unmounted.is_none())
             && !self.keys.is_empty()

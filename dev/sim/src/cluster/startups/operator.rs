@@ -287,9 +287,9 @@ impl Site {
             .filter(|slot| !self.members_at(leader, *slot).is_empty() || *slot == at)
             .collect();
         let machine = &mut self.machines[at];
+        machine.listed = listed;
         if machine.state != InitialState::Auto {
-            (machine.state, machine.listed, machine.rejoins) =
-                (InitialState::Existing, listed, false);
+            (machine.state, machine.rejoins) = (InitialState::Existing, false);
         }
         if wipes && !matches!(machine.process, Process::Off) {
             machine.wipe();

@@ -18,7 +18,7 @@ use state::{EntryId, LogIndex, MemberId, RequestId};
 
 use super::Report;
 use super::ledger::Ledger;
-use super::machine::{Machine, Process, Room, Volume, name, url};
+use super::machine::{Machine, Process, Room, Volume, founder_id, name, url};
 use super::scripts::describe;
 use crate::checks::Violation;
 use crate::cluster::connections::Response;
@@ -100,7 +100,8 @@ impl Site {
     }
 
     pub(super) fn listener_of(&self, member: MemberId) -> Option<usize> {
-        let slot = self.added.get(&member).copied().unwrap_or(member.0 as usize - 1);
+        let founder = || (0..self.founders).find(|slot| founder_id(*slot) == member);
+        let slot = self.added.get(&member).copied().or_else(founder)?;
         self.machines
             .iter()
             .position(|it| it.slot == slot)

@@ -89,7 +89,7 @@ impl Site {
                 return self.load(at, is_state_lost, may_repair);
             }
             Step::Serve(_) => return self.serve(at),
-            Step::Stop(reason) => return Ok(self.stop(at, reason)),
+            Step::Stop(reason) => self.stop(at, reason),
             Step::Bootstrap => self.bootstrap(at)?,
             Step::Enter(entry) => self.enter(at, entry),
             Step::FinishMove => self.finish_move(at),
@@ -260,7 +260,10 @@ impl Site {
                 })
             }
             Err(Refusal { text, fault: Some(fault) }) => Loading::Failed(fault, text),
-            Err(Refusal { text, fault: None }) => return Ok(self.stop(at, Reason::Damage(text))),
+            Err(Refusal { text, fault: None }) => {
+                self.stop(at, Reason::Damage(text));
+                return Ok(());
+            }
         };
         self.startup(at).round.take_if(|_| matches!(loading, Loading::Done(_)));
         let files = self.found(at);
