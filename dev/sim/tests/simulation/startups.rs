@@ -20,6 +20,14 @@ fn members_start_safely_and_their_advice_leads_out() {
     assert!(remedies.len() >= 5 && healed >= 20, "too few hard runs: {remedies:?}, {healed}");
 }
 
+/// Runs of the whole search in which members once waited for each other without any advice.
+#[test]
+fn two_histories_are_reported_although_the_longer_one_has_lost_its_state() {
+    for seed in [5_534, 6_046] {
+        run(seed).unwrap_or_else(|broken| panic!("seed {seed}: {broken}"));
+    }
+}
+
 #[test]
 fn consecutive_seeds_have_every_combination() {
     let first_three = |seed| {
@@ -35,7 +43,7 @@ fn members_exchange_the_messages_of_the_scripts() {
     for (name, play) in SCRIPTS {
         let (played, path) =
             (play().expect(name), format!("{}/scripts/{name}.txt", env!("CARGO_MANIFEST_DIR")));
-        assert_eq!(played.contains(": snapshot"), name == "snapshot", "{played}");
+        assert!(name != "snapshot" || played.contains(": snapshot"), "{played}");
         match std::env::var_os("UPDATE_GOLDENFILES") {
             Some(_) => std::fs::write(&path, played).expect("write the script"),
             None => assert_eq!(

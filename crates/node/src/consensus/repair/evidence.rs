@@ -236,7 +236,10 @@ impl Repair {
         let index = evidence.committed.index.0;
         // A leader has every entry that was committed up to its term.
         let must_have = log.is_leader() && term.is_some_and(|term| term <= log.term());
-        let is_comparable = must_have || index <= log.committed();
+        // Within one history, a later entry never has an earlier term.
+        let is_of_earlier_term = evidence.committed.term.0 != 0
+            && Some(evidence.committed.term.0) < log.committed_term();
+        let is_comparable = must_have || is_of_earlier_term || index <= log.committed();
         if is_comparable && self.lacks_committed_entry(log, evidence) {
             self.object(from, evidence, Wait::OtherHistory);
         }
