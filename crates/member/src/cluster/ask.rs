@@ -1,6 +1,6 @@
 //! The one way in which a process asks the others about its place: it carries out an [`Ask`], and returns the [`Round`].
 //!
-//! It knows how long each purpose may take, and reads the responses. [`place_request`](super::place_request) is the other side.
+//! It knows how long each purpose may take, and reads the responses. `place_request` is the other side.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
