@@ -53,15 +53,22 @@ impl Site {
             self.volume(at).excuse.take_if(|it| *it != Accepted::Recovered);
         }
         let running = self.machines[at].running().expect("it runs");
-        if !has_applied {
-            return;
-        }
+
         let leader = running
             .status
             .leader
             .and_then(|id| self.listener_of(id))
             .map(|at| &self.machines[at])
             .filter(|it| it.leads());
+        // A member without its state applies nothing, and still takes the entries of its leader.
+        let has_log = leader
+            .and_then(Machine::running)
+            .is_some_and(|it| it.status.committed == running.status.committed);
+        if !(has_applied
+            || has_log && self.machines[at].active().is_some_and(|it| it.member.lost.is_some()))
+        {
+            return;
+        }
         let (side, keys) = (leader.and_then(Machine::active).map(|it| it.side), running.keys());
         let has_all = side.is_some_and(|side| {
             self.ledger.sides.get(&side).is_none_or(|(due, _)| due.is_subset(&keys))
@@ -163,16 +170,10 @@ impl Site {
     /// Only a voter deletes its last state, and only if two others have it.
     pub(super) fn check_deletion(&self, at: usize, keys: &Keys) -> Result<(), Violation> {
         let own = self.machines[at].volume.as_ref().expect("it has files");
-        let is_learner = own
-            .files
-            .peers
-            .members
-            .iter()
-            .any(|it| it.member_id() == own.member.id && it.is_learner);
+        // The membership of a member without its state may be old.
+        let mut leaders = self.machines.iter().filter(|it| it.leads()).filter_map(Machine::running);
         let is_standby =
-            own.member.running.as_ref().map_or(is_learner, |it| {
-                it.consensus.position().learners.contains(&own.member.id.0)
-            });
+            leaders.any(|it| it.consensus.position().learners.contains(&own.member.id.0));
         let others = self
             .machines
             .iter()
