@@ -113,7 +113,15 @@ pub(super) fn apply(
             } else {
                 Wait::Quorum
             });
-            Ok(wait_for_admission(inputs, application, Reason::Repair { cause, wait }))
+            // Restored or emptied members stay below that level while this one is missing.
+            let admits_nobody =
+                responses().any(|it| it.has_quorum && it.report.active_level < FormatLevel::REPAIR);
+            let reason = if admits_nobody {
+                Reason::NoRepair(member)
+            } else {
+                Reason::Repair { cause, wait }
+            };
+            Ok(wait_for_admission(inputs, application, reason))
         }
     }
 }
