@@ -108,21 +108,26 @@ pub(super) fn apply(
                 directory,
                 cause: logged.into(),
             };
-            let wait = verdict.unwrap_or(if responses().any(|it| it.has_quorum) {
-                Wait::Admission
-            } else {
-                Wait::Quorum
-            });
-            // Restored or emptied members stay below that level while this one is missing.
-            let admits_nobody =
-                responses().any(|it| it.has_quorum && it.report.active_level < FormatLevel::REPAIR);
-            let reason = if admits_nobody {
-                Reason::NoRepair(member)
-            } else {
-                Reason::Repair { cause, wait }
-            };
+            let level =
+                responses().filter(|it| it.has_quorum).map(|it| it.report.active_level).min();
+            let reason = reason_to_wait(member, cause, verdict, level);
             Ok(wait_for_admission(inputs, application, reason))
         }
+    }
+}
+
+/// `level` is the format level of the members that have a quorum, if any have one.
+fn reason_to_wait(
+    member: MemberId,
+    cause: Cause,
+    verdict: Option<Wait>,
+    level: Option<FormatLevel>,
+) -> Reason {
+    match level {
+        // Restored or emptied members stay below that level while this one is missing.
+        Some(level) if level < FormatLevel::REPAIR => Reason::NoRepair(member),
+        Some(_) => Reason::Repair { cause, wait: verdict.unwrap_or(Wait::Admission) },
+        None => Reason::Repair { cause, wait: verdict.unwrap_or(Wait::Quorum) },
     }
 }
 
