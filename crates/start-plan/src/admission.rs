@@ -23,9 +23,7 @@ use node::repair::{Application, Wait};
 /// For a process whose files say which member it is.
 pub(super) fn decide(inputs: Inputs<'_>, files: &Files, cause: Cause) -> Decision {
     let (cluster, own) = (files.cluster, files.member);
-    let responses = || {
-        inputs.round.iter().flat_map(|it| it.members()).filter(|it| it.report.cluster == cluster)
-    };
+    let responses = || inputs.members_of(cluster);
     if let Some(proof) = responses().find_map(|it| loading::loss(cluster, own, &it.report)) {
         let has_way_back = inputs.flags.waits_for_place() || !inputs.flags.rejoin.is_empty();
         return if has_way_back { Ok(Step::MarkSuperseded(proof)) } else { Err(proof.into()) };
@@ -64,13 +62,7 @@ pub(super) fn apply(
         .filter(|it| (it.cluster, it.member, it.is_encrypted) == (cluster, member, flags.has_key));
     let own = own.filter(|it| it.emptied().is_some() && it.directory.id != DirectoryId::MISSING);
     let id = own.map_or(flags.new_directory, |it| it.directory.id);
-    let responses = || {
-        inputs
-            .round
-            .iter()
-            .flat_map(|it| it.members())
-            .filter(move |it| it.report.cluster == cluster)
-    };
+    let responses = || inputs.members_of(cluster);
     for response in responses() {
         response.report.active_level.readable_by(flags.highest_level)?;
     }
@@ -135,8 +127,7 @@ fn wait_for_admission(inputs: Inputs<'_>, application: Application, reason: Reas
     let (files, flags) = (inputs.found.files.as_ref().filter(|it| !it.is_unused()), inputs.flags);
     let (cluster, member) = (application.cluster_id(), application.member_id());
     // The leader may be in none of its lists.
-    let reports =
-        inputs.round.iter().flat_map(|it| it.members()).filter(|it| it.report.cluster == cluster);
+    let reports = inputs.members_of(cluster);
     let rows =
         reports.flat_map(|it| &it.report.members).chain(files.iter().flat_map(|it| it.others()));
     let urls = rows.filter(|it| it.member_id() != member).flat_map(|it| &it.peer_urls);

@@ -31,6 +31,9 @@ mod steps;
 #[cfg(test)]
 mod tests;
 
+use node::places::MemberResponse;
+use state::ClusterId;
+
 pub use alone::check_force;
 pub use existing::check_restart;
 pub use inputs::{
@@ -58,6 +61,16 @@ struct Inputs<'a> {
     found: &'a Found,
     flags: &'a Flags,
     round: Option<&'a Round>,
+}
+
+impl<'a> Inputs<'a> {
+    /// The responses of the members of this cluster.
+    fn members_of(self, cluster: ClusterId) -> impl Iterator<Item = &'a MemberResponse> {
+        self.round
+            .into_iter()
+            .flat_map(Round::members)
+            .filter(move |it| it.report.cluster == cluster)
+    }
 }
 
 /// An error is a reason to stop.
