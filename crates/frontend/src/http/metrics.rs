@@ -33,15 +33,13 @@ pub(super) fn routes(listener: Listener) -> Router<Arc<ClusterApi>> {
                               Extension(caller): Extension<Caller>| {
         metrics(&cluster, &api, &caller, listener)
     };
-    let flight_record =
-        async |_: DefaultApi| ([(header::CONTENT_TYPE, super::TEXT)], flight::text());
     let repairs = async |State(cluster): State<Arc<ClusterApi>>, _: DefaultApi| {
         let findings = serde_json::json!(cluster.repair_findings().await);
         ([(header::CONTENT_TYPE, super::JSON)], format!("{findings}\n"))
     };
     Router::new()
         .route("/metrics", get(metrics))
-        .route("/debug/flight-recorder", get(flight_record))
+        .route("/debug/flight-recorder", get(async |_: DefaultApi| flight_record()))
         .route("/debug/repairs", get(repairs))
 }
 
@@ -65,14 +63,7 @@ fn metrics(
     }
     cluster.measure_memory();
     METRICS.data.engine.measure();
-    let counters = TextEncoder::new().encode_to_string(&METRICS.registry.gather());
-    let mut text = counters.unwrap_or_default();
-    for gauge in cluster.gauges().into_iter().chain(process::gauges()) {
-        write(&gauge, "gauge", &mut text);
-    }
-    for counter in process::network_counters().into_iter().chain([client_requests()]) {
-        write(&counter, "counter", &mut text);
-    }
+    let mut text = with_counters(cluster.gauges());
     text.push_str(&of_keyspaces);
     let is_stranger =
         listener == Listener::Monitoring && api.config().client_tls.requires_certificates();
@@ -93,16 +84,25 @@ fn metrics(
 }
 
 /// The metrics of a process that waits before its member starts.
-pub(super) fn while_waiting(
-    status: &node::repair::RepairStatus,
-    member: Option<state::MemberId>,
-) -> Response {
-    let mut text =
-        TextEncoder::new().encode_to_string(&METRICS.registry.gather()).unwrap_or_default();
-    for gauge in api::gauges_while_waiting(status, member).into_iter().chain(process::gauges()) {
+pub(super) fn while_waiting(gauges: Vec<Gauge>) -> Response {
+    ([(header::CONTENT_TYPE, PROMETHEUS)], with_counters(gauges)).into_response()
+}
+
+/// The gauges of a member, and all metrics of the process.
+fn with_counters(gauges: Vec<Gauge>) -> String {
+    let counters = TextEncoder::new().encode_to_string(&METRICS.registry.gather());
+    let mut text = counters.unwrap_or_default();
+    for gauge in gauges.into_iter().chain(process::gauges()) {
         write(&gauge, "gauge", &mut text);
     }
-    ([(header::CONTENT_TYPE, PROMETHEUS)], text).into_response()
+    for counter in process::network_counters().into_iter().chain([client_requests()]) {
+        write(&counter, "counter", &mut text);
+    }
+    text
+}
+
+pub(super) fn flight_record() -> Response {
+    ([(header::CONTENT_TYPE, super::TEXT)], flight::text()).into_response()
 }
 
 fn keyspace_metrics((gauges, requests): (Vec<Gauge>, Gauge)) -> String {

@@ -5,6 +5,7 @@
 use axum::response::{IntoResponse, Response};
 use config::flags;
 use http::{HeaderValue, header};
+use member::status::NodeStatus;
 use serde_json::json;
 
 use super::keyspace_api::DefaultApi;
@@ -15,9 +16,13 @@ const JSON_UTF8: HeaderValue = HeaderValue::from_static("application/json; chars
 pub(super) async fn show(DefaultApi(api): DefaultApi) -> Response {
     // With users, only root may read the settings, and a member that starts may not know yet that it has users.
     let is_public = api.is_ready() && !api.is_auth_enabled();
+    response(api.header().member_id, &api.node_status(), is_public)
+}
+
+pub(super) fn response(member: u64, node: &NodeStatus, is_public: bool) -> Response {
     let words = std::env::args_os().map(|word| word.to_string_lossy().into_owned());
     let words = words.take(if is_public { usize::MAX } else { 1 });
-    let (member, node) = (api.header().member_id, api.node_status());
+
     let variables = json!({
         "cmdline": without_secrets(words),
         "file_descriptor_limit": process::files_max(),
@@ -26,7 +31,7 @@ pub(super) async fn show(DefaultApi(api): DefaultApi) -> Response {
             "term": node.term,
             "commit": node.committed,
             "lead": format!("{:x}", node.leader),
-            "raftState": if node.leader == member { "StateLeader" } else { "StateFollower" },
+            "raftState": if node.leader == member  { "StateLeader" } else { "StateFollower" },
             "applied": node.applied,
         },
     });

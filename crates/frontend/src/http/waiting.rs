@@ -11,13 +11,15 @@ use api::RepairFinding;
 pub use axum::Router;
 use axum::extract::{RawQuery, State};
 use axum::response::{IntoResponse as _, Response};
+use config::Config;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, StatusCode, Uri};
+use member::status::NodeStatus;
 use node::repair::{RepairStatus, Wait};
 use state::MemberId;
 
 use super::health::{Query, health_response};
-use super::{JSON, error, get, metrics, version_json};
+use super::{JSON, error, get, metrics, variables, version_json};
 
 /// What the process does, or waits for.
 pub struct Activity {
@@ -33,15 +35,14 @@ pub struct Activity {
 #[derive(Clone)]
 struct Check {
     name: &'static str,
-    /// `--name`.
-    member: Arc<str>,
+    config: Arc<Config>,
     activity: Arc<dyn Fn() -> Activity + Send + Sync>,
 }
 
 /// The endpoints of the ports for clients and monitoring. `name` is that of the check.
 pub fn router(
     name: &'static str,
-    member: &str,
+    config: &Config,
     activity: impl Fn() -> Activity + Send + Sync + 'static,
 ) -> Router {
     Router::new()
@@ -52,9 +53,11 @@ pub fn router(
         .route("/readyz/serializable_read", get(local_check))
         .route("/readyz/data_corruption", get(local_check))
         .route("/metrics", get(show_metrics))
+        .route("/debug/vars", get(show_variables))
+        .route("/debug/flight-recorder", get(async || metrics::flight_record()))
         .route("/debug/repairs", get(findings))
         .fallback(unavailable)
-        .with_state(Check { name, member: member.into(), activity: Arc::new(activity) })
+        .with_state(Check { name, config: Arc::new(config.clone()), activity: Arc::new(activity) })
         .merge(version_router())
 }
 
@@ -88,12 +91,23 @@ async fn health(State(check): State<Check>, RawQuery(query): RawQuery) -> Respon
 
 async fn show_metrics(State(check): State<Check>) -> Response {
     let Activity { repair, member, .. } = (check.activity)();
-    metrics::while_waiting(&repair.unwrap_or_default(), member)
+    metrics::while_waiting(api::gauges_while_waiting(
+        &check.config,
+        repair.unwrap_or_default(),
+        member,
+    ))
+}
+
+async fn show_variables(State(check): State<Check>) -> Response {
+    match (check.activity)().member {
+        Some(member) => variables::response(member.0, &NodeStatus::default(), false),
+        None => not_ready(&check),
+    }
 }
 
 /// For `metastorectl explain`.
 async fn findings(State(check): State<Check>) -> Response {
-    let (name, Activity { text, repair, .. }) = (&check.member, (check.activity)());
+    let (name, Activity { text, repair, .. }) = (&check.config.name, (check.activity)());
     let finding = match repair {
         Some(status) => RepairFinding::of_wait(
             format!("{name} {status}"),

@@ -90,7 +90,7 @@ async fn wait(
 ) -> Result<()> {
     let shown = startup.show(waiting);
     let peers = shown.router().merge(waiting::version_router());
-    let probes = waiting::router("place", &config.name, {
+    let probes = waiting::router("place", config, {
         let shown = shown.clone();
         move || {
             let (text, repair) = shown.read();

@@ -25,7 +25,7 @@ pub(super) async fn run(config: &Config, takeover: Takeover, control: &Control) 
     control.heed_stop()?;
     let (announce, shown) = watch::channel(Takeover::first_announcement());
     let peers = peer::takeover::router(shown.clone());
-    let probes = waiting::router("takeover", &config.name, move || {
+    let probes = waiting::router("takeover", config, move || {
         let shown = shown.borrow();
         Activity {
             text: shown.activity.clone(),

@@ -1,21 +1,24 @@
 //! The metrics that are looked up on request. Like health checks, they need no permission and show no keys, except for the prefixes
 //! with the most requests, which only callers see that may read all keys.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
-use admission::Admission;
-use config::Stage;
+use admission::{Admission, Shares};
+use config::{Config, Stage};
 use member::status::{NodeStatus, member_name};
 use node::repair::RepairStatus;
 use state::members::Member;
 use state::outcome::AlarmMember;
 use state::repair::{BUDGET_MS, Cause};
 use state::view::Published;
-use state::{FormatLevel, MemberId};
+use state::{ClusterTime, FormatLevel, MemberId};
 use telemetry::metrics::METRICS;
 use telemetry::prefixes::PrefixCount;
 
+use crate::calls::keyspace_gauges;
 use crate::{Caller, ClusterApi, KeyspaceApi};
 
 /// A metric with its values at this moment.
@@ -56,24 +59,47 @@ fn id(label: &'static str, id: u64) -> (&'static str, String) {
     (label, format!("{id:x}"))
 }
 
-/// The gauges of a process that waits before its member starts.
-pub fn gauges_while_waiting(status: &RepairStatus, member: Option<state::MemberId>) -> Vec<Gauge> {
-    let own = member
-        .into_iter()
-        .flat_map(|member| role_gauges(member.0, 0).into_iter().chain([repair_gauge(true)]));
-    wait_gauges(status).into_iter().chain([fenced_gauge(status.is_fenced)]).chain(own).collect()
+/// What the gauges show. The default is a member without data.
+#[derive(Default)]
+struct Readings {
+    member: MemberId,
+    node: NodeStatus,
+    published: Arc<Published>,
+    repair: RepairStatus,
+    is_learner: bool,
+    is_standby: bool,
+    is_fenced: bool,
+    data_age: Option<Duration>,
+    connected: BTreeSet<MemberId>,
+    now: ClusterTime,
+    revision: i64,
+    /// 0 before the first compaction.
+    compacted: i64,
+    keys: u64,
+    watchers: u64,
 }
 
-fn role_gauges(member: u64, leader: u64) -> [Gauge; 3] {
-    [
-        Gauge::new("etcd_server_has_leader", "Whether a leader is known.", leader != 0),
-        Gauge::new("etcd_server_is_leader", "Whether this member leads.", leader == member),
-        Gauge::info("etcd_server_id", "The id of this member.", [vec![id("server_id", member)]]),
-    ]
+/// The gauges of a process that waits before its member starts. If it knows which member it is, they are those of a running one.
+pub fn gauges_while_waiting(
+    config: &Config,
+    repair: RepairStatus,
+    member: Option<MemberId>,
+) -> Vec<Gauge> {
+    let is_fenced = repair.is_fenced;
+    let Some(member) = member else {
+        return wait_gauges(&repair).into_iter().chain([fenced_gauge(is_fenced)]).collect();
+    };
+    let mut gauges = Readings { member, repair, is_fenced, ..Readings::default() }.gauges(config);
+    gauges.push(keyspace_gauges::count_gauge(0));
+    set_memory(&Admission::new(Shares::new(&config.limits)));
+    gauges
 }
 
-fn repair_gauge(is_enabled: bool) -> Gauge {
-    Gauge::new("metastore_repair_enabled", "Whether this member would be repaired.", is_enabled)
+fn set_memory(Admission { requests, liveness, streams, lists, commands, .. }: &Admission) {
+    telemetry::allocations::update_metric();
+    METRICS.data.set_memory("requests", requests.taken() + liveness.taken());
+    METRICS.data.set_memory("unread_answers", streams.taken() + lists.taken());
+    METRICS.data.set_memory("commands", commands.all.taken());
 }
 
 fn fenced_gauge(is_fenced: bool) -> Gauge {
@@ -113,17 +139,47 @@ impl ClusterApi {
     }
 
     pub fn gauges(&self) -> Vec<Gauge> {
-        let (node, published) = (self.store.status(), self.store.published());
-        let mut gauges = self.cluster_gauges(&node, &published);
-        gauges.extend(self.peer_gauges(&published));
-        gauges.extend(self.data_gauges(&node, &published));
-        gauges.extend(self.repair_gauges(&published));
-        gauges.push(self.feature_gates());
+        let (store, published) = (&self.store, self.store.published());
+        let members = published.tables.members.iter().map(Member::member_id);
+        let readings = Readings {
+            member: store.member_id(),
+            node: store.status(),
+            repair: store.own_repair().borrow().clone(),
+            is_learner: store.is_learner(),
+            is_standby: store.is_standby(),
+            is_fenced: store.is_fenced() || store.awaits_admission(),
+            data_age: store.data_age(),
+            connected: members.filter(|peer| store.is_connected(*peer)).collect(),
+            now: store.cluster_time(),
+            revision: store.header().revision,
+            compacted: self.default.store.compacted().map_or(0, |compacted| compacted.0),
+            keys: self.default.store.key_count(),
+            watchers: self.default.shared.watches.load(Ordering::Relaxed) as u64,
+            published,
+        };
+        readings.gauges(&self.config())
+    }
+
+    /// Updates the metrics for the memory of requests: of those that are running, and of answers that clients have not read.
+    pub fn measure_memory(&self) {
+        set_memory(self.admission());
+        if self.default.store.keeps_values_resident() {
+            METRICS.data.set_memory("data", self.store.published().size.total_bytes);
+        }
+    }
+}
+
+impl Readings {
+    fn gauges(&self, config: &Config) -> Vec<Gauge> {
+        let mut gauges = self.cluster_gauges(config);
+        gauges.extend(self.peer_gauges());
+        gauges.extend(self.data_gauges(config));
+        gauges.extend(self.repair_gauges(config));
+        gauges.push(Readings::feature_gates(config));
         gauges
     }
 
-    fn feature_gates(&self) -> Gauge {
-        let config = self.config();
+    fn feature_gates(config: &Config) -> Gauge {
         let values = config.gates.iter().map(|(gate, is_on)| {
             let stage = if gate.stage == Stage::Alpha { "ALPHA" } else { "BETA" };
             let labels = vec![("name", gate.name.to_owned()), ("stage", stage.to_owned())];
@@ -134,12 +190,13 @@ impl ClusterApi {
     }
 
     /// The member in its cluster.
-    fn cluster_gauges(&self, node: &NodeStatus, published: &Published) -> Vec<Gauge> {
-        let (member, is_learner) = (self.store.member_id().0, self.store.is_learner());
+    fn cluster_gauges(&self, config: &Config) -> Vec<Gauge> {
+        let Readings { node, published, .. } = self;
+        let member = self.member.0;
         let NodeStatus { leader, committed, applied, .. } = *node;
         let data_age_ms =
-            self.store.data_age().map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
-        let region = Some(self.config().region.clone()).filter(|region| !region.is_empty());
+            self.data_age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
+        let region = Some(config.region.clone()).filter(|region| !region.is_empty());
         let region = region.map(|region| vec![("region", region)]);
 
         let alarms = published.tables.alarms.iter().map(|AlarmMember { member, alarm }| {
@@ -150,11 +207,14 @@ impl ClusterApi {
             let version = version.rsplit_once('.').map_or(version.as_str(), |(minor, _)| minor);
             vec![("cluster_version", version.to_owned())]
         });
-        let [has_leader, is_leader, server_id] = role_gauges(member, leader);
         vec![
-            has_leader,
-            is_leader,
-            Gauge::new("etcd_server_is_learner", "Whether this member has no vote.", is_learner),
+            Gauge::new("etcd_server_has_leader", "Whether a leader is known.", leader != 0),
+            Gauge::new("etcd_server_is_leader", "Whether this member leads.", leader == member),
+            Gauge::new(
+                "etcd_server_is_learner",
+                "Whether this member has no vote.",
+                self.is_learner,
+            ),
             Gauge::new(
                 "etcd_server_proposals_committed_total",
                 "The last committed entry.",
@@ -164,7 +224,7 @@ impl ClusterApi {
             Gauge::new(
                 "metastore_is_standby",
                 "Whether this member is a standby.",
-                self.store.is_standby(),
+                self.is_standby,
             ),
             Gauge {
                 name: "metastore_standby_data_age_milliseconds",
@@ -180,20 +240,24 @@ impl ClusterApi {
                 published.tables.recoveries.epoch(),
             ),
             Gauge::info("metastore_region", "The region of this member.", region),
-            fenced_gauge(self.store.is_fenced() || self.store.awaits_admission()),
-            server_id,
+            fenced_gauge(self.is_fenced),
+            Gauge::info(
+                "etcd_server_id",
+                "The id of this member.",
+                [vec![id("server_id", member)]],
+            ),
             Gauge::info("etcd_cluster_version", "The version of the cluster.", version),
             Gauge::info("etcd_debugging_server_alarms", "Active alarms.", alarms),
         ]
     }
 
     /// The other members, as this one sees them.
-    fn peer_gauges(&self, published: &Published) -> Vec<Gauge> {
-        let member = self.store.member_id();
+    fn peer_gauges(&self) -> Vec<Gauge> {
+        let (member, published) = (self.member, &self.published);
         let peers = published.tables.members.iter().map(Member::member_id);
         let active = peers.filter(|peer| *peer != member).map(|peer| {
             let labels = vec![id("Local", member.0), id("Remote", peer.0)];
-            GaugeValue { labels, value: self.store.is_connected(peer).into() }
+            GaugeValue { labels, value: self.connected.contains(&peer).into() }
         });
         let active: Vec<GaugeValue> = active.collect();
         let known = published.tables.members.iter();
@@ -214,10 +278,8 @@ impl ClusterApi {
         ]
     }
 
-    fn repair_gauges(&self, published: &Published) -> [Gauge; 5] {
-        let (tables, now) = (&published.tables, self.store.cluster_time());
-        let own = self.store.own_repair().borrow().clone();
-
+    fn repair_gauges(&self, config: &Config) -> [Gauge; 5] {
+        let (tables, now, own) = (&self.published.tables, self.now, &self.repair);
         let mut counts = BTreeMap::new();
         for repair in
             tables.repairs.recent.iter().filter(|it| now.0.saturating_sub(it.time_ms) < BUDGET_MS)
@@ -225,9 +287,9 @@ impl ClusterApi {
             let member = ("member", member_name(tables, MemberId(repair.member)));
             *counts.entry(vec![member, cause_label(Some(repair.cause()))]).or_insert(0) += 1;
         }
-        let [waiting, needs_operator] = wait_gauges(&own);
-        let is_enabled = self.config().auto_repair
-            && (own.is_fenced || tables.format_level >= FormatLevel::REPAIR);
+        let [waiting, needs_operator] = wait_gauges(own);
+        let is_enabled =
+            config.auto_repair && (own.is_fenced || tables.format_level >= FormatLevel::REPAIR);
         [
             Gauge {
                 name: "metastore_repairs_last_day",
@@ -239,7 +301,11 @@ impl ClusterApi {
             },
             waiting,
             needs_operator,
-            repair_gauge(is_enabled),
+            Gauge::new(
+                "metastore_repair_enabled",
+                "Whether this member would be repaired.",
+                is_enabled,
+            ),
             Gauge::new(
                 "metastore_other_histories",
                 "Members with another history.",
@@ -248,15 +314,12 @@ impl ClusterApi {
         ]
     }
 
-    fn data_gauges(&self, node: &NodeStatus, published: &Published) -> [Gauge; 10] {
-        let positive = |revision: i64| u64::try_from(revision).unwrap_or(0);
+    fn data_gauges(&self, config: &Config) -> [Gauge; 10] {
+        let Readings { ref node, ref published, keys, watchers, .. } = *self;
+        let [revision, compacted] =
+            [self.revision, self.compacted].map(|it| u64::try_from(it).unwrap_or(0));
         let auth = &published.tables.auth;
-        let quota_bytes = self.config().limits.quota_bytes.unwrap_or(0);
-        let revision = positive(self.store.header().revision);
-        // 0 before the first compaction.
-        let compacted = self.default.store.compacted().map_or(0, |compacted| positive(compacted.0));
-        let keys = self.default.store.key_count();
-        let watchers = self.default.shared.watches.load(Ordering::Relaxed) as u64;
+        let quota_bytes = config.limits.quota_bytes.unwrap_or(0);
         [
             (
                 "etcd_server_quota_backend_bytes",
@@ -282,17 +345,5 @@ impl ClusterApi {
             ("metastore_auth_tokens", "Valid simple tokens.", auth.tokens.len() as u64),
         ]
         .map(|(name, help, value)| Gauge::new(name, help, value))
-    }
-
-    /// Updates the metrics for the memory of requests: of those that are running, and of answers that clients have not read.
-    pub fn measure_memory(&self) {
-        let Admission { requests, liveness, streams, lists, commands, .. } = &**self.admission();
-        telemetry::allocations::update_metric();
-        METRICS.data.set_memory("requests", requests.taken() + liveness.taken());
-        METRICS.data.set_memory("unread_answers", streams.taken() + lists.taken());
-        METRICS.data.set_memory("commands", commands.all.taken());
-        if self.default.store.keeps_values_resident() {
-            METRICS.data.set_memory("data", self.store.published().size.total_bytes);
-        }
     }
 }

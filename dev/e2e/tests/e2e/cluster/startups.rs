@@ -1,10 +1,12 @@
 //! Startups after a bad night, with real files and processes. The simulator has all combinations; these show that the shell does its part.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::process::Command;
 
 use testkit::files::{HOME, LOG};
 use testkit::http1;
+use testkit::ports::PortBlock;
 use testkit::programs::metastore;
 
 use crate::cluster::lost_files::{damage_value, has_data, votes_again, with_data, write_data};
@@ -72,6 +74,28 @@ fn members_whose_logs_are_not_mounted_wait_and_continue_when_they_return() {
     }
     FOUNDERS.into_iter().for_each(|number| cluster.member(number).resume());
     votes_again(&mut cluster, 3);
+}
+
+#[test]
+fn a_waiting_member_has_the_gauges_and_variables_of_a_running_one() {
+    let mut cluster = with_data(Settings::quick());
+    let port = cluster.member(1).client_port;
+    let gauges = || -> BTreeSet<String> {
+        let text = http1::get(port, "/metrics").1;
+        text.lines().filter_map(|line| line.strip_suffix(" gauge")).map(str::to_owned).collect()
+    };
+    kill_all(&mut cluster);
+    cluster.spawn(1);
+    cluster.member(1).wait_for_line("last entry of the log");
+    let running = until("metrics", async || {
+        std::net::TcpStream::connect(("127.0.0.1", port)).ok().map(|_| gauges())
+    });
+    damage_value(cluster.member(1), "precious");
+    cluster.spawn(1);
+    cluster.member(1).wait_for_line(WAITS_FOR_QUORUM);
+    let missing: Vec<_> = running.difference(&gauges()).cloned().collect();
+    assert!(running.len() > 30 && missing.is_empty(), "{missing:?}");
+    assert!(http1::get(port, "/debug/vars").1.contains("StateFollower"));
 }
 
 #[test]
@@ -206,6 +230,20 @@ fn a_member_without_a_log_finds_others_that_it_does_not_know() {
     }
     cluster.start_again(&[3]);
     has_data(&cluster, 3);
+}
+
+#[test]
+fn a_member_without_a_log_is_admitted_only_at_its_peer_url() {
+    let mut cluster = with_data(Settings::with_stable_leader());
+    let set_aside = damage_value(cluster.member(3), "precious");
+    let (elsewhere, member) = (PortBlock::of(1), cluster.member(3));
+    member.add_flag(format!("--listen-peer-urls=http://{}", elsewhere.address(0))).spawn();
+    member.wait_for_line("until the leader finds it at the peer URL");
+    assert!(!set_aside.exists());
+    member.kill();
+    member.setup.flags.pop();
+    cluster.spawn(3);
+    votes_again(&mut cluster, 3);
 }
 
 #[test]
