@@ -242,13 +242,9 @@ impl FaultyMember {
     /// Nothing can be written to the folder afterwards, not even by root.
     fn replace_by_file(&self, folder: &str) {
         let path = self.folder.join(folder);
-        let mut moved_count = 0;
-        // The member may create the folder again in between.
+        // The member may write into the folder or create it again in between. It would follow one that was only moved.
         until("a file in the place of a folder", async || {
-            moved_count += 1;
-            let moved = self.folder.join(format!("moved-{moved_count}"));
-            fs::rename(&path, moved).expect("the member has created it");
-            fs::write(&path, "").ok()
+            fs::remove_dir_all(&path).and_then(|()| fs::write(&path, "")).ok()
         });
     }
 }
