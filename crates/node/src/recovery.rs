@@ -59,6 +59,10 @@ pub enum NotRecoverable {
     Overlooked(MemberId, MemberId),
     #[error("{0} is still applying an earlier attempt: try again")]
     Applying(MemberId),
+    #[error(
+        "{0} waits for its --wal-dir, which may have the newest writes: mount it, or stop that member to recover without it"
+    )]
+    Unmounted(MemberId),
 }
 
 /// The recovery of the members with these positions. The caller sets [`Recovery::bump`] and [`Recovery::kept_revisions`], and may
@@ -172,6 +176,9 @@ fn fate(survivor: &Position, source: &Position) -> Result<Fate, NotRecoverable> 
 
 /// One objection outweighs any number of consents.
 fn check_objections(positions: &[Position]) -> Result<(), NotRecoverable> {
+    if let Some(waiting) = positions.iter().find(|it| it.lacks_mount) {
+        return Err(NotRecoverable::Unmounted(MemberId(waiting.member)));
+    }
     let mut all = positions.iter().map(|it| it.contact(true)).chain(contacts(positions));
     if let Some(led) = all.find(|it| it.hears_leader) {
         return Err(NotRecoverable::LeaderReachable(MemberId(led.member)));

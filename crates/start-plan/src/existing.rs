@@ -8,8 +8,8 @@ use state::{ClusterId, FormatLevel, LogIndex, MemberId, Term};
 use super::loading::{load, loss, may_repair};
 use super::place::{self, Volume};
 use super::{
-    Ask, Decision, Fault, Files, Flags, Inputs, Loading, Log, OTHER_LOG, Purpose, Reason, Replayed,
-    Step, Warning, admission, alone, newcomer,
+    Ask, Decision, Fault, Files, Flags, Inputs, Loading, Log, OTHER_LOG, Purpose, Reason, Replay,
+    Replayed, Step, Warning, admission, alone, newcomer,
 };
 use node::identity::Outdated;
 use node::roster::ClusterReport;
@@ -112,12 +112,17 @@ fn after_fault(inputs: Inputs<'_>, files: &Files, fault: Fault, error: &str) -> 
     let is_new = files.remedied < Some(fault);
     match fault {
         Fault::Outgrown => Ok(Step::Restart),
+        // It must know all its members before it removes them.
+        Fault::DiskFull if inputs.flags.force_new_cluster => Err(Reason::NoRoom(error.to_owned())),
+        Fault::DiskFull => {
+            Ok(Step::Load { replay: Replay::Deferred, may_repair: may_repair(inputs.flags, files) })
+        }
         _ if !may_repair(inputs.flags, files) => Err(Reason::Damage(error.to_owned())),
         Fault::StateDamaged if is_new => Ok(Step::SetStateAside),
         Fault::StateDamaged => Err(Reason::Damage(error.to_owned())),
         // Without its state, a fenced member could not prove its history to a leader.
         Fault::StateLost if is_new && files.directory.fence.is_none() => {
-            Ok(Step::Load { is_state_lost: true, may_repair: true })
+            Ok(Step::Load { replay: Replay::StateLost, may_repair: true })
         }
         Fault::StateLost | Fault::LogDamaged => admission::decide(inputs, files, Cause::LogDamaged),
     }

@@ -87,6 +87,8 @@ pub enum Loading {
 pub enum Fault {
     /// The data does not fit the memory, and RocksDB can take it.
     Outgrown,
+    /// The engine has no room for the entries of the log.
+    DiskFull,
     StateDamaged,
     /// The log reaches back to no state.
     StateLost,

@@ -43,7 +43,7 @@ pub use loading::may_repair;
 pub use newcomer::{check_bootstrap, check_join, objections};
 pub use reason::{Reason, Remedy};
 pub use round::{Ask, Purpose, Round, Sender};
-pub use steps::{Entry, Step, Waiting, Warning, find_unmounted};
+pub use steps::{Entry, Replay, Step, Waiting, Warning};
 
 /// `round` has the responses to the last [`Ask`], unless the files have changed since.
 pub fn decide(found: &Found, flags: &Flags, round: Option<&Round>) -> Step {

@@ -4,7 +4,7 @@ use node::identity::Superseded;
 use node::roster::ClusterReport;
 use state::{ClusterId, FormatLevel, MemberId};
 
-use super::{Files, Flags, Step};
+use super::{Files, Flags, Replay, Step};
 
 /// Whether another voter can have the data, and the operator has not just chosen this directory.
 pub fn may_repair(flags: &Flags, files: &Files) -> bool {
@@ -20,7 +20,7 @@ pub fn may_repair(flags: &Flags, files: &Files) -> bool {
 pub(super) fn load(flags: &Flags, files: &Files) -> Step {
     match flags.engine.as_ref().is_some_and(|wanted| *wanted != files.engine) {
         true => Step::Convert,
-        false => Step::Load { is_state_lost: false, may_repair: may_repair(flags, files) },
+        false => Step::Load { replay: Replay::Now, may_repair: may_repair(flags, files) },
     }
 }
 

@@ -121,6 +121,9 @@ pub enum Reason {
          `metastorectl member remove` and `metastorectl member add`"
     )]
     RepairDisabled { path: String, cause: Cause },
+    /// The text is the error of the engine.
+    #[error("--force-new-cluster: {0}: free some disk space")]
+    NoRoom(String),
     /// No other member can repair the files. The text is their error.
     #[error("{0}")]
     Damage(String),
@@ -183,6 +186,7 @@ impl Reason {
             R::Repair { wait, .. } => Remedy::of(*wait),
             R::Asking => Remedy::Patience,
             R::Unmounted(_) => Remedy::Mount,
+            R::NoRoom(_) => Remedy::AddSpace,
             R::Objection(_)
             | R::Silent { .. }
             | R::DataWithoutQuorum(_)
@@ -253,6 +257,7 @@ impl Reason {
                 highest: FormatLevel::HIGHEST,
             }),
             Reason::NotAlone,
+            Reason::NoRoom("ERROR".to_owned()),
             Reason::RejoinSilent,
             Reason::Removed,
             Outdated::LostEntries { member, last: LogIndex(98), known: LogIndex(120) }.into(),

@@ -39,15 +39,25 @@ pub enum Step {
     Convert,
     /// Remove the marks that no step has acted on, load the state and replay the log.
     Load {
-        /// Start from the end of the log, and ask the leader for its state.
-        is_state_lost: bool,
-        /// The same if the snapshot that the log continues after is damaged.
+        replay: Replay,
+        /// The state counts as lost if the snapshot that the log continues after is damaged.
         may_repair: bool,
     },
     Serve(Option<Warning>),
     /// Start the program again, with RocksDB.
     Restart,
     Stop(Reason),
+}
+
+/// What becomes of the entries that the saved state lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Replay {
+    /// The startup applies them.
+    Now,
+    /// The running member applies them. It can vote and respond while it waits for room, and a startup cannot.
+    Deferred,
+    /// The member starts from the end of its log, and asks the leader for its state.
+    StateLost,
 }
 
 /// The member that an empty directory becomes.
@@ -137,6 +147,7 @@ impl Waiting {
             spare_directory: directory.filter(|_| self.without_data.is_none()),
             is_fenced: true,
             is_leaving: directory.is_none(),
+            lacks_mount: matches!(self.reason, Reason::Unmounted(_)),
             can_rehearse: true,
             plan: plan.map(plan_id),
             stage: Stage::Rehearsed.into(),
@@ -144,12 +155,4 @@ impl Waiting {
             ..Position::default()
         }
     }
-}
-
-/// A member in the survey for a recovery that only waits for the mount of its log, which may be the newest. The recovery must not go ahead.
-pub fn find_unmounted(positions: &[Position]) -> Option<MemberId> {
-    let waits = |it: &&Position| {
-        it.is_leaving && it.stage() == Stage::Rehearsed && it.directory.is_none() && it.is_fenced
-    };
-    positions.iter().find(waits).map(|it| MemberId(it.member))
 }

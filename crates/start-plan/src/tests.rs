@@ -180,7 +180,13 @@ fn vary(all: Vec<Files>, changes: &[&dyn Fn(&mut Files)]) -> Vec<Files> {
 fn all_found() -> Vec<Found> {
     let peers = KnownPeers { term: Some(TermStart::default()), ..KnownPeers::new(&rows()) };
     let plain = Files { level: FormatLevel::REPAIR, peers, ..Files::new(CLUSTER, OWN) };
-    let faults = [Fault::Outgrown, Fault::StateDamaged, Fault::StateLost, Fault::LogDamaged];
+    let faults = [
+        Fault::Outgrown,
+        Fault::DiskFull,
+        Fault::StateDamaged,
+        Fault::StateLost,
+        Fault::LogDamaged,
+    ];
     let failed = faults.iter().flat_map(|it| {
         [None, Some(*it)].map(|remedied| (Loading::Failed(*it, String::new()), remedied))
     });
@@ -278,6 +284,11 @@ fn is_allowed(step: &Step, found: &Found, flags: &Flags, others: &[Other]) -> bo
         Step::GiveUpState => repairs && has_log && has(|it| it.is_giving_up_state),
         Step::SetStateAside => repairs && has_log,
         Step::Fence => has_log,
+        Step::Load { replay: Replay::Deferred, .. } => {
+            has_log
+                && !flags.force_new_cluster
+                && has(|it| matches!(it.loading, Loading::Failed(Fault::DiskFull, _)))
+        }
         Step::Load { .. } | Step::Convert => {
             has_log
                 && (flags.force_new_cluster

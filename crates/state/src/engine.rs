@@ -323,3 +323,10 @@ pub enum EngineError {
     #[error(transparent)]
     Level(#[from] crate::format_level::LevelTooHigh),
 }
+
+impl EngineError {
+    /// Whether a write has failed because the disk is full.
+    pub fn is_lack_of_room(&self) -> bool {
+        matches!(self, EngineError::Storage { source, .. } if source.kind() == std::io::ErrorKind::StorageFull)
+    }
+}

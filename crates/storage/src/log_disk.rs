@@ -47,13 +47,9 @@ mod sealed;
 pub(crate) mod segment_files;
 mod shared;
 mod state;
-mod trim;
-
-/// Time between two attempts to allocate a segment on a full disk. An operator who frees space sees
-/// the member recover at once, and the attempts cost nothing.
-const LOG_SPACE_RETRY: Duration = Duration::from_secs(1);
 #[cfg(test)]
 mod tests;
+mod trim;
 mod writer;
 
 use std::io;
@@ -74,6 +70,15 @@ pub use inline_writer::InlineWriter;
 use sealed::LogSealer;
 use segment_files::{FileName, ListedFile, SegmentFiles, segment_name};
 use shared::{Shared, Timing};
+
+/// Time between two attempts to allocate a segment on a full disk. An operator who frees space sees
+/// the member recover at once, and the attempts cost nothing.
+const LOG_SPACE_RETRY: Duration = Duration::from_secs(1);
+const TIMING: Timing = Timing {
+    space_retry: LOG_SPACE_RETRY,
+    fill_interval: LOG_FILL_INTERVAL,
+    fill_step_bytes: LOG_FILL_STEP_BYTES,
+};
 
 #[derive(Clone, Debug)]
 pub struct LogOptions {
@@ -225,12 +230,17 @@ impl LogDir {
         self,
         report: impl Fn(LogEvent) + Send + Sync + 'static,
     ) -> Result<LogDisk, LogError> {
-        let timing = Timing {
-            space_retry: LOG_SPACE_RETRY,
-            fill_interval: LOG_FILL_INTERVAL,
-            fill_step_bytes: LOG_FILL_STEP_BYTES,
-        };
-        self.start_with(timing, Box::new(report))
+        self.start_with(TIMING, Box::new(report))
+    }
+
+    /// Allocates the spare segments that fit, before anything else takes their room. [`LogDir::start`] finds them.
+    ///
+    /// # Errors
+    /// A file cannot be listed, removed or created for another reason than a full disk.
+    pub fn allocate_spares(self) -> Result<(), LogError> {
+        let shared = Shared::new(self, TIMING, Box::new(drop));
+        preparer::adopt_files(&shared)?;
+        Ok(preparer::allocate_spares(&shared)?)
     }
 
     fn start_with(

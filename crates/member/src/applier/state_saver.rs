@@ -239,7 +239,6 @@ impl StateSaver {
         saved_bytes: u64,
         volumes: Volumes,
     ) -> StateSaver {
-        method.set_reserve(Arc::clone(&volumes.reserve));
         StateSaver {
             core,
             method,
@@ -509,11 +508,16 @@ impl StateSaver {
         saved.ok()
     }
 
+    /// From now on the engine waits if the disk is full, instead of failing.
+    pub(crate) fn outlast_full_disk(&self) {
+        self.method.set_reserve(Arc::clone(&self.volumes.reserve));
+    }
+
     /// Uses another engine from now on.
     pub fn replace(&mut self, method: Arc<dyn SaveMethod>) {
         self.end();
-        method.set_reserve(Arc::clone(&self.volumes.reserve));
         std::mem::replace(&mut self.method, method).discard();
+        self.outlast_full_disk();
         (self.log_bytes, self.failed, self.can_shrink) = (0, None, true);
     }
 

@@ -7,7 +7,7 @@ use std::io;
 use anyhow::{Result, anyhow};
 use config::{Config, InitialCluster};
 
-use node::messages::SegmentId;
+use node::messages::{Fatal, SegmentId};
 use node::wal::{CheckedLog, ReplayError};
 use start_plan::{Fault, Files, Flags, Founder, InitialState, Listed, Log};
 use state::alarms::Quota;
@@ -223,6 +223,10 @@ fn saved_index(config: &Config, data_dir: &DataDir) -> Option<LogIndex> {
 pub(super) fn fault_of(error: &anyhow::Error) -> Option<Fault> {
     if TooLarge::asks_for_rocksdb(error) {
         Some(Fault::Outgrown)
+    } else if matches!(error.downcast_ref(), Some(Fatal::Engine(error)) if error.is_lack_of_room())
+    {
+        // Only a replay fails like that.
+        Some(Fault::DiskFull)
     } else {
         error.chain().find_map(damage_of)
     }

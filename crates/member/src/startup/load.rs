@@ -17,7 +17,7 @@ use node::messages::{ConsensusInput, EntryId};
 use node::replay::ReplayedState;
 use node::snapshots::due_at_startup;
 use node::wal::{CheckedLog, SnapshotMark};
-use start_plan::Replayed;
+use start_plan::{Replay, Replayed};
 use state::State;
 use state::alarms::Quota;
 use state::apply::CommittedEntry;
@@ -49,7 +49,7 @@ const _: () = assert!(
 /// See [`Step::Load`](start_plan::Step::Load).
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LoadOptions {
-    pub(super) is_state_lost: bool,
+    pub(super) replay: Replay,
     pub(super) may_repair: bool,
 }
 
@@ -92,7 +92,7 @@ pub(super) fn load(
     }
     let cause = if data_dir.has_given_up_state() { Cause::NoRoom } else { Cause::DataDamaged };
     let is_state_lost = cause == Cause::NoRoom
-        || options.is_state_lost
+        || options.replay == Replay::StateLost
         || missing.as_ref().is_some_and(was_installed) && options.may_repair;
     let mut settings = consensus_config(config, data_dir)?;
     if is_state_lost {
@@ -105,13 +105,14 @@ pub(super) fn load(
     let (state, mut consensus, replayed) = match missing {
         None => {
             let restart = Restart::new(settings, log, engine_state(&state)?, older);
-            replay(config, data_dir, state, restart, &mut state_saver)?
+            replay(config, data_dir, state, (restart, options.replay), &mut state_saver)?
         }
         Some(mark) => {
             let consensus = start_without_snapshot(config, data_dir, settings, &state, log, mark)?;
             (state, consensus, Replayed::default())
         }
     };
+    state_saver.outlast_full_disk();
     consensus.set_tables(Arc::clone(state.tables()));
     // They were not needed. Under their names they would count among the snapshots to keep, and sound ones
     // would be removed in their place.
@@ -229,14 +230,23 @@ pub(super) fn newest_data(
 fn replay(
     config: &Config,
     data_dir: &DataDir,
-    state: State,
-    mut restart: Restart<Segments>,
+    mut state: State,
+    (mut restart, replay): (Restart<Segments>, Replay),
     state_saver: &mut StateSaver,
 ) -> Result<(State, Consensus, Replayed)> {
+    if config.engine != config::Engine::Memory {
+        // The replay could fill the disk, and a member does nothing before its first write to the log.
+        log::folder(config, data_dir).allocate_spares()?;
+    }
     let (begun, saved_index) = (Instant::now(), state.applied());
-    let state = apply_committed(config, data_dir, state, &mut restart, |entry| {
-        state_saver.count(std::slice::from_ref(entry));
-    })?;
+    if replay == Replay::Deferred {
+        tracing::warn!(
+            "no room on the disk to replay the log: this member applies it when there is some"
+        );
+    } else {
+        let count = |entry: &CommittedEntry| state_saver.count(std::slice::from_ref(entry));
+        state = apply_committed(config, data_dir, state, &mut restart, count)?;
+    }
     let entries = state.applied().0 - saved_index.0;
     if entries > 0 {
         tracing::info!(entries, took = format!("{:?}", begun.elapsed()), "replayed the log");

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result, bail};
 use config::{Config, Engine, InitialCluster, InitialState};
 use node::wal::CheckedLog;
-use start_plan::{Ask, Fault, Files, Flags, Found, Loading, Purpose, Reason, Round, Step, Warning};
+use start_plan::{
+    Ask, Fault, Files, Flags, Found, Loading, Purpose, Reason, Replay, Round, Step, Warning,
+};
 use storage::data_dir::DataDir;
 use storage::encryption::MasterKeys;
 use storage::log_start::Segments;
@@ -130,8 +132,8 @@ impl Startup {
             }
             Step::Bootstrap => return self.bootstrap(),
             Step::Enter(entry) => return self.enter(entry).await,
-            Step::Load { is_state_lost, may_repair } => {
-                return self.load(LoadOptions { is_state_lost, may_repair }).await;
+            Step::Load { replay, may_repair } => {
+                return self.load(LoadOptions { replay, may_repair }).await;
             }
             Step::Convert => self.convert(report)?,
             Step::FinishMove => repair::finish_set_aside(self.locked())?,
@@ -258,7 +260,7 @@ impl Startup {
         data_dir.forget_plans()?;
         location(&self.config).remove_objections()?;
         old_files::make_room(&self.config, &data_dir).await;
-        if options.is_state_lost {
+        if options.replay == Replay::StateLost {
             self.report_repair();
             self.files().remedied = Some(Fault::StateLost);
         }

@@ -58,6 +58,7 @@ impl Consensus {
             spare_directory: Some(spare_directory(self.view())),
             proved: self.repair.proved_members(self.view()),
             verdicts: self.repair.verdicts(),
+            lacks_mount: false,
         }
     }
 

@@ -85,6 +85,9 @@ pub struct Position {
     /// The [`Wait`](crate::repair::Wait) that it has decided for a directory, by the id of that.
     #[prost(btree_map = "uint64, int32", tag = "25")]
     pub verdicts: BTreeMap<u64, i32>,
+    /// It only waits for the mount of its log, which may be the newest.
+    #[prost(bool, tag = "26")]
+    pub lacks_mount: bool,
 }
 
 /// How far a member is with a plan.

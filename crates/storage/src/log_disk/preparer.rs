@@ -135,6 +135,15 @@ pub(super) fn adopt_files(shared: &Shared) -> Result<(), LogError> {
     Ok(())
 }
 
+/// Ends early on a full disk.
+pub(super) fn allocate_spares(shared: &Shared) -> Result<(), FileError> {
+    let count = shared.lock().spares.len();
+    match (count..LOG_SPARES_MIN).try_for_each(|_| allocate(shared, shared.options.segment_bytes)) {
+        Err(error) if is_full(&error.source) => Ok(()),
+        done => done,
+    }
+}
+
 /// Waits for something to do. `None` ends the thread.
 fn next_task(shared: &Shared, schedule: &mut FillSchedule) -> Option<Task> {
     let mut state = shared.lock();

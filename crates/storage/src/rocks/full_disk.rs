@@ -3,7 +3,6 @@
 //! After a failed flush, RocksDB rejects each batch before it changes anything. It repeats the flush by itself once the disk has room
 //! for a write buffer, and then takes batches again.
 
-use std::io::ErrorKind;
 use std::time::Duration;
 
 use rocksdb::{WriteBatch, WriteOptions};
@@ -26,19 +25,15 @@ pub(super) fn write(
     // A write consumes its batch.
     let bytes = batch.data().to_vec();
     let mut written = write(batch);
-    if lacks_space(&written) {
+    if written.as_ref().is_err_and(EngineError::is_lack_of_room) {
         tracing::warn!(
             "no room on the disk for RocksDB: this member applies nothing until there is some"
         );
         reserve.release();
     }
-    while lacks_space(&written) {
+    while written.as_ref().is_err_and(EngineError::is_lack_of_room) {
         std::thread::sleep(RETRY_PAUSE);
         written = write(WriteBatch::from_data(&bytes));
     }
     written
-}
-
-fn lacks_space(written: &Result<(), EngineError>) -> bool {
-    matches!(written, Err(EngineError::Storage { source, .. }) if source.kind() == ErrorKind::StorageFull)
 }

@@ -70,6 +70,8 @@ pub(super) struct Member {
     pub(super) lost: Option<(KnownPeers, Cause)>,
     /// It starts with `--force-new-cluster`.
     pub(super) is_alone: bool,
+    /// Its next startup leaves the log to its applier.
+    pub(super) defers_replay: bool,
     pub(super) running: Option<Running>,
     /// It was removed and has stopped, or its log is damaged: it does not start again.
     pub(super) is_retired: bool,
@@ -202,6 +204,7 @@ impl Member {
             lacks_snapshot: false,
             lost: None,
             is_alone: false,
+            defers_replay: false,
             running: None,
             is_retired: false,
         }
@@ -411,7 +414,9 @@ impl Member {
         let older = self.older.as_ref().map(|older| older.entry);
         let mut restart = Restart::new(config, log, engine_state(&state), older);
         let mut replayed = ReplayedState::new(state);
-        while let Some(entry) = restart.next_committed().map_err(|error| self.unfit(&error))? {
+        while !self.defers_replay
+            && let Some(entry) = restart.next_committed().map_err(|error| self.unfit(&error))?
+        {
             entries.push(entry.clone());
             replayed.apply(entry).map_err(|error| self.refused(&error))?;
         }

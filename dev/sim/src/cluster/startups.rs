@@ -52,6 +52,8 @@ pub struct Plan {
     pub state: InitialState,
     /// The first writes, and some old copies, are from before format level 4.
     pub has_early_history: bool,
+    /// That history is long, and the logs still have all of it.
+    pub keeps_logs: bool,
     pub has_kills: bool,
     pub act: Option<Act>,
     /// The operator undoes the mistakes before reading the advice.
@@ -78,11 +80,13 @@ impl Plan {
         for _ in 3..voters + usize::from(rng.u8(..4) == 0) {
             conditions.push(if rng.bool() { Condition::Sound } else { pick(rng, &Condition::ALL) });
         }
+        let has_early_history = rng.u8(..3) == 0;
         Plan {
             conditions,
             voters,
             state: pick(rng, &[InitialState::New, InitialState::New, InitialState::Auto]),
-            has_early_history: rng.u8(..3) == 0,
+            has_early_history,
+            keeps_logs: has_early_history && rng.bool(),
             has_kills: rng.bool(),
             act: (rng.u8(..3) == 0).then(|| pick(rng, &Act::ALL)),
             undoes: rng.u8(..4) > 0,

@@ -32,10 +32,6 @@ pub enum RecoverError {
         "without users, it must be asked for on the machine of a member, or at a peer port with a peer certificate"
     )]
     NotTrusted,
-    #[error(
-        "{0} waits for its --wal-dir, which may have the newest writes: mount it, or stop that member to recover without it"
-    )]
-    Unmounted(MemberId),
     #[error("{}", member::startup::USE_OTHER_MEMBER)]
     UsersUnknown,
     #[error("the revisions to skip must be between 1 and {BUMP_MAX}")]
@@ -129,8 +125,6 @@ impl ClusterApi {
         let confirmed = responses.values().filter(|it| it.position.fork.is_none());
         let epoch = confirmed.map(|it| it.position.epoch).max().unwrap_or(0);
         let positions: Vec<_> = positions.collect();
-        start_plan::find_unmounted(&positions)
-            .map_or(Ok(()), |member| Err(RecoverError::Unmounted(member)))?;
         let planned = plan(&positions);
         let planned = planned.map_err(|why| RecoverError::NotRecoverable { why, epoch })?;
         let recovery =

@@ -451,7 +451,8 @@ pub(crate) fn until<T>(what: &str, mut ask: impl AsyncFnMut() -> Option<T>) -> T
         let mut pause = interval(POLL_INTERVAL);
         pause.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            if let Some(answer) = ask().await {
+            // A call to a member that never becomes ready does not end by itself.
+            if let Ok(Some(answer)) = timeout(PATIENCE, ask()).await {
                 return answer;
             }
             assert!(Instant::now() < deadline, "{what}: not within {PATIENCE:?}");

@@ -36,8 +36,8 @@ fn write(cluster: &Cluster, mebibytes: std::ops::Range<usize>) {
     }
 }
 
-/// Waits until the small member has caught up, without ever having lost its vote.
-fn expect_data(cluster: &mut Cluster, mebibytes: usize) {
+/// Waits until the small member has caught up, without ever having lost its vote. Returns how often it has deleted its data.
+fn expect_data(cluster: &mut Cluster, mebibytes: usize) -> usize {
     let all = pb::RangeRequest {
         key: "k".into(),
         range_end: "l".into(),
@@ -48,9 +48,9 @@ fn expect_data(cluster: &mut Cluster, mebibytes: usize) {
         KvClient::new(cluster.channel(SMALL)).range(all.clone()).await.ok()
     });
     assert_eq!(usize::try_from(read.into_inner().count), Ok(mebibytes * VALUES_PER_MIB));
-    cluster.member(1).wait_for_line("repaired a member: its disk had no room");
     let log = cluster.member(SMALL).whole_log();
-    assert!(log.matches(DELETED).count() == 1 && !log.contains("is fenced"), "{log}");
+    assert!(!log.contains("is fenced"), "{log}");
+    log.matches(DELETED).count()
 }
 
 fn returns_after_a_deletion(engine: &str) {
@@ -71,7 +71,8 @@ fn returns_after_a_deletion(engine: &str) {
         let revision = client.put(put).await.ok()?.into_inner().header?.revision;
         client.compact(pb::CompactionRequest { revision, physical: true }).await.ok()
     });
-    expect_data(&mut cluster, 1);
+    // The rest may fit beside its old data.
+    assert!(expect_data(&mut cluster, 1) <= 1);
 }
 
 #[test]
@@ -96,7 +97,35 @@ fn a_returning_member_takes_a_snapshot_that_fits_only_without_its_old_data() {
     cluster.member(SMALL).stop();
     write(&cluster, 28..38);
     cluster.spawn(SMALL);
-    expect_data(&mut cluster, 38);
+    assert_eq!(expect_data(&mut cluster, 38), 1);
+    cluster.member(1).wait_for_line("repaired a member: its disk had no room");
+}
+
+#[cfg(feature = "rocksdb")]
+#[test]
+fn a_member_without_room_to_replay_its_log_runs_and_applies_it_later() {
+    let Some(disk) = SmallDisk::mount(64 << 20, 0) else { return };
+    let mut settings =
+        Settings { engine: Some("rocksdb".to_owned()), ..Settings::with_stable_leader() };
+    // Only the log has the data.
+    settings.flags.push("--snapshot-log-bytes=1073741824");
+    let mut cluster = Cluster::start(settings);
+    write(&cluster, 0..16);
+    expect_data(&mut cluster, 16);
+    let member = cluster.member(SMALL);
+    member.kill();
+    let (old, new) = (member.data_dir(), disk.path().join("data"));
+    let moved = std::process::Command::new("mv").args([&old, &new]).status().expect("run mv");
+    assert!(moved.success());
+    std::os::unix::fs::symlink(new, old).expect("a link");
+    disk.fill();
+
+    member.spawn();
+    member.wait_for_line("no room on the disk to replay the log");
+    member.wait_for_line("this member applies nothing until there is some");
+    assert_eq!(testkit::http1::get(member.client_port, "/livez").0, 200);
+    disk.remove_other_file();
+    expect_data(&mut cluster, 16);
 }
 
 #[test]

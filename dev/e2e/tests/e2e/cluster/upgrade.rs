@@ -252,3 +252,43 @@ fn directories_that_level_4_has_left_fenced_or_half_set_aside_continue() {
         votes_again(&mut cluster, 3);
     }
 }
+
+#[test]
+fn a_state_that_level_4_has_set_aside_for_a_missing_mount_returns_as_repair_says() {
+    let Some((mut cluster, _)) = of_level_4() else { return };
+    // The log no longer reaches back to its first entry.
+    let filler: &str = "x".repeat(256 << 10).leak();
+    let second =
+        cluster.member(1).data_dir().join(testkit::files::LOG).join("0000000000000002.wal");
+    let count = (1..1000).find(|_| {
+        put(&cluster, 1, filler);
+        !second.exists()
+    });
+    put(&cluster, 1, "precious");
+    FOUNDERS.into_iter().for_each(|number| has_data(&cluster, number));
+    FOUNDERS.into_iter().for_each(|number| cluster.member(number).stop());
+    let (away, saved) = (cluster.folder().join("unmounted"), cluster.folder().join("saved.db"));
+    let member = cluster.member(1);
+    let (data_dir, log) = (member.data_dir(), member.data_dir().join(testkit::files::LOG));
+    std::fs::rename(&log, &away).and_then(|()| std::fs::create_dir(&log)).expect("a mount point");
+    member.spawn();
+    member.wait_for_line("last entry of the log");
+    member.kill();
+    std::fs::remove_dir_all(&log).and_then(|()| std::fs::rename(&away, &log)).expect("the mount");
+
+    let mut repair = Command::new(metastore());
+    repair.args(["repair", "--data-dir"]).args([&data_dir, &saved]);
+    let refusal = String::from_utf8(repair.output().expect("it runs").stderr).expect("a text");
+    assert!(refusal.contains("copy `snap`") && !saved.exists(), "{refusal}");
+    let old = data_dir.join("set-aside-log-damaged-1").join(testkit::files::SNAPSHOTS);
+    let copied =
+        Command::new("cp").arg("-r").args([old, data_dir.join(testkit::files::HOME)]).status();
+    assert!(copied.expect("cp runs").success());
+    let printed = salvage(&mut cluster, 1);
+    let revision = printed.split_whitespace().skip_while(|word| *word != "revision").nth(1);
+    assert!(
+        revision.and_then(|it| it.parse().ok())
+            >= Some(count.expect("the log is released") + 4_u64),
+        "{printed}"
+    );
+}

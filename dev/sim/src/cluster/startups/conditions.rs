@@ -65,8 +65,9 @@ impl Site {
     /// Ends with all machines switched off.
     pub(super) fn prepare(&mut self, plan: &Plan) -> Result<(), Violation> {
         let all = 0..plan.conditions.len();
+        self.keeps_logs = plan.keeps_logs;
         self.create(!plan.has_early_history)?;
-        self.write_some(3)?;
+        self.write_some(if plan.keeps_logs { 40 } else { 3 })?;
         let mut early: Vec<_> =
             (0..plan.voters).map(|at| self.copy(at).map(Some)).collect::<Result<_, _>>()?;
         self.finalizes = true;

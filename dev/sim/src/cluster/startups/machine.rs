@@ -7,7 +7,8 @@ use node::known_peers::KnownPeers;
 use node::repair::Wait;
 use node::wal::CheckedLog;
 use start_plan::{
-    Files, Flags, Found, Founder, InitialState, Listed, Log, Reason, Remedy, Round, Waiting,
+    Files, Flags, Found, Founder, InitialState, Listed, Log, Reason, Remedy, Replayed, Round,
+    Waiting,
 };
 use state::command::Range;
 use state::mvcc::range::range;
@@ -247,6 +248,18 @@ impl Volume {
 }
 
 impl Running {
+    /// What its startup has found.
+    pub(super) fn replayed(&self) -> Replayed {
+        let state = self.applier.state();
+        Replayed {
+            members: state.tables().members.iter().cloned().collect(),
+            terms: state.tables().terms.clone(),
+            applied: state.applied(),
+            last: self.consensus.last_entry(),
+            term: self.consensus.status().term,
+        }
+    }
+
     /// What a read returns now.
     pub(super) fn keys(&self) -> Keys {
         let all = Range { key: vec![0].into(), range_end: vec![0].into(), ..Range::default() };

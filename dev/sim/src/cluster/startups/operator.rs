@@ -6,7 +6,7 @@ use std::sync::Arc;
 use node::messages::{ApplierInput, ConsensusInput, Query};
 use node::recovery::{NotRecoverable, Position, Procedure, Step, plan};
 use node::repair::Wait;
-use start_plan::{InitialState, Remedy, find_unmounted};
+use start_plan::{InitialState, Remedy};
 use state::command::{Operation, Principal, RaiseLevel};
 use state::members::{Member as MemberRow, MemberChange};
 use state::recovery::Recovery;
@@ -71,15 +71,21 @@ impl Site {
         {
             return self.propose(at, Operation::Publish(member), None);
         }
+        let runs = |row: &MemberRow| {
+            let other = self.listener_of(row.member_id()).and_then(|at| self.machines[at].active());
+            other.is_some_and(|it| it.member.id == row.member_id())
+        };
+        let all_run = tables.members.iter().all(runs);
         let learner =
             tables.members.iter().find(|it| it.is_learner && !it.is_standby && it.has_started());
         match learner.map(MemberRow::member_id) {
             Some(id) => self.change(at, MemberChange::Promote(id)),
-            None if self.finalizes && tables.format_level < FormatLevel::HIGHEST => self.propose(
-                at,
-                Operation::RaiseLevel(RaiseLevel { level: FormatLevel::HIGHEST.0 }),
-                None,
-            ),
+            None if self.finalizes && all_run && tables.format_level < FormatLevel::HIGHEST => self
+                .propose(
+                    at,
+                    Operation::RaiseLevel(RaiseLevel { level: FormatLevel::HIGHEST.0 }),
+                    None,
+                ),
             None => Ok(()),
         }
     }
@@ -368,6 +374,10 @@ impl Site {
             Err(NotRecoverable::Installing(id) | NotRecoverable::Unreachable(id, _)) => {
                 self.recover_without(self.listener_of(id).expect("it has responded"))?
             }
+            Err(NotRecoverable::Unmounted(id)) => {
+                self.mount(self.listener_of(id).expect("it has responded"));
+                true
+            }
             Err(NotRecoverable::LeaderReachable(_)) => self.replace_stray()?,
             Err(_) => false,
         })
@@ -384,11 +394,6 @@ impl Site {
         {
             position.contacts =
                 contacts.iter().copied().filter(|it| it.member != position.member).collect();
-        }
-        if let Some(at) = find_unmounted(&positions).and_then(|id| self.listener_of(id)) {
-            // The operator does what the refusal says.
-            self.mount(at);
-            return Ok(Ok(()));
         }
         let planned = plan(&positions);
         tracing::debug!(at_ms = self.now_ms, ?planned, ?positions);

@@ -42,6 +42,8 @@ pub(super) struct Site {
     pub(super) backup: Option<Backup>,
     pub(super) has_kills: bool,
     pub(super) has_clients: bool,
+    /// No member saves its state, so none releases its log.
+    pub(super) keeps_logs: bool,
     /// The operator raises the format level of every cluster.
     pub(super) finalizes: bool,
     /// The operator has given a command that says that it loses writes, while members with more did not respond.
@@ -74,6 +76,7 @@ impl Site {
             backup: None,
             has_kills: false,
             has_clients: false,
+            keeps_logs: false,
             finalizes: false,
             has_given_up_writes: false,
             ledger,
@@ -161,7 +164,9 @@ impl Site {
             return Ok(());
         }
         let volume = self.machines[at].volume.as_mut().expect("it runs");
-        volume.member.save(4, &mut self.rng);
+        if !self.keeps_logs {
+            volume.member.save(4, &mut self.rng);
+        }
         let running = volume.member.running.as_mut().expect("it runs");
         running.roster.note_acknowledged(running.consensus.acknowledged());
         self.make_room(at)?;

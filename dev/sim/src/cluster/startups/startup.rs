@@ -9,15 +9,15 @@ use node::places::{MemberResponse, Response, is_untouched};
 use node::repair::{Directory, Wait};
 use prost::Message as _;
 use start_plan::{
-    Ask, Entry, Fault, Files, InitialState, Loading, Log, Purpose, Reason, Replayed, Round, Sender,
-    Step, decide, objections,
+    Ask, Entry, Fault, Files, InitialState, Loading, Log, Purpose, Reason, Replay, Replayed, Round,
+    Sender, Step, decide, objections,
 };
 use state::members::Member as MemberRow;
 use state::repair::{Cause, DirectoryId};
 use state::{ClusterId, MemberId};
 
 use super::ledger::Accepted;
-use super::machine::{Process, Startup, Volume, founder_id, name, url};
+use super::machine::{Process, Room, Startup, Volume, founder_id, name, url};
 use super::scripts::describe_step;
 use super::site::Site;
 use crate::checks::Violation;
@@ -85,9 +85,7 @@ impl Site {
                 self.machines[at].objections = self.startup(at).found.objections.clone();
                 return self.ask(at, &ask);
             }
-            Step::Load { is_state_lost, may_repair } => {
-                return self.load(at, is_state_lost, may_repair);
-            }
+            Step::Load { replay, may_repair } => return self.load(at, replay, may_repair),
             Step::Serve(_) => return self.serve(at),
             Step::Stop(reason) => self.stop(at, reason),
             Step::Bootstrap => self.bootstrap(at)?,
@@ -219,7 +217,8 @@ impl Site {
             (Some((files.peers.clone(), Cause::NoRoom)), false);
     }
 
-    fn load(&mut self, at: usize, is_state_lost: bool, may_repair: bool) -> Result<(), Violation> {
+    fn load(&mut self, at: usize, replay: Replay, may_repair: bool) -> Result<(), Violation> {
+        let is_state_lost = replay == Replay::StateLost;
         let (Files { cluster, member: id, .. }, is_forced) =
             (self.found(at).clone(), self.machines[at].is_forced);
         let (mut config, machine) = (self.config(cluster, id), &mut self.machines[at]);
@@ -235,30 +234,23 @@ impl Site {
             member.lost = (is_state_lost || lacks_snapshot)
                 .then(|| (files.peers.clone(), Cause::DataDamaged));
         }
-        let started = match is_rotten {
-            true => Err(Refusal {
-                text: "the state is damaged".to_owned(),
-                fault: Some(Fault::StateDamaged),
-            }),
-            false => member.start(config, self.now_ms, &mut Counts::default(), &mut self.rng),
+        member.defers_replay = replay == Replay::Deferred;
+        let fills_disk = machine.room != Room::Plenty
+            && replay == Replay::Now
+            && member.lost.is_none()
+            && !is_forced
+            && self.rng.bool();
+        let started = match is_rotten
+            .then_some(Fault::StateDamaged)
+            .or(fills_disk.then_some(Fault::DiskFull))
+        {
+            Some(fault) => Err(Refusal { text: format!("{fault:?}"), fault: Some(fault) }),
+            None => member.start(config, self.now_ms, &mut Counts::default(), &mut self.rng),
         };
         let loading = match started.map(|it| (it, member.running.as_ref().expect("it has started")))
         {
             Ok(_) if !member.has_state() => Loading::Done(Replayed::default()),
-            Ok((_, running)) => {
-                let (state, last) = (running.applier.state(), running.consensus.last_entry());
-                let (members, terms) = (
-                    state.tables().members.iter().cloned().collect(),
-                    state.tables().terms.clone(),
-                );
-                Loading::Done(Replayed {
-                    members,
-                    terms,
-                    applied: state.applied(),
-                    last,
-                    term: running.consensus.status().term,
-                })
-            }
+            Ok((_, running)) => Loading::Done(running.replayed()),
             Err(Refusal { text, fault: Some(fault) }) => Loading::Failed(fault, text),
             Err(Refusal { text, fault: None }) => {
                 self.stop(at, Reason::Damage(text));
