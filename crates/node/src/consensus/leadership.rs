@@ -88,7 +88,8 @@ impl Consensus {
         self.raw.transfer_leader(target);
     }
 
-    /// The voter that has responded lately and has the most entries. A responsive one comes first.
+    /// The voter that has responded lately and has the most entries. A responsive one comes first. Among equals it is one with its data, or
+    /// two without would pass the leadership to and fro.
     pub(super) fn best_successor(&self) -> Option<u64> {
         let raft = &self.raw.raft;
         let voters = self.voters();
@@ -96,8 +97,9 @@ impl Consensus {
             **id != raft.id && progress.recent_active && voters.contains(*id)
         });
         let is_responsive = |id| self.liveness.is_responsive(MemberId(id));
-        let best =
-            others.max_by_key(|(id, progress)| (is_responsive(**id), progress.matched, **id));
+        let best = others.max_by_key(|(id, progress)| {
+            (is_responsive(**id), progress.matched, !self.repair.lacks_data(MemberId(**id)), **id)
+        });
         best.map(|(id, _)| *id)
     }
 

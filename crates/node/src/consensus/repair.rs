@@ -222,11 +222,16 @@ impl Repair {
         let (cause, other_histories) = (self.repair_cause(log), self.other_histories(log));
         let has_leader = log.leader().is_some();
         let wait = match self.peers.values().filter_map(Peer::verdict).max() {
-            _ if has_leader && self.waits_for_room(log) => Some(Wait::Room),
-            _ if has_leader && cause.is_none() => None,
-            _ if log.is_leader() && log.replacement.missing_snapshot().is_some() => {
+            _ if log.is_leader()
+                && cause.is_some()
+                && log.replacement.missing_snapshot().is_some() =>
+            {
                 Some(Wait::Source)
             }
+            // No snapshot comes meanwhile, so nothing would show that room was added.
+            Some(verdict) if cause.is_some() && verdict.needs_person() => Some(verdict),
+            _ if has_leader && self.waits_for_room(log) => Some(Wait::Room),
+            _ if has_leader && cause.is_none() => None,
             verdict @ Some(_) if cause.is_some() || verdict == Some(Wait::Replaced) => verdict,
             _ if has_leader => Some(Wait::CatchUp),
             _ if !other_histories.is_empty() => Some(Wait::OtherHistory),

@@ -118,6 +118,7 @@ impl Member {
                     Ok(PeerMessage::Consensus(ToConsensus::Refused { term, .. })) => {
                         self.returned.push(term);
                     }
+                    Ok(PeerMessage::Consensus(ToConsensus::Condition(_))) => {}
                     other => panic!("unexpected: {other:?}"),
                 },
                 ConsensusOutput::Apply(entries) => self.applied.extend(entries),
@@ -532,6 +533,18 @@ fn a_member_stops_for_a_proof_of_a_newer_history_and_for_nothing_less() {
 }
 
 #[test]
+fn a_longer_log_that_ends_in_an_earlier_term_has_another_history() {
+    for (committed_term, others) in [(2, vec![]), (1, vec![MemberId(3)])] {
+        let mut member = Member::of(3, 2);
+        member.elect();
+        member.acknowledge();
+        member.receive(&message(MessageType::MsgHeartbeat, 2, member.term() + 1));
+        member.take(condition(3, member.term(), [99, committed_term], &[]));
+        assert_eq!(member.consensus.repair_status().other_histories, others);
+    }
+}
+
+#[test]
 fn an_emptied_first_member_is_recognized_before_it_has_applied_anything() {
     let mut disk = Disk::default();
     disk.write(&bootstrap(&config(2), 99, &[(MemberId(1), Bytes::from_static(b"r"))]));
@@ -865,6 +878,15 @@ fn from_peer(from: u64, message: ToConsensus) -> ConsensusInput {
 }
 
 /// A command as members encode it.
+/// The condition of a member with the index and the term of its last committed entry, and these further fields.
+fn condition(from: u64, term: u64, committed: [u64; 2], fields: &[u8]) -> ConsensusInput {
+    let committed = committed.map(u64::to_be_bytes).concat();
+    let evidence = [&[0x0a, 68, 0xa2, 0x06, 65][..], &[0; 32], &committed, &[0; 17]].concat();
+    let encoded = [&evidence, &[0x10, u8::try_from(term).unwrap()][..], fields].concat();
+    let condition = node::repair::Condition::decode(&encoded[..]).unwrap();
+    from_peer(from, ToConsensus::Condition(Box::new(condition)))
+}
+
 fn command(request: u64) -> Bytes {
     let operation = Operation::LeaseRenew(LeaseRenew::default());
     Command::new(RequestId(request), operation).encode_to_vec().into()

@@ -68,6 +68,11 @@ impl Repair {
         self.peers.get(&member)?.heard.get()
     }
 
+    /// Whether another member has lately said that it has no state, or installs one.
+    pub(in crate::consensus) fn lacks_data(&self, member: MemberId) -> bool {
+        self.heard_from(member).is_some_and(|heard| heard.condition.lacks_data)
+    }
+
     /// The directory that speaks for a member, if it has done so within an election timeout.
     fn live_directory(&self, log: LogView<'_>, member: MemberId) -> Option<Registration> {
         if member == log.member() {

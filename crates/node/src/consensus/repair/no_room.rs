@@ -128,7 +128,7 @@ impl Repair {
         let is_sound = |id: MemberId| {
             (id == log.member() || log.liveness.is_alive(id))
                 && self.needs_no_repair(log, id)
-                && self.heard_from(id).is_none_or(|heard| !heard.condition.lacks_data)
+                && !self.lacks_data(id)
                 && tables.repairs.under_way(id).is_none()
         };
         let sound = log.members().filter(|(id, _)| voters.contains(&id.0) && is_sound(*id));

@@ -2,6 +2,7 @@
 
 use node::disk_space::DiskRoom;
 use node::limits::{ELECTION_TICKS, STALLED_MEMBER_ELECTIONS};
+use node::repair::Wait;
 use state::command::{DeleteRange, Put};
 
 use super::*;
@@ -114,4 +115,20 @@ fn a_member_that_has_given_up_its_state_takes_only_entries_that_the_leader_needs
             (last, requested)
         );
     }
+}
+
+#[test]
+fn a_snapshot_that_did_not_fit_does_not_hide_that_the_budget_is_used_up() {
+    let mut config = config(2);
+    config.directory.id = state::repair::DirectoryId(7);
+    let mut member = Member::open_with(Member::of(3, 2).disk, config, &EngineState::default());
+    member.settle();
+    member.receive(&message(MessageType::MsgHeartbeat, 2, 2));
+    member.take(ConsensusInput::ReplaceState(state::repair::Cause::DataDamaged));
+    member.take(ConsensusInput::RoomForSnapshot(false));
+    assert_eq!(member.consensus.repair_status().wait, Some(Wait::Room));
+    let verdict =
+        [&[0x4a, 11, 0x09][..], &7_u64.to_le_bytes(), &[0x10, Wait::Budget as u8]].concat();
+    member.take(condition(2, 2, [0, 0], &verdict));
+    assert_eq!(member.consensus.repair_status().wait, Some(Wait::Budget));
 }

@@ -5,7 +5,7 @@ use node::messages::ConsensusInput;
 use raft::eraftpb::MessageType;
 use state::MemberId;
 
-use super::{Member, message};
+use super::{Member, condition, message};
 
 /// The leader of five members. All have its whole log.
 fn leader() -> Member {
@@ -40,4 +40,12 @@ fn a_member_that_misses_heartbeats_is_not_chosen() {
     leader.tick(RESPONSIVE_TICKS);
     leader.receive(&message(MessageType::MsgHeartbeatResponse, 3, leader.term()));
     assert_eq!(successor(leader), 3);
+}
+
+#[test]
+fn a_member_without_data_is_not_chosen() {
+    const LACKS_DATA: &[u8] = &[0x38, 1];
+    let mut leader = leader();
+    leader.take(condition(5, leader.term(), [0, 0], LACKS_DATA));
+    assert_eq!(successor(leader), 4);
 }
