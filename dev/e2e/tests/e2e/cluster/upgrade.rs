@@ -255,12 +255,14 @@ fn directories_that_level_4_has_left_fenced_or_half_set_aside_continue() {
 
 #[test]
 fn a_state_that_level_4_has_set_aside_for_a_missing_mount_returns_as_repair_says() {
-    let Some((mut cluster, _)) = of_level_4() else { return };
+    let Some((mut cluster, older)) = of_level_4() else { return };
     // The log no longer reaches back to its first entry.
+    cluster.member(1).add_flag("--follower-log-bytes=0");
+    restart_with(&mut cluster, 1, &older);
     let filler: &str = "x".repeat(256 << 10).leak();
     let second =
         cluster.member(1).data_dir().join(testkit::files::LOG).join("0000000000000002.wal");
-    let count = (1..1000).find(|_| {
+    let count = (1..200).find(|_| {
         put(&cluster, 1, filler);
         !second.exists()
     });
