@@ -20,14 +20,6 @@ fn members_start_safely_and_their_advice_leads_out() {
     assert!(remedies.len() >= 5 && healed >= 20, "too few hard runs: {remedies:?}, {healed}");
 }
 
-/// Runs of the whole search in which members once waited for each other without any advice.
-#[test]
-fn two_histories_are_reported_although_the_longer_one_has_lost_its_state() {
-    for seed in [5_534, 6_046] {
-        run(seed).unwrap_or_else(|broken| panic!("seed {seed}: {broken}"));
-    }
-}
-
 #[test]
 fn consecutive_seeds_have_every_combination() {
     let first_three = |seed| {

@@ -199,8 +199,15 @@ impl Site {
     /// After `--force-new-cluster`, both clusters may have a quorum.
     fn choose_between_leaders(&mut self) -> Result<bool, Violation> {
         let serving = self.serving()?;
-        Ok(serving.iter().filter(|at| self.machines[**at].leads()).count() > 1
-            && self.choose_history())
+        let has_chosen = serving.iter().filter(|at| self.machines[**at].leads()).count() > 1
+            && self.choose_history();
+        // With `new`, the emptied ones would form their own cluster again.
+        for machine in self.machines.iter_mut().filter(|it| has_chosen && it.volume.is_none()) {
+            if machine.state == InitialState::New {
+                machine.state = InitialState::Existing;
+            }
+        }
+        Ok(has_chosen)
     }
 
     /// Keeps the history that has the most of the first writes, and empties the members that say that they have another one.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fastrand::Rng;
+use node::identity::has_served;
 use node::known_peers::KnownPeers;
 use node::messages::{ConsensusInput, ConsensusOutput, Fatal, ReadRound};
 use node::peer::PeerMessage;
@@ -240,11 +241,12 @@ impl Site {
         }
     }
 
+    /// A server also calls the members in the record beside its log.
     fn knows(&self, at: usize, member: MemberId) -> bool {
-        self.machines[at]
-            .active()
-            .and_then(|it| it.member.report())
-            .is_some_and(|it| it.member(member).is_some())
+        self.machines[at].active().is_some_and(|own| {
+            own.member.report().is_some_and(|it| it.member(member).is_some())
+                || own.files.peers.members.iter().any(|it| it.member_id() == member)
+        })
     }
 
     /// Gives an input to a member, and delivers all messages that follow from it.
@@ -389,6 +391,13 @@ impl Site {
 
     /// Puts a new key.
     pub(super) fn write(&mut self, at: usize) -> Result<(), Violation> {
+        // A server takes no client before its cluster lists a member that has served.
+        if !self.machines[at]
+            .running()
+            .is_some_and(|it| it.applier.state().tables().members.iter().any(has_served))
+        {
+            return Ok(());
+        }
         self.key_count += 1;
         let put =
             Put { key: Bytes::copy_from_slice(&self.key_count.to_be_bytes()), ..Put::default() };
