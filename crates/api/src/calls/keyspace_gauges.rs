@@ -75,10 +75,6 @@ fn backup_gauge(times: impl IntoIterator<Item = BackupTime>) -> Gauge {
     }
 }
 
-pub(crate) fn count_gauge(tenant_count: usize) -> Gauge {
-    Gauge::new("metastore_keyspaces", "Keyspaces other than default.", tenant_count as u64)
-}
-
 fn gauges(tenant_count: usize, mut samples: Vec<Sample>) -> (Vec<Gauge>, Gauge) {
     samples.sort_by_key(|sample| Reverse(sample.size_bytes));
     samples.get_mut(SHOWN_MAX..).unwrap_or_default().sort_by_key(|sample| Reverse(sample.requests));
@@ -92,7 +88,7 @@ fn gauges(tenant_count: usize, mut samples: Vec<Sample>) -> (Vec<Gauge>, Gauge) 
         Gauge { name, help, values: samples.iter().map(value).collect() }
     };
     let gauges = vec![
-        count_gauge(tenant_count),
+        Gauge::of_keyspaces(tenant_count),
         gauge(
             "metastore_keyspace_size_bytes",
             "What the quota of a keyspace is compared with.",

@@ -18,7 +18,6 @@ use state::{ClusterTime, FormatLevel, MemberId};
 use telemetry::metrics::METRICS;
 use telemetry::prefixes::PrefixCount;
 
-use crate::calls::keyspace_gauges;
 use crate::{Caller, ClusterApi, KeyspaceApi};
 
 /// A metric with its values at this moment.
@@ -41,6 +40,10 @@ impl Gauge {
     pub fn new(name: &'static str, help: &'static str, value: impl Into<u64>) -> Gauge {
         let value = GaugeValue { labels: Vec::new(), value: value.into() };
         Gauge { name, help, values: vec![value] }
+    }
+
+    pub(crate) fn of_keyspaces(tenant_count: usize) -> Gauge {
+        Gauge::new("metastore_keyspaces", "Keyspaces other than default.", tenant_count as u64)
     }
 
     /// A metric that says everything with its labels: each value is 1.
@@ -90,7 +93,7 @@ pub fn gauges_while_waiting(
         return wait_gauges(&repair).into_iter().chain([fenced_gauge(is_fenced)]).collect();
     };
     let mut gauges = Readings { member, repair, is_fenced, ..Readings::default() }.gauges(config);
-    gauges.push(keyspace_gauges::count_gauge(0));
+    gauges.push(Gauge::of_keyspaces(0));
     set_memory(&Admission::new(Shares::new(&config.limits)));
     gauges
 }
