@@ -29,6 +29,8 @@ pub(super) fn write_data(cluster: &mut Cluster) {
         (http1::get(port, "/members").1.matches("directory").count() == 3).then_some(())
     });
     put(cluster, 1, "earlier");
+    // Otherwise a follower may write both values in one record.
+    FOUNDERS.into_iter().for_each(|number| assert!(get(cluster, number).is_some(), "m{number}"));
     put(cluster, 1, "precious");
     FOUNDERS.into_iter().for_each(|number| has_data(cluster, number));
 }
