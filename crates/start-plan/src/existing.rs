@@ -112,7 +112,7 @@ fn after_fault(inputs: Inputs<'_>, files: &Files, fault: Fault, error: &str) -> 
     let is_new = files.remedied < Some(fault);
     match fault {
         Fault::Outgrown => Ok(Step::Restart),
-        // It must know all its members before it removes them.
+        // The flag removes the other members, and only the replay finds all of them.
         Fault::DiskFull if inputs.flags.force_new_cluster => Err(Reason::NoRoom(error.to_owned())),
         Fault::DiskFull => {
             Ok(Step::Load { replay: Replay::Deferred, may_repair: may_repair(inputs.flags, files) })

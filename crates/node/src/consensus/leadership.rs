@@ -88,8 +88,8 @@ impl Consensus {
         self.raw.transfer_leader(target);
     }
 
-    /// The voter that has responded lately and has the most entries. A responsive one comes first. Among equals it is one with its data, or
-    /// two without would pass the leadership to and fro.
+    /// The voter that has responded lately and has the most entries. A responsive one comes first. A tie goes to a voter that has its
+    /// state: otherwise two voters without one would keep transferring the leadership to each other.
     pub(super) fn best_successor(&self) -> Option<u64> {
         let raft = &self.raw.raft;
         let voters = self.voters();

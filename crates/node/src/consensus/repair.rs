@@ -228,7 +228,7 @@ impl Repair {
             {
                 Some(Wait::Source)
             }
-            // No snapshot comes meanwhile, so nothing would show that room was added.
+            // The leader sends no snapshot under such a verdict, so the last lack of room may be out of date.
             Some(verdict) if cause.is_some() && verdict.needs_person() => Some(verdict),
             _ if has_leader && self.waits_for_room(log) => Some(Wait::Room),
             _ if has_leader && cause.is_none() => None,
