@@ -1,9 +1,9 @@
 //! Writes the calls into `docs/api.md`: `cargo xtask api`.
 //!
 //! ```text
-//! crates/metastore-proto/proto  messages, fields, comments ─┐
+//! crates/client/metastore-proto/proto  messages, fields, comments ─┐
 //! api/calls.txt                 permissions, examples ──────┼─▶ docs/api.md, between its two markers
-//! crates/api/src/error.rs       codes of the errors ────────┘
+//! crates/server/api/src/error.rs       codes of the errors ────────┘
 //! ```
 //!
 //! A test fails if the page is not up to date, or if a call is missing in `calls.txt`. The tests of the pages run the
@@ -52,10 +52,10 @@ fn page(root: &Path) -> anyhow::Result<String> {
     let read = |path: &str| std::fs::read_to_string(root.join(path)).context(path.to_owned());
     let mut schema = Schema::default();
     for file in PROTO_FILES {
-        let path = format!("crates/metastore-proto/proto/{file}.proto");
+        let path = format!("crates/client/metastore-proto/proto/{file}.proto");
         schema.read(&path, &read(&path)?).context(path)?;
     }
-    let codes = error_codes(&read("crates/api/src/error.rs")?);
+    let codes = error_codes(&read("crates/server/api/src/error.rs")?);
     let calls = calls::parse(&read("xtask/src/api/calls.txt")?)?;
     let old = read(PAGE)?;
     let (before, rest) = old.split_once(BEGIN).context("the first marker is missing")?;

@@ -122,7 +122,7 @@ fn by_crate(report: &str, root: &Path, read: impl Fn(&Path) -> String) -> BTreeM
         let path = Path::new(path);
         let Ok(inside) = path.strip_prefix(root.join("crates")) else { continue };
         let names: Vec<&str> = inside.iter().filter_map(|name| name.to_str()).collect();
-        let (Some(name), Some(file)) = (names.first(), names.last()) else { continue };
+        let (Some(name), Some(file)) = (names.get(1), names.last()) else { continue };
         if names.contains(&"tests") || *file == "tests.rs" {
             continue;
         }
@@ -194,11 +194,11 @@ mod tests {
     #[test]
     fn the_files_of_a_crate_are_added() {
         let report = report(&[
-            ("crates/state/src/a.rs", 7),
-            ("crates/state/src/b.rs", 10),
-            ("crates/node/src/a.rs", 0),
-            ("crates/node/src/a/tests.rs", 10),
-            ("crates/metastore/tests/process/main.rs", 10),
+            ("crates/pure/state/src/a.rs", 7),
+            ("crates/pure/state/src/b.rs", 10),
+            ("crates/pure/node/src/a.rs", 0),
+            ("crates/pure/node/src/a/tests.rs", 10),
+            ("crates/server/metastore/tests/process/main.rs", 10),
             ("dev/sim/src/lib.rs", 10),
             ("xtask/src/main.rs", 0),
         ]);
@@ -215,9 +215,10 @@ mod tests {
         let text = "fn one() {}\n\n#[cfg(test)]\nfn helper() {}\n\n#[cfg(test)]\nmod tests {\n}\n";
         assert_eq!(first_test(text), 6);
         assert_eq!(first_test("fn one() {}\n#[test]\nfn two() {}\n"), 2);
-        let crates = by_crate(&report(&[("crates/state/src/a.rs", 10)]), Path::new(ROOT), |_| {
-            text.to_owned()
-        });
+        let crates =
+            by_crate(&report(&[("crates/pure/state/src/a.rs", 10)]), Path::new(ROOT), |_| {
+                text.to_owned()
+            });
         assert_eq!(crates["state"], Lines { count: 5, covered: 5 });
     }
 

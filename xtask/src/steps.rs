@@ -44,7 +44,7 @@ pub(crate) fn lint(root: &Path) -> anyhow::Result<bool> {
     passed &= timed("cargo deny", || libraries::are_allowed(root))?;
     passed &= timed("shared libraries", || libraries::are_shared(root))?;
     passed &= timed("shellcheck", || succeeds(Command::new(root.join("scripts/lint-shell"))))?;
-    let scripts = Command::new(root.join("crates/console/browser/lint"));
+    let scripts = Command::new(root.join("crates/server/console/browser/lint"));
     passed &= timed("eslint and tsc", || succeeds(scripts))?;
     passed &= timed("tidy", || tidy(root))?;
     say(if passed { "lint: passed" } else { "lint: FAILED" })?;

@@ -52,7 +52,7 @@ const REFERENCE_BUILDS: &[&[&str]] = &[
     &["compat/clients/build", "node"],
     &["compat/clients/build", "python"],
     &["compat/clients/build", "rust"],
-    &["crates/console/browser/install"],
+    &["crates/server/console/browser/install"],
     &["scripts/install-kube-apiserver"],
 ];
 
@@ -281,7 +281,7 @@ mod tests {
     #[test]
     fn every_package_with_the_feature_rocksdb_is_tested_with_it() {
         let mut found = Vec::new();
-        for parent in ["crates", "dev"] {
+        for parent in ["crates/cli", "crates/server", "crates/shared", "dev"] {
             for package in std::fs::read_dir(crate::root().join(parent)).expect("a directory") {
                 let package = package.expect("an entry");
                 let manifest = std::fs::read_to_string(package.path().join("Cargo.toml"));

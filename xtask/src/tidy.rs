@@ -1,7 +1,7 @@
 //! Project rules that neither the compiler nor clippy checks.
 //!
 //! ```text
-//! crates/state/src/lease.rs:40: purity: `std::thread` in a pure crate
+//! crates/pure/state/src/lease.rs:40: purity: `std::thread` in a pure crate
 //! └─ file and line              └─ rule └─ violation
 //! ```
 //!

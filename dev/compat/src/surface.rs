@@ -29,7 +29,7 @@ const NOT_GENERATED: &[TestedElsewhere] = &[
     TestedElsewhere { path: "/v3electionpb.Election/", is_compared: false, files: RECIPES },
 ];
 
-const RECIPES: &[&str] = &["crates/frontend/src/grpc/tests/recipes.rs"];
+const RECIPES: &[&str] = &["crates/server/frontend/src/grpc/tests/recipes.rs"];
 
 /// The sessions of etcdctl that call a method, in addition to the differential test.
 const SESSIONS: &[(&str, &[&str])] = &[
@@ -69,28 +69,28 @@ const NOT_COMPARED: &[(&str, NotCompared)] = &[
     (
         "etcdserverpb.ResponseHeader.raft_term",
         NotCompared::Test {
-            file: "crates/frontend/src/grpc/tests.rs",
+            file: "crates/server/frontend/src/grpc/tests.rs",
             name: "members_and_status_tell_who_this_is",
         },
     ),
     (
         "etcdserverpb.StatusResponse.raftTerm",
         NotCompared::Test {
-            file: "crates/frontend/src/grpc/tests.rs",
+            file: "crates/server/frontend/src/grpc/tests.rs",
             name: "members_and_status_tell_who_this_is",
         },
     ),
     (
         "etcdserverpb.StatusResponse.raftIndex",
         NotCompared::Test {
-            file: "crates/frontend/src/grpc/tests.rs",
+            file: "crates/server/frontend/src/grpc/tests.rs",
             name: "members_and_status_tell_who_this_is",
         },
     ),
     (
         "etcdserverpb.StatusResponse.raftAppliedIndex",
         NotCompared::Test {
-            file: "crates/frontend/src/grpc/tests.rs",
+            file: "crates/server/frontend/src/grpc/tests.rs",
             name: "members_and_status_tell_who_this_is",
         },
     ),
@@ -122,7 +122,7 @@ const NOT_COMPARED: &[(&str, NotCompared)] = &[
     (
         "etcdserverpb.HashResponse.hash",
         NotCompared::Test {
-            file: "crates/frontend/src/grpc/tests.rs",
+            file: "crates/server/frontend/src/grpc/tests.rs",
             name: "a_snapshot_ends_with_its_checksum_and_hashes_name_their_revision",
         },
     ),
@@ -136,7 +136,7 @@ const NOT_COMPARED: &[(&str, NotCompared)] = &[
 
 const MEMBERS: NotCompared = NotCompared::Session("members");
 const DOWNGRADE: NotCompared = NotCompared::Test {
-    file: "crates/frontend/src/grpc/tests.rs",
+    file: "crates/server/frontend/src/grpc/tests.rs",
     name: "a_downgrade_is_checked_shown_and_cancelled",
 };
 const QUOTA: NotCompared = NotCompared::Test {

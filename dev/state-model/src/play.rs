@@ -7,7 +7,7 @@ use crate::script;
 use crate::{CrashingEngine, Harness};
 use state::engine::memory::MemoryEngine;
 
-const TESTDATA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../crates/state/testdata");
+const TESTDATA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../crates/pure/state/testdata");
 
 struct Pair<E> {
     memory: Harness,
@@ -68,7 +68,7 @@ pub fn play<E: CrashingEngine>(text: &str) -> String {
     out.trim_end().to_owned() + "\n"
 }
 
-/// Plays all scripts in a directory of `crates/state/testdata`.
+/// Plays all scripts in a directory of `crates/pure/state/testdata`.
 pub fn check<E: CrashingEngine>(folder: &str) {
     let folder = Path::new(TESTDATA).join(folder);
     let mut scripts = 0;

@@ -19,7 +19,7 @@ const EXEMPT: &[&str] = &["metastore-client", "node", "state", "storage"];
 /// Names that are imported from each other are followed this far.
 const REEXPORTS_MAX: usize = 8;
 
-/// A module or an item, from the root of the checkout: `crates`, `ctl`, `src`, `cli`, `normalise`.
+/// A module or an item, from the root of the checkout: `crates`, `cli`, `ctl`, `src`, `cli`, `normalise`.
 type Path = Vec<String>;
 
 /// For each module, the modules with the same parent that it or its children import.
@@ -52,9 +52,9 @@ fn used_paths(tree: &Tree) -> BTreeMap<Path, Vec<Path>> {
     for (file, source) in tree.sources().filter(|(file, _)| !is_for_tests(file)) {
         let parts: Vec<&str> = file.trim_end_matches(".rs").split('/').collect();
         let module = match parts[..] {
-            ["crates", name, ..] if EXEMPT.contains(&name) => continue,
-            ["crates", _, "src", "lib"] => &parts[..3],
-            ["crates", _, "src", _, ..] => &parts[..],
+            ["crates", _, name, ..] if EXEMPT.contains(&name) => continue,
+            ["crates", _, _, "src", "lib"] => &parts[..4],
+            ["crates", _, _, "src", _, ..] => &parts[..],
             _ => continue,
         };
         let lines = source.code.iter().zip(&source.is_test).filter(|(_, is_test)| !**is_test);
@@ -64,7 +64,7 @@ fn used_paths(tree: &Tree) -> BTreeMap<Path, Vec<Path>> {
             let names: Vec<&str> = path.split("::").filter(|name| *name != "self").collect();
             let supers = names.iter().take_while(|name| **name == "super").count();
             let (base, rest) = match *names.first()? {
-                "crate" => (&module[..3], &names[1..]),
+                "crate" => (&module[..4], &names[1..]),
                 "super" => (module.get(..module.len().checked_sub(supers)?)?, &names[supers..]),
                 name if names.len() > 1 && is_child(name) => (module, &names[..]),
                 _ => return None,
@@ -125,15 +125,15 @@ fn reaches(imports: &Imports, from: &String, to: &String) -> bool {
 
 #[cfg(test)]
 mod tests {
-    /// The modules of `crates/a/src` that are part of a circle. Without the last file there must be none.
+    /// The modules of `crates/cli/a/src` that are part of a circle. Without the last file there must be none.
     fn circle(files: &[(&str, &str)]) -> Vec<String> {
         let paths: Vec<String> =
-            files.iter().map(|(name, _)| format!("crates/a/src/{name}.rs")).collect();
+            files.iter().map(|(name, _)| format!("crates/cli/a/src/{name}.rs")).collect();
         let files: Vec<(&str, &str)> =
             paths.iter().zip(files).map(|(path, (_, text))| (path.as_str(), *text)).collect();
         assert_eq!(crate::tidy::found(super::check, &files[..files.len() - 1]), []);
         let found = crate::tidy::found(super::check, &files);
-        found.iter().map(|(path, _)| path.replace("crates/a/src/", "")).collect()
+        found.iter().map(|(path, _)| path.replace("crates/cli/a/src/", "")).collect()
     }
 
     #[test]

@@ -169,22 +169,22 @@ fn dependencies(manifest: &str) -> Vec<Dependency> {
 #[test]
 fn a_dependency_that_is_not_in_the_table_is_found() {
     let files = [
-        ("crates/state/Cargo.toml", "[dependencies]\nbytes = \"1\"\nnode.workspace = true\n"),
+        ("crates/pure/state/Cargo.toml", "[dependencies]\nbytes = \"1\"\nnode.workspace = true\n"),
         (
-            "crates/node/Cargo.toml",
+            "crates/pure/node/Cargo.toml",
             "[dependencies]\nstate.workspace = true\ntokio = \"1\"\n[dev-dependencies]\nrustix = \"1\"\n",
         ),
         (
-            "crates/api/Cargo.toml",
+            "crates/server/api/Cargo.toml",
             "[dependencies]\nconfig.workspace = true\nctl.workspace = true\n",
         ),
         ("crates/extra/Cargo.toml", "[package]\nname = \"extra\"\n"),
     ];
     let expected = [
-        ("crates/api/Cargo.toml", 3),
+        ("crates/server/api/Cargo.toml", 3),
         ("crates/extra/Cargo.toml", 0),
-        ("crates/node/Cargo.toml", 3),
-        ("crates/state/Cargo.toml", 3),
+        ("crates/pure/node/Cargo.toml", 3),
+        ("crates/pure/state/Cargo.toml", 3),
     ];
     assert_eq!(super::found(check, &files), expected.map(|(path, line)| (path.to_owned(), line)));
 }
@@ -192,14 +192,14 @@ fn a_dependency_that_is_not_in_the_table_is_found() {
 #[test]
 fn a_dependency_between_the_product_and_its_tools_is_found() {
     let files = [
-        ("crates/api/Cargo.toml", "[dependencies]\ntestkit.workspace = true\n"),
-        ("crates/tls/Cargo.toml", "[dev-dependencies]\ntestkit.workspace = true\n"),
+        ("crates/server/api/Cargo.toml", "[dependencies]\ntestkit.workspace = true\n"),
+        ("crates/server/tls/Cargo.toml", "[dev-dependencies]\ntestkit.workspace = true\n"),
         ("crates/x/Cargo.toml", "[features]\na = [\"e2e/a\"]\n[dev-dependencies]\ne2e = \"1\"\n"),
         ("dev/e2e/Cargo.toml", "[dev-dependencies]\nnode.workspace = true\ntls.workspace = true\n"),
         ("dev/testkit/Cargo.toml", "[dependencies]\nconfig.workspace = true\n"),
     ];
     let expected = [
-        ("crates/api/Cargo.toml", 2),
+        ("crates/server/api/Cargo.toml", 2),
         ("crates/x/Cargo.toml", 4),
         ("dev/e2e/Cargo.toml", 3),
         ("dev/testkit/Cargo.toml", 2),

@@ -3,8 +3,8 @@
 //! `xtask/long.txt` lists the exceptions with their lengths:
 //!
 //! ```text
-//! crates/state/src/txn.rs::check 84
-//! crates/config/src/flags.rs 1040
+//! crates/pure/state/src/txn.rs::check 84
+//! crates/server/config/src/flags.rs 1040
 //! ```
 //!
 //! The list may only shrink: when a file or function becomes shorter, its entry must be updated or removed.

@@ -8,18 +8,18 @@ use super::source::is_name;
 use super::tree::Tree;
 
 const PURE: &[&str] = &[
-    "crates/key-index/src/",
-    "crates/state/src/",
-    "crates/watch/src/",
-    "crates/node/src/",
-    "crates/start-plan/src/",
-    "crates/region-switch/src/",
-    "crates/member-plan/src/",
+    "crates/pure/key-index/src/",
+    "crates/pure/state/src/",
+    "crates/pure/watch/src/",
+    "crates/pure/node/src/",
+    "crates/pure/start-plan/src/",
+    "crates/pure/region-switch/src/",
+    "crates/pure/member-plan/src/",
     "dev/sim/src/",
 ];
 
 /// Only tests call it.
-const EXEMPT: &str = "crates/state/src/testing/search_scale.rs";
+const EXEMPT: &str = "crates/pure/state/src/testing/search_scale.rs";
 
 const BANNED: &[&str] = &[
     "std::fs",
@@ -80,7 +80,7 @@ fn contains_words(code: &str, words: &str) -> bool {
 #[test]
 fn banned_modules_are_found_in_pure_crates_only() {
     let text = "use std::{\n    fmt, thread,\n};\n/// std::fs in prose\nfn a() { std::fs::read(\"x\"); }\nlet operand::x = my_tokio;\nlet h: HashMap<u8, u8>;";
-    let files = [("crates/state/src/a.rs", text), ("crates/storage/src/a.rs", text)];
-    let expected = [2, 5, 7].map(|line| ("crates/state/src/a.rs".to_owned(), line));
+    let files = [("crates/pure/state/src/a.rs", text), ("crates/server/storage/src/a.rs", text)];
+    let expected = [2, 5, 7].map(|line| ("crates/pure/state/src/a.rs".to_owned(), line));
     assert_eq!(super::found(check, &files), expected);
 }

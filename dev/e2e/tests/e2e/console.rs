@@ -1,4 +1,4 @@
-//! Runs the tests in `crates/console/browser`: Playwright drives Chromium through the console of real members.
+//! Runs the tests in `crates/server/console/browser`: Playwright drives Chromium through the console of real members.
 //!
 //! `cluster/console.rs` and `ctl/console.rs` have the tests that need no browser.
 
@@ -23,11 +23,13 @@ fn the_console_works_behind_nginx() {
 }
 
 fn play(choose: impl FnOnce(&mut Command) -> &mut Command) {
-    let Some(modules) = programs::built("crates/console/browser/install", &[]) else { return };
+    let Some(modules) = programs::built("crates/server/console/browser/install", &[]) else {
+        return;
+    };
     let Some(chromium) = installed("chromium") else { return };
     let (ports, data) = (PortBlock::of(PORTS), tempfile::tempdir().expect("a directory"));
     let status = choose(Command::new(modules.join(".bin/playwright")).arg("test"))
-        .current_dir(checkout().join("crates/console/browser"))
+        .current_dir(checkout().join("crates/server/console/browser"))
         .env("NODE_PATH", &modules)
         .env("CHROMIUM", chromium)
         .env("METASTORE", programs::metastore())

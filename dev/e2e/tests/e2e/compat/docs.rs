@@ -314,7 +314,7 @@ const CARGO: &str = r#"#!/bin/sh
 previous=
 for word in "$@"; do
     case $previous in
-        -p) test "$word" = xtask || test -d "$CHECKOUT/crates/$word" || test -d "$CHECKOUT/dev/$word" || exit 101 ;;
+        -p) test "$word" = xtask || test -d "$CHECKOUT"/crates/*/"$word" || test -d "$CHECKOUT/dev/$word" || exit 101 ;;
         xtask) grep -q "\"$word\" =>" "$CHECKOUT/xtask/src/main.rs" || exit 101 ;;
     esac
     previous=$word

@@ -69,11 +69,14 @@ async fn check(port: u16, caller: &'static Caller, token: Option<Bytes>) -> usiz
 
 /// MetaStore's own services, which the descriptors do not contain.
 const OWN_SERVICES: [(&str, &str); 5] = [
-    ("Repairs", include_str!("../../../../../crates/metastore-proto/proto/repairs.proto")),
-    ("Regions", include_str!("../../../../../crates/metastore-proto/proto/regions.proto")),
-    ("Keyspaces", include_str!("../../../../../crates/metastore-proto/proto/keyspaces.proto")),
-    ("Batch", include_str!("../../../../../crates/metastore-proto/proto/batch.proto")),
-    ("Upgrade", include_str!("../../../../../crates/metastore-proto/proto/upgrade.proto")),
+    ("Repairs", include_str!("../../../../../crates/client/metastore-proto/proto/repairs.proto")),
+    ("Regions", include_str!("../../../../../crates/client/metastore-proto/proto/regions.proto")),
+    (
+        "Keyspaces",
+        include_str!("../../../../../crates/client/metastore-proto/proto/keyspaces.proto"),
+    ),
+    ("Batch", include_str!("../../../../../crates/client/metastore-proto/proto/batch.proto")),
+    ("Upgrade", include_str!("../../../../../crates/client/metastore-proto/proto/upgrade.proto")),
 ];
 
 /// The paths of all methods.

@@ -43,7 +43,7 @@ fn level_name(metadata: &Metadata<'_>) -> &'static str {
     }
 }
 
-/// `crates/frontend/src/grpc/watch.rs`, line 7 → `grpc/watch.rs:7`; a file at the top of a crate is shown
+/// `crates/server/frontend/src/grpc/watch.rs`, line 7 → `grpc/watch.rs:7`; a file at the top of a crate is shown
 /// with the crate's name.
 fn caller(metadata: &Metadata<'_>) -> String {
     let file = metadata.file().unwrap_or("unknown").replace("/src/", "/");

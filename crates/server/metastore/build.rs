@@ -14,7 +14,7 @@ fn main() {
 
 fn commit() -> Option<String> {
     // Unpacked sources may be inside the checkout of another project.
-    if !Path::new("../../.git").exists() {
+    if !Path::new("../../../.git").exists() {
         return None;
     }
     // A commit changes the log of `HEAD`, and its branch unless that is packed.

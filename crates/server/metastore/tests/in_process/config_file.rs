@@ -98,7 +98,7 @@ fn comment(text: &str) -> String {
 }
 
 fn deploy(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy/config").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../deploy/config").join(name)
 }
 
 #[test]

@@ -21,7 +21,7 @@ fn the_manual_has_every_wait_and_every_stop_with_its_remedy() {
     };
     let tables = table("it waits, and says", Reason::waits())
         + &table("it stops, and says", Reason::stops());
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/repair.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/repair.md");
     let page = std::fs::read_to_string(path).expect("the manual");
     let [begin, end] = MARKS.map(|mark| page.find(mark).expect("the page has the mark"));
     let expected = format!("{}{}{tables}\n{}", &page[..begin], MARKS[0], &page[end..]);

@@ -79,7 +79,7 @@ fn matches(host: &str, name: &str) -> bool {
 /// Kubernetes responds to the reverse lookup of a pod with a name in the cluster domain.
 #[test]
 fn the_chart_asks_for_the_name_that_the_address_of_a_pod_has() {
-    let values = include_str!("../../../deploy/helm/values.yaml");
+    let values = include_str!("../../../../deploy/helm/values.yaml");
     let (_, of_members) = values.split_once("  clients:").expect("the comment follows this key");
     let hosts: Vec<&str> =
         of_members.split([' ', ',']).filter(|word| word.starts_with("*.")).collect();

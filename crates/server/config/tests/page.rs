@@ -16,7 +16,7 @@ struct Table {
 
 #[test]
 fn the_configuration_page_is_up_to_date() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/configuration.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/configuration.md");
     let recorded = std::fs::read_to_string(path).expect("the page");
     let page = with_tables(&recorded, &tables()).unwrap_or_else(|why| panic!("{why}"));
     if std::env::var_os("UPDATE_GOLDENFILES").is_some() {

@@ -164,9 +164,10 @@ fn each_released_target_belongs_to_a_module_that_logs() {
         }
     }
 
-    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("it is in `crates`");
+    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let parts = crates.read_dir().expect("the parts").map(|part| part.expect("an entry").path());
     let mut targets = Vec::new();
-    for entry in crates.read_dir().expect("the crates") {
+    for entry in parts.flat_map(|part| part.read_dir().expect("the crates")) {
         let entry = entry.expect("an entry");
         let (sources, name) = (entry.path().join("src"), entry.file_name());
         if sources.is_dir() {

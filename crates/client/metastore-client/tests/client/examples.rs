@@ -7,7 +7,7 @@ use testkit::Cluster;
 use testkit::finished::run;
 use testkit::programs::of_this_build;
 
-const PAGE: &str = include_str!("../../../../docs/examples.md");
+const PAGE: &str = include_str!("../../../../../docs/examples.md");
 
 /// The name of each example on the page, and its output. `...` stands for a part of a line.
 fn examples() -> Vec<(&'static str, Vec<&'static str>)> {
