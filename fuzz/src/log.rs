@@ -8,8 +8,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use node::messages::SegmentId;
-use node::wal::{Segment, SegmentSource, record};
+use replication::messages::SegmentId;
+use replication::wal::{Segment, SegmentSource, record};
 use state::{ClusterId, LogIndex, MemberId};
 
 /// The cluster of the log.

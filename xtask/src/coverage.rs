@@ -196,15 +196,15 @@ mod tests {
         let report = report(&[
             ("crates/pure/state/src/a.rs", 7),
             ("crates/pure/state/src/b.rs", 10),
-            ("crates/pure/node/src/a.rs", 0),
-            ("crates/pure/node/src/a/tests.rs", 10),
+            ("crates/pure/replication/src/a.rs", 0),
+            ("crates/pure/replication/src/a/tests.rs", 10),
             ("crates/server/metastore/tests/process/main.rs", 10),
             ("dev/sim/src/lib.rs", 10),
             ("xtask/src/main.rs", 0),
         ]);
         let crates = by_crate(&report, Path::new(ROOT), |_| String::new());
         let expected = [
-            ("node".to_owned(), Lines { count: 10, covered: 0 }),
+            ("replication".to_owned(), Lines { count: 10, covered: 0 }),
             ("state".to_owned(), Lines { count: 20, covered: 17 }),
         ];
         assert_eq!(crates, BTreeMap::from(expected));

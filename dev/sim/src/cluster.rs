@@ -47,10 +47,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use fastrand::Rng;
-use node::consensus::{Config, bootstrap, join};
-use node::messages::{ConsensusInput, LogWrite};
-use node::wal::LogRange;
 use prost::Message as _;
+use replication::consensus::{Config, bootstrap, join};
+use replication::messages::{ConsensusInput, LogWrite};
+use replication::wal::LogRange;
 use state::members::Member as MemberRow;
 use state::{ClusterId, KeyspaceId, MemberId, RequestId};
 

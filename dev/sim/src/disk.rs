@@ -14,8 +14,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use fastrand::Rng;
-use node::messages::{LogWrite, SegmentId};
-use node::wal::SegmentSource;
+use replication::messages::{LogWrite, SegmentId};
+use replication::wal::SegmentSource;
 
 /// Small, so that records are torn in many ways.
 const SECTOR: usize = 64;

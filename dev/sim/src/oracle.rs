@@ -8,10 +8,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use node::messages::LogWrite;
-use node::wal::record::{self, FRAME_BYTES};
-use node::wal::segment::HEADER_BYTES;
-use node::wal::{LogRecord, Recovered};
+use replication::messages::LogWrite;
+use replication::wal::record::{self, FRAME_BYTES};
+use replication::wal::segment::HEADER_BYTES;
+use replication::wal::{LogRecord, Recovered};
 use state::apply::{CommittedEntry, Payload};
 use state::command::batch_time;
 
@@ -140,7 +140,7 @@ impl Oracle {
                 return Err(format!("entry {index} was never logged like this"));
             }
             let sent = self.sent.get(&index).filter(|sent| !sent.data.is_empty());
-            let is_batch = entry.kind == node::wal::EntryKind::Normal;
+            let is_batch = entry.kind == replication::wal::EntryKind::Normal;
             if let Some(sent) = sent.filter(|_| is_batch)
                 && (sent.term, &sent.data) != (entry.term, &entry.data)
             {

@@ -5,9 +5,9 @@
 //! which the cluster lacks.
 
 use fastrand::Rng;
-use node::places::{LeftOver, MemberResponse, Response, Responses, proves_removal};
-use node::roster::Roster;
-use node::wal::LogEnd;
+use replication::places::{LeftOver, MemberResponse, Response, Responses, proves_removal};
+use replication::roster::Roster;
+use replication::wal::LogEnd;
 use start_plan::{Files, Flags, Found, Founder, InitialState, Listed, Purpose, Round, Step};
 use state::members::Member;
 use state::repair::DirectoryId;

@@ -17,8 +17,8 @@ mod etcd;
 use std::collections::{BTreeMap, BTreeSet};
 
 use fastrand::Rng;
-use node::roster::ClusterReport;
-use node::takeover::{
+use replication::roster::ClusterReport;
+use replication::takeover::{
     Comparison, Findings, Rehearsal, Seen, Span, Stage, Status, Step, Verdict, next_step,
     not_yet_swapped,
 };

@@ -8,9 +8,9 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use fastrand::Rng;
-use node::consensus::{Config, Consensus, EngineState, Restart, bootstrap};
-use node::messages::{ConsensusInput, ConsensusOutput, ReadRound};
-use node::wal::{CheckedLog, Recovered, ReplayError, replay};
+use replication::consensus::{Config, Consensus, EngineState, Restart, bootstrap};
+use replication::messages::{ConsensusInput, ConsensusOutput, ReadRound};
+use replication::wal::{CheckedLog, Recovered, ReplayError, replay};
 use state::apply::{CommittedEntry, Payload};
 use state::{ClusterId, LogIndex, MemberId, RequestId};
 

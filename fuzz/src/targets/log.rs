@@ -1,7 +1,7 @@
 //! Any log is rejected, or can be opened and gives the same when it is read twice.
 
-use node::consensus::{Config, Consensus, EngineState};
-use node::wal::replay;
+use replication::consensus::{Config, Consensus, EngineState};
+use replication::wal::replay;
 use state::Term;
 
 use crate::log::{CLUSTER, Log, MEMBER};

@@ -14,7 +14,7 @@ use super::source::is_name;
 use super::tree::Tree;
 
 /// Crates that have circles. A crate leaves the list when it has none.
-const EXEMPT: &[&str] = &["metastore-client", "node", "state", "storage"];
+const EXEMPT: &[&str] = &["metastore-client", "replication", "state", "storage"];
 
 /// Names that are imported from each other are followed this far.
 const REEXPORTS_MAX: usize = 8;

@@ -12,17 +12,17 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("key-index", &["mutants"], &[]),
     ("state", &["key-index"], &["state-model"]),
     ("watch", &["state"], &[]),
-    ("node", &["watch"], &[]),
-    ("start-plan", &["node"], &[]),
+    ("replication", &["watch"], &[]),
+    ("start-plan", &["replication"], &[]),
     ("region-switch", &[], &[]),
     ("member-plan", &[], &[]),
     ("bbolt", &[], &[]),
     ("etcd-schema", &["bbolt"], &[]),
-    ("storage", &["etcd-schema", "node"], &["state-model"]),
+    ("storage", &["etcd-schema", "replication"], &["state-model"]),
     ("metastore-proto", &[], &[]),
-    ("standalone", &[], &[]),
-    ("interop", &[], &[]),
-    ("admin", &["interop", "metastore-proto"], &[]),
+    ("static-link", &[], &[]),
+    ("conventions", &[], &[]),
+    ("key-tools", &["conventions", "metastore-proto"], &[]),
     ("metastore-certificates", &[], &["testkit"]),
     ("metastore-dial", &[], &[]),
     (
@@ -31,19 +31,19 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
         &["testkit"],
     ),
     ("workload", &["metastore-proto"], &[]),
-    ("ctl-core", &["admin", "etcd-schema", "metastore-client"], &[]),
+    ("ctl-core", &["key-tools", "etcd-schema", "metastore-client"], &[]),
     ("migrate", &["ctl-core"], &[]),
     ("shadow", &["migrate"], &[]),
-    ("ctl", &["member-plan", "region-switch", "shadow", "standalone", "workload"], &["testkit"]),
-    ("config", &["interop", "state"], &[]),
-    ("telemetry", &["config", "metastore-dial", "metastore-proto"], &["node"]),
+    ("ctl", &["member-plan", "region-switch", "shadow", "static-link", "workload"], &["testkit"]),
+    ("config", &["conventions", "state"], &[]),
+    ("telemetry", &["config", "metastore-dial", "metastore-proto"], &["replication"]),
     ("tls", &["config", "metastore-certificates", "metastore-dial"], &["testkit"]),
     ("admission", &["config"], &[]),
     ("member", &["admission", "start-plan", "storage", "telemetry", "tls"], &["testkit"]),
     ("api", &["member"], &["testkit"]),
     ("frontend", &["api"], &["testkit"]),
-    ("console", &["admin", "api"], &[]),
-    ("backup", &["admin", "api"], &[]),
+    ("console", &["key-tools", "api"], &[]),
+    ("backup", &["key-tools", "api"], &[]),
     ("metastore", &["backup", "console", "ctl", "frontend"], &["testkit"]),
     // For development.
     ("state-model", &["state"], &[]),
@@ -51,7 +51,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("testkit", &["metastore-client"], &[]),
     ("bench", &["testkit", "workload"], &[]),
     ("compat", &["testkit"], &[]),
-    ("e2e", &[], &["bench", "compat", "metastore-proto", "node", "sim", "state", "testkit"]),
+    ("e2e", &[], &["bench", "compat", "metastore-proto", "replication", "sim", "state", "testkit"]),
     ("fuzz", &["frontend"], &[]),
     ("xtask", &[], &[]),
     // The client program in Rust, outside the workspace.
@@ -63,8 +63,16 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
 const IMPURE: &[&str] =
     &["tokio", "tonic", "hyper", "axum", "mio", "rand", "getrandom", "rocksdb", "rustix", "rayon"];
 
-const PURE: &[&str] =
-    &["key-index", "state", "watch", "node", "start-plan", "region-switch", "member-plan", "sim"];
+const PURE: &[&str] = &[
+    "key-index",
+    "state",
+    "watch",
+    "replication",
+    "start-plan",
+    "region-switch",
+    "member-plan",
+    "sim",
+];
 
 /// Compares all manifests with the table.
 pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
@@ -96,7 +104,7 @@ pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
 
 /// The crates of the server. The tests in `e2e` see them only as a program, so that an edit does not compile those tests again.
 const SERVER: &[&str] = &[
-    "admin",
+    "key-tools",
     "admission",
     "api",
     "backup",
@@ -169,9 +177,12 @@ fn dependencies(manifest: &str) -> Vec<Dependency> {
 #[test]
 fn a_dependency_that_is_not_in_the_table_is_found() {
     let files = [
-        ("crates/pure/state/Cargo.toml", "[dependencies]\nbytes = \"1\"\nnode.workspace = true\n"),
         (
-            "crates/pure/node/Cargo.toml",
+            "crates/pure/state/Cargo.toml",
+            "[dependencies]\nbytes = \"1\"\nreplication.workspace = true\n",
+        ),
+        (
+            "crates/pure/replication/Cargo.toml",
             "[dependencies]\nstate.workspace = true\ntokio = \"1\"\n[dev-dependencies]\nrustix = \"1\"\n",
         ),
         (
@@ -183,7 +194,7 @@ fn a_dependency_that_is_not_in_the_table_is_found() {
     let expected = [
         ("crates/server/api/Cargo.toml", 3),
         ("crates/extra/Cargo.toml", 0),
-        ("crates/pure/node/Cargo.toml", 3),
+        ("crates/pure/replication/Cargo.toml", 3),
         ("crates/pure/state/Cargo.toml", 3),
     ];
     assert_eq!(super::found(check, &files), expected.map(|(path, line)| (path.to_owned(), line)));
@@ -195,7 +206,10 @@ fn a_dependency_between_the_product_and_its_tools_is_found() {
         ("crates/server/api/Cargo.toml", "[dependencies]\ntestkit.workspace = true\n"),
         ("crates/server/tls/Cargo.toml", "[dev-dependencies]\ntestkit.workspace = true\n"),
         ("crates/x/Cargo.toml", "[features]\na = [\"e2e/a\"]\n[dev-dependencies]\ne2e = \"1\"\n"),
-        ("dev/e2e/Cargo.toml", "[dev-dependencies]\nnode.workspace = true\ntls.workspace = true\n"),
+        (
+            "dev/e2e/Cargo.toml",
+            "[dev-dependencies]\nreplication.workspace = true\ntls.workspace = true\n",
+        ),
         ("dev/testkit/Cargo.toml", "[dependencies]\nconfig.workspace = true\n"),
     ];
     let expected = [

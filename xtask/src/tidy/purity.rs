@@ -11,7 +11,7 @@ const PURE: &[&str] = &[
     "crates/pure/key-index/src/",
     "crates/pure/state/src/",
     "crates/pure/watch/src/",
-    "crates/pure/node/src/",
+    "crates/pure/replication/src/",
     "crates/pure/start-plan/src/",
     "crates/pure/region-switch/src/",
     "crates/pure/member-plan/src/",

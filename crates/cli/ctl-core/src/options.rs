@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::builder::BoolishValueParser;
 use clap::{ArgAction, Args};
-use interop::duration;
+use conventions::duration;
 
 use crate::failure::Failure;
 use crate::input;

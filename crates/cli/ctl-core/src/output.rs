@@ -25,7 +25,7 @@ use prost::Message;
 
 use crate::failure::{Exit, Failure};
 pub use change::Change;
-pub use interop::{Table, size};
+pub use conventions::{Table, size};
 use json::Named;
 pub use progress::Progress;
 pub(crate) use quote::ESCAPES;

@@ -66,7 +66,7 @@ pub(crate) fn normalise(definition: &clap::Command, arguments: &[OsString]) -> V
             return Some(argument.clone());
         };
         let name = flag.strip_prefix("--").unwrap_or_default();
-        match interop::parse_bool(value) {
+        match conventions::parse_bool(value) {
             Some(is_on) if is_switch(&commands, name) => is_on.then(|| flag.into()),
             _ => Some(argument.clone()),
         }

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use clap_complete::CompleteEnv;
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate};
+use conventions::prefix_end;
 use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::Failure;
 use ctl_core::options::Options;
-use interop::prefix_end;
 use metastore_client::{Client, Get, KeyRange};
 use metastore_proto::etcdserverpb as pb;
 use tokio::time::timeout;

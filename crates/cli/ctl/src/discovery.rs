@@ -1,9 +1,9 @@
 //! Finds the members in DNS, for `--discovery-srv`.
 
+use conventions::srv;
 use ctl_core::failure::Failure;
 use ctl_core::options::Options;
 use hickory_resolver::TokioResolver;
-use interop::srv;
 
 /// Replaces the endpoints by those in DNS, if a domain is given.
 pub(crate) async fn resolve(mut options: Options) -> Result<Options, Failure> {

@@ -82,7 +82,7 @@ fn given(matches: &ArgMatches) -> BTreeMap<String, String> {
 fn switched_off(arguments: &[OsString]) -> Vec<String> {
     let flags = arguments.iter().take_while(|word| *word != "--");
     let flags = flags.filter_map(|word| word.to_str()?.strip_prefix("--")?.split_once('='));
-    let off = flags.filter(|(_, value)| interop::parse_bool(value) == Some(false));
+    let off = flags.filter(|(_, value)| conventions::parse_bool(value) == Some(false));
     let is_switch = |name: &str| {
         let is_it = |it: &clap::Arg| it.get_long() == Some(name) && !it.get_action().takes_values();
         Options::definition().get_arguments().any(is_it)

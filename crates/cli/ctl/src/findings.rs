@@ -6,12 +6,12 @@
 
 use std::time::{Duration, Instant};
 
+use conventions::duration;
+use conventions::findings::{CALL_SECONDS, Finding, Findings, SLOW_DISK};
+use conventions::metrics::Metrics;
 use ctl_core::cluster::Context;
 use ctl_core::failure::{Failure, advice};
 use ctl_core::output::shown;
-use interop::duration;
-use interop::findings::{CALL_SECONDS, Finding, Findings, SLOW_DISK};
-use interop::metrics::Metrics;
 use metastore_proto::etcdserverpb as pb;
 
 /// What a member says about itself.

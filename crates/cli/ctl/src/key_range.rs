@@ -1,7 +1,7 @@
 //! Ranges of keys in the protocol.
 
+use conventions::prefix_end;
 use ctl_core::failure::Failure;
-use interop::prefix_end;
 
 /// The end of a range without an end.
 pub(crate) const OPEN_END: &[u8] = b"\0";

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    standalone::ignore_host_modules();
-    interop::signals::install_defaults();
+    static_link::ignore_host_modules();
+    conventions::signals::install_defaults();
     ctl::run(std::env::args_os(), ctl::Host::Separate)
 }

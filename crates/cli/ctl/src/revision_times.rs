@@ -16,9 +16,9 @@ const ATTEMPTS_MAX: usize = 5;
 /// Reads `--time`.
 pub(crate) fn parse_time(text: &str) -> Result<SystemTime, String> {
     let now = SystemTime::now();
-    match admin::time::parse(text, now) {
+    match key_tools::time::parse(text, now) {
         Some(time) if time <= now => Ok(time),
-        Some(_) => Err(format!("that is in the future: it is {} now", admin::time::text(now))),
+        Some(_) => Err(format!("that is in the future: it is {} now", key_tools::time::text(now))),
         None => Err("write an age such as 5m, or a time such as 2030-01-31T12:00:00Z".to_owned()),
     }
 }

@@ -12,12 +12,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use conventions::signals;
 use ctl_core::calls::Call as _;
 use ctl_core::failure::Failure;
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
-use interop::signals;
 use metastore_client::{Client, Error, LeaseId, Reason};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;

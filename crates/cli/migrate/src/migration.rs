@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use conventions::signals;
 use ctl_core::failure::Failure;
-use interop::signals;
 use metastore_client::{Client, Event, Get, KeyRange};
 use metastore_proto::etcdserverpb::AlarmType;
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;

@@ -4,11 +4,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use admin::who_can::grants;
 use bytes::Bytes;
 use ctl_core::calls::Call;
 use ctl_core::failure::Failure;
 use futures_util::future::try_join_all;
+use key_tools::who_can::grants;
 use metastore_client::{Client, Error, Reason};
 use metastore_proto::authpb::Permission;
 use metastore_proto::authpb::permission::Type;

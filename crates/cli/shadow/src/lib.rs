@@ -28,10 +28,10 @@ use std::thread;
 use std::time::Duration;
 
 use clap::Args;
+use conventions::duration;
+use conventions::signals;
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
-use interop::duration;
-use interop::signals;
 use migrate::{FOLLOWING, Target, compare, has_alarm};
 use tokio::net::TcpListener;
 use tokio::runtime::Builder;

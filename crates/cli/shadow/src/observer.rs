@@ -13,10 +13,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
+use conventions::signals;
 use ctl_core::failure::Failure;
 use ctl_core::output::quoted;
 use futures_util::future::join_all;
-use interop::signals;
 use metastore_client::{Client, Error, Event, LeaseId};
 use metastore_proto::etcdserverpb as pb;
 use migrate::{Changes, Target, request_of, revision_of};

@@ -16,9 +16,9 @@ use state::{ClusterId, FormatLevel, MemberId};
 use super::{
     Ask, Decision, Entry, Files, Inputs, Log, Purpose, Reason, Round, Step, Waiting, loading,
 };
-use node::identity::Place;
-use node::places::MemberResponse;
-use node::repair::{Application, Wait};
+use replication::identity::Place;
+use replication::places::MemberResponse;
+use replication::repair::{Application, Wait};
 
 /// For a process whose files say which member it is.
 pub(super) fn decide(inputs: Inputs<'_>, files: &Files, cause: Cause) -> Decision {

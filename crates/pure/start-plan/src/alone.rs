@@ -7,8 +7,8 @@ use state::terms::TermId;
 use state::{ClusterId, MemberId};
 
 use super::{Ask, Decision, Files, Inputs, Purpose, Reason, Replayed, Round, Step, Warning};
-use node::history::{Applied, Relation, compare};
-use node::places::{MemberResponse, Response};
+use replication::history::{Applied, Relation, compare};
+use replication::places::{MemberResponse, Response};
 
 pub(super) fn decide(inputs: Inputs<'_>, files: &Files, replayed: &Replayed) -> Decision {
     let ask = Ask::new(Purpose::Place, replayed.urls_of_others(files.member));

@@ -11,8 +11,8 @@ use super::{
     Ask, Decision, Fault, Files, Flags, Inputs, Loading, Log, OTHER_LOG, Purpose, Reason, Replay,
     Replayed, Step, Warning, admission, alone, newcomer,
 };
-use node::identity::Outdated;
-use node::roster::ClusterReport;
+use replication::identity::Outdated;
+use replication::roster::ClusterReport;
 
 const NO_DATA_TO_FORCE: &str =
     "--force-new-cluster: this member has no data: use a member that has some, or restore a backup";

@@ -8,10 +8,10 @@ use state::repair::{Cause, DirectoryId};
 use state::terms::TermHistory;
 use state::{ClusterId, EntryId, FormatLevel, LogIndex, MemberId, Term};
 
-use node::consensus::OpenError;
-use node::known_peers::KnownPeers;
-use node::places::LeftOver;
-use node::repair::Directory;
+use replication::consensus::OpenError;
+use replication::known_peers::KnownPeers;
+use replication::places::LeftOver;
+use replication::repair::Directory;
 
 /// What an inspection has found.
 #[derive(Clone, Debug, Default)]

@@ -31,7 +31,7 @@ mod steps;
 #[cfg(test)]
 mod tests;
 
-use node::places::MemberResponse;
+use replication::places::MemberResponse;
 use state::ClusterId;
 
 pub use alone::check_force;

@@ -1,7 +1,7 @@
 //! Whether the files of a member may be loaded, and how.
 
-use node::identity::Superseded;
-use node::roster::ClusterReport;
+use replication::identity::Superseded;
+use replication::roster::ClusterReport;
 use state::{ClusterId, FormatLevel, MemberId};
 
 use super::{Files, Flags, Replay, Step};

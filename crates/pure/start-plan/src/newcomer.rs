@@ -11,10 +11,10 @@ use super::{
     Ask, Decision, Entry, Flags, Found, Founder, InitialState, Inputs, Purpose, Reason, Round,
     Step, Waiting, admission,
 };
-use node::identity::{Place, has_run, has_served};
-use node::places::{MemberResponse, Response};
-use node::repair::Wait;
-use node::roster::ClusterReport;
+use replication::identity::{Place, has_run, has_served};
+use replication::places::{MemberResponse, Response};
+use replication::repair::Wait;
+use replication::roster::ClusterReport;
 
 pub(super) fn decide(inputs: Inputs<'_>) -> Decision {
     let flags = inputs.flags;

@@ -16,9 +16,9 @@ use state::{ClusterId, FormatLevel, MemberId};
 use super::{
     Ask, Decision, Entry, Flags, Inputs, Purpose, Reason, Round, Step, Waiting, admission,
 };
-use node::identity::{Place, find_place};
-use node::places::{LeftOver, MemberResponse, Question, Response};
-use node::wal::LogEnd;
+use replication::identity::{Place, find_place};
+use replication::places::{LeftOver, MemberResponse, Question, Response};
+use replication::wal::LogEnd;
 
 /// What such a process has on its disk.
 #[derive(Clone, Copy, Debug)]

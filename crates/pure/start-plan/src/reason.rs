@@ -6,8 +6,8 @@ use state::format_level::LevelTooHigh;
 use state::repair::Cause;
 use state::{FormatLevel, LogIndex, MemberId};
 
-use node::identity::{Outdated, Superseded};
-use node::repair::{RepairStatus, Wait};
+use replication::identity::{Outdated, Superseded};
+use replication::repair::{RepairStatus, Wait};
 
 /// What an operator does if the members that run do not fit `--initial-cluster`.
 const MUST_FIT: &str =

@@ -6,9 +6,9 @@ use state::mutants::{self, Mutant};
 use state::{ClusterId, FormatLevel, MemberId};
 
 use super::Flags;
-use node::identity::{Place, find_place};
-use node::places::{MemberResponse, Question, Response, Responses, members};
-use node::repair::Application;
+use replication::identity::{Place, find_place};
+use replication::places::{MemberResponse, Question, Response, Responses, members};
+use replication::repair::Application;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ask {

@@ -5,10 +5,10 @@ use state::repair::{Cause, DirectoryId};
 use state::{ClusterId, FormatLevel, MemberId};
 
 use super::{Ask, Reason, Round};
-use node::identity::{Place, Superseded};
-use node::places::Response;
-use node::recovery::{Position, Stage, plan_id};
-use node::repair::Application;
+use replication::identity::{Place, Superseded};
+use replication::places::Response;
+use replication::recovery::{Position, Stage, plan_id};
+use replication::repair::Application;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {

@@ -11,10 +11,10 @@ use state::terms::TermStart;
 use state::{ClusterId, FormatLevel, LogIndex, MemberId};
 
 use super::*;
-use node::known_peers::KnownPeers;
-use node::places::{LeftOver, MemberResponse, Response};
-use node::repair::Directory;
-use node::roster::ClusterReport;
+use replication::known_peers::KnownPeers;
+use replication::places::{LeftOver, MemberResponse, Response};
+use replication::repair::Directory;
+use replication::roster::ClusterReport;
 
 const CLUSTER: ClusterId = ClusterId(7);
 const OWN: MemberId = MemberId(1);
@@ -226,7 +226,7 @@ fn all_found() -> Vec<Found> {
             &|it| (it.outdated, it.is_superseded) = (Some(String::new()), true),
             &|it| {
                 it.left_over = Some(LeftOver {
-                    committed: node::wal::LogEnd { index: 5, term_id: 5 },
+                    committed: replication::wal::LogEnd { index: 5, term_id: 5 },
                     ..LeftOver::default()
                 })
             },

@@ -2,7 +2,7 @@
 //!
 //! Time is cluster time, carried by the batches: a lease granted in a batch of time `t` lives until
 //! `t + ttl`. Renewals arrive in bulk, each with its own time. No clock is read here; the leader
-//! decides when a lease has expired (`node::lessor`), and proposes a
+//! decides when a lease has expired (`replication::lessor`), and proposes a
 //! [`crate::command::LeaseExpire`], which has no effect on leases that were renewed meanwhile.
 
 use std::collections::{BTreeMap, BTreeSet};

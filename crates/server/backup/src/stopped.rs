@@ -9,7 +9,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result};
 use config::Config;
 use member::startup::encryption_key;
-use node::wal::{CheckedLog, ReplayError};
+use replication::wal::{CheckedLog, ReplayError};
 use storage::data_dir::{DataDir, Stamp};
 use storage::log_disk::{LogDir, LogOptions};
 

@@ -1,4 +1,4 @@
-//! Takes over the data directory of an etcd when a member starts with it. [`node::takeover`] decides the steps.
+//! Takes over the data directory of an etcd when a member starts with it. [`replication::takeover`] decides the steps.
 //!
 //! ```text
 //! lock ─▶ read everything ─▶ check, convert, compare ─▶ agree with the others ─▶ confirm or join ─▶ exchange the files
@@ -28,7 +28,7 @@ use member::cluster::ask::Asker;
 use member::peer::dial::Dialer;
 use member::peer::takeover::Announcement;
 use member::startup::{self, encryption_key};
-use node::takeover::{Stage, Status, not_yet_swapped};
+use replication::takeover::{Stage, Status, not_yet_swapped};
 use start_plan::{Ask, Purpose, Replayed, check_force};
 use state::members::Member;
 use state::{EntryId, Term};

@@ -42,6 +42,7 @@ use std::num::{NonZeroU32, NonZeroU64, NonZeroUsize};
 use std::path::PathBuf;
 use std::time::Duration;
 
+pub use conventions::duration;
 pub use error::repeated_key::RepeatedKey;
 pub use error::{ConfigError, InvalidConfig, TokenSettingsError, UsageError, chain};
 pub use flags::cipher_suites::TLS12_SUITES;
@@ -50,7 +51,6 @@ pub use flags::help;
 pub use flags::log_levels::{LogLevel, LogLevels};
 pub use flags::urls::{BindAddress, NotBindable, Scheme, Url, UrlError};
 pub use flags::value::{Kind, Value};
-pub use interop::duration;
 pub use notice::Notice;
 pub use program::{ETCD_VERSION, METASTORE_VERSION, Program};
 pub use reload::Changes;

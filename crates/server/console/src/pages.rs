@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`overview`], [`operations`], [`keyspaces`] | the cluster |
 //! | [`keys`], [`key`], [`edit`], [`watch`], [`leases`], [`download`] | the data |
-//! | [`changes`], [`history`], [`restore`], `store` | undo, by the code of the crate `admin` |
+//! | [`changes`], [`history`], [`restore`], `store` | undo, by the code of the crate `key-tools` |
 //! | [`users`], [`login`] | users and roles |
 //! | [`confirm`], `action` | the changes that need a confirmation |
 //! | [`error_page`] | the page for a problem |

@@ -1,4 +1,4 @@
-//! The shell around the applier of `node`: it carries out the outputs, and saves the state.
+//! The shell around the applier of `replication`: it carries out the outputs, and saves the state.
 //!
 //! | file | job |
 //! |---|---|

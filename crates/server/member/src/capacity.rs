@@ -12,8 +12,8 @@ use std::sync::Arc;
 
 use admission::{Shares, memory};
 use config::{Config, Engine};
-use interop::findings::DATA_MEMORY_PERCENT;
-use interop::size;
+use conventions::findings::DATA_MEMORY_PERCENT;
+use conventions::size;
 use state::LogIndex;
 use state::engine::memory::MemoryEngine;
 use state::engine::{self, EngineBatch, EngineError, EngineSize, EngineView};

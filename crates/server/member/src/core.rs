@@ -39,12 +39,14 @@ use std::task::Poll;
 use std::time::Instant;
 
 use admission::Reservation;
-use node::consensus::Consensus;
-use node::messages::{ApplierInput, ConsensusInput, ConsensusOutput, LogWrite, PeerLane, Query};
-use node::peer::{PeerMessage, TracedRequest};
-use node::places::LeftOver;
-use node::recovery::Position;
-use node::request_ids::is_own;
+use replication::consensus::Consensus;
+use replication::messages::{
+    ApplierInput, ConsensusInput, ConsensusOutput, LogWrite, PeerLane, Query,
+};
+use replication::peer::{PeerMessage, TracedRequest};
+use replication::places::LeftOver;
+use replication::recovery::Position;
+use replication::request_ids::is_own;
 use state::command::Principal;
 use state::{LogIndex, MemberId};
 use storage::data_dir::DataDir;

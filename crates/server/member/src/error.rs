@@ -1,6 +1,6 @@
 //! Errors of the core thread and the applier.
 
-use node::messages::Fatal;
+use replication::messages::Fatal;
 use storage::log_disk::LogError;
 
 /// Why the member has failed.

@@ -1,4 +1,4 @@
-//! Runs the two machines of `node`, and carries out their outputs. What decides about data or membership is in `node`, not here.
+//! Runs the two machines of `replication`, and carries out their outputs. What decides about data or membership is in `replication`, not here.
 //!
 //! Other crates use a running member through its [`handle`]. A folder imports only those below it:
 //!

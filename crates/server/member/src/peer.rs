@@ -12,7 +12,7 @@
 //! A message is sent once or not at all. When a connection breaks, what was queued is dropped, and the consensus is told: it
 //! sends entries again, and must not send commands again.
 //!
-//! The messages are opaque here; [`node::peer`] describes them.
+//! The messages are opaque here; [`replication::peer`] describes them.
 //!
 //! | file | job |
 //! |---|---|
@@ -39,9 +39,9 @@ use admission::Admission;
 use anyhow::Context as _;
 use bytes::Bytes;
 use config::{Config, Url};
-use node::messages::{ConsensusInput, EntryId, Fatal, PeerLane};
-use node::roster::Roster;
 use parking_lot::Mutex;
+use replication::messages::{ConsensusInput, EntryId, Fatal, PeerLane};
+use replication::roster::Roster;
 use state::engine::{EngineError, EngineView};
 use state::members::Members;
 use state::view::{Reader, Tables};

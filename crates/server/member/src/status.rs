@@ -5,9 +5,9 @@ mod repairs;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use node::messages::RaftStatus;
-use node::repair::RepairStatus;
 use parking_lot::Mutex;
+use replication::messages::RaftStatus;
+use replication::repair::RepairStatus;
 use state::ClusterTime;
 use storage::read_back::Damage;
 use telemetry::flight;

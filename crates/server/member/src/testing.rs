@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 
 use config::Config;
-use node::messages::RaftStatus;
+use replication::messages::RaftStatus;
 use state::command::Operation;
 use state::repair::Cause;
 use state::{ClusterId, LogIndex, MemberId, Term};

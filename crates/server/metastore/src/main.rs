@@ -14,8 +14,8 @@ use telemetry::allocations::CountingAllocator;
 static ALLOCATOR: CountingAllocator<MiMalloc> = CountingAllocator(MiMalloc);
 
 fn main() -> ExitCode {
-    standalone::ignore_host_modules();
-    interop::signals::install_defaults();
+    static_link::ignore_host_modules();
+    conventions::signals::install_defaults();
     let (program, loaded) = match cli::from_process() {
         Outcome::Start(program, loaded) => (program, loaded),
         Outcome::Backup(words) => return ExitCode::from(backup::run(&words)),

@@ -24,7 +24,7 @@ use std::time::{Duration, Instant, SystemTime};
 use admission::Shares;
 use admission::open_files::FileShares;
 use config::{Config, Engine};
-use interop::size;
+use conventions::size;
 use storage::data_dir::DataDir;
 use telemetry::line;
 

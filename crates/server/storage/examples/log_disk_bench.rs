@@ -13,7 +13,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use node::messages::{LogWrite, SegmentId};
+use replication::messages::{LogWrite, SegmentId};
 use state::{LogIndex, Term};
 use storage::log_disk::{LogDir, LogDisk, LogEvent, LogOptions};
 use storage::snapshots::{SnapshotFiles, SnapshotName};

@@ -67,8 +67,8 @@ use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use node::messages::SegmentId;
 use parking_lot::Mutex;
+use replication::messages::SegmentId;
 use state::format_level::LevelTooHigh;
 use state::{ClusterId, FormatLevel, MemberId};
 
@@ -422,7 +422,7 @@ impl DataDir {
         self.own.lock().level
     }
 
-    /// See [`CheckedLog::open_from`](node::wal::CheckedLog::open_from).
+    /// See [`CheckedLog::open_from`](replication::wal::CheckedLog::open_from).
     pub fn log_floor(&self) -> SegmentId {
         self.log_floor
     }

@@ -42,7 +42,7 @@ const RUN_KEYS_MAX: usize = 1024;
 /// Bytes that follow the ciphertext of a unit.
 pub(crate) const SEAL_BYTES: usize = 44;
 const TAG_BYTES: usize = 16;
-const _: () = assert!(SEAL_BYTES == node::wal::record::SEAL_BYTES);
+const _: () = assert!(SEAL_BYTES == replication::wal::record::SEAL_BYTES);
 
 type DataKey = [u8; 32];
 

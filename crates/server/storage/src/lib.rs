@@ -17,7 +17,7 @@
 //! [`snapshots::SnapshotFiles`] work in. A member that starts reads its log, or creates it, with
 //! [`log_start::LogStart`].
 //!
-//! This crate writes and reads bytes. `node` defines what they contain: records, checksums and
+//! This crate writes and reads bytes. `replication` defines what they contain: records, checksums and
 //! checkpoints. All functions are synchronous; the log disk has threads of its own. If the operator has
 //! configured a key, [`encryption`] encrypts the log, the snapshots, the files of RocksDB and the backups of the archive.
 

@@ -14,7 +14,7 @@
 //!
 //! ```no_run
 //! use bytes::Bytes;
-//! use node::messages::{LogWrite, SegmentId};
+//! use replication::messages::{LogWrite, SegmentId};
 //! use storage::log_disk::{LogDir, LogOptions};
 //!
 //! let log = LogDir::new("data/log".as_ref(), LogOptions::default());
@@ -58,7 +58,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use node::messages::{LogWrite, SegmentId};
+use replication::messages::{LogWrite, SegmentId};
 
 use crate::encryption::DataKeys;
 use crate::files::FileError;
@@ -89,7 +89,7 @@ pub struct LogOptions {
     /// `false` syncs nothing: a power cut loses acknowledged writes. For members whose data does
     /// not matter.
     pub durable: bool,
-    /// Encrypts the records; see [`node::wal::Writer::with_seals`].
+    /// Encrypts the records; see [`replication::wal::Writer::with_seals`].
     pub keys: Option<Arc<DataKeys>>,
     pub changes: Arc<LogChanges>,
 }

@@ -20,9 +20,9 @@ use std::collections::BTreeSet;
 use std::sync::mpsc::channel;
 
 use bytes::Bytes;
-use node::messages::{LogWrite, SegmentId};
-use node::wal::replay::Place;
-use node::wal::{CheckedLog, ReplayError, SegmentSource};
+use replication::messages::{LogWrite, SegmentId};
+use replication::wal::replay::Place;
+use replication::wal::{CheckedLog, ReplayError, SegmentSource};
 use state::{ClusterId, LogIndex, MemberId};
 
 use crate::files::FileError;

@@ -8,10 +8,10 @@ use std::io::{self, Read};
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
-use node::consensus::DurableFiles;
-use node::messages::SegmentId;
-use node::wal::record;
-use node::wal::segment::{HEADER_BYTES, Segment};
+use replication::consensus::DurableFiles;
+use replication::messages::SegmentId;
+use replication::wal::record;
+use replication::wal::segment::{HEADER_BYTES, Segment};
 use rustix::fs::{OFlags, fcntl_setfl};
 use rustix::io::Errno;
 
@@ -150,8 +150,8 @@ impl Read for UncachedFile {
 
 #[cfg(test)]
 mod tests {
-    use node::wal::writer::Origin;
-    use node::wal::{HardState, LogRecord, Writer};
+    use replication::wal::writer::Origin;
+    use replication::wal::{HardState, LogRecord, Writer};
     use state::{ClusterId, MemberId};
 
     use super::*;

@@ -22,8 +22,8 @@ use ::state::checkpoint::CheckpointWriter;
 use ::state::engine::EngineError;
 use ::state::members::Member;
 use ::state::{LogIndex, Revision, Term};
-use node::consensus;
-use node::messages::EntryId;
+use replication::consensus;
+use replication::messages::EntryId;
 
 use crate::data_dir::{DataDir, DataDirError, Location, Predecessor, Stamp};
 use crate::encryption::MasterKeys;

@@ -58,6 +58,7 @@ const PUBLIC_TARGETS: &[(&str, &str)] = &[
     ("metastore::log_lines", "server::run"),
     ("metastore::run::process", "server::run"),
     ("metastore", "server"),
+    ("replication", "node"),
     ("telemetry::low_priority", "server::background"),
     ("telemetry::supervised", "server::supervised"),
     ("telemetry", "server::telemetry"),
@@ -134,7 +135,7 @@ fn modules_have_the_targets_that_releases_have_documented() {
         ("frontend::listen::connection", "server::listen::connection"),
         ("metastore::run", "server::run"),
         ("metastore_client::retry", "metastore_client::retry"),
-        ("node::consensus", "node::consensus"),
+        ("replication::consensus", "node::consensus"),
     ] {
         assert_eq!(public_target(module), target);
     }

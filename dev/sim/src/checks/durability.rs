@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use node::messages::LogWrite;
-use node::wal::record;
-use node::wal::segment::HEADER_BYTES;
-use node::wal::{LogRecord, Terms};
+use replication::messages::LogWrite;
+use replication::wal::record;
+use replication::wal::segment::HEADER_BYTES;
+use replication::wal::{LogRecord, Terms};
 use state::MemberId;
 use state::apply::CommittedEntry;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use node::messages::RaftStatus;
+use replication::messages::RaftStatus;
 use state::{MemberId, Term};
 
 use super::Violation;

@@ -15,7 +15,7 @@
 
 use std::collections::BTreeMap;
 
-use node::limits::LEASE_RENEWAL_GRACE_MS;
+use replication::limits::LEASE_RENEWAL_GRACE_MS;
 use state::LeaseId;
 
 use super::Violation;

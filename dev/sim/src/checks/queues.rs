@@ -8,9 +8,9 @@
 
 use std::collections::VecDeque;
 
-use node::consensus::queues::{QueueLimits, Queues};
-use node::consensus::{Config, Consensus};
-use node::messages::ConsensusInput;
+use replication::consensus::queues::{QueueLimits, Queues};
+use replication::consensus::{Config, Consensus};
+use replication::messages::ConsensusInput;
 use state::{LogIndex, MemberId, Term};
 
 use super::Violation;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use node::messages::{ConsensusInput, QueryReply, ReadRound};
 use prost::Message as _;
+use replication::messages::{ConsensusInput, QueryReply, ReadRound};
 use state::apply::CommandReply;
 use state::command::keyspace::DeleteInSteps;
 use state::command::{

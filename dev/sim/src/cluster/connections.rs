@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use node::messages::ConsensusInput;
-use node::roster::{ClusterReport, ConnectionRejected, Envelope, Handshake};
+use replication::messages::ConsensusInput;
+use replication::roster::{ClusterReport, ConnectionRejected, Envelope, Handshake};
 use start_plan::{Flags, Founder, Reason, check_join};
 use state::repair::DirectoryId;
 use state::{FormatLevel, LogIndex, MemberId, Term};

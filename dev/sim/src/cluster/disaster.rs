@@ -8,7 +8,7 @@
 
 use std::collections::BTreeSet;
 
-use node::recovery::plan;
+use replication::recovery::plan;
 use state::MemberId;
 use state::command::{Operation, Put};
 use state::members::MemberChange;

@@ -10,8 +10,8 @@
 
 use std::collections::BTreeMap;
 
-use node::identity::Superseded;
-use node::recovery::{Failed, Position};
+use replication::identity::Superseded;
+use replication::recovery::{Failed, Position};
 use state::recovery::Recovery;
 use state::{MemberId, Term};
 

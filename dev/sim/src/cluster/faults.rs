@@ -3,7 +3,7 @@
 //! Bits change only on one member at a time, after it has stopped cleanly. Then its start is refused, and it is
 //! [replaced](super::membership), or nothing is missing.
 
-use node::messages::ConsensusInput;
+use replication::messages::ConsensusInput;
 use state::MemberId;
 use state::repair::Cause;
 

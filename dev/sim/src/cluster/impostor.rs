@@ -16,9 +16,9 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use node::messages::{ConsensusInput, ConsensusOutput, Fatal};
-use node::peer::PeerMessage;
-use node::roster::Envelope;
+use replication::messages::{ConsensusInput, ConsensusOutput, Fatal};
+use replication::peer::PeerMessage;
+use replication::roster::Envelope;
 use start_plan::{check_bootstrap, check_join};
 use state::{ClusterId, MemberId};
 

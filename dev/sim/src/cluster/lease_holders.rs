@@ -2,8 +2,8 @@
 //!
 //! Leases of different keyspaces often have the same id at the same time.
 
-use node::limits::LEASE_RENEWAL_GRACE_MS;
-use node::messages::Query;
+use replication::limits::LEASE_RENEWAL_GRACE_MS;
+use replication::messages::Query;
 use state::command::{LeaseGrant, Operation, Put};
 use state::{KeyspaceId, LeaseId, MemberId};
 

@@ -1,8 +1,8 @@
 //! What a healed cluster must do about members that are silent or have no vote: take writes although a standby is full, promote no
 //! silent standby, rely on no silent voter, and switch to another region without it.
 
-use node::messages::ApplierInput;
-use node::quorum::QuorumCheck;
+use replication::messages::ApplierInput;
+use replication::quorum::QuorumCheck;
 use state::alarms::Quota;
 use state::command::{Alarm, Operation, Put, Txn, TxnOp, TxnOperation};
 use state::members::{Member as MemberRow, MemberChange};

@@ -9,19 +9,19 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use fastrand::Rng;
-use node::applier::Applier;
-use node::applier_timer::ApplierTimer;
-use node::consensus::{self, Config, Consensus, EngineState, OpenError, Restart};
-use node::disk_space::{DiskPlanner, DiskUsage, Remedy};
-use node::known_peers::KnownPeers;
-use node::messages::{ApplierInput, ConsensusInput, EntryId, LogWrite, RaftStatus};
-use node::repair::Directory;
-use node::replay::ReplayedState;
-use node::request_ids::RequestIds;
-use node::roster::Roster;
-use node::snapshots::{Reception, TransferId, due_at_startup};
-use node::wal::{CheckedLog, SnapshotMark};
 use prost::Message as _;
+use replication::applier::Applier;
+use replication::applier_timer::ApplierTimer;
+use replication::consensus::{self, Config, Consensus, EngineState, OpenError, Restart};
+use replication::disk_space::{DiskPlanner, DiskUsage, Remedy};
+use replication::known_peers::KnownPeers;
+use replication::messages::{ApplierInput, ConsensusInput, EntryId, LogWrite, RaftStatus};
+use replication::repair::Directory;
+use replication::replay::ReplayedState;
+use replication::request_ids::RequestIds;
+use replication::roster::Roster;
+use replication::snapshots::{Reception, TransferId, due_at_startup};
+use replication::wal::{CheckedLog, SnapshotMark};
 use start_plan::Fault;
 use state::alarms::Quota;
 use state::apply::CommittedEntry;
@@ -531,9 +531,9 @@ impl Member {
     }
 }
 
-impl From<SharedEngine> for node::messages::ReceivedSnapshot {
-    fn from(engine: SharedEngine) -> node::messages::ReceivedSnapshot {
-        node::messages::ReceivedSnapshot(Box::new(engine))
+impl From<SharedEngine> for replication::messages::ReceivedSnapshot {
+    fn from(engine: SharedEngine) -> replication::messages::ReceivedSnapshot {
+        replication::messages::ReceivedSnapshot(Box::new(engine))
     }
 }
 

@@ -1,6 +1,6 @@
 //! An administrator who adds, promotes and removes members, and replaces one whose log is damaged.
 
-use node::messages::{ApplierInput, Query};
+use replication::messages::{ApplierInput, Query};
 use state::MemberId;
 use state::command::Principal;
 use state::members::{Member as MemberRow, MemberChange};

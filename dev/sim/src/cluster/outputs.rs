@@ -4,8 +4,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use node::applier::ApplierOutputs;
-use node::messages::ApplierOutput;
+use replication::applier::ApplierOutputs;
+use replication::messages::ApplierOutput;
 use state::view::Reader;
 use state::{KeyspaceId, RequestId, Revision};
 use watch::{StreamId, StreamInput};

@@ -4,8 +4,8 @@
 
 use std::sync::Arc;
 
-use node::messages::ConsensusInput;
-use node::recovery::{Position, Procedure, Step, plan};
+use replication::messages::ConsensusInput;
+use replication::recovery::{Position, Procedure, Step, plan};
 use state::recovery::Recovery;
 use state::{KeyspaceId, MemberId};
 

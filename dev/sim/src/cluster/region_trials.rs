@@ -1,7 +1,7 @@
 //! What a healed cluster with regions must do: commit without its standbys, move the leadership to the preferred region and leave it
 //! there, and return it less and less often while it fails there.
 
-use node::messages::ConsensusInput;
+use replication::messages::ConsensusInput;
 use state::MemberId;
 use state::command::{Operation, Range};
 use state::members::Member as MemberRow;

@@ -4,8 +4,8 @@
 //!
 //! The operator decides each step by the table of any member, and does not wait for replies. So steps may be lost, repeated or late.
 
-use node::recovery::Position;
 use region_switch::{Step, Unfit};
+use replication::recovery::Position;
 use state::command::Operation;
 use state::members::{Member as MemberRow, MemberChange};
 use state::placement::Placement;

@@ -4,11 +4,11 @@
 //! An older release is this program with a lower highest format level. It must never get an entry or a state above that level.
 
 use bytes::Bytes;
-use node::messages::ConsensusInput;
-use node::peer::{ForwardedCommand, ForwardedCommands, ToConsensus};
-use node::upgrade::Levels;
 use prost::Message as _;
 use prost::encoding::{fixed64, uint64};
+use replication::messages::ConsensusInput;
+use replication::peer::{ForwardedCommand, ForwardedCommands, ToConsensus};
+use replication::upgrade::Levels;
 use state::apply::{CommittedEntry, Payload};
 use state::command::{Command, Operation, Put, decode_batch};
 use state::{FormatLevel, KeyspaceId, MemberId};

@@ -10,10 +10,10 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use fastrand::Rng;
-use node::consensus::{Config, bootstrap};
-use node::messages::{ApplierInput, ConsensusInput, ConsensusOutput, Query};
-use node::peer::PeerMessage;
 use prost::Message as _;
+use replication::consensus::{Config, bootstrap};
+use replication::messages::{ApplierInput, ConsensusInput, ConsensusOutput, Query};
+use replication::peer::PeerMessage;
 use state::apply::{CommittedEntry, Payload};
 use state::command::{Command, Operation, Principal, Put, RaiseLevel};
 use state::members::{Member as MemberRow, MemberChange};

@@ -1,13 +1,13 @@
 //! Carries out what the machines of a member emit, as a server does.
 
 use bytes::Bytes;
-use node::messages::{
+use replication::messages::{
     ApplierInput, ApplierOutput, ConsensusInput, ConsensusOutput, Fatal, MembershipChange,
     RaftStatus,
 };
-use node::peer::{PeerMessage, ToConsensus};
-use node::request_ids::is_own;
-use node::wal::{LogRange, SegmentSource as _, read_range};
+use replication::peer::{PeerMessage, ToConsensus};
+use replication::request_ids::is_own;
+use replication::wal::{LogRange, SegmentSource as _, read_range};
 use state::mvcc::hash::hash_kv;
 use state::{MemberId, Revision, Term};
 

@@ -5,9 +5,9 @@
 use std::collections::BTreeSet;
 
 use fastrand::Rng;
-use node::consensus::Config;
-use node::consensus::queues::QueueLimits;
-use node::limits::ELECTION_TICKS;
+use replication::consensus::Config;
+use replication::consensus::queues::QueueLimits;
+use replication::limits::ELECTION_TICKS;
 use state::testing::forgetful::Values;
 use state::{ClusterId, MemberId};
 

@@ -1,13 +1,13 @@
 //! Snapshots between members: sent in parts over connections that break, and damaged on the way or on the disk.
 //!
-//! [`node::snapshots`] decides where a transfer continues and what is installed. This file moves the bytes.
+//! [`replication::snapshots`] decides where a transfer continues and what is installed. This file moves the bytes.
 
 use std::convert::Infallible;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use node::messages::{ConsensusInput, EntryId};
-use node::snapshots::{LoadError, SnapshotSource, TransferId, load};
+use replication::messages::{ConsensusInput, EntryId};
+use replication::snapshots::{LoadError, SnapshotSource, TransferId, load};
 use state::MemberId;
 use state::engine::EngineView;
 use state::testing::forgetful::{ForgetfulEngine, Values};
@@ -103,7 +103,7 @@ fn read_from(view: Arc<dyn EngineView>, offset: u64) -> Vec<u8> {
 }
 
 impl Cluster {
-    /// Carries out [`ConsensusOutput::SendSnapshot`](node::messages::ConsensusOutput::SendSnapshot).
+    /// Carries out [`ConsensusOutput::SendSnapshot`](replication::messages::ConsensusOutput::SendSnapshot).
     pub(super) fn send_snapshot(
         &mut self,
         from: Run,

@@ -1,9 +1,9 @@
 //! Runs a member outside the events of a cluster: its disk and its applier take no time.
 
-use node::messages::{ApplierInput, ApplierOutput, ConsensusInput, ConsensusOutput, Fatal};
+use replication::messages::{ApplierInput, ApplierOutput, ConsensusInput, ConsensusOutput, Fatal};
 
-use node::request_ids::is_own;
-use node::wal::{SegmentSource as _, read_range};
+use replication::request_ids::is_own;
+use replication::wal::{SegmentSource as _, read_range};
 use state::apply::CommandReply;
 
 use super::member::Member;

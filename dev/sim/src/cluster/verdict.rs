@@ -1,6 +1,6 @@
 //! Checks that need the whole run, or all members.
 
-use node::comparison::{Verdict, judge};
+use replication::comparison::{Verdict, judge};
 use state::digest::digest;
 use state::mvcc::hash::hash_kv;
 use state::{KeyspaceId, MemberId};

@@ -11,10 +11,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use node::consensus::join;
-use node::messages::ConsensusInput;
-use node::repair::{Directory, Wait};
-use node::roster::Handshake;
+use replication::consensus::join;
+use replication::messages::ConsensusInput;
+use replication::repair::{Directory, Wait};
+use replication::roster::Handshake;
 use state::MemberId;
 use state::command::Operation;
 use state::repair::{AllowRepair, Cause, DirectoryId, Repairs};

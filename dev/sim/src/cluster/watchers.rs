@@ -4,8 +4,8 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use node::messages::ApplierInput;
 use prost::Message as _;
+use replication::messages::ApplierInput;
 use state::view::Reader;
 use state::{KeyspaceId, MemberId, Term};
 use watch::{

@@ -1,11 +1,11 @@
-//! A cluster as the [`Store`] of the crate `admin`.
+//! A cluster as the [`Store`] of the crate `key-tools`.
 
 use std::time::Duration;
 
-use admin::backoff::Backoff;
-use admin::store::{Listed, Selection, Store};
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt as _, TryStreamExt as _};
+use key_tools::backoff::Backoff;
+use key_tools::store::{Listed, Selection, Store};
 use metastore_client::{Get, KeyRange, Rpc};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::watch_client::WatchClient;

@@ -1,6 +1,6 @@
 //! Answers with keys and values.
 
-use admin::json_line::JsonLine;
+use key_tools::json_line::JsonLine;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::response_op::Response;
 use metastore_proto::mvccpb::{KeyValue, event::EventType};

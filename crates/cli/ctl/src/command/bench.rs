@@ -7,10 +7,10 @@ mod connection;
 use std::time::Duration;
 
 use clap::Args;
+use conventions::duration;
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
 use ctl_core::output::Text;
-use interop::duration;
 use serde_json::json;
 use workload::{Answers, Clients, End, Load, Pace, Workload};
 

@@ -5,12 +5,12 @@ use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use clap::Args;
+use conventions::signals;
 use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::{Exit, Failure};
 use ctl_core::input::{bytes, text};
 use ctl_core::options::integer;
 use ctl_core::output::Output;
-use interop::signals;
 use metastore_client::Error;
 use metastore_client::concurrency::{Election, Mutex, Session};
 use metastore_proto::etcdserverpb as pb;

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
+use conventions::signals;
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
 use ctl_core::output::{Format, print_line, say};
@@ -24,7 +25,6 @@ use hyper::body::{Bytes, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use interop::signals;
 use serde_json::json;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::signal::unix::SignalKind;

@@ -4,15 +4,15 @@
 
 use std::ffi::OsString;
 
-use admin::differences::{Pair, Pairs};
-use admin::json_line::JsonLine;
-use admin::store::{Selection, Store as _, newest_revision};
 use clap::Args;
 use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::Failure;
 use ctl_core::input::bytes;
 use ctl_core::options::integer;
 use ctl_core::output::{Change, print_json, print_line, quoted, shown};
+use key_tools::differences::{Pair, Pairs};
+use key_tools::json_line::JsonLine;
+use key_tools::store::{Selection, Store as _, newest_revision};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::mvccpb::KeyValue;
 use serde_json::json;

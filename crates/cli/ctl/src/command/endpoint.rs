@@ -3,13 +3,13 @@
 use std::time::Instant;
 
 use clap::{Args, Subcommand};
+use conventions::duration;
 use ctl_core::calls::Call;
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
 use ctl_core::options::integer;
 use ctl_core::output::{Format, Output, Table, Text, json, list, print_line, quoted, say, size};
 use futures_util::future::join_all;
-use interop::duration;
 use metastore_proto::etcdserverpb as pb;
 
 #[derive(Args, Debug)]

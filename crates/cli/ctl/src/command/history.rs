@@ -3,15 +3,15 @@
 use std::ffi::OsString;
 use std::time::SystemTime;
 
-use admin::changes::{Change, Search};
-use admin::history;
-use admin::json_line::JsonLine;
-use admin::store::{Selection, newest_revision};
 use clap::Args;
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
 use ctl_core::input::bytes;
 use ctl_core::output::{Format, Text, json, print_json, print_line, quoted, say, shown};
+use key_tools::changes::{Change, Search};
+use key_tools::history;
+use key_tools::json_line::JsonLine;
+use key_tools::store::{Selection, newest_revision};
 use metastore_proto::mvccpb::Event;
 use serde_json::json;
 
@@ -89,7 +89,7 @@ impl Changes {
         let mut text = Text::default();
         let width = recent.changes.iter().map(|it| revision_text(it).len()).max().unwrap_or(0);
         for (change, time) in changes {
-            let time = time.map_or("-".to_owned(), admin::time::text);
+            let time = time.map_or("-".to_owned(), key_tools::time::text);
             text.line(format_args!(
                 "{:<width$}  {time:<20}  {}",
                 revision_text(change),
@@ -124,7 +124,7 @@ fn as_json(change: &Change, time: Option<SystemTime>) -> serde_json::Value {
     object["is_prefix"] = (change.keys() > 1).into();
     object["first_revision"] = change.first_revision.into();
     object["last_revision"] = change.last_revision.into();
-    object["time"] = time.map(admin::time::text).into();
+    object["time"] = time.map(key_tools::time::text).into();
     object["puts"] = change.puts.into();
     object["deletions"] = change.deletions.into();
     object

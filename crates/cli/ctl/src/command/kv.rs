@@ -4,13 +4,13 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 use clap::Args;
+use conventions::duration;
 use ctl_core::calls::{Call as _, send};
 use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::{Exit, Failure};
 use ctl_core::input::{bytes, exactly, read_all};
 use ctl_core::options::{integer, parse_lease_id};
 use ctl_core::output::{Format, Text, print_line, quoted, say};
-use interop::duration;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::range_request::{SortOrder, SortTarget};

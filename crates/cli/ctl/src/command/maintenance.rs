@@ -3,12 +3,12 @@
 use std::time::Instant;
 
 use clap::{Args, Subcommand};
+use conventions::duration;
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
 use ctl_core::input::exactly;
 use ctl_core::options::parse_member_id;
 use ctl_core::output::{Output, Text, id, list, print_json, print_line, say};
-use interop::duration;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
 use metastore_proto::etcdserverpb::downgrade_request::DowngradeAction;

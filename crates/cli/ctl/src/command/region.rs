@@ -6,10 +6,10 @@ mod switch;
 use std::collections::BTreeMap;
 
 use clap::Subcommand;
+use conventions::size;
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
 use ctl_core::output::{Format, Output, Table, print_line};
-use interop::size;
 use metastore_proto::metastore::v1::catch_up::Phase;
 use metastore_proto::metastore::v1::{MemberProgress, RegionMember, RegionStatusResponse};
 use serde_json::json;

@@ -8,15 +8,15 @@ mod report;
 use std::ffi::OsString;
 use std::time::SystemTime;
 
-use admin::restore::{self, Counts, Step};
-use admin::store::{Selection, Store as _, is_compacted, newest_revision};
-use admin::writes::{Order, Outcome};
 use clap::{ArgGroup, Args};
 use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::Failure;
 use ctl_core::input::bytes;
 use ctl_core::options::integer;
 use ctl_core::output::{Progress, shown};
+use key_tools::restore::{self, Counts, Step};
+use key_tools::store::{Selection, Store as _, is_compacted, newest_revision};
+use key_tools::writes::{Order, Outcome};
 
 use crate::revision_times::{parse_time, revision_before};
 use backup::Backup;

@@ -2,13 +2,13 @@
 
 use std::ffi::OsString;
 
-use admin::who_can::grants;
 use clap::{Args, Subcommand};
+use conventions::prefix_end;
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
 use ctl_core::input::{bytes, exactly, text};
 use ctl_core::output::{Output, Text, quoted};
-use interop::prefix_end;
+use key_tools::who_can::grants;
 use metastore_proto::authpb::{Permission, permission::Type};
 use metastore_proto::etcdserverpb as pb;
 

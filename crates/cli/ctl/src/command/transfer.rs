@@ -1,13 +1,8 @@
-//! `export` and `import`: keys as [lines of JSON](admin::json_line).
+//! `export` and `import`: keys as [lines of JSON](key_tools::json_line).
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 
-use admin::backoff::admitted;
-use admin::json_line::JsonLine;
-use admin::restore::Leases;
-use admin::store::{Selection, Store as _, newest_revision};
-use admin::writes::{Action, BATCH_WRITES_MAX, Guard, Order, Outcome, Rejection, Write};
 use clap::Args;
 use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::{Exit, Failure};
@@ -15,6 +10,11 @@ use ctl_core::input::{self, bytes};
 use ctl_core::output::{Change, Progress, Text, print_json, print_line, say, shown, shown_json};
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt as _, TryStreamExt as _};
+use key_tools::backoff::admitted;
+use key_tools::json_line::JsonLine;
+use key_tools::restore::Leases;
+use key_tools::store::{Selection, Store as _, newest_revision};
+use key_tools::writes::{Action, BATCH_WRITES_MAX, Guard, Order, Outcome, Rejection, Write};
 use metastore_proto::mvccpb::KeyValue;
 use serde_json::json;
 

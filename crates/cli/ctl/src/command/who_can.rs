@@ -2,13 +2,13 @@
 
 use std::ffi::OsString;
 
-use admin::store::Selection;
-use admin::who_can::{Roles, allowing};
 use clap::{Args, ValueEnum};
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
 use ctl_core::input::bytes;
 use ctl_core::output::{Text, shown};
+use key_tools::store::Selection;
+use key_tools::who_can::{Roles, allowing};
 use metastore_proto::authpb::permission::Type;
 use metastore_proto::etcdserverpb as pb;
 use serde_json::json;

@@ -1,7 +1,7 @@
 //! The kinds of requests: the permission that each one needs, and how the audit log shows it.
 
 use config::AuditLevel::{self, Admin, All, Write};
-use node::messages::Query;
+use replication::messages::Query;
 use state::auth::{self, Rights, needs};
 use state::command::{Operation, Range, Txn};
 use state::lease::Leases;

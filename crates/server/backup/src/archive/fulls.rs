@@ -93,7 +93,7 @@ impl Archiver {
                 tracing::warn!(
                     keyspace = self.tenant_name(),
                     "failed to write a full backup or to delete old ones: {}",
-                    interop::read_only::with_hint(&error)
+                    conventions::read_only::with_hint(&error)
                 );
                 METRICS.backup("full", false);
                 self.age.note_failure();

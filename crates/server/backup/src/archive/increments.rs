@@ -52,7 +52,7 @@ impl Archiver {
                     tracing::warn!(
                         keyspace = self.tenant_name(),
                         "failed to write an increment of the backups: {}",
-                        interop::read_only::with_hint(&error)
+                        conventions::read_only::with_hint(&error)
                     );
                 }
                 METRICS.backup("increment", false);

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use anyhow::{Context as _, Result, bail};
 use config::chain;
 use member::applier::engines;
-use node::wal::CheckedLog;
+use replication::wal::CheckedLog;
 use serde_json::json;
 use state::State;
 use state::alarms::Quota;

@@ -4,7 +4,7 @@
 //! memory engine have no unused space.
 
 use anyhow::{Context as _, Result};
-use interop::size;
+use conventions::size;
 use member::applier::engines;
 use serde_json::json;
 use storage::data_dir::DataDirError;

@@ -10,8 +10,8 @@ use std::fmt;
 use std::io::{BufWriter, Write as _};
 
 use anyhow::{Context as _, Result};
-use node::wal::{Entry, EntryKind};
 use prost::Message as _;
+use replication::wal::{Entry, EntryKind};
 use serde::Serialize;
 use serde_json::json;
 use state::LogIndex;

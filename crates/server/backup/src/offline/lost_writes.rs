@@ -11,8 +11,8 @@
 use std::io::{BufWriter, Write};
 use std::ops::ControlFlow;
 
-use admin::json_line::JsonLine;
 use anyhow::{Context as _, Result};
+use key_tools::json_line::JsonLine;
 use serde_json::Value;
 use state::catalog::DEFAULT_NAME;
 use state::mvcc::record::Record;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use anyhow::{Result, ensure};
 use config::Engine;
-use node::wal::replay::Place;
+use replication::wal::replay::Place;
 use serde_json::json;
 
 use start_plan::Fault;

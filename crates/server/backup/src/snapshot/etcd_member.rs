@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use config::Config;
-use node::takeover::{Stage, Status};
+use replication::takeover::{Stage, Status};
 use state::LogIndex;
 use state::checkpoint::CheckpointHeader;
 use storage::etcd::{EtcdDatabase, EtcdDir, EtcdLog, EtcdMembers, LogError};

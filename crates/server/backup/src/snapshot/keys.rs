@@ -14,8 +14,8 @@ use std::io::{self, BufWriter, Write};
 use std::ops::ControlFlow;
 use std::time::UNIX_EPOCH;
 
-use admin::json_line::JsonLine;
 use anyhow::{Context as _, Result, ensure};
+use key_tools::json_line::JsonLine;
 use state::catalog::DEFAULT_NAME;
 use state::checkpoint::CheckpointHeader;
 use state::engine::EngineView;

@@ -7,7 +7,7 @@
 use std::io::{IsTerminal as _, Write as _};
 use std::time::{Duration, Instant};
 
-use interop::size;
+use conventions::size;
 use storage::restore::Progress;
 
 /// The time between two lines on a terminal.

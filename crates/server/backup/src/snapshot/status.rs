@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::ops::ControlFlow;
 
 use anyhow::Result;
-use interop::size;
+use conventions::size;
 use serde::Serialize;
 use state::checkpoint::CheckpointHeader;
 use state::mvcc::hash::hash_all;

@@ -7,7 +7,7 @@
 
 use std::fmt::Display;
 
-use interop::Table;
+use conventions::Table;
 use serde::Serialize;
 use serde_json::Value;
 

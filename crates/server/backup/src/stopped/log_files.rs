@@ -1,9 +1,9 @@
 //! The log of a stopped member, as far as it is sound.
 
 use bytes::Bytes;
-use node::messages::SegmentId;
-use node::wal::replay::Place;
-use node::wal::{ReplayError, SegmentSource};
+use replication::messages::SegmentId;
+use replication::wal::replay::Place;
+use replication::wal::{ReplayError, SegmentSource};
 use storage::log_disk::LogDir;
 
 /// The segments of a log up to a place.

@@ -1,4 +1,4 @@
-//! Runs the rehearsal, and carries out the steps of [`node::takeover`], until this member converts or joins.
+//! Runs the rehearsal, and carries out the steps of [`replication::takeover`], until this member converts or joins.
 //!
 //! ```text
 //! the statuses of the others ─┐
@@ -19,7 +19,9 @@ use futures_util::future::{FutureExt as _, LocalBoxFuture, select_ok};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use member::peer::dial::Dialer;
 use member::peer::takeover::{Announcement, Neighbor, observe, probe};
-use node::takeover::{Comparison, Findings, Span, Stage, Status, Step, Verdict, Wait, next_step};
+use replication::takeover::{
+    Comparison, Findings, Span, Stage, Status, Step, Verdict, Wait, next_step,
+};
 use state::MemberId;
 use storage::etcd::EtcdHashes;
 use tokio::sync::{mpsc, watch};

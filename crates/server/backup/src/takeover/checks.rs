@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use anyhow::Result;
 use config::{Config, Engine, Url};
-use interop::size;
+use conventions::size;
 use member::capacity::{DataSize, LIMIT_BYTES_MIN, MemoryNeed};
 use member::peer::dial::Dialer;
 use member::peer::etcd::{self, HashResponse};
-use node::comparison::HistoryHash;
+use replication::comparison::HistoryHash;
 use state::outcome::{AlarmMember, AlarmType};
 use state::schema::Table;
 use state::{ClusterId, alarms};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use config::{Config, Url};
 use member::peer::takeover::Neighbor;
-use node::takeover::{Seen, Status};
+use replication::takeover::{Seen, Status};
 use state::MemberId;
 use state::members::Member;
 use tokio::time::Instant;

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use config::{Config, Url};
+use conventions::size;
 use futures_util::future::join_all;
-use interop::size;
 use member::capacity::DataSize;
 use member::peer::dial::Dialer;
 use member::peer::etcd::{accepts_http2, identify};

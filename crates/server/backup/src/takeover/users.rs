@@ -1,8 +1,8 @@
 //! Hashes users and roles, which etcd's HashKV leaves out.
 
 use anyhow::Result;
-use node::takeover::UserHashes;
 use prost::Message as _;
+use replication::takeover::UserHashes;
 use sha2::{Digest as _, Sha256};
 use state::auth::UserRow;
 use state::engine::EngineView;

@@ -133,7 +133,7 @@ fn position(name: &str) -> Option<usize> {
 fn parse_item(item: &str) -> Result<(&str, bool), GateError> {
     let (name, value) = item.split_once('=').ok_or(GateError::NoValue(item.to_owned()))?;
     let (name, value) = (name.trim(), value.trim());
-    let on = interop::parse_bool(value)
+    let on = conventions::parse_bool(value)
         .ok_or_else(|| GateError::Value { name: name.to_owned(), value: value.to_owned() })?;
     Ok((name, on))
 }

@@ -79,7 +79,7 @@ impl Kind {
     pub fn parse(self, text: &str) -> Result<Value, ValueError> {
         match self {
             Kind::Text => Ok(Value::Text(text.to_owned())),
-            Kind::Bool => interop::parse_bool(text).map(Value::Bool).ok_or(ValueError::Form),
+            Kind::Bool => conventions::parse_bool(text).map(Value::Bool).ok_or(ValueError::Form),
             Kind::Int => parse_int(text).map(Value::Int),
             Kind::Uint => parse_uint(text).map(Value::Uint),
             Kind::Uint32 => match parse_uint(text)? {

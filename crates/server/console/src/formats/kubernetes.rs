@@ -121,7 +121,7 @@ impl Decoder {
             let Definition { name, field_type } = schema.field(number).unwrap_or(unknown);
             let node = match name {
                 // Bookkeeping, which `kubectl` hides too.
-                "managedFields" => Node::Text(interop::size(group_bytes(group))),
+                "managedFields" => Node::Text(conventions::size(group_bytes(group))),
                 _ => self.group(group, field_type.trim_start_matches('!'), depth),
             };
             // Kubernetes writes even the fields that are not set.

@@ -2,9 +2,9 @@
 
 use std::time::SystemTime;
 
-use admin::changes::{Change, Search};
-use admin::store::Selection;
 use axum::response::Response;
+use key_tools::changes::{Change, Search};
+use key_tools::store::Selection;
 use maud::{Markup, html};
 use state::Revision;
 
@@ -91,5 +91,5 @@ fn row(visit: &Visit, change: &Change) -> Markup {
 pub(super) fn time(visit: &Visit, revision: i64) -> Markup {
     let time = visit.api.revision_times().of(visit.api.keyspace(), Revision(revision));
     let time = time.and_then(|time| SystemTime::now().checked_sub(time.elapsed()));
-    html! { @if let Some(time) = time { time { (admin::time::text(time)) } } }
+    html! { @if let Some(time) = time { time { (key_tools::time::text(time)) } } }
 }

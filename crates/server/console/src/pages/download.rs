@@ -1,11 +1,11 @@
 //! Files: a value, an export and a snapshot. An error in the middle breaks the connection, so the browser reports it.
 
-use admin::json_line::JsonLine;
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use futures_util::stream::try_unfold;
 use http::header;
+use key_tools::json_line::JsonLine;
 use tonic::Status;
 
 use super::listing::{self, Scope};

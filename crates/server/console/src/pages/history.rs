@@ -2,10 +2,10 @@
 
 use std::collections::VecDeque;
 
-use admin::history::{self, revision};
-use admin::store::{Selection, newest_revision};
 use axum::response::Response;
 use bytes::Bytes;
+use key_tools::history::{self, revision};
+use key_tools::store::{Selection, newest_revision};
 use maud::{Markup, html};
 use metastore_proto::mvccpb::Event;
 use metastore_proto::mvccpb::event::EventType;

@@ -67,7 +67,7 @@ pub(crate) async fn page(visit: &Visit) -> Result<Response> {
 fn facts(visit: &Visit, kv: &KeyValue) -> Markup {
     let lease = format!("{:x}", kv.lease);
     html! { dl.facts {
-        div { dt { (visit.t("Size", "大小")) } dd { (interop::size(kv.value.len() as u64)) } }
+        div { dt { (visit.t("Size", "大小")) } dd { (conventions::size(kv.value.len() as u64)) } }
         div { dt { (visit.t("Version", "版本")) } dd { (kv.version) } }
         div { dt { (visit.t("Created at revision", "创建修订号")) } dd { (kv.create_revision) } }
         div { dt { (visit.t("Changed at revision", "修改修订号")) } dd { (kv.mod_revision) } }

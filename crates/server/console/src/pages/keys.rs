@@ -156,7 +156,7 @@ fn entries(tree: &Tree<'_>, prefix: &[u8], listing: &Listing, is_search: bool) -
                 @if kv.lease != 0 { " " span.badge { (visit.t("lease", "租约")) } }
             }
             td.preview { (preview.text) }
-            td.number { (interop::size(preview.value_bytes)) }
+            td.number { (conventions::size(preview.value_bytes)) }
             td.number { (kv.mod_revision) }
         }
     } } } };

@@ -211,9 +211,9 @@ pub(crate) fn count(number: impl ToString) -> String {
 /// Bytes against a quota, which is 0 if there is none.
 pub(crate) fn usage(visit: &Visit, bytes: u64, quota_bytes: u64) -> Markup {
     html! {
-        (interop::size(bytes))
+        (conventions::size(bytes))
         @if quota_bytes > 0 {
-            small { " / " (interop::size(quota_bytes)) }
+            small { " / " (conventions::size(quota_bytes)) }
             meter value=(bytes) max=(quota_bytes) high=(quota_bytes / 5 * 4) optimum="0"
                 aria-label=(visit.t("Share of the quota", "配额占用")) {}
         }

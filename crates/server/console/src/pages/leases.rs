@@ -57,7 +57,7 @@ pub(crate) async fn list(visit: &Visit) -> Result<Response> {
 }
 
 /// The lease in the parameter `id`, with its keys.
-pub(crate) async fn find(visit: &Visit) -> Result<node::messages::LeaseInfo> {
+pub(crate) async fn find(visit: &Visit) -> Result<replication::messages::LeaseInfo> {
     visit.check_quorum()?;
     let request = pb::LeaseTimeToLiveRequest { id: visit.id()?.cast_signed(), keys: true };
     let lease = visit.api.lease_time_to_live(&visit.caller, request).await?.outcome;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use api::List;
 use bytes::Bytes;
-use interop::prefix_end;
+use conventions::prefix_end;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::mvccpb::KeyValue;
 use prost::Message as _;

@@ -1,6 +1,6 @@
 //! The members as they respond at this moment: their table, and their quorum.
 
-use interop::size;
+use conventions::size;
 use maud::{Markup, html};
 use metastore_proto::metastore::v1::catch_up::Phase;
 use metastore_proto::metastore::v1::region_member::Role;

@@ -2,12 +2,12 @@
 //!
 //! The form contains both revisions. So the writes are planned again from the same two states, part by part, in bounded memory.
 
-use admin::restore::{Counts, Kind, Plan, Restore, Step};
-use admin::store::{Selection, Store as _, newest_revision};
-use admin::writes::{Order, Outcome, Rejection};
 use axum::response::Response;
 use bytes::Bytes;
 use http::StatusCode;
+use key_tools::restore::{Counts, Kind, Plan, Restore, Step};
+use key_tools::store::{Selection, Store as _, newest_revision};
+use key_tools::writes::{Order, Outcome, Rejection};
 use maud::{Markup, html};
 
 use super::command::Command;

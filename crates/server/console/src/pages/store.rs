@@ -1,14 +1,14 @@
-//! The keyspace of a visit as the [`Store`] of the crate `admin`, with the rights of the visitor.
+//! The keyspace of a visit as the [`Store`] of the crate `key-tools`, with the rights of the visitor.
 
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::store::{Listed, Selection, Store};
 use api::limits::memory_budget::MemoryReservation;
 use api::{AuthorizedWatch, EtcdError};
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt as _, TryStreamExt as _};
+use key_tools::store::{Listed, Selection, Store};
 use metastore_proto::etcdserverpb as pb;
 use prost::Message as _;
 use watch::{Outbox, WatchCreate, WatchRequest};

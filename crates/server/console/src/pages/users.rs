@@ -1,9 +1,9 @@
 //! Users, roles, and who can read or write a key.
 
-use admin::store::Selection;
-use admin::who_can::{Roles, allowing};
 use axum::response::Response;
-use interop::prefix_end;
+use conventions::prefix_end;
+use key_tools::store::Selection;
+use key_tools::who_can::{Roles, allowing};
 use maud::{Markup, html};
 use metastore_proto::authpb::Permission;
 use metastore_proto::authpb::permission::Type;

@@ -1,9 +1,9 @@
 //! How a request has reached the member. A proxy need not tell: nginx by default replaces the host, and adds no header.
 
+use conventions::console::RELAY_HEADER;
 use http::Version;
 use http::request::Parts;
 use http::uri::Authority;
-use interop::console::RELAY_HEADER;
 
 use crate::Transport;
 

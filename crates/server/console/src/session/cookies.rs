@@ -2,8 +2,8 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use conventions::console::COOKIE_PREFIX;
 use http::{HeaderMap, HeaderValue, header};
-use interop::console::COOKIE_PREFIX;
 
 const RANDOM_BYTES: usize = 24;
 

@@ -3,10 +3,10 @@
 use std::net::IpAddr;
 
 use config::{Config, ConsoleAccess, RestAccess};
+use conventions::console::is_same_origin;
 use http::request::Parts;
 use http::uri::Authority;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
-use interop::console::is_same_origin;
 
 use super::arrival::Arrival;
 use crate::Transport;

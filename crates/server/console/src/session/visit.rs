@@ -278,7 +278,7 @@ impl Visit {
         if text.bytes().all(|byte| byte.is_ascii_digit()) {
             return Ok(self.number("at")?.unwrap_or(0));
         }
-        let Some(time) = admin::time::parse(text, SystemTime::now()) else {
+        let Some(time) = key_tools::time::parse(text, SystemTime::now()) else {
             return Err(Problem::invalid(self.t(
                 "“As of” takes a revision (42), an age (5m) or a time in UTC (2030-01-31 12:00:00).",
                 "“时间点”可以是修订号（42）、距今时长（5m）或 UTC 时间（2030-01-31 12:00:00）。",

@@ -7,8 +7,8 @@ use metastore_proto::etcdserverpb::{self as pb, ResponseHeader};
 use metastore_proto::server::etcdserverpb::{
     DeleteRangeResponse, PutResponse, RangeResponse, ResponseOp, TxnResponse, response_op::Response,
 };
-use node::messages::LeaseInfo;
 use prost::Message;
+use replication::messages::LeaseInfo;
 use state::members::Member;
 use state::mvcc::hash::HashKv;
 use state::outcome::{

@@ -15,7 +15,7 @@ use config::Config;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, StatusCode, Uri};
 use member::status::NodeStatus;
-use node::repair::{RepairStatus, Wait};
+use replication::repair::{RepairStatus, Wait};
 use state::MemberId;
 
 use super::health::{Query, health_response};

@@ -15,11 +15,11 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use admission::Busy;
-use node::applier::{Applier, ApplierOutputs, Garbage};
-use node::applier_timer::ApplierTimer;
-use node::consensus::Clock;
-use node::disk_space::{DiskPlanner, DiskRoom};
-use node::messages::{
+use replication::applier::{Applier, ApplierOutputs, Garbage};
+use replication::applier_timer::ApplierTimer;
+use replication::consensus::Clock;
+use replication::disk_space::{DiskPlanner, DiskRoom};
+use replication::messages::{
     ApplierInput, ApplierOutput, ConsensusInput, EntryId, Fatal, PeerLane, ReceivedSnapshot,
 };
 use state::members::Member;

@@ -15,7 +15,7 @@
 //! log                    ├──1──┼─────2─────┼─────────────────6─────────────────┤
 //! ```
 //!
-//! On a disk that is short, [`node::disk_space`] asks for earlier saves.
+//! On a disk that is short, [`replication::disk_space`] asks for earlier saves.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -23,8 +23,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use node::applier::Garbage;
-use node::disk_space::{DiskPlanner, DiskUsage, Remedy};
+use replication::applier::Garbage;
+use replication::disk_space::{DiskPlanner, DiskUsage, Remedy};
 use state::apply::{CommittedEntry, Payload};
 use state::engine::{EngineError, EngineSize, EngineView};
 use state::view::Reader;

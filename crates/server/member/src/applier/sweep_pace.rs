@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 
 use admission::DutyCycle;
 use config::CompactionBatches;
-use node::applier::Garbage;
+use replication::applier::Garbage;
 use state::limits::SWEEP_VERSIONS_PER_SLICE;
 
 /// The first pause while an open view holds all garbage. It doubles up to [`SWEEP_RETRY_MAX`].

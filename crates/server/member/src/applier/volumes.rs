@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use node::disk_space::DiskUsage;
+use replication::disk_space::DiskUsage;
 use storage::volume::{Reserve, Volume};
 
 /// The margin is this part of the smaller volume, and at least two log segments.

@@ -11,7 +11,7 @@ use axum::extract::{Path, State};
 use axum::routing::get;
 
 use http::StatusCode;
-use node::wal::LogEnd;
+use replication::wal::LogEnd;
 
 use crate::handle::MemberHandle;
 use crate::peer::PATH;

@@ -9,7 +9,7 @@
 //! They are compared by URL, because members that have not started have no name.
 
 use config::{InitialCluster, Url};
-use node::roster::ClusterReport;
+use replication::roster::ClusterReport;
 use start_plan::Founder;
 use state::MemberId;
 use state::members::Member;

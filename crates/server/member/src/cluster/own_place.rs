@@ -4,9 +4,9 @@
 use anyhow::{Result, ensure};
 use config::Config;
 use futures_util::future::join_all;
-use node::messages::Fatal;
-use node::places::{Question, find_loss, is_survivor, is_wanted_elsewhere, proves_removal};
-use node::wal::LogEnd;
+use replication::messages::Fatal;
+use replication::places::{Question, find_loss, is_survivor, is_wanted_elsewhere, proves_removal};
+use replication::wal::LogEnd;
 use start_plan::{Ask, Purpose};
 use state::Term;
 use state::members::MemberChange;

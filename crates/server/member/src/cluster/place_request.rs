@@ -1,4 +1,4 @@
-//! The responses to the questions of [`node::places`] in HTTP. [`ask`](super::ask) sends them.
+//! The responses to the questions of [`replication::places`] in HTTP. [`ask`](super::ask) sends them.
 //!
 //! ```text
 //! GET …/place/MEMBER/INDEX/TERM_ID ─┬▶ 200 and the report    a member; headers have its position, and what it confirms
@@ -13,12 +13,12 @@ use axum::extract::{Path, State};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use http::{HeaderMap, HeaderValue, StatusCode};
-use node::identity::has_no_writes;
-use node::messages::ConsensusInput;
-use node::places::{Question, is_untouched};
-use node::repair::{Application, Wait};
-use node::wal::LogEnd;
 use prost::Message as _;
+use replication::identity::has_no_writes;
+use replication::messages::ConsensusInput;
+use replication::places::{Question, is_untouched};
+use replication::repair::{Application, Wait};
+use replication::wal::LogEnd;
 use state::{ClusterId, MemberId};
 use tokio::time::timeout;
 

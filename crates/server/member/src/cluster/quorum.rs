@@ -1,9 +1,9 @@
-//! Asks the leader which members are alive, before a change of the membership. [`node::quorum`] decides.
+//! Asks the leader which members are alive, before a change of the membership. [`replication::quorum`] decides.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use node::quorum::{QuorumCheck, Risk};
+use replication::quorum::{QuorumCheck, Risk};
 use state::MemberId;
 use state::members::MemberChange;
 use tokio::time::{Instant, sleep, timeout_at};

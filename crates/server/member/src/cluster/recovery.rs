@@ -1,10 +1,10 @@
-//! Asks all members for their progress, and carries out a recovery with those that respond. [`node::recovery`] decides.
+//! Asks all members for their progress, and carries out a recovery with those that respond. [`replication::recovery`] decides.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use node::recovery::{Failed, Position, Procedure};
+use replication::recovery::{Failed, Position, Procedure};
 use state::MemberId;
 use state::recovery::Recovery;
 use tokio::sync::Semaphore;

@@ -10,7 +10,7 @@ use axum::routing::post;
 use bytes::Bytes;
 use http::{HeaderMap, Response, StatusCode};
 use hyper::body::Incoming;
-use node::messages::ConsensusInput;
+use replication::messages::ConsensusInput;
 use state::MemberId;
 
 use super::progress::patience;

@@ -1,9 +1,9 @@
-//! Asks the members for their format levels, and starts a new cluster at the highest one. [`node::upgrade`] decides.
+//! Asks the members for their format levels, and starts a new cluster at the highest one. [`replication::upgrade`] decides.
 
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use node::upgrade::{Levels, NotFinalizable};
+use replication::upgrade::{Levels, NotFinalizable};
 use state::FormatLevel;
 use state::command::Operation;
 use storage::data_dir::DataDir;

@@ -15,8 +15,8 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Instant;
 
-use node::consensus::Clock;
 use parking_lot::{Condvar, Mutex, MutexGuard};
+use replication::consensus::Clock;
 
 use super::core_thread::{ERRAND_TIME_MAX, Errand};
 use crate::applier::applier_loop::ApplierLoop;

@@ -1,6 +1,6 @@
 //! Tells the flight recorder what the consensus decides, except for what it does all the time.
 
-use node::messages::ConsensusOutput;
+use replication::messages::ConsensusOutput;
 use telemetry::flight;
 
 pub(crate) fn record(output: &ConsensusOutput) {

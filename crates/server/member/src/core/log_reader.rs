@@ -7,8 +7,8 @@ use std::io;
 use std::sync::mpsc;
 
 use bytes::Bytes;
-use node::messages::{ConsensusInput, SegmentId};
-use node::wal::{LogRange, read_range};
+use replication::messages::{ConsensusInput, SegmentId};
+use replication::wal::{LogRange, read_range};
 use storage::log_disk::{LogDir, LogError};
 
 use crate::requests::inbox::CoreSender;

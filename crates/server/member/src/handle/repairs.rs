@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use node::repair::RepairStatus;
+use replication::repair::RepairStatus;
 use state::LogIndex;
 use tokio::sync::watch;
 

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use config::AutoCompaction;
 use futures_util::future::join_all;
-use node::compactor::{Compactor, Policy};
+use replication::compactor::{Compactor, Policy};
 use state::command::{Compact, Operation};
 use state::outcome::Refusal;
 use state::{KeyspaceId, Revision};

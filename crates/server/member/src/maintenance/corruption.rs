@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, bail};
-use node::comparison::{Standing, Verdict};
+use replication::comparison::{Standing, Verdict};
 use state::outcome::{AlarmMember, AlarmType};
 use state::repair::Cause;
 use state::view::Tables;

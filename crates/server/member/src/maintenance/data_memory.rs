@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use config::Engine;
-use interop::size;
+use conventions::size;
 use telemetry::metrics::METRICS;
 use telemetry::metrics::data::signed;
 use tokio::time::sleep;

@@ -1,9 +1,11 @@
-//! Collects the digests of the voters, keyspace by keyspace. [`node::comparison`] judges them.
+//! Collects the digests of the voters, keyspace by keyspace. [`replication::comparison`] judges them.
 
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use node::comparison::{Findings, Responses, Standing, Verdict, has_overtaken, judge, witnesses};
+use replication::comparison::{
+    Findings, Responses, Standing, Verdict, has_overtaken, judge, witnesses,
+};
 use state::digest::Digest;
 use state::{LogIndex, MemberId, Revision};
 

@@ -16,8 +16,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use node::consensus::DurableFiles;
-use node::messages::{ConsensusInput, DamagedFile, SegmentId};
+use replication::consensus::DurableFiles;
+use replication::messages::{ConsensusInput, DamagedFile, SegmentId};
 use state::repair::Cause;
 use storage::data_dir::DataDir;
 use storage::read_back::{Damage, Pace, check_log};

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, ensure};
-use node::messages::ConsensusInput;
+use replication::messages::ConsensusInput;
 use state::FormatLevel;
 use state::checkpoint::CheckpointWriter;
 use state::command::{Alarm, Operation};

@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result, bail};
 use config::Url;
 use http::{Request, StatusCode, header};
 use http_body_util::{BodyExt as _, Limited};
-use node::comparison::HistoryHash;
+use replication::comparison::HistoryHash;
 use serde::Deserialize;
 use state::ClusterId;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

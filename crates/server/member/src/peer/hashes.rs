@@ -19,7 +19,7 @@ use anyhow::ensure;
 use http::Response;
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
-use node::comparison::{HistoryHash, MemberDigest};
+use replication::comparison::{HistoryHash, MemberDigest};
 use serde::{Deserialize, Serialize};
 use state::digest::{Digest, Part, Parts, digest};
 use state::view::Reader;

@@ -36,7 +36,7 @@ pub(super) const FILES: &str = "x-metastore-files";
 pub(crate) const RUN: &str = "x-metastore-run";
 /// In a response: the `--name` of the responder, in base64.
 pub(crate) const NAME: &str = "x-metastore-name";
-/// In a response about a place: the [`Position`](node::recovery::Position) of the responder, in base64.
+/// In a response about a place: the [`Position`](replication::recovery::Position) of the responder, in base64.
 pub(crate) const POSITION: &str = "x-metastore-position";
-/// In a request about a place: the [`Application`](node::repair::Application) of the sender, in base64.
+/// In a request about a place: the [`Application`](replication::repair::Application) of the sender, in base64.
 pub(crate) const APPLICATION: &str = "x-metastore-application";

@@ -1,7 +1,7 @@
 //! Logs and counts the failures of the connection to one member, which is opened again several times a second.
 
-use node::messages::PeerLane;
 use prometheus::IntCounter;
+use replication::messages::PeerLane;
 use state::MemberId;
 use telemetry::metrics::METRICS;
 use telemetry::metrics::peers::label;

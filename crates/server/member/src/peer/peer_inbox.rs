@@ -4,7 +4,7 @@
 //! of it.
 
 use admission::{Admission, QueueBudget, Reservation};
-use node::peer::PeerMessage;
+use replication::peer::PeerMessage;
 
 /// Charged for each message on top of its own bytes: its place in the channels.
 const MESSAGE_OVERHEAD_BYTES: usize = 256;
@@ -35,8 +35,8 @@ impl PeerInbox {
 
 #[test]
 fn a_stalled_applier_loses_messages_and_the_consensus_does_not() {
-    use node::messages::Query;
-    use node::peer::{ToApplier, ToConsensus};
+    use replication::messages::Query;
+    use replication::peer::{ToApplier, ToConsensus};
 
     let config =
         config::Config::from_flags(&["--max-memory-bytes=10000000"]).expect("valid").config;

@@ -11,7 +11,7 @@ use axum::extract::State;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use http::{HeaderMap, StatusCode};
-use node::takeover::expects;
+use replication::takeover::expects;
 use state::MemberId;
 
 use super::headers::CLUSTER;

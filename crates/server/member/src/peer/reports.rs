@@ -1,4 +1,4 @@
-//! Reports and handshakes of [`node::roster`] in HTTP.
+//! Reports and handshakes of [`replication::roster`] in HTTP.
 //!
 //! ```text
 //! GET /members                       the report: etcd's list of members, with further headers and `appliedIndex`
@@ -24,9 +24,9 @@ use config::METASTORE_VERSION;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
-use node::messages::ConsensusInput;
-use node::roster::{ClusterReport, Handshake};
 use prost::Message as _;
+use replication::messages::ConsensusInput;
+use replication::roster::{ClusterReport, Handshake};
 use serde::{Deserialize, Serialize};
 use start_plan::Sender;
 use state::members::Member;

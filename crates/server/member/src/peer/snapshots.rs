@@ -6,7 +6,7 @@
 //! a thread reads the state, skips these, sends the rest ▶ a thread checks and writes them ─▶ durable
 //! ```
 //!
-//! The state is a view, so the sender goes on with its work. [`node::snapshots`] decides where a broken transfer continues.
+//! The state is a view, so the sender goes on with its work. [`replication::snapshots`] decides where a broken transfer continues.
 //! If the sender has prepared [`engine_files`], and the receiver says that it takes them, the bytes are those of the files.
 
 use std::io;
@@ -19,8 +19,8 @@ use config::Url;
 use futures_util::stream::try_unfold;
 use http_body_util::{BodyExt as _, Empty, StreamBody};
 use hyper::body::{Body, Frame};
-use node::messages::EntryId;
-use node::snapshots::{Reception, SnapshotSource, TransferId, WrongOffset};
+use replication::messages::EntryId;
+use replication::snapshots::{Reception, SnapshotSource, TransferId, WrongOffset};
 use state::MemberId;
 use state::engine::{EngineError, EngineView};
 use storage::file_set::{FILES_FORMAT, FileSet, FileSource};

@@ -1,4 +1,4 @@
-//! What swapped members tell each other until they have taken over etcd's data; see [`node::takeover`].
+//! What swapped members tell each other until they have taken over etcd's data; see [`replication::takeover`].
 //!
 //! ```text
 //! GET /metastore/peer/v1/takeover   its status. etcd, and a MetaStore that runs, respond with 404
@@ -22,8 +22,8 @@ use config::Url;
 use futures_util::{StreamExt as _, stream};
 use http::{Request, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
-use node::roster::ClusterReport;
-use node::takeover::{Rehearsal, Span, Stage, Status, UserHashes, Verdict};
+use replication::roster::ClusterReport;
+use replication::takeover::{Rehearsal, Span, Stage, Status, UserHashes, Verdict};
 use serde::{Deserialize, Serialize};
 use state::{ClusterId, EntryId, LogIndex, MemberId, Term};
 use tokio::sync::{mpsc, watch};

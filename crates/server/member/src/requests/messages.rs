@@ -10,10 +10,12 @@ use std::time::Duration;
 
 use admission::Reservation;
 use bytes::Bytes;
-use node::consensus::DurableFiles;
-use node::messages::{ApplierInput, ConsensusInput, EntryId, ProposalError, Query, QueryReply};
-use node::peer::{PeerMessage, TracedRequest};
-use node::recovery::Position;
+use replication::consensus::DurableFiles;
+use replication::messages::{
+    ApplierInput, ConsensusInput, EntryId, ProposalError, Query, QueryReply,
+};
+use replication::peer::{PeerMessage, TracedRequest};
+use replication::recovery::Position;
 use state::alarms::Quota;
 use state::apply::{CommittedEntry, Payload};
 use state::command::Principal;
@@ -172,6 +174,6 @@ pub type StateCheck = Box<dyn FnOnce(Pace<'_>) -> anyhow::Result<Vec<Damage>> + 
 pub struct SavedState {
     /// The last entry that the saved state contains.
     pub index: LogIndex,
-    /// The log is still needed after this entry; see [`node::messages::ConsensusInput::StateSaved`].
+    /// The log is still needed after this entry; see [`replication::messages::ConsensusInput::StateSaved`].
     pub log_kept_after: LogIndex,
 }

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use foldhash::HashMap;
-use node::applier_timer::APPLIER_TURN_INTERVAL_MS;
-use node::messages::{ProposalError, QueryReply};
-use node::peer::TracedRequest;
+use replication::applier_timer::APPLIER_TURN_INTERVAL_MS;
+use replication::messages::{ProposalError, QueryReply};
+use replication::peer::TracedRequest;
 use state::apply::CommandReply;
 use state::{LogIndex, RequestId, Revision, Term};
 use telemetry::metrics::METRICS;

@@ -8,7 +8,7 @@
 use std::collections::HashMap;
 use std::time::Instant;
 
-use node::messages::ReadRound;
+use replication::messages::ReadRound;
 use telemetry::metrics::METRICS;
 use telemetry::stages::Stage;
 

@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::Waker;
 use std::time::{Duration, Instant};
 
-use node::messages::QueryReply;
+use replication::messages::QueryReply;
 use state::apply::CommandReply;
 use telemetry::stages::CommandTimes;
 use tokio::sync::{mpsc, oneshot};

@@ -9,7 +9,7 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-use node::peer::TracedRequest;
+use replication::peer::TracedRequest;
 use state::RequestId;
 use telemetry::stages::{CommandTimes, LogTimes};
 use telemetry::traces::{self, SpanId};

@@ -6,7 +6,7 @@ mod registry;
 use config::{BootstrapError, Discovery, InitialCluster, InitialState, Url, UrlError};
 use hickory_resolver::net::NetError;
 use hickory_resolver::{ResolverBuilder, TokioResolver};
-use node::places::Response;
+use replication::places::Response;
 use start_plan::Round;
 use tls::TlsError;
 

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use anyhow::Result;
 use bytes::Bytes;
 use config::{Config, Engine};
-use node::consensus;
-use node::known_peers::KnownPeers;
+use replication::consensus;
+use replication::known_peers::KnownPeers;
 
-use node::repair::Directory;
-use node::wal::LogEnd;
 use prost::Message;
+use replication::repair::Directory;
+use replication::wal::LogEnd;
 use start_plan::{Entry, Files, Log};
 use state::alarms::Quota;
 use state::members::Member;

@@ -7,8 +7,8 @@ use std::io;
 use anyhow::{Result, anyhow};
 use config::{Config, InitialCluster};
 
-use node::messages::{Fatal, SegmentId};
-use node::wal::{CheckedLog, ReplayError};
+use replication::messages::{Fatal, SegmentId};
+use replication::wal::{CheckedLog, ReplayError};
 use start_plan::{Fault, Files, Flags, Founder, InitialState, Listed, Log};
 use state::alarms::Quota;
 use state::engine::EngineError;

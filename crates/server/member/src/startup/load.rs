@@ -12,11 +12,11 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use config::Config;
-use node::consensus::{self, Consensus, EngineState, LostTables, OpenError, Restart};
-use node::messages::{ConsensusInput, EntryId};
-use node::replay::ReplayedState;
-use node::snapshots::due_at_startup;
-use node::wal::{CheckedLog, SnapshotMark};
+use replication::consensus::{self, Consensus, EngineState, LostTables, OpenError, Restart};
+use replication::messages::{ConsensusInput, EntryId};
+use replication::replay::ReplayedState;
+use replication::snapshots::due_at_startup;
+use replication::wal::{CheckedLog, SnapshotMark};
 use start_plan::{Replay, Replayed};
 use state::State;
 use state::alarms::Quota;

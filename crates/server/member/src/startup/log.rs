@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use config::Config;
-use node::messages::SegmentId;
-use node::wal::{CheckedLog, ReplayError};
+use replication::messages::SegmentId;
+use replication::wal::{CheckedLog, ReplayError};
 use storage::data_dir::{DataDir, Stamp};
 use storage::log_disk::{LogDir, LogOptions, segment_path};
 use storage::log_start::{LogStart, LogStartError, Segments};

@@ -4,7 +4,7 @@
 //! replace a log that is lost or damaged.
 
 use anyhow::{Result, ensure};
-use node::comparison::Standing;
+use replication::comparison::Standing;
 use state::LogIndex;
 use state::repair::Cause;
 

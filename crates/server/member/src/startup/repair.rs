@@ -1,4 +1,4 @@
-//! What a running member does about its files. The consensus does the rest of a repair, see [`node::repair`].
+//! What a running member does about its files. The consensus does the rest of a repair, see [`replication::repair`].
 //!
 //! | file | job |
 //! |---|---|
@@ -16,11 +16,11 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use config::Config;
-use node::identity::has_no_writes;
-use node::known_peers::KnownPeers;
-use node::messages::Fatal;
-use node::repair::Directory;
-use node::wal::LogEnd;
+use replication::identity::has_no_writes;
+use replication::known_peers::KnownPeers;
+use replication::messages::Fatal;
+use replication::repair::Directory;
+use replication::wal::LogEnd;
 use start_plan::Log;
 use state::members::Member;
 use state::repair::{Cause, DirectoryId};

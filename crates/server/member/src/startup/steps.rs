@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail};
 use config::{Config, Engine, InitialCluster, InitialState};
-use node::wal::CheckedLog;
+use replication::wal::CheckedLog;
 use start_plan::{
     Ask, Fault, Files, Flags, Found, Loading, Purpose, Reason, Replay, Round, Step, Warning,
 };

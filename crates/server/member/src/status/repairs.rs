@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use node::consensus::Consensus;
-use node::repair::RepairStatus;
+use replication::consensus::Consensus;
+use replication::repair::RepairStatus;
 use state::MemberId;
 use state::repair::Cause;
 use state::view::Tables;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use config::{Loaded, Program};
-use interop::read_only;
+use conventions::read_only;
 use storage::data_dir::DataDir;
 use tokio::runtime::Builder;
 

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context as _, Result};
 use config::Loaded;
-use interop::signals::catch;
+use conventions::signals::catch;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use telemetry::flight::{self, Reason};
 use telemetry::supervised;

@@ -7,7 +7,7 @@
 //!
 //! Snapshot files need none of this: each startup reads them to their end.
 
-use node::wal::LogEnd;
+use replication::wal::LogEnd;
 
 use super::marks::DAMAGED;
 use super::set_aside::rename;

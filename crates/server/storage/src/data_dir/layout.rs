@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use node::messages::SegmentId;
+use replication::messages::SegmentId;
 
 use super::manifest::{self, MANIFEST};
 use super::{DataDirError, LOCK, LOG, LOG_CREATED, ROCKSDB, SNAP, runs};

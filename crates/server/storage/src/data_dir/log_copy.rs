@@ -16,9 +16,9 @@ use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::time::Duration;
 
-use node::messages::SegmentId;
-use node::wal::segment::HEADER_BYTES;
-use node::wal::{Segment, record};
+use replication::messages::SegmentId;
+use replication::wal::segment::HEADER_BYTES;
+use replication::wal::{Segment, record};
 
 use super::DataDir;
 use super::layout::segments_in;

@@ -3,7 +3,7 @@
 //! `OUTDATED`: the directory is older than its cluster. Without it, a supervisor would restart the member, and it would serve its
 //! old data whenever it is faster than the other members. `FORCED`: the operator has chosen this directory over all others.
 
-use node::repair::Directory;
+use replication::repair::Directory;
 use state::repair::Cause;
 
 use super::marks::{FORCED, OUTDATED, RECOVERY};

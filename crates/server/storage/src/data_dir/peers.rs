@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use node::known_peers::KnownPeers;
+use replication::known_peers::KnownPeers;
 
 use super::DataDir;
 use super::records::{self, Record};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use node::repair::Directory;
 use prost::Message;
+use replication::repair::Directory;
 use state::repair::{Cause, DirectoryId};
 use state::{FormatLevel, LogIndex};
 
@@ -29,7 +29,7 @@ pub(super) struct Content {
     registered_at: u64,
     #[prost(enumeration = "Cause", optional, tag = "3")]
     fence: Option<i32>,
-    /// The [salt](node::wal::CheckedLog::salt) of the log that the directory was last used with.
+    /// The [salt](replication::wal::CheckedLog::salt) of the log that the directory was last used with.
     #[prost(fixed32, optional, tag = "4")]
     pub(super) log: Option<u32>,
     /// See [`marks`](super::marks).

@@ -1,7 +1,7 @@
 //! The mark `REMOVED`: the member has learned of its removal, and its log ends here. With it, a process waits for a new place without
 //! loading its data.
 
-use node::places::LeftOver;
+use replication::places::LeftOver;
 
 use super::marks::REMOVED;
 use super::{DataDir, records};

@@ -14,11 +14,11 @@ use std::os::unix::fs::{MetadataExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use node::known_peers::KnownPeers;
-use node::repair::Directory;
-use node::wal::segment::HEADER_BYTES;
-use node::wal::{LogEnd, Segment};
 use prost::Message;
+use replication::known_peers::KnownPeers;
+use replication::repair::Directory;
+use replication::wal::segment::HEADER_BYTES;
+use replication::wal::{LogEnd, Segment};
 use state::repair::{Cause, DirectoryId};
 
 use super::damaged_state::DAMAGED_ROCKSDB;

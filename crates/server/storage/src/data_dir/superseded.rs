@@ -9,8 +9,8 @@
 use std::path::PathBuf;
 use std::{fs, io};
 
-use node::identity::Superseded;
 use prost::Message as _;
+use replication::identity::Superseded;
 use state::recovery::Recovery;
 
 use super::marks::RECOVERY;

@@ -13,9 +13,9 @@ use std::io::{self, Read as _};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
-use node::messages::SegmentId;
-use node::wal::Segment;
-use node::wal::segment::HEADER_BYTES;
+use replication::messages::SegmentId;
+use replication::wal::Segment;
+use replication::wal::segment::HEADER_BYTES;
 
 use super::layout::{names_if_any, segments_in};
 use super::log_copy::LOG_COPY;

@@ -8,14 +8,14 @@
 //! ```
 //!
 //! One `mkdir` creates the fence, so it needs nothing of the file system. It is removed when our home has taken the place of etcd's
-//! database, which etcd cannot open either. [`node::takeover`] decides the steps.
+//! database, which etcd cannot open either. [`replication::takeover`] decides the steps.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use node::takeover::Stage;
+use replication::takeover::Stage;
 use state::MemberId;
 
 use super::wal::{FENCE, first_index};

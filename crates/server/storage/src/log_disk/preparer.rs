@@ -20,7 +20,7 @@
 use std::io;
 use std::time::Instant;
 
-use node::messages::SegmentId;
+use replication::messages::SegmentId;
 
 use super::segment_files::{FileName, ListedFile, segment_name, spare_name, temporary_name};
 use super::shared::{Shared, Timing};

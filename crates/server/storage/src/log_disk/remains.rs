@@ -1,8 +1,8 @@
 //! Reads every whole record of a damaged log, also behind the damage, to find out where the log ends.
 
 use bytes::Bytes;
-use node::wal::segment::HEADER_BYTES;
-use node::wal::{EndSearch, Segment, record};
+use replication::wal::segment::HEADER_BYTES;
+use replication::wal::{EndSearch, Segment, record};
 
 use super::segment_files::segment_name;
 use super::{LogDir, sealed};
@@ -18,7 +18,7 @@ impl LogDir {
                 search.skip_segment();
                 continue;
             };
-            for (offset, frame) in node::wal::replay::whole_records(&bytes, segment.seed()) {
+            for (offset, frame) in replication::wal::replay::whole_records(&bytes, segment.seed()) {
                 let mut alone = [&bytes[..HEADER_BYTES], &bytes[offset..][..frame.bytes]].concat();
                 if let Some(keys) = &self.options.keys {
                     sealed::open(keys, &mut alone).ok()?;

@@ -5,7 +5,7 @@
 //!            └ its checksum covers the encrypted bytes
 //! ```
 //!
-//! `node` leaves room for the seal. So a record has the same place and size on disk as in the log, and whether it is
+//! `replication` leaves room for the seal. So a record has the same place and size on disk as in the log, and whether it is
 //! torn, damaged or void is decided without a key. Only then the payload is decrypted.
 //!
 //! Records after a damaged one stay encrypted: replay needs their frames only.
@@ -14,9 +14,9 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use node::messages::LogWrite;
-use node::wal::record::{self, FRAME_BYTES};
-use node::wal::segment::{HEADER_BYTES, Segment};
+use replication::messages::LogWrite;
+use replication::wal::record::{self, FRAME_BYTES};
+use replication::wal::segment::{HEADER_BYTES, Segment};
 
 use crate::encryption::{DataKeys, NotAuthentic};
 

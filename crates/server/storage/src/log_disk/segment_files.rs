@@ -13,7 +13,7 @@ use std::io::{self, Read};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 
-use node::messages::SegmentId;
+use replication::messages::SegmentId;
 use rustix::fs::Advice;
 
 use crate::files::preallocate;

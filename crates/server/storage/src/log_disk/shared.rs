@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use node::messages::{LogWrite, SegmentId};
+use replication::messages::{LogWrite, SegmentId};
 
 use super::segment_files::{SegmentFiles, segment_name};
 use super::state::{BatchTimes, DiskState, Spare};

@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
-use node::messages::{LogWrite, SegmentId};
+use replication::messages::{LogWrite, SegmentId};
 
 use super::LogEvent;
 

@@ -2,14 +2,14 @@
 
 use std::fs::OpenOptions;
 
-use node::wal::replay::Place;
+use replication::wal::replay::Place;
 
 use super::segment_files::FileName;
 use super::{LogDir, segment_path};
 use crate::files::{FileError, remove_durably};
 
 impl LogDir {
-    /// Removes the spares, and shortens segments to their [`ends`](node::wal::CheckedLog::ends). A startup never writes into an
+    /// Removes the spares, and shortens segments to their [`ends`](replication::wal::CheckedLog::ends). A startup never writes into an
     /// old segment, and a crash leaves its records with either length.
     ///
     /// # Errors

@@ -7,7 +7,7 @@
 use std::io;
 use std::time::{Duration, Instant};
 
-use node::messages::{LogWrite, SegmentId};
+use replication::messages::{LogWrite, SegmentId};
 
 use super::LogError;
 use super::segment_files::{SegmentFile, segment_name};

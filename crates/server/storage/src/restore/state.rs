@@ -58,7 +58,7 @@ impl RestoredState {
         }
         let mut set = |name, value: &[u8]| writes.push(put(Table::Meta, name, value));
         set(meta::APPLIED, &meta::encode_applied(FIRST_ENTRY.index, FIRST_ENTRY.term));
-        set(meta::CONF_STATE, &node::consensus::encode_members(members));
+        set(meta::CONF_STATE, &replication::consensus::encode_members(members));
         if level_min > FormatLevel::FIRST {
             set(meta::FORMAT_LEVEL, &level_min.0.to_be_bytes());
         }

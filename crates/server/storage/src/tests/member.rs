@@ -10,10 +10,10 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 use bytes::Bytes;
-use node::consensus::{Config, Consensus, EngineState, Restart, bootstrap};
-use node::messages::{ConsensusInput, ConsensusOutput, LogWrite};
-use node::wal::CheckedLog;
 use prost::Message;
+use replication::consensus::{Config, Consensus, EngineState, Restart, bootstrap};
+use replication::messages::{ConsensusInput, ConsensusOutput, LogWrite};
+use replication::wal::CheckedLog;
 use state::alarms::Quota;
 use state::apply::CommittedEntry;
 use state::command::{Command, Compact, DeleteRange, LeaseGrant, LeaseRevoke, Operation, Put};

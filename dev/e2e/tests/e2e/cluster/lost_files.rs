@@ -190,7 +190,7 @@ fn an_encrypted_log_on_its_own_disk_is_replaced_if_it_is_damaged_but_not_if_it_i
     fs::remove_dir_all(&wal).expect("the startup has created it");
     fs::rename(&unmounted, &wal).expect("rename");
 
-    damage(&wal, "wal", |_| Some(node::wal::segment::HEADER_BYTES + 25));
+    damage(&wal, "wal", |_| Some(replication::wal::segment::HEADER_BYTES + 25));
     member.spawn();
     member.wait_for_line("removed old files");
     assert!(!wal.join(SET_ASIDE).exists() && !member.data_dir().join(SET_ASIDE).exists());

@@ -14,8 +14,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use node::wal::record::{self, Frame};
-use node::wal::segment::{HEADER_BYTES, Segment};
+use replication::wal::record::{self, Frame};
+use replication::wal::segment::{HEADER_BYTES, Segment};
 use testkit::files::{LOG, MANIFEST, SNAPSHOTS};
 use testkit::{ServeError, block_on};
 

@@ -1,4 +1,4 @@
-//! `changes`, `restore` and `import` against real members. The crate `admin` tests their decisions.
+//! `changes`, `restore` and `import` against real members. The crate `key-tools` tests their decisions.
 
 use std::time::Instant;
 

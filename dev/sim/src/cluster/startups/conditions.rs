@@ -1,6 +1,6 @@
 //! Creates a cluster with a history, and leaves each volume in its condition.
 
-use node::consensus;
+use replication::consensus;
 use start_plan::{InitialState, Log};
 use state::Term;
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use node::known_peers::KnownPeers;
-use node::repair::Wait;
-use node::wal::CheckedLog;
+use replication::known_peers::KnownPeers;
+use replication::repair::Wait;
+use replication::wal::CheckedLog;
 use start_plan::{
     Files, Flags, Found, Founder, InitialState, Listed, Log, Reason, Remedy, Replayed, Round,
     Waiting,

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use node::messages::{ApplierInput, ConsensusInput, Query};
-use node::recovery::{NotRecoverable, Position, Procedure, Step, plan};
-use node::repair::Wait;
+use replication::messages::{ApplierInput, ConsensusInput, Query};
+use replication::recovery::{NotRecoverable, Position, Procedure, Step, plan};
+use replication::repair::Wait;
 use start_plan::{InitialState, Remedy};
 use state::command::{Operation, Principal, RaiseLevel};
 use state::members::{Member as MemberRow, MemberChange};

@@ -5,7 +5,7 @@ mod plays;
 pub use plays::SCRIPTS;
 
 use bytes::Bytes;
-use node::peer::ToConsensus;
+use replication::peer::ToConsensus;
 
 use prost::Message;
 use start_plan::Step;

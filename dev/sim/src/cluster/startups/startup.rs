@@ -1,13 +1,13 @@
 //! The shell of a simulated process: it carries out the steps of [`decide`], and may be killed before each, and within a move.
 
 use bytes::Bytes;
-use node::consensus::{self, Config};
-use node::identity::{has_bootstrapped_again, has_no_writes};
-use node::known_peers::KnownPeers;
-use node::messages::ConsensusInput;
-use node::places::{MemberResponse, Response, is_untouched};
-use node::repair::{Directory, Wait};
 use prost::Message as _;
+use replication::consensus::{self, Config};
+use replication::identity::{has_bootstrapped_again, has_no_writes};
+use replication::known_peers::KnownPeers;
+use replication::messages::ConsensusInput;
+use replication::places::{MemberResponse, Response, is_untouched};
+use replication::repair::{Directory, Wait};
 use start_plan::{
     Ask, Entry, Fault, Files, InitialState, Loading, Log, Purpose, Reason, Replay, Replayed, Round,
     Sender, Step, decide, objections,

@@ -3,11 +3,11 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use constant_time_eq::constant_time_eq;
+use conventions::console::is_same_origin;
 use ctl_core::failure::Failure;
 use http::request::Parts;
 use http::uri::Authority;
 use http::{HeaderValue, Method, Response, StatusCode, header};
-use interop::console::is_same_origin;
 use tonic::body::Body;
 
 use super::{cookies, text};

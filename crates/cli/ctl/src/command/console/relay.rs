@@ -6,6 +6,7 @@ use std::future::poll_fn;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use conventions::console::{COOKIE_PREFIX, RELAY_HEADER};
 use ctl_core::cluster::Context;
 use ctl_core::failure::{Exit, Failure, advice};
 use ctl_core::output::say;
@@ -13,7 +14,6 @@ use http::request::{Builder, Parts};
 use http::{Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Bytes;
-use interop::console::{COOKIE_PREFIX, RELAY_HEADER};
 use metastore_client::Rpc;
 use metastore_proto::metastore::v1::Credentials;
 use parking_lot::Mutex;

@@ -4,11 +4,11 @@ use std::num::NonZeroU32;
 use std::path::PathBuf;
 
 use clap::Args;
+use conventions::signals;
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
 use ctl_core::keyspaces::{Digest, Ending, EtcdFile, UnfinishedRestore, find};
 use ctl_core::output::say;
-use interop::signals;
 use metastore_proto::metastore::v1 as own_pb;
 
 use super::note_first_tenant;

@@ -62,7 +62,7 @@ fn parse_number<N: FromStr + Default>(text: &str) -> Result<N, N::Err> {
     if text.is_empty() { Ok(N::default()) } else { text.parse() }
 }
 
-/// Reads bytes, what [`interop::size`] prints, and binary units. An empty value means 0.
+/// Reads bytes, what [`conventions::size`] prints, and binary units. An empty value means 0.
 fn parse_size(text: &str) -> Result<u64, &'static str> {
     const INVALID: &str = "expected a size such as 1000000, 500MB or 2GiB";
     if text.is_empty() {

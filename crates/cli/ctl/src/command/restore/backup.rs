@@ -8,13 +8,13 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::SystemTime;
 
-use admin::json_line::JsonLine;
-use admin::store::{Listed, Selection, Store as _};
 use clap::Args;
 use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::{Exit, Failure};
 use ctl_core::output::say;
 use futures_util::{StreamExt as _, stream};
+use key_tools::json_line::JsonLine;
+use key_tools::store::{Listed, Selection, Store as _};
 use metastore_proto::etcdserverpb as pb;
 use serde::Deserialize;
 use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
@@ -113,7 +113,7 @@ impl Backup {
         let keyspace = self.from_keyspace.as_ref().or(context.options.keyspace.as_ref());
         add("--keyspace", keyspace.map(OsStr::new));
         add("--revision", revision.map(|it| it.to_string()).as_ref().map(OsStr::new));
-        add("--time", time.map(admin::time::text).as_ref().map(OsStr::new));
+        add("--time", time.map(key_tools::time::text).as_ref().map(OsStr::new));
         add("--from-cluster", self.from_cluster.as_ref().map(OsStr::new));
         add("--encryption-key-file", self.encryption_key_file.as_ref().map(|it| it.as_os_str()));
         add("--encryption-key-command", self.encryption_key_command.as_deref());

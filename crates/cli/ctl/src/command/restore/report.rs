@@ -1,12 +1,12 @@
 //! What `restore` prints before and after its writes.
 
-use admin::json_line::JsonLine;
-use admin::restore::{Counts, Kind, Step};
-use admin::store::Selection;
-use admin::writes::{Outcome, Rejection};
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
 use ctl_core::output::{Change, Text, print_json, print_line, quoted, say, shown};
+use key_tools::json_line::JsonLine;
+use key_tools::restore::{Counts, Kind, Step};
+use key_tools::store::Selection;
+use key_tools::writes::{Outcome, Rejection};
 use serde_json::json;
 
 use super::Preview;

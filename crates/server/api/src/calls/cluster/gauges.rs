@@ -9,7 +9,7 @@ use std::time::Duration;
 use admission::{Admission, Shares};
 use config::{Config, Stage};
 use member::status::{NodeStatus, member_name};
-use node::repair::RepairStatus;
+use replication::repair::RepairStatus;
 use state::members::Member;
 use state::outcome::AlarmMember;
 use state::repair::{BUDGET_MS, Cause};

@@ -2,7 +2,7 @@
 
 use member::handle::LEADER_POLL;
 use metastore_proto::etcdserverpb::MoveLeaderRequest;
-use node::messages::Query;
+use replication::messages::Query;
 use state::MemberId;
 use telemetry::metrics::{Counted, METRICS};
 use tokio::time::Instant;

@@ -4,7 +4,7 @@
 //! request ─▶ URLs ─▶ authorize ─▶ would the cluster keep its quorum? ─▶ log ─▶ applied here: the answer
 //! ```
 //!
-//! [`node::quorum`] judges whether a change endangers the quorum. `--strict-reconfig-check=false` leaves that out.
+//! [`replication::quorum`] judges whether a change endangers the quorum. `--strict-reconfig-check=false` leaves that out.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

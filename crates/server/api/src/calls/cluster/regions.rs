@@ -9,7 +9,7 @@ use member::status::member_name;
 use metastore_proto::metastore::v1 as own_pb;
 use metastore_proto::metastore::v1::catch_up::Phase;
 use metastore_proto::metastore::v1::region_member::Role;
-use node::placement::survived_failures;
+use replication::placement::survived_failures;
 use state::auth::ROOT;
 use state::command::{Operation, Principal};
 use state::members::Member;

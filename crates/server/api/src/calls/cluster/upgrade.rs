@@ -1,6 +1,6 @@
 //! Raises the active format level of the cluster.
 
-use node::upgrade::NotFinalizable;
+use replication::upgrade::NotFinalizable;
 use state::command::Operation;
 
 use crate::access::permissions::Maintenance;

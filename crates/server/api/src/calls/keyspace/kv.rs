@@ -6,8 +6,8 @@ use metastore_proto::etcdserverpb::request_op::Request;
 use metastore_proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest,
 };
-use node::messages::Query;
 use prost::Message;
+use replication::messages::Query;
 use state::command::keyspace::DeleteInSteps;
 use state::command::{Compact, DeleteRange, Operation, Replay};
 use state::outcome::{DeleteOutcome, Outcome, PutOutcome, RangeOutcome, TxnOutcome, TxnResponse};

@@ -5,8 +5,8 @@ use member::handle::LEADER_POLL;
 use metastore_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest,
 };
-use node::messages::{LeaseInfo, Query, QueryReply};
 use prost::Message;
+use replication::messages::{LeaseInfo, Query, QueryReply};
 use state::LeaseId;
 use state::command::{LeaseGrant, LeaseRevoke, Operation};
 use state::limits::LEASE_OVERHEAD_BYTES;

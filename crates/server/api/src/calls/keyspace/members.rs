@@ -1,7 +1,7 @@
 //! What every user may know about the members: their addresses and their format levels.
 
 use metastore_proto::etcdserverpb::MemberListRequest;
-use node::upgrade::Levels;
+use replication::upgrade::Levels;
 use state::Revision;
 use state::members::Member;
 

@@ -8,7 +8,7 @@ use futures_util::future::{join_all, try_join};
 use hyper_util::rt::TokioIo;
 use metastore_proto::metastore::v1::RecoverRequest;
 use metastore_proto::metastore::v1::regions_client::RegionsClient;
-use node::recovery::Contact;
+use replication::recovery::Contact;
 use state::MemberId;
 use tokio::time::timeout;
 use tonic::transport::Endpoint;

@@ -12,7 +12,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
-use node::messages::ConsensusInput;
+use replication::messages::ConsensusInput;
 use state::FormatLevel;
 use state::schema::{Table, meta};
 use storage::file_set::Export;

@@ -3,10 +3,10 @@
 use std::time::Instant;
 
 use config::{Config, Engine};
-use node::disk_space::SnapshotOffer;
-use node::messages::ConsensusInput;
-use node::snapshots::TransferId;
 use parking_lot::Mutex;
+use replication::disk_space::SnapshotOffer;
+use replication::messages::ConsensusInput;
+use replication::snapshots::TransferId;
 use storage::data_dir::DataDir;
 use storage::snapshots::ReceiveError;
 

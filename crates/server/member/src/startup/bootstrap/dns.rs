@@ -12,10 +12,10 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use config::{DnsDiscovery, InitialCluster, Url};
+use conventions::srv;
 use futures_util::future::join_all;
 use hickory_resolver::TokioResolver;
 use hickory_resolver::net::NetError;
-use interop::srv;
 
 use super::IdentityError;
 

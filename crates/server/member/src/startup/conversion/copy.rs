@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result, ensure};
 use config::{Config, Engine};
-use interop::size;
+use conventions::size;
 use state::checkpoint::{CheckpointReader, CheckpointSummary, CheckpointWriter};
 use state::engine::EngineBatch;
 use state::{EntryId, LogIndex};

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use node::disk_space::Exchange;
-use node::messages::ConsensusInput;
-use node::snapshots::SnapshotSource;
+use replication::disk_space::Exchange;
+use replication::messages::ConsensusInput;
+use replication::snapshots::SnapshotSource;
 use state::MemberId;
 use storage::data_dir::DataDir;
 

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use config::Config;
-use node::repair::Wait;
-use node::wal::LogEnd;
+use replication::repair::Wait;
+use replication::wal::LogEnd;
 use start_plan::{Ask, Purpose, Round};
 use storage::data_dir::{DataDir, OldFiles};
 

@@ -2,7 +2,7 @@
 //! has accepted a write.
 
 use config::Config;
-use node::identity::has_bootstrapped_again;
+use replication::identity::has_bootstrapped_again;
 use start_plan::{Ask, Purpose};
 use storage::data_dir::DataDir;
 

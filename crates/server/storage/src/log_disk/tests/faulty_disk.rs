@@ -10,7 +10,7 @@ use std::io;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::Duration;
 
-use node::messages::LogWrite;
+use replication::messages::LogWrite;
 
 use crate::folder::Names;
 use crate::log_disk::segment_files::{ListedFile, SegmentFile, SegmentFiles, segment_name};

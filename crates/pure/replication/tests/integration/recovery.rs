@@ -5,14 +5,14 @@ use std::sync::OnceLock;
 
 use crate::support::{CLUSTER, Disk, Lone, ME, config, recover};
 use bytes::Bytes;
-use node::consensus::{Config, Consensus, EngineState};
-use node::messages::{LogWrite, SegmentId};
-use node::wal::replay::Place;
-use node::wal::writer::{LiveSegment, Origin};
-use node::wal::{
+use proptest::prelude::*;
+use replication::consensus::{Config, Consensus, EngineState};
+use replication::messages::{LogWrite, SegmentId};
+use replication::wal::replay::Place;
+use replication::wal::writer::{LiveSegment, Origin};
+use replication::wal::{
     Entry, HardState, LogRecord, Recovered, ReplayError, Segment, Writer, record, replay,
 };
-use proptest::prelude::*;
 use state::{ClusterId, LogIndex, MemberId};
 
 /// Every write of two runs of a member, over several segments.
@@ -73,7 +73,7 @@ fn write_all(lone: &mut Lone, writes: &mut Vec<LogWrite>, logs: &mut Vec<Vec<Ent
     for _ in 0..100 {
         if let Some(last) = lone.applied.last() {
             let index = last.index;
-            lone.inbox.push_back(node::messages::ConsensusInput::Applied { index });
+            lone.inbox.push_back(replication::messages::ConsensusInput::Applied { index });
         }
         lone.turn();
         let Some(write) = lone.writes.front().cloned() else { return };

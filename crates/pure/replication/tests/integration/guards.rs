@@ -10,20 +10,20 @@ use std::collections::VecDeque;
 
 use crate::support::{CLUSTER, Disk, recover};
 use bytes::Bytes;
-use node::consensus::{Config, Consensus, EngineState, OpenError, bootstrap};
-use node::identity::Outdated;
-use node::messages::{
-    ConsensusInput, ConsensusOutput, EntryId, Fatal, LogWrite, MembershipChange, ProposalError,
-    ReadRound,
-};
-use node::peer::{ForwardedCommand, ForwardedCommands, PeerMessage, ToConsensus};
-use node::roster::Handshake;
-use node::wal::LogRange;
 use prost::Message as _;
 use protobuf::Message as _;
 use raft::eraftpb::{
     ConfChange, ConfChangeType, ConfState, Entry, EntryType, Message, MessageType,
 };
+use replication::consensus::{Config, Consensus, EngineState, OpenError, bootstrap};
+use replication::identity::Outdated;
+use replication::messages::{
+    ConsensusInput, ConsensusOutput, EntryId, Fatal, LogWrite, MembershipChange, ProposalError,
+    ReadRound,
+};
+use replication::peer::{ForwardedCommand, ForwardedCommands, PeerMessage, ToConsensus};
+use replication::roster::Handshake;
+use replication::wal::LogRange;
 use state::alarms::Quota;
 use state::apply::{CommittedEntry, Payload};
 use state::command::{Command, LeaseRenew, Operation};
@@ -79,8 +79,9 @@ impl Member {
     }
 
     fn open_with(disk: Disk, config: Config, engine_state: &EngineState) -> Member {
-        let recovered =
-            node::wal::replay(&disk, CLUSTER, config.member, engine_state.index).unwrap().unwrap();
+        let recovered = replication::wal::replay(&disk, CLUSTER, config.member, engine_state.index)
+            .unwrap()
+            .unwrap();
         Member {
             consensus: Consensus::open(config, recovered, engine_state).unwrap(),
             disk,
@@ -314,7 +315,7 @@ fn no_election_while_a_snapshot_is_being_installed() {
 }
 
 fn recover_term(disk: &Disk) -> u64 {
-    node::wal::replay(disk, CLUSTER, MemberId(1), LogIndex(0)).unwrap().unwrap().hard.term
+    replication::wal::replay(disk, CLUSTER, MemberId(1), LogIndex(0)).unwrap().unwrap().hard.term
 }
 
 #[test]
@@ -367,7 +368,7 @@ fn an_old_acknowledgement_does_not_count_for_truncated_entries_that_came_back() 
     assert_eq!(member.batches(), 0, "the second write cuts them off on disk");
     member.persist();
     assert_eq!(member.batches(), 0);
-    let on_disk = node::wal::replay(&member.disk, CLUSTER, MemberId(1), LogIndex(0));
+    let on_disk = replication::wal::replay(&member.disk, CLUSTER, MemberId(1), LogIndex(0));
     assert_eq!(on_disk.unwrap().unwrap().last_index(), 4);
     member.persist();
     assert_eq!(member.batches(), 4);
@@ -627,8 +628,8 @@ fn old_entries_are_read_from_disk_for_a_member_that_is_behind() {
     behind.index = 3;
     member.receive(&behind);
     let range = member.fetches.pop().expect("memory does not reach back so far");
-    let read = |segment| node::wal::SegmentSource::read(&member.disk, segment);
-    let entries = node::wal::read_range(&range, read).unwrap();
+    let read = |segment| replication::wal::SegmentSource::read(&member.disk, segment);
+    let entries = replication::wal::read_range(&range, read).unwrap();
     assert_eq!(entries.len() as u64, range.high - range.low);
     member.take(ConsensusInput::Fetched { low: range.low, entries });
     let sent = member.sent(MessageType::MsgAppend);
@@ -732,7 +733,7 @@ fn a_member_promises_nothing_that_is_not_durable() {
     assert!(member.sent(MessageType::MsgRequestVoteResponse).is_empty());
     member.persist();
     assert_eq!(member.sent(MessageType::MsgRequestVoteResponse).len(), 1);
-    let disk = node::wal::replay(&member.disk, CLUSTER, MemberId(1), LogIndex(0));
+    let disk = replication::wal::replay(&member.disk, CLUSTER, MemberId(1), LogIndex(0));
     let hard = disk.unwrap().unwrap().hard;
     assert_eq!((hard.term, hard.vote), (9, 3), "the vote is on disk");
 }
@@ -832,7 +833,8 @@ fn a_start_with_an_invalid_membership_is_refused() {
     for members in invalid_memberships() {
         let conf_state = members.write_to_bytes().unwrap().into();
         let saved = EngineState { conf_state, ..EngineState::default() };
-        let log = node::wal::replay(&disk, CLUSTER, MemberId(1), saved.index).unwrap().unwrap();
+        let log =
+            replication::wal::replay(&disk, CLUSTER, MemberId(1), saved.index).unwrap().unwrap();
         let opened = Consensus::open(config(2), log, &saved);
         assert!(matches!(opened, Err(OpenError::InvalidMembers)), "{members:?}");
     }
@@ -883,7 +885,7 @@ fn condition(from: u64, term: u64, committed: [u64; 2], fields: &[u8]) -> Consen
     let committed = committed.map(u64::to_be_bytes).concat();
     let evidence = [&[0x0a, 68, 0xa2, 0x06, 65][..], &[0; 32], &committed, &[0; 17]].concat();
     let encoded = [&evidence, &[0x10, u8::try_from(term).unwrap()][..], fields].concat();
-    let condition = node::repair::Condition::decode(&encoded[..]).unwrap();
+    let condition = replication::repair::Condition::decode(&encoded[..]).unwrap();
     from_peer(from, ToConsensus::Condition(Box::new(condition)))
 }
 
@@ -1060,6 +1062,6 @@ fn a_leader_keeps_its_log_for_a_slow_member_but_not_for_a_dead_one() {
         member.consensus_forgets(LogIndex(member.last()));
         member.consensus.log_bytes_after(LogIndex(0))
     };
-    let kept_bytes = log_bytes_after(node::limits::SILENT_MEMBER_ELECTIONS - 2);
+    let kept_bytes = log_bytes_after(replication::limits::SILENT_MEMBER_ELECTIONS - 2);
     assert!(log_bytes_after(4) < kept_bytes / 2);
 }

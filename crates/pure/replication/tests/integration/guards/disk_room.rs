@@ -1,8 +1,8 @@
 //! What a leader keeps for a follower that is behind, and what it logs without room on its disk.
 
-use node::disk_space::DiskRoom;
-use node::limits::{ELECTION_TICKS, STALLED_MEMBER_ELECTIONS};
-use node::repair::Wait;
+use replication::disk_space::DiskRoom;
+use replication::limits::{ELECTION_TICKS, STALLED_MEMBER_ELECTIONS};
+use replication::repair::Wait;
 use state::command::{DeleteRange, Put};
 
 use super::*;

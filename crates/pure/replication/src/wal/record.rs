@@ -17,7 +17,7 @@
 //! than the put; commands in the same entry share most of them.
 //!
 //! ```
-//! use node::wal::record::{LogRecord, decode, encode};
+//! use replication::wal::record::{LogRecord, decode, encode};
 //! let mut bytes = Vec::new();
 //! encode(&LogRecord::default(), 7, 5, 99, &mut bytes);
 //! let frame = decode(&bytes, 99).expect("it was just written");

@@ -1,8 +1,8 @@
 //! The member that a stopping leader chooses as the next one.
 
-use node::limits::RESPONSIVE_TICKS;
-use node::messages::ConsensusInput;
 use raft::eraftpb::MessageType;
+use replication::limits::RESPONSIVE_TICKS;
+use replication::messages::ConsensusInput;
 use state::MemberId;
 
 use super::{Member, condition, message};

@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use node::consensus::{Config, Consensus, EngineState, bootstrap};
-use node::messages::{
+use replication::consensus::{Config, Consensus, EngineState, bootstrap};
+use replication::messages::{
     ConsensusInput, ConsensusOutput, LogWrite, ProposalError, RaftStatus, SegmentId,
 };
-use node::wal::{Recovered, ReplayError, SegmentSource, replay};
+use replication::wal::{Recovered, ReplayError, SegmentSource, replay};
 use state::apply::{CommittedEntry, Payload};
 use state::{ClusterId, LogIndex, MemberId, RequestId};
 

@@ -8,10 +8,10 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use crate::support::{CLUSTER, Disk, Lone, config, recover};
-use node::consensus::{Config, EngineState};
-use node::messages::{ConsensusInput, LogWrite, SegmentId};
-use node::wal::segment::HEADER_BYTES;
-use node::wal::{Recovered, ReplayError, replay};
+use replication::consensus::{Config, EngineState};
+use replication::messages::{ConsensusInput, LogWrite, SegmentId};
+use replication::wal::segment::HEADER_BYTES;
+use replication::wal::{Recovered, ReplayError, replay};
 use state::MemberId;
 
 /// A member that runs, or what it has left on disk.

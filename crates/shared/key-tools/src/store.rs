@@ -49,7 +49,7 @@ impl Selection {
         let (key, range_end) = match self {
             Selection::Key(key) => (key.clone(), Bytes::new()),
             Selection::Prefix(prefix) if prefix.is_empty() => (vec![0].into(), vec![0].into()),
-            Selection::Prefix(prefix) => (prefix.clone(), interop::prefix_end(prefix).into()),
+            Selection::Prefix(prefix) => (prefix.clone(), conventions::prefix_end(prefix).into()),
         };
         pb::RangeRequest { key, range_end, ..Default::default() }
     }

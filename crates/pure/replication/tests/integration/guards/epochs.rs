@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use node::messages::{ConsensusInput, Fatal};
-use node::recovery::{Stage, Step};
-use node::roster::Handshake;
+use replication::messages::{ConsensusInput, Fatal};
+use replication::recovery::{Stage, Step};
+use replication::roster::Handshake;
 
 use raft::eraftpb::MessageType;
 use state::members::Member as MemberRow;
@@ -42,7 +42,7 @@ fn stops(member: &mut Member, recovery: Recovery) -> bool {
     let input = ConsensusInput::Recovery { from: MemberId(2), recovery: Arc::new(recovery) };
     let mut inbox = [input].into();
     let turn = member.consensus.turn(1, &mut inbox, &mut |output| {
-        if let node::messages::ConsensusOutput::Append(write) = output {
+        if let replication::messages::ConsensusOutput::Append(write) = output {
             member.writes.push_back(write);
         }
     });

@@ -11,7 +11,7 @@
 //! ```
 //!
 //! ```
-//! use node::compactor::{Compactor, Policy};
+//! use replication::compactor::{Compactor, Policy};
 //! use state::Revision;
 //!
 //! let mut compactor = Compactor::new(Policy::Revisions { keep: 1000 }, 0);

@@ -2,9 +2,9 @@
 
 use crate::support::{Lone, config};
 use bytes::Bytes;
-use node::consensus::{Consensus, EngineState, OpenError};
-use node::limits::IDLE_TICKS;
-use node::messages::{
+use replication::consensus::{Consensus, EngineState, OpenError};
+use replication::limits::IDLE_TICKS;
+use replication::messages::{
     ConsensusInput, ConsensusOutput, DamagedFile, ProposalError, ReadRound, SegmentId,
 };
 use state::apply::Payload;

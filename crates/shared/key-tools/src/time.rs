@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 /// `+02:00`.
 pub fn parse(text: &str, now: SystemTime) -> Option<SystemTime> {
     let text = text.trim();
-    if let Ok(age) = interop::duration::parse(text) {
+    if let Ok(age) = conventions::duration::parse(text) {
         return now.checked_sub(age);
     }
     let split = text.len().checked_sub("+00:00".len()).and_then(|at| text.split_at_checked(at));

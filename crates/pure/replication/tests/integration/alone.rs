@@ -2,11 +2,11 @@
 
 use crate::support::{CLUSTER, Disk, Lone, ME, config, recover};
 use bytes::Bytes;
-use node::consensus::{Consensus, EngineState, OpenError, Restart, bootstrap, join};
-use node::messages::SegmentId;
-use node::wal::writer::{LiveSegment, Origin};
-use node::wal::{CheckedLog, Entry, HardState, LogRecord, Writer};
 use prost::Message;
+use replication::consensus::{Consensus, EngineState, OpenError, Restart, bootstrap, join};
+use replication::messages::SegmentId;
+use replication::wal::writer::{LiveSegment, Origin};
+use replication::wal::{CheckedLog, Entry, HardState, LogRecord, Writer};
 use state::MemberId;
 use state::apply::Payload;
 use state::members::MembershipEntry;

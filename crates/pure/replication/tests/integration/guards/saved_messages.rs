@@ -1,7 +1,7 @@
 //! Messages that plain raft would send, and that are not needed.
 
-use node::messages::MembershipChange;
 use raft::eraftpb::{Entry, Message, MessageType};
+use replication::messages::MembershipChange;
 use state::MemberId;
 
 use super::{Member, append, message};

@@ -3,7 +3,7 @@
 
 use std::process::Command;
 
-use node::messages::{ConsensusInput, ReadRound};
+use replication::messages::{ConsensusInput, ReadRound};
 
 use crate::support::Lone;
 
