@@ -14,11 +14,9 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("watch", &["state"], &[]),
     ("replication", &["watch"], &[]),
     ("start-plan", &["replication"], &[]),
-    ("region-switch", &[], &[]),
-    ("member-plan", &[], &[]),
-    ("bbolt", &[], &[]),
-    ("etcd-schema", &["bbolt"], &[]),
-    ("storage", &["etcd-schema", "replication"], &["state-model"]),
+    ("plans", &[], &[]),
+    ("etcd-files", &[], &[]),
+    ("storage", &["etcd-files", "replication"], &["state-model"]),
     ("metastore-proto", &[], &[]),
     ("static-link", &[], &[]),
     ("conventions", &[], &[]),
@@ -31,10 +29,10 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
         &["testkit"],
     ),
     ("workload", &["metastore-proto"], &[]),
-    ("ctl-core", &["key-tools", "etcd-schema", "metastore-client"], &[]),
+    ("ctl-core", &["key-tools", "etcd-files", "metastore-client"], &[]),
     ("migrate", &["ctl-core"], &[]),
     ("shadow", &["migrate"], &[]),
-    ("ctl", &["member-plan", "region-switch", "shadow", "static-link", "workload"], &["testkit"]),
+    ("ctl", &["plans", "shadow", "static-link", "workload"], &["testkit"]),
     ("config", &["conventions", "state"], &[]),
     ("telemetry", &["config", "metastore-dial", "metastore-proto"], &["replication"]),
     ("tls", &["config", "metastore-certificates", "metastore-dial"], &["testkit"]),
@@ -47,7 +45,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("metastore", &["backup", "console", "ctl", "frontend"], &["testkit"]),
     // For development.
     ("state-model", &["state"], &[]),
-    ("sim", &["region-switch", "start-plan"], &[]),
+    ("sim", &["plans", "start-plan"], &[]),
     ("testkit", &["metastore-client"], &[]),
     ("bench", &["testkit", "workload"], &[]),
     ("compat", &["testkit"], &[]),
@@ -62,17 +60,6 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
 /// use them.
 const IMPURE: &[&str] =
     &["tokio", "tonic", "hyper", "axum", "mio", "rand", "getrandom", "rocksdb", "rustix", "rayon"];
-
-const PURE: &[&str] = &[
-    "key-index",
-    "state",
-    "watch",
-    "replication",
-    "start-plan",
-    "region-switch",
-    "member-plan",
-    "sim",
-];
 
 /// Compares all manifests with the table.
 pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
@@ -94,7 +81,7 @@ pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
                 found.push(violation(dependency.line, format!("{name} may not use {used}")));
             }
             let is_impure = IMPURE.contains(&used) && !dependency.is_for_tests;
-            if PURE.contains(&name) && is_impure {
+            if super::purity::is_pure(path) && is_impure {
                 found.push(violation(dependency.line, format!("{used} in the pure crate {name}")));
             }
         }

@@ -1,22 +1,11 @@
 //! The pure crates use no clock, file, socket, thread or random number, and no container with a random order.
 //!
-//! Clippy bans single functions and types (`clippy.toml` in each crate); this check bans whole modules. It applies
+//! Clippy bans single functions and types (`clippy.toml`); this check bans whole modules. It applies
 //! to everything under `src`, including unit tests. Tests that need more belong to `tests/`.
 
 use super::Violation;
 use super::source::is_name;
 use super::tree::Tree;
-
-const PURE: &[&str] = &[
-    "crates/pure/key-index/src/",
-    "crates/pure/state/src/",
-    "crates/pure/watch/src/",
-    "crates/pure/replication/src/",
-    "crates/pure/start-plan/src/",
-    "crates/pure/region-switch/src/",
-    "crates/pure/member-plan/src/",
-    "dev/sim/src/",
-];
 
 /// Only tests call it.
 const EXEMPT: &str = "crates/pure/state/src/testing/search_scale.rs";
@@ -43,7 +32,7 @@ const BANNED_OF_STD: &[&str] = &["fs", "net", "thread", "process", "env"];
 pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
     let mut found = Vec::new();
     for (path, source) in tree.sources() {
-        if path == EXEMPT || !PURE.iter().any(|pure| path.starts_with(pure)) {
+        if path == EXEMPT || !is_pure(path) || !path.contains("/src/") {
             continue;
         }
         let mut violation = |line, what: &str| {
@@ -65,6 +54,11 @@ pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
         }
     }
     found
+}
+
+/// Whether a file belongs to a pure crate.
+pub(super) fn is_pure(path: &str) -> bool {
+    path.starts_with("crates/pure/") || path.starts_with("dev/sim/")
 }
 
 /// Whether the code contains these words, and not as part of longer ones.

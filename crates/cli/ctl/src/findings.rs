@@ -7,11 +7,11 @@
 use std::time::{Duration, Instant};
 
 use conventions::duration;
-use conventions::findings::{CALL_SECONDS, Finding, Findings, SLOW_DISK};
-use conventions::metrics::Metrics;
 use ctl_core::cluster::Context;
 use ctl_core::failure::{Failure, advice};
 use ctl_core::output::shown;
+use key_tools::findings::{CALL_SECONDS, Finding, Findings, SLOW_DISK};
+use key_tools::metrics::Metrics;
 use metastore_proto::etcdserverpb as pb;
 
 /// What a member says about itself.

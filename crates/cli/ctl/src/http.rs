@@ -5,13 +5,13 @@
 
 use std::future::poll_fn;
 
-use conventions::metrics::Metrics;
 use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::Failure;
 use http_body_util::{BodyExt as _, Empty};
 use hyper::body::{Body, Bytes};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
+use key_tools::metrics::Metrics;
 use metastore_client::{Rpc, Source};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::UnixStream;

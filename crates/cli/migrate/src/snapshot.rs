@@ -7,7 +7,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use ctl_core::failure::Failure;
-use etcd_schema::{Database, KEY, ROLES, USERS, first_key_of};
+use etcd_files::schema::{Database, KEY, ROLES, USERS, first_key_of};
 use metastore_client::{Client, LeaseId};
 use metastore_proto::{authpb, mvccpb};
 use prost::Message;
@@ -93,8 +93,8 @@ impl Snapshot {
         self.0.check_has_history()?;
         let mut rows = self.0.rows_from(KEY, &first_key_of(first))?;
         while let Some(entry) = rows.next()? {
-            let change = etcd_schema::Change::parse(entry)?;
-            let etcd_schema::Change { revision, position, is_deletion, .. } = change;
+            let change = etcd_files::schema::Change::parse(entry)?;
+            let etcd_files::schema::Change { revision, position, is_deletion, .. } = change;
             let mut kv = mvccpb::KeyValue::decode(entry.value)?;
             if change.is_marker() {
                 if revision > after {
@@ -135,8 +135,8 @@ pub(super) fn put_of(kv: mvccpb::KeyValue) -> Write {
 
 fn unreadable(error: Box<dyn Error + Send + Sync>) -> Failure {
     let why = match error.downcast_ref() {
-        Some(etcd_schema::Error::Read(error)) => error.to_string(),
-        Some(etcd_schema::Error::NotEtcd) => "it has no keys".to_owned(),
+        Some(etcd_files::schema::Error::Read(error)) => error.to_string(),
+        Some(etcd_files::schema::Error::NotEtcd) => "it has no keys".to_owned(),
         _ => error.to_string(),
     };
     super::not_a_copy(format!("read a snapshot: {why}"))

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use admission::{Shares, memory};
 use config::{Config, Engine};
-use conventions::findings::DATA_MEMORY_PERCENT;
+use conventions::DATA_MEMORY_PERCENT;
 use conventions::size;
 use state::LogIndex;
 use state::engine::memory::MemoryEngine;

@@ -7,7 +7,7 @@
 //! data directory of etcd ─▶ EtcdDir ─▶ data directory of a member
 //! ```
 //!
-//! [`etcd_schema`] knows the buckets. An entry of `key` has the same wire bytes as a [`Record`](state::mvcc::record::Record);
+//! [`etcd_files::schema`] knows the buckets. An entry of `key` has the same wire bytes as a [`Record`](state::mvcc::record::Record);
 //! `rows.rs` converts the others.
 //!
 //! Both directions need memory for the rows of small tables and a few pages, whatever the size of the file. A file of the

@@ -2,8 +2,6 @@
 
 pub mod console;
 pub mod duration;
-pub mod findings;
-pub mod metrics;
 mod prefix;
 pub mod read_only;
 pub mod signals;
@@ -14,6 +12,10 @@ mod table;
 pub use prefix::prefix_end;
 pub use size::size;
 pub use table::Table;
+
+/// Above this share of the memory that the data may use, the log and `explain` warn. It is low, because the remedy needs a restart of
+/// each member.
+pub const DATA_MEMORY_PERCENT: u64 = 60;
 
 /// Parses a boolean as Go's `strconv.ParseBool` does.
 pub fn parse_bool(text: &str) -> Option<bool> {

@@ -11,8 +11,10 @@
 pub mod backoff;
 pub mod changes;
 pub mod differences;
+pub mod findings;
 pub mod history;
 pub mod json_line;
+pub mod metrics;
 pub mod restore;
 pub mod store;
 #[cfg(test)]

@@ -1,10 +1,10 @@
 //! Members in regions: an operator who adds standbys, prefers a region and switches to it, and regions that fail for a while.
 //!
-//! The steps of a switch are those of [`region_switch`], without the checks of `--strict-reconfig-check`.
+//! The steps of a switch are those of [`plans::region_switch`], without the checks of `--strict-reconfig-check`.
 //!
 //! The operator decides each step by the table of any member, and does not wait for replies. So steps may be lost, repeated or late.
 
-use region_switch::{Step, Unfit};
+use plans::region_switch::{Step, Unfit};
 use replication::recovery::Position;
 use state::command::Operation;
 use state::members::{Member as MemberRow, MemberChange};
@@ -112,7 +112,7 @@ impl Cluster {
         let Some(running) = &self.members[&asked].running else { return Ok(Vec::new()) };
         let (tables, leader) = (running.applier.state().tables(), self.leader_position(asked));
         let rows = tables.members.iter().filter(|row| !row.is_plain_learner());
-        let members = rows.map(|row| region_switch::Member {
+        let members = rows.map(|row| plans::region_switch::Member {
             id: row.id,
             name: row.name.clone(),
             region: row.region.clone(),
@@ -120,12 +120,12 @@ impl Cluster {
             responds: self.report_of(asked, row.member_id()).is_some(),
             is_alive: leader.as_ref().map(|leader| leader.alive.contains_key(&row.id)),
         });
-        let cluster = region_switch::Cluster {
+        let cluster = plans::region_switch::Cluster {
             members: members.collect(),
             leader: running.status.leader.map_or(0, |leader| leader.0),
             preferred_region: tables.preferred_region.clone(),
         };
-        region_switch::remaining(&cluster, region)
+        plans::region_switch::remaining(&cluster, region)
     }
 
     /// The position of the leader, if `asking` gets it now.

@@ -9,9 +9,9 @@ use std::num::NonZeroU32;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
-use bbolt::ReadError;
 use bytes::Bytes;
-use etcd_schema::{
+use etcd_files::bbolt::ReadError;
+use etcd_files::schema::{
     AUTH, CLUSTER, Change, Database, Error, FINISHED_COMPACTION, KEY, LEASE, META, ROLES,
     Revisions, USERS, VERSION, first_key_of,
 };

@@ -4,12 +4,12 @@ use std::path::PathBuf;
 
 use clap::Args;
 use conventions::duration;
-use conventions::findings::Finding;
 use ctl_core::cluster::Context;
 use ctl_core::failure::{Failure, advice};
 use ctl_core::output::Text;
 use ctl_core::output::json::{self, Named};
 use futures_util::future::join_all;
+use key_tools::findings::Finding;
 use metastore_proto::etcdserverpb as pb;
 use serde_json::json;
 

@@ -16,13 +16,13 @@ use std::time::Duration;
 
 use clap::Args;
 use conventions::duration;
-use conventions::findings::{CALLS, SINGLE_CALLS, SYNCS};
-use conventions::metrics::{Metrics, label};
 use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::Failure;
 use ctl_core::input::bytes;
 use ctl_core::output::{Table, Text, shown, size};
 use futures_util::future::join_all;
+use key_tools::findings::{CALLS, SINGLE_CALLS, SYNCS};
+use key_tools::metrics::{Metrics, label};
 use metastore_proto::etcdserverpb as pb;
 use serde::Serialize;
 use serde_json::{Value, json};

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use api::MemberStatus;
 use axum::response::Response;
-use conventions::findings::{CALLS, Finding, Findings, SINGLE_CALLS, SYNCS};
-use conventions::metrics::Metrics;
+use key_tools::findings::{CALLS, Finding, Findings, SINGLE_CALLS, SYNCS};
+use key_tools::metrics::Metrics;
 use maud::{Markup, html};
 use prometheus::TextEncoder;
 use state::outcome::{AlarmMember, AlarmType};

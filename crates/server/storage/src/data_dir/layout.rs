@@ -147,7 +147,9 @@ impl<'a> Location<'a> {
             return Err(DataDirError::Nested { copy: copy.clone() });
         }
         let is_database = |file: &PathBuf| {
-            file.is_file() && File::open(file).is_ok_and(|file| bbolt::Database::open(file).is_ok())
+            file.is_file()
+                && File::open(file)
+                    .is_ok_and(|file| etcd_files::bbolt::Database::open(file).is_ok())
         };
         let database = entries.into_iter().find(is_database);
         match database.or(log_file_of_etcd(&self.log_of(&home))?) {

@@ -3,8 +3,8 @@
 //! Opening reads the whole file once: every revision must be sound before anything is made of it, and a checkpoint needs to
 //! know how much there is.
 
-use bbolt::ReadAt;
-use etcd_schema::{ALARM, Change, Database, Error, KEY, LEASE, ROLES, Revisions, USERS};
+use etcd_files::bbolt::ReadAt;
+use etcd_files::schema::{ALARM, Change, Database, Error, KEY, LEASE, ROLES, Revisions, USERS};
 use state::engine::memory::MemoryEngine;
 use state::engine::{Engine, EngineBatch, EngineError, Write};
 use state::etcd_replay::EtcdVersion;

@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::ops::ControlFlow;
 
-use etcd_schema::KEY;
+use etcd_files::schema::KEY;
 use state::checkpoint::CheckpointHeader;
 use state::engine::{EngineError, EngineView};
 use state::mvcc::hash::{Checksum, change_crc};

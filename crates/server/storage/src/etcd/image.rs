@@ -11,9 +11,9 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use bbolt::{ImageWriter, Value};
 use bytes::Bytes;
-use etcd_schema::{
+use etcd_files::bbolt::{ImageWriter, Value};
+use etcd_files::schema::{
     ALARM, AUTH, AUTH_ENABLED, AUTH_REVISION, BUCKETS, CLUSTER, CLUSTER_VERSION, CONF_STATE,
     CONSISTENT_INDEX, FINISHED_COMPACTION, KEY, LEASE, MEMBERS, META, REMOVED_MEMBERS, ROLES,
     SCHEDULED_COMPACTION, STORAGE_VERSION, TERM, USERS,

@@ -13,7 +13,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use etcd_schema::{Error, MEMBERS, REMOVED_MEMBERS, minor};
+use etcd_files::schema::{Error, MEMBERS, REMOVED_MEMBERS, minor};
 use prost::Message;
 use serde::Deserialize;
 use state::members::Member;

@@ -1,7 +1,7 @@
 //! Converts entries of etcd's database into a part of the restore of a keyspace.
 
 use bytes::Bytes;
-use etcd_schema::{
+use etcd_files::schema::{
     AUTH, AUTH_ENABLED, AUTH_REVISION, CLUSTER, CLUSTER_VERSION, FINISHED_COMPACTION, KEY, LEASE,
     META, ROLES, SCHEDULED_COMPACTION, USERS,
 };

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use etcd_schema::{Change, Error, KEY};
+use etcd_files::schema::{Change, Error, KEY};
 
 use super::database::{EtcdDatabase, EtcdError, record_of};
 

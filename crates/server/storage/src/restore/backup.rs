@@ -122,7 +122,7 @@ impl Backup {
                             .filter(|damage| {
                                 matches!(
                                     damage,
-                                    EtcdError::Schema(etcd_schema::Error::History { .. })
+                                    EtcdError::Schema(etcd_files::schema::Error::History { .. })
                                 )
                             })
                             .map(Box::new);
@@ -156,7 +156,7 @@ impl Backup {
         Ok(Backup { format, view, etcd, size_bytes, stored_as, cluster: None })
     }
 
-    /// Opens the database of an etcd that runs. It is not [the state of one moment](bbolt::Live), so nothing may be made of it.
+    /// Opens the database of an etcd that runs. It is not [the state of one moment](etcd_files::bbolt::Live), so nothing may be made of it.
     ///
     /// # Errors
     /// As for [`Backup::open`].
@@ -164,7 +164,7 @@ impl Backup {
         let io = |source| BackupError::Io { path: path.to_path_buf(), source };
         let file = File::open(path).map_err(io)?;
         let size_bytes = file.metadata().map_err(io)?.len();
-        let database = EtcdDatabase::open(bbolt::Live(file));
+        let database = EtcdDatabase::open(etcd_files::bbolt::Live(file));
         let database = Arc::new(
             database.map_err(|source| BackupError::Etcd { path: path.to_path_buf(), source })?,
         );

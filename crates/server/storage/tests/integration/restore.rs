@@ -386,7 +386,9 @@ fn the_error_of_a_damaged_page_says_what_can_be_read() {
         let mut damaged = image.clone();
         damaged[page * PAGE_BYTES] ^= 1;
         let opened = EtcdDatabase::open(damaged);
-        if let Err(EtcdError::Schema(etcd_schema::Error::History { readable, source })) = opened {
+        if let Err(EtcdError::Schema(etcd_files::schema::Error::History { readable, source })) =
+            opened
+        {
             assert!(source.to_string().starts_with(&format!("page {page} is damaged")), "{source}");
             readable_revisions.insert(readable);
         }

@@ -1,7 +1,7 @@
 //! Files that no server writes, and the limits of the parts.
 
-use bbolt::{Entry, ImageWriter, Value};
-use etcd_schema::SCHEDULED_COMPACTION;
+use etcd_files::bbolt::{Entry, ImageWriter, Value};
+use etcd_files::schema::SCHEDULED_COMPACTION;
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! `member apply`: checks the steps of [`member_plan`], carries them out, and looks at the cluster again before each.
+//! `member apply`: checks the steps of [`plans::members`], carries them out, and looks at the cluster again before each.
 
 mod list;
 mod session;
@@ -11,8 +11,8 @@ use clap::Args;
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
 use ctl_core::output::{Format, Output, print_line, say, shown};
-use member_plan::{Cluster, Fault, Role, Step, Unfit, Wanted, remaining};
 use metastore_proto::etcdserverpb as pb;
+use plans::members::{Cluster, Fault, Role, Step, Unfit, Wanted, remaining};
 use serde_json::json;
 
 use crate::obstacle::{Obstacle, STEP_PAUSE, STEP_WAIT_MAX};

@@ -1,9 +1,9 @@
-//! Gives the status of a cluster to the planner in [`region_switch`], and words its objections.
+//! Gives the status of a cluster to the planner in [`plans::region_switch`], and words its objections.
 
 use ctl_core::failure::Failure;
 use metastore_proto::metastore::v1::region_member::Role;
 use metastore_proto::metastore::v1::{RegionMember, RegionStatusResponse};
-use region_switch::{Cluster, Member, Step, Unfit};
+use plans::region_switch::{Cluster, Member, Step, Unfit};
 
 use crate::regions::{name, sorted};
 
@@ -30,7 +30,7 @@ pub(super) fn remaining(status: &RegionStatusResponse, region: &str) -> Result<V
     });
     let (leader, preferred_region) = (status.leader, status.preferred_region.clone());
     let cluster = Cluster { members: members.collect(), leader, preferred_region };
-    region_switch::remaining(&cluster, region).map_err(|unfit| match unfit {
+    plans::region_switch::remaining(&cluster, region).map_err(|unfit| match unfit {
         Unfit::NoMembers => Failure::error(format!(
             "region {region:?} has no voter and no standby that has started"
         ))

@@ -8,7 +8,7 @@ use ctl_core::failure::Failure;
 use ctl_core::output::{Format, Output, print_line, say};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::metastore::v1::RegionStatusResponse;
-use region_switch::Step;
+use plans::region_switch::Step;
 use serde_json::json;
 
 use super::steps::{fewer_voters, remaining};

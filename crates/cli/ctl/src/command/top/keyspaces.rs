@@ -1,8 +1,8 @@
 //! The busiest keyspaces, from the metrics of all members.
 
-use conventions::metrics::{Metrics, label};
 use ctl_core::keyspaces::DEFAULT;
 use ctl_core::output::{Table, size};
+use key_tools::metrics::{Metrics, label};
 use serde::Serialize;
 use std::collections::BTreeMap;
 

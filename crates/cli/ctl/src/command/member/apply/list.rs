@@ -1,7 +1,7 @@
 //! Parses the list of wanted members.
 
 use ctl_core::failure::{Exit, Failure};
-use member_plan::Wanted;
+use plans::members::Wanted;
 
 use crate::command::member::check_url;
 

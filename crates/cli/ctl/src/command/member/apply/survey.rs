@@ -1,13 +1,13 @@
-//! Asks a member of any release for what [`member_plan`] needs to know.
+//! Asks a member of any release for what [`plans::members`] needs to know.
 
 use ctl_core::calls::send;
 use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::Failure;
-use member_plan::{Fault, Member, Role, Wanted};
 use metastore_client::Rpc;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::metastore::v1::upgrade_client::UpgradeClient;
 use metastore_proto::metastore::v1::{RegionMember, UpgradeStatusRequest, region_member};
+use plans::members::{Fault, Member, Role, Wanted};
 
 use crate::obstacle::LAG_MS_MAX;
 use crate::regions::first_response;
@@ -16,7 +16,7 @@ use crate::regions::first_response;
 pub(super) async fn current(
     cluster: &Cluster,
     listed: &[pb::Member],
-) -> Result<member_plan::Cluster, Failure> {
+) -> Result<plans::members::Cluster, Failure> {
     let status = or_default(cluster.region_status(None).await)?;
     // An older release shows a fenced member only by its alarm.
     let alarms = match status.members.iter().any(|it| it.is_alive.is_none()) {
@@ -43,14 +43,14 @@ pub(super) async fn current(
     };
     let mut members: Vec<Member> = listed.iter().map(member).collect();
     members.sort_by_key(|it| (it.name.clone(), it.peer_urls.clone()));
-    Ok(member_plan::Cluster { members, leader: status.leader })
+    Ok(plans::members::Cluster { members, leader: status.leader })
 }
 
 /// What any member knows. It needs no quorum and may be old, so no change may rely on it.
 pub(super) async fn last_known(
     context: &Context,
     wanted: &[Wanted],
-) -> Result<member_plan::Cluster, Failure> {
+) -> Result<plans::members::Cluster, Failure> {
     let (context, credentials) = context.without_login()?;
     let ask = async |cluster: &Cluster| cluster.region_status(credentials.clone()).await;
     let (_, status) = first_response(&context, ask).await?;
@@ -65,7 +65,7 @@ pub(super) async fn last_known(
         role: role(it),
         fault: fault(it),
     };
-    Ok(member_plan::Cluster {
+    Ok(plans::members::Cluster {
         members: status.members.iter().map(member).collect(),
         leader: status.leader,
     })

@@ -10,9 +10,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::meta::{META_BYTES, Meta};
-use crate::page::{Damage, Page, PageHead, u64_at};
-use crate::{BUCKET_HEAD_BYTES, PAGE_HEAD_BYTES};
+use super::meta::{META_BYTES, Meta};
+use super::page::{Damage, Page, PageHead, u64_at};
+use super::{BUCKET_HEAD_BYTES, PAGE_HEAD_BYTES};
 
 /// The deepest tree that is read. A sound one with two children in each branch would have more pages than a file.
 const DEPTH_MAX: usize = 64;
@@ -422,7 +422,7 @@ impl Cursor {
         }
     }
 
-    fn element(&self, index: usize) -> Result<crate::page::LeafElement<'_>, ReadError> {
+    fn element(&self, index: usize) -> Result<super::page::LeafElement<'_>, ReadError> {
         let Some(Step { page, .. }) = self.path.last() else {
             return Err(ReadError::Damaged { page: 0, damage: Damage::Element });
         };

@@ -7,7 +7,7 @@
 //! Each is an ordinary change of raft, and the cluster has a quorum between any two. Voters that are down are demoted first: while
 //! they count, the cluster cannot spare those that run.
 //!
-//! This crate only plans. `metastorectl region switch` and the simulator carry the steps out.
+//! This module only plans. `metastorectl region switch` and the simulator carry the steps out.
 
 use std::fmt;
 

@@ -5,9 +5,9 @@
 //! value   the message mvccpb.KeyValue
 //! ```
 
-use bbolt::Entry;
+use crate::bbolt::Entry;
 
-use crate::{Error, KEY};
+use super::{Error, KEY};
 
 /// A put, a deletion or a marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,7 +6,7 @@
 //!
 //! Only the list decides who leaves; the health of a member decides only when. Standbys are never changed.
 //!
-//! This crate only plans. `metastorectl member apply` carries out the first step, and then plans again.
+//! This module only plans. `metastorectl member apply` carries out the first step, and then plans again.
 
 #[cfg(test)]
 mod tests;

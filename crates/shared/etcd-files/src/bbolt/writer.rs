@@ -10,8 +10,8 @@
 //! root, which is the last. Therefore the entries are added twice, and the first pass only measures; see
 //! [`ImageWriter::measuring`].
 
-use crate::meta::{META_BYTES, Meta};
-use crate::{BRANCH, BUCKET_HEAD_BYTES, ELEMENT_BYTES, IS_BUCKET, LEAF, PAGE_HEAD_BYTES};
+use super::meta::{META_BYTES, Meta};
+use super::{BRANCH, BUCKET_HEAD_BYTES, ELEMENT_BYTES, IS_BUCKET, LEAF, PAGE_HEAD_BYTES};
 
 /// The page size that is written: that of most machines. All of them can read it.
 const PAGE_BYTES: usize = 4096;

@@ -5,7 +5,7 @@
 //! freelist page (8)  page count (8)  transaction (8)  FNV-1a of everything before (8)
 //! ```
 
-use crate::{META, PAGE_HEAD_BYTES};
+use super::{META, PAGE_HEAD_BYTES};
 
 const MAGIC: u32 = 0xED0C_DAED;
 const VERSION: u32 = 2;

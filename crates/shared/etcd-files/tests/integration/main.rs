@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use bbolt::{Damage, Database, ImageWriter, Live, ReadAt, ReadError, Value};
+use etcd_files::bbolt::{Damage, Database, ImageWriter, Live, ReadAt, ReadError, Value};
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 

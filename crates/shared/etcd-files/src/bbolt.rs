@@ -7,7 +7,7 @@
 //! ```
 //!
 //! ```
-//! use bbolt::{Database, ImageWriter, Value};
+//! use etcd_files::bbolt::{Database, ImageWriter, Value};
 //!
 //! // The first page names the last one, so the same entries are added twice: to measure, and to write.
 //! let mut measured = ImageWriter::measuring();
@@ -24,7 +24,7 @@
 //! let mut fruits = database.bucket(b"fruits")?.unwrap().first()?;
 //! assert_eq!(fruits.next()?.unwrap().value, b"red");
 //! assert!(fruits.next()?.is_none());
-//! # Ok::<(), bbolt::ReadError>(())
+//! # Ok::<(), etcd_files::bbolt::ReadError>(())
 //! ```
 //!
 //! Reading needs one page of each level in memory, writing one leaf page and the branch pages that are not full. A

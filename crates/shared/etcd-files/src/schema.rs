@@ -14,14 +14,14 @@
 mod change;
 mod names;
 
-use bbolt::{Cursor, Entry, ReadAt, ReadError};
+use crate::bbolt::{Cursor, Entry, ReadAt, ReadError};
 use bytes::Bytes;
 
 pub use change::{Change, first_key_of};
 pub use names::*;
 
 /// An open database.
-pub struct Database(bbolt::Database);
+pub struct Database(crate::bbolt::Database);
 
 /// The entries of a bucket, in the order of their keys.
 pub struct Rows(Option<Cursor>);
@@ -67,10 +67,10 @@ impl Error {
 impl Database {
     /// Accepts any file of bbolt.
     pub fn open(file: impl ReadAt + 'static) -> Result<Database, ReadError> {
-        bbolt::Database::open(file).map(Database)
+        crate::bbolt::Database::open(file).map(Database)
     }
 
-    pub fn file(&self) -> &bbolt::Database {
+    pub fn file(&self) -> &crate::bbolt::Database {
         &self.0
     }
 

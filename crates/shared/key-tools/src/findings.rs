@@ -1,5 +1,7 @@
 //! Reasons for slow or failed requests in the status and the metrics of a member, for `explain` and for the console.
 
+use conventions::DATA_MEMORY_PERCENT;
+
 use crate::metrics::{Metrics, label};
 
 /// The histograms of disks and calls.
@@ -15,8 +17,6 @@ pub const CALL_SECONDS: f64 = 0.1;
 const SLOW_ON_PURPOSE: [&str; 3] = ["Authenticate", "UserAdd", "UserChangePassword"];
 /// The share of the quota above which there is little space left.
 const QUOTA_SHARE: f64 = 0.8;
-/// The same for the memory that the data may use. It is lower, because the remedy needs a restart of each member.
-pub const DATA_MEMORY_PERCENT: u64 = 60;
 /// Entries that a member may be behind.
 const LAG_ENTRIES: u64 = 1000;
 const LEADERS_PER_HOUR: f64 = 3.0;

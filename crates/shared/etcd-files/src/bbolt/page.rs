@@ -10,7 +10,7 @@
 
 use bytes::Bytes;
 
-use crate::{BRANCH, ELEMENT_BYTES, IS_BUCKET, LEAF, PAGE_HEAD_BYTES};
+use super::{BRANCH, ELEMENT_BYTES, IS_BUCKET, LEAF, PAGE_HEAD_BYTES};
 
 /// What is wrong with a page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
