@@ -9,7 +9,8 @@ use metastore_proto::metastore::v1::keyspaces_client::KeyspacesClient;
 
 use crate::calls::send;
 use crate::failure::Failure;
-pub use etcd_file::{Digest, EtcdFile};
+pub use etcd_file::EtcdFile;
+pub use etcd_files::digest::Digest;
 pub use restore::{Ending, UnfinishedRestore};
 
 /// The keyspace of clients that name none.

@@ -33,8 +33,9 @@ use crate::log_disk::{LogDir, LogOptions};
 use crate::log_start::{LogStart, LogStartError};
 use crate::snapshots::{SnapshotFiles, SnapshotName, WriteError};
 
-pub use backup::{Backup, BackupError, BackupFormat, Digest};
+pub use backup::{Backup, BackupError, BackupFormat};
 pub use checkpoint::CheckpointFileError;
+pub use etcd_files::digest::Digest;
 pub use layered::LayeredEngine;
 pub use state::RestoredState;
 

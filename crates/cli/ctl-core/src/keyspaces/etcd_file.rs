@@ -4,20 +4,20 @@
 //! The entries are not decoded here: the members check them.
 
 use std::fs::File;
-use std::io::{self, Read as _};
+use std::io::{self, Seek as _};
 use std::num::NonZeroU32;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use bytes::Bytes;
 use etcd_files::bbolt::ReadError;
+use etcd_files::digest::{Digest, bytes_before_digest, find_mismatch};
 use etcd_files::schema::{
     AUTH, CLUSTER, Change, Database, Error, FINISHED_COMPACTION, KEY, LEASE, META, ROLES,
     Revisions, USERS, VERSION, first_key_of,
 };
 use metastore_proto::metastore::v1::EtcdEntry;
 use prost::encoding::message::encoded_len;
-use sha2::{Digest as _, Sha256};
 
 use crate::failure::{Exit, Failure};
 
@@ -27,24 +27,12 @@ const PART_ENTRIES_MAX: usize = 2000;
 /// The number of the field `entries` in the request.
 const ENTRIES_TAG: u32 = 3;
 
-/// A snapshot is a multiple of this, plus its digest.
-const BLOCK_BYTES: u64 = 512;
-const DIGEST_BYTES: usize = 32;
-const READ_BYTES: usize = 1 << 20;
-
 /// The first bytes of MetaStore's checkpoints, and of its encrypted backups.
 const OWN_MAGICS: [&[u8]; 2] = [b"METACKPT", br#"{"magic":"metastore"#];
 const EXPORT: &str = "`metastore snapshot export FILE --keyspace NAME OUT` writes one keyspace of it in etcd's format.";
 
 /// The buckets that are sent whole, before `key`. The others describe the members that the file comes from.
 const SMALL_BUCKETS: [&str; 5] = [AUTH, CLUSTER, ROLES, USERS, LEASE];
-
-/// Whether a file must end with its SHA-256.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Digest {
-    Required,
-    Ignored,
-}
 
 pub struct EtcdFile {
     database: Database,
@@ -173,7 +161,7 @@ impl EtcdFile {
 }
 
 /// The checks that need few bytes come first.
-fn open_database(file: File, digest: Digest) -> Result<Database, Defect> {
+fn open_database(mut file: File, digest: Digest) -> Result<Database, Defect> {
     let file_bytes = file.metadata()?.len();
     let mut begin = [0; 32];
     let begin_bytes = file.read_at(&mut begin, 0)?;
@@ -187,30 +175,13 @@ fn open_database(file: File, digest: Digest) -> Result<Database, Defect> {
         return Err(Defect::Content(what));
     }
     if digest == Digest::Required {
-        if file_bytes % BLOCK_BYTES != DIGEST_BYTES as u64 {
-            return Err(Defect::NoDigest);
+        let content_bytes = bytes_before_digest(file_bytes).ok_or(Defect::NoDigest)?;
+        file.rewind()?;
+        if find_mismatch(file, content_bytes, |_| {})?.is_some() {
+            return Err(Defect::Content("is damaged: its SHA-256 does not match".to_owned()));
         }
-        check_digest(file, file_bytes - DIGEST_BYTES as u64)?;
     }
     Ok(database)
-}
-
-fn check_digest(mut file: File, content_bytes: u64) -> Result<(), Defect> {
-    let mut expected = [0; DIGEST_BYTES];
-    file.read_exact_at(&mut expected, content_bytes)?;
-    io::Seek::rewind(&mut file)?;
-    let (mut content, mut buffer) = (file.take(content_bytes), vec![0; READ_BYTES]);
-    let mut sum = Sha256::new();
-    loop {
-        match content.read(&mut buffer)? {
-            0 => break,
-            count => sum.update(&buffer[..count]),
-        }
-    }
-    match sum.finalize()[..] == expected {
-        true => Ok(()),
-        false => Err(Defect::Content("is damaged: its SHA-256 does not match".to_owned())),
-    }
 }
 
 impl Defect {

@@ -1,6 +1,7 @@
 //! Checks the bytes of a backup after they were stored, without keeping them.
 
 use bytes::Bytes;
+use etcd_files::digest::DIGEST_BYTES;
 use sha2::{Digest as _, Sha256};
 use state::checkpoint::{CheckpointError, CheckpointReader};
 use state::engine::{EngineBatch, Write};
@@ -11,8 +12,6 @@ use super::heading::{HEADING_BYTES, Heading, KeyError};
 use super::origin::Origin;
 use crate::encryption::{MasterKeys, NotAuthentic, SealedPieces, content_bytes};
 
-/// The length of the SHA-256 after the checkpoint.
-pub(super) const DIGEST_BYTES: usize = 32;
 /// The reader of a checkpoint takes pieces of this size without using much memory.
 const PIECE_BYTES: usize = 128 << 10;
 

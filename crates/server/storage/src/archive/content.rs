@@ -8,11 +8,11 @@
 use std::io::{self, Write as _};
 
 use bytes::Bytes;
+use etcd_files::digest::DIGEST_BYTES;
 use sha2::{Digest as _, Sha256};
 use state::checkpoint::CheckpointWriter;
 use state::engine::EngineError;
 
-use super::check::DIGEST_BYTES;
 use super::heading::{HEADING_BYTES, Heading};
 use super::name::BackupName;
 use crate::encryption::{MasterKeys, NoRandomness, SealedWriter, sealed_bytes};

@@ -10,7 +10,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use sha2::{Digest as _, Sha256};
+use etcd_files::digest::{Digest, Mismatch, bytes_before_digest, find_mismatch};
 use state::ClusterId;
 use state::engine::EngineView;
 
@@ -20,21 +20,9 @@ use super::checkpoint::{CheckpointFile, CheckpointFileError};
 use crate::archive::{BackupName, KeyError};
 use crate::encryption::{MasterKeys, to_hex};
 use crate::etcd::{EtcdDatabase, EtcdError};
-use crate::limits::BACKUP_READ_BYTES;
 
 /// The first bytes of a checkpoint.
 const CHECKPOINT_MAGIC: &[u8] = b"METACKPT";
-/// Files are multiples of this, plus their digest.
-const BLOCK_BYTES: u64 = 512;
-const DIGEST_BYTES: u64 = 32;
-
-/// Whether a backup must end with its SHA-256.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Digest {
-    Required,
-    /// For a file that was copied from a data directory of etcd.
-    Ignored,
-}
 
 /// Who has written a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -107,11 +95,10 @@ impl Backup {
     ) -> Result<Backup, BackupError> {
         let io = |source| BackupError::Io { path: path.to_path_buf(), source };
         let file = BackupFile::open(path, master)?;
-        let has_digest = file.content_bytes % BLOCK_BYTES == DIGEST_BYTES;
-        let digest_bytes = if has_digest { DIGEST_BYTES } else { 0 };
-        let size_bytes = file.content_bytes - digest_bytes;
+        let before_digest = bytes_before_digest(file.content_bytes);
+        let size_bytes = before_digest.unwrap_or(file.content_bytes);
         match digest {
-            Digest::Required if !has_digest => {
+            Digest::Required if before_digest.is_none() => {
                 return Err(BackupError::NoDigest { path: path.to_path_buf() });
             }
             Digest::Required => {
@@ -186,26 +173,11 @@ fn check_digest(
     size_bytes: u64,
     report: &mut dyn FnMut(Progress),
 ) -> Result<(), BackupError> {
-    let (mut sum, mut expected) = (Sha256::new(), Vec::new());
-    let mut read = || -> io::Result<()> {
-        let mut content = file.read()?.take(size_bytes);
-        let mut buffer = vec![0; BACKUP_READ_BYTES];
-        loop {
-            match content.read(&mut buffer)? {
-                0 => break,
-                count => sum.update(&buffer[..count]),
-            }
-            let done_bytes = size_bytes - content.limit();
-            report(Progress { step: "check", done_bytes, total_bytes: size_bytes });
-        }
-        content.into_inner().read_to_end(&mut expected)?;
-        Ok(())
-    };
-    read().map_err(|source| BackupError::Io { path: path.to_path_buf(), source })?;
-    let found = sum.finalize();
-    if found[..] == expected[..] {
-        return Ok(());
-    }
+    let io = |source| BackupError::Io { path: path.to_path_buf(), source };
+    let report_checked =
+        |done_bytes| report(Progress { step: "check", done_bytes, total_bytes: size_bytes });
+    let mismatch = find_mismatch(file.read().map_err(io)?, size_bytes, report_checked);
+    let Some(Mismatch { expected, found }) = mismatch.map_err(io)? else { return Ok(()) };
     let (expected, found) = (to_hex(&expected), to_hex(&found));
     Err(BackupError::Digest { path: path.to_path_buf(), expected, found, source: None })
 }
