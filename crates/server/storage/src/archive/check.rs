@@ -1,8 +1,8 @@
 //! Checks the bytes of a backup after they were stored, without keeping them.
 
+use aws_lc_rs::digest::{self, SHA256};
 use bytes::Bytes;
 use etcd_files::digest::DIGEST_BYTES;
-use sha2::{Digest as _, Sha256};
 use state::checkpoint::{CheckpointError, CheckpointReader};
 use state::engine::{EngineBatch, Write};
 use state::mvcc::record::Record;
@@ -113,7 +113,7 @@ impl BackupCheck {
 /// Checks a checkpoint and its SHA-256.
 struct ContentCheck {
     reader: CheckpointReader,
-    sum: Sha256,
+    sum: digest::Context,
     /// Bytes of the checkpoint that have not arrived yet.
     unread_bytes: u64,
     digest: Vec<u8>,
@@ -128,7 +128,7 @@ impl ContentCheck {
     fn new(total_bytes: u64) -> ContentCheck {
         ContentCheck {
             reader: CheckpointReader::new(),
-            sum: Sha256::new(),
+            sum: digest::Context::new(&SHA256),
             unread_bytes: total_bytes.saturating_sub(DIGEST_BYTES as u64),
             digest: Vec::new(),
             key: None,
@@ -174,7 +174,7 @@ impl ContentCheck {
         let mut last = EngineBatch::default();
         std::mem::take(&mut self.reader).finish(&mut last)?;
         self.note(last);
-        if self.sum.finalize()[..] != self.digest[..] {
+        if self.sum.finish().as_ref() != self.digest.as_slice() {
             return Err(BadBackup::Digest);
         }
         Ok(Checked {

@@ -7,9 +7,9 @@
 
 use std::io::{self, Write as _};
 
+use aws_lc_rs::digest::{self, SHA256};
 use bytes::Bytes;
 use etcd_files::digest::DIGEST_BYTES;
-use sha2::{Digest as _, Sha256};
 use state::checkpoint::CheckpointWriter;
 use state::engine::EngineError;
 
@@ -20,7 +20,7 @@ use crate::encryption::{MasterKeys, NoRandomness, SealedWriter, sealed_bytes};
 pub struct BackupContent {
     checkpoint: CheckpointWriter,
     /// Of what the checkpoint has given so far. `None` at the end.
-    sum: Option<Sha256>,
+    sum: Option<digest::Context>,
     /// Encrypts into memory, if there is a key.
     encrypted: Option<SealedWriter<Vec<u8>>>,
     total_bytes: u64,
@@ -43,7 +43,12 @@ impl BackupContent {
             encrypted = Some(SealedWriter::new(heading, keys));
             total_bytes = HEADING_BYTES as u64 + sealed_bytes(total_bytes);
         }
-        Ok(BackupContent { checkpoint, sum: Some(Sha256::new()), encrypted, total_bytes })
+        Ok(BackupContent {
+            checkpoint,
+            sum: Some(digest::Context::new(&SHA256)),
+            encrypted,
+            total_bytes,
+        })
     }
 
     /// The length of the whole backup.
@@ -62,9 +67,12 @@ impl BackupContent {
                     sum.update(&chunk);
                     chunk
                 }
-                None => {
-                    self.sum.take().map(|sum| sum.finalize().to_vec()).unwrap_or_default().into()
-                }
+                None => self
+                    .sum
+                    .take()
+                    .map(|sum| sum.finish().as_ref().to_vec())
+                    .unwrap_or_default()
+                    .into(),
             };
             let chunk = self
                 .encrypt(chunk)

@@ -7,9 +7,9 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
+use aws_lc_rs::digest::{self, SHA256};
 use bytes::Bytes;
 use prost::Message;
-use sha2::{Digest as _, Sha256};
 use state::alarms::Quota;
 use state::auth::{RoleRow, UserRow};
 use state::checkpoint::CheckpointWriter;
@@ -129,8 +129,8 @@ fn all_chunks(mut next: impl FnMut() -> Result<Option<Bytes>, EngineError>) -> V
 /// A file as `etcdctl snapshot save` writes it.
 fn save(folder: &TempDir, content: &[u8]) -> std::path::PathBuf {
     let path = folder.path().join("backup.db");
-    let digest = Sha256::digest(content);
-    fs::write(&path, [content, &digest[..]].concat()).expect("write a backup");
+    let digest = digest::digest(&SHA256, content);
+    fs::write(&path, [content, digest.as_ref()].concat()).expect("write a backup");
     path
 }
 
