@@ -3,8 +3,6 @@
 mod checkpoints_of_members;
 mod golden;
 mod hash_vectors;
-mod index_concurrent;
-mod index_model;
 mod model;
 mod permissions;
 mod tenants;

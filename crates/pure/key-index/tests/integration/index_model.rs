@@ -5,13 +5,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
+use key_index::index::{Forgotten, IndexLoader, IndexView, KeyIndex, ScanEnd, ViewError};
+use key_index::record::{PutFields, Record, Summary};
+use key_index::{KeyRange, LeaseId, RangeEnd, Revision, Version};
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::{TestCaseError, TestCaseResult};
-use state::engine::Forgotten;
-use state::mvcc::index::{IndexLoader, IndexView, KeyIndex, ScanEnd, ViewError};
-use state::mvcc::record::{PutFields, Record, Summary};
-use state::{KeyRange, LeaseId, RangeEnd, Revision, Version};
 
 /// Changes in ascending order, and the rules of the store.
 #[derive(Default)]
@@ -446,7 +445,9 @@ fn run(steps: &[Step], fault: Option<Fault>) -> TestCaseResult {
 }
 
 fn config(cases: u32) -> ProptestConfig {
-    let cases = cases * state::testing::search_scale();
+    // As `state::testing::search_scale`, whose crate depends on this one.
+    let scale = std::env::var("METASTORE_SEARCH_SCALE");
+    let cases = cases * scale.map_or(1, |scale| scale.parse::<u32>().expect("a whole number"));
     ProptestConfig { cases, failure_persistence: None, ..ProptestConfig::default() }
 }
 

@@ -9,10 +9,11 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use state::engine::Forgotten;
-use state::mvcc::index::{IndexLoader, IndexReader, IndexView, KeyIndex, ScanEnd, ViewError};
-use state::mvcc::record::{PutFields, Record};
-use state::{KeyRange, LeaseId, RangeEnd, Revision, Version};
+use key_index::index::{
+    Forgotten, IndexLoader, IndexReader, IndexView, KeyIndex, ScanEnd, ViewError,
+};
+use key_index::record::{PutFields, Record};
+use key_index::{KeyRange, LeaseId, RangeEnd, Revision, Version};
 
 const PLACES: usize = 3000;
 const TOKENS: usize = 1000;
