@@ -22,8 +22,17 @@ use crate::steps::{END_TO_END, cargo, features, output, say, succeeds, timed, wo
 use counts::{Counts, skip_messages};
 
 /// The packages that have the feature `rocksdb`. The tests of the others are the same programs as in `make test`.
-const WITH_ROCKSDB: &[&str] =
-    &["admission", "backup", "config", "e2e", "frontend", "member", "metastore", "storage"];
+const WITH_ROCKSDB: &[&str] = &[
+    "admission",
+    "backup",
+    "bench",
+    "config",
+    "e2e",
+    "frontend",
+    "member",
+    "metastore",
+    "storage",
+];
 /// Tests the errors of a binary without RocksDB.
 const WITHOUT_ROCKSDB: &[&str] = &[
     "--workspace",
@@ -63,7 +72,8 @@ const OLDER_RELEASES: &[&[&str]] =
 /// The tests that `coverage` runs. The others take half of the time and execute few further lines: most of that time goes to the
 /// simulator, comparisons with etcd, other clients, and the commands of the documents.
 const COVERAGE_TESTS: &str = "not (package(sim) & kind(test)) \
-    & not (package(e2e) & test(/^(clients|compat|conformance|differential|measures)::/))";
+    & not (package(bench) & kind(test)) \
+    & not (package(e2e) & test(/^(clients|compat|conformance|differential)::/))";
 
 /// Runs `scripts/test`, which needs no build of this program.
 pub(crate) fn test(root: &Path) -> anyhow::Result<bool> {

@@ -49,7 +49,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("testkit", &["metastore-client"], &[]),
     ("bench", &["testkit", "workload"], &[]),
     ("compat", &["testkit"], &[]),
-    ("e2e", &[], &["bench", "compat", "metastore-proto", "replication", "sim", "state", "testkit"]),
+    ("e2e", &[], &["compat", "metastore-proto", "replication", "sim", "state", "testkit"]),
     ("fuzz", &["frontend"], &[]),
     ("xtask", &[], &[]),
     // The client program in Rust, outside the workspace.

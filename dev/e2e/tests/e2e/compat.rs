@@ -26,7 +26,6 @@ mod leased_migration;
 mod live_migration;
 mod machines;
 mod markdown;
-mod measured_migration;
 mod migration;
 mod normalise;
 mod older_versions;

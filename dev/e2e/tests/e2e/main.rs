@@ -14,7 +14,6 @@
 //! | [`clients`] | client libraries in other languages |
 //! | [`ctl`] | the command line |
 //! | [`console`] | the web pages, in a browser |
-//! | [`measures`] | the benchmarks, with little data |
 //!
 //! With `--workspace`, cargo builds the programs first:
 //!
@@ -35,7 +34,6 @@ mod ctl;
 mod differential;
 mod drill;
 mod knobs;
-mod measures;
 mod pods;
 mod process;
 mod small_disk;

@@ -2,13 +2,14 @@
 
 use std::ffi::OsString;
 use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
 
-use crate::binaries::{self, Binaries};
+use testkit::programs::{go_program, subject};
 
 #[test]
 fn the_way_to_metastore_and_back_is_measured() {
-    let Some(binaries) = binaries::find() else { return };
-    let table = measure(binaries, &[]).expect("the hashes are equal");
+    let Some(etcd) = go_program("etcd") else { return };
+    let table = measure(&etcd, &[]).expect("the hashes are equal");
     for what in [
         "a snapshot | etcd",
         "the import of etcd's snapshot | ours",
@@ -24,25 +25,25 @@ fn the_way_to_metastore_and_back_is_measured() {
 
 #[test]
 fn other_data_after_the_way_back_is_found() {
-    let Some(binaries) = binaries::find() else { return };
+    let Some(etcd) = go_program("etcd") else { return };
     let folder = tempfile::tempdir().expect("a folder");
     // It compacts one revision more than the history has, so that the first hash is gone.
     let faulty = folder.path().join("etcdutl");
-    let etcdutl = binaries.folder.join("etcdutl");
+    let etcdutl = etcd.with_file_name("etcdutl");
     let script = format!(
         "#!/bin/sh\nexec {} \"$@\" --bump-revision=1 --mark-compacted\n",
         etcdutl.display()
     );
     std::fs::write(&faulty, script).expect("a script");
     std::fs::set_permissions(&faulty, std::fs::Permissions::from_mode(0o755)).expect("a mode");
-    let error = measure(binaries, &[&format!("--etcdutl={}", faulty.display())]);
+    let error = measure(&etcd, &[&format!("--etcdutl={}", faulty.display())]);
     let error = error.expect_err("the history is lost");
     assert!(error.starts_with("ours: back in etcd: "), "{error}");
 }
 
-fn measure(binaries: &Binaries, flags: &[&str]) -> Result<String, String> {
-    let etcd = format!("--beside=etcd={}", binaries.etcd.display());
-    let ours = format!("--server=ours={}", binaries.subject.display());
+fn measure(etcd: &Path, flags: &[&str]) -> Result<String, String> {
+    let etcd = format!("--beside=etcd={}", etcd.display());
+    let ours = format!("--server=ours={}", subject().display());
     let small = ["--keys=1000", "--rate=200", "--run-ms=100", "--rounds=1", "--settle=0"];
     let line = [&["bench", "migration", &etcd, &ours, "--report-only"], &small[..], flags].concat();
     let mut table = Vec::new();
