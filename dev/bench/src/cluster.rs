@@ -1,6 +1,7 @@
-//! Three members of a cluster as child processes.
+//! A [`testkit::Cluster`] of three members, whose failures are errors and not panics.
 
 use std::net::SocketAddr;
+use std::ops::Deref;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -23,7 +24,7 @@ pub(crate) type Member = usize;
 
 /// A running cluster. Dropping it kills the members.
 pub(crate) struct Cluster {
-    members: Vec<testkit::Member>,
+    members: testkit::Cluster,
     _folder: TempDir,
 }
 
@@ -39,17 +40,7 @@ impl Cluster {
     /// Starts three members without data.
     pub(crate) fn start(program: &Program, folder: TempDir) -> Result<Cluster> {
         let members = program.setup(&folder.path().join("data")).try_start_cluster(3)?;
-        Ok(Cluster { members, _folder: folder })
-    }
-
-    /// The client address of a member.
-    pub(crate) fn address(&self, member: Member) -> SocketAddr {
-        self.members[member].client
-    }
-
-    /// The members that run.
-    pub(crate) fn running(&self) -> impl Iterator<Item = Member> {
-        (0..self.members.len()).filter(|member| self.members[*member].is_serving())
+        Ok(Cluster { members: testkit::Cluster(members), _folder: folder })
     }
 
     /// The process ids of the members that run.
@@ -93,6 +84,14 @@ impl Cluster {
             ensure!(begin.elapsed() < PATIENCE, "the members are not healthy after {PATIENCE:?}");
             sleep(POLL).await;
         }
+    }
+}
+
+impl Deref for Cluster {
+    type Target = testkit::Cluster;
+
+    fn deref(&self) -> &testkit::Cluster {
+        &self.members
     }
 }
 

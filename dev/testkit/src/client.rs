@@ -1,11 +1,16 @@
 //! The generated gRPC clients for a member, and requests that several tests send.
 
+use std::time::{Duration, Instant};
+
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use tonic::transport::{Channel, Endpoint};
 
 use crate::{Member, PATIENCE};
+
+/// The pause before a request is repeated.
+pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Member {
     /// A new connection without TLS.
@@ -46,4 +51,14 @@ pub async fn supersede_versions(channel: Channel) -> pb::CompactionRequest {
         kv.txn(txn.clone()).await.expect("written");
     }
     pb::CompactionRequest { revision: 8, physical: true }
+}
+
+/// Repeats a call while the cluster is unavailable: with short timeouts, a busy machine causes elections.
+pub async fn despite_elections<T>(mut call: impl AsyncFnMut() -> Result<T, tonic::Status>) {
+    let deadline = Instant::now() + PATIENCE;
+    while let Err(status) = call().await {
+        let is_unavailable = status.code() == tonic::Code::Unavailable;
+        assert!(is_unavailable && Instant::now() < deadline, "{status:?}");
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
 }

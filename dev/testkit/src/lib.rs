@@ -2,7 +2,7 @@
 //!
 //! | item | what it is for |
 //! |---|---|
-//! | [`Setup`], [`Member`] | members and clusters as child processes |
+//! | [`Setup`], [`Member`], [`Cluster`] | members and clusters as child processes |
 //! | [`Running`], [`finished`] | any other process |
 //! | [`programs`] | the programs of this build, etcd, and tests that lack a tool |
 //! | [`ports`] | free ports, reserved against other tests |
@@ -10,7 +10,7 @@
 //! | [`files`] | where a member has its files |
 //! | [`authority`] | certificates |
 //! | [`grpc`], [`http1`], [`metrics`] | clients that show all of a response |
-//! | `client`, `Cluster`, `examples` | with the feature `client`: typed clients, and the examples of `metastore-client` |
+//! | `client`, `examples` | with the feature `client`: typed clients, and the examples of `metastore-client` |
 //!
 //! Every wait has the timeout [`PATIENCE`], which a slow machine does not reach.
 
@@ -18,7 +18,6 @@ pub mod authority;
 pub mod certificate;
 #[cfg(feature = "client")]
 pub mod client;
-#[cfg(feature = "client")]
 mod cluster;
 #[cfg(feature = "client")]
 pub mod examples;
@@ -29,6 +28,7 @@ pub mod http1;
 mod member;
 pub mod metrics;
 pub mod network;
+mod polling;
 pub mod ports;
 mod process;
 pub mod programs;
@@ -36,9 +36,9 @@ mod setup;
 mod versions;
 
 pub use authority::Authority;
-#[cfg(feature = "client")]
 pub use cluster::Cluster;
 pub use member::{Member, serve_all};
+pub use polling::eventually;
 pub use process::{Follow, PATIENCE, READY, Running, ServeError};
 pub use setup::Setup;
 

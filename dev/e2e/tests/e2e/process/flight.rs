@@ -2,13 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use testkit::Member;
-use testkit::PATIENCE;
 use testkit::client::put;
 use testkit::http1::get;
 use testkit::metrics::metric;
-
-use crate::process::trio::Trio;
+use testkit::{Cluster, Member, PATIENCE};
 
 fn stage_count(port: u16, stage: &str) -> f64 {
     metric(port, &format!("metastore_request_stage_seconds_count{{stage=\"{stage}\"}}"))
@@ -67,14 +64,14 @@ async fn a_signal_and_a_stall_write_what_the_member_did() {
 
 #[tokio::test]
 async fn members_measure_their_distance_and_confirm_reads() {
-    let trio = Trio::start();
-    trio.put(0, "a", "1").await;
-    trio.read(1, "a").await;
-    assert!(stage_count(trio.client_port(1), "confirm") >= 1.0);
-    let other = format!("{{To=\"{:x}\"}}", trio.id(2).await);
+    let cluster = Cluster::with_short_times(&[]);
+    cluster.put(0, "a", "1").await;
+    cluster.read(1, "a").await;
+    assert!(stage_count(cluster[1].client_port, "confirm") >= 1.0);
+    let other = format!("{{To=\"{:x}\"}}", cluster.id(2).await);
     let measured = format!("etcd_network_peer_round_trip_time_seconds_count{other}");
     let deadline = Instant::now() + PATIENCE;
-    while metric(trio.client_port(1), &measured) < 1.0 {
+    while metric(cluster[1].client_port, &measured) < 1.0 {
         assert!(Instant::now() < deadline, "no answer was measured");
     }
 }

@@ -3,10 +3,8 @@
 use std::fs;
 use std::path::Path;
 
-use testkit::READY;
 use testkit::files::HOME;
-
-use crate::process::group::{Group, eventually};
+use testkit::{Cluster, READY, Setup, eventually};
 
 const TIMING: [&str; 2] = ["--heartbeat-interval=20", "--election-timeout=200"];
 
@@ -19,16 +17,18 @@ fn copies(data_dir: &Path) -> Vec<String> {
     names.filter(|name| name.starts_with("rocksdb") || name.contains(".snap")).collect()
 }
 
-async fn installs_leave_one_copy(engine: &str) -> Group {
-    let mut group = Group::start(3, &[TIMING[0], TIMING[1], engine]);
+async fn installs_leave_one_copy(engine: &str) -> Cluster {
+    let setup = Setup::new().flags(["--log-segment-bytes=1048576"]).flags(TIMING);
+    let mut cluster = Cluster(setup.flags([engine]).start_cluster(3));
     for round in 0..2 {
-        group.put(0, "a", &round.to_string()).await;
-        group.stop(2).await;
-        group.spawn(2, &["--rebuild"]);
-        group.wait_for_line(2, READY);
-        eventually("one copy of the data", async || copies(&group.data_dir(2)).len() == 1).await;
+        cluster.put_eventually(0, "a", &round.to_string()).await;
+        cluster.stop(2).await;
+        cluster.spawn(2, &["--rebuild"]);
+        cluster[2].wait_for_line(READY);
+        eventually("one copy of the data", async || copies(&cluster[2].data_dir()).len() == 1)
+            .await;
     }
-    group
+    cluster
 }
 
 #[tokio::test]
@@ -39,9 +39,9 @@ async fn an_installed_snapshot_replaces_the_older_ones() {
 #[cfg(feature = "rocksdb")]
 #[tokio::test]
 async fn an_installed_snapshot_replaces_the_database_and_a_start_removes_what_a_crash_has_left() {
-    let mut group = installs_leave_one_copy("--engine=rocksdb").await;
-    group.stop(2).await;
-    let data_dir = group.data_dir(2);
+    let mut cluster = installs_leave_one_copy("--engine=rocksdb").await;
+    cluster.stop(2).await;
+    let data_dir = cluster[2].data_dir();
     let before = copies(&data_dir);
     for folder in ["rocksdb", "rocksdb-00000000000000ff.tmp"] {
         fs::create_dir(data_dir.join(HOME).join(folder)).expect("it is new");
@@ -50,7 +50,7 @@ async fn an_installed_snapshot_replaces_the_database_and_a_start_removes_what_a_
         let name = format!("snap/0000000000000002-0000000000000001.snap{suffix}");
         fs::write(data_dir.join(HOME).join(name), "left").expect("it is new");
     }
-    group.spawn(2, &[]);
-    group.wait_for_line(2, READY);
+    cluster.spawn(2, &[]);
+    cluster[2].wait_for_line(READY);
     assert_eq!(copies(&data_dir), before);
 }

@@ -2,10 +2,9 @@
 
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::cluster_client::ClusterClient;
+use testkit::client::despite_elections;
 use testkit::http1::send;
 use testkit::{Member, Setup};
-
-use crate::process::trio::despite_elections;
 
 const QUICK: [&str; 3] = ["--heartbeat-interval=20", "--election-timeout=200", "--log-format=json"];
 

@@ -4,13 +4,10 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
 
-use testkit::Member;
-use testkit::PATIENCE;
 use testkit::finished::run;
 use testkit::programs::bare;
 use testkit::programs::metastore;
-
-use crate::process::trio::Trio;
+use testkit::{Cluster, Member, PATIENCE};
 
 fn output(command: &mut Command) -> String {
     let finished = run(command, b"").expect("it starts");
@@ -107,22 +104,22 @@ fn a_key_is_read_as_it_was_seconds_ago() {
 
 #[tokio::test]
 async fn other_members_know_what_a_restarted_one_has_forgotten() {
-    let mut trio = Trio::start();
+    let mut cluster = Cluster::with_short_times(&[]);
     let folder = tempfile::tempdir().expect("make a folder");
-    let ports = [0, 1, 2].map(|at| trio.client_port(at));
+    let ports = [0, 1, 2].map(|at| cluster[at].client_port);
     let get = |at: usize, flags: &str| {
         let endpoints = format!("--endpoints=127.0.0.1:{}", ports[at]);
         let mut command = bare(metastore(), folder.path());
         output(command.args(["ctl", "get", "a", &endpoints]).args(flags.split(' ')))
     };
-    trio.put(0, "a", "old").await;
+    cluster.put(0, "a", "old").await;
     let deadline = Instant::now() + PATIENCE;
     while (0..3).any(|at| get(at, "--at 2s") != "a\nold\n") {
         assert!(Instant::now() < deadline, "the revision is not noted");
     }
     let known = Instant::now();
-    trio.stop(0);
-    trio.serve(0, &[]);
+    cluster[0].stop();
+    cluster.serve(0, &[]);
     let ago = known.elapsed().as_secs() + 1;
     assert_eq!(get(0, &format!("--at {ago}s")), "a\nold\n");
 }

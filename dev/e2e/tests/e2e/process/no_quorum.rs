@@ -1,16 +1,13 @@
 //! What probes, metrics and clients get from a member without a quorum.
 
 use metastore_proto::etcdserverpb as pb;
-use metastore_proto::etcdserverpb::kv_client::KvClient;
 use prost::Message as _;
 use testkit::grpc::{Call, Connection};
-use testkit::http1;
-use testkit::{PATIENCE, READY};
+use testkit::ports::free_ports;
+use testkit::{Cluster, Member, PATIENCE, READY, Setup, eventually, http1};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tonic::Code;
-
-use crate::process::group::{Group, eventually};
 
 const TIMING: [&str; 3] =
     ["--heartbeat-interval=20", "--election-timeout=200", "--request-timeout=500ms"];
@@ -19,9 +16,23 @@ fn serializable_get() -> pb::RangeRequest {
     pb::RangeRequest { key: "a".into(), serializable: true, ..pb::RangeRequest::default() }
 }
 
-fn assert_alive_and_not_ready(group: &Group) {
-    let ports = group.ports[0];
-    for port in [ports.client, ports.metrics] {
+/// Two members that are not started yet, and the port for the metrics of the first.
+fn two_members(flags: &[&str]) -> (Cluster, u16) {
+    let setup = Setup::new().flags(["--log-segment-bytes=1048576"]).flags(TIMING);
+    let mut cluster = Cluster(setup.flags(flags).build_cluster(2));
+    let [metrics_port] = free_ports();
+    cluster[0].add_flag(format!("--listen-metrics-urls=http://127.0.0.1:{metrics_port}"));
+    (cluster, metrics_port)
+}
+
+/// Waits until a member has bound its addresses, of which that for metrics is the last.
+async fn wait_for_ports(metrics_port: u16) {
+    let address = ("127.0.0.1", metrics_port);
+    eventually("the member listens", async || TcpStream::connect(address).await.is_ok()).await;
+}
+
+fn assert_alive_and_not_ready(member: &Member, metrics_port: u16) {
+    for port in [member.client_port, metrics_port] {
         for (path, status) in [
             ("/livez", 200),
             ("/health?serializable=true", 200),
@@ -32,41 +43,41 @@ fn assert_alive_and_not_ready(group: &Group) {
         }
         assert!(http1::get(port, "/metrics").1.contains("\netcd_server_has_leader 0\n"));
     }
-    assert_eq!(http1::get(ports.client, "/version").0, 200);
+    assert_eq!(http1::get(member.client_port, "/version").0, 200);
 }
 
 #[tokio::test]
 async fn a_member_can_be_observed_at_its_first_start_after_losing_its_quorum_and_at_a_restart() {
-    let mut group = Group::new(2, &TIMING);
-    group.spawn(0, &[]);
-    group.wait_for_ports(0).await;
-    assert_alive_and_not_ready(&group);
-    assert_eq!(http1::get(group.ports[0].client, "/config").0, 503, "no request waits for ever");
-    assert!(!group.has_logged(0, READY));
+    let (mut cluster, metrics_port) = two_members(&[]);
+    cluster.spawn(0, &[]);
+    wait_for_ports(metrics_port).await;
+    assert_alive_and_not_ready(&cluster[0], metrics_port);
+    assert_eq!(http1::get(cluster[0].client_port, "/config").0, 503, "no request waits for ever");
+    assert!(!cluster[0].log().contains(READY));
 
-    group.spawn(1, &[]);
-    group.wait_for_line(0, READY);
-    group.put(0, "a", "1").await;
-    group.kill(1);
-    eventually("no leader", async || group.status(0).await.leader == 0).await;
-    assert_alive_and_not_ready(&group);
-    let found = KvClient::new(group.channel(0)).range(serializable_get()).await;
+    cluster.spawn(1, &[]);
+    cluster[0].wait_for_line(READY);
+    cluster.put_eventually(0, "a", "1").await;
+    cluster[1].kill();
+    eventually("no leader", async || cluster.status(0).await.leader == 0).await;
+    assert_alive_and_not_ready(&cluster[0], metrics_port);
+    let found = cluster[0].kv().await.range(serializable_get()).await;
     assert_eq!(found.expect("it needs no quorum").into_inner().count, 1);
 
-    group.kill(0);
-    group.spawn(0, &[]);
-    group.wait_for_ports(0).await;
-    assert_alive_and_not_ready(&group);
-    assert!(!group.has_logged(0, READY));
-    group.stop(0).await;
+    cluster[0].kill();
+    cluster.spawn(0, &[]);
+    wait_for_ports(metrics_port).await;
+    assert_alive_and_not_ready(&cluster[0], metrics_port);
+    assert!(!cluster[0].log().contains(READY));
+    cluster.stop(0).await;
 }
 
 #[tokio::test]
 async fn clients_wait_until_a_member_has_started() {
-    let mut group = Group::new(2, &[TIMING[0], TIMING[1], "--request-timeout=1h"]);
-    group.spawn(0, &[]);
-    group.wait_for_ports(0).await;
-    let address = std::net::SocketAddr::from(([127, 0, 0, 1], group.ports[0].client));
+    let (mut cluster, metrics_port) = two_members(&["--request-timeout=1h"]);
+    cluster.spawn(0, &[]);
+    wait_for_ports(metrics_port).await;
+    let address = cluster.address(0);
     // As a gRPC client of Go: the preface and empty settings, and no call before the settings of the server.
     let mut grpc = TcpStream::connect(address).await.expect("connect");
     grpc.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await.expect("send");
@@ -87,7 +98,7 @@ async fn clients_wait_until_a_member_has_started() {
         socket.try_read(&mut [0]).expect_err("the member has sent nothing");
     }
 
-    group.spawn(1, &[]);
+    cluster.spawn(1, &[]);
     for socket in [&mut grpc, &mut settings] {
         let byte = tokio::time::timeout(PATIENCE, socket.read_u8()).await;
         byte.expect("the member starts").expect("the connection is open");

@@ -4,10 +4,9 @@ use std::fs;
 
 use testkit::finished::run;
 use testkit::programs::{bare, metastore};
-use testkit::{Member, Setup, http1, serve_all};
+use testkit::{Cluster, Member, Setup, eventually, http1, serve_all};
 
-use crate::process::group::eventually;
-use crate::process::trio::{FLAGS, Trio, replace_in_log};
+use crate::process::falsified_log::replace_in_log;
 
 pub(super) const ENCRYPTION: &str = "--encryption-key-command=printf %064d 7";
 const KEPT: &str = "kept the outvoted data";
@@ -53,84 +52,85 @@ async fn falsify(member: &mut Member) {
 
 #[tokio::test]
 async fn an_outvoted_leader_repairs_itself_but_an_alarm_alone_repairs_nothing() {
-    let mut trio = Trio::start_with(&[NO_COMPARISONS]);
-    falsify(trio.member(2)).await;
-    trio.serve(2, &["--corrupt-check-time=300ms"]);
-    trio.lead_for_a_moment(2).await;
-    trio.wait_for_line(2, REPAIRED);
-    assert_eq!(trio.get(2, "key").await.expect("it serves"), "right");
-    trio.put(2, "key", "newer").await;
+    let mut cluster = Cluster::with_short_times(&[NO_COMPARISONS]);
+    falsify(&mut cluster[2]).await;
+    cluster.serve(2, &["--corrupt-check-time=300ms"]);
+    cluster.lead_for_a_moment(2).await;
+    cluster[2].wait_for_line(REPAIRED);
+    assert_eq!(cluster.local_value(2, "key").await.expect("it serves"), "right");
+    cluster.put(2, "key", "newer").await;
 
-    let id = trio.id(2).await;
+    let id = cluster.id(2).await;
     let alarm = format!(r#"{{"action":"ACTIVATE","memberID":"{id}","alarm":"CORRUPT"}}"#);
-    let raise = || http1::send(trio.client_port(2), "POST /v3/maintenance/alarm", "", &alarm);
+    let raise = || http1::send(cluster[2].client_port, "POST /v3/maintenance/alarm", "", &alarm);
     eventually("the alarm is raised", async || raise().0 == 200).await;
     // A startup examines the alarm before the member is ready.
-    trio.kill(2);
-    trio.serve(2, &[]);
-    assert_eq!(trio.get(2, "key").await.expect("it serves"), "newer");
-    assert_eq!(kept_files(trio.member(2)), ["set-aside-outvoted-1/snapshot.db"]);
-    assert!(ctl(trio.member(2), "alarm list").await.contains("CORRUPT"));
+    cluster[2].kill();
+    cluster.serve(2, &[]);
+    assert_eq!(cluster.local_value(2, "key").await.expect("it serves"), "newer");
+    assert_eq!(kept_files(&cluster[2]), ["set-aside-outvoted-1/snapshot.db"]);
+    assert!(ctl(&cluster[2], "alarm list").await.contains("CORRUPT"));
 
     // This is what a kill between the installation and the end of the repair leaves.
-    trio.kill(2);
-    fs::write(trio.data_dir(2).join("set-aside-outvoted-1/REPAIRING"), "").expect("it is written");
-    trio.serve(2, &[]);
-    trio.wait_for_line(2, REPAIRED);
-    trio.put(2, "key", "newest").await;
+    cluster[2].kill();
+    fs::write(cluster[2].data_dir().join("set-aside-outvoted-1/REPAIRING"), "")
+        .expect("it is written");
+    cluster.serve(2, &[]);
+    cluster[2].wait_for_line(REPAIRED);
+    cluster.put(2, "key", "newest").await;
 }
 
 #[tokio::test]
 async fn a_second_voter_waits_for_a_person_and_restarts_make_no_further_copies() {
-    let mut trio = Trio::start();
-    falsify(trio.member(2)).await;
-    trio.serve(2, &["--feature-gates=InitialCorruptCheck=true"]);
-    trio.wait_for_line(2, REPAIRED);
-    assert_eq!(trio.get(2, "key").await.expect("it serves"), "right");
+    let mut cluster = Cluster::with_short_times(&[]);
+    falsify(&mut cluster[2]).await;
+    cluster.serve(2, &["--feature-gates=InitialCorruptCheck=true"]);
+    cluster[2].wait_for_line(REPAIRED);
+    assert_eq!(cluster.local_value(2, "key").await.expect("it serves"), "right");
 
-    falsify(trio.member(1)).await;
+    falsify(&mut cluster[1]).await;
     for _ in 0..2 {
-        trio.serve(1, &[]);
-        trio.wait_for_line(1, KEPT);
-        trio.get(1, "key").await.expect_err("the budget is used up");
-        trio.kill(1);
+        cluster.serve(1, &[]);
+        cluster[1].wait_for_line(KEPT);
+        cluster.local_value(1, "key").await.expect_err("the budget is used up");
+        cluster[1].kill();
     }
-    trio.serve(1, &["--rebuild"]);
-    assert_eq!(trio.get(1, "key").await.expect("it serves"), "right");
-    assert_eq!(kept_files(trio.member(1)), ["set-aside-outvoted-1/snapshot.db"]);
-    trio.put(1, "key", "newer").await;
+    cluster.serve(1, &["--rebuild"]);
+    assert_eq!(cluster.local_value(1, "key").await.expect("it serves"), "right");
+    assert_eq!(kept_files(&cluster[1]), ["set-aside-outvoted-1/snapshot.db"]);
+    cluster.put(1, "key", "newer").await;
 }
 
 #[tokio::test]
 async fn a_repair_waits_for_the_third_voter_and_leaves_no_alarm() {
     // Only the leader that has raised an alarm without a name withdraws it.
-    let mut trio = Trio::start_with(&[NO_COMPARISONS]);
-    trio.stop(0);
-    trio.serve(0, &["--corrupt-check-time=300ms"]);
-    falsify(trio.member(2)).await;
-    trio.kill(1);
-    trio.serve(2, &[]);
-    lead_until(&mut trio, "alarm raised").await;
-    assert_eq!(kept_files(trio.member(2)), [""; 0]);
+    let mut cluster = Cluster::with_short_times(&[NO_COMPARISONS]);
+    cluster[0].stop();
+    cluster.serve(0, &["--corrupt-check-time=300ms"]);
+    falsify(&mut cluster[2]).await;
+    cluster[1].kill();
+    cluster.serve(2, &[]);
+    lead_until(&cluster, "alarm raised").await;
+    assert_eq!(kept_files(&cluster[2]), [""; 0]);
 
-    trio.serve(1, &[]);
-    lead_until(&mut trio, REPAIRED).await;
-    assert_eq!(trio.get(2, "key").await.expect("it serves"), "right");
-    ctl(trio.member(2), "put key newer").await;
+    cluster.serve(1, &[]);
+    lead_until(&cluster, REPAIRED).await;
+    assert_eq!(cluster.local_value(2, "key").await.expect("it serves"), "right");
+    ctl(&cluster[2], "put key newer").await;
 }
 
 /// Lets the first member lead, despite elections, until the last one has logged this.
-async fn lead_until(trio: &mut Trio, line: &str) {
+async fn lead_until(cluster: &Cluster, line: &str) {
     eventually(line, async || {
-        trio.lead(0).await;
-        trio.member(2).log().contains(line)
+        cluster.lead(0).await;
+        cluster[2].log().contains(line)
     })
     .await;
 }
 
 #[tokio::test]
 async fn a_standby_that_differs_stops_serving_and_raises_no_alarm() {
-    let mut members = Setup::new().flags(FLAGS).build_cluster(3);
+    let mut members = Setup::new().flags(Cluster::SHORT_TIMES).build_cluster(3);
     let mut standby = members.remove(2);
     let voters = format!("{},{}", members[0].cluster_entry(), members[1].cluster_entry());
     for member in &mut members {
@@ -168,7 +168,10 @@ async fn the_copy_of_an_encrypted_member_is_an_encrypted_backup_with_its_tenants
     replace_in_log(&source.data_dir(), b"right", b"wrong");
     command(&source, "repair --data-dir data wrong.db", &[]).expect("it is saved");
 
-    let setup = Setup::new().folder(source.folder()).flags(FLAGS).flags([engine, ENCRYPTION]);
+    let setup = Setup::new()
+        .folder(source.folder())
+        .flags(Cluster::SHORT_TIMES)
+        .flags([engine, ENCRYPTION]);
     let mut members = setup.build_cluster(3);
     for (at, file) in ["right.db", "right.db", "wrong.db"].into_iter().enumerate() {
         let (cluster, url) = (&members[at].setup.initial_cluster, members[at].peer_url());

@@ -5,12 +5,11 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use metastore_proto::etcdserverpb as pb;
-use testkit::Member;
 use testkit::client::put;
 use testkit::files::{HOME, LOG, SNAPSHOTS};
 use testkit::metrics::count;
+use testkit::{Member, eventually};
 
-use crate::process::group::eventually;
 use crate::process::outvoted::ENCRYPTION;
 
 const ENGINES: &[&str] = if cfg!(feature = "rocksdb") {
@@ -125,29 +124,29 @@ async fn damaged_files_of_rocksdb_are_replaced_by_the_state_of_the_leader() {
     for is_read_back in [true, false] {
         let interval =
             if is_read_back { "--corrupt-check-time=300ms" } else { "--corrupt-check-time=0s" };
-        let mut trio = crate::process::trio::Trio::start_with(&["--engine=rocksdb", interval]);
+        let mut cluster = testkit::Cluster::with_short_times(&["--engine=rocksdb", interval]);
         let value: String = std::iter::repeat_with(fastrand::alphanumeric).take(30_000).collect();
-        trio.put(2, "key", &value).await;
-        trio.stop(2);
+        cluster.put(2, "key", &value).await;
+        cluster[2].stop();
         // Otherwise a compaction after the startup may rewrite the file, or be the first to find the damage.
-        super::outvoted::command(trio.member(2), "defrag --data-dir m2", &[])
+        super::outvoted::command(&cluster[2], "defrag --data-dir m2", &[])
             .expect("it is compacted");
-        trio.serve(2, &[]);
+        cluster.serve(2, &[]);
         if is_read_back {
             // The caches must not hide the damage.
-            trio.read(2, "key").await;
-            trio.lead(2).await;
+            cluster.read(2, "key").await;
+            cluster.lead(2).await;
         }
-        let tables = files(trio.member(2), testkit::files::ROCKSDB, "sst").into_iter();
+        let tables = files(&cluster[2], testkit::files::ROCKSDB, "sst").into_iter();
         let largest = tables.max_by_key(|path| path.metadata().map_or(0, |file| file.len()));
         flip(&largest.expect("the file with the value"), EARLY_BYTE);
         if !is_read_back {
-            trio.get(2, "key").await.expect_err("its block is damaged");
+            cluster.local_value(2, "key").await.expect_err("its block is damaged");
         }
-        trio.wait_for_line(2, REPLACED);
-        assert_eq!(counts(trio.member(2)), [1, 1]);
-        trio.kill(2);
-        trio.serve(2, &[]);
-        assert_eq!(trio.get(2, "key").await.expect("it serves"), value);
+        cluster[2].wait_for_line(REPLACED);
+        assert_eq!(counts(&cluster[2]), [1, 1]);
+        cluster[2].kill();
+        cluster.serve(2, &[]);
+        assert_eq!(cluster.local_value(2, "key").await.expect("it serves"), value);
     }
 }

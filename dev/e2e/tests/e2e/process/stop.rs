@@ -11,12 +11,10 @@ use metastore_proto::v3electionpb::CampaignRequest;
 use metastore_proto::v3electionpb::election_client::ElectionClient;
 use metastore_proto::v3lockpb::LockRequest;
 use metastore_proto::v3lockpb::lock_client::LockClient;
-use testkit::Member;
 use testkit::client::put;
+use testkit::{Cluster, Member};
 use tokio_stream::StreamExt;
 use tonic::Code;
-
-use crate::process::trio::Trio;
 
 /// A shutdown waits so long for requests in flight: a member that waited for anything else would not end during the test.
 const ENDLESS_REQUESTS: &str = "--request-timeout=1h";
@@ -229,17 +227,17 @@ async fn a_client_that_hangs_does_not_prevent_the_stop() {
 
 #[tokio::test]
 async fn a_leader_gives_the_leadership_away_before_it_stops() {
-    let mut trio = Trio::start();
-    trio.lead(0).await;
+    let mut cluster = Cluster::with_short_times(&[]);
+    cluster.lead(0).await;
     for follower in [1, 2] {
-        trio.stop(follower);
+        cluster[follower].stop();
         // By itself it begins an election much later.
-        trio.serve(follower, &["--heartbeat-interval=10000", "--election-timeout=50000"]);
+        cluster.serve(follower, &["--heartbeat-interval=10000", "--election-timeout=50000"]);
     }
-    trio.put(0, "key", "value").await;
-    trio.stop(0);
+    cluster.put(0, "key", "value").await;
+    cluster[0].stop();
     let before_an_election = Duration::from_secs(40);
-    let written = tokio::time::timeout(before_an_election, trio.put(1, "key", "newer")).await;
+    let written = tokio::time::timeout(before_an_election, cluster.put(1, "key", "newer")).await;
     written.expect("a follower leads without an election timeout");
 }
 

@@ -10,14 +10,12 @@ use opentelemetry_proto::tonic::collector::trace::v1::{
     ExportTraceServiceRequest, ExportTraceServiceResponse,
 };
 use opentelemetry_proto::tonic::trace::v1::Span;
-use testkit::Member;
 use testkit::client::put;
+use testkit::{Cluster, Member};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Request, Response, Status};
-
-use crate::process::trio::Trio;
 
 /// Passes on what it receives.
 struct Collector(mpsc::UnboundedSender<ExportTraceServiceRequest>);
@@ -136,9 +134,9 @@ async fn the_leader_adds_its_part_to_the_trace_of_a_forwarded_write() {
     const LEADER: usize = 1;
     const ASKED: usize = 0;
     let (address, mut received) = collector().await;
-    let mut cluster = Trio::start();
+    let mut cluster = Cluster::with_short_times(&[]);
     for at in [ASKED, LEADER] {
-        cluster.stop(at);
+        cluster[at].stop();
         // Only the member that gets the request decides that it is traced.
         let rate = if at == ASKED { 1_000_000 } else { 0 };
         let flags = [
@@ -154,8 +152,8 @@ async fn the_leader_adds_its_part_to_the_trace_of_a_forwarded_write() {
     cluster.put(ASKED, "a", "secret").await;
     cluster.put(ASKED, "a", "secret").await;
     // A member that stops sends what waits.
-    cluster.stop(LEADER);
-    cluster.stop(ASKED);
+    cluster[LEADER].stop();
+    cluster[ASKED].stop();
 
     let mut spans: Vec<(bool, Span)> = Vec::new();
     while let Ok(batch) = received.try_recv() {
