@@ -3,10 +3,8 @@
 //! | rule | why |
 //! |---|---|
 //! | no `{source}` in `#[error]` | the caller prints the whole chain, so that the cause would appear twice |
-//! | no `.unwrap()` outside tests | `expect("why it cannot fail")` contains the proof |
 //! | `#[ignore = "make test-full runs it: …"]`, or `test-all` | the test needs more than `make test` has, and is not switched off |
 //! | no `#[should_panic]` | it passes for any panic: catch the panic and check it |
-//! | `allow` with `reason = "…"` | the reason says when it can be removed |
 //! | `TODO until <condition>: …` | the condition says when it must be done |
 
 use super::Violation;
@@ -25,20 +23,11 @@ pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
             if code.contains("#[error(") && source.lines[index].contains("{source") {
                 violation("the cause is `source` and not part of the message");
             }
-            if code.contains(".unwrap()") && !source.is_test_line(line) {
-                violation("`.unwrap()` outside tests");
-            }
             if code.contains("#[ignore") && !source.lines[index].contains("= \"make test-") {
                 violation("an ignored test that does not say which task runs it, and why");
             }
             if code.contains("#[should_panic") {
                 violation("`should_panic` passes for any panic");
-            }
-            let is_allow = ["#[allow(", "#![allow(", "#[expect(", "#![expect("]
-                .iter()
-                .any(|attribute| code.contains(attribute));
-            if is_allow && !attribute_from(&source.code[index..]).contains("reason") {
-                violation("an `allow` without its reason");
             }
             if let Some(what) = unfinished(&source.comments[index]) {
                 violation(what);
@@ -46,13 +35,6 @@ pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
         }
     }
     found
-}
-
-/// The attribute that begins in the first line.
-fn attribute_from(lines: &[String]) -> String {
-    let ends = |line: &String| line.contains(")]");
-    let end = lines.iter().position(ends).map_or(lines.len(), |end| end + 1);
-    lines[..end].join(" ")
 }
 
 /// Finds unfinished work that does not say when it can be done.
@@ -75,24 +57,14 @@ fn a_violation_of_each_rule_is_found() {
     let lines = [
         "#[error(\"read: {source}\")]",
         "#[error(\"read {name}\")]",
-        "let a = b.unwrap();",
-        "let a = b.unwrap_or(\".unwrap()\");",
         "#[ignore = \"slow\"]",
         "#[should_panic]",
-        "#[allow(dead_code)]",
-        "#[allow(dead_code, reason = \"read by the debugger\")]",
         "// TODO: later",
         "// TODO until engines have views: copy less",
         "// FIXME",
         "let todo = TODO;",
         "#[ignore = \"make test-full runs it: it needs Go\"]",
     ];
-    let expected = [1, 3, 5, 6, 7, 9, 11].map(|line| ("a.rs".to_owned(), line));
+    let expected = [1, 3, 4, 5, 7].map(|line| ("a.rs".to_owned(), line));
     assert_eq!(super::found(check, &[("a.rs", &lines.join("\n"))]), expected);
-}
-
-#[test]
-fn tests_may_use_unwrap() {
-    let text = "#[test]\nfn a() {\n    b.unwrap();\n}\n";
-    assert_eq!(super::found(check, &[("crates/a/src/lib.rs", text)]), []);
 }

@@ -1,15 +1,4 @@
 //! The maximum length of crates, files and functions.
-//!
-//! `xtask/long.txt` lists the exceptions with their lengths:
-//!
-//! ```text
-//! crates/pure/state/src/txn.rs::check 84
-//! crates/server/config/src/flags.rs 1040
-//! ```
-//!
-//! The list may only shrink: when a file or function becomes shorter, its entry must be updated or removed.
-
-use std::collections::BTreeMap;
 
 use super::Violation;
 use super::tree::Tree;
@@ -23,37 +12,29 @@ const FILE_LINES_MAX: usize = 1000;
 /// A larger crate has more than one job, and takes too long from an edit to its tests. Tests do not count.
 const CRATE_LINES_MAX: usize = 17_000;
 
-const KNOWN: &str = "xtask/long.txt";
-
-/// Compares files and functions that are too long with the list of exceptions.
+/// Reports the files and functions that are too long.
 pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
-    let too_long = too_long(tree);
-    let (known, mut found) = known(tree.text(KNOWN).unwrap_or_default());
-    for (name, (line, lines_count)) in &too_long {
-        let path = name.split("::").next().unwrap_or(name).to_owned();
-        let violation = |what| found.push(Violation { path, line: *line, rule: "length", what });
-        match known.get(name.as_str()) {
-            None => violation(format!("{name} has {lines_count} lines: split it")),
-            Some((_, allowed)) if allowed < lines_count => {
-                violation(format!("{name} has grown from {allowed} to {lines_count} lines"));
-            }
-            Some(_) => {}
+    let mut found = Vec::new();
+    for (path, source) in tree.sources() {
+        let mut violation = |line: usize, name: &str, lines_count: usize| {
+            let what = format!("{name} has {lines_count} lines: split it");
+            found.push(Violation { path: path.to_owned(), line, rule: "length", what });
+        };
+        let length = file_length(source);
+        if length > FILE_LINES_MAX {
+            violation(0, path, length);
         }
-    }
-    for (name, (line, allowed)) in &known {
-        let actual = too_long.get(*name).map_or(0, |(_, lines_count)| *lines_count);
-        if actual < *allowed {
-            let what = match actual {
-                0 => format!("{name} is short enough: remove this line"),
-                _ => format!("{name} has {actual} lines now: update this line"),
-            };
-            found.push(Violation { path: KNOWN.to_owned(), line: *line, rule: "length", what });
+        for function in &source.functions {
+            if function.lines_count > FUNCTION_LINES_MAX && !source.is_test_line(function.line) {
+                let name = format!("{path}::{}", function.name);
+                violation(function.line, &name, function.lines_count);
+            }
         }
     }
     found
 }
 
-/// Reports the crates that are too long. There are no exceptions.
+/// Reports the crates that are too long.
 pub(crate) fn check_crates(tree: &Tree) -> Vec<Violation> {
     let violation = |root: &str| {
         let inside = format!("{root}/");
@@ -73,53 +54,9 @@ pub(crate) fn remarks(tree: &Tree) -> Vec<String> {
     long.map(|(path, length)| format!("{path} has {length} lines: consider splitting it")).collect()
 }
 
-/// Line and length of each file and function over its limit, by name.
-fn too_long(tree: &Tree) -> BTreeMap<String, (usize, usize)> {
-    let mut long = BTreeMap::new();
-    for (path, source) in tree.sources() {
-        let length = file_length(source);
-        if length > FILE_LINES_MAX {
-            long.insert(path.to_owned(), (0, length));
-        }
-        for function in &source.functions {
-            if function.lines_count > FUNCTION_LINES_MAX && !source.is_test_line(function.line) {
-                let name = format!("{path}::{}", function.name);
-                // Of two functions with the same name the longer one counts.
-                let entry = long.entry(name).or_insert((function.line, function.lines_count));
-                *entry = (*entry).max((function.line, function.lines_count));
-            }
-        }
-    }
-    long
-}
-
 /// The number of lines without tests.
 fn file_length(source: &super::source::Source) -> usize {
     source.is_test.iter().filter(|is_test| !**is_test).count()
-}
-
-/// The exceptions by name, and violations for invalid lines.
-fn known(text: &str) -> (BTreeMap<&str, (usize, usize)>, Vec<Violation>) {
-    let (mut known, mut malformed) = (BTreeMap::new(), Vec::new());
-    for (index, line) in text.lines().enumerate() {
-        if line.trim().is_empty() || line.starts_with('#') {
-            continue;
-        }
-        let entry =
-            line.rsplit_once(' ').and_then(|(name, length)| Some((name, length.parse().ok()?)));
-        match entry {
-            Some((name, length)) => {
-                known.insert(name, (index + 1, length));
-            }
-            None => malformed.push(Violation {
-                path: KNOWN.to_owned(),
-                line: index + 1,
-                rule: "length",
-                what: format!("not a name and a length: {line}"),
-            }),
-        }
-    }
-    (known, malformed)
 }
 
 #[cfg(test)]
@@ -147,17 +84,6 @@ fn a_long_crate_is_found() {
     };
     assert_eq!(places("a/src/z.rs"), [("a/Cargo.toml".to_owned(), 0)]);
     assert_eq!(places("a/tests/z.rs"), []);
-}
-
-#[test]
-fn the_list_of_long_ones_may_only_shrink() {
-    let long = function_of(80);
-    let places = |list: &str| super::found(check, &[("b.rs", &long), (KNOWN, list)]);
-    assert_eq!(places("b.rs::long 80\n"), []);
-    assert_eq!(places("b.rs::long 79\n"), [("b.rs".to_owned(), 1)], "it has grown");
-    assert_eq!(places("b.rs::long 81\n"), [(KNOWN.to_owned(), 1)], "it has shrunk");
-    assert_eq!(places("b.rs::long 80\nb.rs::gone 90\n"), [(KNOWN.to_owned(), 2)], "it is gone");
-    assert_eq!(places("b.rs::long 80\nwhat\n"), [(KNOWN.to_owned(), 2)], "it is no entry");
 }
 
 #[test]
