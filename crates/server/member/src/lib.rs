@@ -1,8 +1,11 @@
-//! Runs the two machines of `replication`, and carries out their outputs. What decides about data or membership is in `replication`, not here.
+//! Runs the two machines of `replication` and the steps of `start_plan`, and carries out their outputs.
 //!
-//! Other crates use a running member through its [`handle`]. A folder imports only those below it:
+//! Those crates decide about the log, the data and the startup. A few decisions about membership are made here, such as whether a lost
+//! member may rejoin.
 //!
-//! | folder | job |
+//! Other crates use a running member through its [`handle`]. A module imports only those below it:
+//!
+//! | module | job |
 //! |---|---|
 //! | [`startup`] | finds the identity and the data directory, and starts the member |
 //! | [`maintenance`] | background tasks for the data: compaction, comparison with other members |
