@@ -1,12 +1,12 @@
 //! `make bench`: all benchmarks in 40 minutes, as the tables and the chart of the manual.
 //!
 //! ```text
-//! performance.md    <!-- bench: NAME -->        a run replaces what stands between the two comments
-//!                   <!-- end -->
-//! performance.svg   the chart
+//! performance.md           six loads and the failover
+//! performance-details.md   all other tables
+//! performance.svg          the chart
 //! ```
 
-mod compact;
+mod pages;
 
 use std::ffi::OsString;
 use std::fs;
@@ -19,8 +19,8 @@ use tokio::runtime::Runtime;
 use crate::compare;
 use crate::process::Program;
 use crate::progress::Progress;
-
-const END: &str = "<!-- end -->";
+use crate::report::Table;
+use pages::Pages;
 
 /// The name of a section, and the command for its table. Words in capitals stand for the servers, `--shrink` and `--rounds`.
 const SECTIONS: [(&str, &str); 15] = [
@@ -44,39 +44,6 @@ const SECTIONS: [(&str, &str); 15] = [
     ("scale", "scale ROCKSDB --keys=2000000 --requests=100000 --settle=4"),
 ];
 
-/// The page has rows with these words only if they exceed their limit, so that it hides no poor result.
-const MINOR_ROWS: &[&str] = &[
-    "overwrites of",
-    "new watchers",
-    "in pages of",
-    "a watch of everything",
-    "a streamed list of everything",
-    "revisions back",
-    "held by a watcher",
-    "while lists of",
-    "put/s during",
-    "p99 of other puts",
-    "p99 of puts during",
-    "hashes of",
-    "failed health checks",
-    "connections",
-    "TLS handshakes",
-    "cancelled at once",
-    "with headers of",
-    "over HTTP/1.1",
-    "memory for a snapshot",
-    "peak resident memory after loading",
-    "peak resident memory after listing",
-    "peak resident memory after a start",
-    "counting all keys",
-    "compaction of a tenth",
-    "a get of a random key",
-    "the first start",
-    "start after a stop",
-    "after the gets and puts",
-    "of the leader after the join",
-];
-
 #[derive(clap::Args, Clone, Debug)]
 #[group(skip)]
 #[command(mut_arg("etcd", |etcd| etcd.required(true)), mut_arg("report_only", |flag| flag.hide(true)))]
@@ -86,38 +53,36 @@ pub(crate) struct Options {
     /// Only these sections besides the comparison, separated by commas. Of these, --shrink affects only stored, leases, reconnects, keyspaces and regions
     #[arg(long, value_delimiter = ',', value_parser = SECTIONS.map(|(name, _)| name))]
     sections: Vec<String>,
-    /// Skips the comparison, and keeps all of the page but --sections. Use it on the machine that the page names
+    /// Skips the comparison, and keeps all tables but --sections. Use it on the machine that the page names
     #[arg(long, requires = "sections")]
     keep_others: bool,
     /// Says on the page how the server was built, and where its data was
     #[arg(long, default_value = "an unknown build")]
     about: String,
-    /// The directory with performance.md, whose tables are replaced
+    /// The directory with performance.md and performance-details.md, whose tables are replaced
     #[arg(long)]
     docs: PathBuf,
 }
 
-/// Measures everything, prints the comparison, and rewrites the page and the chart. Targets are printed, and are not on the page.
-/// A missed one is no error.
+/// Measures everything, prints all results with their targets, and rewrites the pages and the chart. A missed target is no error.
 ///
 /// # Errors
-/// A measurement has failed. The page then has the new tables up to that one.
+/// A measurement has failed. The pages then have the new tables up to that one.
 pub(crate) fn run(options: &Options, runtime: &Runtime, out: &mut dyn Write) -> Result<()> {
     let etcd = options.compare.etcd.as_ref().context("--etcd is missing")?;
-    let path = options.docs.join("performance.md");
-    let mut page = fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))?;
+    let mut pages = Pages::read(&options.docs)?;
     let sections: Vec<_> =
         SECTIONS.iter().filter(|(name, line)| options.wants(name, line)).collect();
     // No figure of another machine stays, and a damaged page is noticed at once.
-    let all = ["machine", "figures", "resources", "slow-syncs"]
+    let all = ["machine", "overview", "figures", "resources", "slow-syncs"]
         .into_iter()
         .chain(SECTIONS.map(|(name, _)| name));
     for name in all.filter(|name| !options.keep_others || sections.iter().any(|it| it.0 == *name)) {
-        page = replace(&page, name, "Not measured.\n")?;
+        pages.replace(name, "Not measured.\n")?;
     }
     let mut write = |name: &str, text: &str| {
-        page = replace(&page, name, text)?;
-        fs::write(&path, &page).with_context(|| format!("write {}", path.display()))
+        pages.replace(name, text)?;
+        pages.save()
     };
     let compare_steps = if options.keep_others { 0 } else { options.compare.steps() };
     let mut progress = Progress::new(compare_steps + sections.len());
@@ -127,6 +92,7 @@ pub(crate) fn run(options: &Options, runtime: &Runtime, out: &mut dyn Write) -> 
         let results = runtime.block_on(compare::measure(&options.compare, &mut progress))?;
         let (figures, (targets, missed)) = (results.figures(), results.targets());
         write("machine", &machine)?;
+        write("overview", &results.overview())?;
         write("figures", &figures)?;
         write("resources", &results.resources())?;
         let slow_syncs = results.slow_syncs();
@@ -137,21 +103,20 @@ pub(crate) fn run(options: &Options, runtime: &Runtime, out: &mut dyn Write) -> 
         fs::write(&chart, results.chart()).with_context(|| format!("write {}", chart.display()))?;
         let chart = chart.display();
         summary = format!(
-            "{figures}\n{slow_syncs}\n{targets}\ntargets missed above: {missed}\nwrote {chart}\n"
+            "{figures}\n{slow_syncs}\n{targets}\ntargets missed in this table: {missed}\nwrote {chart}\n"
         );
     }
+    let mut details = String::new();
     for (name, line) in sections {
         progress.next(name);
-        let mut output = Vec::new();
-        crate::run(options.command(line, etcd), &mut output).with_context(|| name.to_string())?;
-        let table = compact::compact(&String::from_utf8(output)?, MINOR_ROWS);
-        write(name, &table)?;
-        if options.keep_others {
-            summary += &table;
-        }
+        let (mut output, mut table) = (Vec::new(), Table::default());
+        crate::measure(options.command(line, etcd), &mut output, &mut table)
+            .with_context(|| name.to_string())?;
+        write(name, &table.markdown())?;
+        details += &format!("## {name}\n\n{}\n", String::from_utf8(output)?);
     }
     drop(progress);
-    Ok(writeln!(out, "{summary}wrote {}", path.display())?)
+    Ok(writeln!(out, "{details}{summary}wrote the tables in {}", options.docs.display())?)
 }
 
 impl Options {
@@ -185,16 +150,6 @@ impl Options {
     }
 }
 
-/// The page with another text in a section.
-fn replace(page: &str, name: &str, text: &str) -> Result<String> {
-    let begin = format!("<!-- bench: {name} -->");
-    let (before, rest) =
-        page.split_once(&begin).with_context(|| format!("the page lacks {begin}"))?;
-    let after = rest.split_once(END).filter(|(old, _)| !old.contains("<!--"));
-    let (_, after) = after.with_context(|| format!("the page lacks {END} after {begin}"))?;
-    Ok(format!("{before}{begin}\n{text}{END}{after}"))
-}
-
 fn machine(options: &Options) -> String {
     let processors = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
     let model =
@@ -210,18 +165,4 @@ fn machine(options: &Options) -> String {
         rounds => format!(" The chart and the main table show medians of {rounds} runs."),
     };
     format!("Measured on {cores} cores ({model}) with {}.{medians}{shrunk}\n", options.about)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_named_section_changes() {
-        let page = "a\n<!-- bench: x -->\nold\n<!-- end -->\n<!-- bench: y -->\n<!-- end -->\n";
-        let new = replace(page, "x", "new\n").expect("it is there");
-        assert_eq!(new, page.replace("old", "new"));
-        replace(page, "z", "").expect_err("no such section");
-        replace(&page.replacen(END, "", 1), "x", "").expect_err("it would swallow the next one");
-    }
 }

@@ -35,7 +35,7 @@ use crate::comparison::Comparison;
 use crate::load::Data;
 use crate::loaded::{Loaded, Pace};
 use crate::process::load_average;
-use crate::report::Report;
+use crate::report::{Report, Table};
 use crate::servers::{Servers, Subject};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -117,13 +117,13 @@ impl Options {
 ///
 /// # Errors
 /// A limit is exceeded, or a measurement has failed.
-pub(crate) async fn run(options: &Options, out: &mut dyn Write) -> Result<()> {
+pub(crate) async fn run(options: &Options, out: &mut dyn Write, table: &mut Table) -> Result<()> {
     writeln!(out, "load average before: {}\n", load_average())?;
     let columns = ["what", "server", "measured", "of the other's"];
     let mut comparison = Comparison {
         reference: options.servers.reference.as_ref(),
         servers: &options.servers.compared,
-        report: Report::with_columns(out, &columns)?,
+        report: Report::with_columns(out, table, &columns)?,
     };
     if options.wants(Group::Overwrites) {
         overwrites::measure(options, &mut comparison).await.context("overwrites")?;

@@ -19,7 +19,7 @@ use crate::cluster::{Cluster, Leader};
 use crate::latency::Samples;
 use crate::load::{Data, Paced, put_all};
 use crate::process::load_average;
-use crate::report::{Report, Row};
+use crate::report::{Report, Row, Table, units};
 use crate::servers::{Servers, Subject};
 
 /// Later puts overwrite these keys.
@@ -61,10 +61,10 @@ struct CaughtUp {
 ///
 /// # Errors
 /// A limit is exceeded, or a measurement has failed.
-pub(crate) async fn run(options: &Options, out: &mut dyn Write) -> Result<()> {
+pub(crate) async fn run(options: &Options, out: &mut dyn Write, table: &mut Table) -> Result<()> {
     writeln!(out, "load average before: {}\n", load_average())?;
     let columns = ["what", "server", "measured", "ratio"];
-    let mut report = Report::with_columns(out, &columns)?;
+    let mut report = Report::with_columns(out, table, &columns)?;
     let mut reference = None;
     for subject in options.servers.all() {
         let is_reference = options.servers.is_reference(subject);
@@ -73,11 +73,20 @@ pub(crate) async fn run(options: &Options, out: &mut dyn Write) -> Result<()> {
         let took = took.as_secs_f64();
         let what = format!("to apply {} puts of {} bytes", options.puts, options.value_bytes);
         let ratio = reference.map(|reference| took / reference);
-        report.add(&row(what, subject, format!("{took:.2} s"), ratio, DURATION_RATIO))?;
+        let shown = units::compared(&units::time(took), ratio);
+        let applied = row(what.clone(), subject, format!("{took:.2} s"), ratio, DURATION_RATIO);
+        report.add(&applied.shown_in(&format!("time {what}"), &subject.name, shown))?;
         let what = "p99 of other puts meanwhile".to_owned();
         let text = format!("{meanwhile_us:.0} µs beside {before_us:.0} µs before");
         let ratio = Some(meanwhile_us / before_us).filter(|_| !is_reference);
-        report.add(&row(what, subject, text, ratio, LATENCY_RATIO))?;
+        let latency = row(what, subject, text, ratio, LATENCY_RATIO)
+            .shown_in("p99 of other puts before", &subject.name, units::time(before_us / 1e6))
+            .shown_in(
+                "p99 of other puts meanwhile",
+                &subject.name,
+                units::time(meanwhile_us / 1e6),
+            );
+        report.add(&latency)?;
         if is_reference {
             reference = Some(took);
         }

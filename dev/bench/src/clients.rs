@@ -26,7 +26,7 @@ use crate::comparison::{Comparison, Limit, Measured};
 use crate::deployment::{Deployment, Layout, Links};
 use crate::latency::median;
 use crate::process::{Program, load_average};
-use crate::report::Report;
+use crate::report::{Report, Table, units};
 use crate::servers::Servers;
 
 /// A server that uses little CPU time for so long has finished its background work.
@@ -82,12 +82,16 @@ enum Unit {
 ///
 /// # Errors
 /// A limit is exceeded, or a measurement has failed.
-pub(crate) async fn run(options: &Options, out: &mut dyn Write) -> Result<()> {
+pub(crate) async fn run(options: &Options, out: &mut dyn Write, table: &mut Table) -> Result<()> {
     writeln!(out, "load average before: {}\n", load_average())?;
     let mut comparison = Comparison {
         reference: options.servers.reference.as_ref(),
         servers: &options.servers.compared,
-        report: Report::with_columns(out, &["what", "server", "measured", "of the other's"])?,
+        report: Report::with_columns(
+            out,
+            table,
+            &["what", "server", "measured", "of the other's"],
+        )?,
     };
     for group in Group::value_variants() {
         if options.only.is_empty() || options.only.contains(group) {
@@ -119,7 +123,7 @@ async fn compare(group: Group, options: &Options, comparison: &mut Comparison<'_
                 Unit::Count => values.sum(),
                 _ => median(values),
             };
-            Measured { value, text: unit.format(value) }
+            Measured { value, text: unit.format(value), shown: Some(unit.shown(value)) }
         });
         comparison.add(what, *limit, &measured.collect::<Vec<_>>())?;
     }
@@ -151,6 +155,16 @@ impl Figure {
 }
 
 impl Unit {
+    /// The text in the manual.
+    fn shown(self, value: f64) -> String {
+        match self {
+            Unit::Count => self.format(value),
+            Unit::Microseconds => units::time(value / 1e6),
+            Unit::Milliseconds => units::time(value / 1e3),
+            Unit::KilobytesPerSecond => units::with_unit(value * 1e3 / units::KIB, " KiB/s"),
+        }
+    }
+
     fn format(self, value: f64) -> String {
         match self {
             _ if value.is_nan() => "not measured".to_owned(),

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 
-use crate::report::{Report, Row};
+use crate::report::{Report, Row, units};
 use crate::servers::Subject;
 
 pub(crate) struct Comparison<'a> {
@@ -17,6 +17,8 @@ pub(crate) struct Measured {
     pub(crate) value: f64,
     /// The text in the table.
     pub(crate) text: String,
+    /// The text in the manual, if the manual has this row.
+    pub(crate) shown: Option<String>,
 }
 
 /// The limit for all servers but the reference.
@@ -54,7 +56,10 @@ impl<'a> Comparison<'a> {
                 measured.text.clone(),
                 compared.map_or_else(String::new, |ratio| format!("{ratio:.3}×")),
             ];
-            let row = Row::of(cells);
+            let mut row = Row::of(cells);
+            if let Some(shown) = &measured.shown {
+                row = row.shown_in(what, &subject.name, units::compared(shown, compared));
+            }
             let is_rocksdb = subject.program.is_rocksdb();
             let row = match (limit, compared) {
                 (Limit::Itself(most), _) if !is_reference => {
@@ -80,15 +85,18 @@ impl<'a> Comparison<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::report::Table;
 
     fn table(reference: Option<&Subject>, limit: Limit, values: &[f64]) -> (String, usize) {
         let servers = ["m=bin/a", "r=bin/a --engine=rocksdb"].map(|text| text.parse());
         let servers = servers.map(|subject: Result<Subject>| subject.expect("a server"));
-        let mut table = Vec::new();
-        let report = Report::with_columns(&mut table, &["a"]).expect("memory");
+        let (mut table, mut shown) = (Vec::new(), Table::default());
+        let report = Report::with_columns(&mut table, &mut shown, &["a"]).expect("memory");
         let mut comparison = Comparison { reference, servers: &servers, report };
-        let measured: Vec<Measured> =
-            values.iter().map(|&value| Measured { value, text: format!("{value} s") }).collect();
+        let measured: Vec<Measured> = values
+            .iter()
+            .map(|&value| Measured { value, text: format!("{value} s"), shown: None })
+            .collect();
         comparison.add("x", limit, &measured).expect("memory");
         let missed = comparison.report.missed();
         (String::from_utf8(table).expect("text"), missed)

@@ -21,7 +21,7 @@ use tokio::time::{interval, timeout};
 use crate::client::{Connection, method};
 use crate::cluster::{Cluster, Leader, connect};
 use crate::process::load_average;
-use crate::report::{Report, Row};
+use crate::report::{Report, Row, Table, units};
 use crate::servers::{Servers, Subject};
 
 /// The time between two puts after a kill.
@@ -49,7 +49,7 @@ pub(crate) struct Options {
 ///
 /// # Errors
 /// A limit is exceeded, or a measurement has failed.
-pub(crate) async fn run(options: &Options, out: &mut dyn Write) -> Result<()> {
+pub(crate) async fn run(options: &Options, out: &mut dyn Write, table: &mut Table) -> Result<()> {
     writeln!(out, "load average before: {}\n", load_average())?;
     let subjects: Vec<&Subject> = options.servers.all().collect();
     let mut clusters = Vec::new();
@@ -59,6 +59,7 @@ pub(crate) async fn run(options: &Options, out: &mut dyn Write) -> Result<()> {
     }
     let mut report = Report::with_columns(
         out,
+        table,
         &["milliseconds without a write", "server", "p50", "p99", "longest"],
     )?;
     let mut pauses = vec![Vec::new(); subjects.len()];
@@ -95,9 +96,13 @@ fn row(what: &str, subject: &Subject, mut pauses: Vec<Duration>, limit: Option<f
     };
     let cells = [quantile(50), quantile(99), quantile(100)].map(|ms| format!("{ms:.0}"));
     let cells = [what.to_owned(), subject.name.clone()].into_iter().chain(cells).collect();
+    let shown = |percent: usize| units::time(quantile(percent) / 1e3);
+    let row = Row::of(cells)
+        .shown_in(&format!("{what}: median pause"), &subject.name, shown(50))
+        .shown_in(&format!("{what}: longest pause"), &subject.name, shown(100));
     match limit {
-        Some(limit) => Row::of(cells).limited(quantile(99), limit, &format!("p99 ≤ {limit}")),
-        None => Row::of(cells),
+        Some(limit) => row.limited(quantile(99), limit, &format!("p99 ≤ {limit}")),
+        None => row,
     }
 }
 

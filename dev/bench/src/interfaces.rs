@@ -23,7 +23,7 @@ use crate::latency::median;
 use crate::load::{Data, in_order};
 use crate::loaded::Loaded;
 use crate::process::{Program, folder, load_average};
-use crate::report::{Report, Row};
+use crate::report::{Report, Row, Table, units};
 use clients::{Client, Interface};
 
 /// Of the rate of gRPC.
@@ -140,7 +140,7 @@ struct Measured {
 ///
 /// # Errors
 /// A limit is missed, or a measurement has failed.
-pub(crate) async fn run(options: &Options, out: &mut dyn Write) -> Result<()> {
+pub(crate) async fn run(options: &Options, out: &mut dyn Write, table: &mut Table) -> Result<()> {
     writeln!(out, "load average before: {}\n", load_average())?;
     let data = Data::new(10_000, 32, Values::like_objects(256));
     let folder = folder(options.dir.as_deref())?;
@@ -156,28 +156,43 @@ pub(crate) async fn run(options: &Options, out: &mut dyn Write) -> Result<()> {
         rounds.push(round);
     }
 
-    let mut report = Report::with_columns(out, &["what", "keys/s", "server", "ratio"])?;
+    let mut report = Report::with_columns(out, table, &["what", "keys/s", "server", "ratio"])?;
     let mut reference = 0;
     for (index, workload) in WORKLOADS.iter().enumerate() {
         let median_of = |value: &dyn Fn(&Vec<Measured>) -> f64| median(rounds.iter().map(value));
         let rate = median_of(&|round| round[index].rate);
         let server_us = median_of(&|round| round[index].server_us);
-        let mut cells =
-            vec![workload.name.to_owned(), format!("{rate:.0}"), format!("{server_us:.1} µs")];
-        let Some(ratio_min) = workload.ratio_min else {
+        if workload.ratio_min.is_none() {
             reference = index;
-            cells.push(String::new());
-            report.add(&Row::of(cells))?;
-            continue;
-        };
+        }
         let ratio = median_of(&|round| round[index].rate / round[reference].rate);
-        cells.push(format!("{ratio:.2}×"));
-        report.add(&Row::of(cells).at_least(ratio, ratio_min, &format!("≥ {ratio_min}×")))?;
+        report.add(&row(workload, Measured { rate, server_us }, ratio))?;
     }
     let missed = report.missed();
     writeln!(out, "\nload average after: {}", load_average())?;
     ensure!(missed == 0 || options.report_only, "limits missed: {missed}");
     Ok(())
+}
+
+fn row(workload: &Workload, measured: Measured, ratio: f64) -> Row {
+    let (name, Measured { rate, server_us }) = (workload.name, measured);
+    let compared = workload.ratio_min.map_or_else(String::new, |_| format!("{ratio:.2}×"));
+    let mut row = Row::of(vec![
+        name.to_owned(),
+        format!("{rate:.0}"),
+        format!("{server_us:.1} µs"),
+        compared,
+    ]);
+    if !matches!(workload.interface, Interface::JsonOverHttp1) {
+        row = row
+            .shown_in(name, "keys", units::rate(rate))
+            .shown_in(name, "ratio to gRPC", units::ratio(ratio))
+            .shown_in(name, "CPU time per key", units::time(server_us / 1e6));
+    }
+    match workload.ratio_min {
+        Some(least) => row.at_least(ratio, least, &format!("≥ {least}×")),
+        None => row,
+    }
 }
 
 async fn measure(loaded: &Loaded, options: &Options, workload: &Workload) -> Result<Measured> {

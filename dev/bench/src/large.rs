@@ -24,10 +24,12 @@ use crate::activity::{all_keys, compact, list_pages};
 use crate::client::{Connection, method};
 use crate::load::{Data, in_order, put_all};
 use crate::process::{Program, Server, folder};
-use crate::report::{Report, Row};
+use crate::report::{Report, Row, Table, units};
 
 /// Single keys read after a start.
 const GETS: u64 = 20_000;
+/// The manual shows the peak memory after this step, which covers the steps before it.
+const LAST_READS: &str = "a watch and a snapshot";
 
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct Options {
@@ -52,13 +54,13 @@ pub(crate) struct Options {
 }
 
 /// Runs all measurements, and fails if the limit is exceeded.
-pub(crate) async fn run(options: &Options, out: &mut dyn Write) -> Result<()> {
+pub(crate) async fn run(options: &Options, out: &mut dyn Write, table: &mut Table) -> Result<()> {
     let folder = folder(options.dir.as_deref())?;
     let values = Values::like_objects(usize::try_from(options.value_bytes)?);
     let keys = options.bytes.div_ceil(u64::from(options.value_bytes));
     let large =
         Large { options, data: Data::new(keys, 32, values), path: folder.path().join("data") };
-    let mut report = Report::new(out)?;
+    let mut report = Report::new(out, table)?;
     large.load_and_read(&mut report).await?;
     large.restart_and_compact(&mut report).await?;
     large.restart_after_kill(&mut report).await?;
@@ -86,11 +88,8 @@ impl Large<'_> {
         let (server, data) = (self.start()?, &self.data);
         let begin = Instant::now();
         put_all(server.address, data, data.keys, in_order).await?;
-        add_duration(
-            report,
-            &format!("{} puts of {} bytes", data.keys, self.options.value_bytes),
-            begin,
-        )?;
+        let what = format!("{} puts of {} bytes", data.keys, self.options.value_bytes);
+        report.add(&shown_duration(&what, begin.elapsed()))?;
         self.memory(report, &server, "loading")?;
 
         let connection = Connection::open(server.address).await?;
@@ -117,8 +116,8 @@ impl Large<'_> {
         let snapshot = connection.begin(method::SNAPSHOT, &snapshot, true).await?;
         snapshot.drain(&mut bytes).await?;
         self.complete(bytes, "the snapshot")?;
-        add_duration(report, "a snapshot", begin)?;
-        self.memory(report, &server, "a watch and a snapshot")?;
+        report.add(&shown_duration("a snapshot", begin.elapsed()))?;
+        self.memory(report, &server, LAST_READS)?;
         server.stop()
     }
 
@@ -148,7 +147,7 @@ impl Large<'_> {
     /// Starts after a kill, which replays the log after the last flush.
     async fn restart_after_kill(&self, report: &mut Report<'_>) -> Result<()> {
         let server = self.start()?;
-        report.add(&Row::plain("start after a kill", format!("{:.2?}", server.started_in)))?;
+        report.add(&shown_duration("restart after a kill", server.started_in))?;
         let connection = Connection::open(server.address).await?;
         self.count(&connection, report).await?;
         self.memory(report, &server, "a start after a kill")?;
@@ -195,11 +194,16 @@ impl Large<'_> {
         let now = server.resident_bytes()? / (1 << 20);
         let what = format!("peak resident memory after {after}");
         let detail = format!("{now} MiB now");
-        report.add(&Row::at_most(&what, peak, self.options.limit_mib as f64, " MiB", &detail))
+        let row = Row::at_most(&what, peak, self.options.limit_mib as f64, " MiB", &detail);
+        report.add(&row.shown_if(after == LAST_READS, units::size(peak * units::MIB)))
     }
 }
 
 fn add_duration(report: &mut Report<'_>, what: &str, begin: Instant) -> Result<()> {
     let took: Duration = begin.elapsed();
     report.add(&Row::plain(what, format!("{took:.2?}")))
+}
+
+fn shown_duration(what: &str, took: Duration) -> Row {
+    Row::plain(what, format!("{took:.2?}")).shown(units::time(took.as_secs_f64()))
 }

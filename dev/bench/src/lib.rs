@@ -29,7 +29,7 @@
 //!                                     ─▶ standbys, a switch and three regions, over links with a delay
 //! ```
 //!
-//! The exit code is 1 if a limit is exceeded. `docs/performance.md` explains the numbers. All of it needs an idle machine.
+//! The exit code is 1 if a limit is exceeded. `docs/performance-details.md` explains the numbers. All of it needs an idle machine.
 
 mod activity;
 mod all;
@@ -64,6 +64,8 @@ use std::io::Write;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
+
+use report::Table;
 
 #[derive(Parser)]
 #[command(version, about = "Measures a MetaStore binary from outside")]
@@ -110,23 +112,32 @@ enum Command {
 /// # Errors
 /// A limit is exceeded, or a measurement has failed.
 pub fn run(arguments: impl IntoIterator<Item = OsString>, out: &mut dyn Write) -> Result<()> {
+    measure(arguments, out, &mut Table::default())
+}
+
+/// Like [`run`], and adds the figures for the manual to `table`.
+fn measure(
+    arguments: impl IntoIterator<Item = OsString>,
+    out: &mut dyn Write,
+    table: &mut Table,
+) -> Result<()> {
     let arguments = Arguments::parse_from(arguments);
     // One thread, so that the other processor is free for the server.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     match arguments.command {
         Command::All(options) => all::run(&options, &runtime, out),
         Command::Compare(options) => runtime.block_on(compare::run(&options, out)),
-        Command::Limits(options) => runtime.block_on(limits::run(&options, out)),
-        Command::Large(options) => runtime.block_on(large::run(&options, out)),
-        Command::Scale(options) => runtime.block_on(scale::run(&options, out)),
-        Command::Beside(options) => runtime.block_on(beside::run(&options, out)),
-        Command::Clients(options) => runtime.block_on(clients::run(&options, out)),
-        Command::Failover(options) => runtime.block_on(failover::run(&options, out)),
-        Command::CatchUp(options) => runtime.block_on(catch_up::run(&options, out)),
-        Command::Security(options) => runtime.block_on(security::run(&options, out)),
-        Command::Interfaces(options) => runtime.block_on(interfaces::run(&options, out)),
-        Command::Migration(options) => runtime.block_on(migration::run(&options, out)),
-        Command::Keyspaces(options) => runtime.block_on(keyspaces::run(&options, out)),
-        Command::Regions(options) => runtime.block_on(regions::run(&options, out)),
+        Command::Limits(options) => runtime.block_on(limits::run(&options, out, table)),
+        Command::Large(options) => runtime.block_on(large::run(&options, out, table)),
+        Command::Scale(options) => runtime.block_on(scale::run(&options, out, table)),
+        Command::Beside(options) => runtime.block_on(beside::run(&options, out, table)),
+        Command::Clients(options) => runtime.block_on(clients::run(&options, out, table)),
+        Command::Failover(options) => runtime.block_on(failover::run(&options, out, table)),
+        Command::CatchUp(options) => runtime.block_on(catch_up::run(&options, out, table)),
+        Command::Security(options) => runtime.block_on(security::run(&options, out, table)),
+        Command::Interfaces(options) => runtime.block_on(interfaces::run(&options, out, table)),
+        Command::Migration(options) => runtime.block_on(migration::run(&options, out, table)),
+        Command::Keyspaces(options) => runtime.block_on(keyspaces::run(&options, out, table)),
+        Command::Regions(options) => runtime.block_on(regions::run(&options, out, table)),
     }
 }

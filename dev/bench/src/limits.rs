@@ -31,7 +31,7 @@ use workload::Values;
 use crate::load::Data;
 use crate::loaded::{Loaded, Pace};
 use crate::process::{Program, folder, load_average};
-use crate::report::Report;
+use crate::report::{Report, Table};
 
 /// One group of measurements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -112,9 +112,9 @@ impl Options {
 ///
 /// # Errors
 /// A limit is exceeded, or a measurement has failed.
-pub(crate) async fn run(options: &Options, out: &mut dyn Write) -> Result<()> {
+pub(crate) async fn run(options: &Options, out: &mut dyn Write, table: &mut Table) -> Result<()> {
     writeln!(out, "load average before: {}\n", load_average())?;
-    let mut report = Report::new(out)?;
+    let mut report = Report::new(out, table)?;
     let shared = [Group::Readers, Group::Counting, Group::Stalled, Group::Hostile];
     if shared.into_iter().any(|group| options.wants(group)) {
         let data = Data::new(options.keys, 64, options.values());

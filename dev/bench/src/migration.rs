@@ -23,7 +23,7 @@ use workload::Values;
 use crate::load::Data;
 use crate::loaded::{Loaded, Pace, data_dir};
 use crate::process::load_average;
-use crate::report::{Report, Row};
+use crate::report::{Report, Row, Table, units};
 use crate::servers::{Servers, Subject};
 use history::Hashes;
 use snapshots::Snapshots;
@@ -73,10 +73,10 @@ pub(crate) struct Options {
 ///
 /// # Errors
 /// A limit is exceeded, hashes differ, or a measurement has failed.
-pub(crate) async fn run(options: &Options, out: &mut dyn Write) -> Result<()> {
+pub(crate) async fn run(options: &Options, out: &mut dyn Write, table: &mut Table) -> Result<()> {
     let etcd = options.servers.reference.as_ref().context("--beside must name an etcd")?;
     writeln!(out, "load average before: {}\n", load_average())?;
-    let mut report = Report::with_columns(out, &["what", "server", "measured"])?;
+    let mut report = Report::with_columns(out, table, &["what", "server", "measured"])?;
     let folder = options.servers.folder()?;
     let origin = Origin::create(options, etcd, folder.path().join("etcd.db")).await;
     let origin = origin.with_context(|| etcd.name.clone())?;
@@ -141,7 +141,10 @@ impl<'a> Origin<'a> {
         let pause = swap.pause(&subject.program, folder.path()).await?;
         let target =
             PAUSE_SECONDS_MAX + PAUSE_SECONDS_PER_GB_MAX * self.snapshots.megabytes() / 1000.0;
-        let measured = row("the pause of a swap of three members", subject, format!("{pause:.2?}"));
+        let what = "the pause of a swap of three members";
+        let shown = units::time(pause.as_secs_f64());
+        let measured =
+            row(what, subject, format!("{pause:.2?}")).shown_in(what, &subject.name, shown);
         Ok(measured.limited(pause.as_secs_f64(), target, &format!("≤ {target:.1} s")))
     }
 
@@ -155,7 +158,10 @@ impl<'a> Origin<'a> {
         let seconds_per_gb = took.as_secs_f64() / (self.snapshots.megabytes() / 1000.0);
         let measured = format!("{took:.2?}, {seconds_per_gb:.1} s for 1 GB");
         let limit = format!("≤ {IMPORT_SECONDS_PER_GB_MAX} s for 1 GB");
-        let imported = row("the import of etcd's snapshot", subject, measured);
+        let what = "the import of etcd's snapshot";
+        let imported = row(what, subject, measured)
+            .shown_in(what, &subject.name, units::time(took.as_secs_f64()))
+            .shown_in("the same, extrapolated to 1 GB", &subject.name, units::time(seconds_per_gb));
         report.add(&imported.limited(seconds_per_gb, IMPORT_SECONDS_PER_GB_MAX, &limit))?;
         let loaded = Loaded::empty(&subject.program, folder, self.data.clone())?;
         report.add(&row(
@@ -189,7 +195,9 @@ fn create_data_dir(command: &mut Command, data_dir: &Path) -> Result<Duration> {
 /// The rows have limits if there is a reference.
 fn snapshot_rows(subject: &Subject, found: &Snapshots, reference: Option<&Snapshots>) -> [Row; 3] {
     let Snapshots { took, growth_mib, trials, .. } = found;
-    let duration = row("a snapshot", subject, format!("{took:.2?}, {:.0} MB", found.megabytes()));
+    let duration = row("a snapshot", subject, format!("{took:.2?}, {:.0} MB", found.megabytes()))
+        .shown_in("a snapshot: time", &subject.name, units::time(took.as_secs_f64()))
+        .shown_in("a snapshot: size", &subject.name, units::size(found.megabytes() * 1e6));
     let memory = row("memory for a snapshot", subject, format!("{growth_mib:.1} MiB"));
     let ratio = trials.ratio();
     let latency = row("p99 of puts during snapshots", subject, format!("{ratio:.2}× ({trials})"));

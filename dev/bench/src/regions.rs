@@ -24,7 +24,7 @@ use crate::client::{Connection, method};
 use crate::latency::median;
 use crate::load::{Data, Paced, puts_due};
 use crate::process::{Program, load_average};
-use crate::report::{Report, Row};
+use crate::report::{Report, Row, Table, units};
 use crate::servers::Servers;
 use sites::Sites;
 
@@ -55,9 +55,9 @@ pub(crate) struct Options {
 ///
 /// # Errors
 /// A target is missed, or a measurement has failed.
-pub(crate) async fn run(options: &Options, out: &mut dyn Write) -> Result<()> {
+pub(crate) async fn run(options: &Options, out: &mut dyn Write, table: &mut Table) -> Result<()> {
     writeln!(out, "load average before: {}\n", load_average())?;
-    let mut report = Report::new(out)?;
+    let mut report = Report::new(out, table)?;
     for subject in &options.servers.compared {
         let program = &subject.program;
         standby_under_load(program, options)
@@ -118,15 +118,15 @@ async fn standby_under_load(program: &Program, options: &Options) -> Result<[Row
         latencies.p99_us()
     );
     Ok([
-        Row::of(vec![what, measured]).limited(
-            age_ms_max,
-            AGE_MS_MAX,
-            &format!("≤ {AGE_MS_MAX} ms"),
-        ),
+        Row::of(vec![what, measured])
+            .shown(units::time(age_ms_max / 1e3))
+            .shown_as("rate that these puts reached", units::rate(reached))
+            .limited(age_ms_max, AGE_MS_MAX, &format!("≤ {AGE_MS_MAX} ms")),
         Row::plain(
             &format!("bytes sent to the standby for a put of {VALUE_BYTES} bytes"),
             format!("{bytes_each:.0}"),
-        ),
+        )
+        .shown(units::size(bytes_each)),
     ])
 }
 
@@ -154,13 +154,9 @@ async fn switch(program: &Program, options: &Options) -> Result<Row> {
         switched?
     };
     let (old_side, new_side, ()) = tokio::try_join!(longest_put(1), longest_put(4), switching)?;
-    Ok(Row::at_most(
-        "longest put during a switch",
-        ms(old_side.max(new_side)),
-        PAUSE_MS_MAX,
-        "ms",
-        "",
-    ))
+    let longest = old_side.max(new_side);
+    let row = Row::at_most("longest put during a switch", ms(longest), PAUSE_MS_MAX, "ms", "");
+    Ok(row.shown(units::time(longest.as_secs_f64())))
 }
 
 async fn three_regions(program: &Program, options: &Options) -> Result<Row> {
@@ -180,7 +176,9 @@ async fn three_regions(program: &Program, options: &Options) -> Result<Row> {
     }
     let what =
         format!("median put with three voting regions, the nearest {} ms away", NEAR.as_millis());
-    Ok(Row::at_most(&what, median(latencies), ms(NEAR) + WRITE_EXTRA_MS_MAX, "ms", ""))
+    let median_ms = median(latencies);
+    let row = Row::at_most(&what, median_ms, ms(NEAR) + WRITE_EXTRA_MS_MAX, "ms", "");
+    Ok(row.shown(units::time(median_ms / 1e3)))
 }
 
 /// Returns how long it took. A put that fails ends the run.

@@ -23,7 +23,7 @@ use metastore_proto::etcdserverpb::RangeResponse;
 use crate::client::method;
 use crate::process::{Program, folder};
 use crate::progress::Progress;
-use crate::report::{Report, Row};
+use crate::report::{Report, Row, Table, units};
 use keys::Keys;
 use member::Member;
 use traffic::{Requests, Traffic};
@@ -74,7 +74,7 @@ pub(crate) struct Options {
 ///
 /// # Errors
 /// A target is missed, or a measurement has failed.
-pub(crate) async fn run(options: &Options, out: &mut dyn Write) -> Result<()> {
+pub(crate) async fn run(options: &Options, out: &mut dyn Write, table: &mut Table) -> Result<()> {
     let folder = folder(options.dir.as_deref())?;
     let mut program = options.server.clone().with_flag("--quota-backend-bytes=-1");
     if let Some(mib) = options.limit_mib {
@@ -83,7 +83,7 @@ pub(crate) async fn run(options: &Options, out: &mut dyn Write) -> Result<()> {
     let [mut first, mut second] = Member::pair(&program, folder.path());
     let (shape, loading) = (options.shape, Requests::Load { puts_per_txn: options.puts_per_txn });
     writeln!(out, "{program}\n{shape}\n{}\n", loading.description())?;
-    let (keys, report) = (Keys::new(shape), Report::new(out)?);
+    let (keys, report) = (Keys::new(shape), Report::new(out, table)?);
     let mut scale = Scale { options, keys, report, load_time: Duration::ZERO };
     let measured = scale.measure(&mut first, &mut second).await;
     if let Some(path) = &options.log {
@@ -103,24 +103,33 @@ struct Scale<'a> {
     load_time: Duration,
 }
 
+/// Whether the manual has a measurement.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Manual {
+    Shows,
+    Omits,
+}
+
 impl Scale<'_> {
     async fn measure(&mut self, first: &mut Member, second: &mut Member) -> Result<()> {
         first.start().await?;
         self.load(first).await.context("load the keys")?;
-        self.memory(first, "after loading").await?;
-        self.add("data directory", format!("{} MB", first.disk_bytes() / 1_000_000))?;
+        self.memory(first, "after loading", Manual::Shows).await?;
+        let bytes = first.disk_bytes();
+        self.add("data directory", format!("{} MB", bytes / 1_000_000), units::size(bytes as f64))?;
 
         let hash = first.hash(0).await?;
         let begin = Instant::now();
         first.stop().await?;
-        self.add("shutdown", format!("{:.2} s", begin.elapsed().as_secs_f64()))?;
+        let seconds = begin.elapsed().as_secs_f64();
+        self.add("shutdown", format!("{seconds:.2} s"), units::time(seconds))?;
         self.share("restart", first.start().await?, RESTART_PERCENT_MAX)?;
-        self.memory(first, "after the restart").await?;
+        self.memory(first, "after the restart", Manual::Shows).await?;
         ensure!(first.hash(0).await? == hash, "the restart has changed the hash");
 
         self.cpu_time(first, Requests::Gets, "get").await?;
         self.cpu_time(first, Requests::Puts, "put").await?;
-        self.memory(first, "after the gets and puts").await?;
+        self.memory(first, "after the gets and puts", Manual::Omits).await?;
         let hash = first.hash(0).await?;
         first.kill();
         self.share("restart after a kill", first.start().await?, RESTART_PERCENT_MAX)?;
@@ -144,7 +153,8 @@ impl Scale<'_> {
         let seconds = self.load_time.as_secs_f64();
         let (rate, rejections) = (count as f64 / seconds, traffic.rejections());
         let text = format!("{seconds:.1} s, {rate:.0} keys/s{rejections}");
-        self.add(&format!("loading {count} keys"), text)
+        let shown = format!("{} at {}{rejections}", units::time(seconds), units::rate(rate));
+        self.add(&format!("loading {count} keys"), text, shown)
     }
 
     async fn cpu_time(&mut self, member: &Member, requests: Requests, name: &str) -> Result<()> {
@@ -154,7 +164,12 @@ impl Scale<'_> {
         let each_us = (member.cpu_time()? - before).as_secs_f64() * 1e6 / count as f64;
         let rate = count as f64 / begin.elapsed().as_secs_f64();
         let text = format!("{each_us:.1} µs, at {rate:.0}/s{}", traffic.rejections());
-        self.add(&format!("CPU time of a random {name}"), text)
+        let shown = format!("{} at {}", units::time(each_us / 1e6), units::rate(rate));
+        self.add(
+            &format!("CPU time of a random {name}"),
+            text,
+            shown + traffic.rejections().as_str(),
+        )
     }
 
     async fn join(&mut self, leader: &Member, new: &mut Member) -> Result<()> {
@@ -169,9 +184,12 @@ impl Scale<'_> {
         self.share(&format!("join under {rate} puts/s"), took, JOIN_PERCENT_MAX)?;
         let reached = puts.completed() as f64 / took.as_secs_f64();
         let text = format!("{reached:.0}/s, longest {:.0?}{}", puts.longest(), puts.rejections());
-        self.add("puts during the join", text)?;
-        self.memory(leader, "of the leader after the join").await?;
-        self.memory(new, "of the new member").await?;
+        let row = Row::plain("puts during the join", text)
+            .shown(units::rate(reached) + puts.rejections().as_str())
+            .shown_as("longest put during the join", units::time(puts.longest().as_secs_f64()));
+        self.report.add(&row)?;
+        self.memory(leader, "of the leader after the join", Manual::Omits).await?;
+        self.memory(new, "of the new member", Manual::Shows).await?;
 
         // A learner serves no linearizable read.
         join::promote(leader, id).await?;
@@ -181,19 +199,26 @@ impl Scale<'_> {
         let revision = counted.header.context("a response has no header")?.revision;
         let (old, new) = (leader.hash(revision).await?, new.hash(revision).await?);
         ensure!(old == new, "at revision {revision}, the hashes are {old} and {new}");
-        self.add("hashes of both members", format!("equal ({old} at revision {revision})"))
+        let text = format!("equal ({old} at revision {revision})");
+        self.report.add(&Row::plain("hashes of both members", text))
     }
 
     /// The peak is that since the process has started.
-    async fn memory(&mut self, member: &Member, when: &str) -> Result<()> {
+    async fn memory(&mut self, member: &Member, when: &str, manual: Manual) -> Result<()> {
         member.settle(Duration::from_secs(self.options.settle)).await?;
         let count = self.keys.count() as f64;
         let text =
             |bytes: u64| format!("{} MiB, {:.0} B per key", bytes >> 20, bytes as f64 / count);
+        let shown = |bytes: f64| {
+            format!("{}, or {} per key", units::size(bytes), units::size(bytes / count))
+        };
+        let is_shown = manual == Manual::Shows;
         let (now, peak) = (member.resident_bytes()?, member.peak_resident_bytes()?);
-        let row = Row::plain(&format!("memory {when}"), text(now));
+        let row =
+            Row::plain(&format!("memory {when}"), text(now)).shown_if(is_shown, shown(now as f64));
         self.add_with_target(row, now as f64 / count, KEY_MEMORY_BYTES_MAX, " B")?;
-        let mut row = Row::plain(&format!("peak memory {when}"), text(peak));
+        let mut row = Row::plain(&format!("peak memory {when}"), text(peak))
+            .shown_if(is_shown, shown(peak as f64));
         if let Some(mib) = self.options.limit_mib {
             row =
                 row.limited(peak as f64 / f64::from(1 << 20), mib.into(), &format!("≤ {mib} MiB"));
@@ -204,7 +229,8 @@ impl Scale<'_> {
     fn share(&mut self, what: &str, took: Duration, percent_max: f64) -> Result<()> {
         let percent = 100.0 * took.div_duration_f64(self.load_time);
         let text = format!("{:.2} s, {percent:.1}% of the time to load", took.as_secs_f64());
-        self.add_with_target(Row::plain(what, text), percent, percent_max, "%")
+        let row = Row::plain(what, text).shown(units::time(took.as_secs_f64()));
+        self.add_with_target(row, percent, percent_max, "%")
     }
 
     fn add_with_target(&mut self, mut row: Row, value: f64, max: f64, unit: &str) -> Result<()> {
@@ -214,7 +240,7 @@ impl Scale<'_> {
         self.report.add(&row)
     }
 
-    fn add(&mut self, what: &str, text: String) -> Result<()> {
-        self.report.add(&Row::plain(what, text))
+    fn add(&mut self, what: &str, text: String, shown: String) -> Result<()> {
+        self.report.add(&Row::plain(what, text).shown(shown))
     }
 }

@@ -25,7 +25,7 @@ use crate::client::{Connection, method};
 use crate::latency::{Latencies, median};
 use crate::load::Data;
 use crate::process::{Program, Server, folder, load_average};
-use crate::report::{Report, Row};
+use crate::report::{Report, Row, Table, units};
 
 const ROLES: usize = 10;
 const PERMISSIONS_OF_EACH: usize = 100;
@@ -104,12 +104,12 @@ enum Others {
     Listing,
 }
 
-pub(crate) async fn run(options: &Options, out: &mut dyn Write) -> Result<()> {
+pub(crate) async fn run(options: &Options, out: &mut dyn Write, table: &mut Table) -> Result<()> {
     writeln!(out, "load average before: {}\n", load_average())?;
     let paced = options.server.clone().with_flag("--max-user-list-bytes-per-second=33554432");
     let mut with_users = Subject::start(&paced, None).await?;
     with_users.add_users().await.context("create users")?;
-    let mut report = Report::new(out)?;
+    let mut report = Report::new(out, table)?;
     if options.includes(Group::Authentication) {
         with_users.measure_authentication(options, &mut report).await.context("authentication")?;
     }
@@ -141,7 +141,8 @@ async fn measure_encryption(options: &Options, report: &mut Report<'_>) -> Resul
         };
         let Cost { factor, detail } = Cost::measure(options, run).await?;
         let what = format!("time of a {request:?} with encryption");
-        report.add(&Row::plain(&what, format!("{factor:.2}× ({detail})")))?;
+        let row = Row::plain(&what, format!("{factor:.2}× ({detail})"));
+        report.add(&row.shown(units::change(factor)))?;
     }
     Ok(())
 }
@@ -244,7 +245,8 @@ impl Subject {
             };
             let Cost { factor, detail } = Cost::measure(options, run).await?;
             let what = format!("time of a {request:?} with authentication");
-            report.add(&Row::at_most(&what, factor, AUTHENTICATED_MAX, "×", &detail))?;
+            let row = Row::at_most(&what, factor, AUTHENTICATED_MAX, "×", &detail);
+            report.add(&row.shown(units::change(factor)))?;
         }
         Ok(())
     }

@@ -12,6 +12,7 @@ use crate::latency::median;
 use crate::load::in_order;
 use crate::loaded::Loaded;
 use crate::process::disk_written_bytes;
+use crate::report::units;
 
 pub(super) const KEYS: u64 = 1_000_000;
 pub(super) const VALUE_BYTES: usize = 256;
@@ -85,18 +86,28 @@ fn report(
         footprints.iter().map(|of| written(of.written_per_put, of.puts_per_s)).collect();
     let what = format!("bytes written to disk per put, {keys} new keys");
     comparison.add(&what, WRITTEN, &written)?;
-    let each = |value: fn(&Footprint) -> f64, unit: &str, digits: usize| -> Vec<Measured> {
+    let each = |value: fn(&Footprint) -> f64,
+                unit: &str,
+                digits: usize,
+                shown: fn(f64) -> String|
+     -> Vec<Measured> {
         let text = |value: f64| format!("{value:.digits$} {unit}");
         let values = footprints.iter().map(value);
-        values.map(|value| Measured { value, text: text(value) }).collect()
+        values
+            .map(|value| Measured { value, text: text(value), shown: Some(shown(value)) })
+            .collect()
     };
     let what = format!(
         "resident memory {} s after the last put, {keys} keys",
         options.settle.as_secs_f64()
     );
-    comparison.add(&what, MEMORY, &each(|of| of.resident_mib, "MiB", 0))?;
+    comparison.add(
+        &what,
+        MEMORY,
+        &each(|of| of.resident_mib, "MiB", 0, |mib| units::size(mib * units::MIB)),
+    )?;
     let what = format!("restart to the ready line, {keys} keys");
-    comparison.add(&what, RESTART, &each(|of| of.restart_s, "s", 2))
+    comparison.add(&what, RESTART, &each(|of| of.restart_s, "s", 2, units::time))
 }
 
 /// The counter of the disk before the puts.
@@ -122,7 +133,7 @@ pub(super) fn written(per_put: f64, puts_per_s: f64) -> Measured {
     } else {
         format!("{per_put:.0} B ({puts_per_s:.0} put/s)")
     };
-    Measured { value: per_put, text }
+    Measured { value: per_put, text, shown: Some(units::size(per_put)) }
 }
 
 #[expect(clippy::cast_precision_loss, reason = "for people")]

@@ -15,6 +15,7 @@ use crate::comparison::{Comparison, Limit, Measured};
 use crate::latency::median;
 use crate::load::Data;
 use crate::loaded::Loaded;
+use crate::report::units;
 
 const LIST_KEYS: u64 = KEYS / 10;
 const COUNT: Limit = Limit::OfReference { memory: Some(0.05), rocksdb: Some(0.05) };
@@ -72,7 +73,13 @@ async fn alternate(
         }
     }
     let medians_ms = samples_ms.into_iter().map(median);
-    Ok(medians_ms.map(|ms| Measured { value: ms, text: format!("{ms:.3} ms") }).collect())
+    let is_shown = !matches!(request, Request::Paginated);
+    let measured = |ms: f64| Measured {
+        value: ms,
+        text: format!("{ms:.3} ms"),
+        shown: is_shown.then(|| units::time(ms / 1e3)),
+    };
+    Ok(medians_ms.map(measured).collect())
 }
 
 async fn read(request: Request, connection: &Connection, data: &Data) -> Result<()> {

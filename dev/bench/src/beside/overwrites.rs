@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use super::Options;
 use super::footprint::{VALUE_BYTES, WRITTEN, Written, per_s, written};
-use crate::comparison::Comparison;
+use crate::comparison::{Comparison, Measured};
 use crate::load::{Data, in_order};
 
 const KEYS: u64 = 10_000;
@@ -23,7 +23,8 @@ pub(super) async fn measure(options: &Options, comparison: &mut Comparison<'_>) 
         loaded.put(overwrites, Data::scattered).await?;
         let puts_per_s = per_s(overwrites, begin.elapsed());
         loaded.wait_idle(options.settle).await?;
-        measured.push(written(before.per_put(&loaded, overwrites)?, puts_per_s));
+        let per_put = before.per_put(&loaded, overwrites)?;
+        measured.push(Measured { shown: None, ..written(per_put, puts_per_s) });
     }
     let what = format!("bytes written to disk per put, {overwrites} overwrites of {keys} keys");
     comparison.add(&what, WRITTEN, &measured)

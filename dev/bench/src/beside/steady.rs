@@ -15,6 +15,7 @@ use crate::comparison::{Comparison, Limit, Measured};
 use crate::disturbed::{Trials, alone_us};
 use crate::load::{Data, in_order, put_all};
 use crate::loaded::Loaded;
+use crate::report::units;
 
 /// Revisions that a compaction removes.
 const GARBAGE: u64 = 500_000;
@@ -59,7 +60,8 @@ pub(super) async fn measure(
         let measured = all.iter().map(|steady| {
             let trials = &steady.trials[i];
             let value = trials.ratio();
-            Measured { value, text: format!("{value:.2}× ({trials})") }
+            let shown = Some(units::slowdown(value));
+            Measured { value, text: format!("{value:.2}× ({trials})"), shown }
         });
         let measured: Vec<Measured> = measured.collect();
         let beside = match activity {

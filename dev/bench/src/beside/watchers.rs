@@ -93,5 +93,5 @@ async fn connect(address: SocketAddr, streams: u64) -> Result<Vec<Connection>> {
 
 fn rates(samples: Vec<Vec<f64>>) -> Vec<Measured> {
     let medians = samples.into_iter().map(median);
-    medians.map(|value| Measured { value, text: format!("{value:.0}/s") }).collect()
+    medians.map(|value| Measured { value, text: format!("{value:.0}/s"), shown: None }).collect()
 }

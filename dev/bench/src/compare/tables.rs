@@ -2,6 +2,7 @@
 
 use super::scenarios::{Figure, Server, Target};
 use super::{Measured, Results};
+use crate::report::units;
 
 const COLUMNS: [Figure; 6] = [
     Figure::Rate,
@@ -11,6 +12,20 @@ const COLUMNS: [Figure; 6] = [
     Figure::ContextSwitches,
     Figure::Allocations,
 ];
+
+const OVERVIEW_COLUMNS: [Figure; 3] = [Figure::Rate, Figure::P50, Figure::Cpu];
+
+const OVERVIEW_LOADS: [&str; 6] = [
+    "Kubernetes, 1,000 writes/s",
+    "Kubernetes, 200 writes/s",
+    "Kubernetes, highest rate",
+    "put, one client",
+    "put",
+    "get",
+];
+
+/// The servers that get a row of their own below a load.
+const OTHERS: [Server; 2] = [Server::Rocks, Server::Bare];
 
 const SLOW_SYNC_COLUMNS: [Figure; 3] = [Figure::P50, Figure::Syncs, Figure::Cpu];
 
@@ -22,41 +37,46 @@ struct Judged {
 }
 
 impl Results {
+    /// The part of the main table that `performance.md` shows.
+    pub(crate) fn overview(&self) -> String {
+        self.table(OVERVIEW_COLUMNS, &[], |ours| OVERVIEW_LOADS.contains(&ours.case.name))
+    }
+
     /// The main table.
     pub(crate) fn figures(&self) -> String {
-        self.table(COLUMNS, |ours| ours.figure(Figure::Syncs).is_none())
+        self.table(COLUMNS, &OTHERS, |ours| ours.figure(Figure::Syncs).is_none())
     }
 
     /// The table of the loads with slow syncs.
     pub(crate) fn slow_syncs(&self) -> String {
-        self.table(SLOW_SYNC_COLUMNS, |ours| ours.figure(Figure::Syncs).is_some())
+        self.table(SLOW_SYNC_COLUMNS, &OTHERS, |ours| ours.figure(Figure::Syncs).is_some())
     }
 
     /// The figures of MetaStore, with those of etcd in parentheses.
     fn table<const N: usize>(
         &self,
         columns: [Figure; N],
+        others: &[Server],
         is_shown: fn(&&Measured) -> bool,
     ) -> String {
         if !self.ours().any(|ours| is_shown(&ours)) {
             return String::new();
         }
-        let names = columns.map(|figure| format!("{}{}", figure.name(), figure.unit()));
-        let mut table =
-            format!("| load (etcd) | {} |\n|{}\n", names.join(" | "), "---|".repeat(N + 1));
+        let names = columns.map(Figure::name);
+        let mut table = format!("| load | {} |\n|{}\n", names.join(" | "), "---|".repeat(N + 1));
         for ours in self.ours().filter(is_shown) {
-            let cell = |figure| match self
+            let cell = |figure: Figure| match self
                 .of(ours.case, Server::Etcd)
                 .and_then(|it| it.figure(figure))
             {
-                Some(etcd) => format!("{} ({})", number(ours.figure(figure)), number(Some(etcd))),
-                None => number(ours.figure(figure)),
+                Some(etcd) => {
+                    format!("{} ({})", figure.text(ours.figure(figure)), figure.text(Some(etcd)))
+                }
+                None => figure.text(ours.figure(figure)),
             };
             table += &format!("| {} | {} |\n", ours.case.name, columns.map(cell).join(" | "));
-            for other in
-                [Server::Rocks, Server::Bare].iter().filter_map(|it| self.of(ours.case, *it))
-            {
-                let cells = columns.map(|figure| number(other.figure(figure)));
+            for other in others.iter().filter_map(|it| self.of(ours.case, *it)) {
+                let cells = columns.map(|figure| figure.text(other.figure(figure)));
                 table += &format!("| … {} | {} |\n", other.server.name(), cells.join(" | "));
             }
         }
@@ -65,13 +85,13 @@ impl Results {
 
     /// The results that have no column in [`figures`](Self::figures): disk writes and memory.
     pub(crate) fn resources(&self) -> String {
-        let mut table = "| load | result |\n|---|---|\n".to_owned();
+        let mut table = "| what | ratio to etcd |\n|---|---|\n".to_owned();
         for ours in self.ours() {
             let figures = ours.case.targets.iter().map(|(figure, _)| *figure);
             for figure in figures.filter(|figure| !COLUMNS.contains(figure)) {
-                let Some(ratio) = self.ratio(ours, figure) else { continue };
+                let ratio = units::ratio(self.ratio(ours, figure).unwrap_or(f64::NAN));
                 let (load, name) = (ours.case.name, figure.name());
-                table += &format!("| {load} | {name}: {ratio:.2}× etcd's |\n");
+                table += &format!("| {load}: {name} | {ratio} |\n");
             }
         }
         table
@@ -132,13 +152,7 @@ fn number(value: Option<f64>) -> String {
         None => "–".to_owned(),
         Some(value) if value < 0.995 => format!("{value:.2}"),
         Some(value) if value < 9.95 => format!("{value:.1}"),
-        Some(value) => {
-            let mut digits = format!("{value:.0}");
-            for at in (1..digits.len()).rev().skip(2).step_by(3) {
-                digits.insert(at, ',');
-            }
-            digits
-        }
+        Some(value) => units::with_commas(&format!("{value:.0}")),
     }
 }
 
@@ -157,11 +171,12 @@ impl Figure {
         }
     }
 
-    fn unit(self) -> &'static str {
+    fn text(self, value: Option<f64>) -> String {
+        let Some(value) = value else { return number(None) };
         match self {
-            Figure::Rate => ", 1/s",
-            Figure::P50 | Figure::Cpu => ", µs",
-            _ => "",
+            Figure::Rate => units::rate(value),
+            Figure::P50 | Figure::Cpu => units::time(value / 1e6),
+            _ => units::with_unit(value, ""),
         }
     }
 }

@@ -20,7 +20,7 @@ use super::hostile::{Attack, Hostile, free_address, with_tls};
 use crate::client::{Connection, method};
 use crate::load::{Data, in_order};
 use crate::loaded::Loaded;
-use crate::report::{Report, Row};
+use crate::report::{Report, Row, units};
 
 const LIMIT_MIB: u32 = 256;
 /// With values of 1 KB, the data takes a tenth of the limit.
@@ -30,6 +30,7 @@ const OTHER_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 const LEASE: LeaseGrantRequest = LeaseGrantRequest { id: 1, ttl: 3600 };
 
 pub(super) async fn measure(options: &Options, report: &mut Report<'_>) -> Result<()> {
+    let mut failure_count = 0;
     for kind in options.attacks() {
         let tls_address = free_address();
         let limit = format!("--max-memory-bytes={}", LIMIT_MIB << 20);
@@ -62,19 +63,18 @@ pub(super) async fn measure(options: &Options, report: &mut Report<'_>) -> Resul
         attack.stop()?;
 
         let what = format!("peak memory with {}", kind.name());
-        report.add(&Row::at_most(
-            &what,
-            peak_mib.into(),
-            LIMIT_MIB.into(),
-            " MiB",
-            "of the process",
-        ))?;
+        let row = Row::at_most(&what, peak_mib.into(), LIMIT_MIB.into(), " MiB", "of the process");
+        let is_shown =
+            matches!(kind, Hostile::Nobody | Hostile::HalfSentRequests | Hostile::UnreadLists);
+        report.add(&row.shown_if(is_shown, units::size(f64::from(peak_mib) * units::MIB)))?;
         let first = failures.first().map(|error| format!(", first {error:#}")).unwrap_or_default();
         let what = format!("failed health checks and keep-alives with {}", kind.name());
         let failed = u32::try_from(failures.len())?;
         report.add(&Row::at_most(&what, failed.into(), 0.0, "", &format!("of {probes}{first}")))?;
+        failure_count += failures.len();
     }
-    Ok(())
+    let what = "failed health checks and keep-alives in all floods";
+    report.add(&Row::plain(what, failure_count.to_string()).shown(failure_count.to_string()))
 }
 
 async fn probe(connection: &Connection, http_address: SocketAddr) -> Result<()> {

@@ -10,7 +10,7 @@ use crate::disturbed::alone_us;
 use crate::latency::median;
 use crate::load::Data;
 use crate::loaded::Loaded;
-use crate::report::{Report, Row};
+use crate::report::{Report, Row, units};
 
 /// Superseded revisions that each compaction removes.
 const GARBAGE: u64 = 10_000;
@@ -38,7 +38,8 @@ pub(super) async fn measure(options: &Options, report: &mut Report<'_>) -> Resul
     );
     let what =
         format!("time to compact {GARBAGE} revisions when the store has ten times as many keys");
-    report.add(&Row::at_most(&what, many_ms / few_ms, RATIO_MAX, "×", &detail))?;
+    let row = Row::at_most(&what, many_ms / few_ms, RATIO_MAX, "×", &detail);
+    report.add(&row.shown(units::ratio(many_ms / few_ms)))?;
 
     let alone_us = alone_us(&many, options.pace()).await?;
     let (beside, done) = many.puts_beside(options.pace(), Activity::Compact, &many.data).await?;

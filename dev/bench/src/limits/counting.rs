@@ -12,7 +12,7 @@ use crate::activity::{PAGE_KEYS, all_keys, revision};
 use crate::client::{Connection, method};
 use crate::latency::median;
 use crate::loaded::Loaded;
-use crate::report::{Report, Row};
+use crate::report::{Report, Row, units};
 
 /// The maximum time in the server to count all keys.
 const COUNT_US_MAX: f64 = 20.0;
@@ -36,10 +36,12 @@ pub(super) async fn measure(loaded: &Loaded, report: &mut Report<'_>) -> Result<
     // Each revision so far has created one key.
     let requests = [(nothing, 0), (count, keys), (count_past, keys - REVISIONS_BACK)];
     let [nothing_us, count_us, past_us] = medians(&connection, &requests, TURNS).await?;
-    for (what, us) in [("now", count_us), ("1,000 revisions back", past_us)] {
+    for (what, us, is_shown) in [("now", count_us, true), ("1,000 revisions back", past_us, false)]
+    {
         let what = format!("counting {keys} keys, {what}");
         let detail = format!("{us:.0} µs to the client, {nothing_us:.0} µs for an empty get");
-        report.add(&Row::at_most(&what, us - nothing_us, COUNT_US_MAX, " µs", &detail))?;
+        let row = Row::at_most(&what, us - nothing_us, COUNT_US_MAX, " µs", &detail);
+        report.add(&row.shown_if(is_shown, units::time((us - nothing_us) / 1e6)))?;
     }
 
     let page = |first: u64| {
@@ -54,7 +56,8 @@ pub(super) async fn measure(loaded: &Loaded, report: &mut Report<'_>) -> Result<
         (us.into_iter().fold(0.0, f64::max), us.into_iter().fold(f64::MAX, f64::min));
     let detail = format!("start {:.0} µs, middle {:.0} µs, end {:.0} µs", us[0], us[1], us[2]);
     let what = format!("slowest to fastest page of {PAGE_KEYS} keys, in a list of {keys}");
-    report.add(&Row::at_most(&what, most / least, PAGE_RATIO_MAX, "×", &detail))?;
+    let row = Row::at_most(&what, most / least, PAGE_RATIO_MAX, "×", &detail);
+    report.add(&row.shown(units::ratio(most / least)))?;
     Ok(())
 }
 

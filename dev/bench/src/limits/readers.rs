@@ -6,7 +6,7 @@ use super::Options;
 use crate::activity::Activity;
 use crate::disturbed::{Trials, alone_us};
 use crate::loaded::Loaded;
-use crate::report::{Report, Row};
+use crate::report::{Report, Row, units};
 
 /// The maximum ratio of the p99 to that without the reader.
 const P99_RATIO_MAX: f64 = 1.2;
@@ -35,7 +35,9 @@ pub(super) async fn measure(
         }
         let what = format!("p99 of {} put/s during {}", options.rate, reader.name());
         let detail = trials.to_string();
-        report.add(&Row::at_most(&what, trials.ratio(), P99_RATIO_MAX, "×", &detail))?;
+        let is_list = matches!(reader, Activity::ListStreamed | Activity::ListPaged);
+        let row = Row::at_most(&what, trials.ratio(), P99_RATIO_MAX, "×", &detail);
+        report.add(&row.shown_if(is_list, units::slowdown(trials.ratio())))?;
     }
     Ok(())
 }

@@ -18,7 +18,7 @@ use crate::latency::{Latencies, median};
 use crate::load::Data;
 use crate::loaded::Loaded;
 use crate::process::Server;
-use crate::report::{Report, Row};
+use crate::report::{Report, Row, units};
 
 /// The maximum memory for one of them.
 const HELD_MIB_MAX: f64 = 16.0;
@@ -35,7 +35,8 @@ pub(super) async fn measure(
 ) -> Result<()> {
     let held = stalled_list(loaded, options).await?;
     let what = format!("memory held by a stream of {} keys that is not read", options.keys);
-    report.add(&Row::at_most(&what, held, HELD_MIB_MAX, " MiB", "maximum during the run"))?;
+    let row = Row::at_most(&what, held, HELD_MIB_MAX, " MiB", "maximum during the run");
+    report.add(&row.shown(units::size(held * units::MIB)))?;
     stalled_watchers(loaded, options, report).await
 }
 
@@ -99,7 +100,8 @@ async fn stalled_watchers(
     let detail = format!("{:.0} µs beside {:.0} µs without", p99(&with), p99(&without));
     let what =
         format!("p99 from a put to its event while {STALLED_WATCHERS} other watchers do not read");
-    report.add(&Row::at_most(&what, ratio, P99_RATIO_MAX, "×", &detail))?;
+    let row = Row::at_most(&what, ratio, P99_RATIO_MAX, "×", &detail);
+    report.add(&row.shown(units::slowdown(ratio)))?;
     Ok(())
 }
 
