@@ -26,6 +26,7 @@ mod network;
 #[cfg(test)]
 mod no_room;
 mod outputs;
+mod planted;
 mod recover_command;
 mod recovery;
 mod region_trials;
@@ -67,6 +68,7 @@ use keyspaces::Observed;
 use lease_holders::{LeaseHolder, LeaseRequest};
 use member::{Member, Replayed};
 use network::Network;
+pub use planted::Planted;
 use regions::RegionOperator;
 pub use regions::Regions;
 pub use report::{Counts, Fault, Rare, Report};
@@ -465,6 +467,7 @@ impl Cluster {
     fn new_member(&mut self, id: MemberId, cluster: ClusterId) -> Member {
         let (config, first) = self.first_write(id, cluster);
         Member::new(&config, first, self.settings.clock_drift, &mut self.rng)
+            .with_planted(self.settings.planted)
     }
 
     /// The first members bootstrap the cluster, and later ones join it.

@@ -36,10 +36,6 @@ pub struct Disk {
     pub full: bool,
     /// Acknowledge what is only in the cache: a planted fault.
     pub acknowledges_early: bool,
-    /// The most writes in flight at once.
-    pub in_flight_max: usize,
-    /// Writes that reached the medium before an older one.
-    pub overtakes: u64,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -81,10 +77,6 @@ pub struct FlippedBit {
     mask: u8,
 }
 
-/// A write or a sync failed: the member must stop.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Failed;
-
 fn place(offset: u64) -> usize {
     usize::try_from(offset).expect("simulated files are small")
 }
@@ -100,7 +92,6 @@ impl Disk {
     /// Takes a write.
     pub fn submit(&mut self, write: LogWrite) {
         self.in_flight.push_back(Submitted { write, stage: Stage::Submitted });
-        self.in_flight_max = self.in_flight_max.max(self.in_flight.len());
     }
 
     /// Makes everything in the cache durable. No write is in flight.
@@ -163,9 +154,6 @@ impl Disk {
                 file.named = true;
                 self.dirty.retain(|dirty| (dirty.number, dirty.segment) != (number, segment));
                 self.in_flight[at].stage = Stage::Durable;
-                let older = self.in_flight.iter().take(at);
-                self.overtakes +=
-                    older.filter(|other| other.stage != Stage::Durable).count() as u64;
             }
             Stage::Durable => {}
         }
@@ -184,15 +172,6 @@ impl Disk {
         put(&mut file.cache, place(at), bytes);
         let (offset, bytes) = (place(at), bytes.clone());
         self.dirty.push(Dirty { number, segment, offset, bytes });
-    }
-
-    /// A write or sync fails. What it has written so far stays in the cache.
-    pub fn fail(&mut self, rng: &mut Rng) -> Result<(), Failed> {
-        if self.in_flight.is_empty() {
-            return Ok(());
-        }
-        self.kill(rng);
-        Err(Failed)
     }
 
     /// The process is killed. Its unfinished writes are in the cache in part.
@@ -259,7 +238,7 @@ impl Disk {
     }
 
     /// Changes the bit back.
-    pub fn unflip(&mut self, flipped: FlippedBit) {
+    fn unflip(&mut self, flipped: FlippedBit) {
         let Some(file) = self.files.get_mut(&flipped.segment) else { return };
         file.cache[flipped.at] ^= flipped.mask;
         // On the medium too. Otherwise a power cut would repair a record that a startup has cut off, and its

@@ -4,7 +4,6 @@
 //! |---|---|---|
 //! | [`cluster`] | `Consensus` and `Applier` of whole clusters | everything else: disks, network, clocks, clients |
 //! | [`cluster::startups`] | the same, started through [`start_plan::decide`] | volumes, mounts, addresses, the operator |
-//! | [`world`] | `Consensus` of one member | its disk, in more detail, and an engine |
 //! | [`takeover`] | the protocol by which swapped members take over from etcd | etcd, the operator, kills |
 //! | [`places`] | the decisions of processes that are no members | the consensus, volumes, changes of the size |
 //!
@@ -16,10 +15,6 @@
 pub mod checks;
 pub mod cluster;
 pub mod disk;
-pub mod oracle;
 pub mod places;
 pub mod shrink;
 pub mod takeover;
-pub mod world;
-
-pub use world::{Planted, Report, run};

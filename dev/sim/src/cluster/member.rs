@@ -37,6 +37,7 @@ use state::{ClusterId, FormatLevel, KeyspaceId, LogIndex, MemberId, RequestId, S
 use super::clocks::MachineClock;
 use super::faults::Pauses;
 use super::outputs::Outputs;
+use super::planted::Planted;
 use super::report::{Counts, Rare};
 use super::settings::{self, LEARNERS_MAX};
 use super::snapshots::{OutgoingSnapshot, SnapshotFile};
@@ -75,6 +76,7 @@ pub(super) struct Member {
     pub(super) running: Option<Running>,
     /// It was removed and has stopped, or its log is damaged: it does not start again.
     pub(super) is_retired: bool,
+    pub(super) planted: Planted,
 }
 
 /// The entry that a restored state counts as.
@@ -207,6 +209,7 @@ impl Member {
             defers_replay: false,
             running: None,
             is_retired: false,
+            planted: Planted::Nothing,
         }
     }
 
@@ -260,6 +263,7 @@ impl Member {
         rng: &mut Rng,
     ) -> Result<Replayed, Refusal> {
         self.choose_saved_state(rare, rng);
+        self.cut_rot_if_planted(self.saved.entry.index);
         let mut config = Config { directory: self.directory, ..config };
         let disk = self.disk.clone();
         let log = CheckedLog::open(&disk, self.cluster, self.id).map_err(|e| self.refused(&e))?;
@@ -498,7 +502,8 @@ impl Member {
         let saved = SavedState { engine, entry: EntryId { index, term } };
         let older = std::mem::replace(&mut self.saved, saved);
         self.older = self.keeps_older.then_some(older);
-        let log_kept_after = self.older.as_ref().map_or(index, |older| older.entry.index);
+        let needed = self.older.as_ref().filter(|_| self.planted != Planted::LogCutAtNewest);
+        let log_kept_after = needed.map_or(index, |older| older.entry.index);
         running.saved_index = index;
         running.consensus_inbox.push_back(ConsensusInput::StateSaved { index, log_kept_after });
         // One at this entry may be about to replace the data.

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use replication::messages::{
-    ApplierInput, ApplierOutput, ConsensusInput, ConsensusOutput, Fatal, MembershipChange,
-    RaftStatus,
+    ApplierInput, ApplierOutput, ConsensusInput, ConsensusOutput, Fatal, LogWrite,
+    MembershipChange, RaftStatus,
 };
 use replication::peer::{PeerMessage, ToConsensus};
 use replication::request_ids::is_own;
@@ -76,15 +76,7 @@ impl Cluster {
         let member = self.members.get_mut(&id).expect("it exists");
         let Some(running) = &mut member.running else { return Ok(()) };
         match output {
-            ConsensusOutput::Append(write) => {
-                self.durability.appended(id, &write);
-                let was_busy = member.disk.is_busy();
-                member.disk.submit(write);
-                if !was_busy {
-                    let delay = self.disk_delay(id);
-                    self.after(delay, Event::Disk(run));
-                }
-            }
+            ConsensusOutput::Append(write) => self.submit_write(run, write),
             ConsensusOutput::Release { first } => member.disk.release(first, &mut self.rng),
             ConsensusOutput::Discard { segments } => {
                 for segment in segments {
@@ -262,6 +254,23 @@ impl Cluster {
         Ok(())
     }
 
+    fn submit_write(&mut self, run: Run, write: LogWrite) {
+        let (id, number) = (run.member, write.number);
+        self.durability.appended(id, &write);
+        let member = self.members.get_mut(&id).expect("it exists");
+        let was_busy = member.disk.is_busy();
+        member.disk.submit(write);
+        if self.settings.planted.acknowledges_early(number) {
+            self.durability.persisted(id, number);
+            let running = member.running.as_mut().expect("it has just written");
+            running.consensus_inbox.push_back(ConsensusInput::Persisted { number });
+        }
+        if !was_busy {
+            let delay = self.disk_delay(id);
+            self.after(delay, Event::Disk(run));
+        }
+    }
+
     /// How long the next operation of a disk takes.
     fn disk_delay(&mut self, id: MemberId) -> u64 {
         let is_slow = self.members[&id].pauses.slow_disk > self.now_ms;
@@ -281,6 +290,7 @@ impl Cluster {
             let delay = self.disk_delay(run.member).max(1);
             self.after(delay, Event::Disk(run));
         }
+        persisted.retain(|number| !self.settings.planted.acknowledges_early(*number));
         for number in persisted {
             self.durability.persisted(run.member, number);
             self.consensus(run.member, ConsensusInput::Persisted { number })?;

@@ -11,6 +11,7 @@ use replication::limits::ELECTION_TICKS;
 use state::testing::forgetful::Values;
 use state::{ClusterId, MemberId};
 
+use super::planted::Planted;
 use super::regions::Regions;
 use super::report::Fault;
 use super::scenarios;
@@ -71,6 +72,7 @@ pub struct Settings {
     /// Bytes of a snapshot that arrive at once.
     pub snapshot_part_bytes: usize,
     pub regions: Option<Regions>,
+    pub planted: Planted,
 }
 
 /// What happens to messages, in thousandths of them.
@@ -127,6 +129,7 @@ impl Settings {
             faults.remove(&Fault::BitFlip);
         }
         let mut settings = Settings {
+            planted: Planted::Nothing,
             members,
             faulty_ms: rng.u64(3_000..20_000),
             clients: pick(rng, &[1, 2, 4, 8]),

@@ -1,6 +1,7 @@
 //! Clusters of real members under faults: nothing acknowledged is lost, and they recover.
 
-use sim::cluster::{Fault, Rare, Report, run};
+use fastrand::Rng;
+use sim::cluster::{Fault, Planted, Rare, Report, Settings, run, run_with};
 use sim::shrink::Replay;
 
 use crate::scaled;
@@ -38,5 +39,23 @@ fn the_same_seed_gives_the_same_trace() {
         let (first, second) = (passes(seed), passes(seed));
         assert_eq!(first, second, "seed {seed}");
         assert_ne!(first.trace, 0, "seed {seed} has no trace");
+    }
+}
+
+#[test]
+fn planted_faults_are_found() {
+    for (planted, expected) in [
+        (Planted::DiskAcknowledgesEarly, "there is no log"),
+        (Planted::ShellAcknowledgesEarly, "was durable"),
+        (Planted::ShellSkipsFirstWrite, "there is no log"),
+        (Planted::RotIsCut, "was durable"),
+        (Planted::LogCutAtNewest, "the log begins at"),
+    ] {
+        let is_found = |seed| {
+            let mut rng = Rng::with_seed(seed);
+            let settings = Settings { planted, ..Settings::new(&mut rng) };
+            run_with(settings, rng).is_err_and(|broken| broken.contains(expected))
+        };
+        assert!((0..SEEDS).any(is_found), "{planted:?} was not found");
     }
 }

@@ -4,7 +4,6 @@
 
 mod cluster;
 mod history;
-mod log_disk;
 mod places;
 mod startups;
 mod takeover;
