@@ -11,13 +11,12 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::Context as _;
 use serde_json::{Value, json};
 
 use crate::steps::{self, output};
 
 /// The features of a release.
-pub(crate) const FEATURES: &str = "--features=metastore/rocksdb,metastore/vendored-openssl";
+pub(crate) const FEATURES: &str = "--features=metastore/rocksdb";
 
 /// Prints the list.
 pub(crate) fn print(root: &Path) -> anyhow::Result<bool> {
@@ -35,13 +34,6 @@ pub(crate) fn print(root: &Path) -> anyhow::Result<bool> {
 /// The crates, and then the libraries of C and C++ that are no part of one.
 pub(crate) fn components(root: &Path) -> anyhow::Result<Vec<Value>> {
     let mut components = crates(root, "normal,no-proc-macro")?;
-    // Only a build script depends on this crate, but the programs contain what it compiles.
-    let openssl = crates(root, "no-dev")?.into_iter().find(|found| found["name"] == "openssl-src");
-    let openssl = openssl.context("find the crate openssl-src")?;
-    let version = openssl["version"].as_str().and_then(|version| version.split_once('+'));
-    let version = version.context("read the version of OpenSSL")?.1;
-    let library = native("libcrypto", "openssl:openssl", version, "Apache-2.0");
-    components.extend([openssl, library]);
     components.extend(of_compiler(root)?);
     Ok(components)
 }
@@ -120,7 +112,7 @@ fn only_what_is_in_the_programs_is_listed() {
     let raft = find("raft").expect("the server uses it");
     assert_eq!(raft["purl"], "pkg:cargo/raft@0.7.0");
     assert_eq!(raft["licenses"][0]["expression"], "Apache-2.0");
-    for present in ["librocksdb-sys", "clap", "libcrypto", "glibc", "libstdc++"] {
+    for present in ["librocksdb-sys", "clap", "aws-lc-sys", "glibc", "libstdc++"] {
         assert!(find(present).is_some(), "{present} is in the programs");
     }
     for absent in ["proptest", "bindgen", "clap_derive", "metastore"] {

@@ -63,3 +63,15 @@ fn a_feature_that_only_tests_use_is_found() {
                  cc v1.0.0 [parallel]\ntokio v1.0.0 [net,rt]";
     assert_eq!(differences(run, tests), ["parallel of cc v1.0.0"]);
 }
+
+/// With the features of two providers, rustls panics in a program that installs none.
+#[test]
+fn the_published_crates_give_rustls_only_ring() {
+    let mut tree = cargo(&crate::root());
+    tree.args(["tree", "--locked", "--package=metastore-client", "--edges=no-dev"]);
+    tree.args(["--prefix=none", "--format={p} [{f}]"]);
+    let tree = output(tree).expect("cargo runs");
+    let rustls = features(&tree).into_iter().find(|(library, _)| library.starts_with("rustls v"));
+    let (_, features) = rustls.expect("the client uses it");
+    assert!(features.contains("ring") && !features.contains("aws_lc_rs"), "{features:?}");
+}

@@ -72,7 +72,7 @@ pub(crate) fn workspace(root: &Path) -> anyhow::Result<Vec<String>> {
     Ok(vec!["--workspace".into(), "--locked".into(), features(root, "rocksdb")?])
 }
 
-/// The option that selects the features for an engine on this machine.
+/// The option that selects the features for an engine.
 pub(crate) fn features(root: &Path, engine: &str) -> anyhow::Result<String> {
     let mut script = Command::new(root.join("scripts/features"));
     script.arg(engine);

@@ -191,7 +191,8 @@ mod tests {
         let subject = "m=bin/a".parse().expect("a server");
         let pauses: Vec<Duration> = (1..=30).map(|n| Duration::from_millis(n * 10)).collect();
         let mut table = Vec::new();
-        let mut report = Report::with_columns(&mut table, &["a"]).expect("memory");
+        let mut shown = Table::default();
+        let mut report = Report::with_columns(&mut table, &mut shown, &["a"]).expect("memory");
         report.add(&row("x", &subject, pauses.clone(), Some(299.0))).expect("memory");
         report.add(&row("x", &subject, pauses, None)).expect("memory");
         assert_eq!(report.missed(), 1);

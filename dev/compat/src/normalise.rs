@@ -13,8 +13,8 @@
 //! | the kind of space in errors of the protobuf library | the status of an invalid request |
 //! | compression of the answer | a compressed request |
 
+use aws_lc_rs::digest;
 use prost_reflect::{DynamicMessage, ReflectMessage as _, Value};
-use sha2::{Digest as _, Sha256};
 
 use crate::answer::{Answer, Difference};
 use crate::schema;
@@ -157,7 +157,7 @@ fn check_snapshot(answer: &mut Answer) {
     };
     let mut left: u64 = parts.iter().map(|part| bytes(part).len() as u64).sum();
     let total = left;
-    let mut hash = Sha256::new();
+    let mut hash = digest::Context::new(&digest::SHA256);
     let mut is_announced = true;
     for part in parts {
         let blob = bytes(part);
@@ -165,7 +165,7 @@ fn check_snapshot(answer: &mut Answer) {
         is_announced &= remaining(part) == left;
         hash.update(&blob);
     }
-    let is_hashed = bytes(last)[..] == hash.finalize()[..];
+    let is_hashed = bytes(last)[..] == *hash.finish().as_ref();
     let is_recognised = total > 0 && total.is_multiple_of(512);
     if !(is_announced && is_hashed && is_recognised && remaining(last) == 0) {
         answer.text = format!("announced {is_announced}, hashed {is_hashed}, {total} bytes");
@@ -198,8 +198,8 @@ mod tests {
             version: "3.7.0".to_owned(),
             ..pb::SnapshotResponse::default()
         };
-        let hash = Sha256::digest(data.concat());
-        let mut messages = vec![part(1024, &data[0]), part(0, &data[1]), part(0, &hash)];
+        let hash = digest::digest(&digest::SHA256, &data.concat());
+        let mut messages = vec![part(1024, &data[0]), part(0, &data[1]), part(0, hash.as_ref())];
         change(&mut messages);
         let messages = messages.iter().map(|message| message.encode_to_vec().into()).collect();
         let reply = Reply { code: Some(0), messages, ..Reply::default() };

@@ -75,7 +75,7 @@ impl Authorities {
         rules: Rules,
     ) -> Result<(), Rejection> {
         let leaf = parse(own)?;
-        rules.check_leaf(&leaf)?;
+        rules.check_any(&leaf)?;
         // As in Go, a trusted certificate needs no issuer. Self-signed ones work that way.
         if self.certificates.iter().any(|trusted| trusted.as_ref() == own.as_ref()) {
             return Ok(());

@@ -2,7 +2,10 @@
 
 use x509_parser::asn1_rs::{Any, FromDer as _};
 
+pub(crate) const INTEGER: u8 = 0x02;
 pub(crate) const BIT_STRING: u8 = 0x03;
+pub(crate) const OCTET_STRING: u8 = 0x04;
+pub(crate) const IDENTIFIER: u8 = 0x06;
 pub(crate) const SEQUENCE: u8 = 0x30;
 
 #[derive(Clone, Copy)]

@@ -9,7 +9,7 @@
 //! rustls alone accepts only what public CAs issue. Private CAs also issue certificates of version 1, or with `CA:TRUE`, or for
 //! keys on P-521. The server, the command line and the Rust client all use this crate, so they accept the same.
 //!
-//! This crate computes no signature: ring and OpenSSL do. It knows no lists of revoked certificates.
+//! This crate computes no signature: ring and AWS-LC do. It knows no lists of revoked certificates.
 
 mod algorithms;
 mod any_certificate;
@@ -17,6 +17,7 @@ mod authorities;
 mod constraints;
 mod der;
 pub mod files;
+mod identifiers;
 mod identity;
 pub mod names;
 mod path;
@@ -54,12 +55,10 @@ pub enum Invalid {
     KeyType(String),
     #[error("the key does not belong to the first certificate")]
     Mismatch,
-}
-
-/// OpenSSL's name of an object identifier, or its numbers.
-fn name_of(numbers: &str) -> String {
-    let object = openssl::asn1::Asn1Object::from_str(numbers);
-    object.map_or_else(|_| numbers.to_owned(), |object| object.to_string())
+    #[error("an RSA key with {bits} bits is too large: use at most 8192 bits")]
+    LargeRsa { bits: usize },
+    #[error("the RSA key has more than two primes: use one with two")]
+    MultiPrime,
 }
 
 #[cfg(test)]

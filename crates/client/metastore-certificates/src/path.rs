@@ -68,10 +68,9 @@ impl<'a> Search<'a> {
             return self.passes(Err(Rejection::TooManyPaths));
         }
         let may_sign = self.rules.check_issuer(issuer, 0);
-        self.passes(may_sign.and_then(|()| match signature::is_valid(signed, issuer) {
-            true => Ok(()),
-            false if names_another_key(signed, issuer) => Err(Rejection::UnknownIssuer),
-            false => Err(Rejection::BadSignature),
+        self.passes(may_sign.and_then(|()| match signature::verify(signed, issuer) {
+            Err(_) if names_another_key(signed, issuer) => Err(Rejection::UnknownIssuer),
+            verified => verified,
         }))
     }
 

@@ -1,17 +1,18 @@
-//! Private keys. OpenSSL reads them and signs, because ring has neither P-521 nor RSA above 4096 bits.
+//! Private keys. AWS-LC reads them and signs, because ring has neither P-521 nor RSA above 4096 bits.
+
+mod unusable;
 
 use std::fmt;
+use std::sync::Arc;
 
-use openssl::ec::{EcGroup, EcKey};
-use openssl::error::ErrorStack;
-use openssl::hash::MessageDigest;
-use openssl::pkey::{Id, PKey, Private};
-use openssl::rsa::Padding;
-use openssl::sign::RsaPssSaltlen;
+use aws_lc_rs::encoding::AsDer as _;
+use aws_lc_rs::error::Unspecified;
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{self, EcdsaKeyPair, Ed25519KeyPair, KeyPair as _, RsaKeyPair};
 use rustls::sign::{Signer, SigningKey};
 use rustls::{SignatureAlgorithm, SignatureScheme};
 
-use crate::{Invalid, KeyKind, PublicKey, pem};
+use crate::{Invalid, KeyKind, PublicKey, der, pem};
 
 /// What precedes an Ed25519 key in version 2 of PKCS #8, after the header of the sequence.
 const ED25519_VERSION_2: &[u8] = b"\x02\x01\x01\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
@@ -20,8 +21,14 @@ const ED25519_BYTES: usize = 32;
 /// A key that is strong enough.
 #[derive(Clone)]
 pub struct PrivateKey {
-    key: PKey<Private>,
+    pair: Arc<Pair>,
     public: PublicKey,
+}
+
+enum Pair {
+    Rsa(RsaKeyPair),
+    Ecdsa(EcdsaKeyPair),
+    Ed25519(Ed25519KeyPair),
 }
 
 impl PrivateKey {
@@ -42,9 +49,8 @@ impl PrivateKey {
     /// # Errors
     /// The bytes are no key, or it is too weak.
     pub fn from_der(der: &[u8]) -> Result<PrivateKey, Invalid> {
-        let key = parse(der).map_err(|_| Invalid::NoPrivateKey)?;
-        let public = key.public_key_to_der().ok().and_then(|der| PublicKey::from_der(&der));
-        Ok(PrivateKey { key, public: public.ok_or(Invalid::NoPrivateKey)?? })
+        let key = read_rsa(der).or_else(|| read_ecdsa(der)).or_else(|| read_ed25519(der));
+        key.ok_or_else(|| unusable::reason(der).unwrap_or(Invalid::NoPrivateKey))
     }
 
     pub fn public(&self) -> &PublicKey {
@@ -54,9 +60,22 @@ impl PrivateKey {
     /// The key in the form of PKCS #8 that every library reads.
     ///
     /// # Errors
-    /// OpenSSL cannot write it.
+    /// AWS-LC cannot write it.
     pub fn to_pkcs8(&self) -> Result<Vec<u8>, Invalid> {
-        self.key.private_key_to_pkcs8().map_err(|_| Invalid::NoPrivateKey)
+        let written = match &*self.pair {
+            Pair::Rsa(pair) => pair.as_der().map(|der| der.as_ref().to_vec()),
+            Pair::Ecdsa(pair) => pair.to_pkcs8v1().map(|der| der.as_ref().to_vec()),
+            Pair::Ed25519(pair) => pair.to_pkcs8v1().map(|der| der.as_ref().to_vec()),
+        };
+        written.map_err(|_| Invalid::NoPrivateKey)
+    }
+
+    /// An RSA key in the form of PKCS #1. `None` for other keys.
+    pub fn to_pkcs1(&self) -> Option<Vec<u8>> {
+        let Pair::Rsa(pair) = &*self.pair else { return None };
+        let pkcs8 = pair.as_der().ok()?;
+        let [_version, _algorithm, key] = der::sequence(pkcs8.as_ref())?[..] else { return None };
+        Some(key.content.to_vec())
     }
 
     /// The schemes that this key signs with, the preferred one first.
@@ -78,23 +97,34 @@ impl PrivateKey {
     }
 }
 
-fn parse(der: &[u8]) -> Result<PKey<Private>, ErrorStack> {
-    // OpenSSL 3.0 reads only version 1.
+fn read_rsa(der: &[u8]) -> Option<PrivateKey> {
+    let pair = RsaKeyPair::from_der(der).or_else(|_| RsaKeyPair::from_pkcs8(der)).ok()?;
+    let public = PublicKey::from_pkcs1(pair.public_key().as_ref())?.ok()?;
+    Some(PrivateKey { pair: Arc::new(Pair::Rsa(pair)), public })
+}
+
+fn read_ecdsa(der: &[u8]) -> Option<PrivateKey> {
+    let curves = [
+        (KeyKind::P256, &signature::ECDSA_P256_SHA256_ASN1_SIGNING),
+        (KeyKind::P384, &signature::ECDSA_P384_SHA384_ASN1_SIGNING),
+        (KeyKind::P521, &signature::ECDSA_P521_SHA512_ASN1_SIGNING),
+    ];
+    curves.into_iter().find_map(|(kind, algorithm)| {
+        let pair = EcdsaKeyPair::from_private_key_der(algorithm, der).ok()?;
+        let public = PublicKey::new(kind, pair.public_key().as_ref());
+        Some(PrivateKey { pair: Arc::new(Pair::Ecdsa(pair)), public })
+    })
+}
+
+fn read_ed25519(der: &[u8]) -> Option<PrivateKey> {
+    // Programs disagree on the tag of the public key in version 2. Go ignores that field.
     let version_2 = der.get(2..).and_then(|fields| fields.strip_prefix(ED25519_VERSION_2));
-    if let Some(seed) = version_2.and_then(|rest| rest.get(..ED25519_BYTES)) {
-        return PKey::private_key_from_raw_bytes(seed, Id::ED25519);
-    }
-    let key = PKey::private_key_from_der(der)?;
-    if key.id() != Id::EC {
-        return Ok(key);
-    }
-    let read = key.ec_key()?;
-    let Some(curve) = read.group().curve_name() else { return Ok(key) };
-    // A file may omit or compress the public point. A new key is written with the whole point, as in certificates.
-    let group = EcGroup::from_curve_name(curve)?;
-    let whole = EcKey::from_private_components(&group, read.private_key(), read.public_key())?;
-    whole.check_key()?;
-    PKey::from_ec_key(whole)
+    let pair = match version_2.and_then(|rest| rest.get(..ED25519_BYTES)) {
+        Some(seed) => Ed25519KeyPair::from_seed_unchecked(seed).ok()?,
+        None => Ed25519KeyPair::from_pkcs8(der).ok()?,
+    };
+    let public = PublicKey::new(KeyKind::Ed25519, pair.public_key().as_ref());
+    Some(PrivateKey { pair: Arc::new(Pair::Ed25519(pair)), public })
 }
 
 impl SigningKey for PrivateKey {
@@ -128,8 +158,13 @@ struct SchemeSigner {
 
 impl Signer for SchemeSigner {
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>, rustls::Error> {
-        let signer = self.prepare();
-        let signature = signer.and_then(|mut signer| signer.sign_oneshot_to_vec(message));
+        let signature = match &*self.key.pair {
+            Pair::Rsa(pair) => sign_with_rsa(pair, self.scheme, message),
+            Pair::Ecdsa(pair) => {
+                pair.sign(&SystemRandom::new(), message).map(|it| it.as_ref().to_vec())
+            }
+            Pair::Ed25519(pair) => pair.try_sign(message).map(|it| it.as_ref().to_vec()),
+        };
         signature.map_err(|error| rustls::Error::General(format!("sign: {error}")))
     }
 
@@ -138,20 +173,21 @@ impl Signer for SchemeSigner {
     }
 }
 
-impl SchemeSigner {
-    fn prepare(&self) -> Result<openssl::sign::Signer<'_>, ErrorStack> {
-        use SignatureScheme::*;
-        let hash = match self.scheme {
-            ED25519 => return openssl::sign::Signer::new_without_digest(&self.key.key),
-            RSA_PSS_SHA256 | RSA_PKCS1_SHA256 | ECDSA_NISTP256_SHA256 => MessageDigest::sha256(),
-            RSA_PSS_SHA384 | RSA_PKCS1_SHA384 | ECDSA_NISTP384_SHA384 => MessageDigest::sha384(),
-            _ => MessageDigest::sha512(),
-        };
-        let mut signer = openssl::sign::Signer::new(hash, &self.key.key)?;
-        if matches!(self.scheme, RSA_PSS_SHA256 | RSA_PSS_SHA384 | RSA_PSS_SHA512) {
-            signer.set_rsa_padding(Padding::PKCS1_PSS)?;
-            signer.set_rsa_pss_saltlen(RsaPssSaltlen::DIGEST_LENGTH)?;
-        }
-        Ok(signer)
-    }
+fn sign_with_rsa(
+    pair: &RsaKeyPair,
+    scheme: SignatureScheme,
+    message: &[u8],
+) -> Result<Vec<u8>, Unspecified> {
+    let encoding = match scheme {
+        SignatureScheme::RSA_PSS_SHA256 => &signature::RSA_PSS_SHA256,
+        SignatureScheme::RSA_PSS_SHA384 => &signature::RSA_PSS_SHA384,
+        SignatureScheme::RSA_PSS_SHA512 => &signature::RSA_PSS_SHA512,
+        SignatureScheme::RSA_PKCS1_SHA256 => &signature::RSA_PKCS1_SHA256,
+        SignatureScheme::RSA_PKCS1_SHA384 => &signature::RSA_PKCS1_SHA384,
+        SignatureScheme::RSA_PKCS1_SHA512 => &signature::RSA_PKCS1_SHA512,
+        _ => return Err(Unspecified),
+    };
+    let mut signature = vec![0; pair.public_modulus_len()];
+    pair.sign(encoding, &SystemRandom::new(), message, &mut signature)?;
+    Ok(signature)
 }

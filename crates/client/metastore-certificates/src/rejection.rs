@@ -29,8 +29,6 @@ pub(crate) enum Rejection {
     Usage(&'static str),
     #[error(transparent)]
     Key(#[from] Invalid),
-    #[error("an RSA key with {bits} bits is too large: use at most 8192 bits")]
-    LargeRsa { bits: usize },
     #[error("{subject:?} is signed with {algorithm}, which is too weak: sign it with SHA-256")]
     WeakSignature { subject: String, algorithm: String },
     #[error("it may not sign certificates: it needs CA:TRUE and keyCertSign")]

@@ -7,16 +7,13 @@ use std::time::Duration;
 use rustls::pki_types::UnixTime;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::ParsedExtension;
-use x509_parser::signature_algorithm::SignatureAlgorithm;
 use x509_parser::time::ASN1Time;
 use x509_parser::x509::X509Version;
 
+use crate::PublicKey;
 use crate::constraints::NameConstraints;
+use crate::identifiers::name_of;
 use crate::rejection::Rejection;
-use crate::{KeyKind, PublicKey, name_of};
-
-/// Go's limit for the other side of a handshake. Larger keys cost too much CPU time.
-const RSA_BITS_MAX: usize = 8192;
 
 /// The extensions that may be critical.
 const KNOWN_EXTENSIONS: [&str; 10] = [
@@ -30,22 +27,6 @@ const KNOWN_EXTENSIONS: [&str; 10] = [
     "2.5.29.36", // policy constraints
     "2.5.29.37", // extended key usage
     "2.5.29.54", // inhibit any policy
-];
-
-const STRONG_SIGNATURES: [&str; 10] = [
-    // RSA and ECDSA, each with SHA-256, SHA-384 and SHA-512.
-    "1.2.840.113549.1.1.11",
-    "1.2.840.113549.1.1.12",
-    "1.2.840.113549.1.1.13",
-    "1.2.840.10045.4.3.2",
-    "1.2.840.10045.4.3.3",
-    "1.2.840.10045.4.3.4",
-    // Ed25519.
-    "1.3.101.112",
-    // The same hashes, as parameters of RSA-PSS.
-    "2.16.840.1.101.3.4.2.1",
-    "2.16.840.1.101.3.4.2.2",
-    "2.16.840.1.101.3.4.2.3",
 ];
 
 const ANY_POLICY: &str = "2.5.29.32.0";
@@ -64,7 +45,7 @@ pub(crate) enum Usage {
 }
 
 impl Rules {
-    /// [`Rules::check_leaf`] has accepted the leaf. The issuers begin with its own, and end with the trusted CA.
+    /// [`Rules::check_any`] has accepted the leaf. The issuers begin with its own, and end with the trusted CA.
     pub(crate) fn check_path<'a>(
         self,
         leaf: &X509Certificate<'a>,
@@ -82,16 +63,7 @@ impl Rules {
             self.check_issuer(issuer, below)?;
             check_names(issuer, &signed[..=below]).map_err(|rejection| rejection.of_ca(issuer))?;
         }
-        // The signature of the trusted CA proves nothing, so it may be weak.
-        signed.iter().copied().try_for_each(check_signature)?;
         check_policies(&signed)
-    }
-
-    pub(crate) fn check_leaf(self, leaf: &X509Certificate<'_>) -> Result<(), Rejection> {
-        match self.check_any(leaf)? {
-            KeyKind::Rsa { bits } if bits > RSA_BITS_MAX => Err(Rejection::LargeRsa { bits }),
-            _ => Ok(()),
-        }
     }
 
     /// `below` counts the CAs between this one and the leaf.
@@ -100,11 +72,12 @@ impl Rules {
         issuer: &X509Certificate<'_>,
         below: usize,
     ) -> Result<(), Rejection> {
-        let checked = self.check_any(issuer).and_then(|_| check_may_sign(issuer, below));
+        let checked = self.check_any(issuer).and_then(|()| check_may_sign(issuer, below));
         checked.map_err(|rejection| rejection.of_ca(issuer))
     }
 
-    fn check_any(self, certificate: &X509Certificate<'_>) -> Result<KeyKind, Rejection> {
+    /// The rules for every certificate. A leaf has no others.
+    pub(crate) fn check_any(self, certificate: &X509Certificate<'_>) -> Result<(), Rejection> {
         let (now, validity) = (self.now, certificate.validity());
         let (start, end) = (unix_time(validity.not_before), unix_time(validity.not_after));
         if now < start {
@@ -130,7 +103,8 @@ impl Rules {
                 Usage::Server | Usage::Client => {}
             }
         }
-        Ok(PublicKey::of(certificate.public_key())?.kind())
+        PublicKey::of(certificate.public_key())?;
+        Ok(())
     }
 }
 
@@ -155,18 +129,6 @@ fn check_may_sign(issuer: &X509Certificate<'_>, below: usize) -> Result<(), Reje
         Some(limit) if below > limit as usize => Err(Rejection::PathLength),
         _ => Ok(()),
     }
-}
-
-fn check_signature(certificate: &X509Certificate<'_>) -> Result<(), Rejection> {
-    let algorithm = match SignatureAlgorithm::try_from(&certificate.signature_algorithm) {
-        Ok(SignatureAlgorithm::RSASSA_PSS(pss)) => pss.hash_algorithm_oid().to_id_string(),
-        _ => certificate.signature_algorithm.algorithm.to_id_string(),
-    };
-    if STRONG_SIGNATURES.contains(&algorithm.as_str()) {
-        return Ok(());
-    }
-    let subject = certificate.subject().to_string();
-    Err(Rejection::WeakSignature { subject, algorithm: name_of(&algorithm) })
 }
 
 fn check_names(

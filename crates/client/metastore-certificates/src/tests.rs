@@ -3,6 +3,7 @@
 mod constraints;
 mod keys;
 mod paths;
+mod signatures;
 
 use std::sync::Arc;
 
@@ -21,6 +22,10 @@ const ROUND_TRIPS: usize = 4;
 enum Side {
     Server,
     Client,
+}
+
+fn file(name: &str) -> Vec<u8> {
+    std::fs::read(format!("{}/src/tests/files/{name}.pem", env!("CARGO_MANIFEST_DIR"))).expect(name)
 }
 
 fn pem(certificates: &[&Certificate]) -> Vec<u8> {

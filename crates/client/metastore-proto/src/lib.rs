@@ -37,31 +37,31 @@ macro_rules! generated {
 }
 
 /// Key-values and events.
-#[allow(missing_docs, clippy::all, reason = "generated")]
+#[allow(missing_docs, clippy::all, clippy::restriction, reason = "generated")]
 pub mod mvccpb {
     generated!("/mvccpb.rs");
 }
 
 /// Users, roles and permissions.
-#[allow(missing_docs, clippy::all, reason = "generated")]
+#[allow(missing_docs, clippy::all, clippy::restriction, reason = "generated")]
 pub mod authpb {
     generated!("/authpb.rs");
 }
 
 /// The services of etcd.
-#[allow(missing_docs, clippy::all, reason = "generated")]
+#[allow(missing_docs, clippy::all, clippy::restriction, reason = "generated")]
 pub mod etcdserverpb {
     generated!("/etcdserverpb.rs");
 }
 
 /// The lock service.
-#[allow(missing_docs, clippy::all, reason = "generated")]
+#[allow(missing_docs, clippy::all, clippy::restriction, reason = "generated")]
 pub mod v3lockpb {
     generated!("/v3lockpb.rs");
 }
 
 /// The election service.
-#[allow(missing_docs, clippy::all, reason = "generated")]
+#[allow(missing_docs, clippy::all, clippy::restriction, reason = "generated")]
 pub mod v3electionpb {
     generated!("/v3electionpb.rs");
 }
@@ -69,7 +69,7 @@ pub mod v3electionpb {
 /// The services that only MetaStore has.
 pub mod metastore {
     /// Version 1.
-    #[allow(missing_docs, clippy::all, reason = "generated")]
+    #[allow(missing_docs, clippy::all, clippy::restriction, reason = "generated")]
     pub mod v1 {
         generated!("/own/metastore.v1.rs");
     }
@@ -80,7 +80,7 @@ pub mod grpc {
     /// The health service.
     pub mod health {
         /// Version 1.
-        #[allow(missing_docs, clippy::all, reason = "generated")]
+        #[allow(missing_docs, clippy::all, clippy::restriction, reason = "generated")]
         pub mod v1 {
             generated!("/grpc.health.v1.rs");
         }

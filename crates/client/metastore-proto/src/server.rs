@@ -5,13 +5,13 @@
 //! empty, because its key is not.
 
 /// The messages of etcd.
-#[allow(missing_docs, clippy::all, reason = "generated")]
+#[allow(missing_docs, clippy::all, clippy::restriction, reason = "generated")]
 pub mod etcdserverpb {
     generated!("/server/etcdserverpb.rs");
 }
 
 /// The messages of the election service.
-#[allow(missing_docs, clippy::all, reason = "generated")]
+#[allow(missing_docs, clippy::all, clippy::restriction, reason = "generated")]
 pub mod v3electionpb {
     generated!("/server/v3electionpb.rs");
 }

@@ -7,7 +7,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use sha2::{Digest, Sha256};
+use conventions::sha256;
 
 /// How often the files of TLS are compared with those that were read. A change is used after two looks.
 pub const TLS_FILES_INTERVAL: Duration = Duration::from_secs(1);
@@ -45,7 +45,7 @@ impl ChangedFiles {
 }
 
 fn digests(paths: &[PathBuf]) -> Digests {
-    let digest = |path: &PathBuf| Some(Sha256::digest(std::fs::read(path).ok()?).into());
+    let digest = |path: &PathBuf| Some(sha256([std::fs::read(path).ok()?]));
     paths.iter().map(digest).collect()
 }
 

@@ -214,8 +214,7 @@ async fn names_and_revocation_apply_to_the_certificates_of_private_authorities()
     write("server", &ca.sign("server", options));
     let old = ca.sign("old", "version=1");
     write("old", &old);
-    let serial = old.x509.serial_number().to_bn().expect("a number").to_string();
-    Authority::new(folder.0.path(), "other").revoke("list", &[serial.parse().expect("small")]);
+    Authority::new(folder.0.path(), "other").revoke("list", &[old.serial]);
     for (flags, client, expected) in [
         ("", "ca", Ok("ca")),
         ("--peer-cert-allowed-cn=old", "old", Ok("old")),

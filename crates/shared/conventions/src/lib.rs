@@ -2,6 +2,7 @@
 
 pub mod console;
 pub mod duration;
+mod hash;
 mod prefix;
 pub mod read_only;
 pub mod signals;
@@ -9,6 +10,7 @@ mod size;
 pub mod srv;
 mod table;
 
+pub use hash::{sha1, sha256};
 pub use prefix::prefix_end;
 pub use size::size;
 pub use table::Table;

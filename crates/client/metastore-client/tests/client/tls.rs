@@ -1,8 +1,10 @@
 //! Connections with certificates on both sides.
 
+use std::process::Command;
 use std::time::Duration;
 
 use metastore_client::{Client, Error, Tls};
+use rustls::crypto::{self, CryptoProvider};
 use testkit::certificate::Certificate;
 use testkit::{Authority, Cluster};
 
@@ -62,4 +64,30 @@ async fn a_self_signed_server_accepts_a_client_of_version_1() {
     let error = connect(server.sign("weak", "key=1024")).await.unwrap_err();
     let Error::Configuration { source, .. } = error else { panic!("{error:?}") };
     assert!(source.to_string().contains("1024 bits is too weak"), "{source}");
+}
+
+/// A process can install one provider only, so the test runs itself as a program for each.
+#[test]
+fn a_program_may_install_either_provider_or_none() {
+    const VARIABLE: &str = "INSTALLED_PROVIDER";
+    let Ok(name) = std::env::var(VARIABLE) else {
+        for name in ["none", "ring", "aws-lc-rs"] {
+            let mut program = Command::new(std::env::current_exe().unwrap());
+            program.args(["--exact", "tls::a_program_may_install_either_provider_or_none"]);
+            let output = program.env(VARIABLE, name).output().unwrap();
+            assert!(
+                String::from_utf8_lossy(&output.stdout).contains(" 1 passed"),
+                "{name}: {output:?}"
+            );
+        }
+        return;
+    };
+    match name.as_str() {
+        #[expect(deprecated, reason = "programs still choose it")]
+        "ring" => crypto::ring::default_provider().install_default().unwrap(),
+        "aws-lc-rs" => crypto::aws_lc_rs::default_provider().install_default().unwrap(),
+        _ => {}
+    }
+    a_self_signed_server_accepts_a_client_of_version_1();
+    assert_eq!(CryptoProvider::get_default().is_none(), name == "none");
 }

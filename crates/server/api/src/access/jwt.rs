@@ -5,12 +5,11 @@
 //!
 //! That revision repeats after the cluster has lost entries. So a token also has the id of the password that it was issued for.
 //!
-//! The format of tokens and the algorithms are those of the library `jsonwebtoken`, the cryptography is that of TLS. That library
-//! lacks ES512, so `es512.rs` has its format.
+//! The format of tokens and the algorithms are those of the library `jsonwebtoken`, which calls AWS-LC. That library lacks ES512,
+//! so `es512.rs` has its format.
 
 mod es512;
 mod keys;
-mod signatures;
 
 use std::future::pending;
 use std::panic::resume_unwind;
@@ -20,10 +19,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use arc_swap::ArcSwap;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use config::{JwtSettings, chain};
+use conventions::sha256;
 pub use keys::JwtError;
 use keys::Keys;
 use serde::{Deserialize, Serialize};
-use sha2::{Digest as _, Sha256};
 use state::auth::Auth;
 use state::command::User;
 use tls::changed_files::{ChangedFiles, TLS_FILES_INTERVAL};
@@ -63,7 +62,6 @@ impl JwtTokens {
     /// # Errors
     /// A key cannot be used.
     pub fn new(settings: JwtSettings) -> Result<JwtTokens, JwtError> {
-        signatures::install();
         let keys = ArcSwap::from_pointee(Keys::read(&settings)?);
         Ok(JwtTokens { settings, keys })
     }
@@ -129,7 +127,7 @@ impl Login {
 /// a guessed password with it.
 fn password_id(auth: &Auth, user: &str) -> Option<String> {
     const ID_BYTES: usize = 12;
-    let digest = Sha256::digest(&auth.user(user)?.row.password_hash);
+    let digest = sha256([&auth.user(user)?.row.password_hash]);
     Some(BASE64_URL_SAFE_NO_PAD.encode(&digest[..ID_BYTES]))
 }
 
@@ -180,7 +178,7 @@ mod tests {
     #[test]
     fn tokens_of_each_kind_of_key_are_verified() {
         let pem = |algorithm| KeyPair::generate_for(algorithm).expect("a key").serialize_pem();
-        // A public one, from the tests of `jsonwebtoken`: ring generates no RSA keys.
+        // A public one, from the tests of `jsonwebtoken`.
         let rsa = || include_str!("jwt/test_key.pem").to_owned();
         for (algorithm, key) in [
             (Algorithm::RS256, rsa()),
@@ -205,6 +203,22 @@ mod tests {
             assert_eq!(tokens.verify(None, token.as_bytes()), Some(ada()), "{algorithm}");
             let changed = token.replacen('.', ".A", 1);
             assert_eq!(tokens.verify(None, changed.as_bytes()), None, "{algorithm}");
+        }
+    }
+
+    /// Each line has an algorithm, the file of its key, and a token that a member of version 0.1.0 has issued for 200 years.
+    #[test]
+    fn tokens_of_an_earlier_release_are_valid() {
+        let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/tokens");
+        let list = std::fs::read_to_string(directory.join("0.1.0.txt")).expect("the tokens");
+        assert_eq!(list.lines().count(), 19);
+        for line in list.lines() {
+            let [name, key, token] = line.split(' ').collect::<Vec<_>>()[..] else {
+                panic!("{line}")
+            };
+            let algorithm = name.parse().map_or(TokenAlgorithm::Es512, TokenAlgorithm::Common);
+            let tokens = tokens_with(algorithm, &std::fs::read(directory.join(key)).expect(key));
+            assert_eq!(tokens.verify(None, token.as_bytes()).expect(line).user.name, "root");
         }
     }
 
@@ -239,7 +253,7 @@ mod tests {
             let own = Certificate::root("tokens", key);
             let issuer = with_keys(algorithm, [Some(own.key_pem()), None]).expect(key);
             let token = issuer.issue(None, ada()).expect("it has a private key");
-            for public in [own.pem(), own.key.public_key_to_pem().expect("written")] {
+            for public in [own.pem(), own.key.public_pem()] {
                 let verifier = with_keys(algorithm, [None, Some(public)]).expect(key);
                 assert_eq!(verifier.verify(None, token.as_bytes()), Some(ada()), "{algorithm}");
             }

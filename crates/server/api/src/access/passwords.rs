@@ -20,8 +20,8 @@ use admission::{Clients, Pool};
 use base64::Engine as _;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
 use config::LoginLimits;
+use conventions::sha256;
 use quick_cache::sync::Cache;
-use sha2::{Digest, Sha256};
 use state::auth::UserRow;
 
 use crate::caller::Connection;
@@ -132,11 +132,10 @@ impl Passwords {
             return Err(EtcdError::NoPasswordUser);
         }
         let address = connection.remote_address.ip().map(Clients::network);
-        let source = Sha256::new_with_prefix(self.key).chain_update(format!("{address:?}/"));
         let attempt = Attempt {
-            source: source.chain_update(name).finalize().into(),
+            source: sha256([&self.key[..], format!("{address:?}/{name}").as_bytes()]),
             hash: user.map_or_else(|| dummy_hash(self.cost), |user| user.password_hash.clone()),
-            digest: Sha256::new_with_prefix(self.key).chain_update(password).finalize().into(),
+            digest: sha256([&self.key[..], password.as_bytes()]),
         };
         let outcomes = &self.outcomes;
         if outcomes.was_rejected(&attempt) {

@@ -7,7 +7,7 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use constant_time_eq::constant_time_eq;
-use sha2::{Digest as _, Sha256};
+use conventions::sha256;
 
 /// Bytes of a token in a request. JSON web tokens of other programs can be long.
 const TOKEN_BYTES_MAX: usize = 8 << 10;
@@ -42,7 +42,7 @@ impl Token {
 
     /// The form in which members store a simple token.
     pub(crate) fn digest(&self) -> &[u8; 32] {
-        self.digest.get_or_init(|| Sha256::digest(&self.text).into())
+        self.digest.get_or_init(|| sha256([&self.text]))
     }
 }
 
@@ -68,7 +68,7 @@ fn a_connection_reuses_its_first_token_only_for_the_same_text() {
     let first = connection.get_or_new(b"ada's");
     for text in [&b"bob's"[..], b"ada'", b"ada's2", b""] {
         let other = connection.get_or_new(text);
-        assert_eq!((other.text(), &other.digest()[..]), (text, &Sha256::digest(text)[..]));
+        assert_eq!((other.text(), &other.digest()[..]), (text, &sha256([text])[..]));
     }
     assert!(Arc::ptr_eq(&first, &connection.get_or_new(b"ada's")));
 }

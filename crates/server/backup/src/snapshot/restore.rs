@@ -10,10 +10,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use config::Config;
+use conventions::sha1;
 use member::capacity::{Capacity, DataSize};
 use member::startup::{self, encryption_key};
 use serde_json::json;
-use sha1::{Digest as _, Sha1};
 use state::ClusterId;
 use state::catalog::Catalog;
 use state::checkpoint::CheckpointHeader;
@@ -226,27 +226,28 @@ pub(crate) fn cluster_id(
         (None, Some(database)) => database.applied_index(),
         (None, None) => header.applied_index.0,
     };
-    let mut sum = Sha1::new();
+    let mut inputs = Vec::new();
     let bump = bump.0.map_or(0, NonZeroU32::get);
     for number in [computed.0, applied, header.revision.0.cast_unsigned(), u64::from(bump)] {
-        sum.update(number.to_be_bytes());
+        inputs.extend(number.to_be_bytes());
     }
     // The scheduled backups of a tenant go on while those of `default` stay the same.
     let view = opened.view();
     for id in view.keyspaces() {
         let tenant = view.keyspace(id);
-        sum.update(id.0.to_be_bytes());
-        sum.update(CheckpointHeader::of(&*tenant, ClusterId::default())?.revision.0.to_be_bytes());
-        sum.update(tables_digest(&*tenant)?.to_be_bytes());
+        inputs.extend(id.0.to_be_bytes());
+        inputs
+            .extend(CheckpointHeader::of(&*tenant, ClusterId::default())?.revision.0.to_be_bytes());
+        inputs.extend(tables_digest(&*tenant)?.to_be_bytes());
     }
     // One without any data is in the catalog only.
     for name in &opened.skipped {
-        sum.update(format!("without {name},"));
+        inputs.extend(format!("without {name},").bytes());
     }
     if purpose == Purpose::Follow {
-        sum.update("follow");
+        inputs.extend(b"follow");
     }
-    let sum = sum.finalize();
+    let sum = sha1([inputs]);
     let (id, _) = sum.split_first_chunk::<8>().expect("20 bytes");
     Ok(ClusterId(u64::from_be_bytes(*id)))
 }

@@ -6,8 +6,8 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
+use aws_lc_rs::digest;
 use bytes::Bytes;
-use sha2::{Digest as _, Sha256};
 use state::engine::EngineError;
 
 /// Returns the next bytes, and `None` at the end.
@@ -35,12 +35,12 @@ pub(crate) fn write(path: &Path, next: Chunks<'_>) -> Result<()> {
 }
 
 fn fill(mut file: File, next: Chunks<'_>) -> Result<()> {
-    let mut sum = Sha256::new();
+    let mut sum = digest::Context::new(&digest::SHA256);
     while let Some(chunk) = next()? {
         sum.update(&chunk);
         file.write_all(&chunk)?;
     }
-    file.write_all(&sum.finalize())?;
+    file.write_all(sum.finish().as_ref())?;
     Ok(file.sync_all()?)
 }
 

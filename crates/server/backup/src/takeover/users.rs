@@ -1,9 +1,9 @@
 //! Hashes users and roles, which etcd's HashKV leaves out.
 
 use anyhow::Result;
+use conventions::sha256;
 use prost::Message as _;
 use replication::takeover::UserHashes;
-use sha2::{Digest as _, Sha256};
 use state::auth::UserRow;
 use state::engine::EngineView;
 use state::schema::{Table, meta};
@@ -28,6 +28,6 @@ pub(super) fn hashes(view: &dyn EngineView) -> Result<UserHashes> {
 }
 
 fn hash(parts: impl Iterator<Item = impl AsRef<[u8]>>) -> u32 {
-    let digest = parts.fold(Sha256::new(), |sum, part| sum.chain_update(part)).finalize();
+    let digest = sha256(parts);
     u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]])
 }

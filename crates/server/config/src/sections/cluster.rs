@@ -13,7 +13,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sha1::{Digest, Sha1};
+use conventions::sha1;
 use state::members::Member;
 use state::{ClusterId, MemberId};
 
@@ -205,23 +205,14 @@ impl InitialCluster {
 pub fn member_id(peer_urls: &[Url], token: &str) -> MemberId {
     let mut sorted: Vec<&str> = peer_urls.iter().map(Url::as_str).collect();
     sorted.sort_unstable();
-    let mut hash = Sha1::new();
-    for url in sorted {
-        hash.update(url);
-    }
-    hash.update(token);
-    MemberId(first_eight(&hash.finalize()))
+    MemberId(first_eight(&sha1(sorted.into_iter().chain([token]))))
 }
 
 /// The id of the cluster that these members found.
 pub fn cluster_id(initial_members: &[MemberId]) -> ClusterId {
     let mut sorted: Vec<u64> = initial_members.iter().map(|member| member.0).collect();
     sorted.sort_unstable();
-    let mut hash = Sha1::new();
-    for id in sorted {
-        hash.update(id.to_be_bytes());
-    }
-    ClusterId(first_eight(&hash.finalize()))
+    ClusterId(first_eight(&sha1(sorted.into_iter().map(u64::to_be_bytes))))
 }
 
 fn first_eight(digest: &[u8]) -> u64 {

@@ -2,6 +2,7 @@
 
 use api::EtcdError;
 use bytes::Bytes;
+use conventions::sha256;
 use member::testing::MEMBER;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::cluster_client::ClusterClient;
@@ -10,7 +11,6 @@ use metastore_proto::etcdserverpb::lease_client::LeaseClient;
 use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use metastore_proto::etcdserverpb::{request_op, response_op};
 use metastore_proto::mvccpb::KeyValue;
-use sha2::{Digest, Sha256};
 use tokio_stream::StreamExt;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
@@ -346,7 +346,7 @@ async fn a_snapshot_ends_with_its_checksum_and_hashes_name_their_revision() {
     let (digest, data) = messages.split_last().expect("a checksum");
     let bytes: Vec<u8> = data.iter().flat_map(|message| message.blob.to_vec()).collect();
     assert!(bytes.len() > 100_000 && bytes.len().is_multiple_of(512), "{} bytes", bytes.len());
-    assert_eq!(digest.blob[..], Sha256::digest(&bytes)[..]);
+    assert_eq!(digest.blob[..], sha256([&bytes])[..]);
     assert_eq!(data[0].remaining_bytes, (bytes.len() - data[0].blob.len()) as u64);
 
     let hash = maintenance.hash_kv(pb::HashKvRequest { revision: 50 }).await.expect("hash");

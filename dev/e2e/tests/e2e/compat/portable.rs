@@ -15,9 +15,6 @@ const PROGRAMS: [&str; 2] = ["metastore", "metastorectl"];
 /// Runs a program for arm64 on the oldest kind of that processor.
 const EMULATED: &str = r#"exec qemu-aarch64 -cpu cortex-a53 "$0" "$@""#;
 
-/// An OpenSSL that reads this has no algorithms, unless it can load the host's provider for FIPS.
-const ONLY_FIPS: &str = "openssl_conf = init\n[init]\nalg_section = algorithms\n[algorithms]\ndefault_properties = fips=yes\n";
-
 #[test]
 fn the_elf_headers_name_no_loader_and_no_library() {
     let (Some(native), Some(arm64)) = (released(), released_for_arm64()) else { return };
@@ -39,17 +36,6 @@ fn the_elf_headers_name_no_loader_and_no_library() {
             segments.all(|line| line.ends_with(" 0x10000")),
             "RHEL 8 has pages of 64 KB: {arm64}"
         );
-    }
-}
-
-/// Without them, a member crashes when many clients connect at once.
-#[test]
-fn openssl_has_its_locks() {
-    for release in [released(), released_for_arm64()].into_iter().flatten() {
-        let mut files = Command::new("grep");
-        files.args(["--text", "--only-matching", r"crypto/threads_[a-z]*\.c"]);
-        let files = output(files.arg(release.join("metastore")));
-        assert!(files.contains("threads_pthread") && !files.contains("threads_none"), "{files}");
     }
 }
 
@@ -77,10 +63,10 @@ fn names_are_resolved_without_the_libraries_and_modules_of_the_host() {
 }
 
 #[test]
-fn each_kind_of_key_works_despite_the_openssl_configuration_of_the_host() {
+fn each_kind_of_key_works() {
     let Some(release) = released() else { return };
     for key in ["P-256", "P-521", "ed25519", "2048"] {
-        let setup = Setup::of(release.join("metastore")).envs([("OPENSSL_CONF", "openssl.cnf")]);
+        let setup = Setup::of(release.join("metastore"));
         let flags = [
             "--cert-file=own.pem",
             "--key-file=own.key",
@@ -88,7 +74,6 @@ fn each_kind_of_key_works_despite_the_openssl_configuration_of_the_host() {
             "--client-cert-auth",
         ];
         let mut member = setup.client_tls().flags(flags).build();
-        fs::write(member.folder().join("openssl.cnf"), ONLY_FIPS).expect("write a file");
         let ca = Certificate::root("ca", &format!("key={key} basicConstraints=CA:TRUE"));
         ca.write(member.folder(), "ca");
         ca.sign("own", &format!("key={key} subjectAltName=IP:127.0.0.1"))
@@ -99,7 +84,7 @@ fn each_kind_of_key_works_despite_the_openssl_configuration_of_the_host() {
             &member,
             "put greeting hello --cacert=ca.pem --cert=own.pem --key=own.key",
         );
-        assert_eq!(output(put.env("OPENSSL_CONF", "openssl.cnf")), "OK\n", "{key}");
+        assert_eq!(output(&mut put), "OK\n", "{key}");
     }
 }
 

@@ -1,4 +1,4 @@
-//! Tokens with signatures on the curve P-521, which neither `jsonwebtoken` nor ring has. OpenSSL computes them.
+//! Tokens with signatures on the curve P-521, which `jsonwebtoken` lacks. AWS-LC computes them.
 //!
 //! ```text
 //! {"typ":"JWT","alg":"ES512"} . claims . signature          each in base64 for URLs
@@ -6,26 +6,23 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use aws_lc_rs::error::{KeyRejected, Unspecified};
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{
+    ECDSA_P521_SHA512_FIXED, ECDSA_P521_SHA512_FIXED_SIGNING, EcdsaKeyPair, ParsedPublicKey,
+    Signature,
+};
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
-use openssl::bn::{BigNum, BigNumContext};
-use openssl::ec::{EcGroup, EcKey, EcPoint};
-use openssl::ecdsa::EcdsaSig;
-use openssl::error::ErrorStack;
-use openssl::nid::Nid;
-use openssl::pkey::{PKey, Private, Public};
-use openssl::sha::sha512;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
 use super::Claims;
 
 const HEADER: &str = r#"{"typ":"JWT","alg":"ES512"}"#;
-/// A signature consists of two numbers of this size.
-const NUMBER_BYTES: u8 = 66;
 
-pub(super) type SigningKey = EcKey<Private>;
-pub(super) type VerifyingKey = EcKey<Public>;
+pub(super) type SigningKey = EcdsaKeyPair;
+pub(super) type VerifyingKey = ParsedPublicKey;
 
 #[derive(Deserialize)]
 struct Header {
@@ -41,17 +38,13 @@ struct Validity {
     nbf: Option<f64>,
 }
 
-pub(super) fn signing_key(pkcs8: &[u8]) -> Result<SigningKey, ErrorStack> {
-    PKey::private_key_from_pkcs8(pkcs8)?.ec_key()
+pub(super) fn signing_key(pkcs8: &[u8]) -> Result<SigningKey, KeyRejected> {
+    EcdsaKeyPair::from_pkcs8(&ECDSA_P521_SHA512_FIXED_SIGNING, pkcs8)
 }
 
 /// Rejects a point that is not on the curve.
-pub(super) fn verifying_key(point: &[u8]) -> Result<VerifyingKey, ErrorStack> {
-    let (curve, mut context) = (EcGroup::from_curve_name(Nid::SECP521R1)?, BigNumContext::new()?);
-    let point = EcPoint::from_bytes(&curve, point, &mut context)?;
-    let key = EcKey::from_public_key(&curve, &point)?;
-    key.check_key()?;
-    Ok(key)
+pub(super) fn verifying_key(point: &[u8]) -> Result<VerifyingKey, KeyRejected> {
+    ParsedPublicKey::new(&ECDSA_P521_SHA512_FIXED, point)
 }
 
 /// Creates a token.
@@ -72,29 +65,15 @@ pub(super) fn verify(key: &VerifyingKey, token: &[u8]) -> Option<Claims> {
     if header.alg != "ES512" || header.crit.is_some() {
         return None;
     }
-    if !is_signature(key, signed, &BASE64.decode(signature).ok()?).ok()? {
-        return None;
-    }
+    key.verify_sig(signed.as_bytes(), &BASE64.decode(signature).ok()?).ok()?;
     let Validity { exp, nbf } = read(claims)?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
     let is_valid = exp.is_none_or(|exp| now < exp) && nbf.is_none_or(|nbf| nbf <= now);
     is_valid.then(|| read(claims))?
 }
 
-fn signature(key: &SigningKey, text: &str) -> Result<Vec<u8>, ErrorStack> {
-    let numbers = EcdsaSig::sign(&sha512(text.as_bytes()), key)?;
-    let size = NUMBER_BYTES.into();
-    Ok([numbers.r().to_vec_padded(size)?, numbers.s().to_vec_padded(size)?].concat())
-}
-
-fn is_signature(key: &VerifyingKey, text: &str, signature: &[u8]) -> Result<bool, ErrorStack> {
-    if signature.len() != 2 * usize::from(NUMBER_BYTES) {
-        return Ok(false);
-    }
-    let (r, s) = signature.split_at(NUMBER_BYTES.into());
-    let numbers =
-        EcdsaSig::from_private_components(BigNum::from_slice(r)?, BigNum::from_slice(s)?)?;
-    numbers.verify(&sha512(text.as_bytes()), key)
+fn signature(key: &SigningKey, text: &str) -> Result<Signature, Unspecified> {
+    key.sign(&SystemRandom::new(), text.as_bytes())
 }
 
 fn read<T: DeserializeOwned>(part: &str) -> Option<T> {
@@ -137,9 +116,10 @@ yWLNTS/d94IoXmRYQTnC+RtH+H/4I1TWYw90aiig2yV0G1s0qCgAiyKswj+ST6r7
             e8455cc91f9b15bf05ec36e377fa\
             00617cce7cf5064806c467f678d3b4080d6f1cc50af26ca209417308281b68af282623eaa63e5b5c0723d8b8c37ff0777b1a20f8\
             ccb1dccc43997f1ee0e44da4a67a";
-        let expected = BigNum::from_hex_str(expected).expect("a number");
-        let expected = expected.to_vec_padded(132).expect("it fits");
-        let accepts = |text, bytes: &[u8]| is_signature(&verifying, text, bytes).unwrap_or(false);
+        let byte = |at| u8::from_str_radix(&expected[at..at + 2], 16).expect("two digits");
+        let expected: Vec<u8> = (0..expected.len()).step_by(2).map(byte).collect();
+        let accepts =
+            |text: &str, bytes: &[u8]| verifying.verify_sig(text.as_bytes(), bytes).is_ok();
         assert!(accepts("sample", &expected));
         assert!(!accepts("simple", &expected));
         for wrong in [&expected[1..], &[0; 132], &[0xff; 132], &[]] {
@@ -147,7 +127,7 @@ yWLNTS/d94IoXmRYQTnC+RtH+H/4I1TWYw90aiig2yV0G1s0qCgAiyKswj+ST6r7
         }
         // Every second number begins with a zero byte, which must not be left out.
         for _ in 0..20 {
-            assert!(accepts("sample", &signature(&signing, "sample").expect("signed")));
+            assert!(accepts("sample", signature(&signing, "sample").expect("signed").as_ref()));
         }
         assert!(verifying_key(&[4; 133]).is_err() && verifying_key(&[0]).is_err());
     }

@@ -11,8 +11,8 @@ use metastore_certificates::{KeyKind, PrivateKey, PublicKey};
 use super::Claims;
 use super::es512::{self, SigningKey, VerifyingKey};
 
-/// The largest key whose signatures ring verifies.
-const RSA_BITS_MAX: usize = 8192;
+/// The smallest key whose signatures AWS-LC verifies.
+const RSA_BITS_MIN: usize = 2048;
 
 /// Without a private key, a member issues no tokens.
 pub(super) enum Keys {
@@ -40,8 +40,8 @@ pub enum JwtError {
 impl Keys {
     pub(super) fn read(settings: &JwtSettings) -> Result<Keys, JwtError> {
         let TokenAlgorithm::Common(algorithm) = settings.algorithm else {
-            let Pair { pkcs8, public, path } = Pair::read(settings)?;
-            let signing = pkcs8.map(|key| es512::signing_key(&key)).transpose();
+            let Pair { private, public, path } = Pair::read(settings)?;
+            let signing = private.map(|key| es512::signing_key(&key)).transpose();
             let verifying = es512::verifying_key(public.bytes());
             return Ok(Keys::Es512 {
                 signing: signing.map_err(unusable(settings, path))?,
@@ -65,8 +65,8 @@ impl Keys {
                 });
             }
         };
-        let Pair { pkcs8, public, .. } = Pair::read(settings)?;
-        let signing = pkcs8.as_deref().map(encoding);
+        let Pair { private, public, .. } = Pair::read(settings)?;
+        let signing = private.as_deref().map(encoding);
         Ok(Keys::Common { algorithm, signing, verifying: decoding(public.bytes()) })
     }
 
@@ -99,7 +99,8 @@ impl Keys {
 
 /// The keys of an algorithm that has two.
 struct Pair<'a> {
-    pkcs8: Option<Vec<u8>>,
+    /// As the libraries read it: PKCS #1 for RSA, and otherwise PKCS #8.
+    private: Option<Vec<u8>>,
     public: PublicKey,
     /// The file that `public` comes from.
     path: &'a Path,
@@ -111,14 +112,18 @@ impl Pair<'_> {
         if let Some(path) = &settings.private_key {
             let key = PrivateKey::from_pem(&read_file(path)?).map_err(unusable(settings, path))?;
             check_kind(settings.algorithm, key.public(), path)?;
-            let pkcs8 = Some(key.to_pkcs8().map_err(unusable(settings, path))?);
-            pair = Some(Pair { pkcs8, public: key.public().clone(), path });
+            let private = Some(
+                key.to_pkcs1()
+                    .map_or_else(|| key.to_pkcs8(), Ok)
+                    .map_err(unusable(settings, path))?,
+            );
+            pair = Some(Pair { private, public: key.public().clone(), path });
         }
         if let Some(path) = &settings.public_key {
             let public =
                 PublicKey::from_pem(&read_file(path)?).map_err(unusable(settings, path))?;
             check_kind(settings.algorithm, &public, path)?;
-            pair = Some(Pair { pkcs8: pair.and_then(|pair| pair.pkcs8), public, path });
+            pair = Some(Pair { private: pair.and_then(|pair| pair.private), public, path });
         }
         pair.ok_or(JwtError::NoKey(settings.algorithm))
     }
@@ -128,7 +133,7 @@ fn check_kind(algorithm: TokenAlgorithm, key: &PublicKey, path: &Path) -> Result
     let kind = key.kind();
     let fits = match (algorithm, kind) {
         (TokenAlgorithm::Common(common), KeyKind::Rsa { bits }) => {
-            common.family() == AlgorithmFamily::Rsa && bits <= RSA_BITS_MAX
+            common.family() == AlgorithmFamily::Rsa && bits >= RSA_BITS_MIN
         }
         (TokenAlgorithm::Common(Algorithm::ES256), KeyKind::P256)
         | (TokenAlgorithm::Common(Algorithm::ES384), KeyKind::P384)

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use config::AuditLevel;
+use conventions::sha256;
 use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
 use telemetry::line;
 use time::OffsetDateTime;
 
@@ -223,7 +223,6 @@ impl Chain {
 
 fn hash_of(before: &str, number: u64, record: &Record) -> String {
     let record = serde_json::to_vec(record).expect("all keys are text");
-    let hash = Sha256::new_with_prefix(before).chain_update(number.to_le_bytes());
-    let hash = hash.chain_update(record).finalize();
+    let hash = sha256([before.as_bytes(), &number.to_le_bytes(), &record]);
     hash.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -16,9 +16,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use admission::{Busy, DutyCycle, Pool, Running};
+use aws_lc_rs::digest::{Context, Digest, SHA256};
 use bytes::{Bytes, BytesMut};
 use config::SnapshotFormat;
-use ring::digest::{Context, Digest, SHA256};
 use state::ClusterId;
 use state::catalog::Catalog;
 use state::checkpoint::CheckpointWriter;
@@ -269,7 +269,7 @@ impl Cutter {
 
 #[cfg(test)]
 mod tests {
-    use sha2::{Digest as _, Sha256};
+    use conventions::sha256;
 
     use super::*;
 
@@ -293,7 +293,7 @@ mod tests {
             assert_eq!(part.remaining_bytes, (whole.len() - sent.len()) as u64);
         }
         assert_eq!(sent, whole);
-        let bytes = Bytes::copy_from_slice(&Sha256::digest(&sent));
+        let bytes = Bytes::copy_from_slice(&sha256([&sent]));
         assert_eq!(reader.next().await, Ok(Some(SnapshotPart { bytes, remaining_bytes: 0 })));
         assert_eq!(reader.next().await, Ok(None));
     }
