@@ -31,6 +31,7 @@ mod ready;
 pub mod rebuild;
 mod rejoin;
 pub mod repair;
+mod saved_state;
 pub mod steps;
 #[cfg(test)]
 mod tests;
@@ -42,6 +43,7 @@ use storage::data_dir::{DataDir, Location};
 
 pub use load::engine_state;
 pub use place::USE_OTHER_MEMBER;
+pub use saved_state::SavedState;
 pub use steps::Startup;
 
 /// `--data-dir` and `--wal-dir`.

@@ -1,14 +1,10 @@
 //! The newest state of a stopped member: its saved state, and the entries of its log up to the first damaged one.
 
-use std::sync::Arc;
-
 use anyhow::{Context as _, Result, ensure};
-use member::applier::engines::{self, Installer, OpenEngine};
-use member::startup::engine_state;
+use member::startup::{SavedState, engine_state};
 use replication::consensus::{self, Restart};
 use replication::messages::EntryId;
 use replication::replay::ReplayedState;
-use replication::snapshots::due_at_startup;
 use replication::wal::CheckedLog;
 use replication::wal::replay::Place;
 use state::State;
@@ -24,21 +20,11 @@ pub(crate) fn newest_state(
     member: &StoppedMember,
     applies_rest: bool,
 ) -> Result<(State, Option<Place>)> {
-    let OpenEngine { engine, mut older, .. } = engines::open(&member.config, &member.data_dir)?;
-    let mut state = State::open(engine, Quota(None)).context("open the saved state")?;
     let (log, damage) = readable_log(member)?;
     let mark = log.as_ref().map_or(Ok(None), CheckedLog::snapshot).context("read the log")?;
-    if let Some(mark) = due_at_startup(mark, state.applied()) {
-        // As at a start: the member was restored and never started, or stopped while it installed this snapshot.
-        let installer = Installer::new(member.config.clone(), Arc::clone(&member.data_dir));
-        let opened = installer
-            .install(mark.entry(), &mut |_| {})
-            .context("install the snapshot in the log")?;
-        let opened =
-            opened.context("the snapshot that the log continues after is missing or damaged")?;
-        older = opened.older;
-        state = State::open(opened.engine, Quota(None)).context("open the snapshot")?;
-    }
+    let SavedState { mut state, older, missing, .. } =
+        SavedState::open(&member.config, &member.data_dir, Quota(None), mark, &mut |_| {})?;
+    ensure!(missing.is_none(), "the snapshot that the log continues after is missing or damaged");
     ensure!(
         state.applied().0 > 0 || !member.data_dir.has_given_up_state(),
         "this member has deleted its data to make room for that of the leader: use another member"

@@ -15,7 +15,6 @@ use config::Config;
 use replication::consensus::{self, Consensus, EngineState, LostTables, OpenError, Restart};
 use replication::messages::{ConsensusInput, EntryId};
 use replication::replay::ReplayedState;
-use replication::snapshots::due_at_startup;
 use replication::wal::{CheckedLog, SnapshotMark};
 use start_plan::{Replay, Replayed};
 use state::State;
@@ -27,12 +26,13 @@ use storage::data_dir::DataDir;
 use storage::etcd::EtcdDir;
 use storage::log_disk::segment_path;
 use storage::log_start::{LogMarker as _, LogStartError, Segments};
-use storage::snapshots::{SnapshotFiles, SnapshotName};
+use storage::snapshots::SnapshotFiles;
 
 use super::location;
 use super::log::{self, log_error};
-use crate::applier::engines::{self, Installer, OpenEngine};
-use crate::applier::state_saver::{SaveMethod, StateSaver};
+use super::saved_state::SavedState;
+use crate::applier::engines;
+use crate::applier::state_saver::StateSaver;
 use crate::applier::volumes::Volumes;
 use crate::capacity::{Capacity, DataSize};
 use crate::cluster::catch_up::log_installation;
@@ -71,7 +71,7 @@ pub(super) fn load(
     log: Option<CheckedLog<Segments>>,
     options: LoadOptions,
 ) -> Result<(Machines, Replayed)> {
-    let SavedData { state, log, save_method, older, damaged, mut missing } =
+    let (SavedState { state, save_method, older, damaged, mut missing, .. }, log) =
         open_data(config, data_dir, log)?;
     // With the size of the saved data: the replay adds to it.
     let saved_bytes = state.reader().published().size.in_use_bytes;
@@ -163,51 +163,22 @@ fn lost_state(
     Ok(mark)
 }
 
-/// The contents of a data directory.
-struct SavedData {
-    state: State,
-    log: CheckedLog<Segments>,
-    save_method: Arc<dyn SaveMethod>,
-    older: Option<EntryId>,
-    damaged: Vec<SnapshotName>,
-    /// The log continues after this snapshot, which is newer than `state` and cannot be loaded.
-    missing: Option<SnapshotMark>,
-}
-
 /// Opens the saved state, and finishes the installation of a snapshot that a stop has interrupted.
 fn open_data(
     config: &Config,
     data_dir: &Arc<DataDir>,
     log: Option<CheckedLog<Segments>>,
-) -> Result<SavedData> {
+) -> Result<(SavedState, CheckedLog<Segments>)> {
     let log = log.map_or_else(|| log::check(config, data_dir), |log| Ok(Some(log)))?;
     let log = log.ok_or_else(|| log_error(LogStartError::Lost, data_dir))?;
-    let installer = Installer::new(config.clone(), Arc::clone(data_dir));
-    let open = || {
-        let OpenEngine { engine, save_method, older, damaged } = engines::open(config, data_dir)?;
-        let state = State::open(engine, Quota(config.limits.quota_bytes));
-        anyhow::Ok((state.context("open the data")?, save_method, older, damaged))
-    };
-    let (mut state, mut save_method, mut older, damaged) = open()?;
     let mark = log.snapshot().map_err(|error| log_error(error.into(), data_dir))?;
-    let mut missing = due_at_startup(mark, state.applied());
-    if let Some(mark) = &missing {
-        // The memory may not have room for two states.
-        drop(state);
-        let installed = installer.install(mark.entry(), &mut log_installation());
-        if let Some(opened) = installed.context("install the snapshot of another member")? {
-            save_method.discard();
-            (save_method, older, missing) = (opened.save_method, opened.older, None);
-            let opened = State::open(opened.engine, Quota(config.limits.quota_bytes));
-            state = opened.context("open the data of another member")?;
-        } else {
-            // It keeps the files of the engine locked.
-            drop(save_method);
-            (state, save_method, _, _) = open()?;
-        }
+    let quota = Quota(config.limits.quota_bytes);
+    let mut saved = SavedState::open(config, data_dir, quota, mark, &mut log_installation())?;
+    if let Some(replaced) = saved.replaced.take() {
+        replaced.discard();
     }
     SnapshotFiles::of(data_dir)?.discard_received()?;
-    Ok(SavedData { state, log, save_method, older, damaged, missing })
+    Ok((saved, log))
 }
 
 /// The data that a startup would begin to serve, for another engine.
@@ -216,7 +187,8 @@ pub(super) fn newest_data(
     config: &Config,
     data_dir: &Arc<DataDir>,
 ) -> Result<Arc<dyn state::engine::EngineView>> {
-    let SavedData { mut state, log, save_method, missing, .. } = open_data(config, data_dir, None)?;
+    let (SavedState { mut state, save_method, missing, .. }, log) =
+        open_data(config, data_dir, None)?;
     if missing.is_none() {
         let saved = engine_state(&state)?;
         let mut restart = Restart::new(consensus_config(config, data_dir)?, log, saved, None);
