@@ -23,8 +23,10 @@ pub trait Call: Message + Clone {
 
     fn rpc(&self) -> Rpc;
 
-    async fn send(via: Channel, request: Request<Self>)
-    -> Result<Response<Self::Response>, Status>;
+    fn send(
+        via: Channel,
+        request: Request<Self>,
+    ) -> impl Future<Output = Result<Response<Self::Response>, Status>> + Send;
 
     /// Unlike `Cluster::call`, it has no size limits, and its error contains the reason of a rejection.
     async fn send_to(self, client: &Client) -> Result<Self::Response, Error> {

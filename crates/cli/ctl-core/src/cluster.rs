@@ -336,12 +336,12 @@ impl Cluster {
         &self,
         rpc: Rpc,
         message: M,
-        send: impl Fn(Channel, Request<M>) -> A,
+        send: impl Fn(Channel, Request<M>) -> A + Sync,
     ) -> Result<R, Failure>
     where
         M: Message + Clone,
         R: Message,
-        A: Future<Output = Result<Response<R>, Status>>,
+        A: Future<Output = Result<Response<R>, Status>> + Send,
     {
         let bytes = message.encoded_len();
         if bytes > self.request_bytes_max {
@@ -366,11 +366,12 @@ impl Cluster {
         &self,
         rpc: Rpc,
         message: M,
-        send: impl Fn(Channel, Request<M>) -> A,
+        send: impl Fn(Channel, Request<M>) -> A + Sync,
     ) -> Result<R, Failure>
     where
-        M: Clone,
-        A: Future<Output = Result<Response<R>, Status>>,
+        M: Clone + Sync,
+        R: Send,
+        A: Future<Output = Result<Response<R>, Status>> + Send,
     {
         // The errors of the client do not contain the code, which is part of some messages.
         let last = Mutex::new(None);

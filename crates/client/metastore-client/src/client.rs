@@ -70,11 +70,12 @@ impl Client {
         &self,
         rpc: Rpc,
         message: M,
-        send: impl Fn(Channel, Request<M>) -> A,
+        send: impl Fn(Channel, Request<M>) -> A + Sync,
     ) -> Result<R, Error>
     where
-        M: Clone,
-        A: Future<Output = Result<Response<R>, Status>>,
+        M: Clone + Sync,
+        R: Send,
+        A: Future<Output = Result<Response<R>, Status>> + Send,
     {
         self.connection.ask(rpc, message, send).await.map(|answer| answer.value)
     }

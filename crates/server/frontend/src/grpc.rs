@@ -14,7 +14,6 @@ use std::time::Duration;
 
 use api::limits::memory_budget::MemoryPriority;
 use api::{Caller, ClusterApi, EtcdError, KeyspaceApi, header_names};
-use bytes::Bytes;
 use futures_util::poll;
 use futures_util::stream::try_unfold;
 use http::request::Parts;
@@ -36,6 +35,7 @@ use fair_stream::FairStream;
 use idle_timeout::IdleTimeoutStream;
 use messages::{MessageReader, RpcKind};
 use regions::METHODS_WITHOUT_QUORUM;
+pub use request_body::RequestBody;
 use shutdown_stream::ShutdownStream;
 use stream_end::{LeaderLoss, StreamEnd};
 
@@ -77,6 +77,7 @@ mod messages;
 mod range_stream;
 mod regions;
 mod repairs;
+mod request_body;
 mod response;
 mod shutdown_stream;
 mod snapshot_message;
@@ -98,18 +99,13 @@ pub struct Services {
     leader_loss: Arc<LeaderLoss>,
 }
 
-/// The body of a request, wherever it comes from.
-pub trait RequestBody: http_body::Body<Data = Bytes> + Send + Unpin + 'static {}
-
-impl<B: http_body::Body<Data = Bytes> + Send + Unpin + 'static> RequestBody for B {}
-
 /// One call on its way to its method.
-struct Call<'a, B> {
+struct Call<'a> {
     services: &'a Services,
     /// The calls of its keyspace.
     api: Arc<KeyspaceApi>,
     caller: Caller,
-    messages: MessageReader<B>,
+    messages: MessageReader,
     /// The header `hasleader`: the call fails if this member has no leader.
     needs_leader: bool,
 }
@@ -156,11 +152,11 @@ impl Services {
     }
 
     /// Answers one request.
-    pub fn call<B: RequestBody>(
+    pub fn call(
         &self,
-        request: Request<B>,
+        request: Request<RequestBody>,
         mut caller: Caller,
-    ) -> impl Future<Output = Response<GrpcBody>> + use<B> {
+    ) -> impl Future<Output = Response<GrpcBody>> + use<> {
         if let Some(refusal) = headers::refusal(&request) {
             return Either::Left(ready(refusal));
         }
@@ -213,10 +209,10 @@ impl Services {
     }
 
     /// Begins a call whose keyspace this member does not know, or not yet.
-    fn begin_when_known<B: RequestBody>(
+    fn begin_when_known(
         &self,
         head: Parts,
-        body: B,
+        body: RequestBody,
         mut caller: Caller,
         metrics: Option<&'static CallMetrics>,
     ) -> ResponseFuture {
@@ -228,11 +224,11 @@ impl Services {
     }
 
     /// Checks the headers in etcd's order, takes a reservation, and returns the future of the response.
-    fn begin<B: RequestBody>(
+    fn begin(
         &self,
         api: Arc<KeyspaceApi>,
         head: &Parts,
-        body: B,
+        body: RequestBody,
         caller: Caller,
         metrics: Option<&'static CallMetrics>,
     ) -> Result<ResponseFuture, Status> {
@@ -345,7 +341,7 @@ fn has_changes(outcome: &TxnOutcome) -> bool {
 }
 
 /// The methods of each service. Each function returns `None` for an unknown method.
-impl<B: RequestBody> Call<'_, B> {
+impl Call<'_> {
     fn kv(self, method: &str) -> Option<ResponseFuture> {
         Some(match method {
             "Range" => self.unary(async |api, caller, request: pb::RangeRequest| {
@@ -461,7 +457,7 @@ impl<B: RequestBody> Call<'_, B> {
 }
 
 /// How the methods take their requests.
-impl<B: RequestBody> Call<'_, B> {
+impl Call<'_> {
     /// The end of a stream that has none of its own: it stops as soon as the member drains.
     fn end_on_drain(&self) -> StreamEnd {
         self.services.leader_loss.end(|shutdown| &shutdown.draining, self.needs_leader)

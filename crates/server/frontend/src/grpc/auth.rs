@@ -6,9 +6,9 @@ use metastore_proto::etcdserverpb as pb;
 use state::auth::{RoleRow, UserRow};
 
 use super::response::{header, only_header};
-use super::{Call, RequestBody, ResponseFuture, message};
+use super::{Call, ResponseFuture, message};
 
-impl<B: RequestBody> Call<'_, B> {
+impl Call<'_> {
     pub(super) fn auth(self, method: &str) -> Option<ResponseFuture> {
         Some(match method {
             "AuthEnable" => forward!(self, auth_enable(true) => only_header),

@@ -4,9 +4,9 @@ use api::{BatchOutcome, EtcdError, Reply};
 use metastore_proto::metastore::v1 as batch_pb;
 
 use super::response::{self, header};
-use super::{Call, RequestBody, ResponseFuture, chunked_list};
+use super::{Call, ResponseFuture, chunked_list};
 
-impl<B: RequestBody> Call<'_, B> {
+impl Call<'_> {
     pub(super) fn batch(self, method: &str) -> Option<ResponseFuture> {
         Some(match method {
             "BatchPut" => forward!(self, batch_put(request) => changed),

@@ -18,7 +18,7 @@ use tonic::Status;
 
 use super::body::frame;
 use super::messages::MessageReader;
-use super::{RequestBody, response};
+use super::response;
 
 /// Keep-alives of one stream that are renewed together if they have arrived. The thread serves others after some 200 µs.
 const KEEP_ALIVES_TOGETHER: usize = 256;
@@ -27,10 +27,10 @@ const KEEP_ALIVES_TOGETHER: usize = 256;
 const KEEP_ALIVE_BYTES: u64 = 1 << 10;
 
 /// The framed answers of one stream.
-pub(super) fn answers<B: RequestBody>(
+pub(super) fn answers(
     api: Arc<KeyspaceApi>,
     caller: Caller,
-    requests: MessageReader<B>,
+    requests: MessageReader,
 ) -> impl Stream<Item = Result<Bytes, Status>> + Send {
     let stream = KeepAlives { api, caller, requests, waiting: VecDeque::new(), end: None };
     try_unfold(Box::new(stream), async |mut stream| {
@@ -38,17 +38,17 @@ pub(super) fn answers<B: RequestBody>(
     })
 }
 
-struct KeepAlives<B> {
+struct KeepAlives {
     api: Arc<KeyspaceApi>,
     caller: Caller,
-    requests: MessageReader<B>,
+    requests: MessageReader,
     /// Leases whose requests were read.
     waiting: VecDeque<LeaseId>,
     /// How the stream ends after them.
     end: Option<Result<(), Status>>,
 }
 
-impl<B: RequestBody> KeepAlives<B> {
+impl KeepAlives {
     /// The answers to one request or more.
     async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         if self.waiting.is_empty() {

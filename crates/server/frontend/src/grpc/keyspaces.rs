@@ -4,10 +4,10 @@ use api::Reply;
 use metastore_proto::metastore::v1 as own_pb;
 
 use super::response::header;
-use super::{Call, RequestBody, ResponseFuture, message};
+use super::{Call, ResponseFuture, message};
 use crate::ports::check_port_offset;
 
-impl<B: RequestBody> Call<'_, B> {
+impl Call<'_> {
     pub(super) fn keyspaces(self, method: &str) -> Option<ResponseFuture> {
         Some(match method {
             "KeyspaceCreate" => self.cluster_unary(async |cluster, api, caller, request| {

@@ -11,9 +11,9 @@ use super::body::{GrpcBody, frame};
 use super::response::{header, only_header};
 use super::shutdown_stream::ShutdownStream;
 use super::stream_end::StreamEnd;
-use super::{Call, RequestBody, ResponseFuture, message};
+use super::{Call, ResponseFuture, message};
 
-impl<B: RequestBody> Call<'_, B> {
+impl Call<'_> {
     pub(super) fn lock(self, method: &str) -> Option<ResponseFuture> {
         let closed = self.end_on_close();
         Some(match method {

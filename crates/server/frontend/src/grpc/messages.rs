@@ -9,7 +9,6 @@
 //! sends a byte costs a byte. The error texts are those of grpc-go.
 
 use std::io::Read;
-use std::pin::Pin;
 
 use api::EtcdError;
 use api::limits::memory_budget::MemoryReservation;
@@ -33,8 +32,8 @@ pub(super) enum RpcKind {
     BidirectionalStream,
 }
 
-pub(super) struct MessageReader<B> {
-    body: B,
+pub(super) struct MessageReader {
+    body: RequestBody,
     accepts_gzip: bool,
     bytes_max: usize,
     kind: RpcKind,
@@ -57,15 +56,15 @@ struct Prefix {
     message_bytes: usize,
 }
 
-impl<B: RequestBody> MessageReader<B> {
+impl MessageReader {
     /// Reads messages of at most `bytes_max` bytes.
     pub(super) fn new(
-        body: B,
+        body: RequestBody,
         accepts_gzip: bool,
         bytes_max: usize,
         reservation: MemoryReservation,
         metrics: Option<&'static CallMetrics>,
-    ) -> MessageReader<B> {
+    ) -> MessageReader {
         MessageReader {
             body,
             accepts_gzip,
@@ -182,10 +181,8 @@ impl<B: RequestBody> MessageReader<B> {
     /// Waits for more bytes; `false` if there will be none.
     async fn receive(&mut self) -> Result<bool, Status> {
         loop {
-            let body = &mut self.body;
-            let frame = std::future::poll_fn(|context| Pin::new(&mut *body).poll_frame(context));
-            // A client that has reset the stream wants no answer, either.
-            let Some(Ok(frame)) = frame.await else { return Ok(false) };
+            let frame = std::future::poll_fn(|context| self.body.poll_frame(context));
+            let Some(frame) = frame.await else { return Ok(false) };
             let Ok(bytes) = frame.into_data() else { continue };
             if bytes.is_empty() {
                 continue;
@@ -261,10 +258,11 @@ mod tests {
     use super::*;
     use crate::grpc::body::frame;
 
-    fn reader(memory: &MemoryBudget) -> (UnboundedSender<Bytes>, MessageReader<impl RequestBody>) {
+    fn reader(memory: &MemoryBudget) -> (UnboundedSender<Bytes>, MessageReader) {
         let (sender, chunks) = unbounded_channel();
         let frames = UnboundedReceiverStream::new(chunks).map(|chunk| Ok(Frame::data(chunk)));
         let body = StreamBody::new(frames.map(|frame: Result<_, Infallible>| frame));
+        let body = RequestBody::Handler(axum::body::Body::new(body));
         (sender, MessageReader::new(body, false, 1 << 20, memory.take().expect("room"), None))
     }
 

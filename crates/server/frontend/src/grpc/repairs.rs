@@ -1,8 +1,8 @@
 //! `metastore.v1.Repairs`.
 
-use super::{Call, RequestBody, ResponseFuture, response};
+use super::{Call, ResponseFuture, response};
 
-impl<B: RequestBody> Call<'_, B> {
+impl Call<'_> {
     pub(super) fn repairs(self, method: &str) -> Option<ResponseFuture> {
         Some(match method {
             "RepairAllow" => forward!(self, cluster.repair_allow(request) => response::only_header),

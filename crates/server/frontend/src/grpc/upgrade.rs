@@ -5,11 +5,11 @@ use metastore_proto::metastore::v1 as own_pb;
 use tonic::Status;
 
 use super::response::header;
-use super::{Call, RequestBody, ResponseFuture, message};
+use super::{Call, ResponseFuture, message};
 
 const NOT_FINALIZED: &str = "metastore: the upgrade cannot be finalized";
 
-impl<B: RequestBody> Call<'_, B> {
+impl Call<'_> {
     pub(super) fn upgrade(self, method: &str) -> Option<ResponseFuture> {
         Some(match method {
             "UpgradeStatus" => forward!(self, upgrade_status() => response),

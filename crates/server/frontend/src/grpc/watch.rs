@@ -23,7 +23,6 @@ use tokio_stream::Stream;
 use tonic::Status;
 use watch::{Outbox, WatchCreate, WatchRequest};
 
-use super::RequestBody;
 use super::body::GrpcBody;
 use super::messages::MessageReader;
 use super::shutdown_stream::ShutdownStream;
@@ -42,10 +41,10 @@ const WATCH_OUTBOX_RESPONSES: usize = 1024;
 const WATCH_REQUESTS_TOGETHER: usize = 64;
 
 /// Opens a stream.
-pub(super) fn open<B: RequestBody>(
+pub(super) fn open(
     api: Arc<KeyspaceApi>,
     caller: Caller,
-    requests: MessageReader<B>,
+    requests: MessageReader,
     end: StreamEnd,
 ) -> Result<GrpcBody, Status> {
     let responses = WatchResponses {
@@ -61,11 +60,11 @@ pub(super) fn open<B: RequestBody>(
 }
 
 /// The responses of one stream. Dropped when the client has gone.
-struct WatchResponses<B> {
+struct WatchResponses {
     watch: AuthorizedWatch,
     outbox: Outbox,
     /// Kept after the last request, because it holds the memory reservation of the stream.
-    requests: MessageReader<B>,
+    requests: MessageReader,
     /// The client will send no more requests. It still wants responses.
     has_requests_ended: bool,
     /// The last step took events from the queue without looking for requests.
@@ -76,7 +75,7 @@ struct WatchResponses<B> {
     failure: Option<Status>,
 }
 
-impl<B: RequestBody> Stream for WatchResponses<B> {
+impl Stream for WatchResponses {
     type Item = Result<Bytes, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
@@ -108,7 +107,7 @@ impl<B: RequestBody> Stream for WatchResponses<B> {
     }
 }
 
-impl<B: RequestBody> WatchResponses<B> {
+impl WatchResponses {
     /// Handles the waiting requests, or runs one step of the stream.
     fn poll_work(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Status>> {
         // Requests are answered soon even by a stream that has a lot to catch up with. Events that have arrived go first once:

@@ -52,14 +52,14 @@ impl AnswerMessages {
     ///
     /// # Errors
     /// The status of an answer without messages.
-    pub(super) async fn request<B: RequestBody>(
+    pub(super) async fn request(
         services: &Services,
         method: Uri,
         metadata: HeaderMap,
-        body: B,
+        body: axum::body::Body,
         caller: Caller,
     ) -> Result<AnswerMessages, Status> {
-        let mut request = http::Request::new(body);
+        let mut request = http::Request::new(RequestBody::Handler(body));
         (*request.method_mut(), *request.uri_mut()) = (Method::POST, method);
         *request.headers_mut() = metadata;
 

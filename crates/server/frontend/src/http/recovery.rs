@@ -12,7 +12,7 @@ use axum::{Extension, Router};
 use http::StatusCode;
 use tls::MemberCertificate;
 
-use crate::grpc::Services;
+use crate::grpc::{RequestBody, Services};
 
 /// The peer port serves before the `services` exist.
 pub fn recovery(services: Arc<OnceLock<Services>>) -> Router {
@@ -34,5 +34,5 @@ async fn recover(
     let connection = Connection::new(*remote_address, None, memory.clone())
         .with_peer_certificate(has_certificate);
     let caller = Caller::new(Arc::new(connection), request.headers());
-    services.call(request, caller).await.map(Body::new)
+    services.call(request.map(RequestBody::Handler), caller).await.map(Body::new)
 }

@@ -47,7 +47,7 @@ use super::requests::{MeasuredBody, RequestMeasurement};
 use super::socket::ClientSocket;
 use super::{ListenSettings, Routes};
 use crate::grpc::body::GrpcBody;
-use crate::grpc::{Services, headers};
+use crate::grpc::{RequestBody, Services, headers};
 use crate::http::next_protocol::NextProtocol;
 use crate::http::route;
 
@@ -444,7 +444,7 @@ fn begin(
     let refusal = admitted.map(|reservation| measurement.header_memory = reservation).err();
     let response = match grpc_services(routes, &request) {
         Some(services) if headers::is_grpc(request.headers()) && refusal.is_none() => {
-            let response = services.call(request, caller);
+            let response = services.call(request.map(RequestBody::Connection), caller);
             Either::Left(response.map(|response| response.map(ResponseBody::Grpc)))
         }
         _ => Either::Right(Box::pin(respond_to_http(routes, caller, request, refusal))),

@@ -1,10 +1,13 @@
 //! Single requests to another member, each on a connection of its own.
+//!
+//! The futures that connect are boxed. Otherwise each crate that awaits one would compile a client of HTTP again.
 
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
 use bytes::Bytes;
 use config::Url;
+use futures_util::future::BoxFuture;
 use http::request::Builder;
 use http::{Request, Response, header};
 use http_body_util::Full;
@@ -13,6 +16,7 @@ use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use state::MemberId;
 use tokio::time::timeout;
+use tokio_util::sync::DropGuard;
 
 use super::Peers;
 use super::dial::Dialer;
@@ -33,19 +37,22 @@ pub(crate) async fn send_once(
 }
 
 /// The same with a body.
-pub(super) async fn send_body_once(
-    dialer: &Dialer,
-    url: &Url,
+pub(super) fn send_body_once<'a>(
+    dialer: &'a Dialer,
+    url: &'a Url,
     request: Builder,
     body: Bytes,
-) -> Result<Response<Incoming>> {
-    let socket = dialer.dial(url).await.context("connect")?;
-    let (mut requests, connection) = http1::handshake(TokioIo::new(socket)).await?;
-    // It ends with the response.
-    tokio::spawn(connection);
-    let request =
-        request.header(header::HOST, url.host().unwrap_or("localhost")).body(Full::new(body))?;
-    Ok(requests.send_request(request).await?)
+) -> BoxFuture<'a, Result<Response<Incoming>>> {
+    Box::pin(async {
+        let socket = dialer.dial(url).await.context("connect")?;
+        let (mut requests, connection) = http1::handshake(TokioIo::new(socket)).await?;
+        // It ends with the response.
+        tokio::spawn(connection);
+        let request = request
+            .header(header::HOST, url.host().unwrap_or("localhost"))
+            .body(Full::new(body))?;
+        Ok(requests.send_request(request).await?)
+    })
 }
 
 impl Peers {
@@ -72,11 +79,12 @@ impl Peers {
         let method = if body.is_some() { "POST" } else { "GET" };
         let mut failed = anyhow!("the member has no valid URL");
         for url in self.urls_of(member) {
+            let request = request(self, member, &url, method, path)
+                .body(Full::new(body.clone().unwrap_or_default()));
             let attempt = async {
-                let (mut sender, _connected) = connect(self, &url).await?;
-                let request = request(self, member, &url, method, path)
-                    .body(Full::new(body.clone().unwrap_or_default()));
-                read(sender.send_request(request.expect("all parts are valid")).await?).await
+                let (response, _connected) =
+                    self.send_to(&url, request.expect("all parts are valid")).await?;
+                read(response).await
             };
             match timeout(patience, attempt).await {
                 Ok(Ok(content)) => return Ok(content),
@@ -85,5 +93,17 @@ impl Peers {
             }
         }
         Err(failed)
+    }
+
+    /// The connection ends with the guard.
+    fn send_to<'a>(
+        &'a self,
+        url: &'a Url,
+        request: Request<Full<Bytes>>,
+    ) -> BoxFuture<'a, Result<(Response<Incoming>, DropGuard)>> {
+        Box::pin(async {
+            let (mut sender, connected) = connect(self, url).await?;
+            Ok((sender.send_request(request).await?, connected))
+        })
     }
 }

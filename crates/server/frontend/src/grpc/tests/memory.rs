@@ -6,12 +6,11 @@ use api::caller::{Caller, Connection, RemoteAddress};
 use api::limits::memory_budget::MemoryBudget;
 use api::{ClusterApi, KeyspaceApi};
 use http::{HeaderMap, Method, Uri};
-use http_body_util::Full;
 use prost::Message;
 
 use super::*;
-use crate::grpc::Services;
 use crate::grpc::body::frame;
+use crate::grpc::{RequestBody, Services};
 
 /// More than a message that is encoded at once.
 const LARGE_BYTES: usize = 600 << 10;
@@ -25,7 +24,7 @@ fn api(member: &TestServer) -> (Arc<KeyspaceApi>, Services) {
 
 /// Calls a method as a client of its own, and returns the status.
 async fn call(services: &Services, path: &'static str, request: &impl Message) -> (Code, String) {
-    let mut call = http::Request::new(Full::new(frame(request)));
+    let mut call = http::Request::new(RequestBody::Handler(frame(request).into()));
     (*call.method_mut(), *call.uri_mut()) = (Method::POST, Uri::from_static(path));
     let (peer, memory) = (RemoteAddress::Local, MemoryBudget::default());
     let connection = Connection::new(peer, None, memory);
@@ -97,7 +96,8 @@ async fn a_watch_stream_counts_as_memory_after_its_last_request() {
     let (_, services) = api(&member);
     let progress = pb::watch_request::RequestUnion::ProgressRequest(Default::default());
     let request = frame(&pb::WatchRequest { request_union: Some(progress) });
-    let call = http::Request::post("/etcdserverpb.Watch/Watch").body(Full::new(request));
+    let call =
+        http::Request::post("/etcdserverpb.Watch/Watch").body(RequestBody::Handler(request.into()));
     let memory = MemoryBudget::default();
     let connection = Connection::new(RemoteAddress::Local, None, memory.clone());
     let caller = Caller::new(Arc::new(connection), &HeaderMap::new());

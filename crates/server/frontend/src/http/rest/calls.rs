@@ -4,7 +4,6 @@ use api::limits::memory_budget::MemoryReservation;
 use api::{Caller, Token};
 use bytes::Bytes;
 use http::{HeaderValue, Uri};
-use http_body_util::Full;
 use metastore_proto::etcdserverpb as pb;
 use prost::Message;
 use tonic::Status;
@@ -65,7 +64,7 @@ impl Calls {
         path: &'static str,
         request: &impl Message,
     ) -> Result<AnswerMessages, Status> {
-        let (mut metadata, body) = (grpc_headers(), Full::new(framed(request)?));
+        let (mut metadata, body) = (grpc_headers(), framed(request)?.into());
         if self.needs_leader {
             metadata.insert("hasleader", HeaderValue::from_static("true"));
         }

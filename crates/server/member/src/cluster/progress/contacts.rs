@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, ensure};
 use config::{TlsConfig, Url};
-use futures_util::future::{join_all, try_join};
+use futures_util::future::{BoxFuture, join_all, try_join};
 use hyper_util::rt::TokioIo;
 use metastore_proto::metastore::v1::RecoverRequest;
 use metastore_proto::metastore::v1::regions_client::RegionsClient;
@@ -17,7 +17,12 @@ use super::{patience, progress_of};
 use crate::handle::MemberHandle;
 use crate::peer::dial::Dialer;
 
-pub(super) async fn find(handle: &MemberHandle) -> Vec<Contact> {
+/// The future is boxed, so that only this crate compiles the gRPC client.
+pub(super) fn find(handle: &MemberHandle) -> BoxFuture<'_, Vec<Contact>> {
+    Box::pin(reach_all(handle))
+}
+
+async fn reach_all(handle: &MemberHandle) -> Vec<Contact> {
     let tables = handle.published().tables.clone();
     // The members that an unconfirmed recovery has removed may still be the cluster.
     let unconfirmed = tables.recoveries.all.iter().filter(|it| !it.is_confirmed);
