@@ -23,10 +23,8 @@ pub trait Call: Message + Clone {
 
     fn rpc(&self) -> Rpc;
 
-    fn send(
-        via: Channel,
-        request: Request<Self>,
-    ) -> impl Future<Output = Result<Response<Self::Response>, Status>> + Send;
+    async fn send(via: Channel, request: Request<Self>)
+    -> Result<Response<Self::Response>, Status>;
 
     /// Unlike `Cluster::call`, it has no size limits, and its error contains the reason of a rejection.
     async fn send_to(self, client: &Client) -> Result<Self::Response, Error> {

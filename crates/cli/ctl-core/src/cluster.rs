@@ -336,12 +336,12 @@ impl Cluster {
         &self,
         rpc: Rpc,
         message: M,
-        send: impl Fn(Channel, Request<M>) -> A + Sync,
+        send: impl Fn(Channel, Request<M>) -> A,
     ) -> Result<R, Failure>
     where
         M: Message + Clone,
         R: Message,
-        A: Future<Output = Result<Response<R>, Status>> + Send,
+        A: Future<Output = Result<Response<R>, Status>>,
     {
         let bytes = message.encoded_len();
         if bytes > self.request_bytes_max {
@@ -366,12 +366,11 @@ impl Cluster {
         &self,
         rpc: Rpc,
         message: M,
-        send: impl Fn(Channel, Request<M>) -> A + Sync,
+        send: impl Fn(Channel, Request<M>) -> A,
     ) -> Result<R, Failure>
     where
-        M: Clone + Sync,
-        R: Send,
-        A: Future<Output = Result<Response<R>, Status>> + Send,
+        M: Clone,
+        A: Future<Output = Result<Response<R>, Status>>,
     {
         // The errors of the client do not contain the code, which is part of some messages.
         let last = Mutex::new(None);

@@ -70,12 +70,11 @@ impl Client {
         &self,
         rpc: Rpc,
         message: M,
-        send: impl Fn(Channel, Request<M>) -> A + Sync,
+        send: impl Fn(Channel, Request<M>) -> A,
     ) -> Result<R, Error>
     where
-        M: Clone + Sync,
-        R: Send,
-        A: Future<Output = Result<Response<R>, Status>> + Send,
+        M: Clone,
+        A: Future<Output = Result<Response<R>, Status>>,
     {
         self.connection.ask(rpc, message, send).await.map(|answer| answer.value)
     }

@@ -10,7 +10,6 @@
 //! member has refused the request before it did anything. Reads are repeated after every broken connection.
 
 mod endpoints;
-mod exchange;
 mod failure;
 mod health;
 mod keyspace;
@@ -25,7 +24,6 @@ mod tls_connector;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use futures_core::future::BoxFuture;
 use metastore_proto::etcdserverpb::auth_client::AuthClient;
 use metastore_proto::grpc::health::v1::HealthCheckRequest;
 use metastore_proto::grpc::health::v1::health_client::HealthClient;
@@ -38,7 +36,6 @@ use crate::error::{Error, Reason};
 use crate::limits::DURATION_MAX;
 pub(crate) use endpoints::ChosenEndpoint;
 use endpoints::Endpoints;
-use exchange::{Attempt, Exchange};
 use failure::Failure;
 use login::{Login, Token};
 pub(crate) use pause::{Pause, until_answered};
@@ -123,8 +120,9 @@ impl Connection {
             return Ok(Some(first));
         }
         // If none works, these attempts say why.
-        let check = Exchange::new(HealthCheckRequest::default(), send!(HealthClient.check));
-        match self.attempts(Rpc::local("Check"), &check, &Token::none(), deadline).await {
+        let (rpc, message, send) =
+            (Rpc::local("Check"), HealthCheckRequest::default(), send!(HealthClient.check));
+        match self.attempts(rpc, &message, &Token::none(), deadline, &send).await {
             Err(
                 error @ Error::Refused {
                     reason:
@@ -144,61 +142,50 @@ impl Connection {
         &self,
         rpc: Rpc,
         message: M,
-        send: impl Fn(Channel, Request<M>) -> A + Sync,
+        send: impl Fn(Channel, Request<M>) -> A,
     ) -> Result<Answer<R>, Error>
     where
-        M: Clone + Sync,
-        R: Send,
-        A: Future<Output = Result<Response<R>, Status>> + Send,
+        M: Clone,
+        A: Future<Output = Result<Response<R>, Status>>,
     {
-        let exchange = Exchange::new(message, send);
-        let endpoint = self.attempts_with_login(rpc, &exchange).await?;
-        Ok(exchange.into_answer(endpoint))
-    }
-
-    /// The future is boxed, because each crate that awaits an `async fn` compiles its body again.
-    fn attempts_with_login<'a>(
-        &'a self,
-        rpc: Rpc,
-        exchange: &'a dyn Attempt,
-    ) -> BoxFuture<'a, Result<ChosenEndpoint, Error>> {
-        Box::pin(async move {
-            let deadline = self.deadline();
-            let Some(login) = &self.login else {
-                return self.attempts(rpc, exchange, &self.token, deadline).await;
-            };
-            let mut logins = 0;
-            loop {
-                let token = login.token();
-                let result = self.attempts(rpc, exchange, &token, deadline).await;
-                if !result.as_ref().is_err_and(Error::wants_login) || logins == LOGINS_MAX {
-                    return result;
-                }
-                logins += 1;
-                self.renew(login, &token, deadline).await?;
+        let deadline = self.deadline();
+        let Some(login) = &self.login else {
+            return self.attempts(rpc, &message, &self.token, deadline, &send).await;
+        };
+        let mut logins = 0;
+        loop {
+            let token = login.token();
+            let result = self.attempts(rpc, &message, &token, deadline, &send).await;
+            if !result.as_ref().is_err_and(Error::wants_login) || logins == LOGINS_MAX {
+                return result;
             }
-        })
+            logins += 1;
+            self.renew(login, &token, deadline).await?;
+        }
     }
 
     /// Gets another token than `outdated`.
     async fn renew(&self, login: &Login, outdated: &Token, deadline: Instant) -> Result<(), Error> {
         let authenticate = async |message| {
-            let exchange = Exchange::new(message, send!(AuthClient.authenticate));
-            let rpc = Rpc::repeatable("Authenticate");
-            let endpoint = self.attempts(rpc, &exchange, &Token::none(), deadline).await?;
-            Ok(exchange.into_answer(endpoint))
+            let (rpc, send) = (Rpc::repeatable("Authenticate"), send!(AuthClient.authenticate));
+            self.attempts(rpc, &message, &Token::none(), deadline, &send).await
         };
         login.renew(outdated, authenticate).await
     }
 
     /// Sends a request to one member after the other.
-    async fn attempts(
+    async fn attempts<M, R, A>(
         &self,
         rpc: Rpc,
-        exchange: &dyn Attempt,
+        message: &M,
         token: &Token,
         mut deadline: Instant,
-    ) -> Result<ChosenEndpoint, Error> {
+        send: &impl Fn(Channel, Request<M>) -> A,
+    ) -> Result<Answer<R>, Error>
+    where
+        M: Clone,
+        A: Future<Output = Result<Response<R>, Status>>,
+    {
         let mut pause = Pause::new();
         let mut last: Option<ChosenEndpoint> = None;
         let mut limited_until = None;
@@ -207,7 +194,7 @@ impl Connection {
             let endpoint = endpoints.choose(last.as_ref());
             let attempt = async {
                 keyspace::check_support(&endpoint).await?;
-                exchange.send(endpoint.channel(), request(rpc, token, &endpoint)).await
+                send(endpoint.channel(), request(message.clone(), rpc, token, &endpoint)).await
             };
             let answer = tokio::select! {
                 answer = timeout_at(deadline, attempt) => answer,
@@ -217,9 +204,9 @@ impl Connection {
                 }
             };
             let status = match answer {
-                Ok(Ok(())) => {
+                Ok(Ok(response)) => {
                     endpoint.report(true);
-                    return Ok(endpoint);
+                    return Ok(Answer { value: response.into_inner(), endpoint });
                 }
                 Ok(Err(status)) => status,
                 Err(_) => return Err(Error::Timeout { after: self.config.request_timeout }),

@@ -50,7 +50,7 @@ pub(super) async fn first_that_works(endpoints: &Arc<Endpoints>) -> Option<Chose
 /// A member that has no leader refuses the request, and so does a learner.
 async fn works(endpoint: &ChosenEndpoint) -> bool {
     let rpc = Rpc::repeatable("Check");
-    let request = request(rpc, &Token::none(), endpoint).map(|()| HealthCheckRequest::default());
+    let request = request(HealthCheckRequest::default(), rpc, &Token::none(), endpoint);
     let mut client = HealthClient::new(endpoint.channel());
     let check = async {
         keyspace::check_support(endpoint).await?;

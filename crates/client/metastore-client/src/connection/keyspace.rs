@@ -39,8 +39,8 @@ pub(super) async fn check_support(endpoint: &ChosenEndpoint) -> Result<(), Statu
 }
 
 async fn probe(endpoint: &ChosenEndpoint) -> Result<(), Status> {
-    let request = request(Rpc::local("Check"), &Token::none(), endpoint)
-        .map(|()| HealthCheckRequest::default());
+    let request =
+        request(HealthCheckRequest::default(), Rpc::local("Check"), &Token::none(), endpoint);
     match HealthClient::new(endpoint.channel()).check(request).await {
         Ok(response) if response.metadata().contains_key(HEADER) => {}
         Ok(_) => return Err(Status::failed_precondition(Reason::KeyspacesNotSupported.text())),

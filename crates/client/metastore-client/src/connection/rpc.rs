@@ -60,9 +60,14 @@ impl Rpc {
     }
 }
 
-/// The metadata of a request.
-pub(super) fn request(rpc: Rpc, token: &Token, endpoint: &ChosenEndpoint) -> Request<()> {
-    let mut request = Request::new(());
+/// Adds the metadata.
+pub(super) fn request<M>(
+    message: M,
+    rpc: Rpc,
+    token: &Token,
+    endpoint: &ChosenEndpoint,
+) -> Request<M> {
+    let mut request = Request::new(message);
     if let Some(name) = endpoint.keyspace() {
         request.metadata_mut().insert(keyspace::HEADER, name.clone());
     }
