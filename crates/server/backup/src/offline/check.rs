@@ -5,10 +5,12 @@ use std::fmt::Write as _;
 use anyhow::{Context as _, Result, bail};
 use config::chain;
 use member::applier::engines;
+use replication::snapshots::due_at_startup;
 use replication::wal::CheckedLog;
 use serde_json::json;
 use state::State;
 use state::alarms::Quota;
+use storage::snapshots::SnapshotFiles;
 
 use crate::arguments::Arguments;
 use crate::snapshot::write_out::Report;
@@ -41,9 +43,11 @@ pub(super) fn run(arguments: &Arguments) -> Result<String> {
     match member.check_log(member.log_files()) {
         Ok(None) => problems.push("the log is missing".to_owned()),
         Ok(Some(log)) => {
-            // The next start installs the snapshot that the log begins with.
-            let mark = log.snapshot().ok().flatten().map_or(0, |mark| mark.index);
-            let applied = applied.map(|applied| applied.max(mark));
+            let applied = applied.map(|applied| check_pending(&member, &log, applied)).transpose();
+            let applied = applied.unwrap_or_else(|error| {
+                problems.push(format!("the snapshot that the log continues after: {error:#}"));
+                None
+            });
             problems.extend(
                 check_entries(log, applied, &mut report).err().map(|why| format!("{why:#}")),
             );
@@ -91,6 +95,15 @@ fn check_state(member: &StoppedMember, Report { text, json }: &mut Report) -> Re
         "damaged_snapshots": damaged,
     });
     Ok(applied)
+}
+
+/// Reads the snapshot that the next startup installs, if there is one. Returns the last entry that the state contains after that.
+fn check_pending(member: &StoppedMember, log: &CheckedLog<LogFiles>, applied: u64) -> Result<u64> {
+    let Some(mark) = due_at_startup(log.snapshot()?, state::LogIndex(applied)) else {
+        return Ok(applied);
+    };
+    SnapshotFiles::of(&member.data_dir)?.check_pending(mark.entry().into())?;
+    Ok(mark.index)
 }
 
 /// Reads all entries, and checks that none is missing between them and the state.

@@ -1,10 +1,13 @@
 //! Checks a snapshot file as a startup would, without keeping its contents.
 
 use std::io::{self, Read as _};
+use std::ops::ControlFlow;
+use std::path::Path;
 
 use state::checkpoint::CheckpointReader;
 use state::engine::EngineBatch;
 
+use super::received::RECEIVED;
 use super::{SnapshotFiles, SnapshotName};
 use crate::files::FileError;
 use crate::read_back::{Damage, Pace, READ_BYTES, UncachedFile};
@@ -19,7 +22,7 @@ impl SnapshotFiles {
         name: SnapshotName,
         pace: Pace<'_>,
     ) -> Result<Option<Damage>, FileError> {
-        match self.check(name, pace) {
+        match self.check(&self.path_of(name), pace) {
             Err(error) if self.list()?.contains(&name) => {
                 Damage::of(self.path_of(name), error).map(Some)
             }
@@ -27,8 +30,21 @@ impl SnapshotFiles {
         }
     }
 
-    fn check(&self, name: SnapshotName, pace: Pace<'_>) -> io::Result<()> {
-        let mut content = self.content_of(Box::new(UncachedFile::open(&self.path_of(name))?));
+    /// Reads the snapshot that the next startup installs. Files of RocksDB are only checked by their installation, which changes them.
+    ///
+    /// # Errors
+    /// It is missing or damaged.
+    pub fn check_pending(&self, name: SnapshotName) -> Result<(), FileError> {
+        let suffix = if self.has_received(name)? { RECEIVED } else { "" };
+        let path = self.path.join(format!("{name}{suffix}"));
+        if path.is_dir() {
+            return Ok(());
+        }
+        self.check(&path, &mut |_| ControlFlow::Continue(())).map_err(FileError::new("read", &path))
+    }
+
+    fn check(&self, path: &Path, pace: Pace<'_>) -> io::Result<()> {
+        let mut content = self.content_of(Box::new(UncachedFile::open(path)?));
         let (mut reader, mut part) = (CheckpointReader::new(), vec![0; READ_BYTES]);
         loop {
             let (count, mut unused) = (content.read(&mut part)?, EngineBatch::default());

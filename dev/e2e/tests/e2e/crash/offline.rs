@@ -48,8 +48,26 @@ fn save_and_restore(server_flags: &'static [&'static str], flags: &[&str]) {
     restore.args(["snapshot", "restore", "saved.db", "--data-dir", "data"]).args(flags);
     let finished = run(&mut restore, b"").expect("it starts");
     assert_eq!(finished.code, Some(0), "{}", String::from_utf8_lossy(&finished.stderr));
+    check_finds_the_loss_of_the_only_snapshot(&copy, flags);
     let outcome = copy.start();
     assert!(matches!(outcome, Outcome::Prefix(last) if last > 10), "{outcome:?}");
+}
+
+/// Leaves the files as they were.
+fn check_finds_the_loss_of_the_only_snapshot(restored: &Copy<'_>, flags: &[&str]) {
+    let mut files = restored.data().join("member/snap/db/snap").read_dir().expect("a directory");
+    let snapshot = files.next().expect("a snapshot").expect("its name").path();
+    let whole = std::fs::read(&snapshot).expect("a file");
+    let assert_found = || {
+        let (code, text) = offline(restored, "check", flags, &[]);
+        assert!(code == 1 && text.contains("the snapshot that the log continues after"), "{text}");
+    };
+    change(&snapshot, |bytes| bytes[whole.len() / 2] ^= 1);
+    assert_found();
+    std::fs::remove_file(&snapshot).expect("removed");
+    assert_found();
+    std::fs::write(&snapshot, whole).expect("written");
+    assert_eq!(offline(restored, "check", flags, &[]).0, 0);
 }
 
 #[test]
