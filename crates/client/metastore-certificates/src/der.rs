@@ -26,6 +26,11 @@ pub(crate) fn elements(mut der: &[u8]) -> Option<Vec<Element<'_>>> {
     Some(all)
 }
 
+/// Ignores the bytes after it.
+pub(crate) fn first(der: &[u8]) -> Option<Element<'_>> {
+    Some(Element { tag: *der.first()?, content: Any::from_der(der).ok()?.1.data })
+}
+
 /// The elements in a sequence. `None` unless the bytes are exactly one sequence.
 pub(crate) fn sequence(der: &[u8]) -> Option<Vec<Element<'_>>> {
     let [Element { tag: SEQUENCE, content }] = elements(der)?[..] else { return None };

@@ -57,8 +57,10 @@ pub enum Invalid {
     Mismatch,
     #[error("an RSA key with {bits} bits is too large: use at most 8192 bits")]
     LargeRsa { bits: usize },
-    #[error("the RSA key has more than two primes: use one with two")]
-    MultiPrime,
+    #[error(
+        "the RSA key is malformed, or has more than two primes or a very large exponent: create another one"
+    )]
+    UnusualRsa,
 }
 
 #[cfg(test)]

@@ -12,11 +12,13 @@ use aws_lc_rs::signature::{self, EcdsaKeyPair, Ed25519KeyPair, KeyPair as _, Rsa
 use rustls::sign::{Signer, SigningKey};
 use rustls::{SignatureAlgorithm, SignatureScheme};
 
-use crate::{Invalid, KeyKind, PublicKey, der, pem};
+use crate::der::{self, Element, SEQUENCE};
+use crate::{Invalid, KeyKind, PublicKey, pem};
 
 /// What precedes an Ed25519 key in version 2 of PKCS #8, after the header of the sequence.
 const ED25519_VERSION_2: &[u8] = b"\x02\x01\x01\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
 const ED25519_BYTES: usize = 32;
+const RSA_IDENTIFIER: &[u8] = b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01";
 
 /// A key that is strong enough.
 #[derive(Clone)]
@@ -98,7 +100,14 @@ impl PrivateKey {
 }
 
 fn read_rsa(der: &[u8]) -> Option<PrivateKey> {
-    let pair = RsaKeyPair::from_der(der).or_else(|_| RsaKeyPair::from_pkcs8(der)).ok()?;
+    // As in Go, the parameters in PKCS #8 do not count.
+    let pkcs1 = match der::elements(der::first(der)?.content)?[..] {
+        [_, Element { tag: SEQUENCE, content }, key, ..] if content.starts_with(RSA_IDENTIFIER) => {
+            key.content
+        }
+        _ => der,
+    };
+    let pair = RsaKeyPair::from_der(pkcs1).ok()?;
     let public = PublicKey::from_pkcs1(pair.public_key().as_ref())?.ok()?;
     Some(PrivateKey { pair: Arc::new(Pair::Rsa(pair)), public })
 }

@@ -23,15 +23,16 @@ pub(crate) fn verify(
 ) -> Result<(), Rejection> {
     let parts = der::sequence(signed.as_raw()).unwrap_or_default();
     let [
-        _,
-        Element { tag: SEQUENCE, .. },
+        body,
+        Element { tag: SEQUENCE, content: outer },
         Element { tag: BIT_STRING, content: [0, signature @ ..] },
     ] = parts[..]
     else {
         return Err(Rejection::BadSignature);
     };
-    // Only the second mention of the algorithm is covered by the signature.
-    if signed.signature_algorithm != signed.tbs_certificate.signature {
+    // The signature covers only the algorithm in the body, which is its first sequence.
+    let inner = der::elements(body.content).into_iter().flatten().find(|it| it.tag == SEQUENCE);
+    if inner.is_none_or(|inner| inner.content != outer) {
         return Err(Rejection::BadSignature);
     }
     let (key, message) = (PublicKey::of(issuer.public_key())?, signed.tbs_certificate.as_ref());
@@ -94,15 +95,26 @@ fn is_valid_pss(
     signature: &[u8],
 ) -> Result<bool, Weak> {
     let hash = pss.hash_algorithm_oid().to_id_string();
-    let algorithm = match hash.as_str() {
-        "2.16.840.1.101.3.4.2.1" => &RSA_PSS_2048_8192_SHA256,
-        "2.16.840.1.101.3.4.2.2" => &RSA_PSS_2048_8192_SHA384,
-        "2.16.840.1.101.3.4.2.3" => &RSA_PSS_2048_8192_SHA512,
+    let (algorithm, of_ring) = match hash.as_str() {
+        "2.16.840.1.101.3.4.2.1" => {
+            (&RSA_PSS_2048_8192_SHA256, ring::RSA_PSS_2048_8192_SHA256_LEGACY_KEY)
+        }
+        "2.16.840.1.101.3.4.2.2" => {
+            (&RSA_PSS_2048_8192_SHA384, ring::RSA_PSS_2048_8192_SHA384_LEGACY_KEY)
+        }
+        "2.16.840.1.101.3.4.2.3" => {
+            (&RSA_PSS_2048_8192_SHA512, ring::RSA_PSS_2048_8192_SHA512_LEGACY_KEY)
+        }
         _ => return Err(Weak(hash)),
     };
-    let (KeyKind::Rsa { .. }, Ok(salt_bytes)) = (key.kind(), pss.salt_length().try_into()) else {
+    let (KeyKind::Rsa { .. }, Ok(salt_bytes)) = (key.kind(), u16::try_from(pss.salt_length()))
+    else {
         return Ok(false);
     };
+    // Go accepts only this length, but also with a modulus of 2047 bits, which AWS-LC rejects.
+    if usize::from(salt_bytes) == algorithm.digest_algorithm().output_len() {
+        return Ok(of_ring.verify_signature(key.bytes(), message, signature).is_ok());
+    }
     let algorithm = algorithm.copy_with_pss_salt_length(RsaPssSaltLength::Custom(salt_bytes));
     Ok(algorithm.verify_sig(key.bytes(), message, signature).is_ok())
 }

@@ -40,6 +40,6 @@ fn of_rsa(pkcs1: &[u8]) -> Option<Invalid> {
     match KeyKind::of_modulus(modulus) {
         Err(reason) => Some(reason),
         Ok(KeyKind::Rsa { bits: bits @ ..RSA_BITS_MIN }) => Some(Invalid::WeakRsa { bits }),
-        Ok(_) => (fields.len() > RSA_FIELDS).then_some(Invalid::MultiPrime),
+        Ok(_) => Some(Invalid::UnusualRsa),
     }
 }

@@ -55,6 +55,17 @@ fn a_key_of_ed25519_may_add_its_public_part() {
 }
 
 #[test]
+fn a_key_of_rsa_may_omit_its_parameters() {
+    let key = PrivateKey::from_pem(&file("rsa")).expect("a key");
+    let mut pkcs8 = key.to_pkcs8().expect("written");
+    assert_eq!(pkcs8.drain(20..22).as_slice(), b"\x05\x00");
+    let content_bytes = u16::try_from(pkcs8.len() - 4).expect("a small key");
+    pkcs8[2..4].copy_from_slice(&content_bytes.to_be_bytes());
+    pkcs8[8] -= 2;
+    assert_eq!(PrivateKey::from_der(&pkcs8).expect("a key").public(), key.public());
+}
+
+#[test]
 fn a_changed_byte_of_a_key_causes_no_panic() {
     let weak = Certificate::root("weak", "key=P-224").key_pem();
     let key = crate::pem::blocks(&weak).remove(0).der;

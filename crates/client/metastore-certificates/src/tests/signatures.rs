@@ -21,7 +21,7 @@ fn verify(leaf: &[u8]) -> Result<(), String> {
 #[test]
 fn a_salt_of_any_length_and_a_modulus_that_lacks_one_bit_are_accepted() {
     let leaves = certificates(&file("strong"));
-    assert_eq!(leaves.len(), 13);
+    assert_eq!(leaves.len(), 14);
     for leaf in leaves {
         let (name, mut changed) = (common_name(&leaf).expect("a name"), leaf.to_vec());
         assert_result(verify(&leaf), Ok(()), &name);

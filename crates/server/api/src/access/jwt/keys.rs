@@ -6,7 +6,7 @@ use config::{JwtSettings, TokenAlgorithm};
 use jsonwebtoken::{
     Algorithm, AlgorithmFamily, DecodingKey, EncodingKey, Header, Validation, decode, encode,
 };
-use metastore_certificates::{KeyKind, PrivateKey, PublicKey};
+use metastore_certificates::{Invalid, KeyKind, PrivateKey, PublicKey};
 
 use super::Claims;
 use super::es512::{self, SigningKey, VerifyingKey};
@@ -132,8 +132,12 @@ impl Pair<'_> {
 fn check_kind(algorithm: TokenAlgorithm, key: &PublicKey, path: &Path) -> Result<(), JwtError> {
     let kind = key.kind();
     let fits = match (algorithm, kind) {
-        (TokenAlgorithm::Common(common), KeyKind::Rsa { bits }) => {
-            common.family() == AlgorithmFamily::Rsa && bits >= RSA_BITS_MIN
+        (_, KeyKind::Rsa { bits: bits @ ..RSA_BITS_MIN }) => {
+            let source = Invalid::WeakRsa { bits }.into();
+            return Err(JwtError::Key { path: path.to_owned(), algorithm, source });
+        }
+        (TokenAlgorithm::Common(common), KeyKind::Rsa { .. }) => {
+            common.family() == AlgorithmFamily::Rsa
         }
         (TokenAlgorithm::Common(Algorithm::ES256), KeyKind::P256)
         | (TokenAlgorithm::Common(Algorithm::ES384), KeyKind::P384)
