@@ -179,10 +179,10 @@ fn a_dependency_that_is_not_in_the_table_is_found() {
         ("crates/extra/Cargo.toml", "[package]\nname = \"extra\"\n"),
     ];
     let expected = [
-        ("crates/server/api/Cargo.toml", 3),
         ("crates/extra/Cargo.toml", 0),
         ("crates/pure/replication/Cargo.toml", 3),
         ("crates/pure/state/Cargo.toml", 3),
+        ("crates/server/api/Cargo.toml", 3),
     ];
     assert_eq!(super::found(check, &files), expected.map(|(path, line)| (path.to_owned(), line)));
 }

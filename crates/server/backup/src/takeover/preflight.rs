@@ -29,7 +29,7 @@ use super::checks::{self, Comparison};
 use crate::snapshot::etcd_member::{self, EtcdMember, EtcdSettings};
 use crate::snapshot::opened::Opened;
 
-/// The pause of a swap for each GB of data, on the machine of `docs/performance.md`.
+/// An estimate of the pause of a swap for each GB of data. A slow machine takes twice as long.
 const PAUSE_MS_PER_GB: u64 = 12_000;
 /// A version takes about as long as so many bytes.
 const VERSION_BYTES: u64 = 200;
