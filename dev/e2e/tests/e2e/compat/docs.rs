@@ -182,6 +182,12 @@ fn try_page(binaries: &Binaries, page: &str) -> Result<usize, String> {
     let directories = [&replacements, &machines::scripts(), &binaries.folder];
     let directories = directories.map(|directory| directory.display().to_string()).join(":");
     let mut shell = process::Command::new("bash");
+    // The programs would warn of the variables that configure the tests.
+    for (name, _) in std::env::vars_os() {
+        if name.as_encoded_bytes().starts_with(b"METASTORE_") {
+            shell.env_remove(name);
+        }
+    }
     let _machines = Machines::new(&folder.join("machines"), &mut shell);
     shell
         .arg("-s")
