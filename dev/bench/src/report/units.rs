@@ -86,7 +86,7 @@ mod tests {
         assert_eq!(times, ["470 µs", "1.0 ms", "560 ms", "1.0 s", "110 s", "not measured"]);
         let sizes = [0.0, 1006.0, 0.32 * MIB, -2.0 * MIB].map(size);
         assert_eq!(sizes, ["0 B", "1,000 B", "330 KiB", "-2.0 MiB"]);
-        assert_eq!(compared(&rate(23_678.0), Some(0.318)), "24,000/s, 0.32× etcd's");
+        assert_eq!(compared(&rate(23_678.0), Some(0.324)), "24,000/s, 0.32× etcd's");
         assert_eq!(change(1.02), "+2%");
     }
 
