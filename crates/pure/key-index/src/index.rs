@@ -56,6 +56,7 @@ mod inner;
 mod leaf;
 mod loader;
 mod published;
+mod retired;
 mod rows;
 mod tree;
 mod view;
@@ -66,14 +67,14 @@ mod tests;
 use entry::{Entry, Visibility};
 use garbage::Garbage;
 pub use loader::IndexLoader;
-use published::{
-    Edits, LIVENESS_CHANGES_MAX, PublishedTrees, RING_REVISIONS, RING_REVISIONS_SMALL,
-};
+use published::{LIVENESS_CHANGES_MAX, PublishedTrees, RING_REVISIONS, RING_REVISIONS_SMALL};
 use tree::Tree;
 pub use view::{HistoryHold, IndexReader, IndexView, ScanEnd, ViewError};
 
 /// Packing a leaf takes about as long as dropping so many versions.
 const PACK_COST_VERSIONS: usize = 4;
+/// Dropping a version, from the engine too, takes about as long as freeing so many slots of [old trees](retired).
+const FREED_PER_VERSION: usize = 2;
 
 /// The writer's side of the index. Owned by the state machine.
 pub struct KeyIndex {
@@ -87,8 +88,8 @@ pub struct KeyIndex {
     newest: Version,
     /// Whether anything changed since the last publish.
     changed: bool,
-    /// Since the last publish.
-    edits: Edits,
+    /// How often writes have edited nodes of the tree since the last publish.
+    edits: usize,
 }
 
 /// What one slice of sweeping did.
@@ -145,7 +146,7 @@ impl KeyIndex {
             liveness_changes: Some(Vec::new()),
             newest: Version::default(),
             changed: false,
-            edits: Edits::default(),
+            edits: 0,
         }
     }
 
@@ -267,7 +268,7 @@ impl KeyIndex {
         let liveness_changes = self.liveness_changes.replace(Vec::new());
         if self.changed || revision > last {
             self.published.publish(revision, self.tree.clone(), liveness_changes, self.edits);
-            (self.changed, self.edits) = (false, Edits::default());
+            (self.changed, self.edits) = (false, 0);
         }
     }
 
@@ -286,7 +287,10 @@ impl KeyIndex {
     /// Drops at most `limit` versions that are superseded at or below the compacted revision and
     /// that no open view can see. The effect on the tree shows with the next publish.
     pub fn sweep(&mut self, limit: usize) -> Sweep {
-        self.published.free(1);
+        // Old trees come first, because each slice may leave another one.
+        if !self.published.retired.free(limit.saturating_mul(FREED_PER_VERSION)) {
+            return Sweep { dropped: Vec::new(), done: false, blocked: false };
+        }
         let Some(compacted) = self.published.shared().compacted() else {
             return Sweep { dropped: Vec::new(), done: true, blocked: false };
         };
@@ -348,7 +352,7 @@ impl KeyIndex {
             }
             _ => {
                 self.tree.set(record);
-                self.edits.by_writes += 1;
+                self.edits += 1;
             }
         }
         superseded
@@ -365,7 +369,6 @@ impl KeyIndex {
             if record.reference_count() > 1 && self.is_newest_in_slot(&record) {
                 self.tree.pack(record.key());
                 self.changed = true;
-                self.edits.by_sweeps += 1;
                 cost += PACK_COST_VERSIONS;
             }
         }
@@ -381,7 +384,6 @@ impl KeyIndex {
         if self.is_newest_in_slot(tombstone) {
             self.tree.remove(tombstone.key());
             self.changed = true;
-            self.edits.by_sweeps += 1;
         }
     }
 }

@@ -123,6 +123,11 @@ impl Slot {
         &self.0
     }
 
+    /// Whether only one leaf has it.
+    pub(super) fn is_unique(&self) -> bool {
+        self.0.is_unique()
+    }
+
     /// Safe prefetch: independent reads, whose misses overlap. The same for the versions, by holding their links, gains a tenth
     /// when they are not in the cache and loses a third when they are.
     pub(super) fn read_ahead(slots: &[Slot]) {

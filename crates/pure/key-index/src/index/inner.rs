@@ -345,9 +345,30 @@ impl Inner {
     }
 }
 
-impl Drop for Inner {
-    fn drop(&mut self) {
-        self.read_ahead();
+/// A part of a tree that is being [freed](super::retired).
+pub(super) enum Node {
+    Inner(Arc<Inner>),
+    Leaf(Leaf),
+}
+
+impl Node {
+    /// Drops the node, but moves the children that only it has to `rest`. Returns how many leaves and slots that has freed.
+    pub(super) fn free(self, rest: &mut Vec<Node>) -> usize {
+        let mut inner = match self {
+            Node::Inner(inner) => inner,
+            Node::Leaf(leaf) => return 1 + leaf.slots().iter().filter(|it| it.is_unique()).count(),
+        };
+        let Some(inner) = Arc::get_mut(&mut inner) else { return 0 };
+        inner.read_ahead();
+        match &mut inner.children {
+            Children::Leaves(children) => {
+                rest.extend(children.drain(..).filter(|it| it.holders() == 1).map(Node::Leaf))
+            }
+            Children::Inners(children) => {
+                rest.extend(children.drain(..).filter(Arc::is_unique).map(Node::Inner))
+            }
+        }
+        0
     }
 }
 

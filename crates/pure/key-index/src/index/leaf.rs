@@ -7,7 +7,7 @@ use std::ops::ControlFlow;
 
 use triomphe::{Arc, ThinArc};
 
-use super::entry::Entry;
+use super::entry::{Entry, Slot};
 use super::heads::common_prefix;
 use crate::record::Record;
 use crate::types::RangeEnd;
@@ -177,6 +177,13 @@ impl Leaf {
         match self {
             Leaf::Plain(leaf) => Arc::count(leaf),
             Leaf::Packed(leaf) => Arc::count(leaf),
+        }
+    }
+
+    pub(super) fn slots(&self) -> &[Slot] {
+        match self {
+            Leaf::Plain(leaf) => &leaf.slots,
+            Leaf::Packed(leaf) => &leaf.slots,
         }
     }
 

@@ -31,6 +31,7 @@ use std::sync::{Arc, Mutex, Weak};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 
+use super::retired::RetiredTrees;
 use super::tree::Tree;
 use crate::record::Record;
 use crate::types::Revision;
@@ -47,17 +48,10 @@ const RING_EDITS_PER_TREE_MAX: usize = 4 * 1024;
 /// Liveness changes that a published tree remembers. With more, counting the keys of a revision that it
 /// covers would be slower than visiting them.
 pub(super) const LIVENESS_CHANGES_MAX: usize = 16 * 1024;
-/// Old trees freed with each publish at least: one more than it adds, so that their number falls.
-const FREED_PER_PUBLISH: usize = 2;
-/// Edits whose replaced nodes may be freed at once: some 100 us.
-const FREED_EDITS: usize = 64;
-
-/// How often nodes of the tree were edited.
-#[derive(Clone, Copy, Default)]
-pub(super) struct Edits {
-    pub(super) by_writes: usize,
-    pub(super) by_sweeps: usize,
-}
+/// The budget of each publish for [freeing old trees](super::retired): less than 100 us.
+const FREED_PER_PUBLISH: usize = 32;
+/// The further budget for each edit by a write. It replaces one leaf at most, so old trees are freed faster than they are made.
+const FREED_PER_EDIT: usize = 2;
 
 /// One published state.
 pub(super) struct PublishedTree {
@@ -70,8 +64,6 @@ pub(super) struct PublishedTree {
     pub(super) tree: Tree,
     /// The changes that have created or deleted a key, in order; empty if only keys at `last` can be counted.
     liveness_changes: Arc<[Record]>,
-    /// How many edits led from the tree before to this one: the cost of freeing either.
-    edits: usize,
 }
 
 impl PublishedTree {
@@ -185,11 +177,7 @@ pub(super) struct PublishedTrees {
     ring_revisions: i64,
     /// All edits that count for [`RING_EDITS_MAX`].
     edits_total: u64,
-    /// Trees that have left the ring and are still read. Weak, so that the last reader and not the
-    /// writer frees what only they kept: all nodes replaced since.
-    still_read: Vec<WeakTree>,
-    /// Trees that have left the ring and that nobody reads: freed a few at a time.
-    unused: VecDeque<Arc<PublishedTree>>,
+    pub(super) retired: RetiredTrees,
 }
 
 /// What the writer knows of a published tree without keeping it.
@@ -218,7 +206,6 @@ impl PublishedTrees {
             last: revision,
             tree,
             liveness_changes: Arc::default(),
-            edits: 0,
         });
         let shared = Shared {
             current: ArcSwap::new(Arc::clone(&published)),
@@ -232,8 +219,7 @@ impl PublishedTrees {
             ring: VecDeque::from([WeakTree::of(&published, 0)]),
             edits_total: 0,
             ring_revisions: ring_revisions.into(),
-            still_read: Vec::new(),
-            unused: VecDeque::new(),
+            retired: RetiredTrees::default(),
         }
     }
 
@@ -252,10 +238,9 @@ impl PublishedTrees {
         last: Revision,
         tree: Tree,
         liveness_changes: Option<Vec<Record>>,
-        edits: Edits,
+        edits: usize,
     ) {
-        self.edits_total += edits.by_writes.min(RING_EDITS_PER_TREE_MAX) as u64;
-        let edits = edits.by_writes + edits.by_sweeps;
+        self.edits_total += edits.min(RING_EDITS_PER_TREE_MAX) as u64;
         let newest = self.newest().clone();
         if last == newest.last {
             // The sweep has removed or packed slots that nobody needs; nothing else has changed.
@@ -264,14 +249,14 @@ impl PublishedTrees {
             let liveness_changes = Arc::clone(&old.liveness_changes);
             drop(old);
             let number = newest.number;
-            let published = PublishedTree { number, first, last, tree, liveness_changes, edits };
+            let published = PublishedTree { number, first, last, tree, liveness_changes };
             self.replace_newest(Arc::new(published));
         } else {
             let first = if liveness_changes.is_some() { newest.last.next() } else { last };
             let liveness_changes =
                 liveness_changes.filter(|_| first < last).map(Arc::from).unwrap_or_default();
             let number = newest.number + 1;
-            let published = PublishedTree { number, first, last, tree, liveness_changes, edits };
+            let published = PublishedTree { number, first, last, tree, liveness_changes };
             let published = Arc::new(published);
             while self.ring.len() >= self.shared.ring.len()
                 || self.ring.front().is_some_and(|oldest| {
@@ -285,7 +270,7 @@ impl PublishedTrees {
             self.shared.cell(number).store(Some(Arc::clone(&published)));
             self.shared.current.store(published);
         }
-        self.free(FREED_PER_PUBLISH);
+        self.retired.free(FREED_PER_PUBLISH + FREED_PER_EDIT * edits);
     }
 
     /// Refuses views below `revision` from now on.
@@ -301,8 +286,7 @@ impl PublishedTrees {
     pub(super) fn lowest_read(&mut self) -> Option<Revision> {
         let mut lowest = self.shared.compacted()?;
         fence(Ordering::SeqCst);
-        self.still_read.retain(WeakTree::is_alive);
-        if let Some(first) = self.still_read.iter().map(|tree| tree.first).min() {
+        if let Some(first) = self.retired.lowest_read() {
             lowest = lowest.min(first);
         }
         for (i, tree) in self.ring.iter().enumerate() {
@@ -322,44 +306,27 @@ impl PublishedTrees {
         Some(lowest)
     }
 
-    /// Frees `least` trees that nobody reads any more, or more if they are small.
-    pub(super) fn free(&mut self, least: usize) {
-        let (mut freed, mut edits) = (0, 0);
-        while freed < least || edits < FREED_EDITS {
-            let Some(published) = self.unused.pop_front() else { return };
-            (freed, edits) = (freed + 1, edits + 1 + published.edits);
-        }
-    }
-
     fn newest(&self) -> &WeakTree {
         self.ring.back().expect("the current tree is always in the ring")
     }
 
     /// Puts `published` in the place of the current tree, whose number it has.
     fn replace_newest(&mut self, published: Arc<PublishedTree>) {
-        let old = self.ring.pop_back().expect("the current tree is always in the ring");
+        self.ring.pop_back().expect("the current tree is always in the ring");
         self.ring.push_back(WeakTree::of(&published, self.edits_total));
         drop(self.shared.current.swap(Arc::clone(&published)));
         let replaced = self.shared.cell(published.number).swap(Some(published));
-        self.retire(replaced, old);
+        self.retire(replaced);
     }
 
     fn retire_oldest(&mut self) {
         let oldest = self.ring.pop_front().expect("the caller has seen it");
         let published = self.shared.cell(oldest.number).swap(None);
-        self.retire(published, oldest);
+        self.retire(published);
     }
 
-    fn retire(&mut self, published: Option<Arc<PublishedTree>>, tree: WeakTree) {
-        let published = published.expect("the cell holds what the writer's ring names");
-        if Arc::strong_count(&published) > 1 {
-            if self.still_read.len() == self.still_read.capacity() {
-                self.still_read.retain(WeakTree::is_alive);
-            }
-            self.still_read.push(tree);
-        } else {
-            self.unused.push_back(published);
-        }
+    fn retire(&mut self, published: Option<Arc<PublishedTree>>) {
+        self.retired.push(published.expect("the cell holds what the writer's ring names"));
     }
 }
 
@@ -372,9 +339,5 @@ impl WeakTree {
             edits_total,
             published: Arc::downgrade(published),
         }
-    }
-
-    fn is_alive(&self) -> bool {
-        self.published.strong_count() > 0
     }
 }

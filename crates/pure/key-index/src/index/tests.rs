@@ -220,3 +220,52 @@ fn trees_from_before_many_new_keys_are_freed_and_their_revisions_stay_readable()
     });
     assert_eq!(seen, [(false, 1001), (true, 10_001)]);
 }
+
+/// A pair whose packed index has been swept without a write meanwhile. Returns the records whose slots only older trees have, and
+/// a view of such a tree.
+fn swept_while_idle(rng: &mut Rng, deletes: bool) -> (Pair, Vec<Record>, [IndexView; 2]) {
+    let mut pair = Pair::new();
+    for i in 0..2 * KEYS {
+        pair.write(rng, &(i % KEYS).to_be_bytes(), deletes && i >= KEYS);
+    }
+    let newest = |i: usize| pair.indexes[1].tree.find(&i.to_be_bytes()).map(Entry::newest);
+    let records: Vec<Record> = (0..KEYS).filter_map(newest).collect();
+    pair.views(pair.revision);
+    pair.write(rng, b"other", false);
+    let views = pair.views(pair.revision);
+    pair.write(rng, b"other", false);
+    pair.compact(views[1].revision());
+    assert_eq!(kept(&records), KEYS);
+    (pair, records, views)
+}
+
+fn kept(records: &[Record]) -> usize {
+    records.iter().filter(|record| record.reference_count() > 1).count()
+}
+
+#[test]
+fn no_write_and_no_reader_frees_the_slots_of_a_whole_sweep() {
+    let rng = &mut Rng::with_seed(1);
+    // The reader leaves before its tree leaves the ring, or after it.
+    for (deletes, read_until) in [(false, 0), (false, 50), (true, 0), (true, 50)] {
+        let (mut pair, records, views) = swept_while_idle(rng, deletes);
+        let mut views = Some(views);
+        for write in 0..200 {
+            let before = kept(&records);
+            views.take_if(|_| write == read_until);
+            pair.write(rng, b"other", false);
+            pair.views(pair.revision);
+            let freed = before - kept(&records);
+            assert!(freed < 100, "write {write} has freed {freed} slots");
+        }
+        assert_eq!(kept(&records), 0);
+    }
+}
+
+#[test]
+fn a_sweep_frees_old_trees_without_further_writes() {
+    let (mut pair, records, views) = swept_while_idle(&mut Rng::with_seed(1), false);
+    drop(views);
+    pair.compact(pair.revision);
+    assert_eq!(kept(&records), 0);
+}

@@ -8,7 +8,7 @@ use std::ops::ControlFlow;
 use triomphe::Arc;
 
 use super::entry::Entry;
-use super::inner::Inner;
+use super::inner::{Inner, Node};
 use super::leaf::{Leaf, ScanStop, Split};
 use crate::record::Record;
 use crate::types::{KeyRange, RangeEnd};
@@ -30,6 +30,10 @@ impl Tree {
     pub(super) fn packed(leaves: Vec<Split<Leaf>>) -> Tree {
         Inner::above_all(leaves)
             .map_or_else(|| Tree::new(true), |root| Tree { root, is_packed: true })
+    }
+
+    pub(super) fn into_root(self) -> Node {
+        Node::Inner(self.root)
     }
 
     pub(super) fn find(&self, key: &[u8]) -> Option<Entry<'_>> {

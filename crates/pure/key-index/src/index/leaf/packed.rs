@@ -26,7 +26,7 @@ pub(in crate::index) struct PackedLeaf {
     /// Bit `i` is set if key `i` has a slot. The details in its row are outdated then.
     slotted: u64,
     /// One for each bit of `slotted`.
-    slots: Vec<Slot>,
+    pub(super) slots: Vec<Slot>,
     pub(super) block: Block,
 }
 

@@ -24,7 +24,7 @@ pub(in crate::index) struct PlainLeaf {
     /// All keys begin with the same `skip` bytes.
     skip: u32,
     heads: ArrayVec<u64, SLOTS_MAX>,
-    slots: ArrayVec<Slot, SLOTS_MAX>,
+    pub(super) slots: ArrayVec<Slot, SLOTS_MAX>,
 }
 
 impl PlainLeaf {
