@@ -190,9 +190,7 @@ impl Subject {
             let with_token = connections.into_iter().map(|one| one.with_token(&token));
             self.connections = with_token.collect::<Result<_>>()?;
         } else {
-            let root = connection.clone().with_token(&log_in(&connection, "root").await?)?;
-            let disable = pb::AuthDisableRequest {};
-            call::<pb::AuthDisableResponse>(&root, method::AUTH_DISABLE, &disable).await?;
+            disable_authentication(&connection).await?;
             self.connections = connections;
         }
         Ok(())
@@ -285,6 +283,11 @@ pub(crate) async fn restrict(
     }
     grant_role(connection, user, user).await?;
     call::<pb::AuthEnableResponse>(connection, method::AUTH_ENABLE, &pb::AuthEnableRequest {}).await
+}
+
+pub(crate) async fn disable_authentication(connection: &Connection) -> Result<()> {
+    let root = connection.clone().with_token(&log_in(connection, "root").await?)?;
+    call::<pb::AuthDisableResponse>(&root, method::AUTH_DISABLE, &pb::AuthDisableRequest {}).await
 }
 
 async fn add_root_and(connection: &Connection, user: &str) -> Result<()> {

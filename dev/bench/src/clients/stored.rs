@@ -22,7 +22,7 @@ use super::{Figure, Options, THREE_MEMBERS, ratio_max};
 use crate::client::{Connection, Rejection, method};
 use crate::deployment::{Deployment, Endpoint, Layout};
 use crate::process::Program;
-use crate::security::restrict;
+use crate::security::{disable_authentication, restrict};
 
 const PREFIXES: usize = 500;
 const PREFIX_KEYS: usize = 400;
@@ -68,10 +68,11 @@ enum Operation {
     ShortRange,
     Transact,
     GetAsUser,
+    DeleteAll,
 }
 
-/// The order matters: the compaction removes the history, transactions add to it, and authentication stays enabled.
-const OPERATIONS: [Operation; 12] = [
+/// The order matters: the compaction removes the history, transactions add to it, and the deletion leaves no key.
+const OPERATIONS: [Operation; 13] = [
     Operation::ResumeWatches,
     Operation::Connect,
     Operation::CheckHealth,
@@ -84,6 +85,7 @@ const OPERATIONS: [Operation; 12] = [
     Operation::ShortRange,
     Operation::Transact,
     Operation::GetAsUser,
+    Operation::DeleteAll,
 ];
 
 /// A member and its data.
@@ -120,6 +122,9 @@ pub(super) async fn measure(program: &Program, options: &Options) -> Result<Vec<
         let (time, cpu) = (begin.elapsed(), deployment.cpu_time()? - cpu_before);
         done.unwrap_or_else(|late| Err(late.into())).with_context(|| what.clone())?;
         writer.stop()?;
+        if matches!(operation, Operation::GetAsUser) {
+            disable_authentication(&open[0]).await.context("disable authentication")?;
+        }
         let (time_max, cpu_max) = match operation {
             Operation::ResumeWatches => (0.7, 1.0),
             Operation::Connect | Operation::CheckHealth => (1.0, 0.6),
@@ -157,6 +162,7 @@ impl Operation {
             Operation::GetAsUser => {
                 format!("{requests} gets by a user with {PERMISSIONS} permissions")
             }
+            Operation::DeleteAll => "a deletion of all keys".to_owned(),
         }
     }
 
@@ -164,7 +170,10 @@ impl Operation {
     fn open_connections(self) -> usize {
         match self {
             Operation::ResumeWatches | Operation::Connect | Operation::CheckHealth => 0,
-            Operation::ListAll | Operation::Snapshot | Operation::Compact => 1,
+            Operation::ListAll
+            | Operation::Snapshot
+            | Operation::Compact
+            | Operation::DeleteAll => 1,
             Operation::ListPrefixes { clients } => clients,
             Operation::CreateWatches
             | Operation::ShortRange
@@ -203,7 +212,10 @@ impl Store {
                 (CLIENTS, options.sized(NEW_CONNECTIONS))
             }
             Operation::ListPrefixes { clients } => (clients, self.prefixes),
-            Operation::ListAll | Operation::Snapshot | Operation::Compact => (1, 1),
+            Operation::ListAll
+            | Operation::Snapshot
+            | Operation::Compact
+            | Operation::DeleteAll => (1, 1),
             Operation::CreateWatches => (CLIENTS, options.sized(WATCH_STREAMS)),
             Operation::ShortRange | Operation::Transact | Operation::GetAsUser => {
                 (CLIENTS, options.sized(SMALL_REQUESTS))
@@ -252,6 +264,7 @@ impl Store {
             Operation::GetAsUser => {
                 get(&connect().await?, prefix % (PERMISSIONS - 1), 0).await.map(drop)
             }
+            Operation::DeleteAll => delete_all(&connect().await?, self.prefixes).await,
         }
     }
 
@@ -369,6 +382,15 @@ async fn transact(
     }
     let done: pb::TxnResponse = connection.call(method::TXN, &txn).await?;
     ensure!(done.responses.len() == txn.success.len(), "a transaction lacks responses");
+    Ok(())
+}
+
+async fn delete_all(connection: &Connection, prefixes: usize) -> Result<()> {
+    let (key, range_end) = (key(0, 0), key(prefixes, 0));
+    let delete = pb::DeleteRangeRequest { key, range_end, ..Default::default() };
+    let pb::DeleteRangeResponse { deleted, .. } =
+        connection.call(method::DELETE_RANGE, &delete).await?;
+    ensure!(usize::try_from(deleted)? == prefixes * PREFIX_KEYS, "{deleted} keys were deleted");
     Ok(())
 }
 
