@@ -6,12 +6,12 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-use crate::engine::{EngineError, EngineView, Forgotten, Write};
+use crate::engine::{EngineError, EngineView, Forgotten, StoredChange, Write};
 use crate::limits::SWEEP_VERSIONS_PER_SLICE;
 use crate::schema::Table;
 use crate::types::{KeyspaceId, Version};
 
-/// Bytes of records after which a step ends: an engine with files reads them.
+/// Bytes of records and rows after which a step ends. An engine with files reads the records without their values.
 const STEP_BYTES_MAX: u64 = 256 << 10;
 
 /// It remembers where to continue, because an engine may step over each removed entry.
@@ -36,11 +36,16 @@ impl Removal {
             true => ControlFlow::Continue(()),
             false => ControlFlow::Break(()),
         };
-        view.scan_history(self.next_version, Version::MAX, &mut |record| {
-            writes.push(Write::Forget(Forgotten::of(record)));
-            (self.next_version, bytes) = (record.version().next(), bytes + record.wire_bytes());
-            next(writes.len(), bytes)
-        })?;
+        view.scan_changes(
+            self.next_version,
+            Version::MAX,
+            &mut |StoredChange { record, .. }| {
+                writes.push(Write::Forget(Forgotten::of(record)));
+                (self.next_version, bytes) =
+                    (record.version().next(), bytes + record.bytes().len() as u64);
+                next(writes.len(), bytes)
+            },
+        )?;
         while let Some(&table) = Table::ALL.get(self.table).filter(|_| writes.is_empty()) {
             view.scan(table, &self.next_key.clone(), &mut |key, row| {
                 (self.next_key, bytes) = (Bytes::copy_from_slice(key), bytes + row.len() as u64);
