@@ -68,13 +68,12 @@ use entry::{Entry, Visibility};
 use garbage::Garbage;
 pub use loader::IndexLoader;
 use published::{LIVENESS_CHANGES_MAX, PublishedTrees, RING_REVISIONS, RING_REVISIONS_SMALL};
+pub use retired::UnusedTrees;
 use tree::Tree;
 pub use view::{HistoryHold, IndexReader, IndexView, ScanEnd, ViewError};
 
 /// Packing a leaf takes about as long as dropping so many versions.
 const PACK_COST_VERSIONS: usize = 4;
-/// Dropping a version, from the engine too, takes about as long as freeing so many slots of [old trees](retired).
-const FREED_PER_VERSION: usize = 2;
 
 /// The writer's side of the index. Owned by the state machine.
 pub struct KeyIndex {
@@ -287,10 +286,6 @@ impl KeyIndex {
     /// Drops at most `limit` versions that are superseded at or below the compacted revision and
     /// that no open view can see. The effect on the tree shows with the next publish.
     pub fn sweep(&mut self, limit: usize) -> Sweep {
-        // Old trees come first, because each slice may leave another one.
-        if !self.published.retired.free(limit.saturating_mul(FREED_PER_VERSION)) {
-            return Sweep { dropped: Vec::new(), done: false, blocked: false };
-        }
         let Some(compacted) = self.published.shared().compacted() else {
             return Sweep { dropped: Vec::new(), done: true, blocked: false };
         };
@@ -315,6 +310,16 @@ impl KeyIndex {
         }
         let done = self.garbage.is_done(compacted);
         Sweep { dropped, done, blocked: ended && !done }
+    }
+
+    /// Takes the old trees that the publishes have not freed yet, for a thread that may take long.
+    pub fn take_unused_trees(&mut self) -> Option<UnusedTrees> {
+        self.published.retired.take_unused()
+    }
+
+    /// Whether [`KeyIndex::take_unused_trees`] may return any before the next publish or compaction.
+    pub fn has_retired_trees(&self) -> bool {
+        !self.published.retired.is_empty()
     }
 
     /// The live bits of the tree are those after the last change.

@@ -28,6 +28,7 @@ use state::apply::{CommandReply, CommittedEntry};
 use state::command::Principal;
 use state::keyspace::Keyspace;
 use state::mutants::{self, Mutant};
+use state::mvcc::index::UnusedTrees;
 use state::outcome::{Event, Outcome};
 use state::state::SweepProgress;
 use state::view::Tables;
@@ -153,6 +154,11 @@ impl Applier {
     /// See [`State::set_quota`].
     pub fn set_quota(&mut self, quota: Quota) {
         self.state.set_quota(quota);
+    }
+
+    /// See [`State::take_unused_trees`].
+    pub fn take_unused_trees(&mut self) -> Vec<UnusedTrees> {
+        self.state.take_unused_trees()
     }
 
     /// Takes every waiting input and emits the outputs that follow. `now` is the cluster's time.

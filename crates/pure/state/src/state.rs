@@ -23,6 +23,7 @@ use crate::keyspace::{Keyspace, Opening};
 pub use crate::keyspace::{SweepProgress, Totals, read_format_level};
 use crate::lease::Leases;
 use crate::mutants::{self, Mutant};
+use crate::mvcc::index::UnusedTrees;
 use crate::outcome::Event;
 use crate::schema::{Table, meta};
 use crate::tenant::{Tenant, TenantChanges};
@@ -213,6 +214,13 @@ impl State {
             self.engine.commit(EngineBatch { writes })?;
         }
         Ok(progress.max(of_tenants))
+    }
+
+    /// Takes what the indexes of all keyspaces have not freed yet, for a thread that may take long.
+    pub fn take_unused_trees(&mut self) -> Vec<UnusedTrees> {
+        let mut unused = self.tenants.take_unused_trees();
+        unused.extend(self.default.index.take_unused_trees());
+        unused
     }
 
     /// Of all keyspaces.

@@ -10,6 +10,7 @@ use crate::command::Operation;
 use crate::engine::{Engine, EngineError, EngineView, Write};
 use crate::keyspace::{Keyspace, Opening, SweepProgress, Totals};
 use crate::mutants::{self, Mutant};
+use crate::mvcc::index::UnusedTrees;
 use crate::outcome::Refusal;
 use crate::recovery::Recovery;
 use crate::tenant::{Applied, Request, Tenant, TenantChanges};
@@ -32,6 +33,8 @@ pub(crate) struct Tenants {
     /// Those that have garbage, and the one that was swept last: they take turns.
     unswept: BTreeSet<KeyspaceId>,
     swept_last: KeyspaceId,
+    /// Those whose index has old trees to free.
+    with_retired_trees: BTreeSet<KeyspaceId>,
     /// Deleted tenants that the engine still has.
     removals: VecDeque<Removal>,
     lease_count: usize,
@@ -192,8 +195,22 @@ impl Tenants {
     /// The part of a publish that follows the view of the engine.
     pub(crate) fn publish_indexes(&mut self) {
         for id in &self.unpublished {
-            self.all.get_mut(id).into_iter().for_each(|tenant| tenant.publish_index());
+            let Some(tenant) = self.all.get_mut(id) else { continue };
+            tenant.publish_index();
+            if tenant.keyspace.index.has_retired_trees() {
+                self.with_retired_trees.insert(*id);
+            }
         }
+    }
+
+    pub(crate) fn take_unused_trees(&mut self) -> Vec<UnusedTrees> {
+        let mut unused = Vec::new();
+        self.with_retired_trees.retain(|id| {
+            let Some(tenant) = self.all.get_mut(id) else { return false };
+            unused.extend(tenant.keyspace.index.take_unused_trees());
+            tenant.keyspace.index.has_retired_trees()
+        });
+        unused
     }
 
     /// Returns the changes since the last call, and the deleted tenants.

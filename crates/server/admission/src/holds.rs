@@ -27,6 +27,9 @@ use policy::Candidate;
 pub use policy::{Resource, Shortage};
 use view::HeldView;
 
+/// The owner of a hold frees so much garbage itself: a few milliseconds of work, if the values are small.
+const OWNER_FREES_BYTES_MAX: u64 = 4 << 20;
+
 /// Who has a hold, and on what.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Hold {
@@ -87,6 +90,8 @@ struct Entry {
 struct Slot<V: ?Sized> {
     is_used: AtomicBool,
     is_ended: AtomicBool,
+    /// It may keep more than [`OWNER_FREES_BYTES_MAX`].
+    is_large: AtomicBool,
     value: V,
 }
 
@@ -103,7 +108,7 @@ impl<T: Send> Clear for Mutex<Option<T>> {
 }
 
 /// A value that the member can take from its owner. Clones share it.
-pub struct Held<T>(Arc<Slot<Mutex<Option<T>>>>);
+pub struct Held<T: Send + 'static>(Arc<Slot<Mutex<Option<T>>>>);
 
 /// A hold that its owner can no longer use. Dropping this frees the data, which may take long.
 pub struct EndedHold {
@@ -200,7 +205,9 @@ impl Entry {
         if !blocks_sweep && kept_bytes == 0 {
             return None;
         }
-        if self.slot.upgrade()?.is_used.swap(false, Ordering::Relaxed) {
+        let slot = self.slot.upgrade()?;
+        slot.is_large.store(kept_bytes > OWNER_FREES_BYTES_MAX, Ordering::Relaxed);
+        if slot.is_used.swap(false, Ordering::Relaxed) {
             self.idle_since = None;
         }
         let idle = now.saturating_duration_since(*self.idle_since.get_or_insert(now));
@@ -214,10 +221,10 @@ impl Entry {
     }
 }
 
-impl<T> Held<T> {
+impl<T: Send + 'static> Held<T> {
     fn new(value: Option<T>) -> Held<T> {
-        let (is_used, is_ended) = Default::default();
-        Held(Arc::new(Slot { is_used, is_ended, value: Mutex::new(value) }))
+        let (is_used, is_ended, is_large) = Default::default();
+        Held(Arc::new(Slot { is_used, is_ended, is_large, value: Mutex::new(value) }))
     }
 
     /// Runs one step of the owner, which counts as progress. The value cannot be freed meanwhile.
@@ -249,9 +256,21 @@ impl<T> Held<T> {
     }
 }
 
-impl<T> Clone for Held<T> {
+impl<T: Send + 'static> Clone for Held<T> {
     fn clone(&self) -> Held<T> {
         Held(Arc::clone(&self.0))
+    }
+}
+
+impl<T: Send + 'static> Drop for Held<T> {
+    /// The owner's thread may serve other clients.
+    fn drop(&mut self) {
+        if self.0.is_large.load(Ordering::Relaxed)
+            && Arc::strong_count(&self.0) == 1
+            && let Some(value) = self.0.value.lock().take()
+        {
+            discard(value);
+        }
     }
 }
 
@@ -259,6 +278,12 @@ impl Drop for EndedHold {
     fn drop(&mut self) {
         self.slot.value.clear();
     }
+}
+
+/// Drops on another thread. That has the normal priority, because writes may be waiting for the memory.
+pub fn discard(garbage: impl Send + 'static) {
+    // Without a thread it is dropped here.
+    let _ = thread_group::spawn("discard", move || drop(garbage));
 }
 
 /// A view whose reads all fail with [`EngineError::HoldEnded`].

@@ -50,8 +50,8 @@ const RING_EDITS_PER_TREE_MAX: usize = 4 * 1024;
 pub(super) const LIVENESS_CHANGES_MAX: usize = 16 * 1024;
 /// The budget of each publish for [freeing old trees](super::retired): less than 100 us.
 const FREED_PER_PUBLISH: usize = 32;
-/// The further budget for each edit by a write. It replaces one leaf at most, so old trees are freed faster than they are made.
-const FREED_PER_EDIT: usize = 2;
+/// The further budget for each edit by a write. It replaces a leaf, and may add a slot whose removal replaces another one.
+const FREED_PER_EDIT: usize = 3;
 
 /// One published state.
 pub(super) struct PublishedTree {

@@ -1,11 +1,12 @@
-//! The trees that have left the ring. The writer frees them a few nodes at a time.
+//! The trees that have left the ring, until they are freed.
 //!
 //! ```text
-//! ring ─▶ still read ── the last reader leaves ──▶ unused ─▶ nodes that no other tree has
+//! ring ─▶ still read ── the last reader leaves ──▶ unused ─┬─▶ each publish frees a few nodes
+//!                                                          └─▶ another thread frees the rest
 //! ```
 //!
 //! One tree can be the last to have most of the index, for example the slots of all keys that a sweep has packed since. To drop it
-//! at once would stop the writer or a reader for seconds. So each tree, leaf and slot that is freed costs one unit of a budget.
+//! at once would stop the writer or a reader for seconds. So each tree, leaf and slot that the writer frees costs one unit of a budget.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -14,13 +15,19 @@ use super::inner::Node;
 use super::published::PublishedTree;
 use crate::types::Revision;
 
-/// Trees whose readers each call of [`RetiredTrees::free`] checks: more than a publish adds on average.
-const CHECKED_PER_CALL: usize = 2;
+/// Trees whose readers each publish checks: more than it adds on average.
+const CHECKED_PER_PUBLISH: usize = 2;
 
 #[derive(Default)]
 pub(super) struct RetiredTrees {
     still_read: VecDeque<Arc<PublishedTree>>,
-    unused: VecDeque<PublishedTree>,
+    unused: UnusedTrees,
+}
+
+/// Old states of an index that nobody reads. Dropping them may take seconds.
+#[derive(Default)]
+pub struct UnusedTrees {
+    trees: VecDeque<PublishedTree>,
     /// What is left of the tree that is being freed.
     nodes: Vec<Node>,
 }
@@ -29,9 +36,13 @@ impl RetiredTrees {
     /// Takes a tree that no further reader can find.
     pub(super) fn push(&mut self, published: Arc<PublishedTree>) {
         match Arc::try_unwrap(published) {
-            Ok(unused) => self.unused.push_back(unused),
+            Ok(unused) => self.unused.trees.push_back(unused),
             Err(read) => self.still_read.push_back(read),
         }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.still_read.is_empty() && self.unused.is_empty()
     }
 
     /// The lowest revision of the trees that are still read.
@@ -40,20 +51,24 @@ impl RetiredTrees {
         self.still_read.iter().map(|published| published.first).min()
     }
 
-    /// Frees what nobody reads, and exceeds `budget` by one leaf at most. Returns whether nothing of that is left.
-    pub(super) fn free(&mut self, budget: usize) -> bool {
-        self.check_readers(CHECKED_PER_CALL);
-        let mut cost = 0;
+    /// Frees what nobody reads, and exceeds `budget` by one leaf at most.
+    pub(super) fn free(&mut self, budget: usize) {
+        self.check_readers(CHECKED_PER_PUBLISH);
+        let (UnusedTrees { trees, nodes }, mut cost) = (&mut self.unused, 0);
         while cost < budget {
-            if let Some(node) = self.nodes.pop() {
-                cost += node.free(&mut self.nodes);
-            } else if let Some(published) = self.unused.pop_front() {
-                cost += 1 + published.tree.into_root().free(&mut self.nodes);
+            if let Some(node) = nodes.pop() {
+                cost += node.free(nodes);
+            } else if let Some(published) = trees.pop_front() {
+                cost += 1 + published.tree.into_root().free(nodes);
             } else {
-                break;
+                return;
             }
         }
-        self.nodes.is_empty() && self.unused.is_empty()
+    }
+
+    pub(super) fn take_unused(&mut self) -> Option<UnusedTrees> {
+        self.check_readers(self.still_read.len());
+        (!self.unused.is_empty()).then(|| std::mem::take(&mut self.unused))
     }
 
     fn check_readers(&mut self, trees: usize) {
@@ -61,5 +76,11 @@ impl RetiredTrees {
             let Some(published) = self.still_read.pop_front() else { return };
             self.push(published);
         }
+    }
+}
+
+impl UnusedTrees {
+    fn is_empty(&self) -> bool {
+        self.trees.is_empty() && self.nodes.is_empty()
     }
 }

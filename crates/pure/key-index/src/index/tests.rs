@@ -261,11 +261,3 @@ fn no_write_and_no_reader_frees_the_slots_of_a_whole_sweep() {
         assert_eq!(kept(&records), 0);
     }
 }
-
-#[test]
-fn a_sweep_frees_old_trees_without_further_writes() {
-    let (mut pair, records, views) = swept_while_idle(&mut Rng::with_seed(1), false);
-    drop(views);
-    pair.compact(pair.revision);
-    assert_eq!(kept(&records), 0);
-}

@@ -1,4 +1,4 @@
-//! What an unloaded state frees, and what its readers get.
+//! What a state frees, and what the readers of an unloaded one get.
 
 use prost::Message as _;
 
@@ -7,15 +7,27 @@ use crate::alarms::Quota;
 use crate::apply::{CommittedEntry, Payload};
 use crate::checkpoint::{CheckpointWriter, restore};
 use crate::command::keyspace::{Configure, KeyspaceOperation};
-use crate::command::{Command, Operation, Put, Range, Txn, begin_batch, push_command};
+use crate::command::{
+    Command, Compact, DeleteRange, Operation, Put, Range, Txn, begin_batch, push_command,
+};
 use crate::digest::digest;
 use crate::engine::memory::MemoryEngine;
 use crate::mvcc::hash::hash_kv;
 use crate::mvcc::range::{ReadError, range};
+use crate::state::SweepProgress;
 use crate::txn::read_only;
 use crate::types::{ClusterId, ClusterTime, RequestId, Revision, Term};
 
 const KEYSPACES: [KeyspaceId; 2] = [KeyspaceId::DEFAULT, KeyspaceId(1)];
+
+fn apply(state: &mut State, operation: Operation) {
+    let index = LogIndex(state.applied().0 + 1);
+    let mut batch = begin_batch(ClusterTime(1));
+    push_command(&mut batch, &Command::new(RequestId(index.0), operation).encode_to_vec());
+    let payload = Payload::Batch(batch.freeze());
+    state.apply_entry(CommittedEntry { index, term: Term(1), payload }).expect("memory");
+    state.publish();
+}
 
 /// A state with so many keys in each keyspace, and its readers.
 fn filled(key_count: u8) -> (State, [Reader; 2]) {
@@ -24,14 +36,8 @@ fn filled(key_count: u8) -> (State, [Reader; 2]) {
         KeyspaceOperation::Create(Configure { name: "one".into(), ..Configure::default() });
     let put = |key: u8| Operation::Put(Put { key: vec![key].into(), ..Put::default() });
     let puts = (1..=key_count).flat_map(|key| KEYSPACES.map(|id| put(key).in_keyspace(id)));
-    for (index, operation) in (1..).zip([Operation::from(create)].into_iter().chain(puts)) {
-        let mut batch = begin_batch(ClusterTime(1));
-        push_command(&mut batch, &Command::new(RequestId(index), operation).encode_to_vec());
-        let payload = Payload::Batch(batch.freeze());
-        state
-            .apply_entry(CommittedEntry { index: LogIndex(index), term: Term(1), payload })
-            .expect("memory");
-        state.publish();
+    for operation in [Operation::from(create)].into_iter().chain(puts) {
+        apply(&mut state, operation);
     }
     let readers = KEYSPACES.map(|id| state.reader().keyspace(id).expect("created"));
     (state, readers)
@@ -49,6 +55,30 @@ fn no_index_and_no_engine_keeps_a_record_although_backups_hold_the_history() {
     assert_eq!(kept_count(), 400);
     state.unload();
     assert_eq!(kept_count(), 0);
+}
+
+#[test]
+fn an_idle_keyspace_gives_up_the_index_of_a_reader_that_has_outlasted_a_sweep() {
+    let (mut state, readers) = filled(200);
+    for (id, reader) in KEYSPACES.into_iter().zip(readers) {
+        let all = DeleteRange { key: vec![0].into(), range_end: vec![0].into(), prev_kv: false };
+        apply(&mut state, Operation::DeleteRange(all).in_keyspace(id));
+        let deletion = reader.engine_view().record(Version::first_of(reader.revision()));
+        let deletion = deletion.expect("memory").expect("it is in the history");
+        let put = Put { key: "other".into(), ..Put::default() };
+        apply(&mut state, Operation::Put(put).in_keyspace(id));
+        let (view, revision) = (reader.latest(), reader.revision().0);
+        apply(&mut state, Operation::Compact(Compact { revision }).in_keyspace(id));
+        while state.sweep().expect("memory") == SweepProgress::More {}
+        state.publish();
+        drop(state.take_unused_trees());
+
+        drop(view);
+        let unused = state.take_unused_trees();
+        assert_eq!(deletion.reference_count(), 2, "the reader must not free it");
+        drop(unused);
+        assert_eq!(deletion.reference_count(), 1);
+    }
 }
 
 #[test]

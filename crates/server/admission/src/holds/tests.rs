@@ -1,6 +1,8 @@
 //! Which holds end, and what their owners see.
 
 use std::ops::ControlFlow;
+use std::sync::mpsc;
+use std::thread::{self, ThreadId};
 use std::time::Duration;
 
 use state::engine::memory::MemoryEngine;
@@ -66,6 +68,27 @@ fn a_hold_stays_if_its_end_would_free_nothing() {
     holds.count_removed(50 * MIB);
     minute(&holds, now, Some(Shortage { counts_views: false, ..FULL }), &[]);
     assert!(compacted.is_ended() && !readable.is_ended());
+}
+
+#[test]
+fn an_owner_leaves_much_garbage_to_another_thread() {
+    struct Data(mpsc::Sender<ThreadId>);
+    impl Drop for Data {
+        fn drop(&mut self) {
+            self.0.send(thread::current().id()).expect("the test waits");
+        }
+    }
+    for (removed_bytes, is_freed_here) in [(MIB, true), (50 * MIB, false)] {
+        let (holds, (sender, freed)) = (Holds::default(), mpsc::channel());
+        let held = holds.keep(view_of(Owner::Client), Data(sender));
+        holds.count_removed(removed_bytes);
+        minute(&holds, &mut Instant::now(), None, &[]);
+        drop(held.clone());
+        assert!(held.with(|_| ()).is_ok());
+        drop(held);
+        let freed_by = freed.recv_timeout(Duration::from_mins(1)).expect("it is freed");
+        assert_eq!(freed_by == thread::current().id(), is_freed_here);
+    }
 }
 
 #[test]

@@ -36,7 +36,7 @@ use watch::{StreamId, StreamInput};
 use super::compaction_times::CompactionTimes;
 use super::engines::{self, Installer};
 use super::lease_counts::LeaseCounts;
-use super::pressure::Pressure;
+use super::pressure::{self, Pressure};
 use super::state_saver::StateSaver;
 use super::sweep_pace::SweepPace;
 use super::table_changes;
@@ -430,6 +430,7 @@ impl ApplierLoop {
             self.check_free_space();
             self.transfer_leadership_if_disk_full();
             self.outputs.streams.update_metrics();
+            pressure::free(self.applier.take_unused_trees());
             if let Some(damage) = self.outputs.state_saver.damage() {
                 self.status.engine_damage.send_replace(Some(damage.clone()));
             }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use admission::Admission;
-use admission::holds::{EndedHold, Held, Hold, Owner, Resource, Shortage, ended_view};
+use admission::holds::{EndedHold, Held, Hold, Owner, Resource, Shortage, discard, ended_view};
 use state::KeyspaceId;
 use state::alarms::Quota;
 use state::engine::EngineView;
@@ -199,10 +199,9 @@ impl Pressure {
     }
 }
 
-/// Drops on another thread. That has the normal priority, because writes may be waiting.
-fn free<T: Send + 'static>(ended: Vec<T>) {
+/// Drops on another thread.
+pub(super) fn free<T: Send + 'static>(ended: Vec<T>) {
     if !ended.is_empty() {
-        // Without a thread they are dropped here.
-        let _ = thread_group::spawn("discard", move || drop(ended));
+        discard(ended);
     }
 }
