@@ -205,9 +205,9 @@ impl KeyIndex {
     ///
     /// # Panics
     /// If `record` is a deletion or older than a change before it.
-    pub fn put(&mut self, record: Record) -> Option<Version> {
+    pub fn put(&mut self, mut record: Record) -> Option<Version> {
         assert!(record.is_put(), "{:?} is not a put", record.version());
-        self.add(record)
+        self.add(&mut record)
     }
 
     /// Adds the deletion of a key that is live. (While loading also of one that is not: a sweep
@@ -215,11 +215,9 @@ impl KeyIndex {
     ///
     /// # Panics
     /// If `tombstone` is a put or older than a change before it.
-    pub fn delete(&mut self, tombstone: Record) -> Option<Version> {
+    pub fn delete(&mut self, mut tombstone: Record) -> Option<Version> {
         assert!(!tombstone.is_put(), "{:?} is not a deletion", tombstone.version());
-        let superseded = self.add(tombstone.clone());
-        self.garbage.deleted(&tombstone);
-        superseded
+        self.add(&mut tombstone)
     }
 
     /// Visits the live keys of `range` at `revision` in ascending order, unpublished ones included
@@ -327,7 +325,11 @@ impl KeyIndex {
         Visibility { revision, live_only: revision >= self.newest.main }
     }
 
-    fn add(&mut self, mut record: Record) -> Option<Version> {
+    /// Adds a put or a deletion that the caller keeps. That is much faster if the record has [no clone yet](Record::follow).
+    ///
+    /// # Panics
+    /// If `record` is older than a change before it.
+    pub fn add(&mut self, record: &mut Record) -> Option<Version> {
         let version = record.version();
         assert!(version > self.newest, "{version:?} after {:?}", self.newest);
         self.newest = version;
@@ -340,7 +342,10 @@ impl KeyIndex {
             superseded = entry.is_live().then(|| previous.version());
             // Linked before it is stored: readers of the new version may need the old one.
             record.follow(previous);
-            self.garbage.superseded_by(&record);
+            self.garbage.superseded_by(record);
+        }
+        if !lives {
+            self.garbage.deleted(record);
         }
         // While loading, all revisions are published as one, and nobody counts in between.
         if superseded.is_some() != lives && version.main > self.published.last() {
@@ -353,10 +358,10 @@ impl KeyIndex {
         }
         match entry {
             Some(Entry::Slot { slot, live }) if live == lives => {
-                Record::store(slot.newest(), Some(record))
+                Record::store(slot.newest(), Some(record.clone()))
             }
             _ => {
-                self.tree.set(record);
+                self.tree.set(record.clone());
                 self.edits += 1;
             }
         }

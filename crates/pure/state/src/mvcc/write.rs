@@ -130,7 +130,7 @@ impl Keyspace {
     }
 
     /// Adds the new version of a key to the index, the history, the hashes and the events.
-    fn add_version(&mut self, change: &mut Change, record: Record, before: Option<Record>) {
+    fn add_version(&mut self, change: &mut Change, mut record: Record, before: Option<Record>) {
         if let Some(usage) = &mut self.usage {
             usage.add(&record, before.as_ref());
         }
@@ -141,11 +141,13 @@ impl Keyspace {
             }
             before => before,
         };
-        let superseded = if record.is_put() {
+        if record.is_put() {
             self.totals.put_bytes += (record.key().len() + record.value().len()) as u64;
-            self.index.put(if self.is_resident { record.clone() } else { record.without_value() })
+        }
+        let superseded = if record.is_put() && !self.is_resident {
+            self.index.put(record.without_value())
         } else {
-            self.index.delete(record.clone())
+            self.index.add(&mut record)
         };
         self.hashes.add(StoredChange::of(&record), superseded);
         self.append(record.clone());
