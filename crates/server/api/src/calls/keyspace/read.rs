@@ -32,6 +32,8 @@ use crate::{Caller, KeyspaceApi, Result};
 /// Keys, live or not, that a read may look at on the thread of its connection: some 50 µs. Beyond, others come
 /// first.
 const INLINE_READ_KEYS: usize = 512;
+/// The same for a list whose values may be on disk. Its keys take longer, and are visited in vain if one value is not in memory.
+const INLINE_STORED_LIST_KEYS: usize = 64;
 
 /// Bytes of key-values that one step of a read collects. Some 100 µs of work: a put whose connection
 /// shares the thread waits no longer.
@@ -90,8 +92,10 @@ impl KeyspaceApi {
     ) -> Result<RangeOutcome> {
         let (reader, query) = (self.store.reader(request), request.request());
         let cursor = RangeCursor::open(reader, query.clone())?;
+        let keys_max =
+            if reader.keeps_values_resident() { INLINE_READ_KEYS } else { INLINE_STORED_LIST_KEYS };
         if !cursor.has_short_steps()
-            && let Some(outcome) = answer_at_once(reader, |reader| range(reader, query))
+            && let Some(outcome) = answer_within(keys_max, reader, |reader| range(reader, query))
         {
             let outcome = outcome?;
             self.pause_after(caller, request.principal(), ListCost::of_kvs(&outcome.kvs)).await?;
@@ -136,7 +140,15 @@ fn answer_at_once<T>(
     reader: &Reader,
     read: impl FnOnce(&Reader) -> Result<T, ReadError>,
 ) -> Option<Result<T, ReadError>> {
-    let budget = Arc::new(ReadBudget::small(INLINE_READ_KEYS));
+    answer_within(INLINE_READ_KEYS, reader, read)
+}
+
+fn answer_within<T>(
+    keys_max: usize,
+    reader: &Reader,
+    read: impl FnOnce(&Reader) -> Result<T, ReadError>,
+) -> Option<Result<T, ReadError>> {
+    let budget = Arc::new(ReadBudget::small(keys_max));
     match read(&reader.within(budget)) {
         Err(ReadError::Engine(EngineError::Interrupted)) => None,
         done => Some(done),
