@@ -23,7 +23,7 @@ use crate::report::Table;
 use pages::Pages;
 
 /// The name of a section, and the command for its table. Words in capitals stand for the servers, `--shrink` and `--rounds`.
-const SECTIONS: [(&str, &str); 15] = [
+const SECTIONS: [(&str, &str); 16] = [
     ("footprint", "beside BOTH ETCD --shrink=5 --seconds=1 --rounds=1 --settle=2"),
     ("limits", "limits ONE --only=stalled,compaction --keys=50000 --seconds=1 --rounds=1"),
     ("floods", "limits ONE --only=bounded --seconds=1"),
@@ -37,7 +37,8 @@ const SECTIONS: [(&str, &str); 15] = [
     ("migration", "migration BOTH ETCD --keys=50000"),
     ("keyspaces", "keyspaces MEMORY ETCD SHRINK"),
     ("regions", "regions MEMORY SHRINK"),
-    ("kubernetes-large", "kubernetes-large NAMED_ROCKSDB ETCD GIGABYTES"),
+    ("kubernetes-large", "kubernetes-large NAMED_ROCKSDB ETCD GIGABYTES ROUNDS --members=1"),
+    ("kubernetes-cluster", "kubernetes-large NAMED_ROCKSDB ETCD GIGABYTES --members=3"),
     ("scale", "scale ROCKSDB --keys=2000000 --requests=100000 --settle=4"),
 ];
 
@@ -47,7 +48,7 @@ const SECTIONS: [(&str, &str); 15] = [
 pub(crate) struct Options {
     #[command(flatten)]
     compare: compare::Options,
-    /// Only these sections besides the comparison, separated by commas. Of these, --shrink affects only stored, leases, reconnects, keyspaces, regions and kubernetes-large
+    /// Only these sections besides the comparison, separated by commas. Of these, --shrink affects only stored, leases, reconnects, keyspaces, regions and those of Kubernetes
     #[arg(long, value_delimiter = ',', value_parser = SECTIONS.map(|(name, _)| name))]
     sections: Vec<String>,
     /// Skips the comparison, and keeps all tables but --sections. Use it on the machine that the page names
