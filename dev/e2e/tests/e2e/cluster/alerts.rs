@@ -139,8 +139,9 @@ fn rules_in_seconds() -> String {
     let mut rules: String = lines.flat_map(|line| [line, "\n"]).collect();
     let behind = format!("> {ENTRIES_BEHIND}\n");
     let ranges = ["[5m]", "[10m]", "[15m]", "[1h]"].map(|range| (range, "[30s]"));
+    // A current backup can look three seconds old: its time is rounded down, set once a second, and read once a second.
     let others =
-        [("job=\"metastore\"", "job!=\"\""), ("> 10000\n", &behind), ("> 3600\n", "> 2\n")];
+        [("job=\"metastore\"", "job!=\"\""), ("> 10000\n", &behind), ("> 3600\n", "> 8\n")];
     for (real, here) in ranges.into_iter().chain(others) {
         assert!(rules.contains(real), "{real}");
         rules = rules.replace(real, here);
