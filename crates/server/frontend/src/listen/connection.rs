@@ -123,6 +123,8 @@ impl Server {
             .header_read_timeout(HEADER_READ_TIMEOUT)
             .max_headers(HEADER_FIELDS_MAX)
             .max_buf_size(header_bytes_max)
+            // Otherwise the library copies each response into a buffer, which keeps its largest size until the connection ends.
+            .writev(true)
             .http2()
             .timer(TokioTimer::new())
             .initial_stream_window_size(settings.stream_window_bytes)

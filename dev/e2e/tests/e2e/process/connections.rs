@@ -60,6 +60,25 @@ async fn one_proxy_gets_more_connections_than_their_share_while_memory_is_free()
 }
 
 #[tokio::test]
+async fn an_idle_connection_does_not_keep_the_memory_of_its_last_response() {
+    const VALUE_BYTES: usize = 1 << 20;
+    let member = Member::start(&[]);
+    member.kv().await.put(put("a", &"v".repeat(VALUE_BYTES))).await.expect("put");
+    let resident_mib = || resident_kib(member.process().id()) >> 10;
+    let before_mib = resident_mib();
+    let read = |_| {
+        let mut socket = TcpStream::connect(("127.0.0.1", member.client_port)).expect("connect");
+        socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+        socket.write_all(b"GET /kv/a HTTP/1.1\r\nHost: x\r\n\r\n").expect("send");
+        socket.read_exact(&mut vec![0; VALUE_BYTES]).expect("the value");
+        socket
+    };
+    let _idle: Vec<TcpStream> = (0..200).map(read).collect();
+    let grown_mib = resident_mib().saturating_sub(before_mib);
+    assert!(grown_mib < 100, "{grown_mib} MiB");
+}
+
+#[tokio::test]
 async fn connections_that_do_not_begin_keep_nobody_out() {
     raise_files_limit();
     // What systemd gives, and a container that allows no more.
