@@ -195,7 +195,7 @@ impl RocksOptions {
                 // These files are small, and scans step over each deletion. One with a quarter of them is compacted at once.
                 options.add_compact_on_deletion_collector_factory(4096, 1024, 0.25);
             }
-            options.set_block_based_table_factory(&self.table(cache, block_bytes));
+            options.set_block_based_table_factory(&self.table(cache, block_bytes, name != HISTORY));
             ColumnFamilyDescriptor::new(name, options)
         };
         vec![
@@ -207,21 +207,23 @@ impl RocksOptions {
         ]
     }
 
-    fn table(&self, cache: &Cache, block_bytes: usize) -> BlockBasedOptions {
+    fn table(&self, cache: &Cache, block_bytes: usize, is_partitioned: bool) -> BlockBasedOptions {
         let mut table = BlockBasedOptions::default();
         table.set_block_cache(cache);
         table.set_block_size(block_bytes);
-        // Indexes and filters are partitioned and kept in the cache. Otherwise their memory would
-        // grow with the data.
+        // Otherwise their memory would grow with the data.
         table.set_cache_index_and_filter_blocks(true);
-        table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+        // Each partition that a look-up visits costs a search of the cache and an iterator. That is too much for lists.
+        if is_partitioned {
+            table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+        }
         // Small blocks make a large index, in which each look-up would miss the processor's cache many times.
-        table.set_index_block_restart_interval(4);
+        table.set_index_block_restart_interval(8);
         table.set_metadata_block_size(32 << 10);
         table.set_pin_l0_filter_and_index_blocks_in_cache(true);
         if self.bloom_bits > 0 {
             table.set_bloom_filter(f64::from(self.bloom_bits), false);
-            table.set_partition_filters(true);
+            table.set_partition_filters(is_partitioned);
         }
         table
     }
