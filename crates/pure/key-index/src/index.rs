@@ -56,6 +56,7 @@ mod inner;
 mod leaf;
 mod loader;
 mod published;
+mod published_tree;
 mod retired;
 mod rows;
 mod tree;

@@ -31,6 +31,7 @@ use std::sync::{Arc, Mutex, Weak};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 
+use super::published_tree::PublishedTree;
 use super::retired::RetiredTrees;
 use super::tree::Tree;
 use crate::record::Record;
@@ -52,31 +53,6 @@ pub(super) const LIVENESS_CHANGES_MAX: usize = 16 * 1024;
 const FREED_PER_PUBLISH: usize = 32;
 /// The further budget for each edit by a write. It replaces a leaf, and may add a slot whose removal replaces another one.
 const FREED_PER_EDIT: usize = 3;
-
-/// One published state.
-pub(super) struct PublishedTree {
-    /// Counts the published trees; determines the cell in the ring.
-    number: u64,
-    /// The lowest revision it covers.
-    pub(super) first: Revision,
-    /// The highest revision it covers. The live bits and counts of the tree are those at this one.
-    pub(super) last: Revision,
-    pub(super) tree: Tree,
-    /// The changes that have created or deleted a key, in order; empty if only keys at `last` can be counted.
-    liveness_changes: Arc<[Record]>,
-}
-
-impl PublishedTree {
-    pub(super) fn covers(&self, revision: Revision) -> bool {
-        self.first <= revision && revision <= self.last
-    }
-
-    /// The keys created or deleted after `revision`, up to `last`.
-    pub(super) fn liveness_changes_after(&self, revision: Revision) -> &[Record] {
-        let changes = &self.liveness_changes;
-        &changes[changes.partition_point(|change| change.revision() <= revision)..]
-    }
-}
 
 /// What the writer and all readers share.
 pub(super) struct Shared {

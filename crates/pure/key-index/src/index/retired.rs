@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::inner::Node;
-use super::published::PublishedTree;
+use super::published_tree::PublishedTree;
 use crate::types::Revision;
 
 /// Trees whose readers each publish checks: more than it adds on average.

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::entry::Visibility;
-use super::published::{PublishedTree, Registration, Shared};
+use super::published::{Registration, Shared};
+use super::published_tree::PublishedTree;
 use crate::record::Record;
 use crate::types::{KeyRange, Revision};
 
