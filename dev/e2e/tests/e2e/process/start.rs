@@ -11,6 +11,7 @@ use testkit::programs::bare;
 use testkit::programs::metastore;
 use testkit::{Follow, PATIENCE, READY, Running};
 
+use crate::process::directories::shell;
 use crate::process::member::{as_etcd, await_ready, command};
 
 #[test]
@@ -47,6 +48,22 @@ fn started_as_etcd_the_version_has_the_lines_of_etcd() {
         let head = String::from_utf8(head.expect("git runs").stdout).expect("text");
         assert!(text.contains(&format!("Git SHA: {head}")), "{text}");
     }
+}
+
+/// The C++ library does so with glibc 2.44.
+#[test]
+fn the_program_starts_if_a_library_calls_free_before_the_first_allocation() {
+    let folder = tempfile::tempdir().expect("create a directory");
+    let source = "void free(void *); __attribute__((constructor)) void early(void) { free(0); }";
+    std::fs::write(folder.path().join("early.c"), source).expect("write a file");
+    shell(folder.path(), "cc -shared -fPIC -fno-builtin -Wl,-z,initfirst -o early.so early.c");
+
+    let mut program = bare(metastore(), folder.path());
+    program.arg("--version").env("LD_PRELOAD", folder.path().join("early.so"));
+    let finished = run(&mut program, b"").expect("it runs");
+
+    assert_eq!(finished.code, Some(0));
+    assert_eq!(String::from_utf8_lossy(&finished.stderr), "", "the library is loaded");
 }
 
 #[test]
