@@ -20,6 +20,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("storage", &["etcd-files", "replication", "thread-group"], &["state-model", "testkit"]),
     ("metastore-proto", &[], &[]),
     ("static-link", &[], &[]),
+    ("git-commit", &[], &[]),
     ("metastore-dial", &[], &[]),
     ("conventions", &["metastore-dial"], &[]),
     ("key-tools", &["conventions", "metastore-proto"], &[]),
@@ -47,7 +48,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("frontend", &["api"], &["testkit"]),
     ("console", &["key-tools", "api"], &[]),
     ("backup", &["key-tools", "api"], &[]),
-    ("metastore", &["backup", "console", "ctl", "frontend"], &["testkit"]),
+    ("metastore", &["backup", "console", "ctl", "frontend", "git-commit"], &["testkit"]),
     // For development.
     ("state-model", &["state"], &[]),
     ("sim", &["plans", "start-plan"], &[]),

@@ -3,7 +3,7 @@
 //! `main` only carries out the [`Outcome`]:
 //!
 //! ```text
-//!   metastore --version      Print  stdout, code 0
+//!   metastore --version      Version
 //!   metastore --bogus        Print  stderr with the usage, code 2
 //!   metastore --name a       Start  with the configuration and remarks about it
 //!   metastore container      Start  with the defaults of the image
@@ -40,6 +40,8 @@ pub enum Outcome {
     Offline(Vec<String>),
     /// A command of `metastorectl`, after the name of the program.
     Ctl(Vec<OsString>),
+    /// The version, which `main` prints because only the binary knows its commit.
+    Version(Program),
     Print {
         stdout: String,
         stderr: String,
@@ -119,7 +121,7 @@ fn start(program: Program, words: &[String], variables: &[(String, String)]) -> 
         Ok(Request::Help) => {
             Outcome::Print { stdout: help::flag_list(), stderr: help::usage(program), code: 0 }
         }
-        Ok(Request::Version) => Outcome::success(program.version_text(env!("METASTORE_COMMIT"))),
+        Ok(Request::Version) => Outcome::Version(program),
         Ok(Request::Start(arguments)) => match Config::load(&arguments, variables) {
             Ok(loaded) => Outcome::Start(program, Box::new(loaded)),
             Err(error) => refuse(program, &error.into()),

@@ -21,6 +21,11 @@ fn main() -> ExitCode {
         Outcome::Backup(words) => return ExitCode::from(backup::run(&words)),
         Outcome::Offline(words) => return ExitCode::from(offline::run(&words)),
         Outcome::Ctl(words) => return ctl::run(words, ctl::Host::Server),
+        Outcome::Version(program) => {
+            let text = program.version_text(git_commit::git_commit!());
+            let _ = std::io::stdout().write_all(text.as_bytes());
+            return ExitCode::SUCCESS;
+        }
         Outcome::Print { stdout, stderr, code } => {
             // An error means that the reader has closed the output.
             let _ = std::io::stdout().write_all(stdout.as_bytes());

@@ -344,7 +344,9 @@ fn a_file_replaces_flags_and_environment() {
             variables.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
         match decide(words.iter().map(Into::into), &variables) {
             Outcome::Start(_, loaded) => loaded.config,
-            Outcome::Backup(_) | Outcome::Offline(_) | Outcome::Ctl(_) => panic!("a command"),
+            Outcome::Backup(_) | Outcome::Offline(_) | Outcome::Ctl(_) | Outcome::Version(_) => {
+                panic!("a command")
+            }
             Outcome::Print { stderr, .. } => panic!("{stderr}"),
         }
     };

@@ -41,7 +41,9 @@ fn started(line: &str, variables: &[(&str, &str)]) -> Loaded {
     match outcome(line, variables) {
         Outcome::Start(_, loaded) => *loaded,
         Outcome::Print { stderr, code, .. } => panic!("{line}: code {code}: {stderr}"),
-        Outcome::Backup(_) | Outcome::Offline(_) | Outcome::Ctl(_) => panic!("{line}: a command"),
+        Outcome::Backup(_) | Outcome::Offline(_) | Outcome::Ctl(_) | Outcome::Version(_) => {
+            panic!("{line}: a command")
+        }
     }
 }
 
@@ -65,7 +67,11 @@ fn refused(line: &str, variables: &[(&str, &str)]) -> (u8, String) {
         Outcome::Print { stderr, code, .. } => {
             (code, stderr.lines().next().unwrap_or_default().to_owned())
         }
-        Outcome::Start(..) | Outcome::Backup(_) | Outcome::Offline(_) | Outcome::Ctl(_) => {
+        Outcome::Start(..)
+        | Outcome::Backup(_)
+        | Outcome::Offline(_)
+        | Outcome::Ctl(_)
+        | Outcome::Version(_) => {
             panic!("{line}: started")
         }
     }
@@ -120,7 +126,7 @@ fn every_default_of_etcd_can_be_written_out_without_a_warning() {
         match decide(words, &[]) {
             Outcome::Start(_, loaded) => assert_eq!(loaded.notices, [], "--{name}"),
             Outcome::Print { stderr, .. } => panic!("--{name}={default}: {stderr}"),
-            Outcome::Backup(_) | Outcome::Offline(_) | Outcome::Ctl(_) => {
+            Outcome::Backup(_) | Outcome::Offline(_) | Outcome::Ctl(_) | Outcome::Version(_) => {
                 panic!("--{name}={default}: a command")
             }
         }
@@ -422,20 +428,21 @@ fn started_as_etcd_an_error_is_a_log_line() {
 
 #[test]
 fn the_version_has_the_format_of_the_program_that_was_started() {
-    let Outcome::Print { stdout, stderr, code: 0 } = outcome("/usr/local/bin/etcd --version", &[])
-    else {
+    let Outcome::Version(program) = outcome("/usr/local/bin/etcd --version", &[]) else {
         panic!("--version prints");
     };
+    let stdout = program.version_text("0a1b");
     let lines: Vec<&str> = stdout.lines().collect();
-    assert_eq!((lines.len(), lines[0], stderr.as_str()), (4, "etcd Version: 3.7.3", ""));
+    assert_eq!((lines.len(), lines[0]), (4, "etcd Version: 3.7.3"));
     for (line, start) in
-        lines.iter().zip(["etcd V", "Git SHA: ", "Go Version: ", "Go OS/Arch: linux/"])
+        lines.iter().zip(["etcd V", "Git SHA: 0a1b", "Go Version: ", "Go OS/Arch: linux/"])
     {
         assert!(line.starts_with(start), "{line}");
     }
-    let Outcome::Print { stdout, .. } = outcome("metastore -version", &[]) else {
+    let Outcome::Version(program) = outcome("metastore -version", &[]) else {
         panic!("-version prints");
     };
+    let stdout = program.version_text("0a1b");
     assert!(stdout.starts_with("metastore Version: 0."), "{stdout}");
     assert!(stdout.contains("\netcd API Version: 3.7.3\n"), "{stdout}");
 }

@@ -75,7 +75,10 @@ fn random_flags_and_variables_cause_no_panic() {
                 assert!(code == 0 || !stderr.is_empty(), "an error has a message");
                 outcomes[usize::from(code.min(2))] += u32::from(code != 0);
             }
-            command @ (Outcome::Backup(_) | Outcome::Offline(_) | Outcome::Ctl(_)) => {
+            command @ (Outcome::Backup(_)
+            | Outcome::Offline(_)
+            | Outcome::Ctl(_)
+            | Outcome::Version(_)) => {
                 panic!("random words are no command: {command:?}")
             }
         }

@@ -41,12 +41,17 @@ fn started_as_etcd_the_version_has_the_lines_of_etcd() {
     let labels: Vec<&str> =
         text.lines().map(|line| line.split(": ").next().expect("a label")).collect();
     assert_eq!(labels, ["etcd Version", "Git SHA", "Go Version", "Go OS/Arch"]);
+    assert!(finished.stderr.is_empty());
+
+    let commit = text.lines().find_map(|line| line.strip_prefix("Git SHA: ")).expect("a commit");
     let checkout = testkit::programs::checkout();
-    if checkout.join(".git").exists() {
-        let mut git = std::process::Command::new("git");
-        let head = run(git.args(["rev-parse", "--short=12", "HEAD"]).current_dir(checkout), b"");
-        let head = String::from_utf8(head.expect("git runs").stdout).expect("text");
-        assert!(text.contains(&format!("Git SHA: {head}")), "{text}");
+    match option_env!("METASTORE_GIT_SHA").filter(|given| !given.is_empty()) {
+        Some(given) => assert_eq!(commit, given),
+        // `HEAD` may have moved since the build.
+        None if checkout.join(".git").exists() => {
+            shell(checkout, &format!("git cat-file -e '{commit}^{{commit}}'"));
+        }
+        None => assert_eq!(commit, "not recorded"),
     }
 }
 
