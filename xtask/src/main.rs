@@ -17,6 +17,7 @@
 //! | `compat` | compares with etcd: `--requests N --seed S --engine E --scenarios` |
 //! | `compat-table` | updates `compat/coverage.txt` |
 //! | `api` | updates the calls in `docs/api.md` |
+//! | `proto` | updates the generated code of `metastore-proto` |
 //! | `conformance` | runs etcd's own end-to-end tests: `--package P --engine E --etcd --own-etcdctl --etcdctl PATH NAME…` |
 //! | `components` | prints the list of the libraries in the programs; see `components.rs` |
 //! | `notices` | prints the licenses of those libraries; see `notices.rs` |
@@ -29,6 +30,7 @@ mod coverage;
 mod fuzz;
 mod libraries;
 mod notices;
+mod proto;
 mod simulator;
 mod soak;
 mod steps;
@@ -53,6 +55,7 @@ fn main() -> anyhow::Result<ExitCode> {
         "conformance" => steps::compat(root, "conformance", arguments)?,
         "compat-table" => steps::compat_table(root)?,
         "api" => api::write(root)?,
+        "proto" => proto::write(root)?,
         "components" => components::print(root)?,
         "notices" => notices::print(root)?,
         "sim" => simulator::run(root, arguments)?,
@@ -64,7 +67,7 @@ fn main() -> anyhow::Result<ExitCode> {
         _ => {
             steps::say(
                 "usage: cargo xtask tidy | lint | test | test-full | test-all | fuzz | sim | startups | mutants | soak | \
-                 coverage | ci | compat | compat-table | conformance | api | components | notices",
+                 coverage | ci | compat | compat-table | conformance | api | proto | components | notices",
             )?;
             return Ok(ExitCode::from(2));
         }

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use protox::prost_reflect::prost_types::field_descriptor_proto::Label;
-use protox::prost_reflect::prost_types::{
+use prost_types::field_descriptor_proto::Label;
+use prost_types::{
     DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto,
     ServiceDescriptorProto,
 };
@@ -59,9 +59,8 @@ pub(super) struct Field {
 
 impl Schema {
     /// Adds the items of a file.
-    pub(super) fn read(&mut self, name: &str, text: &str) -> Result<(), protox::Error> {
-        let file = protox::file::File::from_source(name, text)?;
-        let file = file.file_descriptor_proto();
+    pub(super) fn read(&mut self, name: &str, text: &str) -> Result<(), protox_parse::ParseError> {
+        let file = &protox_parse::parse(name, text)?;
         for (index, service) in (0..).zip(&file.service) {
             self.add_service(service, |path| comment(file, [FILE_SERVICES, index], path));
         }

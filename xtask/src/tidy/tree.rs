@@ -14,8 +14,9 @@ pub(crate) struct Tree {
     others: Vec<String>,
 }
 
-/// Folders that are not part of the project.
-const SKIPPED: &[&str] = &[".git", "target", "bin", "dist", "metastore-data", "node_modules"];
+/// Folders that are not part of the project, or that no person writes.
+const SKIPPED: &[&str] =
+    &[".git", "target", "bin", "dist", "metastore-data", "node_modules", "generated"];
 /// The extensions of the files that are read.
 const READ: &[&str] = &["rs", "md", "toml", "txt"];
 

@@ -1,4 +1,4 @@
-//! The etcd v3 messages and clients, generated at build time; no logic.
+//! The etcd v3 messages and clients, which `cargo xtask proto` generates; no logic.
 //!
 //! ```text
 //!   proto/*.proto ──▶ mvccpb, authpb, etcdserverpb, ...     messages and clients
@@ -32,7 +32,7 @@
 /// Generated code has its own style.
 macro_rules! generated {
     ($path:expr) => {
-        include!(concat!(env!("OUT_DIR"), $path));
+        include!(concat!("../generated", $path));
     };
 }
 
@@ -90,4 +90,4 @@ pub mod grpc {
 pub mod server;
 
 /// The encoded `FileDescriptorSet` of all messages, for programs that use reflection.
-pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+pub const DESCRIPTORS: &[u8] = include_bytes!("../generated/descriptors.bin");

@@ -5,9 +5,11 @@
 
 use std::fmt::Write;
 
+use prost::Message as _;
 use prost_types::field_descriptor_proto::{Label, Type};
 use prost_types::{
     DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto,
+    FileDescriptorSet,
 };
 
 const FILES: [&str; 5] =
@@ -37,8 +39,8 @@ fn a_changed_number_type_or_name_is_found() {
 }
 
 fn descriptors() -> Vec<FileDescriptorProto> {
-    let proto_dir = concat!(env!("CARGO_MANIFEST_DIR"), "/proto");
-    protox::compile(FILES, [proto_dir]).expect("the .proto files are valid").file
+    let all = FileDescriptorSet::decode(metastore_proto::DESCRIPTORS).expect("they decode");
+    all.file.into_iter().filter(|file| FILES.contains(&file.name())).collect()
 }
 
 fn differences(files: &[FileDescriptorProto], facts: &str) -> Vec<String> {

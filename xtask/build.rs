@@ -1,8 +1,11 @@
-//! Generates the messages twice from one set of descriptors, without `protoc`.
+//! Generates the messages of `metastore-proto` twice from one set of descriptors, without `protoc`.
 //!
 //! 1. Unchanged, with clients, for client libraries and tests.
 //! 2. For the server: `KeyValue` fields of responses become `bytes`, which have the same encoding, so that the
 //!    server sends the bytes that it has stored. Only messages with such fields are generated again.
+//!
+//! `cargo xtask proto` copies the result into that crate. This is a build script so that the
+//! generators add no features to the libraries of the server.
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -13,13 +16,14 @@ use prost::Message;
 use prost_types::field_descriptor_proto::Type;
 use prost_types::{DescriptorProto, FileDescriptorSet};
 
+const PROTO: &str = "../crates/client/metastore-proto/proto";
 const FILES: [&str; 6] =
     ["kv.proto", "auth.proto", "rpc.proto", "v3lock.proto", "v3election.proto", "health.proto"];
 const KEY_VALUE: &str = ".mvccpb.KeyValue";
 
 fn main() -> Result<(), Box<dyn Error>> {
-    println!("cargo:rerun-if-changed=proto");
-    let descriptors = protox::compile(FILES, ["proto"])?;
+    println!("cargo:rerun-if-changed={PROTO}");
+    let descriptors = protox::compile(FILES, [PROTO])?;
     let out_dir = PathBuf::from(std::env::var("OUT_DIR")?);
     // For programs that use reflection.
     std::fs::write(out_dir.join("descriptors.bin"), descriptors.encode_to_vec())?;
@@ -59,7 +63,7 @@ fn own_services(out_dir: &Path) -> Result<(), Box<dyn Error>> {
             "repairs.proto",
             "upgrade.proto",
         ],
-        ["proto"],
+        [PROTO],
     )?;
     let own_dir = out_dir.join("own");
     std::fs::create_dir_all(&own_dir)?;
