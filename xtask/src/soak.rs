@@ -1,4 +1,4 @@
-//! Starts a long test of a cluster: `cluster/soak.rs` or `drill.rs` in `dev/e2e/tests/e2e`.
+//! Starts a long test of a cluster: `cluster/soak.rs` or `drill.rs` in `dev/e2e/tests/operations`.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -61,8 +61,8 @@ fn select(mut arguments: impl Iterator<Item = String>) -> anyhow::Result<Selecti
 #[test]
 fn the_tests_exist() {
     // A name that selects no test would pass.
-    let soak = include_str!("../../dev/e2e/tests/e2e/cluster/soak.rs");
-    let drill = include_str!("../../dev/e2e/tests/e2e/drill.rs");
+    let soak = include_str!("../../dev/e2e/tests/operations/cluster/soak.rs");
+    let drill = include_str!("../../dev/e2e/tests/operations/drill.rs");
     for (file, test) in [(soak, SOAK), (drill, DRILL)] {
         let (_, name) = test.rsplit_once("::").expect("a path");
         assert!(file.contains(&format!("\nfn {name}()")), "{test}");

@@ -140,7 +140,7 @@ const DOWNGRADE: NotCompared = NotCompared::Test {
     name: "a_downgrade_is_checked_shown_and_cancelled",
 };
 const QUOTA: NotCompared = NotCompared::Test {
-    file: "dev/e2e/tests/e2e/knobs/quota.rs",
+    file: "dev/e2e/tests/member/knobs/quota.rs",
     name: "a_full_member_refuses_writes_until_it_is_compacted_and_the_alarm_is_cleared",
 };
 const SNAPSHOT: NotCompared = NotCompared::Test {

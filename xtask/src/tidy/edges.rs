@@ -55,7 +55,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("testkit", &["metastore-client"], &[]),
     ("bench", &["testkit", "workload"], &[]),
     ("compat", &["testkit"], &[]),
-    ("e2e", &[], &["compat", "metastore-proto", "replication", "sim", "state", "testkit"]),
+    ("e2e", &["compat"], &["replication", "sim", "state"]),
     ("fuzz", &["frontend"], &[]),
     ("xtask", &[], &[]),
     // The client program in Rust, outside the workspace.

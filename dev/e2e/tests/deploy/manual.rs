@@ -1,0 +1,6 @@
+//! The commands of the manual work, and print what its pages show.
+
+mod docs;
+mod envtest;
+mod machines;
+pub(crate) mod markdown;
