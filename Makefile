@@ -1,16 +1,22 @@
 # The tasks of the project; `make` alone lists them. `run`, `cluster` and `test` need only Rust and a C compiler.
 # The others install what they need and lack.
+#
+# Calls go one way: .ci/run ─▶ make ─▶ cargo xtask ─▶ scripts ─▶ cargo.
 
 SHELL := /usr/bin/env bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help run cluster build dist image bench test test-full test-all compat conformance fmt lint
+.PHONY: help server run cluster build dist image bench test test-full test-all compat conformance fmt lint
 
 # memory, or rocksdb for data larger than memory. A binary with RocksDB has both.
-run cluster conformance: ENGINE ?= memory
+server run cluster test conformance: ENGINE ?= memory
 build: ENGINE ?= rocksdb
-# optimized, dev or fast; `scripts/build` explains them.
+# optimized shares its build with the tests, dev compiles an edit in seconds, and fast has nearly the
+# speed of a release.
 PROFILE ?= optimized
+# The stages of test-full or test-all to run, or to leave out. `cargo xtask test-all --list` names them.
+STAGES ?=
+SKIP ?=
 # yes: profile-guided optimization of a release, which doubles the time of its build.
 export PGO ?= no
 # amd64 or arm64: the processor of a release. The default is that of this machine.
@@ -24,46 +30,76 @@ PEERS ?= 127.0.0.1:2380 127.0.0.1:22380 127.0.0.1:32380
 # Tests overload the machine, and would starve the threads of low priority that they wait for. No priority is much lower than this.
 TESTING := nice -n 18
 
+ifneq ($(filter-out memory rocksdb,$(ENGINE)),)
+$(error ENGINE=$(ENGINE): the engines are memory, which is the default, and rocksdb)
+endif
+
+CARGO := cargo
+ifeq ($(ENGINE),rocksdb)
+CARGO := scripts/with-ccache cargo
+FEATURES := --features rocksdb
+TEST_FEATURES := --features rocksdb,testkit/rocksdb
+else
+FEATURES :=
+TEST_FEATURES :=
+endif
+SERVER = "$$(scripts/target-dir)/$(if $(filter fast,$(PROFILE)),fast,debug)/metastore"
+
 help: ## this list
 	@grep -E '^[a-z-]+:.*## ' Makefile | sed -E 's/^([a-z-]+):.*## /make \1\t/' | expand -t 18
 
-run: ## builds MetaStore and starts a member on 127.0.0.1:2379 with its data in ./metastore-data; ENGINE=rocksdb
-	@scripts/run '$(ENGINE)' '$(CLIENT)' '$(PEER)' '$(DATA)' '$(PROFILE)'
+server: ## only builds the server of run and cluster; ENGINE=rocksdb; PROFILE=dev
+	@scripts/prepare '$(ENGINE)'
+ifeq ($(PROFILE),optimized)
+	$(CARGO) build --locked --bin metastore $(FEATURES)
+else ifeq ($(PROFILE),dev)
+	RUSTC_WORKSPACE_WRAPPER= $(CARGO) build --locked --bin metastore $(FEATURES)
+else ifeq ($(PROFILE),fast)
+	$(CARGO) build --locked --profile fast --package metastore $(FEATURES)
+else
+	$(error PROFILE=$(PROFILE): the profiles are optimized, which is the default, dev and fast)
+endif
 
-cluster: ## builds MetaStore and starts three members on ports 2379, 22379 and 32379 of this machine; ENGINE=rocksdb
-	@scripts/cluster '$(ENGINE)' metastore-cluster '$(CLIENTS)' '$(PEERS)'
+run: server ## builds MetaStore and starts a member on 127.0.0.1:2379 with its data in ./metastore-data; ENGINE=rocksdb
+	@scripts/run '$(ENGINE)' '$(CLIENT)' '$(PEER)' '$(DATA)' $(SERVER)
+
+cluster: server ## builds MetaStore and starts three members on ports 2379, 22379 and 32379 of this machine; ENGINE=rocksdb
+	@scripts/cluster '$(ENGINE)' metastore-cluster '$(CLIENTS)' '$(PEERS)' $(SERVER)
 
 build: ## leaves the static release binary in bin/metastore, with both engines; ENGINE=memory for one without RocksDB; ARCH=arm64; PGO=yes
 	@scripts/prepare '$(ENGINE)' static
-	@scripts/build '$(ENGINE)' release
-	@install -D "$$(scripts/release-dir)/metastore" bin/metastore
-	@"$$(scripts/release-target --tool-prefix)strip" --strip-debug bin/metastore
+	@scripts/release/build '$(ENGINE)'
+	@install -D "$$(scripts/release/directory)/metastore" bin/metastore
+	@"$$(scripts/release/target --tool-prefix)strip" --strip-debug bin/metastore
 	@ln -sfn metastore bin/metastorectl
 	@echo "built bin/metastore, which is the command line by the name bin/metastorectl"
 
 dist: ## leaves an archive, deb and rpm packages, the image, a list of components and checksums in dist; ARCH=arm64; PGO=yes
 	@scripts/prepare dist static
-	@scripts/dist
+	cargo xtask dist
 
 image: ## leaves only the container image in dist; it needs no registry and no daemon; ARCH=arm64; PGO=yes
 	@scripts/prepare image static
-	@scripts/dist --only-image
+	cargo xtask image
 
 bench: compat build ## measures MetaStore and etcd for an hour, and rewrites the tables and the chart in docs; PGO=yes
 	@scripts/bench $(if $(filter memory,$(ENGINE)),--without-rocksdb)
 
-test: ## runs the tests of the crates, a short simulation and a cluster of three; the last line tells how many passed and failed
-	@scripts/prepare memory
-	@$(TESTING) scripts/test
+test: ## tests the product: its crates, a cluster of three and a short simulation; ENGINE=rocksdb
+	@scripts/prepare '$(ENGINE)'
+	$(TESTING) scripts/count-tests \
+	  '$(CARGO) test --tests $(TEST_FEATURES)' \
+	  '$(CARGO) test --doc --workspace --exclude metastore-client --exclude bench --exclude compat --exclude e2e --exclude fuzz $(TEST_FEATURES)' \
+	  '$(CARGO) test --package sim --test short'
 
-test-full: ## runs the other tests: RocksDB, crashes, comparisons with etcd, other clients, the console and the manual
+test-full: ## the same with RocksDB, and crashes, comparisons with etcd, other clients, the console, the manual and our tools; STAGES=e2e
 	@scripts/prepare test-full
-	@$(TESTING) scripts/with-ccache cargo xtask test-full
+	@$(TESTING) scripts/with-ccache cargo xtask test-full $(STAGES) $(SKIP:%=--skip=%)
 
-test-all: ## both with long searches and coverage, and also the mutants, sanitizers, and the release: binaries, packages and image
+test-all: ## the same with long searches and coverage, and also the mutants, sanitizers, and the release: binaries, packages and image; STAGES=mutants
 	@ARCH= scripts/prepare test-all static
 	@ARCH=arm64 scripts/prepare rocksdb static
-	@$(TESTING) scripts/with-ccache cargo xtask test-all
+	@$(TESTING) scripts/with-ccache cargo xtask test-all $(STAGES) $(SKIP:%=--skip=%)
 
 compat: ## builds etcd, etcdctl and etcdutl 3.7 from their Go modules and links them into compat/bin
 	@mkdir -p compat/bin
@@ -78,7 +114,7 @@ conformance: ## runs etcd's end-to-end tests and robustness checks, and Kubernet
 	@compat/kubernetes/run "$$(scripts/target-dir)/fast/metastore" '$(ENGINE)'
 
 fmt: ## formats all sources
-	@cargo fmt --all
+	cargo fmt --all
 
 lint: ## format, clippy, documentation, shellcheck, gofmt, go vet, eslint, tsc, cargo-deny and tidy
 	@scripts/prepare lint

@@ -1,4 +1,4 @@
-# The package metastore, as a deb and as an rpm. scripts/package runs nfpm (https://nfpm.goreleaser.com) with this file.
+# The package metastore, as a deb and as an rpm. scripts/release/package runs nfpm (https://nfpm.goreleaser.com) with this file.
 name: metastore
 version: ${VERSION}
 release: ${PACKAGE_RELEASE}

@@ -1,5 +1,5 @@
 #!/bin/sh
-# What dpkg and rpm run when they install or remove a package. scripts/package appends a line such as
+# What dpkg and rpm run when they install or remove a package. scripts/release/package appends a line such as
 #
 #   service=etcd; postinstall "$@"
 #

@@ -18,7 +18,7 @@
 //! `replication/tests/integration/recovery.rs` tests damage that a checksum finds. Here the checksums are corrected first, so
 //! that the code after the check is reached.
 //!
-//! `cargo xtask fuzz <target>` runs a target. `make test` replays each corpus, and `make test-all` searches for a few seconds.
+//! `cargo xtask fuzz <target>` runs a target. `make test-full` replays each corpus, and `make test-all` searches for a few seconds.
 
 pub mod log;
 pub mod snapshot;

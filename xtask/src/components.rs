@@ -20,6 +20,12 @@ pub(crate) const FEATURES: &str = "--features=metastore/rocksdb";
 
 /// Prints the list.
 pub(crate) fn print(root: &Path) -> anyhow::Result<bool> {
+    steps::say(&list(root)?)?;
+    Ok(true)
+}
+
+/// The list as JSON.
+pub(crate) fn list(root: &Path) -> anyhow::Result<String> {
     let list = json!({
         "bomFormat": "CycloneDX",
         "specVersion": "1.5",
@@ -27,8 +33,7 @@ pub(crate) fn print(root: &Path) -> anyhow::Result<bool> {
         "metadata": { "component": { "type": "application", "name": "metastore" } },
         "components": components(root)?,
     });
-    steps::say(&serde_json::to_string_pretty(&list)?)?;
-    Ok(true)
+    Ok(serde_json::to_string_pretty(&list)?)
 }
 
 /// The crates, and then the libraries of C and C++ that are no part of one.
@@ -51,7 +56,7 @@ fn crates(root: &Path, edges: &str) -> anyhow::Result<Vec<Value>> {
 
 /// The libraries that the C compiler links into a static program.
 fn of_compiler(root: &Path) -> anyhow::Result<Vec<Value>> {
-    let mut prefix = Command::new(root.join("scripts/release-target"));
+    let mut prefix = Command::new(root.join("scripts/release/target"));
     prefix.arg("--tool-prefix");
     let mut compiler = Command::new(match output(prefix)?.trim() {
         "" => "cc".to_owned(),

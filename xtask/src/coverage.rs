@@ -34,7 +34,7 @@ pub(crate) struct Coverage {
 
 impl Coverage {
     /// Builds the tests that cargo runs with these arguments.
-    pub(crate) fn begin(root: &Path, tests: &[String]) -> anyhow::Result<Coverage> {
+    pub(crate) fn begin(root: &Path, tests: &[&str]) -> anyhow::Result<Coverage> {
         let mut coverage = Coverage {
             programs: Vec::new(),
             counters: tempfile::tempdir().context("make a folder")?,

@@ -7,7 +7,7 @@
 //!
 //! `scripts/rustc-fuzz` compiles our crates with coverage counters and the address sanitizer. The libraries are those of the
 //! tests. New inputs are in the user's cache, outside the checkout. Useful ones are copied to `fuzz/corpus/<target>` by hand.
-//! `make test` replays the corpus without the fuzzer, and `make test-all` also searches for a few seconds.
+//! `make test-full` replays the corpus without the fuzzer, and `make test-all` also searches for a few seconds.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

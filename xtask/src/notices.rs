@@ -45,7 +45,7 @@ pub(crate) fn print(root: &Path) -> anyhow::Result<bool> {
     Ok(true)
 }
 
-fn notices(root: &Path) -> anyhow::Result<String> {
+pub(crate) fn notices(root: &Path) -> anyhow::Result<String> {
     let mut metadata = cargo(root);
     metadata.args(["metadata", "--locked", "--format-version=1", FEATURES]);
     metadata.args(

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, bail, ensure};
 
-use crate::steps::{END_TO_END, cargo, workspace};
+use crate::steps::cargo;
 
 const SOAK: &str = "cluster::soak::a_mixed_load_with_all_faults_breaks_no_promise";
 const DRILL: &str = "drill::a_drill_breaks_no_promise";
@@ -26,8 +26,8 @@ struct Selection {
 pub(crate) fn run(root: &Path, arguments: impl Iterator<Item = String>) -> anyhow::Result<bool> {
     let Selection { test, variables } = select(arguments)?;
     let mut command = cargo(root);
-    command.args(["test", "--quiet"]).args(workspace(root)?);
-    command.args(END_TO_END).args(["--", "--exact", "--nocapture", test]);
+    command.args(["test", "--quiet", "--locked", "--package=e2e", "--features=rocksdb"]);
+    command.args(["--test=operations", "--", "--exact", "--nocapture", test]);
     for name in [MINUTES, ENGINE, SEED, STEPS] {
         command.env_remove(name);
     }

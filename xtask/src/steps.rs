@@ -8,8 +8,11 @@ use std::time::Instant;
 use anyhow::{Context, ensure};
 use serde_json::Value;
 
-use crate::libraries;
 use crate::tidy::{self, tree::Tree};
+use crate::{features, libraries};
+
+/// Selects all packages, with both engines.
+pub(crate) const WORKSPACE: &[&str] = &["--workspace", "--locked", "--features=rocksdb"];
 
 /// Checks the project rules.
 pub(crate) fn tidy(root: &Path) -> anyhow::Result<bool> {
@@ -28,12 +31,11 @@ pub(crate) fn tidy(root: &Path) -> anyhow::Result<bool> {
 /// Runs format, clippy, documentation, shellcheck, gofmt, go vet, eslint, tsc, cargo-deny and tidy. It does not stop after an error,
 /// so that one run shows all.
 pub(crate) fn lint(root: &Path) -> anyhow::Result<bool> {
-    let workspace = workspace(root)?;
-    let lints: [(&[&str], &[String], &[&str]); 4] = [
+    let lints: [(&[&str], &[&str], &[&str]); 4] = [
         (&["fmt", "--all", "--check"], &[], &[]),
         (&["fmt", "--manifest-path", "compat/clients/rust/Cargo.toml", "--check"], &[], &[]),
-        (&["clippy", "--all-targets"], &workspace, &["--", "-D", "warnings"]),
-        (&["doc", "--no-deps"], &workspace, &[]),
+        (&["clippy", "--all-targets"], WORKSPACE, &["--", "-D", "warnings"]),
+        (&["doc", "--no-deps"], WORKSPACE, &[]),
     ];
     let mut passed = true;
     for (lint, build, options) in lints {
@@ -42,7 +44,7 @@ pub(crate) fn lint(root: &Path) -> anyhow::Result<bool> {
         passed &= timed(&format!("cargo {}", lint.join(" ")), || succeeds(command))?;
     }
     passed &= timed("cargo deny", || libraries::are_allowed(root))?;
-    passed &= timed("shared libraries", || libraries::are_shared(root))?;
+    passed &= timed("shared libraries", || features::are_shared(root))?;
     passed &= timed("shellcheck", || succeeds(Command::new(root.join("scripts/lint-shell"))))?;
     passed &= timed("gofmt and go vet", || succeeds(Command::new(root.join("scripts/lint-go"))))?;
     let scripts = Command::new(root.join("crates/server/console/browser/lint"));
@@ -68,16 +70,13 @@ pub(crate) fn succeeds(mut command: Command) -> anyhow::Result<bool> {
     Ok(status.with_context(|| format!("start {}", command.get_program().display()))?.success())
 }
 
-/// The arguments of every build of the tests and lints. Other packages or features would compile the libraries again.
-pub(crate) fn workspace(root: &Path) -> anyhow::Result<Vec<String>> {
-    Ok(vec!["--workspace".into(), "--locked".into(), features(root, "rocksdb")?])
-}
+/// Runs a command that must succeed.
+pub(crate) fn run(command: &mut Command) -> anyhow::Result<()> {
+    let program = command.get_program().display().to_string();
+    let status = command.status().with_context(|| format!("start {program}"))?;
 
-/// The option that selects the features for an engine.
-pub(crate) fn features(root: &Path, engine: &str) -> anyhow::Result<String> {
-    let mut script = Command::new(root.join("scripts/features"));
-    script.arg(engine);
-    Ok(output(script)?.trim().to_owned())
+    ensure!(status.success(), "{program} has failed");
+    Ok(())
 }
 
 /// Runs a command that must succeed, and returns what it prints.
@@ -88,9 +87,6 @@ pub(crate) fn output(mut command: Command) -> anyhow::Result<String> {
     String::from_utf8(output.stdout).context("its output is no text")
 }
 
-/// Selects the tests of `dev/e2e`. Cargo builds the server only for a test of its own package, so one of these is selected too.
-pub(crate) const END_TO_END: &[&str] = &["--test", "e2e", "--test", "in_process"];
-
 /// Builds the server and runs a program of `dev/compat` with these arguments.
 pub(crate) fn compat(
     root: &Path,
@@ -99,9 +95,10 @@ pub(crate) fn compat(
 ) -> anyhow::Result<bool> {
     let arguments: Vec<String> = arguments.collect();
     let is_rocksdb = arguments.iter().any(|argument| argument.contains("rocksdb"));
-    let engine = if is_rocksdb { "rocksdb" } else { "memory" };
-    let mut built = Command::new(root.join("scripts/build"));
-    if !built.args([engine, "fast"]).status().context("build the server")?.success() {
+    let mut server = script(root, "scripts/with-ccache");
+    server.args(["cargo", "build", "--locked", "--profile=fast", "--package=metastore"]);
+    server.args(is_rocksdb.then_some("--features=rocksdb"));
+    if !succeeds(server)? {
         return Ok(false);
     }
     let target = output(Command::new(root.join("scripts/target-dir")))?;
@@ -143,11 +140,19 @@ pub(crate) fn compile_with(cargo: &mut Command, root: &Path, script: &str) {
 
 /// A cargo command in the checkout, with the environment of the user.
 pub(crate) fn cargo(root: &Path) -> Command {
-    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    in_checkout(root, Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into())))
+}
+
+/// A script of the checkout, with the environment of the user.
+pub(crate) fn script(root: &Path, path: &str) -> Command {
+    in_checkout(root, Command::new(root.join(path)))
+}
+
+fn in_checkout(root: &Path, mut command: Command) -> Command {
     command.current_dir(root);
     // Cargo describes the package xtask in these variables. Some libraries are built again when one changes.
     for (name, _) in std::env::vars_os() {
-        if ["CARGO_PKG_", "CARGO_MANIFEST_"]
+        if ["CARGO_PKG_", "CARGO_MANIFEST_", "OUT_DIR"]
             .iter()
             .any(|start| name.as_encoded_bytes().starts_with(start.as_bytes()))
         {

@@ -1,161 +1,94 @@
-//! Runs the tests that `make test` leaves out, prints the time of each step, and ends with `N passed, N failed`.
+//! Runs stages of tests, prints the time of each, and ends with `N passed, N failed`.
 //!
 //! ```text
-//! test-full  programs to compare with ─▶ one build with RocksDB ─▶ the crates that it changes, and e2e ─▶ ignored tests ─▶ doctests
-//! test-all   releases ─▶ all tests, with long searches and coverage ─▶ the chart on a kubelet ─▶ an outside crate
-//!            ─▶ mutants ─▶ a build without RocksDB ─▶ `make run`
+//! cargo xtask test-all --list            the stages, which `stages.rs` defines
+//! cargo xtask test-all mutants chart     only these
+//! cargo xtask test-full --skip=product   all others
 //! ```
 //!
 //! `.config/nextest.toml` says which tests run at the same time, and which only `test-all` runs. A test that lacks a tool is
 //! neither passed nor failed: the last line then ends with `, N skipped`.
 
 mod counts;
+pub(crate) mod stages;
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::io::{BufRead, BufReader};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 
 use crate::coverage::Coverage;
-use crate::steps::{END_TO_END, cargo, features, output, say, succeeds, timed, workspace};
+use crate::steps::{WORKSPACE, cargo, say, succeeds, timed};
 use counts::{Counts, failures, skip_messages};
 
-/// The packages that have the feature `rocksdb`. The tests of the others are the same programs as in `make test`.
-const WITH_ROCKSDB: &[&str] = &[
-    "admission",
-    "backup",
-    "bench",
-    "config",
-    "e2e",
-    "frontend",
-    "member",
-    "metastore",
-    "storage",
-];
-/// Tests the errors of a binary without RocksDB.
-const WITHOUT_ROCKSDB: &[&str] = &[
-    "--workspace",
-    "--locked",
-    "--features=e2e",
-    "-E",
-    "package(metastore) | test(/^process::engines::/)",
-];
-/// See `state::testing::search_scale`.
-const SEARCH_SCALE: &str = "METASTORE_SEARCH_SCALE";
-const LONG_SEARCHES: &str = "10";
-/// The values of `ARCH`, and the variables by which `testkit::programs` finds the programs of these releases.
-const RELEASES: [(&str, &str); 2] =
-    [("", "METASTORE_RELEASE"), ("arm64", "METASTORE_RELEASE_ARM64")];
-/// Most doctests wait for a member.
-const DOCTEST_THREADS: &str = "--test-threads=8";
-
-/// The scripts that put etcd, its tests, the client programs, Playwright and Kubernetes' API server into the user's cache.
-const REFERENCE_BUILDS: &[&[&str]] = &[
-    &["compat/build"],
-    &["compat/older/build", "3.5"],
-    &["compat/older/build", "3.6"],
-    &["compat/conformance/build"],
-    &["compat/gateway/build"],
-    &["compat/clients/build", "java"],
-    &["compat/clients/build", "node"],
-    &["compat/clients/build", "python"],
-    &["compat/clients/build", "rust"],
-    &["crates/server/console/browser/install"],
-    &["scripts/install-kube-apiserver"],
-];
-
-/// The same for the tests of upgrades, which only `test-all` runs.
-const OLDER_RELEASES: &[&[&str]] =
-    &[&["scripts/build-release", "ca0a8d4"], &["scripts/build-release", "741b8fbc"]];
-
-/// The tests that `coverage` runs. The others take half of the time and execute few further lines: most of that time goes to the
-/// simulator, comparisons with etcd, other clients, and the commands of the documents.
-const COVERAGE_TESTS: &str = "not (package(sim) & kind(test)) \
-    & not (package(bench) & kind(test)) \
-    & not (package(e2e) & test(/^(clients|compat|conformance|differential)::/))";
-
-/// Runs `scripts/test`, which needs no build of this program.
-pub(crate) fn test(root: &Path) -> anyhow::Result<bool> {
-    succeeds(script(root, "scripts/test"))
+/// A part of a task that can run alone: it builds what it needs.
+pub(crate) struct Stage {
+    name: &'static str,
+    about: &'static str,
+    run: fn(&mut Suite<'_>) -> anyhow::Result<()>,
 }
 
-/// Runs the tests that `make test` leaves out, and those that differ with RocksDB.
-pub(crate) fn test_full(root: &Path) -> anyhow::Result<bool> {
-    let mut suite = Suite::new(root)?;
-    suite.build_references(REFERENCE_BUILDS)?;
-    let mut build = cargo(root);
-    build.args(["test", "--no-run"]).args(&suite.build);
-    if suite.step("build the tests", build)? {
-        let packages: Vec<String> =
-            WITH_ROCKSDB.iter().map(|name| format!("package({name})")).collect();
-        suite.run_tests("tests", "default", &["-E", &packages.join(" | ")])?;
-        suite.run_tests("ignored tests", "default", &["--run-ignored=only"])?;
-        suite.run_doctests()?;
+/// Runs the stages that the arguments select. A failed stage does not stop the others.
+pub(crate) fn run(
+    root: &Path,
+    stages: &[Stage],
+    arguments: impl IntoIterator<Item = String>,
+) -> anyhow::Result<bool> {
+    let arguments: Vec<String> = arguments.into_iter().collect();
+    if arguments == ["--list"] {
+        say(&list(stages))?;
+        return Ok(true);
     }
-    suite.finish()
-}
 
-/// Runs all tests with long searches, and prints which lines they execute.
-pub(crate) fn test_all(root: &Path) -> anyhow::Result<bool> {
-    let mut suite = Suite::new(root)?;
-    suite.search_scale = std::env::var_os(SEARCH_SCALE).is_none().then_some(LONG_SEARCHES);
-    suite.build_references(&[REFERENCE_BUILDS, OLDER_RELEASES].concat())?;
-    suite.build_releases()?;
-    suite.begin_coverage()?;
-    suite.run_tests("tests", "all", &["--run-ignored=all"])?;
-    suite.run_doctests()?;
-    suite.end_coverage()?;
-    suite.run_chart()?;
-    suite.run_and_count("a crate that embeds members", script(root, "scripts/test-embedding"))?;
-    suite.run_and_count("mutants", crate::simulator::replay_mutants(root))?;
-    suite.build = vec![features(root, "memory")?];
-    suite.run_tests("tests without RocksDB", "default", &[WITHOUT_ROCKSDB, END_TO_END].concat())?;
-    let mut newcomer = script(root, ".ci/start-and-talk");
-    newcomer.arg("optimized");
-    suite.step("make run", newcomer)?;
-    suite.finish()
-}
+    let mut suite = Suite::new(root);
+    for stage in select(stages, &arguments)? {
+        if let Err(error) = timed(&format!("stage {}", stage.name), || (stage.run)(&mut suite)) {
+            suite.failures.push(format!("the stage {} has failed: {error:#}", stage.name));
+            suite.add(Counts::default(), false, stage.name)?;
+        }
 
-/// A script of the checkout that calls cargo.
-fn script(root: &Path, path: &str) -> Command {
-    let mut script = Command::new(root.join(path));
-    // Cargo describes the package xtask in these variables, and some libraries are built again when one changes.
-    for (name, _) in cargo(root).get_envs() {
-        script.env_remove(name);
+        suite.variables.clear();
+        suite.coverage = None;
     }
-    script
-}
 
-/// The image for this machine that `scripts/dist` has packed last.
-fn newest_image(root: &Path) -> anyhow::Result<PathBuf> {
-    let suffix = format!("-{}-image.tar", std::env::consts::ARCH);
-    let files = std::fs::read_dir(root.join("dist")).context("list dist")?.flatten();
-    let newest = files
-        .filter(|file| file.file_name().to_string_lossy().ends_with(&suffix))
-        .max_by_key(|file| file.metadata().and_then(|it| it.modified()).ok());
-    Ok(newest.context("dist has no image for this machine")?.path())
-}
-
-/// Prints which lines [`COVERAGE_TESTS`] execute.
-pub(crate) fn coverage(root: &Path) -> anyhow::Result<bool> {
-    let mut suite = Suite::new(root)?;
-    suite.begin_coverage()?;
-    suite.run_tests("tests", "default", &["-E", COVERAGE_TESTS])?;
-    suite.end_coverage()?;
     suite.finish()
+}
+
+fn select<'a>(stages: &'a [Stage], arguments: &[String]) -> anyhow::Result<Vec<&'a Stage>> {
+    let mut named = Vec::new();
+    let mut skipped = Vec::new();
+    for argument in arguments {
+        match argument.strip_prefix("--skip=") {
+            Some(name) => skipped.push(name),
+            None => named.push(argument.as_str()),
+        }
+    }
+
+    for name in named.iter().chain(&skipped) {
+        let exists = stages.iter().any(|stage| stage.name == *name);
+        ensure!(exists, "there is no stage {name:?}; the stages are:\n{}", list(stages));
+    }
+
+    let mut selected: Vec<&Stage> = stages.iter().collect();
+    selected.retain(|stage| named.is_empty() || named.contains(&stage.name));
+    selected.retain(|stage| !skipped.contains(&stage.name));
+    ensure!(!selected.is_empty(), "every stage is skipped");
+    Ok(selected)
+}
+
+fn list(stages: &[Stage]) -> String {
+    let lines = stages.iter().map(|stage| format!("{:<16} {}", stage.name, stage.about));
+    lines.collect::<Vec<_>>().join("\n")
 }
 
 /// The steps of one task, and their results so far.
 struct Suite<'a> {
     root: &'a Path,
-    /// Every step has these arguments, so that all use the same build.
-    build: Vec<String>,
-    /// Without one, the tests read that of the user.
-    search_scale: Option<&'static str>,
-    /// The directory of each release that is built, by its variable.
-    releases: BTreeMap<&'static str, String>,
+    /// The environment variables for the tests of the current stage.
+    variables: BTreeMap<&'static str, OsString>,
     coverage: Option<Coverage>,
     counts: Counts,
     /// Repeated at the end, because a long output may be cut.
@@ -163,50 +96,27 @@ struct Suite<'a> {
 }
 
 impl Suite<'_> {
-    fn new(root: &Path) -> anyhow::Result<Suite<'_>> {
-        let build = workspace(root)?;
-        Ok(Suite {
+    fn new(root: &Path) -> Suite<'_> {
+        Suite {
             root,
-            build,
-            search_scale: None,
-            releases: BTreeMap::new(),
+            variables: BTreeMap::new(),
             coverage: None,
             counts: Counts::default(),
             failures: Vec::new(),
-        })
-    }
-
-    /// The tests call these scripts as well, but a compiler would then take the cores from the members of other tests.
-    fn build_references(&self, builds: &[&[&str]]) -> anyhow::Result<()> {
-        timed("build etcd and the client programs", || {
-            for build in builds {
-                let mut script = Command::new(self.root.join(build[0]));
-                script.args(&build[1..]).stdout(Stdio::null());
-                // The test that needs the program decides whether a failure is a reason to skip or to fail.
-                succeeds(script)?;
-            }
-            Ok(())
-        })
-    }
-
-    fn build_releases(&mut self) -> anyhow::Result<()> {
-        let root = self.root;
-        for (arch, variable) in RELEASES {
-            let for_arch = |path| {
-                let mut script = script(root, path);
-                script.env("ARCH", arch).env("PGO", "no");
-                script
-            };
-            if self.step(&format!("make dist ARCH={arch}"), for_arch("scripts/dist"))? {
-                let directory = output(for_arch("scripts/release-dir"))?;
-                self.releases.insert(variable, directory.trim().to_owned());
-            }
         }
+    }
+
+    /// Builds the programs and examples that tests start, so that no test has to call cargo.
+    fn build_programs(&mut self) -> anyhow::Result<()> {
+        let mut build = self.cargo(&["build", "--bins", "--examples"]);
+        crate::steps::run(build.args(WORKSPACE))?;
+
+        self.variables.insert("METASTORE_PROGRAMS_ARE_BUILT", "1".into());
         Ok(())
     }
 
     fn begin_coverage(&mut self) -> anyhow::Result<()> {
-        let begin = || Coverage::begin(self.root, &self.build);
+        let begin = || Coverage::begin(self.root, WORKSPACE);
         self.coverage = Some(timed("build the tests with coverage counters", begin)?);
         Ok(())
     }
@@ -217,21 +127,20 @@ impl Suite<'_> {
         self.add(Counts::default(), is_enough, "coverage")
     }
 
-    /// Runs a command that is not a test, and returns whether it has succeeded.
-    fn step(&mut self, name: &str, command: Command) -> anyhow::Result<bool> {
-        let succeeded = timed(name, || succeeds(command))?;
-        self.add(Counts::default(), succeeded, name)?;
-        Ok(succeeded)
+    /// Runs tests of the workspace with a profile of nextest.
+    fn run_tests(&mut self, profile: &str, tests: &[&str]) -> anyhow::Result<()> {
+        self.build_programs()?;
+        self.run_nextest(profile, &[WORKSPACE, tests].concat())
     }
 
-    fn run_tests(&mut self, name: &str, profile: &str, tests: &[&str]) -> anyhow::Result<()> {
+    fn run_nextest(&mut self, profile: &str, tests: &[&str]) -> anyhow::Result<()> {
         let path = self.root.join("target/nextest").join(profile).join("junit.xml");
         if path.exists() {
             std::fs::remove_file(&path).context("remove the report of the last run")?;
         }
         let mut nextest = self.cargo(&["nextest", "run", "--profile", profile]);
-        nextest.args(&self.build).args(tests);
-        let succeeded = timed(name, || succeeds(nextest))?;
+        nextest.args(tests);
+        let succeeded = succeeds(nextest)?;
         // There is no report if the tests cannot be built.
         let report = std::fs::read_to_string(path).unwrap_or_default();
         for message in skip_messages(&report) {
@@ -239,26 +148,16 @@ impl Suite<'_> {
         }
         self.failures.extend(failures(&report));
         let counts = Counts::of_report(&report);
-        self.add(counts, succeeded && counts.passed + counts.skipped > 0, name)
+        self.add(counts, succeeded && counts.passed + counts.skipped > 0, "nextest")
     }
 
-    /// Some are in modules that only a build with RocksDB has.
-    fn run_doctests(&mut self) -> anyhow::Result<()> {
+    fn run_doctests(&mut self, packages: &[&str]) -> anyhow::Result<()> {
+        self.build_programs()?;
+
+        // Most doctests wait for a member.
         let mut doctests = self.cargo(&["test", "--doc", "--no-fail-fast"]);
-        doctests.args(&self.build).args(["--", DOCTEST_THREADS]);
+        doctests.args(packages).args(["--", "--test-threads=8"]);
         self.run_and_count("doctests", doctests)
-    }
-
-    /// Runs the Helm chart with the image of the release.
-    fn run_chart(&mut self) -> anyhow::Result<()> {
-        let [(_, native), _] = RELEASES;
-        // The build has already counted as failed, and `dist` may contain an older image.
-        if !self.releases.contains_key(native) {
-            return Ok(());
-        }
-        let mut stories = script(self.root, "dev/kubelet/run");
-        stories.arg(newest_image(self.root)?);
-        self.run_and_count("the chart on a kubelet", stories)
     }
 
     /// Runs tests that nextest cannot run, and reads their counts from their output.
@@ -281,8 +180,7 @@ impl Suite<'_> {
 
     fn cargo(&self, subcommand: &[&str]) -> Command {
         let mut cargo = cargo(self.root);
-        cargo.args(subcommand).envs(self.search_scale.map(|scale| (SEARCH_SCALE, scale)));
-        cargo.envs(&self.releases);
+        cargo.args(subcommand).envs(&self.variables);
         if let Some(coverage) = &self.coverage {
             coverage.count(&mut cargo, self.root);
         }
@@ -311,26 +209,27 @@ mod tests {
     #[test]
     fn a_step_that_fails_without_a_failed_test_counts_as_one() {
         let root = crate::root();
-        let mut suite = Suite::new(&root).expect("the features are known");
+        let mut suite = Suite::new(&root);
         suite.add(Counts { passed: 5, failed: 0, skipped: 1 }, false, "crashed").expect("output");
         suite.add(Counts { passed: 1, failed: 2, skipped: 3 }, false, "failed").expect("output");
         assert_eq!(suite.counts, Counts { passed: 6, failed: 3, skipped: 4 });
     }
 
-    /// Otherwise only `make test-all` would run its tests with that engine.
     #[test]
-    fn every_package_with_the_feature_rocksdb_is_tested_with_it() {
-        let mut found = Vec::new();
-        for parent in ["crates/cli", "crates/server", "crates/shared", "dev"] {
-            for package in std::fs::read_dir(crate::root().join(parent)).expect("a directory") {
-                let package = package.expect("an entry");
-                let manifest = std::fs::read_to_string(package.path().join("Cargo.toml"));
-                if manifest.is_ok_and(|manifest| manifest.contains("\nrocksdb = [")) {
-                    found.push(package.file_name());
-                }
-            }
+    fn stages_are_selected_by_name() {
+        let names = |line: &str| {
+            let arguments: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
+            let selected = select(stages::TEST_FULL, &arguments).ok()?;
+            Some(selected.iter().map(|stage| stage.name).collect::<Vec<_>>())
+        };
+
+        let all = names("").expect("all stages");
+        assert_eq!(all.len(), stages::TEST_FULL.len());
+        assert_eq!(names("--skip=product").as_deref(), Some(&all[1..]));
+        assert_eq!(names("e2e tools"), Some(vec!["tools", "e2e"]));
+
+        for wrong in ["tea", "--skip=tea", "e2e --skip=e2e"] {
+            assert_eq!(names(wrong), None, "{wrong}");
         }
-        found.sort();
-        assert_eq!(found, WITH_ROCKSDB);
     }
 }

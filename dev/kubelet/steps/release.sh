@@ -39,7 +39,7 @@ await_backup() {
 # Installs the chart and the program that `run` has prepared for this story.
 install_older_release() {
     local older=/run/cluster/inputs/$STORY library
-    "$CHECKOUT/scripts/image-files" "$older/metastore" image
+    "$CHECKOUT/scripts/release/image-files" "$older/metastore" image
     strip image/usr/local/bin/metastore
     for library in $(ldd "$older/metastore" | grep -o '/[^ ]*' || true); do
         install -D "$library" "image$library"

@@ -1,6 +1,5 @@
 //! The members of a cluster as child processes. `cluster[at]` is one [`Member`].
 
-#[cfg(feature = "client")]
 mod calls;
 
 use std::net::SocketAddr;

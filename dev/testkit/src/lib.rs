@@ -10,16 +10,14 @@
 //! | [`files`] | where a member has its files |
 //! | [`authority`] | certificates |
 //! | [`grpc`], [`http1`], [`metrics`] | clients that show all of a response |
-//! | `client`, `examples` | with the feature `client`: typed clients, and the examples of `metastore-client` |
+//! | `client`, `examples` | typed clients, and the examples of `metastore-client` |
 //!
 //! Every wait has the timeout [`PATIENCE`], which a slow machine does not reach.
 
 pub mod authority;
 pub mod certificate;
-#[cfg(feature = "client")]
 pub mod client;
 mod cluster;
-#[cfg(feature = "client")]
 pub mod examples;
 pub mod files;
 pub mod finished;

@@ -1,7 +1,7 @@
 //! The programs that tests run: those of this build, and those that scripts of the checkout build.
 //!
-//! Cargo builds the programs of a package when it builds an integration test of that package. `cargo test --workspace` therefore
-//! builds all of them. A narrower selection runs the programs of the last build.
+//! Cargo builds a program only for the tests of its own package. The tests of other packages call
+//! cargo when they first need it, so that they never run the program of an earlier build.
 //!
 //! A test that lacks a tool or a permission calls [`skipped`]. `make test-full` counts it as skipped, and not as passed. With
 //! `METASTORE_REQUIRE_TOOLS=1` it fails.
@@ -16,6 +16,9 @@ use anyhow::{Context as _, Result, ensure};
 /// The environment variable with the path of another server.
 pub const SUBJECT: &str = "METASTORE_SESSION_SUBJECT";
 
+/// `xtask` sets this variable after it has built all programs, which saves each test a call of cargo.
+const ARE_BUILT: &str = "METASTORE_PROGRAMS_ARE_BUILT";
+
 /// The exit code of a build script if a tool is not installed.
 const TOOL_IS_MISSING: i32 = 3;
 
@@ -29,6 +32,16 @@ pub fn metastore() -> &'static Path {
 pub fn metastorectl() -> &'static Path {
     static PATH: LazyLock<PathBuf> = LazyLock::new(|| of_this_build("metastorectl"));
     &PATH
+}
+
+/// A server that lacks RocksDB. `None` means that the test is skipped.
+pub fn without_rocksdb() -> Option<PathBuf> {
+    if !cfg!(feature = "rocksdb") {
+        return Some(metastore().into());
+    }
+
+    let path = std::env::var_os("METASTORE_WITHOUT_ROCKSDB").map(PathBuf::from);
+    path.or_else(|| skipped("run `make test-full STAGES=without-rocksdb`"))
 }
 
 /// The server of tests that etcd passes as well: that of this build, or the one in [`SUBJECT`].
@@ -54,12 +67,38 @@ fn release_directory(variable: &str) -> Option<PathBuf> {
 /// A program in the directory of the profile, for example `target/debug`.
 ///
 /// # Panics
-/// If it has not been built.
+/// If it cannot be built.
 pub fn of_this_build(name: &str) -> PathBuf {
     let profile = Path::new(env!("OUT_DIR")).ancestors().nth(3).expect("it is `build/NAME/out`");
-    let path = profile.join(name);
-    assert!(path.exists(), "{} is missing: run `cargo test --workspace --no-run`", path.display());
-    path
+
+    let is_set = |variable: &str| std::env::var_os(variable).is_some();
+    if !is_set(ARE_BUILT) && !is_set(&format!("CARGO_BIN_EXE_{name}")) {
+        build(name, profile);
+    }
+
+    profile.join(name)
+}
+
+/// Builds a program with the profile and the engines of this test.
+fn build(name: &str, directory: &Path) {
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.current_dir(checkout()).args(["build", "--locked"]);
+    cargo.args(name.strip_prefix("examples/").map_or(["--bin", name], |it| ["--example", it]));
+    cargo.args(cfg!(feature = "rocksdb").then_some("--features=rocksdb,testkit/rocksdb"));
+    cargo.arg("--target-dir").arg(directory.parent().expect("it is `TARGET/PROFILE`"));
+    if let Some(profile) = directory.file_name().filter(|name| *name != "debug") {
+        cargo.arg("--profile").arg(profile);
+    }
+
+    // These describe the package of the test, and some libraries are built again when one changes.
+    for variable in std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()) {
+        if ["CARGO_PKG_", "CARGO_MANIFEST_", "OUT_DIR"].iter().any(|it| variable.starts_with(it)) {
+            cargo.env_remove(variable);
+        }
+    }
+
+    let status = cargo.status().expect("start cargo");
+    assert!(status.success(), "cargo could not build {name}");
 }
 
 /// The root of the checkout.

@@ -7,6 +7,8 @@ use super::tree::Tree;
 
 /// Each crate, the crates that it may use, and those that only its tests may use. A crate may also use what those of its
 /// first list may use. A crate stands after all of them, so there is no circle.
+///
+/// The crates `features-*` have no code, and need no edge.
 const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("mutants", &[], &[]),
     ("key-index", &["mutants"], &[]),
@@ -50,6 +52,8 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("backup", &["key-tools", "api"], &[]),
     ("metastore", &["backup", "console", "ctl", "frontend", "git-commit"], &["testkit"]),
     // For development.
+    ("features-base", &[], &[]),
+    ("features-shell", &[], &[]),
     ("state-model", &["state"], &[]),
     ("sim", &["plans", "start-plan"], &[]),
     ("testkit", &["metastore-client"], &[]),
@@ -81,8 +85,9 @@ pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
         for dependency in dependencies(text) {
             let used = dependency.name.as_str();
             let is_ours = EDGES.iter().any(|(known, ..)| *known == used);
-            let is_allowed =
-                may_use(name, used) || (dependency.is_for_tests && tests_use.contains(&used));
+            let is_allowed = used.starts_with("features-")
+                || may_use(name, used)
+                || (dependency.is_for_tests && tests_use.contains(&used));
             if is_ours && !is_allowed {
                 found.push(violation(dependency.line, format!("{name} may not use {used}")));
             }

@@ -35,7 +35,7 @@ pub(crate) struct Source {
 pub(crate) struct Function {
     pub(crate) name: String,
     pub(crate) line: usize,
-    /// From `fn` to the closing brace.
+    /// From `fn` to the closing brace, without blank lines and comments.
     pub(crate) lines_count: usize,
 }
 
@@ -62,12 +62,12 @@ impl Source {
             parts.add(text, tokens.clone());
             syn::parse2(tokens)
         });
+        source.code = split(&String::from_utf8_lossy(&parts.code));
+        source.comments = split(&String::from_utf8_lossy(&parts.comments));
         match file {
             Ok(file) => Items { source: &mut source, test_line: None }.visit_file(&file),
             Err(error) => source.error = Some((error.span().start().line, error.to_string())),
         }
-        source.code = split(&String::from_utf8_lossy(&parts.code));
-        source.comments = split(&String::from_utf8_lossy(&parts.comments));
         source
     }
 
@@ -137,7 +137,12 @@ impl Items<'_> {
 
     fn add_function(&mut self, signature: &syn::Signature, body: &syn::Block) {
         let line = signature.fn_token.span.start().line;
-        let lines_count = body.brace_token.span.close().end().line - line + 1;
+        let indexes = line - 1..body.brace_token.span.close().end().line;
+
+        let Source { lines, comments, .. } = &self.source;
+        let is_code = |index: &usize| lines[*index].trim() != comments[*index].trim();
+        let lines_count = indexes.filter(is_code).count();
+
         self.source.functions.push(Function {
             name: signature.ident.to_string(),
             line,
@@ -246,4 +251,10 @@ fn the_length_of_a_function_ends_at_its_closing_brace() {
     let text = "trait A {\n    fn a(&self) -> [u8; 2];\n    fn b(&self) {\n        if true {\n        }\n    }\n}";
     let functions = Source::parse("a.rs", text).functions;
     assert_eq!(functions, [Function { name: "b".to_owned(), line: 3, lines_count: 4 }]);
+}
+
+#[test]
+fn the_length_of_a_function_counts_only_code() {
+    let text = "fn a() {\n    b(); // Why.\n\n    // Why not.\n    \"text\"\n}";
+    assert_eq!(Source::parse("a.rs", text).functions[0].lines_count, 4);
 }

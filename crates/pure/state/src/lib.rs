@@ -39,7 +39,6 @@ pub mod checkpoint;
 pub mod engine;
 pub mod limits;
 pub mod schema;
-#[cfg(any(test, feature = "testing"))]
 pub mod testing;
 
 pub use format_level::FormatLevel;

@@ -1,8 +1,10 @@
-//! Engines and data for tests and the simulator. The server is built without them.
+//! Engines and data for tests and the simulator.
+//!
+//! The linker drops them from the server. Behind a feature, they would make cargo compile this
+//! crate and all its users again for the tests.
 
 pub mod forgetful;
 pub mod mirror;
-#[cfg(any(test, feature = "samples"))]
 pub mod samples;
 mod search_scale;
 

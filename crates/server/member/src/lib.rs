@@ -30,5 +30,4 @@ pub mod requests;
 pub mod startup;
 pub mod status;
 
-#[cfg(any(test, feature = "testing"))]
 pub mod testing;

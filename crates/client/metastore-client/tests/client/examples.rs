@@ -24,6 +24,7 @@ fn examples() -> Vec<(&'static str, Vec<&'static str>)> {
 }
 
 #[test]
+#[ignore = "make test-full runs it: it builds the examples"]
 fn every_example_prints_what_its_page_shows() {
     let cluster = Cluster::single(&[]);
     for (name, expected) in examples() {

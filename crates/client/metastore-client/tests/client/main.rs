@@ -1,6 +1,5 @@
 //! The client against real members: processes of the server from this build.
 //!
-//! `cargo test --workspace` builds the server first; for this test alone, run `cargo build -p metastore` before it.
 //! `METASTORE_SESSION_SUBJECT=/path/to/server` tests the client with another server, and the module `etcd` does so with etcd.
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]

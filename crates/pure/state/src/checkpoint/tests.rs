@@ -12,7 +12,7 @@ use crate::engine::{Engine, EngineBatch, EngineView, Write};
 use crate::mvcc::record::Record;
 use crate::schema::Table;
 use crate::testing::forgetful::{ForgetfulEngine, Values};
-use crate::testing::samples::{applied, batches, dump, forget, put, revision, tombstone};
+use crate::testing::samples::{applied, dump, forget, put, revision, tombstone};
 use crate::types::Version;
 
 const CLUSTER: ClusterId = ClusterId(0xcdf8_1818_e37d_dead);
@@ -417,7 +417,7 @@ proptest! {
 
     #[test]
     fn whatever_was_committed_comes_back_from_its_checkpoint(
-        batches in batches(),
+        batches in crate::sample_batches!(),
         piece in 1..5_000_usize,
     ) {
         let mut source = MemoryEngine::new();

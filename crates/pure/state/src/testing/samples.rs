@@ -1,8 +1,7 @@
-//! Batches for tests of engines and checkpoints. Other crates enable them with the feature `samples`.
+//! Batches for tests of engines and checkpoints.
 
 use std::ops::ControlFlow;
 
-use proptest::prelude::*;
 use prost::Message as _;
 
 use crate::catalog::{self, Definition};
@@ -70,16 +69,51 @@ pub fn dump(view: &dyn EngineView) -> Vec<String> {
 /// changes, and changes rows.
 ///
 /// Some of them also write to two other keyspaces, which have the same versions and row keys.
-pub fn batches() -> impl Strategy<Value = Vec<EngineBatch>> {
-    let others = prop::collection::vec(batches_of_one_keyspace(), 0..3);
-    (batches_of_one_keyspace(), others).prop_map(|(mut batches, others)| {
-        for (id, other) in (1..).map(KeyspaceId).zip(others) {
-            for (batch, EngineBatch { writes }) in batches.iter_mut().zip(other) {
-                batch.writes.extend([Write::In(id, writes), definition(id)]);
-            }
+///
+/// This strategy of proptest is a macro, so that only tests depend on that crate.
+#[macro_export]
+macro_rules! sample_batches {
+    () => {{
+        use proptest::collection::vec;
+        use proptest::prelude::{Strategy as _, any, prop};
+        use $crate::schema::Table;
+        use $crate::testing::samples::{Turn, batches_of};
+
+        let mut tables = Table::ALL.to_vec();
+        tables.retain(|table| *table != Table::Keyspace);
+
+        let change = (prop::bool::weighted(0.2), "[a-d]{1,3}", vec(any::<u8>(), 0..40));
+        let row = (prop::sample::select(tables), "[a-c]{1,2}", prop::option::of("[x-z]{0,5}"));
+        let turn = (vec(change, 0..4), vec(row, 0..3), vec(any::<usize>(), 0..3))
+            .prop_map(|(changes, rows, forgets)| Turn { changes, rows, forgets });
+
+        vec(vec(turn, 0..60), 1..4).prop_map(batches_of)
+    }};
+}
+
+/// What one batch does in one keyspace.
+#[derive(Debug)]
+pub struct Turn {
+    /// Whether it is a deletion, the key and the value.
+    pub changes: Vec<(bool, String, Vec<u8>)>,
+    /// The table, the key and the value. A row without a value is deleted.
+    pub rows: Vec<(Table, String, Option<String>)>,
+    /// The indexes of the changes to remove, modulo the number of kept changes.
+    pub forgets: Vec<usize>,
+}
+
+/// Joins the turns of several keyspaces, of which the first is `default`.
+pub fn batches_of(keyspaces: Vec<Vec<Turn>>) -> Vec<EngineBatch> {
+    let mut keyspaces = keyspaces.into_iter().map(batches_of_one_keyspace);
+    let mut batches = keyspaces.next().unwrap_or_default();
+
+    for (id, other) in (1..).map(KeyspaceId).zip(keyspaces) {
+        for (batch, EngineBatch { writes }) in batches.iter_mut().zip(other) {
+            batch.writes.extend([Write::In(id, writes), definition(id)]);
         }
-        batches
-    })
+    }
+
+    batches
 }
 
 /// The row of the catalog for a keyspace.
@@ -88,46 +122,34 @@ pub fn definition(id: KeyspaceId) -> Write {
     Write::Put(Table::Keyspace, catalog::row_key(id), definition.encode_to_vec().into())
 }
 
-fn batches_of_one_keyspace() -> impl Strategy<Value = Vec<EngineBatch>> {
-    let change =
-        (prop::bool::weighted(0.2), "[a-d]{1,3}", prop::collection::vec(any::<u8>(), 0..40));
-    let tables: Vec<Table> =
-        Table::ALL.into_iter().filter(|table| *table != Table::Keyspace).collect();
-    let row = (prop::sample::select(tables), "[a-c]{1,2}", prop::option::of("[x-z]{0,5}"));
-    let turn = (
-        prop::collection::vec(change, 0..4),
-        prop::collection::vec(row, 0..3),
-        prop::collection::vec(any::<prop::sample::Index>(), 0..3),
-    );
-    prop::collection::vec(turn, 0..60).prop_map(|turns| {
-        let mut batches = Vec::new();
-        let mut kept: Vec<Record> = Vec::new();
-        for (index, (changes, rows, forgets)) in (1_u64..).zip(turns) {
-            let main = i64::try_from(index).expect("few turns") + 1;
-            let mut writes = Vec::new();
-            for (sub, (is_deletion, key, value)) in (0_u32..).zip(changes) {
-                let record = if is_deletion {
-                    tombstone(main, sub, &key)
-                } else {
-                    put(main, sub, &key, &String::from_utf8_lossy(&value))
-                };
-                kept.push(record.clone());
-                writes.push(Write::Append(record));
-            }
-            for index in forgets {
-                if !kept.is_empty() {
-                    writes.push(forget(&kept.remove(index.index(kept.len()))));
-                }
-            }
-            for (table, key, value) in rows {
-                writes.push(match value {
-                    Some(value) => Write::Put(table, key.into(), value.into()),
-                    None => Write::Delete(table, key.into()),
-                });
-            }
-            writes.extend([applied(index, 1 + index / 20), revision(main)]);
-            batches.push(EngineBatch { writes });
+fn batches_of_one_keyspace(turns: Vec<Turn>) -> Vec<EngineBatch> {
+    let mut batches = Vec::new();
+    let mut kept: Vec<Record> = Vec::new();
+    for (index, Turn { changes, rows, forgets }) in (1_u64..).zip(turns) {
+        let main = i64::try_from(index).expect("few turns") + 1;
+        let mut writes = Vec::new();
+        for (sub, (is_deletion, key, value)) in (0_u32..).zip(changes) {
+            let record = if is_deletion {
+                tombstone(main, sub, &key)
+            } else {
+                put(main, sub, &key, &String::from_utf8_lossy(&value))
+            };
+            kept.push(record.clone());
+            writes.push(Write::Append(record));
         }
-        batches
-    })
+        for index in forgets {
+            if !kept.is_empty() {
+                writes.push(forget(&kept.remove(index % kept.len())));
+            }
+        }
+        for (table, key, value) in rows {
+            writes.push(match value {
+                Some(value) => Write::Put(table, key.into(), value.into()),
+                None => Write::Delete(table, key.into()),
+            });
+        }
+        writes.extend([applied(index, 1 + index / 20), revision(main)]);
+        batches.push(EngineBatch { writes });
+    }
+    batches
 }

@@ -8,7 +8,7 @@ use state::checkpoint::{CheckpointWriter, restore};
 use state::engine::StoredChange;
 use state::engine::memory::MemoryEngine;
 use state::testing::mirror::Mirror;
-use state::testing::samples::{applied, batches, dump, forget, put, tombstone};
+use state::testing::samples::{applied, dump, forget, put, tombstone};
 use state::{ClusterId, MemberId, Revision};
 use tempfile::TempDir;
 
@@ -132,7 +132,7 @@ proptest! {
 
     #[test]
     fn both_engines_contain_the_same_after_any_commits(
-        batches in batches(),
+        batches in state::sample_batches!(),
         flush_each in 1..9_usize,
         is_encrypted: bool,
     ) {
@@ -158,7 +158,7 @@ proptest! {
 
     #[test]
     fn after_a_crash_the_engine_contains_the_last_flush(
-        batches in batches(),
+        batches in state::sample_batches!(),
         flushed in 0..60_usize,
         is_encrypted: bool,
     ) {
@@ -185,7 +185,7 @@ proptest! {
 
     #[test]
     fn a_checkpoint_of_one_engine_restores_into_the_other(
-        batches in batches(),
+        batches in state::sample_batches!(),
         is_encrypted: bool,
     ) {
         let folder = TestFolder::with_encryption(is_encrypted);

@@ -22,7 +22,7 @@ use state::mvcc::hash::hash_kv;
 use state::mvcc::record::{PutFields, Record};
 use state::outcome::{AlarmMember, AlarmType};
 use state::schema::{Table, meta};
-use state::testing::samples::{applied, batches, dump, put, tombstone};
+use state::testing::samples::{applied, dump, put, tombstone};
 use state::view::Tables;
 use state::{ClusterId, LeaseId, MemberId, Revision, State, Version, alarms, lease, members};
 use storage::data_dir::{DataDir, DataDirError, Location, Stamp};
@@ -451,7 +451,7 @@ proptest::proptest! {
 
     /// The rows of random batches are not those of etcd, so only the history is compared.
     #[test]
-    fn every_history_survives_the_way_to_etcd_and_back(batches in batches()) {
+    fn every_history_survives_the_way_to_etcd_and_back(batches in state::sample_batches!()) {
         let mut engine = MemoryEngine::new();
         for mut batch in batches {
             batch.writes.retain(|write| !matches!(write, Write::Delete(..) | Write::In(..) | Write::Put(Table::Keyspace, ..)

@@ -27,7 +27,7 @@ impl Image {
             }
         }
         let directory = tempfile::tempdir().expect("make a directory");
-        let mut script = Command::new(checkout().join("scripts/image"));
+        let mut script = Command::new(checkout().join("scripts/release/image"));
         let output = succeed(script.arg(released()?.join("metastore")).arg(directory.path()));
         let archive = PathBuf::from(output.trim().strip_prefix("packed ").expect("a path"));
         succeed(Command::new("tar").arg("-xf").arg(&archive).current_dir(directory.path()));

@@ -65,7 +65,7 @@ fn debians_etcd_server_is_replaced_with_its_data() {
 fn the_released_debs_are_upgraded_and_rolled_back() {
     let Some(()) = installed("debhelper") else { return };
     let Some(system) = System::new(&["adduser", "libssl3", "libstdc++6"]) else { return };
-    let Some(server) = built("scripts/build-release", &[DEBHELPER_RELEASE]) else { return };
+    let Some(server) = built("scripts/release/build-earlier", &[DEBHELPER_RELEASE]) else { return };
     let mut pack = Command::new(here().join("pack-released"));
     succeed(pack.arg(DEBHELPER_RELEASE).arg(server).arg(system.path("")).current_dir(checkout()));
     system.play("released.sh");
@@ -81,7 +81,7 @@ impl System {
     fn new(packages: &[&str]) -> Option<System> {
         container::available()?;
         let programs = released()?;
-        built("scripts/build-nfpm", &[])?;
+        built("scripts/release/build-nfpm", &[])?;
         let packages = [&["apt", "passwd", "systemd"], packages].concat();
         packages.iter().copied().try_for_each(installed)?;
         let system = System { bundle: tempfile::tempdir().expect("make a directory"), programs };
@@ -102,7 +102,7 @@ impl System {
     fn pack(&self, directory: &str, release: &str) {
         let (components, packages) = (self.path("components.json"), self.path(directory));
         fs::write(&components, "{}").expect("write a file");
-        let mut package = Command::new(checkout().join("scripts/package"));
+        let mut package = Command::new(checkout().join("scripts/release/package"));
         package.env("PACKAGE_RELEASE", release).env("GZIP", "--fast");
         succeed(package.args([&self.programs, &components, &packages]));
         succeed(Command::new("sha256sum").args(["--check", "SHA256SUMS"]).current_dir(&packages));

@@ -84,7 +84,7 @@ fn a_rollback_without_the_password_fails_only_if_it_would_delete_a_pod() {
 
 #[test]
 fn a_release_of_the_first_chart_is_upgraded_and_then_resized() {
-    let Some(older) = built("scripts/build-release", &[OLDER_RELEASE]) else { return };
+    let Some(older) = built("scripts/release/build-earlier", &[OLDER_RELEASE]) else { return };
     in_sandbox(|| {
         std::os::unix::fs::symlink(older, image_path("metastore:old")).expect("create a link");
         let mut release = Release::new(Client::Anonymous);

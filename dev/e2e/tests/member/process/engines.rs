@@ -4,7 +4,7 @@
 mod conversion;
 
 use e2e::until;
-use testkit::{Member, http1};
+use testkit::{Member, Setup, http1};
 
 use super::keyspaces::{ctl, ok};
 use super::offline::offline;
@@ -67,10 +67,10 @@ fn without_another_engine_data_above_the_limit_is_rejected_and_kept() {
     }
 }
 
-#[cfg(not(feature = "rocksdb"))]
 #[test]
 fn a_binary_without_rocksdb_says_how_to_build_one() {
-    let mut member = Member::start(&[]);
+    let Some(server) = testkit::programs::without_rocksdb() else { return };
+    let mut member = Setup::of(&server).start();
     member.stop();
     let manifest = member.data_dir().join(testkit::files::MANIFEST);
     let text = std::fs::read_to_string(&manifest).expect("it has one");
@@ -80,6 +80,10 @@ fn a_binary_without_rocksdb_says_how_to_build_one() {
         assert!(log.contains("built without") && log.contains("`make build`"), "{log}");
     }
     std::fs::remove_dir_all(member.data_dir()).expect("remove it");
-    refused(&mut member);
+    assert_eq!(
+        refused(&mut member).trim(),
+        "metastore: --engine=rocksdb: this binary was built without RocksDB; \
+         build one with `make build`"
+    );
     assert!(!member.data_dir().exists(), "no data directory is created");
 }

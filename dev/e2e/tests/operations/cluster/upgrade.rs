@@ -23,7 +23,7 @@ const LEVEL_4: &str = "741b8fbcad946c3fa9ea2d51c9ed51e7cda2cf69";
 
 /// The program of level 1; `None` if this checkout lacks the history.
 fn older_release() -> Option<PathBuf> {
-    built("scripts/build-release", &[LEVEL_1])
+    built("scripts/release/build-earlier", &[LEVEL_1])
 }
 
 fn restart_with(cluster: &mut Cluster, number: u16, program: &Path) {
@@ -181,7 +181,7 @@ fn an_older_first_member_that_has_lost_its_disk_expels_nobody() {
 
 /// Three members of level 4 with data, and their program.
 fn of_level_4() -> Option<(Cluster, PathBuf)> {
-    let older = built("scripts/build-release", &[LEVEL_4])?;
+    let older = built("scripts/release/build-earlier", &[LEVEL_4])?;
     Some((
         with_data(Settings { program: Some(older.clone()), ..Settings::with_stable_leader() }),
         older,

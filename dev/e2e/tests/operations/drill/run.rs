@@ -70,7 +70,7 @@ pub(super) fn server() -> PathBuf {
 
 fn older_release() -> Option<PathBuf> {
     let named = std::env::var_os("DRILL_OLDER_SERVER").map(PathBuf::from);
-    named.or_else(|| built("scripts/build-release", &[OLDER_RELEASE]))
+    named.or_else(|| built("scripts/release/build-earlier", &[OLDER_RELEASE]))
 }
 
 impl Drill {

@@ -1,5 +1,5 @@
 use super::*;
-use crate::testing::samples::{applied, batches, dump, forget, put, tombstone};
+use crate::testing::samples::{applied, dump, forget, put, tombstone};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 
@@ -129,7 +129,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 32 * crate::testing::search_scale(), ..ProptestConfig::default() })]
 
     #[test]
-    fn the_engine_holds_what_a_plain_map_holds(batches in batches()) {
+    fn the_engine_holds_what_a_plain_map_holds(batches in crate::sample_batches!()) {
         let (mut engine, mut model) = (MemoryEngine::new(), Model::default());
         let mut views = Vec::new();
         for batch in batches {

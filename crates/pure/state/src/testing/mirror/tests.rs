@@ -2,7 +2,7 @@ use super::*;
 use crate::engine::Write;
 use crate::engine::memory::MemoryEngine;
 use crate::testing::forgetful::{ForgetfulEngine, Values};
-use crate::testing::samples::{batches, dump, put};
+use crate::testing::samples::{dump, put};
 use crate::types::Revision;
 use proptest::prelude::*;
 
@@ -12,7 +12,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 32 * crate::testing::search_scale(), ..ProptestConfig::default() })]
 
     #[test]
-    fn two_engines_agree_on_every_read_whatever_is_committed(batches in batches()) {
+    fn two_engines_agree_on_every_read_whatever_is_committed(batches in crate::sample_batches!()) {
         let mut mirror =
             Mirror::new(MemoryEngine::new(), ForgetfulEngine::new(Values::OnDisk));
         let mut views = Vec::new();
