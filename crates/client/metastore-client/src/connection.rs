@@ -24,6 +24,7 @@ mod tls_connector;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use futures_core::future::BoxFuture;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::auth_client::AuthClient;
 use metastore_proto::grpc::health::v1::HealthCheckRequest;
@@ -73,6 +74,14 @@ pub(crate) struct Answer<R> {
     pub(crate) endpoint: ChosenEndpoint,
 }
 
+/// When a request is sent again, and for how long.
+struct Retries {
+    deadline: Instant,
+    pause: Pause,
+    /// The end of the wait for a rate limit, once a member has reported one.
+    limited_until: Option<Instant>,
+}
+
 impl Connection {
     /// Its first request connects.
     pub(crate) fn new(config: Config) -> Result<Connection, Error> {
@@ -82,19 +91,21 @@ impl Connection {
         Ok(Connection { config, current, login, token })
     }
 
-    /// Waits until a member answers, and logs in.
-    pub(crate) async fn open(config: Config) -> Result<Connection, Error> {
-        let connection = Connection::new(config)?;
-        let deadline = connection.deadline();
-        let first = connection.await_member(deadline).await?;
-        if let Some(login) = &connection.login {
-            connection.renew(login, &login.token(), deadline).await?;
-        }
-        // A write cannot be repeated, so the first one should not go to a member that hangs.
-        if let Some(first) = first {
-            first.choose_next();
-        }
-        Ok(connection)
+    /// Waits until a member answers, and logs in. Only this crate compiles the boxed future.
+    pub(crate) fn open(config: Config) -> BoxFuture<'static, Result<Connection, Error>> {
+        Box::pin(async move {
+            let connection = Connection::new(config)?;
+            let deadline = connection.deadline();
+            let first = connection.await_member(deadline).await?;
+            if let Some(login) = &connection.login {
+                connection.renew(login, &login.token(), deadline).await?;
+            }
+            // A write cannot be repeated, so the first one should not go to a member that hangs.
+            if let Some(first) = first {
+                first.choose_next();
+            }
+            Ok(connection)
+        })
     }
 
     /// Uses other endpoints from now on.
@@ -165,9 +176,14 @@ impl Connection {
         }
     }
 
-    /// Gets another token than `outdated`.
-    async fn renew(&self, login: &Login, outdated: &Token, deadline: Instant) -> Result<(), Error> {
-        let authenticate = async |credentials: Credentials| {
+    /// Gets another token than `outdated`. Only this crate compiles the boxed future.
+    fn renew<'a>(
+        &'a self,
+        login: &'a Login,
+        outdated: &'a Token,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        let authenticate = move |credentials: Credentials| async move {
             let Credentials { name, password, mut fallback_password } = credentials;
             let mut message = pb::AuthenticateRequest { name, password };
             let (rpc, send) = (Rpc::repeatable("Authenticate"), send!(AuthClient.authenticate));
@@ -181,7 +197,7 @@ impl Connection {
                 }
             }
         };
-        login.renew(outdated, authenticate).await
+        Box::pin(login.renew(outdated, authenticate))
     }
 
     /// Sends a request to one member after the other.
@@ -190,16 +206,15 @@ impl Connection {
         rpc: Rpc,
         message: &M,
         token: &Token,
-        mut deadline: Instant,
+        deadline: Instant,
         send: &impl Fn(Channel, Request<M>) -> A,
     ) -> Result<Answer<R>, Error>
     where
         M: Clone,
         A: Future<Output = Result<Response<R>, Status>>,
     {
-        let mut pause = Pause::new();
+        let mut retries = Retries { deadline, pause: Pause::new(), limited_until: None };
         let mut last: Option<ChosenEndpoint> = None;
-        let mut limited_until = None;
         loop {
             let endpoints = self.endpoints();
             let endpoint = endpoints.choose(last.as_ref());
@@ -208,7 +223,7 @@ impl Connection {
                 send(endpoint.channel(), request(message.clone(), rpc, token, &endpoint)).await
             };
             let answer = tokio::select! {
-                answer = timeout_at(deadline, attempt) => answer,
+                answer = timeout_at(retries.deadline, attempt) => answer,
                 () = endpoint.lost(), if rpc.repeat == Repeat::Harmless => {
                     last = Some(endpoint);
                     continue;
@@ -222,26 +237,42 @@ impl Connection {
                 Ok(Err(status)) => status,
                 Err(_) => return Err(Error::Timeout { after: self.config.request_timeout }),
             };
-            let failure = Failure::of(&status, endpoints.count());
-            if failure.is_of_member() {
-                endpoint.report(false);
-            }
-            let next_attempt = Instant::now() + pause.next(endpoints.count());
-            let wait_end = || later(Instant::now(), self.config.rate_limit_wait);
-            // The reason for which a watch is rejected has a prefix.
-            if status.message().ends_with(Reason::RateExceeded.text())
-                && !self.config.rate_limit_wait.is_zero()
-                && next_attempt < *limited_until.get_or_insert_with(wait_end)
-            {
-                deadline = later(next_attempt, self.config.request_timeout);
-            } else if !failure.allows(rpc.repeat) || next_attempt >= deadline {
-                return Err(failure.into_error(status));
-            }
-            let address = endpoint.address();
-            tracing::debug!(rpc = rpc.name, address, error = %status, "the request is sent again");
+            let next_attempt =
+                self.plan_retry(rpc, status, &endpoint, endpoints.count(), &mut retries)?;
             last = Some(endpoint);
             sleep_until(next_attempt).await;
         }
+    }
+
+    /// Returns the time of the next attempt, or the error if there is none.
+    fn plan_retry(
+        &self,
+        rpc: Rpc,
+        status: Status,
+        endpoint: &ChosenEndpoint,
+        endpoints_count: usize,
+        retries: &mut Retries,
+    ) -> Result<Instant, Error> {
+        let failure = Failure::of(&status, endpoints_count);
+        if failure.is_of_member() {
+            endpoint.report(false);
+        }
+
+        let next_attempt = Instant::now() + retries.pause.next(endpoints_count);
+        let wait_end = || later(Instant::now(), self.config.rate_limit_wait);
+        // The reason for which a watch is rejected has a prefix.
+        if status.message().ends_with(Reason::RateExceeded.text())
+            && !self.config.rate_limit_wait.is_zero()
+            && next_attempt < *retries.limited_until.get_or_insert_with(wait_end)
+        {
+            retries.deadline = later(next_attempt, self.config.request_timeout);
+        } else if !failure.allows(rpc.repeat) || next_attempt >= retries.deadline {
+            return Err(failure.into_error(status));
+        }
+
+        let address = endpoint.address();
+        tracing::debug!(rpc = rpc.name, address, error = %status, "the request is sent again");
+        Ok(next_attempt)
     }
 
     fn deadline(&self) -> Instant {

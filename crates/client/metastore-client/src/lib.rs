@@ -42,6 +42,7 @@ mod cluster;
 pub mod concurrency;
 mod config;
 mod connection;
+mod encoded;
 mod error;
 mod keyspaces;
 mod kv;
@@ -59,6 +60,8 @@ pub use cluster::{Cluster, Member, MemberId};
 pub use config::{Config, Tls};
 #[doc(hidden)]
 pub use connection::Rpc;
+#[doc(hidden)]
+pub use encoded::BytesCodec;
 pub use error::{Error, Reason, Source};
 pub use keyspaces::{Keyspace, KeyspaceSettings, Keyspaces};
 pub use kv::{

@@ -5,6 +5,7 @@
 
 use std::error::Error as _;
 
+use futures_core::future::BoxFuture;
 use metastore_proto::grpc::health::v1::HealthCheckRequest;
 use metastore_proto::grpc::health::v1::health_client::HealthClient;
 use tonic::metadata::{Ascii, MetadataValue};
@@ -34,24 +35,26 @@ pub(super) async fn check_support(endpoint: &ChosenEndpoint) -> Result<(), Statu
     if endpoint.keyspace().is_none() || endpoint.supports_keyspaces() {
         return Ok(());
     }
-    // On the heap, because it would enlarge the future of every request.
-    Box::pin(probe(endpoint)).await
+    probe(endpoint).await
 }
 
-async fn probe(endpoint: &ChosenEndpoint) -> Result<(), Status> {
-    let request =
-        request(HealthCheckRequest::default(), Rpc::local("Check"), &Token::none(), endpoint);
-    match HealthClient::new(endpoint.channel()).check(request).await {
-        Ok(response) if response.metadata().contains_key(HEADER) => {}
-        Ok(_) => return Err(Status::failed_precondition(Reason::KeyspacesNotSupported.text())),
-        // A learner rejects the health check, but serves some other requests.
-        Err(status) if status.metadata().contains_key(HEADER) => {}
-        // The connection has failed, but the request of the caller was not sent on it.
-        Err(status) if status.source().is_some() => {
-            return Err(Status::from_error(Box::new(ConnectError(status.into()))));
+/// The future is boxed, because it would enlarge that of every request.
+fn probe(endpoint: &ChosenEndpoint) -> BoxFuture<'_, Result<(), Status>> {
+    Box::pin(async move {
+        let request =
+            request(HealthCheckRequest::default(), Rpc::local("Check"), &Token::none(), endpoint);
+        match HealthClient::new(endpoint.channel()).check(request).await {
+            Ok(response) if response.metadata().contains_key(HEADER) => {}
+            Ok(_) => return Err(Status::failed_precondition(Reason::KeyspacesNotSupported.text())),
+            // A learner rejects the health check, but serves some other requests.
+            Err(status) if status.metadata().contains_key(HEADER) => {}
+            // The connection has failed, but the request of the caller was not sent on it.
+            Err(status) if status.source().is_some() => {
+                return Err(Status::from_error(Box::new(ConnectError(status.into()))));
+            }
+            Err(status) => return Err(status),
         }
-        Err(status) => return Err(status),
-    }
-    endpoint.confirm_keyspaces();
-    Ok(())
+        endpoint.confirm_keyspaces();
+        Ok(())
+    })
 }
