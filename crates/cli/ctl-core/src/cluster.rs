@@ -9,16 +9,17 @@ use std::io::{IsTerminal as _, Write as _};
 use std::path::Path;
 use std::time::Duration;
 
+use bytes::Bytes;
 use metastore_certificates::trust_settings;
 use metastore_client::{Client, Config, Rpc, Tls};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::metastore::v1::Credentials;
 use parking_lot::Mutex;
-use prost::Message;
+use prost::{DecodeError, Message};
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
-use crate::calls::Call;
+use crate::calls::{Call, undecodable};
 use crate::failure::{Exit, Failure};
 use crate::input;
 use crate::options::Options;
@@ -348,8 +349,35 @@ fn credentials(user: &str, password: &str, prompt: &str) -> Result<Option<Creden
 
 impl Cluster {
     /// Sends a request and returns the whole answer.
-    pub async fn call<M: Call>(&self, request: M) -> Result<M::Response, Failure> {
-        self.call_with(request.rpc(), request, M::send).await
+    pub fn call<M: Call>(&self, request: M) -> impl Future<Output = Result<M::Response, Failure>> {
+        self.call_path(request.rpc(), M::PATH, request.encode_to_vec())
+    }
+
+    async fn call_path<R: Message + Default>(
+        &self,
+        rpc: Rpc,
+        path: &'static str,
+        request: Vec<u8>,
+    ) -> Result<R, Failure> {
+        let response = self.call_encoded(rpc, path, request).await?;
+
+        let response = R::decode(response).map_err(decoding_failure)?;
+        self.check_response_size(response.encoded_len())?;
+        Ok(response)
+    }
+
+    async fn call_encoded(
+        &self,
+        rpc: Rpc,
+        path: &'static str,
+        request: Vec<u8>,
+    ) -> Result<Bytes, Failure> {
+        self.check_request_size(request.len())?;
+
+        let last = Mutex::new(None);
+        let record = |status: &Status| *last.lock() = Some(status.clone());
+        let result = self.client.call_encoded(rpc, path, request.into(), &record).await;
+        result.map_err(|error| Failure::request(&error, last.lock().as_ref()))
     }
 
     /// Reads a key, which needs a majority of the members.
@@ -373,22 +401,30 @@ impl Cluster {
         R: Message,
         A: Future<Output = Result<Response<R>, Status>>,
     {
-        let bytes = message.encoded_len();
+        self.check_request_size(message.encoded_len())?;
+        let answer = self.open(rpc, message, send).await?;
+        self.check_response_size(answer.encoded_len())?;
+        Ok(answer)
+    }
+
+    fn check_request_size(&self, bytes: usize) -> Result<(), Failure> {
         if bytes > self.request_bytes_max {
             let limit = self.request_bytes_max;
             let what = format!("trying to send message larger than max ({bytes} vs. {limit})");
             return Err(Failure::request_limit(&what)
                 .advise("`--max-request-bytes` raises the limit of this client."));
         }
-        let answer = self.open(rpc, message, send).await?;
-        let bytes = answer.encoded_len();
+        Ok(())
+    }
+
+    fn check_response_size(&self, bytes: usize) -> Result<(), Failure> {
         if bytes > self.answer_bytes_max {
             let limit = self.answer_bytes_max;
             let what = format!("grpc: received message larger than max ({bytes} vs. {limit})");
             return Err(Failure::request_limit(&what)
                 .advise("`--max-recv-bytes` raises the limit of this client."));
         }
-        Ok(answer)
+        Ok(())
     }
 
     /// Opens a stream of answers.
@@ -418,4 +454,9 @@ impl Cluster {
             Failure::request(&error, last.as_ref())
         })
     }
+}
+
+fn decoding_failure(error: DecodeError) -> Failure {
+    let status = Status::internal(error.to_string());
+    Failure::request(&undecodable(error), Some(&status))
 }

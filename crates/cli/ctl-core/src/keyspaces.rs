@@ -3,11 +3,10 @@
 mod etcd_file;
 mod restore;
 
-use metastore_client::{Client, Error, Reason, Rpc};
+use metastore_client::{Client, Error, Reason};
 use metastore_proto::metastore::v1 as own_pb;
-use metastore_proto::metastore::v1::keyspaces_client::KeyspacesClient;
 
-use crate::calls::send;
+use crate::calls::Call as _;
 use crate::failure::Failure;
 pub use etcd_file::EtcdFile;
 pub use etcd_files::digest::Digest;
@@ -23,8 +22,7 @@ pub async fn find(client: &Client, name: &str) -> Result<Option<own_pb::Keyspace
 }
 
 pub async fn list(client: &Client) -> Result<Vec<own_pb::Keyspace>, Failure> {
-    let (rpc, send) = (Rpc::repeatable("List"), send!(KeyspacesClient.keyspace_list));
-    let response = client.call(rpc, own_pb::KeyspaceListRequest {}, send).await;
+    let response = own_pb::KeyspaceListRequest {}.send_to(client).await;
     Ok(response.map_err(rejected)?.keyspaces)
 }
 
@@ -34,7 +32,7 @@ pub async fn delete(
     only_restore: bool,
 ) -> Result<own_pb::KeyspaceResponse, Error> {
     let request = own_pb::KeyspaceDeleteRequest { name: name.to_owned(), only_restore };
-    client.call(Rpc::once("Delete"), request, send!(KeyspacesClient.keyspace_delete)).await
+    request.send_to(client).await
 }
 
 pub fn keyspace_of(

@@ -1,12 +1,11 @@
 //! Refuses two clusters between which a migration would do harm, before anything is changed.
 
-use ctl_core::calls::{Call, send};
+use ctl_core::calls::Call as _;
 use ctl_core::failure::Failure;
 use metastore_client::{Client, Error, Reason, Rpc};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::AlarmType;
 use metastore_proto::metastore::v1::UpgradeStatusRequest;
-use metastore_proto::metastore::v1::upgrade_client::UpgradeClient;
 
 use super::alarm::{FOLLOWING, has_alarm};
 use super::newest_revision;
@@ -118,8 +117,8 @@ pub(super) async fn check_snapshot_source(
 /// Whether all members know the alarm [`MOVED`](super::alarm::MOVED), and take the hash of a new user's password while they follow.
 /// The releases of format level 2 do.
 pub(super) async fn is_current_metastore(client: &Client) -> Result<bool, Error> {
-    let (rpc, send) = (Rpc::repeatable("UpgradeStatus"), send!(UpgradeClient.upgrade_status));
-    match client.call(rpc, UpgradeStatusRequest {}, send).await {
+    let request = UpgradeStatusRequest {};
+    match request.send_to(client).await {
         Ok(status) => Ok(status.active_level.max(status.available_level) >= 2),
         Err(error) if error.is_temporary() => Err(error),
         Err(_) => Ok(false),
@@ -136,7 +135,7 @@ struct Identity {
 impl Identity {
     async fn of(client: &Client) -> Result<Identity, Error> {
         let (rpc, request) = (Rpc::repeatable("MemberList"), pb::MemberListRequest::default());
-        let answer = client.call(rpc, request, Call::send).await?;
+        let answer = request.send_as(rpc, client).await?;
         let cluster_id = answer.header.map_or(0, |header| header.cluster_id);
         Ok(Identity { cluster_id, members: answer.members })
     }

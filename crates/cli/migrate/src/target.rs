@@ -12,13 +12,14 @@ mod leases;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use ctl_core::calls::Call;
+use ctl_core::calls::send;
 use ctl_core::failure::Failure;
 use futures_util::future::join_all;
 use metastore_client::{Client, Error, Event, Get, KeyRange, KeyValue, LeaseId, Reason, Rpc};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::AlarmType;
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
+use metastore_proto::etcdserverpb::kv_client::KvClient;
 use tokio::task::JoinSet;
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::transport::Channel;
@@ -208,7 +209,10 @@ impl Target {
                     // An attempt that has timed out may still be executed.
                     txn.compare.extend(change.is_not_applied());
                 }
-                Call::send(channel.clone(), self.request(call.metadata(), change.revision, txn))
+                send!(KvClient.txn)(
+                    channel.clone(),
+                    self.request(call.metadata(), change.revision, txn),
+                )
             });
             let answers: Result<Vec<_>, Status> = join_all(sent).await.into_iter().collect();
             answers.map(Response::new)
@@ -220,7 +224,7 @@ impl Target {
 
     async fn send_txn(&self, revision: i64, txn: pb::TxnRequest) -> Result<pb::TxnResponse, Error> {
         let send = |channel, call: Request<()>| {
-            Call::send(channel, self.request(call.metadata(), revision, txn.clone()))
+            send!(KvClient.txn)(channel, self.request(call.metadata(), revision, txn.clone()))
         };
         let answer = self.client.call(Rpc::once("Txn"), (), send).await?;
         check_revision(&answer, revision).map(|()| answer)

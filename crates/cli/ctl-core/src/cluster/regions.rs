@@ -4,10 +4,10 @@ use metastore_client::Rpc;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::metastore::v1 as own_pb;
 use metastore_proto::metastore::v1::regions_client::RegionsClient;
+use prost::Message as _;
 use tonic::{Response, Status};
 
 use super::Cluster;
-use crate::calls::send;
 use crate::failure::Failure;
 
 impl Cluster {
@@ -17,7 +17,7 @@ impl Cluster {
     ) -> Result<own_pb::RegionStatusResponse, Failure> {
         let call = |credentials| {
             let request = own_pb::RegionStatusRequest { credentials };
-            self.call_with(Rpc::local("RegionStatus"), request, send!(RegionsClient.region_status))
+            self.call(request)
         };
         self.with_either_password(credentials, call).await.map_err(explain)
     }
@@ -27,16 +27,15 @@ impl Cluster {
         region: &str,
     ) -> Result<own_pb::RegionPreferResponse, Failure> {
         let request = own_pb::RegionPreferRequest { region: region.to_owned() };
-        self.call_with(Rpc::repeatable("RegionPrefer"), request, send!(RegionsClient.region_prefer))
-            .await
-            .map_err(explain)
+        self.call(request).await.map_err(explain)
     }
 
     pub async fn add_standby(
         &self,
         request: pb::MemberAddRequest,
     ) -> Result<pb::MemberAddResponse, Failure> {
-        self.call_with(Rpc::once("StandbyAdd"), request, send!(RegionsClient.standby_add))
+        let path = "/metastore.v1.Regions/StandbyAdd";
+        self.call_path(Rpc::once("StandbyAdd"), path, request.encode_to_vec())
             .await
             .map_err(explain)
     }
@@ -45,14 +44,13 @@ impl Cluster {
         &self,
         request: pb::MemberAddRequest,
     ) -> Result<pb::MemberAddResponse, Failure> {
-        self.call_with(Rpc::once("PlaceAdd"), request, send!(RegionsClient.place_add)).await
+        let path = "/metastore.v1.Regions/PlaceAdd";
+        self.call_path(Rpc::once("PlaceAdd"), path, request.encode_to_vec()).await
     }
 
     pub async fn demote(&self, id: u64) -> Result<pb::MemberListResponse, Failure> {
         let request = own_pb::MemberDemoteRequest { id };
-        self.call_with(Rpc::repeatable("MemberDemote"), request, send!(RegionsClient.member_demote))
-            .await
-            .map_err(explain)
+        self.call(request).await.map_err(explain)
     }
 
     /// Asks for a plan, until the member responds.
@@ -62,7 +60,7 @@ impl Cluster {
     ) -> Result<own_pb::RecoverResponse, Failure> {
         let call = |credentials| {
             let request = own_pb::RecoverRequest { credentials, ..request.clone() };
-            self.call_with(Rpc::local("Recover"), request, send!(RegionsClient.recover))
+            self.call(request)
         };
         self.with_either_password(request.credentials.clone(), call).await.map_err(explain)
     }

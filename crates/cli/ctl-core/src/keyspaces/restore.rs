@@ -7,15 +7,14 @@
 
 use std::time::Duration;
 
-use metastore_client::{Client, Error, Reason, Rpc};
+use metastore_client::{Client, Error, Reason};
 use metastore_proto::metastore::v1 as own_pb;
-use metastore_proto::metastore::v1::keyspaces_client::KeyspacesClient;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
 use super::etcd_file::EtcdFile;
 use super::{delete, keyspace_of, rejected};
-use crate::calls::send;
+use crate::calls::Call as _;
 use crate::failure::Failure;
 use crate::output::{Progress, say};
 
@@ -48,9 +47,7 @@ impl<'a> UnfinishedRestore<'a> {
     ) -> Result<UnfinishedRestore<'a>, Failure> {
         let (name_sent, settings) = (name.to_owned(), Some(settings));
         let request = own_pb::KeyspaceRestoreBeginRequest { name: name_sent, settings, replace };
-        let rpc = Rpc::repeatable("RestoreBegin");
-        let send = send!(KeyspacesClient.keyspace_restore_begin);
-        let id = keyspace_of(retry(|| client.call(rpc, request.clone(), send)).await)?.id;
+        let id = keyspace_of(retry(|| request.clone().send_to(client)).await)?.id;
         Ok(UnfinishedRestore { client, name, id, parts_count: 0 })
     }
 
@@ -64,9 +61,7 @@ impl<'a> UnfinishedRestore<'a> {
             let entries_count = entries.len() as u64;
             let (client, id, number) = (self.client, self.id, self.parts_count);
             let request = own_pb::KeyspaceRestorePartRequest { id, number, entries };
-            let rpc = Rpc::repeatable("RestorePart");
-            let send = send!(KeyspacesClient.keyspace_restore_part);
-            retry(|| client.call(rpc, request.clone(), send)).await.map_err(failed_step)?;
+            retry(|| request.clone().send_to(client)).await.map_err(failed_step)?;
             self.parts_count += 1;
             progress.add(entries_count);
         }
@@ -99,9 +94,7 @@ impl<'a> UnfinishedRestore<'a> {
     async fn finish(&self, ending: Ending) -> Result<own_pb::Keyspace, Failure> {
         let (id, parts, Ending { follow, only_if_unused }) = (self.id, self.parts_count, ending);
         let request = own_pb::KeyspaceRestoreFinishRequest { id, parts, follow, only_if_unused };
-        let rpc = Rpc::repeatable("RestoreFinish");
-        let send = send!(KeyspacesClient.keyspace_restore_finish);
-        match retry(|| self.client.call(rpc, request, send)).await {
+        match retry(|| request.send_to(self.client)).await {
             Ok(response) => keyspace_of(Ok(response)),
             Err(error) if error.is_temporary() => Err(Failure::from(error)
                 .advise("The restore may have finished: see the revision in `keyspace list`.")),

@@ -39,10 +39,13 @@ impl Named for mvccpb::Event {
 }
 
 pub fn message<M: Named>(message: &M, hex: bool) -> String {
-    let found =
-        MESSAGES.all_messages().find(|known| known.full_name().eq_ignore_ascii_case(M::NAME));
+    encoded_message(M::NAME, &message.encode_to_vec(), hex)
+}
+
+fn encoded_message(name: &str, message: &[u8], hex: bool) -> String {
+    let found = MESSAGES.all_messages().find(|known| known.full_name().eq_ignore_ascii_case(name));
     let descriptor = found.expect("a message of the protocol");
-    let message = DynamicMessage::decode(descriptor, message.encode_to_vec().as_slice());
+    let message = DynamicMessage::decode(descriptor, message);
     object(&message.expect("it was encoded just now"), hex)
 }
 

@@ -5,6 +5,7 @@ use ctl_core::calls::Call;
 use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::Failure;
 use ctl_core::input;
+use ctl_core::output::json::Named;
 use ctl_core::output::{print_json, print_line};
 use metastore_proto::etcdserverpb as pb;
 use serde_json::json;
@@ -130,7 +131,7 @@ async fn add_if_missing(cluster: &Cluster, request: impl Call) -> Result<bool, F
 pub(super) async fn change(
     context: &Context,
     line: String,
-    request: impl Call,
+    request: impl Call<Response: Named>,
 ) -> Result<(), Failure> {
     context.output()?.answer(&context.call(request).await?, |text| text.line(line), |_| ())
 }

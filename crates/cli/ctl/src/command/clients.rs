@@ -7,13 +7,10 @@ use std::time::Duration;
 
 use clap::Args;
 use conventions::duration;
-use ctl_core::calls::send;
 use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::Failure;
 use ctl_core::input::bytes;
 use ctl_core::output::Text;
-use metastore_client::Rpc;
-use metastore_proto::metastore::v1::clients_client::ClientsClient;
 use metastore_proto::metastore::v1::{ClientListRequest, ClientListResponse, ClientOrder};
 use serde_json::Value;
 
@@ -97,9 +94,7 @@ async fn fetch(
     cluster: &Cluster,
     request: ClientListRequest,
 ) -> Result<ClientListResponse, Failure> {
-    let list = cluster
-        .call_with(Rpc::local("ClientList"), request, send!(ClientsClient.client_list))
-        .await;
+    let list = cluster.call(request).await;
     list.map_err(|failure| match failure.message().contains("unknown service") {
         true => Failure::error("this member does not count its clients")
             .advise("It is etcd or an older MetaStore. Name a newer member in `--endpoints`."),

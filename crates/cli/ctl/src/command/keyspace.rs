@@ -5,14 +5,13 @@ mod restore;
 mod settings;
 
 use clap::Subcommand;
-use ctl_core::calls::send;
+use ctl_core::calls::Call as _;
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
 use ctl_core::keyspaces::{delete, keyspace_of, list, rejected};
 use ctl_core::output::{Format, say};
-use metastore_client::{Client, Rpc};
+use metastore_client::Client;
 use metastore_proto::metastore::v1 as own_pb;
-use metastore_proto::metastore::v1::keyspaces_client::KeyspacesClient;
 
 use crate::complete;
 use settings::Settings;
@@ -62,9 +61,8 @@ impl Keyspace {
             Keyspace::Create { name, settings } => {
                 let request =
                     own_pb::KeyspaceCreateRequest { name, settings: Some(settings.into()) };
-                let send = send!(KeyspacesClient.keyspace_create);
                 let client = connect().await?;
-                let created = keyspace_of(client.call(Rpc::once("Create"), request, send).await)?;
+                let created = keyspace_of(request.send_to(&client).await)?;
                 report::changed(output, &created, "created")?;
                 note_first_tenant(&client).await;
                 Ok(())
@@ -72,8 +70,7 @@ impl Keyspace {
             Keyspace::List => report::all(output, &list(&connect().await?).await?),
             Keyspace::Get { name } => {
                 let request = own_pb::KeyspaceGetRequest { name };
-                let send = send!(KeyspacesClient.keyspace_get);
-                let response = connect().await?.call(Rpc::repeatable("Get"), request, send).await;
+                let response = request.send_to(&connect().await?).await;
                 report::one(output, &keyspace_of(response)?)
             }
             Keyspace::Update { name, settings } => {
@@ -82,8 +79,7 @@ impl Keyspace {
                     return Err(Failure::arguments("keyspace update needs a setting to change"));
                 }
                 let request = own_pb::KeyspaceUpdateRequest { name, settings: Some(settings) };
-                let send = send!(KeyspacesClient.keyspace_update);
-                let response = connect().await?.call(Rpc::once("Update"), request, send).await;
+                let response = request.send_to(&connect().await?).await;
                 report::changed(output, &keyspace_of(response)?, "updated")
             }
             Keyspace::Delete { name, unfinished_restore } => {

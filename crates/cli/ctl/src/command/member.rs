@@ -143,7 +143,12 @@ fn check_url(url: &str) -> Result<(), Failure> {
     }
 }
 
-async fn change(context: &Context, request: impl Call, id: u64, done: &str) -> Result<(), Failure> {
+async fn change(
+    context: &Context,
+    request: impl Call<Response: Named>,
+    id: u64,
+    done: &str,
+) -> Result<(), Failure> {
     print_change(context.output()?, &context.call(request).await?, id, done)
 }
 

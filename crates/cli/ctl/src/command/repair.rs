@@ -1,14 +1,11 @@
 //! `repair allow`.
 
 use clap::Subcommand;
-use ctl_core::calls::send;
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
 use ctl_core::output::{Format, print_line};
-use metastore_client::Rpc;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::metastore::v1::RepairAllowRequest;
-use metastore_proto::metastore::v1::repairs_client::RepairsClient;
 use serde_json::json;
 
 use crate::regions::{self, json_id};
@@ -33,8 +30,7 @@ impl Repair {
         let members = cluster.call(pb::MemberListRequest { linearizable: true }).await?.members;
         let member = find(&members, &wanted)?;
         // A second request could arrive after the repair has begun, and would allow another one.
-        let (rpc, send) = (Rpc::once("RepairAllow"), send!(RepairsClient.repair_allow));
-        let allowed = cluster.call_with(rpc, RepairAllowRequest { id: member.id }, send).await;
+        let allowed = cluster.call(RepairAllowRequest { id: member.id }).await;
         allowed.map_err(|failure| match failure.message().contains("unknown service") {
             true => failure.advise("This member is etcd, or a MetaStore without automatic repair."),
             false => failure,

@@ -1,13 +1,10 @@
 //! `upgrade status`, `upgrade finalize`.
 
 use clap::Subcommand;
-use ctl_core::calls::send;
 use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::Failure;
 use ctl_core::output::{Format, Output, Table, print_line};
-use metastore_client::Rpc;
 use metastore_proto::metastore::v1 as own_pb;
-use metastore_proto::metastore::v1::upgrade_client::UpgradeClient;
 use serde_json::json;
 
 #[derive(Debug, Subcommand)]
@@ -31,9 +28,7 @@ impl Upgrade {
                 let level = status.available_level;
                 context.confirm(&format!("This activates format level {level}, and rules out a rollback to an older release"))?;
             }
-            let (rpc, send) =
-                (Rpc::repeatable("UpgradeFinalize"), send!(UpgradeClient.upgrade_finalize));
-            status = cluster.call_with(rpc, own_pb::UpgradeFinalizeRequest {}, send).await?;
+            status = cluster.call(own_pb::UpgradeFinalizeRequest {}).await?;
         }
         print(output, &status, level_before)
     }
@@ -45,9 +40,7 @@ async fn find_member(context: &Context) -> Result<(Cluster, own_pb::UpgradeRespo
     for endpoint in &context.options.endpoints {
         let ask = async {
             let cluster = context.connect_one(endpoint).await?;
-            let (rpc, send) =
-                (Rpc::repeatable("UpgradeStatus"), send!(UpgradeClient.upgrade_status));
-            let status = cluster.call_with(rpc, own_pb::UpgradeStatusRequest {}, send).await?;
+            let status = cluster.call(own_pb::UpgradeStatusRequest {}).await?;
             Ok::<_, Failure>((cluster, status))
         };
         match ask.await {

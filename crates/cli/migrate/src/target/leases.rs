@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ctl_core::calls::Call;
+use ctl_core::calls::Call as _;
 use ctl_core::failure::Failure;
 use futures_util::future::{join_all, try_join_all};
 use metastore_client::{Client, Error, LeaseId, Reason, Rpc};
@@ -49,7 +49,7 @@ impl Target {
         let ttl = i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX);
         let request = pb::LeaseGrantRequest { id: id.0, ttl };
         let rpc = Rpc::repeatable("LeaseGrant");
-        match self.client.call(rpc, request, Call::send).await {
+        match request.send_as(rpc, &self.client).await {
             Err(Error::Refused { reason: Reason::LeaseExists, .. }) => Ok(()),
             result => result.map(drop),
         }

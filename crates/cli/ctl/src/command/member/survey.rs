@@ -1,12 +1,9 @@
 //! Asks a member of any release for what [`plans::members`] needs to know.
 
-use ctl_core::calls::send;
 use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::Failure;
 use futures_util::future::join_all;
-use metastore_client::Rpc;
 use metastore_proto::etcdserverpb as pb;
-use metastore_proto::metastore::v1::upgrade_client::UpgradeClient;
 use metastore_proto::metastore::v1::{RegionMember, UpgradeStatusRequest, region_member};
 use plans::members::{Fault, Member, Role, Wanted};
 
@@ -101,8 +98,7 @@ pub(super) async fn last_known(
 }
 
 pub(super) async fn active_level(cluster: &Cluster) -> Result<u64, Failure> {
-    let (rpc, send) = (Rpc::repeatable("UpgradeStatus"), send!(UpgradeClient.upgrade_status));
-    Ok(or_default(cluster.call_with(rpc, UpgradeStatusRequest {}, send).await)?.active_level)
+    Ok(or_default(cluster.call(UpgradeStatusRequest {}).await)?.active_level)
 }
 
 /// An empty response if the member is etcd, or of a release without the service.
