@@ -9,6 +9,8 @@ mod requests;
 
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
+use tonic::transport::Channel;
+use tonic::{Request, Response, Status};
 
 pub(crate) use answers::revision;
 pub use answers::{DeleteResponse, GetResponse, KeyValue, PutResponse};
@@ -43,7 +45,7 @@ impl Client {
         self.namespace.enter(&mut request.key, &mut request.range_end);
         // A member answers it alone, whether it has a leader or not.
         let rpc = if request.serializable { Rpc::local("Range") } else { Rpc::repeatable("Range") };
-        let answer = self.call(rpc, request, send!(KvClient.range)).await?;
+        let answer = self.call(rpc, request, send_range).await?;
         Ok(GetResponse::from_message(answer, &self.namespace))
     }
 
@@ -125,4 +127,12 @@ impl Client {
         let request = pb::CompactionRequest { revision, physical: false };
         self.call(Rpc::once("Compact"), request, send!(KvClient.compact)).await.map(drop)
     }
+}
+
+/// A closure in [`Client::get`] would compile the call again for each type of argument.
+fn send_range(
+    channel: Channel,
+    request: Request<pb::RangeRequest>,
+) -> impl Future<Output = Result<Response<pb::RangeResponse>, Status>> {
+    send!(KvClient.range)(channel, request)
 }
