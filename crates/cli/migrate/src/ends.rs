@@ -5,7 +5,7 @@ use ctl_core::failure::Failure;
 use metastore_client::{Client, Error, Reason, Rpc};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::AlarmType;
-use metastore_proto::metastore::v1::UpgradeStatusRequest;
+use metastore_proto::metastore::v1::{KeyspaceListRequest, UpgradeStatusRequest};
 
 use super::alarm::{FOLLOWING, has_alarm};
 use super::newest_revision;
@@ -60,8 +60,9 @@ pub(super) async fn check_no_other_keyspaces(source: &Client) -> Result<(), Fail
 
 /// Whether the client is in the keyspace `default`, and that is not the only one.
 async fn has_other_keyspaces(client: &Client) -> Result<bool, Error> {
-    match client.keyspaces().list().await {
-        Ok(keyspaces) => Ok(keyspaces.len() > 1),
+    let listed = KeyspaceListRequest {}.send_to(client).await;
+    match listed {
+        Ok(listed) => Ok(listed.keyspaces.len() > 1),
         Err(error) if error.is_temporary() => Err(error),
         // etcd lacks the call, and the other keyspaces may not use it.
         Err(_) => Ok(false),
@@ -70,7 +71,8 @@ async fn has_other_keyspaces(client: &Client) -> Result<bool, Error> {
 
 /// Whether the client, which has the role root, is in another keyspace than `default`.
 pub(super) async fn is_tenant(client: &Client) -> bool {
-    client.keyspaces().list().await.is_err_and(|it| it.reason() == Some(Reason::PermissionDenied))
+    let listed = KeyspaceListRequest {}.send_to(client).await;
+    listed.is_err_and(|it| it.reason() == Some(Reason::PermissionDenied))
 }
 
 /// Refuses to fill a keyspace from itself, or from `default` of its own cluster. `admin` is connected to that `default`, and

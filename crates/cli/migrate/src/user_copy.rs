@@ -8,8 +8,10 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use ctl_core::calls::Call as _;
 use ctl_core::failure::Failure;
 use metastore_client::Client;
+use metastore_proto::etcdserverpb as pb;
 use tokio::time::{Instant, sleep};
 
 use super::ends::is_current_metastore;
@@ -87,7 +89,7 @@ impl UserCopy {
     /// Removes the role [`AHEAD`], after the last copy.
     pub(super) async fn finish(&self, target: &Target) -> Result<(), Failure> {
         if self.has_ahead_role {
-            target.client().auth().delete_role(AHEAD).await?;
+            Step::DeleteRole(AHEAD.to_owned()).send(target.client()).await?;
         }
         Ok(())
     }
@@ -163,7 +165,7 @@ impl UserCopy {
                 Some(missing) => steps.extend(padding(wanted, missing)),
                 None if found.is_ahead || wanted.passwords.is_empty() => {}
                 None => {
-                    client.auth().add_role(AHEAD).await?;
+                    Step::AddRole(AHEAD.to_owned()).send(client).await?;
                     self.has_ahead_role = true;
                 }
             }
@@ -172,7 +174,7 @@ impl UserCopy {
             step.send(client).await?;
         }
         if enables {
-            client.auth().enable().await?;
+            pb::AuthEnableRequest {}.send_to(client).await?;
         }
         let copy = Users { revision: None, ..Users::of(client).await? };
         match wanted.difference(&copy) {

@@ -117,10 +117,9 @@ fn types_by_range(rights: &BTreeSet<Right>) -> BTreeMap<(&Bytes, &Bytes), Type> 
 impl Step {
     /// Each step raises the revision of the users by one.
     pub(super) async fn send(self, client: &Client) -> Result<(), Error> {
-        let auth = client.auth();
         match self {
-            Step::Disable => auth.disable().await,
-            Step::AddRole(role) => auth.add_role(&role).await,
+            Step::Disable => pb::AuthDisableRequest {}.send_to(client).await.map(drop),
+            Step::AddRole(name) => pb::AuthRoleAddRequest { name }.send_to(client).await.map(drop),
             Step::GrantPermission { role: name, permission } => {
                 let request = pb::AuthRoleGrantPermissionRequest { name, perm: Some(permission) };
                 request.send_to(client).await.map(drop)
@@ -130,7 +129,9 @@ impl Step {
                 request.send_to(client).await.map(drop)
             }
             Step::AddUser { user, password: Password::None } => {
-                auth.add_user_without_password(&user).await
+                let options = Some(UserAddOptions { no_password: true });
+                let request = pb::AuthUserAddRequest { name: user, options, ..Default::default() };
+                request.send_to(client).await.map(drop)
             }
             Step::AddUser { user: name, password: Password::Hash(hash) } => {
                 // Where the hash is ignored, the user has this password, and no role, until the next step.
@@ -145,10 +146,18 @@ impl Step {
                 let request = pb::AuthUserChangePasswordRequest { name, password, hashed_password };
                 request.send_to(client).await.map(drop)
             }
-            Step::GrantRole { user, role } => auth.grant_role(&user, &role).await,
-            Step::RevokeRole { user, role } => auth.revoke_role(&user, &role).await,
-            Step::DeleteUser(user) => auth.delete_user(&user).await,
-            Step::DeleteRole(role) => auth.delete_role(&role).await,
+            Step::GrantRole { user, role } => {
+                pb::AuthUserGrantRoleRequest { user, role }.send_to(client).await.map(drop)
+            }
+            Step::RevokeRole { user, role } => {
+                pb::AuthUserRevokeRoleRequest { name: user, role }.send_to(client).await.map(drop)
+            }
+            Step::DeleteUser(name) => {
+                pb::AuthUserDeleteRequest { name }.send_to(client).await.map(drop)
+            }
+            Step::DeleteRole(role) => {
+                pb::AuthRoleDeleteRequest { role }.send_to(client).await.map(drop)
+            }
         }
     }
 }
