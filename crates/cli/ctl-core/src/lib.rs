@@ -11,6 +11,7 @@ pub mod calls;
 pub mod cluster;
 pub mod failure;
 pub mod input;
+pub mod join;
 pub mod keyspaces;
 pub mod options;
 pub mod output;

@@ -3,6 +3,7 @@
 //! The script of `completion bash` starts the program for each completion, with the words of the line as arguments.
 
 use std::ffi::{OsStr, OsString};
+use std::pin::{Pin, pin};
 use std::time::Duration;
 
 use clap_complete::CompleteEnv;
@@ -69,7 +70,7 @@ pub(crate) fn roles() -> ArgValueCompleter {
 pub(crate) fn keyspaces() -> ArgValueCompleter {
     ArgValueCompleter::new(|current: &OsStr| {
         ask(current, async |cluster| {
-            let keyspaces = cluster.client.keyspaces().list().await?;
+            let keyspaces = ctl_core::keyspaces::list(&cluster.client).await?;
             Ok(keyspaces.into_iter().map(|keyspace| keyspace.name).collect())
         })
     })
@@ -94,21 +95,29 @@ fn ask(
     current: &OsStr,
     names: impl AsyncFnOnce(&Cluster) -> Result<Vec<String>, Failure>,
 ) -> Vec<CompletionCandidate> {
+    wait_for_names(current, pin!(async { names(&connect().await?).await.ok() }))
+}
+
+async fn connect() -> Option<Cluster> {
     let definition = cli::with_any_values(Options::definition()).args_override_self(true);
-    let asking = async {
-        let parsed = environment::parse(&definition, &options_on_line(&definition)).ok()??;
-        let options = discovery::resolve(parsed.cli).await.ok()?.with_password_read().ok()?;
-        let has_secret = options.user.contains(':')
-            || !options.password.is_empty()
-            || !options.auth_jwt_token.is_empty();
-        if !options.user.is_empty() && !has_secret {
-            // The question would disturb the line as well.
-            return None;
-        }
-        let program = "metastorectl".to_owned();
-        let context = Context { program, is_server: false, options, given: parsed.given };
-        names(&context.connect().await.ok()?).await.ok()
-    };
+    let parsed = environment::parse(&definition, &options_on_line(&definition)).ok()??;
+    let options = discovery::resolve(parsed.cli).await.ok()?.with_password_read().ok()?;
+    let has_secret = options.user.contains(':')
+        || !options.password.is_empty()
+        || !options.auth_jwt_token.is_empty();
+    if !options.user.is_empty() && !has_secret {
+        // The question would disturb the line as well.
+        return None;
+    }
+    let program = "metastorectl".to_owned();
+    let context = Context { program, is_server: false, options, given: parsed.given };
+    context.connect().await.ok()
+}
+
+fn wait_for_names(
+    current: &OsStr,
+    asking: Pin<&mut dyn Future<Output = Option<Vec<String>>>>,
+) -> Vec<CompletionCandidate> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let Ok(runtime) = runtime else { return Vec::new() };
     let names = runtime.block_on(async { timeout(PATIENCE, asking).await.ok().flatten() });

@@ -7,6 +7,7 @@ use std::future::poll_fn;
 
 use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::Failure;
+use futures_util::FutureExt as _;
 use http_body_util::{BodyExt as _, Empty};
 use hyper::body::{Body, Bytes};
 use hyper::client::conn::http1;
@@ -114,20 +115,21 @@ async fn request(context: &Context, endpoint: &str, page: Page<'_>) -> Result<St
 async fn fetch_plain(endpoint: &str, page: Page<'_>) -> Result<String, Source> {
     if let Some(path) = endpoint.trim().strip_prefix("unix:") {
         let socket = UnixStream::connect(path.strip_prefix("//").unwrap_or(path)).await?;
-        return fetch_from(socket, "localhost", page).await;
+        return fetch_from(Box::new(socket), "localhost", page).await;
     }
     let address = endpoint.trim().trim_start_matches("http://").trim_end_matches('/');
-    fetch_from(metastore_dial::connect(address).await?, address, page).await
+    fetch_from(Box::new(metastore_dial::connect(address).await?), address, page).await
 }
 
-async fn fetch_from(
-    socket: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    host: &str,
-    page: Page<'_>,
-) -> Result<String, Source> {
+/// One type for both kinds of sockets, so that the HTTP client is compiled once.
+trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Socket for S {}
+
+async fn fetch_from(socket: Box<dyn Socket>, host: &str, page: Page<'_>) -> Result<String, Source> {
     let (mut sender, connection) = http1::handshake(TokioIo::new(socket)).await?;
     // Its errors are those of the request.
-    tokio::spawn(connection);
+    tokio::spawn(connection.map(drop).boxed());
     let request = page.request().header(http::header::HOST, host).body(Empty::<Bytes>::new())?;
     Ok(text(sender.send_request(request).await?).await?)
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ctl_core::calls::Call as _;
 use ctl_core::failure::Failure;
-use futures_util::future::try_join_all;
+use ctl_core::join::try_join_all;
 use metastore_client::{Client, Error, Get, KeyRange, Reason};
 use metastore_proto::etcdserverpb as pb;
 

@@ -14,7 +14,8 @@ use std::time::{Duration, Instant};
 
 use ctl_core::calls::send;
 use ctl_core::failure::Failure;
-use futures_util::future::join_all;
+use ctl_core::join::join_all;
+use futures_util::FutureExt as _;
 use metastore_client::{Client, Error, Event, Get, KeyRange, KeyValue, LeaseId, Reason, Rpc};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::AlarmType;
@@ -71,7 +72,7 @@ impl Target {
         let is_following = has_alarm(&client, FOLLOWING).await?;
         let mut renewals = JoinSet::new();
         if !is_following {
-            renewals.spawn(renew_leases(client.clone()));
+            renewals.spawn(renew_leases(client.clone()).boxed());
         }
         let leases = client.leases().await?.into_iter().collect();
         let revision = newest_revision(&client).await?;

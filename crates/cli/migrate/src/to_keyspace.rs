@@ -12,8 +12,8 @@ use std::path::Path;
 use clap::Args;
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
+use ctl_core::join::join_all;
 use ctl_core::keyspaces::{self, DEFAULT, Digest, Ending, EtcdFile, UnfinishedRestore};
-use futures_util::future::join_all;
 use metastore_client::{Client, Error, Reason};
 use metastore_proto::metastore::v1 as own_pb;
 

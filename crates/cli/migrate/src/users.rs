@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use ctl_core::calls::Call;
 use ctl_core::failure::Failure;
-use futures_util::future::try_join_all;
+use ctl_core::join::try_join_all;
 use key_tools::who_can::grants;
 use metastore_client::{Client, Error, Reason};
 use metastore_proto::authpb::Permission;
@@ -69,7 +69,6 @@ pub(super) async fn difference(source: &Client, target: &Client) -> Result<Optio
 impl Users {
     /// The lists may be newer than the revision.
     pub(super) async fn of(client: &Client) -> Result<Users, Error> {
-        let auth = client.auth();
         let mut users = match status(client).await? {
             Some(status) => Users {
                 is_enabled: status.enabled,
@@ -78,13 +77,15 @@ impl Users {
             },
             None => Users { is_enabled: checks_passwords(client).await?, ..Users::default() },
         };
-        for names in auth.users().await?.chunks(NAMES_AT_ONCE) {
-            let roles =
-                try_join_all(names.iter().map(|name| unless_deleted(auth.roles_of(name)))).await?;
-            let roles = roles.into_iter().map(BTreeSet::from_iter);
+        let listed = pb::AuthUserListRequest {}.send_to(client).await?;
+        for names in listed.users.chunks(NAMES_AT_ONCE) {
+            let get = |name: &String| pb::AuthUserGetRequest { name: name.clone() }.send_to(client);
+            let roles = try_join_all(names.iter().map(|name| unless_deleted(get(name)))).await?;
+            let roles = roles.into_iter().map(|user| BTreeSet::from_iter(user.roles));
             users.roles_by_user.extend(names.iter().cloned().zip(roles));
         }
-        for names in auth.roles().await?.chunks(NAMES_AT_ONCE) {
+        let listed = pb::AuthRoleListRequest {}.send_to(client).await?;
+        for names in listed.roles.chunks(NAMES_AT_ONCE) {
             let get = |role: &String| pb::AuthRoleGetRequest { role: role.clone() }.send_to(client);
             let roles = try_join_all(names.iter().map(|name| unless_deleted(get(name)))).await?;
             for (name, role) in names.iter().zip(roles) {

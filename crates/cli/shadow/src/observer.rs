@@ -15,8 +15,8 @@ use std::time::{Duration, Instant};
 
 use conventions::signals;
 use ctl_core::failure::Failure;
+use ctl_core::join::join_all;
 use ctl_core::output::quoted;
-use futures_util::future::join_all;
 use metastore_client::{Client, Error, Event, LeaseId};
 use metastore_proto::etcdserverpb as pb;
 use migrate::{Changes, Target, request_of, revision_of};

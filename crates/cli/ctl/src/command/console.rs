@@ -19,6 +19,7 @@ use conventions::signals;
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
 use ctl_core::output::{Format, print_line, say};
+use futures_util::FutureExt as _;
 use http::{Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::{Bytes, Incoming};
@@ -81,7 +82,7 @@ impl Console {
         loop {
             tokio::select! {
                 accepted = listener.accept() => match accepted {
-                    Ok((socket, _)) => drop(tokio::spawn(Arc::clone(&server).serve(socket))),
+                    Ok((socket, _)) => drop(tokio::spawn(Arc::clone(&server).serve(socket).boxed())),
                     Err(_) => tokio::time::sleep(ACCEPT_PAUSE).await,
                 },
                 () = server.logged_out.notified() => break,

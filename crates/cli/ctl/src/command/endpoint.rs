@@ -7,9 +7,9 @@ use conventions::duration;
 use ctl_core::calls::Call;
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
+use ctl_core::join::join_all;
 use ctl_core::options::integer;
 use ctl_core::output::{Format, Output, Table, Text, json, list, print_line, quoted, say, size};
-use futures_util::future::join_all;
 use metastore_proto::etcdserverpb as pb;
 
 #[derive(Args, Debug)]
@@ -82,7 +82,7 @@ async fn health(context: &Context, output: Output, endpoints: &[String]) -> Resu
         let started = Instant::now();
         let error = check(context, endpoint).await.err();
         let error = error.map(|failure| failure.message().to_owned());
-        Health { endpoint, took: duration::text(started.elapsed()), error }
+        Health { endpoint: endpoint.clone(), took: duration::text(started.elapsed()), error }
     });
     let all = join_all(all).await;
     match output.format {
@@ -116,14 +116,14 @@ async fn check(context: &Context, endpoint: &str) -> Result<(), Failure> {
     Err(Failure::error(format!("Active Alarm(s): {}", names.collect::<String>())))
 }
 
-struct Health<'a> {
-    endpoint: &'a str,
+struct Health {
+    endpoint: String,
     took: String,
     /// Why it is not healthy.
     error: Option<String>,
 }
 
-impl Health<'_> {
+impl Health {
     fn print_simple(&self) -> Result<(), Failure> {
         let Health { endpoint, took, error } = self;
         let Some(error) = error else {
@@ -136,13 +136,14 @@ impl Health<'_> {
 
     fn row(&self) -> Row {
         let (is_healthy, error) = (self.error.is_none(), self.error.as_deref().unwrap_or_default());
-        let cells = [self.endpoint, &is_healthy.to_string(), &self.took, error].map(str::to_owned);
+        let cells =
+            [self.endpoint.as_str(), &is_healthy.to_string(), &self.took, error].map(str::to_owned);
         let mut fields = Text::default();
         fields.field("Endpoint", quoted(self.endpoint.as_bytes()));
         fields.field("Health", is_healthy);
         fields.field("Took", &self.took);
         fields.field("Error", error);
-        let [endpoint, took, error] = [self.endpoint, &self.took, error].map(json::string);
+        let [endpoint, took, error] = [self.endpoint.as_str(), &self.took, error].map(json::string);
         let error = if is_healthy { String::new() } else { format!(r#","error":{error}"#) };
         let json =
             format!(r#"{{"endpoint":{endpoint},"health":{is_healthy},"took":{took}{error}}}"#);

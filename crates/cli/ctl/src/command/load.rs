@@ -6,6 +6,7 @@ use clap::Args;
 use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::{Exit, Failure};
 use ctl_core::output::Text;
+use futures_util::FutureExt as _;
 use metastore_client::{Client, Error, Get, KeyRange};
 use metastore_proto::etcdserverpb as pb;
 
@@ -106,7 +107,8 @@ pub(super) async fn send_all<F>(
 where
     F: Future<Output = Answers> + Send + 'static,
 {
-    let senders: Vec<_> = clients.into_iter().map(|client| tokio::spawn(send(client))).collect();
+    let senders: Vec<_> =
+        clients.into_iter().map(|client| tokio::spawn(send(client).boxed())).collect();
     let mut all = Answers::default();
     for sender in senders {
         let one = sender.await.map_err(|error| Failure::error(error.to_string()))?;

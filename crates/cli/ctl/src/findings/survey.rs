@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::Failure;
-use futures_util::future::join_all;
+use ctl_core::join::join_all;
 use key_tools::metrics::{Metrics, label};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::metastore::v1::MemberUpkeep;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ctl_core::calls::Call as _;
 use ctl_core::failure::Failure;
-use futures_util::future::{join_all, try_join_all};
+use ctl_core::join::{join_all, try_join_all};
 use metastore_client::{Client, Error, LeaseId, Reason, Rpc};
 use metastore_proto::etcdserverpb as pb;
 

@@ -2,7 +2,7 @@
 
 use ctl_core::cluster::{Cluster, Context};
 use ctl_core::failure::Failure;
-use futures_util::future::join_all;
+use ctl_core::join::join_all;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::metastore::v1::{RegionMember, UpgradeStatusRequest, region_member};
 use plans::members::{Fault, Member, Role, Wanted};

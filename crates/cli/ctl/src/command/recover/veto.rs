@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ctl_core::cluster::Context;
 use ctl_core::failure::Failure;
-use futures_util::future::join_all;
+use ctl_core::join::join_all;
 use metastore_proto::metastore::v1::region_member::Role;
 use metastore_proto::metastore::v1::{RecoverRequest, RecoverResponse, RegionMember};
 use tokio::time::timeout;

@@ -6,8 +6,8 @@ use std::net::{IpAddr, SocketAddr};
 
 use clap::Args;
 use ctl_core::failure::Failure;
+use ctl_core::join::join_all;
 use ctl_core::output::{say, shown};
-use futures_util::future::join_all;
 use plans::members::{Cluster, Wanted};
 use url::Url;
 
