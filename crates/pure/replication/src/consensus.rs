@@ -73,49 +73,15 @@
 //! It does *not* know what a command means, does not write, send or wait, and keeps no data but the
 //! newest part of the log.
 
-mod admit;
-mod apply_queue;
-mod catch_up;
-mod clock;
-mod committed;
-mod damaged_files;
-mod directed;
-mod failover;
-mod first_write;
-mod followers;
-mod force_new_cluster;
-mod forwarding;
-mod history;
-mod leadership;
-mod levels;
-mod liveness;
-mod log_bridge;
-mod log_view;
-mod lost_state;
-mod membership;
-mod membership_changes;
-mod open;
-mod pipeline;
-mod preference;
-mod proposals;
+mod data_loss;
+mod elections;
+mod log;
+mod members;
 pub mod queues;
-mod raft_messages;
-mod raft_storage;
-mod readies;
-mod reads;
-mod recovery;
-mod recovery_entry;
-mod removed_members;
-mod repair;
-mod replacement;
-mod restart;
-mod retention;
-mod snapshot_transfers;
+mod raft_adapter;
+mod requests;
+mod startup;
 mod status;
-pub mod timeouts;
-mod unlogged_time;
-mod wire;
-mod writes;
 
 use std::collections::VecDeque;
 use std::mem::take;
@@ -131,35 +97,36 @@ use crate::messages::{ConsensusInput, ConsensusOutput, EntryId, Fatal, ProposalE
 use crate::peer::ToConsensus;
 use crate::wal::Writer;
 
-use apply_queue::ApplyQueue;
-pub use clock::Clock;
-pub use damaged_files::DurableFiles;
-use first_write::FirstWrite;
-use followers::Followers;
-use forwarding::Unconfirmed;
-use history::PendingProofs;
-use leadership::DiskWatch;
-use levels::PeerLevels;
-use liveness::Liveness;
-pub use lost_state::lost_state;
-use membership::Membership;
-pub use open::{
+use data_loss::history::PendingProofs;
+use data_loss::recovery::Recovering;
+use data_loss::repair::Repair;
+use data_loss::repair::conditions::Heard;
+use data_loss::replacement::Replacement;
+use elections::leadership::DiskWatch;
+use elections::liveness::Liveness;
+use elections::preference::Preference;
+pub use elections::timeouts;
+pub use log::damaged_files::DurableFiles;
+use log::followers::Followers;
+use log::pipeline::Pipeline;
+use log::snapshot_transfers::SnapshotTransfers;
+use log::writes::release;
+use members::levels::PeerLevels;
+use members::membership::Membership;
+use members::removed_members::RemovedMembers;
+use raft_adapter::raft_storage::RaftStorage;
+use requests::apply_queue::ApplyQueue;
+pub use requests::clock::Clock;
+use requests::forwarding::Unconfirmed;
+use requests::proposals::Proposals;
+use requests::reads::Reads;
+use requests::unlogged_time::UnloggedTime;
+use startup::first_write::FirstWrite;
+pub use startup::lost_state::lost_state;
+pub use startup::open::{
     Config, EngineState, LostTables, OpenError, bootstrap, encode_members, join, restored,
 };
-use pipeline::Pipeline;
-use preference::Preference;
-use proposals::Proposals;
-use raft_storage::RaftStorage;
-use reads::Reads;
-use recovery::Recovering;
-use removed_members::RemovedMembers;
-use repair::Repair;
-use repair::conditions::Heard;
-use replacement::Replacement;
-pub use restart::Restart;
-use snapshot_transfers::SnapshotTransfers;
-use unlogged_time::UnloggedTime;
-use writes::release;
+pub use startup::restart::Restart;
 
 type Emit<'a> = &'a mut dyn FnMut(ConsensusOutput);
 

@@ -1,4 +1,4 @@
-//! What the consensus tells its shell and the other members about a repair. `consensus/repair.rs` carries it out.
+//! What the consensus tells its shell and the other members about a repair. `consensus/data_loss/repair.rs` carries it out.
 //!
 //! | the member has | remedy | it votes meanwhile |
 //! |---|---|---|

@@ -59,6 +59,13 @@ const PUBLIC_TARGETS: &[(&str, &str)] = &[
     ("metastore::process", "server::run"),
     ("metastore::run::end", "server::run"),
     ("metastore", "server"),
+    ("replication::consensus::data_loss", "node::consensus"),
+    ("replication::consensus::elections", "node::consensus"),
+    ("replication::consensus::log", "node::consensus"),
+    ("replication::consensus::members", "node::consensus"),
+    ("replication::consensus::raft_adapter", "node::consensus"),
+    ("replication::consensus::requests", "node::consensus"),
+    ("replication::consensus::startup", "node::consensus"),
     ("replication", "node"),
     ("telemetry::low_priority", "server::background"),
     ("telemetry::supervised", "server::supervised"),
@@ -137,6 +144,8 @@ fn modules_have_the_targets_that_releases_have_documented() {
         ("metastore::run", "server::run"),
         ("metastore_client::retry", "metastore_client::retry"),
         ("replication::consensus", "node::consensus"),
+        ("replication::consensus::data_loss::repair::notes", "node::consensus::repair::notes"),
+        ("replication::consensus::members::membership", "node::consensus::membership"),
     ] {
         assert_eq!(public_target(module), target);
     }
