@@ -19,6 +19,7 @@ mod keyspaces;
 mod leases;
 mod locks;
 mod members;
+mod methods;
 mod parameters;
 mod problem;
 mod watch;
@@ -122,8 +123,7 @@ async fn open(
     let mut calls = Calls::new(services, caller);
     if let Some((name, password)) = parameters::basic_login(request.headers()) {
         let login = pb::AuthenticateRequest { name, password };
-        let path = "/etcdserverpb.Auth/Authenticate";
-        let answer: pb::AuthenticateResponse = calls.call(path, &login).await?;
+        let answer = calls.call(&login).await?;
         calls.set_token(&answer.token);
     }
     Ok((calls, request))

@@ -42,19 +42,18 @@ pub(super) async fn answer(calls: Calls, request: Request) -> Answer {
             };
             let puts = pairs.into_iter().map(put).collect::<Result<_, Problem>>()?;
             let request = BatchPutRequest { puts, atomic };
-            let done = calls.call("/metastore.v1.Batch/BatchPut", &request).await?;
+            let done = calls.call(&request).await?;
             changed(done, request.puts.iter().map(|put| &put.key), reservation)
         }
         "/batch/delete" => {
             let request = BatchDeleteRequest { keys: keys(&body, bytes_of)?, atomic };
-            let done = calls.call("/metastore.v1.Batch/BatchDelete", &request).await?;
+            let done = calls.call(&request).await?;
             changed(done, request.keys.iter(), reservation)
         }
         "/batch/get" => {
             let keys = keys(&body, bytes_of)?;
             let request = BatchGetRequest { keys, ..BatchGetRequest::default() };
-            let found: pb::RangeResponse =
-                calls.call("/metastore.v1.Batch/BatchGet", &request).await?;
+            let found = calls.call(&request).await?;
             charge_items(&mut reservation, &found.kvs)?;
             let revision = found.header.unwrap_or_default().revision;
             let body = move |items: Vec<Value>| json!({ "revision": revision, "items": items });

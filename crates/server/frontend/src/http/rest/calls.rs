@@ -5,13 +5,11 @@ use api::{Caller, Token};
 use bytes::Bytes;
 use http::{HeaderValue, Uri};
 use metastore_proto::etcdserverpb as pb;
-use prost::Message;
 use tonic::Status;
 
+use super::methods::GrpcRequest;
 use crate::grpc::Services;
 use crate::http::answer::{AnswerMessages, framed, grpc_headers};
-
-pub(super) const RANGE: &str = "/etcdserverpb.KV/Range";
 
 /// The services, and who calls them.
 #[derive(Clone)]
@@ -49,32 +47,31 @@ impl Calls {
     }
 
     /// A call with one request and one response.
-    pub(super) async fn call<R: Message + Default>(
-        &self,
-        path: &'static str,
-        request: &impl Message,
-    ) -> Result<R, Status> {
-        let message = self.begin(path, request).await?.next_as().await?;
+    pub(super) async fn call<R: GrpcRequest>(&self, request: &R) -> Result<R::Response, Status> {
+        let message = self.send(R::PATH, framed(request)?).await?.next_as().await?;
         message.ok_or_else(|| Status::internal("the answer has no message"))
     }
 
     /// A call whose responses are read one by one.
-    pub(super) async fn begin(
+    pub(super) async fn begin<R: GrpcRequest>(
         &self,
-        path: &'static str,
-        request: &impl Message,
+        request: &R,
     ) -> Result<AnswerMessages, Status> {
-        let (mut metadata, body) = (grpc_headers(), framed(request)?.into());
+        self.send(R::PATH, framed(request)?).await
+    }
+
+    async fn send(&self, path: &'static str, request: Bytes) -> Result<AnswerMessages, Status> {
+        let mut metadata = grpc_headers();
         if self.needs_leader {
             metadata.insert("hasleader", HeaderValue::from_static("true"));
         }
         let (method, caller) = (Uri::from_static(path), self.caller.clone());
-        AnswerMessages::request(&self.services, method, metadata, body, caller).await
+        AnswerMessages::request(&self.services, method, metadata, request.into(), caller).await
     }
 
     /// Reads a key without its value.
     pub(super) async fn look_up(&self, key: &Bytes) -> Result<pb::RangeResponse, Status> {
         let get = pb::RangeRequest { key: key.clone(), keys_only: true, ..Default::default() };
-        self.call(RANGE, &get).await
+        self.call(&get).await
     }
 }

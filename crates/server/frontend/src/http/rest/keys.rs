@@ -18,15 +18,11 @@ use metastore_proto::etcdserverpb::response_op::Response as Done;
 use serde_json::{Value, json};
 use tonic::Status;
 
-use super::calls::{Calls, RANGE};
+use super::calls::Calls;
 use super::items::{charge_items, charged, items_body, json_body};
 use super::leases::{grant_for, revoke_lease};
 use super::parameters::{Parameters, Version, condition, path_of, rest_of_path};
 use super::{Answer, Problem, watch};
-
-const PUT: &str = "/etcdserverpb.KV/Put";
-const DELETE: &str = "/etcdserverpb.KV/DeleteRange";
-const TXN: &str = "/etcdserverpb.KV/Txn";
 
 const REVISION: HeaderName = HeaderName::from_static("x-revision");
 const BYTES: HeaderValue = HeaderValue::from_static("application/octet-stream");
@@ -95,7 +91,7 @@ async fn get(calls: Calls, key: Bytes, uri: &Uri, headers: &HeaderMap) -> Answer
     if !range.range_end.is_empty() {
         return list(&calls, range, limit, parameters.text("continue")).await;
     }
-    let found: pb::RangeResponse = calls.call(RANGE, &range).await?;
+    let found = calls.call(&range).await?;
     let Some(kv) = found.kvs.into_iter().next() else {
         return Err(Problem::not_found("there is no such key"));
     };
@@ -139,7 +135,7 @@ async fn list(
         (range.revision, range.key) = (revision, range.key.max(key.into()));
     }
     range.limit = limit;
-    let found: pb::RangeResponse = calls.call(RANGE, &range).await?;
+    let found = calls.call(&range).await?;
     let revision = match range.revision {
         0 => found.header.unwrap_or_default().revision,
         revision => revision,
@@ -179,7 +175,7 @@ async fn history(
     let mut versions = Vec::new();
     let mut is_complete = true;
     while i64::try_from(versions.len()).unwrap_or(i64::MAX) < limit {
-        let found: Result<pb::RangeResponse, _> = calls.call(RANGE, &range).await;
+        let found = calls.call(&range).await;
         let kv = match found {
             Ok(found) => found.kvs.into_iter().next(),
             // Older versions have been compacted.
@@ -246,7 +242,7 @@ async fn store(
     compare: Vec<pb::Compare>,
 ) -> Result<i64, Problem> {
     if compare.is_empty() {
-        let done: pb::PutResponse = calls.call(PUT, &put).await?;
+        let done = calls.call(&put).await?;
         return Ok(done.header.unwrap_or_default().revision);
     }
     let (revision, _) = conditionally(calls, compare, Step::RequestPut(put)).await?;
@@ -261,7 +257,7 @@ async fn conditionally(
 ) -> Result<(i64, Option<Done>), Problem> {
     let success = vec![pb::RequestOp { request: Some(step) }];
     let txn = pb::TxnRequest { compare, success, failure: Vec::new() };
-    let done: pb::TxnResponse = calls.call(TXN, &txn).await?;
+    let done = calls.call(&txn).await?;
     if !done.succeeded {
         return Err(Problem::unmet_condition());
     }
@@ -311,7 +307,7 @@ async fn delete(calls: &Calls, key: Bytes, uri: &Uri, headers: &HeaderMap) -> An
     let is_single = range_end.is_empty();
     let delete = pb::DeleteRangeRequest { key: first_key(key), range_end, prev_kv: false };
     let (revision, deleted) = if compare.is_empty() {
-        let done: pb::DeleteRangeResponse = calls.call(DELETE, &delete).await?;
+        let done = calls.call(&delete).await?;
         (done.header.unwrap_or_default().revision, done.deleted)
     } else if is_single {
         let step = Step::RequestDeleteRange(delete);

@@ -5,12 +5,12 @@ use axum::extract::Request;
 use axum::response::IntoResponse as _;
 use http::StatusCode;
 use metastore_proto::metastore::v1 as own_pb;
-use prost::Message;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::calls::Calls;
 use super::items::json_body;
+use super::methods::GrpcRequest;
 use super::parameters::Parameters;
 use super::{Answer, Problem};
 
@@ -31,15 +31,14 @@ struct Settings {
 }
 
 pub(super) async fn list(calls: Calls, _request: Request) -> Answer {
-    let found: own_pb::KeyspaceListResponse =
-        calls.call("/metastore.v1.Keyspaces/KeyspaceList", &own_pb::KeyspaceListRequest {}).await?;
+    let found = calls.call(&own_pb::KeyspaceListRequest {}).await?;
     let keyspaces: Vec<Value> = found.keyspaces.into_iter().map(to_json).collect();
     Ok(json_body(StatusCode::OK, &json!({ "keyspaces": keyspaces })))
 }
 
 pub(super) async fn show(calls: Calls, request: Request) -> Answer {
     let get = own_pb::KeyspaceGetRequest { name: name(&request)? };
-    answer(&calls, "/metastore.v1.Keyspaces/KeyspaceGet", &get, StatusCode::OK).await
+    answer(&calls, &get, StatusCode::OK).await
 }
 
 pub(super) async fn create(calls: Calls, request: Request) -> Answer {
@@ -47,7 +46,7 @@ pub(super) async fn create(calls: Calls, request: Request) -> Answer {
         name: name(&request)?,
         settings: settings(&calls, request).await?,
     };
-    answer(&calls, "/metastore.v1.Keyspaces/KeyspaceCreate", &create, StatusCode::CREATED).await
+    answer(&calls, &create, StatusCode::CREATED).await
 }
 
 pub(super) async fn update(calls: Calls, request: Request) -> Answer {
@@ -55,23 +54,21 @@ pub(super) async fn update(calls: Calls, request: Request) -> Answer {
         name: name(&request)?,
         settings: settings(&calls, request).await?,
     };
-    answer(&calls, "/metastore.v1.Keyspaces/KeyspaceUpdate", &update, StatusCode::OK).await
+    answer(&calls, &update, StatusCode::OK).await
 }
 
 pub(super) async fn delete(calls: Calls, request: Request) -> Answer {
     let delete = own_pb::KeyspaceDeleteRequest { name: name(&request)?, only_restore: false };
-    let _: own_pb::KeyspaceResponse =
-        calls.call("/metastore.v1.Keyspaces/KeyspaceDelete", &delete).await?;
+    calls.call(&delete).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 async fn answer(
     calls: &Calls,
-    path: &'static str,
-    request: &impl Message,
+    request: &impl GrpcRequest<Response = own_pb::KeyspaceResponse>,
     status: StatusCode,
 ) -> Answer {
-    let response: own_pb::KeyspaceResponse = calls.call(path, request).await?;
+    let response = calls.call(request).await?;
     Ok(json_body(status, &to_json(response.keyspace.unwrap_or_default())))
 }
 

@@ -13,8 +13,7 @@ use super::parameters::{Parameters, lease_id};
 use super::{Answer, Problem};
 
 pub(super) async fn list(calls: Calls, _request: Request) -> Answer {
-    let found: pb::LeaseLeasesResponse =
-        calls.call("/etcdserverpb.Lease/LeaseLeases", &pb::LeaseLeasesRequest {}).await?;
+    let found = calls.call(&pb::LeaseLeasesRequest {}).await?;
     let ids: Vec<String> = found.leases.iter().map(|lease| lease.id.to_string()).collect();
     Ok(json_body(StatusCode::OK, &json!({ "leases": ids })))
 }
@@ -31,14 +30,13 @@ pub(super) async fn grant(calls: Calls, request: Request) -> Answer {
 
 pub(super) async fn grant_for(calls: &Calls, ttl: i64) -> Result<pb::LeaseGrantResponse, Problem> {
     let grant = pb::LeaseGrantRequest { ttl, id: 0 };
-    Ok(calls.call("/etcdserverpb.Lease/LeaseGrant", &grant).await?)
+    Ok(calls.call(&grant).await?)
 }
 
 pub(super) async fn show(calls: Calls, request: Request) -> Answer {
     let id = lease_id(request.uri())?;
     let ask = pb::LeaseTimeToLiveRequest { id, keys: true };
-    let lease: pb::LeaseTimeToLiveResponse =
-        calls.call("/etcdserverpb.Lease/LeaseTimeToLive", &ask).await?;
+    let lease = calls.call(&ask).await?;
     if lease.ttl < 0 {
         return Err(Problem::not_found("there is no such lease"));
     }
@@ -60,7 +58,7 @@ pub(super) async fn renew(calls: Calls, request: Request) -> Answer {
 /// Returns the seconds for which the lease lives from now on; 0 if there is no such lease.
 pub(super) async fn renew_lease(calls: &Calls, id: i64) -> Result<i64, Status> {
     let renew = pb::LeaseKeepAliveRequest { id };
-    let mut answers = calls.begin("/etcdserverpb.Lease/LeaseKeepAlive", &renew).await?;
+    let mut answers = calls.begin(&renew).await?;
     let renewed: Option<pb::LeaseKeepAliveResponse> = answers.next_as().await?;
     Ok(renewed.map_or(0, |lease| lease.ttl))
 }
@@ -72,6 +70,6 @@ pub(super) async fn revoke(calls: Calls, request: Request) -> Answer {
 
 pub(super) async fn revoke_lease(calls: &Calls, id: i64) -> Result<(), Problem> {
     let revoke = pb::LeaseRevokeRequest { id };
-    let _: pb::LeaseRevokeResponse = calls.call("/etcdserverpb.Lease/LeaseRevoke", &revoke).await?;
+    calls.call(&revoke).await?;
     Ok(())
 }

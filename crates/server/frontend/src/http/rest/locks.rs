@@ -69,7 +69,7 @@ impl Drop for LeaseGuard {
 
 async fn acquire(calls: &Calls, name: Bytes, lease: i64) -> Answer {
     let request = v3lockpb::LockRequest { name, lease };
-    let v3lockpb::LockResponse { key, .. } = calls.call("/v3lockpb.Lock/Lock", &request).await?;
+    let v3lockpb::LockResponse { key, .. } = calls.call(&request).await?;
     // It grows from holder to holder, also if others use a client library: whoever serves them can refuse a late request of an
     // earlier one.
     let revision = create_revision(calls, &key).await?;
@@ -102,8 +102,7 @@ async fn wait_for_others(calls: &Calls, name: Bytes, lease: i64, wait: u64) -> P
     tokio::time::sleep(Duration::from_secs(wait)).await;
     let ask = v3electionpb::LeaderRequest { name };
     loop {
-        let path = "/v3electionpb.Election/Leader";
-        match calls.call::<v3electionpb::LeaderResponse>(path, &ask).await {
+        match calls.call(&ask).await {
             // The answer is on its way.
             Ok(first) if first.kv.as_ref().is_some_and(|key| key.lease == lease) => pending().await,
             Ok(_) => return Problem::new(StatusCode::CONFLICT, "somebody else holds the lock"),
@@ -128,6 +127,6 @@ pub(super) async fn unlock(calls: Calls, request: Request) -> Answer {
         return Err(Problem::not_found("there is no lock with this key"));
     }
     let unlock = v3lockpb::UnlockRequest { key };
-    let _: v3lockpb::UnlockResponse = calls.call("/v3lockpb.Lock/Unlock", &unlock).await?;
+    calls.call(&unlock).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }

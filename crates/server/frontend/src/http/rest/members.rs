@@ -11,8 +11,7 @@ use super::items::json_body;
 
 pub(super) async fn list(calls: Calls, _request: Request) -> Answer {
     let ask = pb::MemberListRequest { linearizable: true };
-    let found: pb::MemberListResponse =
-        calls.call("/etcdserverpb.Cluster/MemberList", &ask).await?;
+    let found = calls.call(&ask).await?;
     let members: Vec<Value> = found.members.iter().map(member).collect();
     Ok(json_body(StatusCode::OK, &json!({ "members": members })))
 }
@@ -29,8 +28,7 @@ fn member(member: &pb::Member) -> Value {
 
 /// Of the member that answers.
 pub(super) async fn status(calls: Calls, _request: Request) -> Answer {
-    let status: pb::StatusResponse =
-        calls.call("/etcdserverpb.Maintenance/Status", &pb::StatusRequest {}).await?;
+    let status = calls.call(&pb::StatusRequest {}).await?;
     let header = status.header.unwrap_or_default();
     let body = json!({
         "cluster": hex(header.cluster_id),

@@ -59,8 +59,7 @@ pub(super) async fn answer(
     let request = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
     // A member that is cut off would stay silent, and its client would not try another one.
     calls.needs_leader = true;
-    let path = "/etcdserverpb.Watch/Watch";
-    let mut messages = calls.begin(path, &request).await?;
+    let mut messages = calls.begin(&request).await?;
     let created: Option<pb::WatchResponse> = messages.next_as().await?;
     let created = created.ok_or_else(|| Problem::internal("the watch has no answer"))?;
     if created.canceled && created.compact_revision == 0 {
