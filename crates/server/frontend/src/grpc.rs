@@ -6,6 +6,7 @@
 //!                  GrpcBody ◀── response::put ◀── Reply or EtcdError ◀─────┘
 //! ```
 
+use std::any::TypeId;
 use std::future::ready;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use std::time::Duration;
 
 use api::limits::memory_budget::MemoryPriority;
 use api::{Caller, ClusterApi, EtcdError, KeyspaceApi, header_names};
+use bytes::Bytes;
 use futures_util::poll;
 use futures_util::stream::try_unfold;
 use http::request::Parts;
@@ -506,23 +508,11 @@ impl Call<'_> {
         F: Future<Output = Result<GrpcBody, Status>> + Send,
         H: FnOnce(Arc<KeyspaceApi>, Caller, M) -> F + Send + 'static,
     {
-        let Call { api, caller, messages, .. } = self;
+        let Call { api, caller, mut messages, .. } = self;
         Box::pin(async move {
-            // The block ends before the handler begins, so both use the same memory of the future.
-            let (request, reservation) = {
-                let mut received = pin!(messages.only(kind));
-                match poll!(received.as_mut()) {
-                    Poll::Ready(request) => request,
-                    Poll::Pending => receive(&api, received).await?,
-                }?
-            };
-            caller.notes.count_message(request.len());
-            if request.len() > UNCOUNTED_REQUEST_BYTES
-                && field_count::exceeds::<M>(&request, api.request_fields_max(&caller))
-            {
-                METRICS.refused("txn_ops");
-                return Err(EtcdError::TooManyOps.into());
-            }
+            let request =
+                receive_single(&api, &caller, &mut messages, kind, TypeId::of::<M>()).await?;
+            let reservation = messages.into_reservation();
             let request = messages::decode(request, kind)?;
             handler(api, caller, request).await?.hold(reservation)
         })
@@ -555,6 +545,31 @@ impl Call<'_> {
         let body = GrpcBody::stream(ShutdownStream::new(answers, end));
         Box::pin(ready(Ok(body)))
     }
+}
+
+/// Receives the one request of a call, and checks the number of its fields. It has no type
+/// parameter, so that all methods share its code.
+async fn receive_single(
+    api: &KeyspaceApi,
+    caller: &Caller,
+    messages: &mut MessageReader,
+    kind: RpcKind,
+    request_type: TypeId,
+) -> Result<Bytes, Status> {
+    let mut received = pin!(messages.only(kind));
+    let request = match poll!(received.as_mut()) {
+        Poll::Ready(request) => request,
+        Poll::Pending => receive(api, received).await?,
+    }?;
+    caller.notes.count_message(request.len());
+
+    if request.len() > UNCOUNTED_REQUEST_BYTES
+        && field_count::exceeds(request_type, &request, api.request_fields_max(caller))
+    {
+        METRICS.refused("txn_ops");
+        return Err(EtcdError::TooManyOps.into());
+    }
+    Ok(request)
 }
 
 /// A stream of much data: it pauses while other requests arrive, and releases its view of the data when its

@@ -16,10 +16,10 @@ const NESTED_TXN: u32 = 4;
 /// The fields of a part of a restore, whatever the limits on transactions are.
 const RESTORE_FIELDS_MAX: usize = 4096;
 
-/// Whether an encoded `M` has more than `fields_max` fields, including those of nested transactions.
-pub(super) fn exceeds<M: 'static>(message: &[u8], fields_max: usize) -> bool {
-    let is_txn = TypeId::of::<M>() == TypeId::of::<TxnRequest>();
-    let is_restore = TypeId::of::<M>() == TypeId::of::<KeyspaceRestorePartRequest>();
+/// Whether a message has more than `fields_max` fields, including those of nested transactions.
+pub(super) fn exceeds(message_type: TypeId, message: &[u8], fields_max: usize) -> bool {
+    let is_txn = message_type == TypeId::of::<TxnRequest>();
+    let is_restore = message_type == TypeId::of::<KeyspaceRestorePartRequest>();
     let fields_max = if is_restore { RESTORE_FIELDS_MAX } else { fields_max };
     let (mut messages, mut count) = (vec![message], 0);
     while let Some(message) = messages.pop() {
@@ -60,6 +60,7 @@ fn fields(mut message: &[u8]) -> impl Iterator<Item = Field<'_>> {
 #[test]
 fn operations_are_counted_on_all_levels_and_values_are_not() {
     let nested = [&b"\x12\x16\x22\x14"[..], &b"\x12\0".repeat(10)].concat();
-    assert!(exceeds::<TxnRequest>(&nested, 10) && !exceeds::<TxnRequest>(&nested, 11));
-    assert!(!exceeds::<metastore_proto::etcdserverpb::PutRequest>(&nested, 1));
+    let txn = TypeId::of::<TxnRequest>();
+    assert!(exceeds(txn, &nested, 10) && !exceeds(txn, &nested, 11));
+    assert!(!exceeds(TypeId::of::<metastore_proto::etcdserverpb::PutRequest>(), &nested, 1));
 }

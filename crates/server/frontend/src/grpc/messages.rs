@@ -14,7 +14,7 @@ use api::EtcdError;
 use api::limits::memory_budget::MemoryReservation;
 use bytes::{Buf, Bytes, BytesMut};
 use flate2::read::GzDecoder;
-use prost::Message;
+use prost::{DecodeError, Message};
 use telemetry::metrics::{CallMetrics, METRICS};
 use tonic::Status;
 
@@ -83,12 +83,9 @@ impl MessageReader {
         }
     }
 
-    /// The only message of a call, and the reservation for it. What follows it is ignored for a unary call and refused
-    /// for others, as by etcd.
-    pub(super) async fn only(
-        mut self,
-        kind: RpcKind,
-    ) -> Result<(Bytes, MemoryReservation), Status> {
+    /// The only message of a call. What follows it is ignored for a unary call and refused for
+    /// others, as by etcd.
+    pub(super) async fn only(&mut self, kind: RpcKind) -> Result<Bytes, Status> {
         self.kind = kind;
         let message = self.next_bytes().await?.ok_or_else(|| match kind {
             RpcKind::Unary => Status::unknown("EOF"),
@@ -102,7 +99,12 @@ impl MessageReader {
             }
             self.received = Bytes::new();
         }
-        Ok((message, self.reservation))
+        Ok(message)
+    }
+
+    /// Drops the body. The last message stays charged.
+    pub(super) fn into_reservation(self) -> MemoryReservation {
+        self.reservation
     }
 
     /// The next message; `None` when the client has ended its side. Cancel safe.
@@ -227,17 +229,19 @@ impl MessageReader {
 }
 
 pub(super) fn decode<M: Message + Default>(bytes: Bytes, kind: RpcKind) -> Result<M, Status> {
-    M::decode(bytes).map_err(|error| {
-        // Nothing but transactions is nested.
-        if error.to_string().ends_with("recursion limit reached") {
-            return EtcdError::TooManyOps.into();
-        }
-        let failed = match kind {
-            RpcKind::Unary => "error unmarshalling request",
-            _ => "failed to unmarshal the received message",
-        };
-        internal(&format!("{failed}: proto: cannot parse invalid wire-format data"))
-    })
+    M::decode(bytes).map_err(|error| undecodable(&error, kind))
+}
+
+fn undecodable(error: &DecodeError, kind: RpcKind) -> Status {
+    // Nothing but transactions is nested.
+    if error.to_string().ends_with("recursion limit reached") {
+        return EtcdError::TooManyOps.into();
+    }
+    let failed = match kind {
+        RpcKind::Unary => "error unmarshalling request",
+        _ => "failed to unmarshal the received message",
+    };
+    internal(&format!("{failed}: proto: cannot parse invalid wire-format data"))
 }
 
 fn internal(text: &str) -> Status {
@@ -284,11 +288,11 @@ mod tests {
             (RpcKind::Unary, 500, false),
             (RpcKind::ServerStream, 12_000, false),
         ] {
-            let (sender, reader) = reader(&memory);
+            let (sender, mut reader) = reader(&memory);
             let sent = frame(&PutRequest { value: vec![7; bytes].into(), ..PutRequest::default() });
             sender.send(sent.clone()).expect("the reader waits");
             drop(sender);
-            let (message, _) = reader.only(kind).await.expect("valid");
+            let message = reader.only(kind).await.expect("valid");
             assert_eq!(message, sent.slice(PREFIX_BYTES..));
             assert_eq!(sent.as_ptr_range().contains(&message.as_ptr()), is_shared);
         }
