@@ -44,10 +44,12 @@ use member::status::MEMBER_VERSION;
 pub use self::own_clients::own_clients;
 pub use self::recovery::recovery;
 use crate::grpc::Services;
+use boxed_handler::{HandlerFuture, boxed};
 use gateway::websocket;
 use keyspace_api::RoutedApi;
 
 mod answer;
+mod boxed_handler;
 mod gateway;
 mod health;
 mod keyspace_api;
@@ -76,7 +78,7 @@ pub fn router(cluster: Arc<ClusterApi>, origins: Origins, services: Option<Servi
     let rest = rest.map_or_else(Router::new, |services| rest::routes(services, &cluster.config()));
     let gateway = services.filter(|_| cluster.config().json_gateway);
     let gateway = gateway.map_or_else(Router::new, |services| {
-        let answer = move |request| gateway::answer(services.clone(), request);
+        let answer = boxed(move |request| gateway::answer(services.clone(), request));
         Router::new()
             .route("/v3/{*call}", any(answer.clone()))
             .route("/v3beta/{*call}", any(answer))
@@ -90,7 +92,7 @@ pub fn router(cluster: Arc<ClusterApi>, origins: Origins, services: Option<Servi
         .merge(rest)
         .route_layer(from_fn_with_state(Arc::clone(&cluster), after_start))
         .merge(probes(&cluster))
-        .fallback(not_found)
+        .fallback(boxed(not_found))
         .layer(from_fn_with_state(origins, cross_origin))
         .with_state(cluster)
 }
@@ -143,19 +145,17 @@ async fn after_start(
 /// The endpoints of `--listen-metrics-urls`: metrics and health.
 pub fn monitoring(cluster: Arc<ClusterApi>) -> Router {
     let metrics = metrics::routes(metrics::Listener::Monitoring);
-    metrics.merge(health::routes()).fallback(not_found).with_state(cluster)
+    metrics.merge(health::routes()).fallback(boxed(not_found)).with_state(cluster)
 }
 
 /// The endpoints for other members.
 pub fn peers(member: MemberHandle) -> Router {
-    let version = async |State(member): State<MemberHandle>| {
-        version_json(member.status().cluster_version.as_deref())
-    };
-    Router::new()
-        .route("/version", get(version))
-        .route("/members", get(members::list))
-        .fallback(not_found)
-        .with_state(member)
+    let members = get({
+        let member = member.clone();
+        async move || members::list(&member)
+    });
+    let version = get(async move || version_json(member.status().cluster_version.as_deref()));
+    nothing().route("/version", version).route("/members", members)
 }
 
 /// The path of a request for a log line: without what a client has chosen, such as the key of `/kv/greeting`.
@@ -169,7 +169,7 @@ pub fn route(path: &str) -> &str {
 
 /// No endpoints, for listeners that serve only gRPC.
 pub fn nothing() -> Router {
-    Router::new().fallback(not_found)
+    Router::new().fallback(boxed(not_found))
 }
 
 async fn not_found() -> Response {
@@ -179,12 +179,13 @@ async fn not_found() -> Response {
 /// A route for `GET` only. Other methods, also `HEAD`, are refused.
 fn get<H, T, S>(handler: H) -> axum::routing::MethodRouter<S>
 where
-    H: axum::handler::Handler<T, S>,
+    H: axum::handler::Handler<T, S, Future = HandlerFuture>,
     T: 'static,
     S: Clone + Send + Sync + 'static,
 {
+    let refuse = boxed(method_not_allowed);
     // axum's own `get` would answer `HEAD` as well.
-    on(MethodFilter::GET, handler).head(method_not_allowed).fallback(method_not_allowed)
+    on(MethodFilter::GET, boxed(handler)).head(refuse.clone()).fallback(refuse)
 }
 
 async fn method_not_allowed() -> Response {

@@ -5,22 +5,24 @@ use std::sync::{Arc, OnceLock};
 use api::Caller;
 use api::caller::Connection;
 use axum::body::Body;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::post;
 use axum::{Extension, Router};
 use http::StatusCode;
 use tls::MemberCertificate;
 
+use super::boxed_handler::boxed;
 use crate::grpc::{RequestBody, Services};
 
 /// The peer port serves before the `services` exist.
 pub fn recovery(services: Arc<OnceLock<Services>>) -> Router {
-    Router::new().route("/metastore.v1.Regions/Recover", post(recover)).with_state(services)
+    let handler = boxed(move |caller, request| recover(services, caller, request));
+    Router::new().route("/metastore.v1.Regions/Recover", post(handler))
 }
 
 async fn recover(
-    State(services): State<Arc<OnceLock<Services>>>,
+    services: Arc<OnceLock<Services>>,
     Extension(caller): Extension<Caller>,
     request: Request,
 ) -> Response {

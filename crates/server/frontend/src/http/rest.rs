@@ -28,7 +28,7 @@ use std::sync::Arc;
 
 use api::{Caller, ClusterApi};
 use axum::Router;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get, post};
 use config::{Config, RestAccess};
@@ -37,6 +37,7 @@ use metastore_proto::etcdserverpb as pb;
 use tonic::Status;
 
 use super::JSON;
+use super::boxed_handler::boxed;
 use crate::grpc::Services;
 use calls::Calls;
 use problem::Problem;
@@ -66,10 +67,10 @@ pub(super) fn routes(services: &Services, config: &Config) -> Router<Arc<Cluster
     macro_rules! to {
         ($handler:path) => {{
             let services = services.clone();
-            async move |request: Request| match open(services, access, request).await {
+            boxed(async move |request: Request| match open(services, access, request).await {
                 Ok((calls, request)) => $handler(calls, request).await.into_response(),
                 Err(problem) => problem.into_response(),
-            }
+            })
         }};
     }
     Router::new()
@@ -92,10 +93,10 @@ pub(super) fn routes(services: &Services, config: &Config) -> Router<Arc<Cluster
         )
         .route("/members", get(to!(members::list)))
         .route("/status", get(to!(members::status)))
-        .route("/openapi.json", get(async |State(_): State<Arc<ClusterApi>>| description()))
-        .method_not_allowed_fallback(async || {
+        .route("/openapi.json", get(boxed(async || description())))
+        .method_not_allowed_fallback(boxed(async || {
             Problem::new(StatusCode::METHOD_NOT_ALLOWED, "the header Allow lists the methods")
-        })
+        }))
 }
 
 /// The document that describes the paths for programs.

@@ -17,6 +17,7 @@ use axum::{Extension, Router};
 use config::LogLevels;
 use http::{StatusCode, header};
 
+use super::boxed_handler::boxed;
 use super::keyspace_api::{RoutedApi, refuse};
 use super::{JSON, TEXT, error, get};
 
@@ -26,8 +27,8 @@ const LOG_LEVELS_BYTES_MAX: usize = 16 << 10;
 pub(super) fn routes() -> Router<Arc<ClusterApi>> {
     Router::new()
         .route("/config", get(show))
-        .route("/config/reload", post(reload))
-        .route("/config/log-level", put(set_log_levels))
+        .route("/config/reload", post(boxed(reload)))
+        .route("/config/log-level", put(boxed(set_log_levels)))
 }
 
 async fn show(

@@ -18,6 +18,7 @@ use member::status::NodeStatus;
 use replication::repair::{RepairStatus, Wait};
 use state::MemberId;
 
+use super::boxed_handler::boxed;
 use super::health::{Query, health_response};
 use super::{JSON, error, get, metrics, variables, version_json};
 
@@ -45,6 +46,11 @@ pub fn router(
     config: &Config,
     activity: impl Fn() -> Activity + Send + Sync + 'static,
 ) -> Router {
+    routes(Check { name, config: Arc::new(config.clone()), activity: Arc::new(activity) })
+}
+
+/// Has no type parameter, so that the crates of the callers do not compile the handlers.
+fn routes(check: Check) -> Router {
     Router::new()
         .route("/livez", get(async || ok()))
         .route("/livez/serializable_read", get(async || ok()))
@@ -56,8 +62,8 @@ pub fn router(
         .route("/debug/vars", get(show_variables))
         .route("/debug/flight-recorder", get(async || metrics::flight_record()))
         .route("/debug/repairs", get(findings))
-        .fallback(unavailable)
-        .with_state(Check { name, config: Arc::new(config.clone()), activity: Arc::new(activity) })
+        .fallback(boxed(unavailable))
+        .with_state(check)
         .merge(version_router())
 }
 
