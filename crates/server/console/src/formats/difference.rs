@@ -2,7 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use similar::{Algorithm, DiffTag, capture_diff_slices_deadline, group_diff_ops};
+use similar::algorithms::{Capture, Compact, Replace, myers};
+use similar::{DiffOp, DiffTag, group_diff_ops};
 
 use super::value::{Value, View};
 
@@ -69,10 +70,8 @@ impl Difference {
 
     fn of_texts(old: &str, new: &str) -> Difference {
         let (old, new) = (pieces(old), pieces(new));
-        let deadline = Some(Instant::now() + DIFF_TIME_MAX);
-        let changes = capture_diff_slices_deadline(Algorithm::Myers, &old, &new, deadline);
         let mut difference = Difference::default();
-        for group in group_diff_ops(changes, CONTEXT_LINES) {
+        for group in group_diff_ops(changes(&old, &new), CONTEXT_LINES) {
             if !difference.lines.is_empty() && !difference.is_full() {
                 difference.lines.push(Line::Gap);
             }
@@ -115,6 +114,15 @@ impl Difference {
     fn is_full(&self) -> bool {
         self.lines.len() >= SHOWN_LINES_MAX || self.bytes >= SHOWN_BYTES_MAX
     }
+}
+
+/// Calls Myers' algorithm directly: `similar::capture_diff` would compile five others as well.
+fn changes(old: &[&str], new: &[&str]) -> Vec<DiffOp> {
+    let deadline = Some(Instant::now() + DIFF_TIME_MAX);
+    let mut hook = Compact::new(Replace::new(Capture::new()), old, new);
+
+    let Ok(()) = myers::diff_deadline(&mut hook, old, 0..old.len(), new, 0..new.len(), deadline);
+    hook.into_inner().into_inner().into_ops()
 }
 
 /// The lines of a text, of which long ones are split. A piece ends where its last characters say so, and not after a number of
