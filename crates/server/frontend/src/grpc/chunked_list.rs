@@ -71,10 +71,15 @@ pub(super) async fn message(
     check_size(bytes)?;
     let memory = api.hold_answer(bytes as u64).map_err(|_| refusal)?;
     let encoded = tokio::task::spawn_blocking(move || frame(&message)).await;
-    let mut rest = encoded.map_err(|_| Status::internal("etcdserver: request handler failed"))?;
+    let encoded = encoded.map_err(|_| Status::internal("etcdserver: request handler failed"))?;
+    Ok(chunked(split(encoded), Some(memory), api.config().limits.unread_view))
+}
+
+/// The chunks of an encoded message. Their type does not depend on the type of the message.
+fn split(mut rest: Bytes) -> impl Iterator<Item = Result<Bytes, EtcdError>> {
     let next =
         move || (!rest.is_empty()).then(|| rest.split_to(STREAM_CHUNK_BYTES.min(rest.len())));
-    Ok(chunked(std::iter::from_fn(next).map(Ok), Some(memory), api.config().limits.unread_view))
+    std::iter::from_fn(next).map(Ok)
 }
 
 /// The bytes of one message.

@@ -18,6 +18,7 @@ use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use api::EtcdError;
+use futures_util::stream::BoxStream;
 use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
@@ -25,23 +26,26 @@ use tokio_stream::Stream;
 use tonic::Status;
 
 /// Forwards the inner stream until its client has not read for too long.
-pub(crate) struct IdleTimeoutStream<S> {
-    held: Arc<Mutex<Held<S>>>,
+pub(crate) struct IdleTimeoutStream<T> {
+    held: Arc<Mutex<Held<T>>>,
     unread_max: Duration,
     watchdog: Option<AbortHandle>,
     ended: bool,
 }
 
-struct Held<S> {
+struct Held<T> {
     /// `None` once it has ended or was dropped by the watchdog.
-    stream: Option<Pin<Box<S>>>,
+    stream: Option<BoxStream<'static, Result<T, Status>>>,
     last_read: Instant,
     /// The waker of the task that polls the stream. A dropped stream no longer wakes it.
     waker: Waker,
 }
 
-impl<S> IdleTimeoutStream<S> {
-    pub(crate) fn new(stream: S, unread_max: Duration) -> IdleTimeoutStream<S> {
+impl<T> IdleTimeoutStream<T> {
+    pub(crate) fn new(
+        stream: impl Stream<Item = Result<T, Status>> + Send + 'static,
+        unread_max: Duration,
+    ) -> IdleTimeoutStream<T> {
         let waker = Waker::noop().clone();
         let held = Held { stream: Some(Box::pin(stream)), last_read: Instant::now(), waker };
         let held = Arc::new(Mutex::new(held));
@@ -49,13 +53,13 @@ impl<S> IdleTimeoutStream<S> {
     }
 }
 
-async fn watch<S>(held: Weak<Mutex<Held<S>>>, unread_max: Duration) {
+async fn watch<T>(held: Weak<Mutex<Held<T>>>, unread_max: Duration) {
     while let Some(until) = held.upgrade().and_then(|held| held.lock().drop_if_unread(unread_max)) {
         tokio::time::sleep_until(until).await;
     }
 }
 
-impl<S> Held<S> {
+impl<T> Held<T> {
     /// Returns when to check again; `None` once the stream is gone.
     fn drop_if_unread(&mut self, unread_max: Duration) -> Option<Instant> {
         let until = self.last_read + unread_max;
@@ -67,7 +71,7 @@ impl<S> Held<S> {
     }
 }
 
-impl<S: Stream<Item = Result<T, Status>> + Send + 'static, T> Stream for IdleTimeoutStream<S> {
+impl<T: 'static> Stream for IdleTimeoutStream<T> {
     type Item = Result<T, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
@@ -93,7 +97,7 @@ impl<S: Stream<Item = Result<T, Status>> + Send + 'static, T> Stream for IdleTim
     }
 }
 
-impl<S> Drop for IdleTimeoutStream<S> {
+impl<T> Drop for IdleTimeoutStream<T> {
     fn drop(&mut self) {
         if let Some(watchdog) = &self.watchdog {
             watchdog.abort();

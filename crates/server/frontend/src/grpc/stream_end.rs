@@ -11,6 +11,7 @@
 use std::sync::Arc;
 
 use api::{EtcdError, KeyspaceApi};
+use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use telemetry::shutdown::Shutdown;
 use tokio_util::sync::CancellationToken;
@@ -46,7 +47,7 @@ impl LeaderLoss {
         let loss = Arc::new(LeaderLoss { tokens: Mutex::new(children(&shutdown)), shutdown });
         let closed = loss.shutdown.closed.clone();
         let watching = closed.run_until_cancelled_owned(Arc::clone(&loss).run(api));
-        tokio::spawn(telemetry::supervised::vital("leader-loss", watching));
+        tokio::spawn(telemetry::supervised::vital("leader-loss", watching).boxed());
         loss
     }
 

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use admission::connections::{ConnectionSlot, EndpointSlots};
 use api::caller::RemoteAddress;
+use futures_util::FutureExt as _;
 use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -74,7 +75,7 @@ pub(super) struct Acceptor {
 
 impl Acceptor {
     pub(super) fn spawn(self, bound: Bound) {
-        tokio::spawn(telemetry::supervised::vital("accept", accept(bound, self)));
+        tokio::spawn(telemetry::supervised::vital("accept", accept(bound, self)).boxed());
     }
 }
 

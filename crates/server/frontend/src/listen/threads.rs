@@ -11,6 +11,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use member::core::core_thread::CoreRuntime;
 use telemetry::shutdown::Shutdown;
+use telemetry::supervised;
 use tokio::net::{TcpStream, UnixStream};
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
@@ -72,7 +73,7 @@ impl Frontend {
         settings: &ListenSettings,
     ) -> io::Result<Frontend> {
         let (frontend, work) = Frontend::prepare(endpoints, shutdown, settings)?;
-        let task = runtime.handle().spawn(join_all(work).map(drop));
+        let task = runtime.handle().spawn(join_all(work).map(drop).boxed());
         Ok(Frontend { on_core: Some((runtime.clone(), task)), ..frontend })
     }
 
@@ -120,7 +121,7 @@ impl Frontend {
                             Acceptor { endpoint, port_offset: 0, slots, dispatcher, stop };
                         if let Some((api, base)) = tenants.zip(bound.address()) {
                             let listening = tenant_ports::listen(api, base, acceptor.clone());
-                            tokio::spawn(telemetry::supervised::vital("tenant-ports", listening));
+                            tokio::spawn(supervised::vital("tenant-ports", listening).boxed());
                         }
                         acceptor.spawn(bound);
                     }

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use tonic::Status;
 
 use super::calls::Calls;
-use super::items::{charge_items, items_body, with_key};
+use super::items::{charge_items, item, items_body, with_key};
 use super::keys::value;
 use super::parameters::Parameters;
 use super::{Answer, JSON, Problem};
@@ -56,8 +56,7 @@ pub(super) async fn answer(calls: Calls, request: Request) -> Answer {
             let found = calls.call(&request).await?;
             charge_items(&mut reservation, &found.kvs)?;
             let revision = found.header.unwrap_or_default().revision;
-            let body = move |items: Vec<Value>| json!({ "revision": revision, "items": items });
-            items_body(reservation, found.kvs, body).await
+            items_body(reservation, found.kvs, item, json!({ "revision": revision })).await
         }
         _ => Err(Problem::not_found("a batch is one of put, get and delete")),
     }

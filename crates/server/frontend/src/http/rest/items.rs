@@ -70,10 +70,14 @@ fn items_bytes(kvs: &[KeyValue]) -> usize {
 pub(super) async fn items_body(
     reservation: MemoryReservation,
     kvs: Vec<KeyValue>,
-    body: impl FnOnce(Vec<Value>) -> Value + Send + 'static,
+    format: fn(&KeyValue) -> Value,
+    mut body: Value,
 ) -> Answer {
     let is_long = items_bytes(&kvs) > INLINE_BYTES_MAX;
-    let write = move || format!("{}\n", body(kvs.iter().map(item).collect()));
+    let mut write = move || {
+        body["items"] = kvs.iter().map(format).collect();
+        format!("{body}\n")
+    };
     let text = if is_long {
         let written = tokio::task::spawn_blocking(write).await;
         written.map_err(|error| Problem::internal(error.to_string()))?
@@ -91,17 +95,16 @@ pub(super) fn charged(body: Bytes, mut reservation: MemoryReservation) -> Result
 
 #[tokio::test]
 async fn a_long_list_is_written_on_another_thread() {
+    use serde_json::json;
+
     let memory = api::limits::memory_budget::MemoryBudget::default();
-    let connection = std::thread::current().id();
+    let thread = |_: &KeyValue| json!(format!("{:?}", std::thread::current().id()));
     for (value_bytes, is_elsewhere) in [(1, false), (INLINE_BYTES_MAX, true)] {
-        let (writer, written_by) = std::sync::mpsc::channel();
         let kv = KeyValue { value: vec![b'a'; value_bytes].into(), ..KeyValue::default() };
-        let body = move |items: Vec<Value>| {
-            writer.send(std::thread::current().id()).expect("the test waits");
-            Value::from(items)
-        };
+        let written_here = format!("{}\n", json!({ "items": [thread(&kv)] }));
         let reservation = memory.take().expect("room");
-        items_body(reservation, vec![kv], body).await.expect("an answer");
-        assert_eq!(written_by.recv() != Ok(connection), is_elsewhere, "{value_bytes} bytes");
+        let answer = items_body(reservation, vec![kv], thread, json!({})).await.expect("an answer");
+        let written = axum::body::to_bytes(answer.into_body(), usize::MAX).await.expect("a body");
+        assert_eq!(written != written_here, is_elsewhere, "{value_bytes} bytes");
     }
 }

@@ -15,11 +15,12 @@ use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use metastore_proto::etcdserverpb::request_op::Request as Step;
 use metastore_proto::etcdserverpb::response_op::Response as Done;
+use metastore_proto::mvccpb::KeyValue;
 use serde_json::{Value, json};
 use tonic::Status;
 
 use super::calls::Calls;
-use super::items::{charge_items, charged, items_body, json_body};
+use super::items::{charge_items, charged, item, items_body, json_body};
 use super::leases::{grant_for, revoke_lease};
 use super::parameters::{Parameters, Version, condition, path_of, rest_of_path};
 use super::{Answer, Problem, watch};
@@ -147,17 +148,11 @@ async fn list(
         let next = BASE64_URL_SAFE_NO_PAD.encode([&last.key[..], b"\0"].concat());
         format!("{revision}-{next}")
     });
-    let body = move |mut items: Vec<Value>| {
-        if range.keys_only {
-            remove_values(&mut items);
-        }
-        let mut body = json!({ "revision": revision, "items": items });
-        if let Some(next) = next {
-            body["continue"] = next.into();
-        }
-        body
-    };
-    items_body(reservation, found.kvs, body).await
+    let mut body = json!({ "revision": revision });
+    if let Some(next) = next {
+        body["continue"] = next.into();
+    }
+    items_body(reservation, found.kvs, item_format(&range), body).await
 }
 
 /// The versions of a key since it was created, the newest first.
@@ -201,23 +196,23 @@ async fn history(
         return Err(Problem::not_found("there is no such key"));
     }
     let has_more = is_complete && versions.last().is_some_and(|oldest| oldest.version > 1);
-    let body = move |mut items: Vec<Value>| {
-        if range.keys_only {
-            remove_values(&mut items);
-        }
-        let mut body = json!({ "items": items, "is_compacted": !is_complete });
-        if has_more {
-            body["continue"] = range.revision.to_string().into();
-        }
-        body
-    };
-    items_body(reservation, versions, body).await
+    let mut body = json!({ "is_compacted": !is_complete });
+    if has_more {
+        body["continue"] = range.revision.to_string().into();
+    }
+    items_body(reservation, versions, item_format(&range), body).await
 }
 
-fn remove_values(items: &mut [Value]) {
-    for item in items.iter_mut().filter_map(Value::as_object_mut) {
-        item.remove("value");
+fn item_format(range: &pb::RangeRequest) -> fn(&KeyValue) -> Value {
+    if range.keys_only { item_without_value } else { item }
+}
+
+fn item_without_value(kv: &KeyValue) -> Value {
+    let mut item = item(kv);
+    if let Some(fields) = item.as_object_mut() {
+        fields.remove("value");
     }
+    item
 }
 
 async fn put(calls: &Calls, key: Bytes, uri: &Uri, headers: &HeaderMap, body: Body) -> Answer {

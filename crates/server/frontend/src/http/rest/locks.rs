@@ -7,6 +7,7 @@ use api::EtcdError;
 use axum::extract::Request;
 use axum::response::IntoResponse as _;
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use http::{StatusCode, header};
 use member::handle::LEADER_POLL;
 use metastore_proto::mvccpb::KeyValue;
@@ -62,7 +63,7 @@ impl Drop for LeaseGuard {
         if let (Some(lease), Ok(runtime)) = (self.lease, Handle::try_current()) {
             let calls = self.calls.clone();
             // If this fails, the lease expires: nobody renews it.
-            runtime.spawn(async move { revoke_lease(&calls, lease).await });
+            runtime.spawn(async move { drop(revoke_lease(&calls, lease).await) }.boxed());
         }
     }
 }
