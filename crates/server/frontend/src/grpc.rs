@@ -122,6 +122,9 @@ const LEARNER_METHODS: [&str; 3] = [
 
 type ResponseFuture = Pin<Box<dyn Future<Output = Result<GrpcBody, Status>> + Send>>;
 
+/// Decodes a request, and begins to handle it.
+type UnaryHandler = Box<dyn FnOnce(Arc<KeyspaceApi>, Caller, Bytes) -> ResponseFuture + Send>;
+
 impl Services {
     /// The services of a member, whose streams end with `shutdown`.
     ///
@@ -348,7 +351,7 @@ fn has_changes(outcome: &TxnOutcome) -> bool {
 impl Call<'_> {
     fn kv(self, method: &str) -> Option<ResponseFuture> {
         Some(match method {
-            "Range" => self.unary(async |api, caller, request: pb::RangeRequest| {
+            "Range" => self.hot_unary(async |api, caller, request: pb::RangeRequest| {
                 if api.is_learner() && !request.serializable {
                     return Err(EtcdError::NotSupportedForLearner.into());
                 }
@@ -360,13 +363,15 @@ impl Call<'_> {
                 })
             }),
             "RangeStream" => self.range_stream(),
-            "Put" => forward!(self, put(request) => response::put),
-            "DeleteRange" => self.unary(async |api, caller, request| {
+            "Put" => self.hot_unary(async |api, caller, request| {
+                message(response::put(api.put(&caller, request).await?))
+            }),
+            "DeleteRange" => self.hot_unary(async |api, caller, request| {
                 let reply = api.delete_range(&caller, request).await?;
                 // The keys are deleted, so the error for a lack of memory must not say that nothing was written.
                 chunked_list::message(&api, response::delete_range(reply), EtcdError::Timeout).await
             }),
-            "Txn" => self.unary(async |api, caller, request| {
+            "Txn" => self.hot_unary(async |api, caller, request| {
                 let reply = api.txn(&caller, request).await?;
                 let refusal = match has_changes(&reply.outcome) {
                     true => EtcdError::Timeout,
@@ -472,20 +477,40 @@ impl Call<'_> {
         self.services.leader_loss.end(|shutdown| &shutdown.closed, self.needs_leader)
     }
 
+    /// Boxes the future of the handler, so that all such methods share one copy of `single`.
     fn unary<M, F, H>(self, handler: H) -> ResponseFuture
+    where
+        M: Message + Default + 'static,
+        F: Future<Output = Result<GrpcBody, Status>> + Send + 'static,
+        H: FnOnce(Arc<KeyspaceApi>, Caller, M) -> F + Send + 'static,
+    {
+        let handler: UnaryHandler =
+            Box::new(|api, caller, request| match messages::decode(request, RpcKind::Unary) {
+                Ok(request) => Box::pin(handler(api, caller, request)),
+                Err(status) => Box::pin(ready(Err(status))),
+            });
+        self.boxed_unary(TypeId::of::<M>(), handler)
+    }
+
+    fn boxed_unary(self, request_type: TypeId, handler: UnaryHandler) -> ResponseFuture {
+        self.single(RpcKind::Unary, request_type, |encoded, _| Ok(encoded), handler)
+    }
+
+    /// A unary call on the hot path. It saves an allocation, and has its own copy of `single`.
+    fn hot_unary<M, F, H>(self, handler: H) -> ResponseFuture
     where
         M: Message + Default + 'static,
         F: Future<Output = Result<GrpcBody, Status>> + Send,
         H: FnOnce(Arc<KeyspaceApi>, Caller, M) -> F + Send + 'static,
     {
-        self.single(RpcKind::Unary, handler)
+        self.single(RpcKind::Unary, TypeId::of::<M>(), messages::decode, handler)
     }
 
     /// A unary call whose handler gets the [`ClusterApi`] as well.
     fn cluster_unary<M, F, H>(self, handler: H) -> ResponseFuture
     where
         M: Message + Default + 'static,
-        F: Future<Output = Result<GrpcBody, Status>> + Send,
+        F: Future<Output = Result<GrpcBody, Status>> + Send + 'static,
         H: FnOnce(Arc<ClusterApi>, Arc<KeyspaceApi>, Caller, M) -> F + Send + 'static,
     {
         let cluster = Arc::clone(&self.services.cluster);
@@ -498,22 +523,27 @@ impl Call<'_> {
         F: Future<Output = Result<GrpcBody, Status>> + Send,
         H: FnOnce(Arc<KeyspaceApi>, Caller, M) -> F + Send + 'static,
     {
-        self.single(RpcKind::ServerStream, handler)
+        self.single(RpcKind::ServerStream, TypeId::of::<M>(), messages::decode, handler)
     }
 
     /// Reads the one request, has it handled, and keeps its reservation until the answer has been sent.
-    fn single<M, F, H>(self, kind: RpcKind, handler: H) -> ResponseFuture
+    fn single<M, F, H>(
+        self,
+        kind: RpcKind,
+        request_type: TypeId,
+        decode: impl FnOnce(Bytes, RpcKind) -> Result<M, Status> + Send + 'static,
+        handler: H,
+    ) -> ResponseFuture
     where
-        M: Message + Default + 'static,
+        M: Send,
         F: Future<Output = Result<GrpcBody, Status>> + Send,
         H: FnOnce(Arc<KeyspaceApi>, Caller, M) -> F + Send + 'static,
     {
         let Call { api, caller, mut messages, .. } = self;
         Box::pin(async move {
-            let request =
-                receive_single(&api, &caller, &mut messages, kind, TypeId::of::<M>()).await?;
+            let request = receive_single(&api, &caller, &mut messages, kind, request_type).await?;
             let reservation = messages.into_reservation();
-            let request = messages::decode(request, kind)?;
+            let request = decode(request, kind)?;
             handler(api, caller, request).await?.hold(reservation)
         })
     }
