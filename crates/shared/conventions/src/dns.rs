@@ -5,6 +5,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use futures_core::future::BoxFuture;
 use hickory_resolver::config::{NameServerConfig, ResolverOpts};
 use hickory_resolver::net::runtime::TokioRuntimeProvider;
 use hickory_resolver::net::xfer::FirstAnswer as _;
@@ -45,15 +46,18 @@ pub(crate) async fn search(
     Err(first_error.unwrap_or_else(|| NetError::from("no record")))
 }
 
-async fn ask_servers(config: &DnsConfig, query: Query) -> Result<Vec<RData>, NetError> {
-    let mut last_error = NetError::NoConnections;
-    for server in config.servers.repeat(config.attempts) {
-        match ask_server(config, server, query.clone()).await {
-            Err(error) if !error.is_no_records_found() => last_error = error,
-            answer => return answer,
+/// The future is boxed, so that only this crate compiles the code of hickory.
+fn ask_servers(config: &DnsConfig, query: Query) -> BoxFuture<'_, Result<Vec<RData>, NetError>> {
+    Box::pin(async move {
+        let mut last_error = NetError::NoConnections;
+        for server in config.servers.repeat(config.attempts) {
+            match ask_server(config, server, query.clone()).await {
+                Err(error) if !error.is_no_records_found() => last_error = error,
+                answer => return answer,
+            }
         }
-    }
-    Err(last_error)
+        Err(last_error)
+    })
 }
 
 async fn ask_server(
