@@ -49,10 +49,13 @@ pub(super) fn decide(inputs: Inputs<'_>, files: &Files) -> Decision {
             admission::decide(inputs, files, Cause::LogDamaged)
         }
         (Log::Unmounted(error), _) if may_repair => Ok(admission::wait_for_mount(files, error)),
-        (Log::Damaged(error) | Log::Unmounted(error), _) => Err(Reason::Damage(error.clone())),
+        (Log::Damaged(finding), _) => Err(Reason::Damage(finding.with_advice.clone())),
+        (Log::Unmounted(error), _) => Err(Reason::Damage(error.clone())),
         (Log::Other, _) => Err(Reason::Damage(OTHER_LOG.to_owned())),
         (_, Loading::NotTried) => before_loading(inputs, files, may_repair),
-        (_, Loading::Failed(fault, error)) => after_fault(inputs, files, *fault, error),
+        (_, Loading::Failed(fault, finding)) => {
+            after_fault(inputs, files, *fault, &finding.with_advice)
+        }
         (_, Loading::Done(replayed)) if flags.force_new_cluster => {
             alone::decide(inputs, files, replayed)
         }

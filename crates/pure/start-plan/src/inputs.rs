@@ -66,8 +66,8 @@ pub enum Log {
     Blank,
     /// The first startup has not created it yet.
     Unborn,
-    /// It is lost or fails a checksum. The text is the error.
-    Damaged(String),
+    /// It is lost or fails a checksum.
+    Damaged(Finding),
     /// It belongs in `--wal-dir`, which has none. The text is the error.
     Unmounted(String),
 }
@@ -77,9 +77,24 @@ pub enum Log {
 pub enum Loading {
     #[default]
     NotTried,
-    /// The text is the error.
-    Failed(Fault, String),
+    Failed(Fault, Finding),
     Done(Replayed),
+}
+
+/// The texts of an error in the files.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Finding {
+    /// A member that repairs itself logs only the cause.
+    pub cause: String,
+    /// A member that stops prints this whole message, which may tell the operator what to do.
+    pub with_advice: String,
+}
+
+impl From<String> for Finding {
+    /// The error has no advice.
+    fn from(cause: String) -> Finding {
+        Finding { with_advice: cause.clone(), cause }
+    }
 }
 
 /// What is wrong with the files, in the order of growing remedies.

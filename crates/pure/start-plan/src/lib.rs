@@ -37,11 +37,12 @@ use state::ClusterId;
 pub use alone::check_force;
 pub use existing::check_restart;
 pub use inputs::{
-    Fault, Files, Flags, Found, Founder, InitialState, Listed, Loading, Log, OTHER_LOG, Replayed,
+    Fault, Files, Finding, Flags, Found, Founder, InitialState, Listed, Loading, Log, OTHER_LOG,
+    Replayed,
 };
 pub use loading::may_repair;
 pub use newcomer::{check_bootstrap, check_join, objections};
-pub use reason::{Reason, Remedy};
+pub use reason::{ASKS, Reason, Remedy};
 pub use round::{Ask, Purpose, Round, Sender};
 pub use steps::{Entry, Replay, Step, Waiting, Warning};
 

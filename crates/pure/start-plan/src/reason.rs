@@ -9,6 +9,9 @@ use state::{FormatLevel, LogIndex, MemberId};
 use replication::identity::{Outdated, Superseded};
 use replication::repair::{RepairStatus, Wait};
 
+/// The text of [`Reason::Asking`] without its subject.
+pub const ASKS: &str = "asks the other members";
+
 /// What an operator does if the members that run do not fit `--initial-cluster`.
 const MUST_FIT: &str =
     "add this member with `metastorectl member add`, and set --initial-cluster to what it prints";
@@ -21,7 +24,7 @@ pub enum Reason {
         "{0}. If --wal-dir is not mounted, mount it. If that disk is lost, move the data directory away"
     )]
     Unmounted(String),
-    #[error("this process asks the other members")]
+    #[error("this process {ASKS}")]
     Asking,
     #[error(
         "{0} has had data of this cluster: start that member, or run `metastorectl recover` at one that has the data. To start over, \

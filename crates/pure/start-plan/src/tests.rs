@@ -188,7 +188,7 @@ fn all_found() -> Vec<Found> {
         Fault::LogDamaged,
     ];
     let failed = faults.iter().flat_map(|it| {
-        [None, Some(*it)].map(|remedied| (Loading::Failed(*it, String::new()), remedied))
+        [None, Some(*it)].map(|remedied| (Loading::Failed(*it, Finding::default()), remedied))
     });
     let loadings: Vec<_> = failed
         .chain([
@@ -199,7 +199,7 @@ fn all_found() -> Vec<Found> {
     let usable = [Log::Sound, Log::Other, Log::Blank]
         .into_iter()
         .flat_map(|log| loadings.iter().map(move |it| (log.clone(), it.clone())));
-    let unusable = [Log::Unborn, Log::Damaged(String::new()), Log::Unmounted(String::new())]
+    let unusable = [Log::Unborn, Log::Damaged(Finding::default()), Log::Unmounted(String::new())]
         .map(|log| (log, (Loading::NotTried, None)));
     let all = usable
         .chain(unusable)

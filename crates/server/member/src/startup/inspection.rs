@@ -133,9 +133,9 @@ pub(super) fn inspect(
         Ok(None) if data_dir.lacks_log_disk() => {
             (Log::Unmounted(format!("{:#}", log_error(LogStartError::Lost, data_dir))), None)
         }
-        Ok(None) => (Log::Damaged(format!("{:#}", log_error(LogStartError::Lost, data_dir))), None),
+        Ok(None) => (Log::Damaged(log::finding(&log_error(LogStartError::Lost, data_dir))), None),
         Err(error) if damaged_segment(&error).is_some() => {
-            (Log::Damaged(format!("{:#}", log_error(error, data_dir))), None)
+            (Log::Damaged(log::finding(&log_error(error, data_dir))), None)
         }
         Err(error) => return Err(log_error(error, data_dir)),
     };

@@ -6,6 +6,7 @@ use anyhow::Result;
 use config::Config;
 use replication::messages::SegmentId;
 use replication::wal::{CheckedLog, ReplayError};
+use start_plan::Finding;
 use storage::data_dir::{DataDir, Stamp};
 use storage::log_disk::{LogDir, LogOptions, segment_path};
 use storage::log_start::{LogStart, LogStartError, Segments};
@@ -18,6 +19,14 @@ use storage::log_start::{LogStart, LogStartError, Segments};
     .0.display()
 )]
 struct LostLog(PathBuf);
+
+/// The context of a [`ReplayError`] in this file or directory.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "read the log in {}; if it is damaged, restore the whole data directory from a copy",
+    .0.display()
+)]
+struct UnreadableLog(PathBuf);
 
 /// Calls `work` with the log of this member.
 pub(super) fn with_log<T>(
@@ -58,14 +67,26 @@ pub(super) fn log_error(error: LogStartError, data_dir: &DataDir) -> anyhow::Err
         LogStartError::Read(error) => {
             let segment = segment_of(&error);
             let place = segment.map_or(data_dir.log(), |id| segment_path(&data_dir.log(), id));
-            anyhow::Error::new(error).context(format!(
-                "read the log in {}; if it is damaged, restore the whole data directory from a copy",
-                place.display()
-            ))
+            anyhow::Error::new(error).context(UnreadableLog(place))
         }
         LogStartError::Lost => LostLog(data_dir.path().to_owned()).into(),
         error => error.into(),
     }
+}
+
+/// Separates the cause of an error from the advice that [`log_error`] has added.
+pub(super) fn finding(error: &anyhow::Error) -> Finding {
+    let with_advice = format!("{error:#}");
+    let cause = if error.is::<LostLog>() {
+        "the log is lost".to_owned()
+    } else if error.is::<UnreadableLog>() {
+        let causes = error.chain().skip_while(|cause| !cause.is::<ReplayError>());
+        causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")
+    } else {
+        with_advice.clone()
+    };
+
+    Finding { cause, with_advice }
 }
 
 pub(super) fn folder(config: &Config, data_dir: &DataDir) -> LogDir {
@@ -90,5 +111,21 @@ fn segment_of(error: &ReplayError) -> Option<SegmentId> {
         ReplayError::Rot(place)
         | ReplayError::Record { place, .. }
         | ReplayError::Gap { place, .. } => Some(place.segment),
+    }
+}
+
+#[test]
+fn the_cause_of_a_finding_has_no_advice() {
+    let missing = || ReplayError::Missing(SegmentId::default());
+    let unreadable = anyhow::Error::new(missing()).context(UnreadableLog("log".into()));
+    let cases = [
+        (unreadable, missing().to_string()),
+        (LostLog("data".into()).into(), "the log is lost".to_owned()),
+        (anyhow::anyhow!("a checksum fails"), "load: a checksum fails".to_owned()),
+    ];
+
+    for (error, cause) in cases {
+        let error = error.context("load");
+        assert_eq!(finding(&error), Finding { cause, with_advice: format!("{error:#}") });
     }
 }

@@ -57,7 +57,8 @@ pub struct Shown {
 
 struct WaitState {
     waiting: Waiting,
-    text: String,
+    /// What the process does, without a subject: other members put its name in front.
+    activity: String,
     round: Option<Round>,
     sender: Sender,
     /// The last plan of a recovery, and when it has arrived.
@@ -72,7 +73,7 @@ impl Startup {
         let member = self.flags.founder.as_ref().map_or(MemberId(0), |it| it.member);
         let sender = Sender { name: self.config.name.clone(), member };
         let state = WaitState {
-            text: self.text_of(&waiting.reason),
+            activity: self.activity_of(&waiting.reason),
             waiting,
             round: None,
             sender,
@@ -145,7 +146,8 @@ impl Startup {
     }
 
     fn publish(&mut self, waiting: &Waiting, shown: &Shown, logged: &mut String) {
-        let text = self.text_of(&waiting.reason);
+        let activity = self.activity_of(&waiting.reason);
+        let text = with_subject(&waiting.reason, &activity);
         if matches!(waiting.reason, Reason::Repair { .. }) {
             self.report_repair();
         }
@@ -159,7 +161,7 @@ impl Startup {
         logged.clone_from(&text);
         self.record_objections(waiting);
         shown.state.send_modify(|it| {
-            (it.waiting, it.text, it.round) = (waiting.clone(), text, self.round.clone())
+            (it.waiting, it.activity, it.round) = (waiting.clone(), activity, self.round.clone())
         });
     }
 
@@ -178,34 +180,34 @@ impl Startup {
         }
     }
 
-    fn text_of(&self, reason: &Reason) -> String {
+    fn activity_of(&self, reason: &Reason) -> String {
+        if let Some(status) = reason.repair_status() {
+            return status.to_string();
+        }
+
         let cause = match &self.found.files {
-            _ if matches!(reason, Reason::Repair { .. } | Reason::Asking) => {
-                return reason.to_string();
-            }
+            _ if *reason == Reason::Asking => return start_plan::ASKS.to_owned(),
             Some(files) if files.is_superseded => "the cluster was recovered without its member",
             Some(files) if matches!(files.log, Log::Unmounted(_)) => "it has no log",
             Some(files) if !files.is_unused() => "its member was removed",
             _ => "it has no data",
         };
-        format!("this process waits, because {cause}; {reason}")
+        format!("waits, because {cause}; {reason}")
     }
 
     /// Says once what is wrong with the files.
     pub(super) fn report_repair(&mut self) {
         let finding = match self.found.files.as_ref().map(|it| (&it.log, &it.loading)) {
-            Some((Log::Damaged(error), _)) => Some(("log", error.as_str())),
+            Some((Log::Damaged(error), _)) => Some(("log", error.cause.as_str())),
             Some((Log::Other, _)) => Some(("log", start_plan::OTHER_LOG)),
-            Some((_, Loading::Failed(_, error))) => Some(("data", error.as_str())),
+            Some((_, Loading::Failed(_, error))) => Some(("data", error.cause.as_str())),
             Some((Log::Sound | Log::Unmounted(_), _)) => return,
             _ => None,
         };
         match finding {
             _ if std::mem::replace(&mut self.has_reported, true) => {}
-            // The rest of the error is advice for a member that stops.
-            Some((part, error)) => tracing::error!(
-                "this member begins a repair, because its {part} was damaged: {}",
-                without_advice(error)
+            Some((part, cause)) => tracing::error!(
+                "this member begins a repair, because its {part} was damaged: {cause}"
             ),
             None => tracing::warn!(
                 "this member has run before, and has lost its data: it does not vote until it has caught up"
@@ -214,21 +216,16 @@ impl Startup {
     }
 }
 
-fn without_advice(error: &str) -> &str {
-    match error.rsplit_once("restore the whole data directory") {
-        Some((_, rest)) if !error.contains("has lost its log") => {
-            rest.split_once(": ").map_or(rest, |(_, cause)| cause)
-        }
-        Some(_) => "the log is lost",
-        None => error,
-    }
+fn with_subject(reason: &Reason, activity: &str) -> String {
+    let subject = if matches!(reason, Reason::Repair { .. }) { "member" } else { "process" };
+    format!("this {subject} {activity}")
 }
 
 impl Shown {
     /// The text for probes, and the status of a member that waits for its admission.
     pub fn read(&self) -> (String, Option<RepairStatus>) {
         let state = self.state.borrow();
-        (state.text.clone(), state.waiting.reason.repair_status())
+        (with_subject(&state.waiting.reason, &state.activity), state.waiting.reason.repair_status())
     }
 
     /// The member that it is, if it knows that.
@@ -307,11 +304,7 @@ impl Shown {
         let state = self.state.borrow();
         let position =
             state.waiting.position(state.round.as_ref(), state.plan.as_ref().map(|(plan, _)| plan));
-        let repair_wait = state
-            .text
-            .strip_prefix("this member ")
-            .or(state.text.strip_prefix("this process "))
-            .map(str::to_owned);
+        let repair_wait = Some(state.activity.clone());
         Progress { position, repair_wait, ..Progress::default() }.encode_to_vec().into_response()
     }
 

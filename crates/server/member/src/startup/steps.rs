@@ -16,7 +16,9 @@ use storage::restore::Progress;
 use super::load::LoadOptions;
 use super::open::{self, Loaded, Running};
 use super::repair::{self, old_files};
-use super::{bootstrap, conversion, encryption_key, engine_choice, inspection, location, rejoin};
+use super::{
+    bootstrap, conversion, encryption_key, engine_choice, inspection, location, log, rejoin,
+};
 use crate::applier::engines;
 use crate::capacity::DataSize;
 use crate::cluster::ask::{Asker, Seeker};
@@ -194,7 +196,7 @@ impl Startup {
     /// What has led to [`Step::Restart`].
     pub fn failure(&self) -> Option<&str> {
         match &self.found.files.as_ref()?.loading {
-            Loading::Failed(_, error) => Some(error),
+            Loading::Failed(_, finding) => Some(&finding.with_advice),
             _ => None,
         }
     }
@@ -276,9 +278,9 @@ impl Startup {
             }
             Err(error) => match inspection::fault_of(&error) {
                 Some(fault @ Fault::Outgrown) => {
-                    Loading::Failed(fault, error.root_cause().to_string())
+                    Loading::Failed(fault, error.root_cause().to_string().into())
                 }
-                Some(fault) => Loading::Failed(fault, format!("{error:#}")),
+                Some(fault) => Loading::Failed(fault, log::finding(&error)),
                 None => return Err(error),
             },
         };

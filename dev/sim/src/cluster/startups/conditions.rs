@@ -176,7 +176,7 @@ impl Site {
             Condition::Emptied => self.machines[at].volume = None,
             Condition::OldCopy => self.machines[at].volume = Some(copy),
             Condition::DamagedLog => {
-                self.volume(at).files.log = Log::Damaged("a checksum fails".to_owned())
+                self.volume(at).files.log = Log::Damaged("a checksum fails".to_owned().into())
             }
             Condition::DamagedState => {
                 self.volume(at).is_rotten = true;
@@ -184,7 +184,8 @@ impl Site {
             }
             Condition::NoLogMount => {
                 let (volume, error) = (self.volume(at), "the log is lost".to_owned());
-                volume.files.log = if draw { Log::Unmounted(error) } else { Log::Damaged(error) };
+                volume.files.log =
+                    if draw { Log::Unmounted(error) } else { Log::Damaged(error.into()) };
                 volume.unmounted = Some((std::mem::take::<Disk>(&mut volume.member.disk), false));
             }
             Condition::Cloned => {

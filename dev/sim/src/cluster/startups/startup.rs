@@ -251,7 +251,7 @@ impl Site {
         {
             Ok(_) if !member.has_state() => Loading::Done(Replayed::default()),
             Ok((_, running)) => Loading::Done(running.replayed()),
-            Err(Refusal { text, fault: Some(fault) }) => Loading::Failed(fault, text),
+            Err(Refusal { text, fault: Some(fault) }) => Loading::Failed(fault, text.into()),
             Err(Refusal { text, fault: None }) => {
                 self.stop(at, Reason::Damage(text));
                 return Ok(());
