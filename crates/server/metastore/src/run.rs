@@ -223,7 +223,7 @@ async fn serve(
         started => (started.is_ok(), started.map(drop)),
     };
     let data_dir = Arc::clone(&member.data_dir);
-    if data_dir.is_giving_up_state() {
+    if data_dir.marks().is_giving_up_state() {
         return Ok(end_of(config, &data_dir, served));
     }
     // After a failure the process may start again, and systemd would end one that has announced its shutdown.

@@ -88,6 +88,7 @@ pub use layout::{Layout, Location};
 pub(crate) use layout::{log_file_of_etcd, names_if_any};
 pub use log_copy::LogCopier;
 pub use manifest::ManifestError;
+pub use marks::Marks;
 pub use set_aside::OldFiles;
 pub use superseded::SetAsideError;
 
@@ -375,7 +376,7 @@ impl DataDir {
             Some(manifest) if manifest.level < level => {
                 manifest::write(&self.home, &Manifest { level, ..manifest })?;
                 self.own.lock().level = level;
-                Ok(self.gather_marks()?)
+                Ok(self.marks().gather()?)
             }
             _ => Ok(()),
         }

@@ -54,7 +54,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<String> {
         }
         Err(error) => problems.push(format!("the log: {}", chain(&error))),
     }
-    if let Some(reason) = member.data_dir.outdated()? {
+    if let Some(reason) = member.data_dir.marks().outdated()? {
         problems.push(format!("an earlier run has found that {reason}"));
     }
     if let Some(cause) = member.data_dir.directory().fence {
@@ -70,7 +70,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<String> {
         return Ok(report.output(arguments));
     }
     // Its data may be the only copy of lost writes, and the reason above has the remedy.
-    let advice = if member.data_dir.superseded_by()?.is_some() { "" } else { ADVICE };
+    let advice = if member.data_dir.marks().superseded_by()?.is_some() { "" } else { ADVICE };
     bail!("{}\n{}{advice}", problems.join("\n"), report.text)
 }
 

@@ -26,7 +26,7 @@ use crate::stopped::newest_state::newest_state;
 pub(super) fn run(arguments: &Arguments) -> Result<String> {
     arguments.refuse_files()?;
     let member = StoppedMember::open(arguments)?;
-    let recovery = member.data_dir.superseded_by()?.context(
+    let recovery = member.data_dir.marks().superseded_by()?.context(
         "this member knows of no recovery without it: start it once, where it can reach the recovered cluster",
     )?;
     // The member never starts again, so its engine may get every entry.

@@ -26,7 +26,7 @@ pub(crate) fn newest_state(
         SavedState::open(&member.config, &member.data_dir, Quota(None), mark, &mut |_| {})?;
     ensure!(missing.is_none(), "the snapshot that the log continues after is missing or damaged");
     ensure!(
-        state.applied().0 > 0 || !member.data_dir.has_given_up_state(),
+        state.applied().0 > 0 || !member.data_dir.marks().has_given_up_state(),
         "this member has deleted its data to make room for that of the leader: use another member"
     );
     if let Some(log) = log {

@@ -104,7 +104,7 @@ impl Installer {
             }
         };
         if installed.is_ok() {
-            self.data_dir.note_new_state()?;
+            self.data_dir.marks().note_new_state()?;
         }
         installed.map(Some).or_else(|error| match error.downcast_ref::<LoadError<FileError>>() {
             Some(LoadError::Damaged(_) | LoadError::Other { .. }) => {

@@ -144,6 +144,7 @@ pub(super) fn inspect(
 
 pub(super) fn describe(data_dir: &DataDir, log: Log) -> Result<Files> {
     let stamp = data_dir.stamp();
+    let marks = data_dir.marks();
     Ok(Files {
         level: data_dir.level(),
         engine: stamp.engine.clone(),
@@ -152,12 +153,12 @@ pub(super) fn describe(data_dir: &DataDir, log: Log) -> Result<Files> {
         peers: data_dir.known_peers(),
         log,
         is_moving: data_dir.is_setting_aside(),
-        outdated: data_dir.outdated()?,
-        is_superseded: data_dir.superseded_by()?.is_some(),
-        left_over: data_dir.left_over(),
-        is_state_damaged: data_dir.is_state_marked_damaged(),
-        is_giving_up_state: data_dir.is_giving_up_state(),
-        was_restored: data_dir.was_restored(),
+        outdated: marks.outdated()?,
+        is_superseded: marks.superseded_by()?.is_some(),
+        left_over: marks.left_over(),
+        is_state_damaged: marks.is_state_damaged(),
+        is_giving_up_state: marks.is_giving_up_state(),
+        was_restored: marks.was_restored(),
         ..Files::new(stamp.cluster, stamp.member)
     })
 }

@@ -88,9 +88,10 @@ pub(super) fn load(
         data_dir.damaged_rocksdb().is_some() || damaged.iter().any(|name| name.index.0 > mark.index)
     };
     if state.applied().0 > 0 {
-        data_dir.note_new_state()?;
+        data_dir.marks().note_new_state()?;
     }
-    let cause = if data_dir.has_given_up_state() { Cause::NoRoom } else { Cause::DataDamaged };
+    let cause =
+        if data_dir.marks().has_given_up_state() { Cause::NoRoom } else { Cause::DataDamaged };
     let is_state_lost = cause == Cause::NoRoom
         || options.replay == Replay::StateLost
         || missing.as_ref().is_some_and(was_installed) && options.may_repair;
@@ -131,7 +132,7 @@ pub(super) fn load(
 /// From now on the directory and its marks belong to this log.
 fn adopt_log(data_dir: &DataDir, log: &CheckedLog<Segments>) -> Result<()> {
     data_dir.mark_log_created()?;
-    if let Err(error) = data_dir.name_log(log.salt()).and_then(|()| data_dir.gather_marks()) {
+    if let Err(error) = data_dir.name_log(log.salt()).and_then(|()| data_dir.marks().gather()) {
         // The disk may be full, and the member can still serve reads.
         tracing::warn!(
             "failed to record which log this member uses: {:#}",
@@ -155,7 +156,7 @@ fn lost_state(
     let known = data_dir.known_peers();
     let mut peers = known.clone();
     let mark = consensus::lost_state(settings, log, &mut peers)?;
-    if data_dir.has_given_up_state() && known.is_replaced_by(&peers) {
+    if data_dir.marks().has_given_up_state() && known.is_replaced_by(&peers) {
         // The log is about to release those changes.
         data_dir.save_peers(&peers)?;
     }
@@ -334,7 +335,7 @@ pub(super) fn consensus_config(config: &Config, data_dir: &DataDir) -> Result<co
     let has_no_peers = config.listen.has_unknown_peer_ports()
         && super::repair::known_others(data_dir).next().is_none();
     consensus.sole_voter_wait_ms = if has_no_peers { 0 } else { SOLE_VOTER_WAIT_MS };
-    consensus.was_forced = config.force_new_cluster || data_dir.was_forced();
+    consensus.was_forced = config.force_new_cluster || data_dir.marks().was_forced();
     consensus.pre_vote = config.pre_vote;
     consensus.early_election = config.initial_election_tick_advance;
     consensus.directory = data_dir.directory();

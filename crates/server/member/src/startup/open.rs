@@ -98,7 +98,7 @@ pub(super) fn load(
                 if let Ok(StopReason::Removed(left_over)) = &ended
                     && config.waits_for_place()
                 {
-                    remember(directory.mark_removed(left_over));
+                    remember(directory.marks().set_removed(left_over));
                 }
                 ended.inspect_err(|error| repair::record_failure(&config, &directory, &data, error))
             }

@@ -37,7 +37,8 @@ impl Running {
         let is_new = self.handle.status().cluster_version.is_none();
         if is_new || self.data_dir.is_founder() {
             self.data_dir.set_founder(true)?;
-            let is_unanimous = is_new && config.waits_for_place() && !self.data_dir.was_restored();
+            let is_unanimous =
+                is_new && config.waits_for_place() && !self.data_dir.marks().was_restored();
             upgrade::start_at_highest_level(&self.handle, &self.data_dir, is_unanimous).await;
         }
         if let Some(version) = is_new.then(|| cluster_version::correction(&self.handle)).flatten() {

@@ -58,11 +58,11 @@ pub(super) fn record_failure(
         CoreError::Fatal(Fatal::Outdated(proof)) => {
             mark_outdated(config, data_dir, &proof.to_string())
         }
-        CoreError::Fatal(Fatal::Superseded(proof)) => data_dir.mark_superseded(proof),
+        CoreError::Fatal(Fatal::Superseded(proof)) => data_dir.marks().set_superseded(proof),
         CoreError::Fatal(Fatal::Engine(error))
             if inspection::is_damage_of_engine(error) && may_repair(config, data_dir) =>
         {
-            data_dir.mark_state_damaged(true)
+            data_dir.marks().set_state_damaged(true)
         }
         // The applier has ended, so no write can follow this check.
         CoreError::BootstrappedAgain(members) if has_no_writes(data) => {
@@ -83,7 +83,7 @@ pub(super) fn mark_outdated(
     data_dir: &DataDir,
     reason: &str,
 ) -> Result<(), FileError> {
-    data_dir.mark_outdated(reason)?;
+    data_dir.marks().set_outdated(reason)?;
     if config.auto_repair {
         return Ok(());
     }

@@ -146,14 +146,14 @@ impl Startup {
             Step::FinishMove => repair::finish_set_aside(self.locked())?,
             Step::MarkSuperseded(proof) => {
                 (self.loaded, self.round) = (None, None);
-                self.locked().mark_superseded(&proof)?;
+                self.locked().marks().set_superseded(&proof)?;
             }
             Step::LeaveEpoch => {
                 self.leave_epoch().context("--rejoin")?;
                 self.round = None;
             }
             Step::Fence => {
-                self.locked().forget_plans()?;
+                self.locked().marks().forget_plans()?;
                 self.locked().fence_outdated()?;
             }
             Step::GiveUpState => {
@@ -184,7 +184,7 @@ impl Startup {
     pub fn serve(mut self, warning: Option<Warning>) -> Result<Running> {
         warning.iter().for_each(|warning| tracing::warn!("{warning}"));
         if self.flags.force_new_cluster {
-            self.locked().mark_forced()?;
+            self.locked().marks().set_forced()?;
             tracing::warn!("all other members are removed from the cluster");
         }
         if self.has_taken_over {
@@ -264,7 +264,7 @@ impl Startup {
         );
         let data_dir =
             Arc::clone(self.data_dir.as_ref().expect("a member is loaded from its directory"));
-        data_dir.forget_plans()?;
+        data_dir.marks().forget_plans()?;
         location(&self.config).remove_objections()?;
         old_files::make_room(&self.config, &data_dir).await;
         if options.replay == Replay::StateLost {
@@ -322,7 +322,9 @@ impl Startup {
                 self.locked(),
                 &proof.to_string(),
             )),
-            Reason::Superseded(proof) => repair::remember(self.locked().mark_superseded(proof)),
+            Reason::Superseded(proof) => {
+                repair::remember(self.locked().marks().set_superseded(proof))
+            }
             _ => {}
         }
         reason.into()

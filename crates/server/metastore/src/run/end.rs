@@ -60,11 +60,10 @@ impl Restarts {
 
 /// The member has recorded in its directory what its next startup must do.
 pub(super) fn end_of(config: &Config, data_dir: &DataDir, ended: Result<()>) -> End {
-    let has_left =
-        data_dir.left_over().is_some() || matches!(data_dir.superseded_by(), Ok(Some(_)));
-    let has_plan = data_dir.is_setting_aside()
-        || data_dir.is_state_marked_damaged()
-        || data_dir.is_giving_up_state();
+    let marks = data_dir.marks();
+    let has_left = marks.left_over().is_some() || matches!(marks.superseded_by(), Ok(Some(_)));
+    let has_plan =
+        data_dir.is_setting_aside() || marks.is_state_damaged() || marks.is_giving_up_state();
     match ended {
         _ if has_left && config.waits_for_place() => End::Restart(Restart::PlaceLost),
         Ok(()) => End::Stopped,

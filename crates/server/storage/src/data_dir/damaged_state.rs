@@ -11,22 +11,24 @@ use replication::wal::LogEnd;
 
 use super::marks::DAMAGED;
 use super::set_aside::rename;
-use super::{DataDir, OldFiles};
+use super::{DataDir, Marks, OldFiles};
 use crate::files::{FileError, remove_durably, sync_dir};
 
 pub(super) const DAMAGED_ROCKSDB: &str = "rocksdb.damaged";
 
-impl DataDir {
+impl Marks<'_> {
     /// # Errors
     /// The mark cannot be written or removed.
-    pub fn mark_state_damaged(&self, is_damaged: bool) -> Result<(), FileError> {
-        if is_damaged { self.set_mark(DAMAGED, b"") } else { self.remove_marks(&[DAMAGED]) }
+    pub fn set_state_damaged(&self, is_damaged: bool) -> Result<(), FileError> {
+        if is_damaged { self.set(DAMAGED, b"") } else { self.remove(&[DAMAGED]) }
     }
 
-    pub fn is_state_marked_damaged(&self) -> bool {
-        self.has_mark(DAMAGED)
+    pub fn is_state_damaged(&self) -> bool {
+        self.has(DAMAGED)
     }
+}
 
+impl DataDir {
     /// Lets RocksDB begin empty. It must not be open.
     ///
     /// # Errors
@@ -41,7 +43,7 @@ impl DataDir {
             rename(&folder, &place)?;
             sync_dir(&self.home)?;
         }
-        self.mark_state_damaged(false)
+        self.marks().set_state_damaged(false)
     }
 
     /// What [`DataDir::set_state_aside`] has kept. It has no entry beyond the log that is in use.

@@ -26,38 +26,59 @@ pub(super) const FORCED: &str = "FORCED";
 pub(super) const RESTORED: &str = "RESTORED";
 pub(super) const ALL: [&str; 6] = [OUTDATED, RECOVERY, REMOVED, DAMAGED, FORCED, RESTORED];
 
+/// Reads and writes the marks of a data directory, including the two in `no_room.rs`.
+#[derive(Clone, Copy, Debug)]
+pub struct Marks<'a> {
+    pub(super) data_dir: &'a DataDir,
+}
+
 impl DataDir {
-    pub(super) fn mark(&self, name: &str) -> Result<Option<Vec<u8>>, FileError> {
-        Ok(self.mark_file(name)?.or_else(|| self.own.lock().content.marks.get(name).cloned()))
+    pub fn marks(&self) -> Marks<'_> {
+        Marks { data_dir: self }
+    }
+}
+
+impl Marks<'_> {
+    /// Whether a restore or a takeover has created the log and the state.
+    pub fn was_restored(&self) -> bool {
+        self.has(RESTORED)
+    }
+
+    pub(super) fn read(&self, name: &str) -> Result<Option<Vec<u8>>, FileError> {
+        Ok(self
+            .read_file(name)?
+            .or_else(|| self.data_dir.own.lock().content.marks.get(name).cloned()))
     }
 
     /// One that cannot be read exists.
-    pub(super) fn has_mark(&self, name: &str) -> bool {
-        !matches!(self.mark(name), Ok(None))
+    pub(super) fn has(&self, name: &str) -> bool {
+        !matches!(self.read(name), Ok(None))
     }
 
-    pub(super) fn set_mark(&self, name: &str, content: &[u8]) -> Result<(), FileError> {
-        if self.level() < FormatLevel::STARTUP {
-            return write_atomically(&self.home.join(name), content);
+    pub(super) fn set(&self, name: &str, content: &[u8]) -> Result<(), FileError> {
+        if self.data_dir.level() < FormatLevel::STARTUP {
+            return write_atomically(&self.data_dir.home.join(name), content);
         }
-        self.edit_record(|it| drop(it.marks.insert(name.to_owned(), content.to_vec())))?;
-        remove_durably(&self.home.join(name))
+        self.data_dir.edit_record(|it| drop(it.marks.insert(name.to_owned(), content.to_vec())))?;
+        remove_durably(&self.data_dir.home.join(name))
     }
 
-    pub(super) fn remove_marks(&self, names: &[&str]) -> Result<(), FileError> {
-        if self.own.lock().content.marks.keys().any(|name| names.contains(&name.as_str())) {
-            self.edit_record(|it| it.marks.retain(|name, _| !names.contains(&name.as_str())))?;
+    pub(super) fn remove(&self, names: &[&str]) -> Result<(), FileError> {
+        if self.data_dir.own.lock().content.marks.keys().any(|name| names.contains(&name.as_str()))
+        {
+            self.data_dir
+                .edit_record(|it| it.marks.retain(|name, _| !names.contains(&name.as_str())))?;
         }
-        names.iter().try_for_each(|name| remove_durably(&self.home.join(name)))
+        names.iter().try_for_each(|name| remove_durably(&self.data_dir.home.join(name)))
     }
 
     /// Moves the files of the marks into `DIRECTORY`, if the format level allows that.
     ///
     /// # Errors
     /// A file cannot be changed. Each mark is then in one place or in both.
-    pub fn gather_marks(&self) -> Result<(), FileError> {
-        for name in ALL.into_iter().filter(|_| self.level() >= FormatLevel::STARTUP) {
-            self.mark_file(name)?.map_or(Ok(()), |content| self.set_mark(name, &content))?;
+    pub fn gather(&self) -> Result<(), FileError> {
+        for name in ALL.into_iter().filter(|_| self.data_dir.level() >= FormatLevel::STARTUP) {
+            self.read_file(name)?.map_or(Ok(()), |content| self.set(name, &content))?;
         }
         Ok(())
     }
@@ -67,12 +88,12 @@ impl DataDir {
     /// # Errors
     /// A file cannot be changed.
     pub fn forget_plans(&self) -> Result<(), FileError> {
-        self.mark_giving_up_state(false)?;
-        self.remove_marks(&[DAMAGED, REMOVED])
+        self.set_giving_up_state(false)?;
+        self.remove(&[DAMAGED, REMOVED])
     }
 
-    fn mark_file(&self, name: &str) -> Result<Option<Vec<u8>>, FileError> {
-        let path = self.home.join(name);
+    fn read_file(&self, name: &str) -> Result<Option<Vec<u8>>, FileError> {
+        let path = self.data_dir.home.join(name);
         match fs::read(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             read => read.map(Some).map_err(FileError::new("read", &path)),
@@ -88,14 +109,14 @@ fn marks_are_files_until_the_level_rises_and_outlive_that() {
     let files = |of: &DataDir| ALL.iter().filter(|name| of.home.join(name).exists()).count();
     let member = open();
     member.raise_level(FormatLevel::REPAIR).expect("raise");
-    ALL.iter().for_each(|name| member.set_mark(name, name.as_bytes()).expect("mark"));
+    ALL.iter().for_each(|name| member.marks().set(name, name.as_bytes()).expect("mark"));
     assert_eq!(files(&member), ALL.len());
     member.raise_level(FormatLevel::STARTUP).expect("raise");
-    member.remove_marks(&[FORCED]).expect("remove");
+    member.marks().remove(&[FORCED]).expect("remove");
     drop(member);
     let member = open();
     assert_eq!(files(&member), 0);
     for name in ALL {
-        assert_eq!(member.mark(name).expect("read"), (name != FORCED).then(|| name.into()));
+        assert_eq!(member.marks().read(name).expect("read"), (name != FORCED).then(|| name.into()));
     }
 }

@@ -7,26 +7,38 @@
 
 use state::LogIndex;
 
-use super::DataDir;
 use super::set_aside::rename;
+use super::{DataDir, Marks};
 use crate::files::{FileError, remove_durably, sync_dir, write_atomically};
 use crate::snapshots::SnapshotFiles;
 
 pub(super) const GIVING_UP: &str = "GIVING_UP";
 pub(super) const GIVEN_UP: &str = "GIVEN_UP";
 
-impl DataDir {
+impl Marks<'_> {
     /// # Errors
     /// The mark cannot be written or removed.
-    pub fn mark_giving_up_state(&self, is_planned: bool) -> Result<(), FileError> {
-        let mark = self.home.join(GIVING_UP);
+    pub fn set_giving_up_state(&self, is_planned: bool) -> Result<(), FileError> {
+        let mark = self.data_dir.home.join(GIVING_UP);
         if is_planned { write_atomically(&mark, b"") } else { remove_durably(&mark) }
     }
 
     pub fn is_giving_up_state(&self) -> bool {
-        self.home.join(GIVING_UP).exists()
+        self.data_dir.home.join(GIVING_UP).exists()
     }
 
+    pub fn has_given_up_state(&self) -> bool {
+        self.data_dir.home.join(GIVEN_UP).exists()
+    }
+
+    /// # Errors
+    /// The mark cannot be removed.
+    pub fn note_new_state(&self) -> Result<(), FileError> {
+        remove_durably(&self.data_dir.home.join(GIVEN_UP))
+    }
+}
+
+impl DataDir {
     /// Carries out the marked deletion. No engine may be open.
     ///
     /// # Errors
@@ -37,15 +49,5 @@ impl DataDir {
         self.remove_rocksdb()?;
         rename(&self.home.join(GIVING_UP), &self.home.join(GIVEN_UP))?;
         sync_dir(&self.home)
-    }
-
-    pub fn has_given_up_state(&self) -> bool {
-        self.home.join(GIVEN_UP).exists()
-    }
-
-    /// # Errors
-    /// The mark cannot be removed.
-    pub fn note_new_state(&self) -> Result<(), FileError> {
-        remove_durably(&self.home.join(GIVEN_UP))
     }
 }

@@ -4,18 +4,18 @@
 use replication::places::LeftOver;
 
 use super::marks::REMOVED;
-use super::{DataDir, records};
+use super::{Marks, records};
 use crate::files::FileError;
 
-impl DataDir {
+impl Marks<'_> {
     /// # Errors
     /// The mark cannot be written durably.
-    pub fn mark_removed(&self, left_over: &LeftOver) -> Result<(), FileError> {
-        self.set_mark(REMOVED, &records::encode(left_over))
+    pub fn set_removed(&self, left_over: &LeftOver) -> Result<(), FileError> {
+        self.set(REMOVED, &records::encode(left_over))
     }
 
     /// Without a sound mark, the member starts and learns of its removal again.
     pub fn left_over(&self) -> Option<LeftOver> {
-        records::decode(&self.mark(REMOVED).ok()??)
+        records::decode(&self.read(REMOVED).ok()??)
     }
 }

@@ -31,11 +31,6 @@ const COUNTED_RUN_MAX: u64 = 1 << 32;
 const LISTED_RUNS_MAX: usize = 10_000;
 
 impl DataDir {
-    /// Whether a restore or a takeover has created the log and the state.
-    pub fn was_restored(&self) -> bool {
-        self.has_mark(RESTORED)
-    }
-
     /// To be called at each startup, when the log exists and is not written yet.
     ///
     /// # Errors
@@ -73,7 +68,7 @@ impl DataDir {
             return Ok(());
         }
         // `SET_ASIDE` and `FORCED` end only together with `BORN`, so a mirror that has kept them is rejected.
-        self.forget_plans()?;
+        self.marks().forget_plans()?;
         // With hard links, a spare may be the same file as an old segment.
         for name in names_in(&self.log)? {
             if matches!(FileName::parse(&name), FileName::Spare(_)) {
@@ -130,11 +125,14 @@ fn marks_that_discard_the_state_do_not_count_in_a_mirror_of_several_runs() {
     let stamp = super::Stamp::new("memory", state::ClusterId(1), state::MemberId(2));
     let member = DataDir::open(folder.path(), &stamp).expect("open");
     for (run, counts) in [(3, true), (7, false), (7, true)] {
-        member.mark_giving_up_state(true).expect("mark");
-        member.mark_state_damaged(true).expect("mark");
+        member.marks().set_giving_up_state(true).expect("mark");
+        member.marks().set_state_damaged(true).expect("mark");
         fs::write(file(&member.home, run), "").expect("write");
         member.clean_mirror().expect("clean");
-        assert_eq!([member.is_giving_up_state(), member.is_state_marked_damaged()], [counts; 2]);
+        assert_eq!(
+            [member.marks().is_giving_up_state(), member.marks().is_state_damaged()],
+            [counts; 2]
+        );
     }
 }
 

@@ -134,7 +134,7 @@ impl DataDir {
         } else {
             move_log(&self.log, &place.default_log())?;
         }
-        self.remove_marks(&marks::ALL)?;
+        self.marks().remove(&marks::ALL)?;
         self.edit_record(|it| it.log = None)?;
         self.set_founder(false)?;
         self.save_directory(Directory {

@@ -15,7 +15,7 @@ use state::recovery::Recovery;
 
 use super::marks::RECOVERY;
 use super::set_aside::{link_log, move_log, rename};
-use super::{DataDir, LOG, Location};
+use super::{DataDir, LOG, Location, Marks};
 use crate::files::{FileError, create_dir, sync_dir};
 
 /// The files of a member are where they were, or partly moved: the next attempt continues.
@@ -27,27 +27,31 @@ pub enum SetAsideError {
     File(#[from] FileError),
 }
 
-impl DataDir {
+impl Marks<'_> {
     /// Records the proof durably, and marks the directory as outdated.
     ///
     /// # Errors
     /// The files cannot be written.
-    pub fn mark_superseded(&self, proof: &Superseded) -> Result<(), FileError> {
-        self.set_mark(RECOVERY, &proof.recovery.encode_to_vec())?;
-        self.mark_outdated(&proof.to_string())
+    pub fn set_superseded(&self, proof: &Superseded) -> Result<(), FileError> {
+        self.set(RECOVERY, &proof.recovery.encode_to_vec())?;
+        self.set_outdated(&proof.to_string())
     }
 
-    /// The recovery that [`DataDir::mark_superseded`] has recorded, unless `--force-new-cluster` has overruled it since.
+    /// The recovery that [`Marks::set_superseded`] has recorded, unless `--force-new-cluster` has overruled it since.
     ///
     /// # Errors
     /// It cannot be read.
     pub fn superseded_by(&self) -> Result<Option<Recovery>, FileError> {
         let recovery = self
-            .mark(RECOVERY)?
+            .read(RECOVERY)?
             .map(|bytes| Recovery::decode(&bytes[..]).map_err(io::Error::other));
-        recovery.transpose().map_err(FileError::new("read the recorded recovery in", &self.home))
+        recovery
+            .transpose()
+            .map_err(FileError::new("read the recorded recovery in", &self.data_dir.home))
     }
+}
 
+impl DataDir {
     /// Makes room for a new member. Returns the data directory that the files are in now.
     ///
     /// # Errors

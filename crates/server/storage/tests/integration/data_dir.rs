@@ -147,7 +147,7 @@ fn a_flat_directory_moves_into_member_only_after_its_level_has_risen() {
     assert_eq!(names(path), ["member", "rocksdb-notes"]);
     assert_eq!(names(&moved.log()), ["0000000000000001.wal"]);
     assert_eq!(names(&moved.flight()), ["a"]);
-    assert!(moved.was_forced());
+    assert!(moved.marks().was_forced());
     assert!(matches!(open(path), Err(DataDirError::InUse { .. })));
 }
 

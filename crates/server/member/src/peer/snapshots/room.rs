@@ -27,7 +27,7 @@ impl Room {
             started: Instant::now(),
             failed: Mutex::default(),
             has_engine_files: config.engine != Engine::Memory,
-            has_given_up_state: data_dir.has_given_up_state(),
+            has_given_up_state: data_dir.marks().has_given_up_state(),
         }
     }
 }

@@ -47,7 +47,7 @@ async fn record(handle: &MemberHandle, data_dir: &DataDir) -> Result<bool> {
     handle.send(CoreInput::Consensus([ConsensusInput::RoomWithoutState(fits)].into()))?;
     let is_decided = fits && handle.own_repair().borrow().gives_up_state;
     if is_decided {
-        data_dir.mark_giving_up_state(true)?;
+        data_dir.marks().set_giving_up_state(true)?;
     }
     Ok(is_decided)
 }

@@ -15,7 +15,7 @@ use crate::requests::messages::CoreInput;
 use crate::startup::inspection::own_urls;
 
 pub(super) async fn watch(handle: &MemberHandle, data_dir: &DataDir) {
-    if data_dir.was_restored() || data_dir.was_forced() {
+    if data_dir.marks().was_restored() || data_dir.marks().was_forced() {
         return;
     }
     let (config, mut status) = (Config::clone(&handle.config()), handle.status.repair.subscribe());
