@@ -16,6 +16,7 @@
 //! |---|---|
 //! | [`core_thread`] | the thread of this task, and its standby |
 //! | `applier_runner` | decides whether a turn of the applier runs on that thread or on its own |
+//! | `run_state` | decides which reason to end counts |
 //! | `ticker` | gives raft its ticks |
 //! | `suspension` | notices that the machine has slept |
 //! | `log_reader` | reads old entries for members that are behind |
@@ -26,6 +27,7 @@ pub mod core_thread;
 mod decisions;
 mod entry_times;
 pub(crate) mod log_reader;
+mod run_state;
 mod suspension;
 mod ticker;
 
@@ -72,6 +74,7 @@ use applier_runner::ApplierRunner;
 use core_thread::{CoreRuntime, Errand, Errands};
 use entry_times::EntryTimes;
 use log_reader::LogReader;
+use run_state::RunState;
 use suspension::SuspensionWatch;
 use ticker::Ticker;
 
@@ -119,11 +122,7 @@ pub(crate) struct Core {
     installing: Option<LogIndex>,
     refusals: ReplyBatcher,
     position_requests: Vec<oneshot::Sender<Position>>,
-    /// The member has been told to stop.
-    is_stopping: bool,
-    is_aborted: bool,
-    is_removed: bool,
-    failure: Option<CoreError>,
+    run_state: RunState,
 }
 
 /// How the core task reaches the disk.
@@ -174,10 +173,7 @@ impl Core {
             is_check_due: true,
             refusals: ReplyBatcher::default(),
             position_requests: Vec::new(),
-            is_stopping: false,
-            is_aborted: false,
-            is_removed: false,
-            failure: None,
+            run_state: RunState::Running,
         })
     }
 
@@ -203,15 +199,18 @@ impl Core {
         let mut timer = pin!(sleep_until(self.ticker.deadline().into()));
         loop {
             self.turn()?;
-            if self.is_removed {
-                tracing::warn!("the member has been permanently removed from the cluster");
-                self.status.is_removed.store(true, Ordering::Release);
-                return Ok(StopReason::Removed(self.consensus.left_over()));
+
+            let is_settled = matches!(self.run_state, RunState::Stopping) && self.is_settled()?;
+            match self.run_state {
+                RunState::Removed => {
+                    tracing::warn!("the member has been permanently removed from the cluster");
+                    self.status.is_removed.store(true, Ordering::Release);
+                    return Ok(StopReason::Removed(self.consensus.left_over()));
+                }
+                RunState::Aborted => return Ok(StopReason::Requested),
+                RunState::Stopping if is_settled => return Ok(StopReason::Requested),
+                _ => self.wait(timer.as_mut()).await,
             }
-            if self.is_aborted || (self.is_stopping && self.is_settled()?) {
-                return Ok(StopReason::Requested);
-            }
-            self.wait(timer.as_mut()).await;
         }
     }
 
@@ -313,16 +312,16 @@ impl Core {
                 }
                 self.consensus_inbox.extend(inputs);
             }
-            CoreInput::Failed(error) => self.failure = self.failure.take().or(Some(error)),
+            CoreInput::Failed(error) => self.run_state.advance(RunState::Failed(error)),
             CoreInput::Ping(reply) => {
                 // The other side may have gone.
                 let _ = reply.send(());
             }
             CoreInput::Position(reply) => self.position_requests.push(reply),
             CoreInput::DurableFiles(reply) => drop(reply.send(self.consensus.durable_files())),
-            CoreInput::Removed => self.is_removed = true,
-            CoreInput::Stop => self.is_stopping = true,
-            CoreInput::Abort => self.is_aborted = true,
+            CoreInput::Removed => self.run_state.advance(RunState::Removed),
+            CoreInput::Stop => self.run_state.advance(RunState::Stopping),
+            CoreInput::Abort => self.run_state.advance(RunState::Aborted),
         }
     }
 
@@ -330,7 +329,7 @@ impl Core {
         let message = match message {
             // New entries would have to be written, and the stop would never end. Another member leads, and no
             // client waits.
-            PeerMessage::Consensus(_) if self.is_stopping => return,
+            PeerMessage::Consensus(_) if !matches!(self.run_state, RunState::Running) => return,
             PeerMessage::Consensus(message) => {
                 self.consensus_inbox.push_back(ConsensusInput::Peer { from, message });
                 return self.consensus_inbox_memory.push(memory);
@@ -372,15 +371,13 @@ impl Core {
             }
             LogEvent::Full => self.to_applier.push(ApplierMessage::LogFull(true)),
             LogEvent::SpaceAgain => self.to_applier.push(ApplierMessage::LogFull(false)),
-            LogEvent::Failed(error) => self.failure = Some(error.into()),
+            LogEvent::Failed(error) => self.run_state.fail_log(error.into()),
         }
     }
 
     /// One turn of the consensus, and the request for one of the applier.
     fn turn(&mut self) -> Result<(), CoreError> {
-        if let Some(error) = self.failure.take() {
-            return Err(error);
-        }
+        self.run_state.take_failure()?;
         flight::core_turn();
         if let Some(round) = self.reads.begin_round() {
             self.consensus_inbox.push_back(ConsensusInput::ReadIndex(round));
@@ -474,7 +471,7 @@ impl Core {
                     to_applier.push(ApplierMessage::Install(entry));
                 }
                 ConsensusOutput::Expel(member) => peers.expel(member),
-                ConsensusOutput::Retired => self.is_removed = true,
+                ConsensusOutput::Retired => self.run_state.advance(RunState::Removed),
             }
         })?;
         saved.map_err(CoreError::Directory)?;
