@@ -46,7 +46,7 @@ use tls::TlsFiles;
 use tokio::runtime::Runtime;
 
 use tokio::sync::{Notify, mpsc, watch};
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use self::end::end_of;
 pub(crate) use self::end::{End, Restart, Restarts, conclude};
@@ -174,76 +174,141 @@ async fn serve(
     jwt: Option<Arc<JwtTokens>>,
     control: &Control,
 ) -> Result<End> {
-    let (config, urls) = (&loaded.config, sockets.urls.clone());
+    let urls = sockets.urls.clone();
     control.heed_stop()?;
-    let services = Arc::new(OnceLock::new());
-    let members =
-        PeerListener::start(config, &member, std::mem::take(&mut sockets.peers), &tls, &services)?;
-    let (shutdown, mut frontend) = (Shutdown::within(&control.abort), None);
-    let _clients = shutdown.aborted.drop_guard_ref();
-    let repaired = (member.handle.clone(), Arc::clone(&member.data_dir));
-    spawn("repair-files", &shutdown.draining, repaired, |(handle, dir)| repair::run(handle, dir));
-    spawn("baseline", &shutdown.draining, (), |()| telemetry::metrics::baseline::record());
-    spawn("catch-up", &shutdown.draining, member.handle.clone(), catch_up::report);
-    spawn("removal", &shutdown.draining, member.handle.clone(), own_place::watch_for_removal);
-    let starting = async {
-        let (settings, requests) = mpsc::channel(RELOADS_WAITING);
-        let cluster =
-            ClusterApi::starting(member.handle.clone(), jwt.clone(), shutdown.draining.clone())?;
-        let cluster = Arc::new(cluster.with_settings(settings));
-        let services =
-            services.get_or_init(|| Services::new(Arc::clone(&cluster), shutdown.clone()));
-        let connections =
-            frontend.insert(listen(config, services, sockets, &tls, &shutdown)?).limits();
-        log_lines::listening(&urls);
-        become_ready(config, &member).await?;
-        cluster.set_ready();
-        log_lines::serving(&urls, &member.handle);
-        let (compaction, changes) = watch::channel(config.auto_compaction);
-        spawn_tasks(config, &member, &cluster, changes, &shutdown.draining);
-        let (file, settings) = (loaded.file.clone(), loaded.settings.clone());
-        let reloader = Reloader { file, settings, cluster, connections, compaction };
-        let reloading =
-            reloader.run(Arc::clone(&control.reload), requests, shutdown.draining.clone());
-        tokio::spawn(supervised::vital("reload", reloading));
-        start_serving(config, &member, jwt, &shutdown.draining)
-    };
-    let started = tokio::select! {
-        ready = starting => ready.map(Some),
-        () = control.stop.cancelled() => Ok(None),
-        () = member.ended.cancelled() => Err(anyhow!("the member stopped while it started")),
-        error = failure(&member.handle, &member.data_dir) => Err(error),
-        never = systemd::extend_startup(|| needs_more_time(&member)) => match never {},
-    };
-    let (is_requested, served) = match started {
-        Ok(Some(())) => {
+    let peers = std::mem::take(&mut sockets.peers);
+    let mut server = Server::new(&loaded.config, member, peers, tls, control)?;
+
+    let cause = match server.start(loaded, sockets, jwt, control).await {
+        Ok(()) => {
             (control.on_ready)(&urls);
-            until_shutdown(&member, control).await
+            server.wait(control).await
         }
-        started => (started.is_ok(), started.map(drop)),
+        Err(cause) => cause,
     };
-    let data_dir = Arc::clone(&member.data_dir);
-    if data_dir.marks().is_giving_up_state() {
-        return Ok(end_of(config, &data_dir, served));
-    }
-    // After a failure the process may start again, and systemd would end one that has announced its shutdown.
-    if is_requested {
-        systemd::stopping();
-    }
-    // If the core thread has failed, its error is the cause of the others.
-    let stopped = stop(config, member, frontend, &shutdown).await;
-    members.stop();
-    Ok(end_of(config, &data_dir, stopped.and(served)))
+
+    Ok(server.stop(&loaded.config, cause).await)
 }
 
-/// Waits while the member serves. Returns whether it was told to stop, and the failure of a task.
-async fn until_shutdown(member: &Running, control: &Control) -> (bool, Result<()>) {
-    systemd::ready(member.handle.core().clone());
-    tokio::select! {
-        () = control.stop.cancelled() => (true, Ok(())),
-        // The member has failed: its own error says why.
-        () = member.ended.cancelled() => (false, Ok(())),
-        error = failure(&member.handle, &member.data_dir) => (false, Err(error)),
+/// A member and its listeners. Without an orderly stop, the fields are dropped in this order.
+struct Server {
+    _abort_clients: DropGuard,
+    frontend: Option<Frontend>,
+    shutdown: Shutdown,
+    members: PeerListener,
+    services: Arc<OnceLock<Services>>,
+    tls: ListenerTls,
+    member: Running,
+}
+
+/// What has ended [`Server::start`] or [`Server::wait`].
+enum StopCause {
+    Requested,
+    /// The result of the core thread says why it has ended.
+    CoreEnded,
+    Failed(anyhow::Error),
+}
+
+impl Server {
+    /// Starts to serve the other members.
+    fn new(
+        config: &Config,
+        member: Running,
+        peers: Vec<Socket>,
+        tls: ListenerTls,
+        control: &Control,
+    ) -> Result<Server> {
+        let services = Arc::new(OnceLock::new());
+        let members = PeerListener::start(config, &member, peers, &tls, &services)?;
+
+        let shutdown = Shutdown::within(&control.abort);
+        let _abort_clients = shutdown.aborted.clone().drop_guard();
+        Ok(Server { _abort_clients, frontend: None, shutdown, members, services, tls, member })
+    }
+
+    /// Returns when the member serves clients.
+    async fn start(
+        &mut self,
+        loaded: &Loaded,
+        sockets: Sockets,
+        jwt: Option<Arc<JwtTokens>>,
+        control: &Control,
+    ) -> Result<(), StopCause> {
+        let Server { shutdown, services, tls, member, .. } = self;
+        let config = &loaded.config;
+        let urls = sockets.urls.clone();
+        let stop = &shutdown.draining;
+
+        let repaired = (member.handle.clone(), Arc::clone(&member.data_dir));
+        spawn("repair-files", stop, repaired, |(handle, dir)| repair::run(handle, dir));
+        spawn("baseline", stop, (), |()| telemetry::metrics::baseline::record());
+        spawn("catch-up", stop, member.handle.clone(), catch_up::report);
+        spawn("removal", stop, member.handle.clone(), own_place::watch_for_removal);
+
+        let starting = async {
+            let (settings, requests) = mpsc::channel(RELOADS_WAITING);
+            let cluster = ClusterApi::starting(member.handle.clone(), jwt.clone(), stop.clone())?;
+            let cluster = Arc::new(cluster.with_settings(settings));
+            let services =
+                services.get_or_init(|| Services::new(Arc::clone(&cluster), shutdown.clone()));
+            let frontend = listen(config, services, sockets, tls, shutdown)?;
+            let connections = self.frontend.insert(frontend).limits();
+            log_lines::listening(&urls);
+
+            become_ready(config, member).await?;
+            cluster.set_ready();
+            log_lines::serving(&urls, &member.handle);
+
+            let (compaction, changes) = watch::channel(config.auto_compaction);
+            spawn_tasks(config, member, &cluster, changes, stop);
+            let file = loaded.file.clone();
+            let settings = loaded.settings.clone();
+            let reloader = Reloader { file, settings, cluster, connections, compaction };
+            let reloading = reloader.run(Arc::clone(&control.reload), requests, stop.clone());
+            tokio::spawn(supervised::vital("reload", reloading));
+            start_serving(config, member, jwt, stop)
+        };
+
+        let started = tokio::select! {
+            ready = starting => ready,
+            () = control.stop.cancelled() => return Err(StopCause::Requested),
+            () = member.ended.cancelled() => Err(anyhow!("the member stopped while it started")),
+            error = failure(&member.handle, &member.data_dir) => Err(error),
+            never = systemd::extend_startup(|| needs_more_time(member)) => match never {},
+        };
+        started.map_err(StopCause::Failed)
+    }
+
+    /// Waits while the member serves.
+    async fn wait(&self, control: &Control) -> StopCause {
+        let member = &self.member;
+        systemd::ready(member.handle.core().clone());
+
+        tokio::select! {
+            () = control.stop.cancelled() => StopCause::Requested,
+            () = member.ended.cancelled() => StopCause::CoreEnded,
+            error = failure(&member.handle, &member.data_dir) => StopCause::Failed(error),
+        }
+    }
+
+    async fn stop(self, config: &Config, cause: StopCause) -> End {
+        let is_requested = matches!(cause, StopCause::Requested);
+        let served = if let StopCause::Failed(error) = cause { Err(error) } else { Ok(()) };
+        let data_dir = Arc::clone(&self.member.data_dir);
+        if data_dir.marks().is_giving_up_state() {
+            return end_of(config, &data_dir, served);
+        }
+
+        // After a failure the process may start again, and systemd would end one that has
+        // announced its shutdown.
+        if is_requested {
+            systemd::stopping();
+        }
+        let stopped = stop_member(config, self.member, self.frontend, &self.shutdown).await;
+        self.members.stop();
+
+        // If the core thread has failed, its error is the cause of the others.
+        end_of(config, &data_dir, stopped.and(served))
     }
 }
 
@@ -406,7 +471,7 @@ where
 }
 
 /// Stops clients first, so that the log contains everything that was acknowledged, then the core thread.
-async fn stop(
+async fn stop_member(
     config: &Config,
     member: Running,
     frontend: Option<Frontend>,
