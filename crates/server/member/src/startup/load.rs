@@ -29,7 +29,7 @@ use storage::log_start::{LogMarker as _, LogStartError, Segments};
 use storage::snapshots::SnapshotFiles;
 
 use super::location;
-use super::log::{self, log_error};
+use super::log::{self, AdvisedError, log_error};
 use super::saved_state::SavedState;
 use crate::applier::engines;
 use crate::applier::state_saver::StateSaver;
@@ -293,12 +293,15 @@ fn replay_error(error: OpenError, config: &Config, data_dir: &DataDir) -> anyhow
     match error {
         OpenError::Replay(error) => log_error(error.into(), data_dir),
         // Restoring everything from a backup is the only way back to a member that is whole.
-        error => anyhow::Error::new(error).context(format!(
-            "the saved state of the {} engine and the log in {} do not fit together: restore the whole \
-             data directory",
-            config.engine.name(),
-            data_dir.path().display()
-        )),
+        error => {
+            let advice = format!(
+                "the saved state of the {} engine and the log in {} do not fit together: restore \
+                 the whole data directory",
+                config.engine.name(),
+                data_dir.path().display()
+            );
+            AdvisedError { advice, cause: error.into() }.into()
+        }
     }
 }
 

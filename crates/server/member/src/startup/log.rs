@@ -20,13 +20,14 @@ use storage::log_start::{LogStart, LogStartError, Segments};
 )]
 struct LostLog(PathBuf);
 
-/// The context of a [`ReplayError`] in this file or directory.
+/// An error in the files, with what the operator can do if the member cannot repair them.
 #[derive(Debug, thiserror::Error)]
-#[error(
-    "read the log in {}; if it is damaged, restore the whole data directory from a copy",
-    .0.display()
-)]
-struct UnreadableLog(PathBuf);
+#[error("{advice}")]
+pub(super) struct AdvisedError {
+    pub(super) advice: String,
+    #[source]
+    pub(super) cause: anyhow::Error,
+}
 
 /// Calls `work` with the log of this member.
 pub(super) fn with_log<T>(
@@ -67,21 +68,24 @@ pub(super) fn log_error(error: LogStartError, data_dir: &DataDir) -> anyhow::Err
         LogStartError::Read(error) => {
             let segment = segment_of(&error);
             let place = segment.map_or(data_dir.log(), |id| segment_path(&data_dir.log(), id));
-            anyhow::Error::new(error).context(UnreadableLog(place))
+            let advice = format!(
+                "read the log in {}; if it is damaged, restore the whole data directory from a copy",
+                place.display()
+            );
+            AdvisedError { advice, cause: error.into() }.into()
         }
         LogStartError::Lost => LostLog(data_dir.path().to_owned()).into(),
         error => error.into(),
     }
 }
 
-/// Separates the cause of an error from the advice that [`log_error`] has added.
+/// Separates the cause of an error from its advice.
 pub(super) fn finding(error: &anyhow::Error) -> Finding {
     let with_advice = format!("{error:#}");
     let cause = if error.is::<LostLog>() {
         "the log is lost".to_owned()
-    } else if error.is::<UnreadableLog>() {
-        let causes = error.chain().skip_while(|cause| !cause.is::<ReplayError>());
-        causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")
+    } else if let Some(AdvisedError { cause, .. }) = error.downcast_ref() {
+        format!("{cause:#}")
     } else {
         with_advice.clone()
     };
@@ -117,7 +121,10 @@ fn segment_of(error: &ReplayError) -> Option<SegmentId> {
 #[test]
 fn the_cause_of_a_finding_has_no_advice() {
     let missing = || ReplayError::Missing(SegmentId::default());
-    let unreadable = anyhow::Error::new(missing()).context(UnreadableLog("log".into()));
+    let unreadable =
+        anyhow::Error::new(AdvisedError { advice: "restore".to_owned(), cause: missing().into() });
+    assert_eq!(super::inspection::fault_of(&unreadable), Some(start_plan::Fault::LogDamaged));
+
     let cases = [
         (unreadable, missing().to_string()),
         (LostLog("data".into()).into(), "the log is lost".to_owned()),
