@@ -13,10 +13,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use axum::body::Body;
 use bytes::Bytes;
 use config::Url;
 use http::{HeaderValue, Request, Response, StatusCode};
-use http_body_util::{Either, Empty};
+use http_body_util::Either;
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use parking_lot::Mutex;
@@ -299,7 +300,7 @@ impl LaneTask {
     async fn probe(&self, url: &Url) -> Option<()> {
         let (mut sender, _connected) = connect(&self.peers, url).await.ok()?;
         let request = request(&self.peers, self.to, url, "GET", MEMBERS_PATH);
-        let request = request.body(Empty::<Bytes>::new()).expect("all parts are valid");
+        let request = request.body(PeerBody::Right(Body::empty())).expect("all parts are valid");
         let received = read_report(sender.send_request(request).await.ok()?).await.ok()?;
         received.of(self.peers.0.cluster, self.to).map(drop)
     }
@@ -332,7 +333,7 @@ impl LaneTask {
             let mut has_warned = false;
             loop {
                 let request = request(&peers, to, &url, "GET", MEMBERS_PATH);
-                let request = request.body(Either::Right(Empty::new()));
+                let request = request.body(Either::Right(Body::empty()));
                 let begun = Instant::now();
                 let answer = sender.send_request(request.expect("all parts are valid")).await;
                 // The stream of messages ends with the connection, and reports it.
@@ -362,8 +363,8 @@ impl LaneTask {
     }
 }
 
-/// The body of a request on the connection of a lane.
-type PeerBody = Either<LaneBody, Empty<Bytes>>;
+/// The body of every request over HTTP/2. Each further type would compile the client again.
+pub(super) type PeerBody = Either<LaneBody, Body>;
 
 /// A request to another member, without its body.
 pub(super) fn request(
@@ -389,29 +390,19 @@ pub(super) fn uri(url: &Url, path: &str) -> String {
 }
 
 /// Opens an HTTP/2 connection, which runs until the guard is dropped. Its requests learn of its errors.
-pub(super) async fn connect<B>(
+pub(super) async fn connect(
     peers: &Peers,
     url: &Url,
-) -> Result<(http2::SendRequest<B>, DropGuard), ConnectError>
-where
-    B: http_body::Body + Unpin + Send + 'static,
-    B::Data: Send,
-    B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
-{
+) -> Result<(http2::SendRequest<PeerBody>, DropGuard), ConnectError> {
     connect_with(&peers.0.dialer, peers.0.silence, url).await
 }
 
 /// The same before this member runs. The connection ends if the other side is silent for `silence`.
-pub(super) async fn connect_with<B>(
+pub(super) async fn connect_with(
     dialer: &Dialer,
     silence: Duration,
     url: &Url,
-) -> Result<(http2::SendRequest<B>, DropGuard), ConnectError>
-where
-    B: http_body::Body + Unpin + Send + 'static,
-    B::Data: Send,
-    B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
-{
+) -> Result<(http2::SendRequest<PeerBody>, DropGuard), ConnectError> {
     let socket = BufWriter::with_capacity(PEER_WRITE_BYTES, dialer.dial(url).await?);
     let mut protocol = http2::Builder::new(TokioExecutor::new());
     protocol

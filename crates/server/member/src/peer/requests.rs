@@ -20,7 +20,7 @@ use tokio_util::sync::DropGuard;
 
 use super::Peers;
 use super::dial::Dialer;
-use super::outgoing::{connect, request};
+use super::outgoing::{PeerBody, connect, request};
 
 /// Asks an address, which may run etcd, before this member runs.
 pub(crate) async fn get_once(dialer: &Dialer, url: &Url, path: &str) -> Result<Response<Incoming>> {
@@ -80,7 +80,7 @@ impl Peers {
         let mut failed = anyhow!("the member has no valid URL");
         for url in self.urls_of(member) {
             let request = request(self, member, &url, method, path)
-                .body(Full::new(body.clone().unwrap_or_default()));
+                .body(PeerBody::Right(body.clone().unwrap_or_default().into()));
             let attempt = async {
                 let (response, _connected) =
                     self.send_to(&url, request.expect("all parts are valid")).await?;
@@ -99,7 +99,7 @@ impl Peers {
     fn send_to<'a>(
         &'a self,
         url: &'a Url,
-        request: Request<Full<Bytes>>,
+        request: Request<PeerBody>,
     ) -> BoxFuture<'a, Result<(Response<Incoming>, DropGuard)>> {
         Box::pin(async {
             let (mut sender, connected) = connect(self, url).await?;

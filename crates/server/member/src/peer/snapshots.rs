@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use bytes::{Bytes, BytesMut};
 use config::Url;
 use futures_util::stream::try_unfold;
-use http_body_util::{BodyExt as _, Empty, StreamBody};
+use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::{Body, Frame};
 use replication::messages::EntryId;
 use replication::snapshots::{Reception, SnapshotSource, TransferId, WrongOffset};
@@ -33,7 +33,7 @@ use tokio_util::sync::CancellationToken;
 use super::compression::Compressor;
 use super::frames::{self, FrameReader};
 use super::headers::{FILES, FRAMED, TOTAL_BYTES};
-use super::outgoing::{ConnectError, Link, connect, request};
+use super::outgoing::{ConnectError, Link, PeerBody, connect, request};
 use super::{PATH, Peers};
 
 pub(super) mod engine_files;
@@ -180,8 +180,9 @@ async fn send_rest(
     let name = SnapshotName::from(snapshot.entry).to_string();
     let name = name.strip_suffix(".snap").unwrap_or(&name);
     let path = format!("{PATH}/snapshot/{name}/{}", snapshot.view_id);
-    let (mut sender, connected) = connect::<Empty<Bytes>>(peers, url).await?;
-    let ask = request(peers, to, url, "GET", &path).body(Empty::new());
+    let (mut sender, connected) = connect(peers, url).await?;
+    let ask =
+        request(peers, to, url, "GET", &path).body(PeerBody::Right(axum::body::Body::empty()));
     let answer = sender.send_request(ask.expect("all parts are valid"));
     let answer =
         tokio::time::timeout(SNAPSHOT_STALL, answer).await.map_err(|_| SendError::Stalled)??;
@@ -220,7 +221,8 @@ async fn send_rest(
     let rest = request(peers, to, url, "POST", &format!("{path}/{offset}"))
         .header(TOTAL_BYTES, total_bytes);
     let rest = if is_remote { rest.header(FRAMED, "lz4") } else { rest };
-    let rest = rest.body(StreamBody::new(ReceiverStream::new(parts)));
+    let body = axum::body::Body::new(StreamBody::new(ReceiverStream::new(parts)));
+    let rest = rest.body(PeerBody::Right(body));
     let answer = tokio::select! {
         answer = sender.send_request(rest.expect("all parts are valid")) => answer,
         () = flow.stalled() => return Err(SendError::Stalled),

@@ -31,7 +31,7 @@ use tokio::time::{sleep, timeout};
 
 use super::dial::Dialer;
 use super::headers::{CLUSTER, FROM, VERSION};
-use super::outgoing::{connect_with, uri};
+use super::outgoing::{PeerBody, connect_with, uri};
 use super::reports::{MEMBER_LIST_BYTES_MAX, MEMBERS_PATH, MemberJson, id, read_report};
 use super::requests::get_once;
 
@@ -222,7 +222,7 @@ pub async fn probe(
     let exchange = async {
         let (mut sender, _connected) = connect_with(dialer, 2 * patience, url).await?;
         let first = stream::iter([Ok::<_, Infallible>(Bytes::from_static(b"probe"))]);
-        let body = Body::from_stream(first.chain(stream::pending()));
+        let body = PeerBody::Right(Body::from_stream(first.chain(stream::pending())));
         anyhow::Ok(sender.send_request(Request::post(uri(url, STATUS_PATH)).body(body)?).await?)
     };
     let response = timeout(patience, exchange).await.context("no response")??;
