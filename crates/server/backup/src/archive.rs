@@ -58,6 +58,7 @@ use storage::encryption::MasterKeys;
 use storage::etcd::with_cluster_version;
 use storage::single_keyspace::single_keyspace;
 use telemetry::{low_priority, supervised};
+use thread_group::task;
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
@@ -116,7 +117,7 @@ pub fn start(
     let settings = settings.clone();
     low_priority::spawn("backup", move || {
         let archivers = Archivers::new(Archiver::new(settings, handle, data_dir, &store), store);
-        runtime.block_on(async {
+        task::block_on(&runtime, async {
             tokio::select! {
                 () = stop.cancelled() => {}
                 () = supervised::run("backup", || archivers.run()) => {}

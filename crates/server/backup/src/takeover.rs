@@ -37,6 +37,7 @@ use storage::data_dir::{DataDir, Stamp};
 use storage::encryption::MasterKeys;
 use storage::etcd::{EtcdDir, is_unused};
 use storage::restore::{NewMember, convert_empty};
+use thread_group::task;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -128,12 +129,15 @@ impl Takeover {
             check_forced(&source)?;
         }
         let runtime = thread_group::runtime().enable_all().build()?;
-        let outcome = runtime.block_on(stop.run_until_cancelled(async {
-            match source.config.force_new_cluster {
-                true => decide_alone(&source).await,
-                false => agreement::agree(&source, dialer, shown).await,
-            }
-        }));
+        let outcome = task::block_on(
+            &runtime,
+            stop.run_until_cancelled(async {
+                match source.config.force_new_cluster {
+                    true => decide_alone(&source).await,
+                    false => agreement::agree(&source, dialer, shown).await,
+                }
+            }),
+        );
         // A member that joins does not wait for its hashes.
         runtime.shutdown_background();
         let outcome = outcome.context("the takeover was stopped")??;
@@ -264,7 +268,7 @@ fn check_forced(source: &Source) -> Result<()> {
         *member,
         true,
         &replayed,
-        &runtime.block_on(Asker::new(config, &dialer).ask(&ask)),
+        &task::block_on(&runtime, Asker::new(config, &dialer).ask(&ask)),
     )?;
     if let Some(warning) = &opened.warning {
         tracing::warn!("--force-new-cluster: {warning}");

@@ -49,6 +49,7 @@ use state::{ClusterId, FormatLevel, LogIndex, MemberId};
 use storage::data_dir::{DataDir, Stamp};
 use storage::snapshots::SnapshotFiles;
 use telemetry::metrics::METRICS;
+use thread_group::task;
 use tls::ClientTls;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
@@ -155,7 +156,7 @@ impl Peers {
         let (closed, handle) = (CancellationToken::new(), runtime.handle().clone());
         let end = closed.clone();
         let run = move || {
-            runtime.block_on(end.cancelled());
+            task::block_on(&runtime, end.cancelled());
             runtime.shutdown_background();
         };
         let thread = thread_group::spawn("peers", run);
@@ -188,7 +189,7 @@ impl Peers {
             catch_up: Arc::default(),
             closed,
         }));
-        peers.0.runtime.spawn(snapshots::leftovers::remove(peers.clone()));
+        task::spawn_on(&peers.0.runtime, snapshots::leftovers::remove(peers.clone()));
         Ok(peers)
     }
 
@@ -307,7 +308,7 @@ impl Peers {
             self.0.outgoing_snapshot.lock().clone().filter(|snapshot| snapshot.entry == entry);
         let urls = self.urls_of(to);
         let peers = self.clone();
-        self.0.runtime.spawn(async move {
+        task::spawn_on(&self.0.runtime, async move {
             let mut failure = None;
             let transfer = async {
                 let Some(snapshot) = snapshot else { return false };

@@ -11,6 +11,7 @@ use admission::memory;
 use anyhow::{Context as _, Result};
 use config::{Loaded, Program};
 use conventions::read_only;
+use thread_group::task;
 
 use crate::run::{End, Restart, conclude, run};
 use crate::{log_lines, systemd};
@@ -53,7 +54,7 @@ fn run_with_signals(loaded: &Loaded) -> Result<End> {
         memory::lock().context("--memory-mlock")?;
     }
     let runtime = thread_group::runtime().enable_all().build().context("start the runtime")?;
-    let control = runtime.block_on(async { signals::control(loaded, restart::before()) })?;
+    let control = task::block_on(&runtime, async { signals::control(loaded, restart::before()) })?;
     let end = run(loaded, &runtime, &control);
     // A reload or a lookup of a name may still be under way.
     runtime.shutdown_background();

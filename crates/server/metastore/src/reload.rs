@@ -16,6 +16,7 @@ use admission::connections::ConnectionLimits;
 use api::{ClusterApi, SettingsRequest};
 use config::{AutoCompaction, Changes, Config, Loaded, Settings, chain};
 use frontend::listen::ListenSettings;
+use thread_group::task;
 
 use tokio::sync::{Notify, mpsc, watch};
 use tokio_util::sync::CancellationToken;
@@ -62,7 +63,7 @@ impl Reloader {
         };
         let path = file.display().to_string();
         // A file system that hangs must not stop anything else.
-        let read = tokio::task::spawn_blocking(move || Config::read_file(file)).await;
+        let read = task::spawn_blocking(move || Config::read_file(file)).await;
         let read = read.map_err(|error| error.to_string());
         match read.and_then(|read| read.map_err(|error| chain(&error))) {
             Ok(loaded) => Ok(self.adopt(&loaded)),

@@ -25,6 +25,7 @@ use config::{AutoCompaction, Config, Listeners, Loaded};
 use frontend::grpc::Services;
 use frontend::http::{self, Origins};
 use frontend::listen::{Frontend, ListenSettings, Routes};
+use thread_group::task;
 
 use member::cluster::peer_routes;
 use member::cluster::{catch_up, cluster_version, own_place, region};
@@ -103,7 +104,7 @@ fn try_run(loaded: &Loaded, runtime: &Runtime, control: &Control) -> Result<End>
     backup::adopt_etcd_data(config)?;
     let tls_files = TlsFiles::new(config);
     let Started { config, member, sockets, tls } =
-        match runtime.block_on(start::start(config, control))? {
+        match task::block_on(runtime, start::start(config, control))? {
             Ok(started) => started,
             Err(end) => return Ok(end),
         };
@@ -115,11 +116,12 @@ fn try_run(loaded: &Loaded, runtime: &Runtime, control: &Control) -> Result<End>
         .watch(tls.clients.clone(), tls.members.clone(), member.peers.tls().clone())
         .context("watch the files of TLS")?;
     let data_dir = Arc::clone(&member.data_dir);
-    match runtime.block_on(serve(loaded, member, sockets, tls, jwt.map(Arc::new), control))? {
+    match task::block_on(runtime, serve(loaded, member, sockets, tls, jwt.map(Arc::new), control))?
+    {
         End::Failed(error) if no_room::is_cause_of(&error) => {
             // It would take the wait for a stall.
             drop(recorder);
-            runtime.block_on(no_room::wait(&error, &data_dir, &control.stop));
+            task::block_on(runtime, no_room::wait(&error, &data_dir, &control.stop));
             Ok(End::Restart(Restart::NoRoom(error)))
         }
         end => Ok(end),
@@ -265,7 +267,7 @@ impl Server {
             let settings = loaded.settings.clone();
             let reloader = Reloader { file, settings, cluster, connections, compaction };
             let reloading = reloader.run(Arc::clone(&control.reload), requests, stop.clone());
-            tokio::spawn(supervised::vital("reload", reloading));
+            task::spawn(supervised::vital("reload", reloading));
             start_serving(config, member, jwt, stop)
         };
 
@@ -467,7 +469,7 @@ where
     F: Future<Output = ()> + Send + 'static,
 {
     let task = supervised::run(name, move || task(input.clone()));
-    tokio::spawn(stop.clone().run_until_cancelled_owned(task));
+    task::spawn(stop.clone().run_until_cancelled_owned(task));
 }
 
 /// Stops clients first, so that the log contains everything that was acknowledged, then the core thread.

@@ -15,6 +15,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use thread_group::task;
 
 /// The longest profile. It keeps others from taking one.
 pub const DURATION_MAX: Duration = Duration::from_secs(300);
@@ -36,7 +37,7 @@ pub enum ProfileError {
 /// Another profile is being recorded, or the system does not allow it.
 pub async fn record(duration: Duration) -> Result<Vec<u8>, ProfileError> {
     let (_waiting, caller) = mpsc::channel::<()>();
-    let recording = tokio::task::spawn_blocking(move || -> Result<Vec<u8>, ProfileError> {
+    let recording = task::spawn_blocking(move || -> Result<Vec<u8>, ProfileError> {
         let _recording = RECORDING.try_lock().ok_or(ProfileError::Busy)?;
         Ok(recorder::record(duration.min(DURATION_MAX), &caller)?)
     });

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use thread_group::Local;
+use thread_group::task;
 use tokio_util::sync::CancellationToken;
 
 /// The pause before a task that has panicked starts again.
@@ -24,7 +25,7 @@ pub fn spawn<T>(name: &'static str, start: impl FnMut() -> T + Send + 'static)
 where
     T: Future<Output = ()> + Send + 'static,
 {
-    tokio::spawn(run(name, start));
+    task::spawn(run(name, start));
 }
 
 /// Runs a task until it ends without a panic.

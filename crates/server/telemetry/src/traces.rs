@@ -33,6 +33,7 @@ use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::error::{OTelSdkError, OTelSdkResult};
 use opentelemetry_sdk::trace::{SdkTracer, SdkTracerProvider, Span, SpanData, SpanExporter};
 use thread_group::Local;
+use thread_group::task;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::transport::{Channel, Endpoint};
 
@@ -107,7 +108,8 @@ impl Traces {
             exporter.with_channel(channel(&settings.address)?).build()?
         };
         let end = closed.clone();
-        let run = move || supervised::run_thread("traces", || runtime.block_on(end.cancelled()));
+        let run =
+            move || supervised::run_thread("traces", || task::block_on(&runtime, end.cancelled()));
         thread_group::spawn("traces", run)?;
         let mut resource = Resource::builder().with_service_name(settings.service.clone());
         if !settings.instance.is_empty() {

@@ -8,6 +8,8 @@
 //! The server starts its threads and runtimes here, and each inherits the group of its parent. A group stops nothing: each thread
 //! has its own reason to end. The binary has one member and needs no group.
 
+pub mod task;
+
 use std::any::Any;
 use std::cell::OnceCell;
 use std::convert::Infallible;
@@ -66,7 +68,8 @@ impl Group {
             values: Default::default(),
             _running: running,
         });
-        let thread = Builder::new().name(name.to_owned()).spawn(within(Some(shared), work))?;
+        let thread =
+            Builder::new().name(name.to_owned()).spawn(within(Some(shared), Box::new(work)))?;
         Ok((Group { is_ending, ended }, thread))
     }
 
@@ -108,7 +111,7 @@ pub fn spawn<T: Send + 'static>(
     name: &str,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<JoinHandle<T>> {
-    Builder::new().name(name.to_owned()).spawn(within(current(), work))
+    Builder::new().name(name.to_owned()).spawn(within(current(), Box::new(work)))
 }
 
 /// The same for a thread that borrows.
@@ -120,7 +123,7 @@ pub fn spawn_scoped<'scope, T: Send + 'scope>(
     scope: &'scope Scope<'scope, '_>,
     work: impl FnOnce() -> T + Send + 'scope,
 ) -> io::Result<ScopedJoinHandle<'scope, T>> {
-    Builder::new().name(name.to_owned()).spawn_scoped(scope, within(current(), work))
+    Builder::new().name(name.to_owned()).spawn_scoped(scope, within(current(), Box::new(work)))
 }
 
 /// A builder of a runtime for one thread, whose blocking threads are in the current group.
@@ -148,7 +151,12 @@ pub fn files() -> Files {
 }
 
 /// The thread also inherits the span, which names its member in a shared log.
-fn within<T>(group: Option<Arc<Shared>>, work: impl FnOnce() -> T) -> impl FnOnce() -> T {
+///
+/// `work` is boxed, so that the code which starts a thread is not compiled for each closure.
+fn within<T>(
+    group: Option<Arc<Shared>>,
+    work: Box<dyn FnOnce() -> T + Send + '_>,
+) -> impl FnOnce() -> T {
     let span = tracing::Span::current();
     move || {
         enter(group);

@@ -25,6 +25,7 @@ use keys::Keys;
 use serde::{Deserialize, Serialize};
 use state::auth::Auth;
 use state::command::User;
+use thread_group::task;
 use tls::changed_files::{ChangedFiles, TLS_FILES_INTERVAL};
 use tokio_util::sync::CancellationToken;
 
@@ -133,7 +134,7 @@ fn password_id(auth: &Auth, user: &str) -> Option<String> {
 
 /// Reads files: a file system that hangs must not stop anything else.
 async fn on_another_thread<T: Send + 'static>(read: impl FnOnce() -> T + Send + 'static) -> T {
-    match tokio::task::spawn_blocking(read).await {
+    match task::spawn_blocking(read).await {
         Ok(read) => read,
         Err(failed) if failed.is_panic() => resume_unwind(failed.into_panic()),
         // The process ends.

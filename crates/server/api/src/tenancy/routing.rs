@@ -23,6 +23,7 @@ use state::command::Principal;
 use state::members::Members;
 use state::view::Tables;
 use state::{FormatLevel, KeyspaceId};
+use thread_group::task;
 use tokio::sync::watch;
 
 use crate::caller::WayIn;
@@ -105,7 +106,7 @@ impl ClusterApi {
             };
             // They are dropped after the lock.
             let deleted: Vec<_> = self.tenants.write().extract_if(is_deleted).collect();
-            tokio::task::spawn_blocking(move || drop(deleted));
+            task::spawn_blocking(move || drop(deleted));
             if changes.changed().await.is_err() {
                 return;
             }

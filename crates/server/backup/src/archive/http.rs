@@ -28,6 +28,7 @@ use object_store::client::{
     HttpService,
 };
 use rustls::{CertificateError, ClientConfig};
+use thread_group::task;
 use tls::Authorities;
 use tower::Service as _;
 
@@ -147,7 +148,7 @@ impl Service {
         })?;
         let (mut requests, connection) = http1::handshake(socket).await.map_err(failed)?;
         // It ends with the response.
-        tokio::spawn(connection);
+        task::spawn(connection);
         let host = request.uri().authority().map(|host| HeaderValue::from_str(host.as_str()));
         if let Some(Ok(host)) = host {
             request.headers_mut().entry(HOST).or_insert(host);

@@ -24,6 +24,7 @@ use replication::takeover::{
 };
 use state::MemberId;
 use storage::etcd::EtcdHashes;
+use thread_group::task;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -233,7 +234,7 @@ impl Agreement<'_> {
         self.conversion = Some(Conversion::start(self.source)?);
         if !self.is_alone() {
             let view = self.source.opened.view();
-            let hashing = tokio::task::spawn_blocking(move || EtcdHashes::read(&*view));
+            let hashing = task::spawn_blocking(move || EtcdHashes::read(&*view));
             let hashing = async { anyhow::Ok(hashing.await??) };
             self.running.push(hashing.map(Event::Hashed).boxed_local());
         }

@@ -21,6 +21,7 @@ use state::ClusterId;
 use state::members::Member;
 use storage::data_dir::DataDir;
 use storage::etcd::{EtcdDir, EtcdDirError, EtcdHashes};
+use thread_group::task;
 use tokio::time::timeout;
 
 use super::adopt::reject_adopted;
@@ -118,7 +119,7 @@ impl Preflight {
             ));
         }
         let dialer = Dialer::new(config).context("TLS for other members")?;
-        thread_group::runtime().enable_all().build()?.block_on(async {
+        task::block_on(&thread_group::runtime().enable_all().build()?, async {
             let (own, others) = self.check_urls(config, &dialer, &files).await;
             self.compare(&dialer, &files, own, others).await;
         });

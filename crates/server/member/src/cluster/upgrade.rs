@@ -8,6 +8,7 @@ use state::FormatLevel;
 use state::command::Operation;
 use storage::data_dir::DataDir;
 use thread_group::Local;
+use thread_group::task;
 use tokio::sync::Semaphore;
 
 use crate::handle::MemberHandle;
@@ -39,7 +40,7 @@ pub(crate) async fn start_at_highest_level(
 ) {
     let is_done = try_raise_level(handle, is_unanimous).await;
     let (handle, data_dir) = (handle.clone(), Arc::downgrade(data_dir));
-    tokio::spawn(async move {
+    task::spawn(async move {
         while !is_done && !handle.has_stopped() && !try_raise_level(&handle, is_unanimous).await {
             let pause = handle.config().raft.election;
             tokio::time::sleep(pause).await;

@@ -21,7 +21,7 @@ use state::outcome::AlarmType;
 use state::repair::Cause;
 use storage::archive::{BackupContent, BackupName, Branch};
 use storage::data_dir::DataDir;
-use tokio::task::spawn_blocking;
+use thread_group::task;
 use tokio::time::{sleep, timeout};
 
 use crate::handle::MemberHandle;
@@ -65,7 +65,7 @@ pub(super) async fn keep_copy(handle: &MemberHandle, data_dir: &Arc<DataDir>) ->
         let content = BackupContent::new(&name, checkpoint, data_dir.master_keys().as_ref())?;
         anyhow::Ok(data_dir.keep_outvoted_data(content)?)
     };
-    let path = spawn_blocking(write).await?.context("keep a copy of the outvoted data")?;
+    let path = task::spawn_blocking(write).await?.context("keep a copy of the outvoted data")?;
     let file = path.display().to_string();
     tracing::warn!(file, "kept the outvoted data of this member; it stays until you delete it");
     Ok(())

@@ -34,6 +34,7 @@ use storage::file_set::FILES_FORMAT;
 use storage::snapshots::SnapshotName;
 use telemetry::metrics::METRICS;
 use telemetry::metrics::peers::label;
+use thread_group::task;
 use tls::MemberCertificate;
 
 use super::frames::FrameReader;
@@ -99,7 +100,7 @@ pub(crate) fn sender(peers: &Peers, headers: &HeaderMap) -> Result<MemberId, Ref
                 headers.get(PEER_URLS).and_then(|urls| Url::parse_list(urls.to_str().ok()?).ok());
             peers.0.announced.lock().extend(urls.map(|urls| (from, urls)));
             let (peers, headers) = (peers.clone(), headers.clone());
-            tokio::spawn(async move {
+            task::spawn(async move {
                 let _calling = peers.0.call_backs.read().await;
                 if peers.is_at_own_url(from, &headers).await {
                     peers.report(ConsensusInput::Connected { from, handshake });
@@ -263,7 +264,7 @@ async fn snapshot_progress(
     let transfer = transfer(&name, view_id)?;
     // The core thread, which serves this request, must not wait for files.
     let runtime = peers.0.runtime.clone();
-    let progress = runtime.spawn(async move {
+    let progress = task::spawn_on(&runtime, async move {
         let progress = peers.0.receiving.progress(transfer).await;
         let files = peers.0.receiving.takes_engine_files().then_some([(FILES, FILES_FORMAT)]);
         (files, progress).into_response()
@@ -305,7 +306,7 @@ async fn snapshot(
     let body = metered(&peers, total_bytes, offset, body);
     // This future is dropped when the connection breaks, but what has arrived must not be lost. And it runs on the core thread,
     // which must not wait for files.
-    let receiving = peers.0.runtime.clone().spawn(async move {
+    let receiving = task::spawn_on(&peers.0.runtime.clone(), async move {
         let receiving = peers.receive_if_it_fits(transfer, offset, total_bytes, body);
         let received = METRICS.peers.receive_snapshot(from, receiving).await;
         received.map_err(|error| {

@@ -26,6 +26,7 @@ use state::MemberId;
 use telemetry::metrics::METRICS;
 use telemetry::metrics::peers::label;
 use telemetry::supervised;
+use thread_group::task;
 use tokio::io::BufWriter;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -435,7 +436,7 @@ impl From<ConnectError> for LaneError {
 /// Runs a task until the returned guard is dropped.
 fn spawn_guarded(task: impl Future<Output: Send> + Send + 'static) -> DropGuard {
     let ended = CancellationToken::new();
-    tokio::spawn(ended.clone().run_until_cancelled_owned(task));
+    task::spawn(ended.clone().run_until_cancelled_owned(task));
     ended.drop_guard()
 }
 

@@ -15,6 +15,7 @@ use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use state::MemberId;
+use thread_group::task;
 use tokio::time::timeout;
 use tokio_util::sync::DropGuard;
 
@@ -47,7 +48,7 @@ pub(super) fn send_body_once<'a>(
         let socket = dialer.dial(url).await.context("connect")?;
         let (mut requests, connection) = http1::handshake(TokioIo::new(socket)).await?;
         // It ends with the response.
-        tokio::spawn(connection);
+        task::spawn(connection);
         let request = request
             .header(header::HOST, url.host().unwrap_or("localhost"))
             .body(Full::new(body))?;

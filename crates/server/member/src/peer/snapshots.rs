@@ -26,6 +26,7 @@ use state::engine::{EngineError, EngineView};
 use storage::file_set::{FILES_FORMAT, FileSet, FileSource};
 use storage::snapshots::{ReceiveError, ReceivingSnapshot, SnapshotFiles, SnapshotName};
 use telemetry::metrics::METRICS;
+use thread_group::task;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
@@ -379,7 +380,7 @@ impl Receiving {
             None => self.files.receive(transfer.entry.into()).map_err(ReceiveError::from)?,
         };
         let (parts, mut waiting) = mpsc::channel::<Bytes>(SNAPSHOT_PARTS_WAITING);
-        let write = tokio::task::spawn_blocking(move || {
+        let write = task::spawn_blocking(move || {
             while let Some(bytes) = waiting.blocking_recv() {
                 snapshot.append(&bytes)?;
                 snapshot.check_room(needs_copy)?;
@@ -417,7 +418,7 @@ impl Receiving {
             return Err(PartError::Broken(bytes));
         }
         let written = Instant::now();
-        let finished = tokio::task::spawn_blocking(move || snapshot.finish()).await;
+        let finished = task::spawn_blocking(move || snapshot.finish()).await;
         if let Err(error) = finished.map_err(|_| PartError::Panicked)? {
             self.files.discard_parts().map_err(ReceiveError::from)?;
             return Err(error.into());

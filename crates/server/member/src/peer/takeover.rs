@@ -26,6 +26,7 @@ use replication::roster::ClusterReport;
 use replication::takeover::{Rehearsal, Span, Stage, Status, UserHashes, Verdict};
 use serde::{Deserialize, Serialize};
 use state::{ClusterId, EntryId, LogIndex, MemberId, Term};
+use thread_group::task;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 
@@ -166,7 +167,7 @@ pub fn observe(
     let (sender, receiver) = mpsc::channel(urls.len().max(1));
     for (position, url) in urls.iter().cloned().enumerate() {
         let (dialer, sender) = (dialer.clone(), sender.clone());
-        tokio::spawn(async move {
+        task::spawn(async move {
             let (mut last_error, mut is_probed) = (String::new(), false);
             loop {
                 let asked =

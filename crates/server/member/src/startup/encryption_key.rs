@@ -20,6 +20,7 @@ use conventions::text_file;
 use rustix::process::{Pid, Signal, kill_process};
 use storage::data_dir::DataDir;
 use storage::encryption::MasterKeys;
+use thread_group::task;
 
 /// Bytes of a file with encryption keys that are read: a thousand keys.
 const KEY_FILE_BYTES_MAX: u64 = 64 << 10;
@@ -86,7 +87,7 @@ pub async fn watch(source: KeySource, data_dir: Arc<DataDir>) {
         tokio::time::sleep(interval).await;
         let (source, data_dir) = (Arc::clone(&source), Arc::clone(&data_dir));
         // A command may take long.
-        let rotated = tokio::task::spawn_blocking(move || rotate(&source, &data_dir)).await;
+        let rotated = task::spawn_blocking(move || rotate(&source, &data_dir)).await;
         match rotated.map_err(anyhow::Error::from).flatten() {
             Ok(is_new) => {
                 is_readable = true;

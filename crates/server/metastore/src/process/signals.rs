@@ -10,6 +10,7 @@ use conventions::signals::catch;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use telemetry::flight::{self, Reason};
 use telemetry::supervised;
+use thread_group::task;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -50,7 +51,7 @@ pub(super) fn control(loaded: &Loaded, restarts: Restarts) -> Result<Control> {
 
 fn on_each(kind: SignalKind, act: impl Fn() + Send + 'static) -> std::io::Result<()> {
     let mut signals = signal(kind)?;
-    tokio::spawn(supervised::vital("signals", async move {
+    task::spawn(supervised::vital("signals", async move {
         while signals.recv().await.is_some() {
             act();
         }
@@ -65,7 +66,7 @@ fn catch_stop(stop: CancellationToken) -> Result<()> {
     for number in [SIGTERM, SIGINT] {
         signal_hook::flag::register(number, &IS_STOP_REQUESTED).context("watch for signals")?;
     }
-    tokio::spawn(async move {
+    task::spawn(async move {
         tokio::select! {
             _ = terminate.recv() => log_lines::signalled("SIGTERM"),
             _ = interrupt.recv() => log_lines::signalled("SIGINT"),

@@ -8,6 +8,7 @@ use replication::messages::Query;
 use state::MemberId;
 use telemetry::cpu_profile::{self, ProfileError};
 use telemetry::metrics::{Counted, METRICS};
+use thread_group::task;
 use tokio::time::Instant;
 
 use crate::access::authorize::Authorized;
@@ -102,7 +103,7 @@ impl ClusterApi {
     /// The caller may not read them, or the member stops.
     pub async fn stacks(&self, keyspace: &KeyspaceApi, caller: &Caller) -> Result<String> {
         let _ = keyspace.authorize(caller, Maintenance::SHOW_STACKS).await?;
-        let stacks = tokio::task::spawn_blocking(telemetry::stacks::text);
+        let stacks = task::spawn_blocking(telemetry::stacks::text);
         stacks.await.map_err(|_| EtcdError::Stopped)
     }
 

@@ -10,6 +10,7 @@ use serde::Serialize;
 use state::repair::{BUDGET_MS, Cause};
 use state::view::Tables;
 use state::{ClusterTime, FormatLevel, MemberId};
+use thread_group::task;
 
 use crate::ClusterApi;
 
@@ -49,7 +50,7 @@ impl RepairFinding {
 impl ClusterApi {
     pub async fn repair_findings(&self) -> Vec<RepairFinding> {
         let data_dir = self.config().data_dir.clone();
-        let set_aside = tokio::task::spawn_blocking(move || set_aside(&data_dir)).await;
+        let set_aside = task::spawn_blocking(move || set_aside(&data_dir)).await;
         let (config, published) = (self.config(), self.store.published());
         let (name, tables) = (&config.name, &published.tables);
         let own = self.store.own_repair().borrow().clone();

@@ -26,6 +26,7 @@ use prost::Message;
 use state::KeyRange;
 use state::command::Operation;
 use state::outcome::{TxnOutcome, TxnResponse};
+use thread_group::task;
 
 use super::range_changes::RangeChanges;
 use super::validate;
@@ -91,7 +92,7 @@ impl QueuedKey {
     async fn write_in_task(self, txn: pb::TxnRequest) -> Result<QueuedKey> {
         let (api, begun) = (Arc::clone(&self.api), Instant::now());
         let time_max = api.config().raft.request_timeout();
-        let written = tokio::time::timeout(time_max, tokio::spawn(self.write(txn))).await;
+        let written = tokio::time::timeout(time_max, task::spawn(self.write(txn))).await;
         // The task ends early only with the runtime.
         written
             .map_err(|_| EtcdError::from(api.store.timeout_cause(begun)))?
@@ -181,7 +182,7 @@ impl Drop for QueuedKey {
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
             let api = Arc::clone(&self.api);
-            runtime.spawn(api.delete_own(self.key.clone(), self.header.revision));
+            task::spawn_on(&runtime, api.delete_own(self.key.clone(), self.header.revision));
         }
     }
 }

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use state::ClusterId;
 use state::catalog::DEFAULT_NAME;
 use storage::archive::{BackupName, branches, restorable};
+use thread_group::task;
 
 use super::contents::Contents;
 use super::{cluster, runtime, time, timeouts};
@@ -18,10 +19,10 @@ use crate::snapshot::write_out::Report;
 pub(crate) fn run(arguments: &Arguments) -> Result<String> {
     let store = BackupStore::open(arguments.only_file("snapshot list")?, timeouts(arguments)?)?;
     let runtime = runtime()?;
-    let contents = runtime.block_on(Contents::read(&store))?;
+    let contents = task::block_on(&runtime, Contents::read(&store))?;
     let (mut text, mut keyspaces) = (String::new(), Vec::new());
     for (directory, label) in contents.directories(cluster(arguments)?) {
-        let backups = runtime.block_on(store.folder(directory).list())?;
+        let backups = task::block_on(&runtime, store.folder(directory).list())?;
         keyspaces.push(list_keyspace(directory, label, &backups, &mut text)?);
     }
     Ok(Report { text, json: json!({"keyspaces": keyspaces}) }.output(arguments))

@@ -11,6 +11,7 @@ use state::ClusterId;
 use storage::archive::{ArchivedState, BackupName, Checked, Plan};
 use storage::encryption::MasterKeys;
 use storage::restore::{Backup, BackupFormat, Progress};
+use thread_group::task;
 use tokio::runtime::Runtime;
 
 use super::contents::Contents;
@@ -38,19 +39,19 @@ impl<'a> Reading<'a> {
     }
 
     pub(super) fn contents(&self) -> Result<Contents> {
-        self.runtime.block_on(Contents::read(&self.store))
+        task::block_on(&self.runtime, Contents::read(&self.store))
     }
 
     pub(super) fn readable_contents(&self) -> Contents {
-        self.runtime.block_on(Contents::read_readable(&self.store))
+        task::block_on(&self.runtime, Contents::read_readable(&self.store))
     }
 
     pub(super) fn list(&self, directory: ClusterId) -> Result<Vec<BackupName>> {
-        self.runtime.block_on(self.store.folder(directory).list())
+        task::block_on(&self.runtime, self.store.folder(directory).list())
     }
 
     pub(super) fn sizes_bytes(&self, directory: ClusterId) -> Result<BTreeMap<BackupName, u64>> {
-        self.runtime.block_on(self.store.folder(directory).sizes_bytes())
+        task::block_on(&self.runtime, self.store.folder(directory).sizes_bytes())
     }
 
     pub(super) fn inspect(
@@ -58,13 +59,13 @@ impl<'a> Reading<'a> {
         directory: ClusterId,
         name: &BackupName,
     ) -> Result<Option<Checked>> {
-        self.runtime.block_on(self.store.folder(directory).inspect(name, self.master))
+        task::block_on(&self.runtime, self.store.folder(directory).inspect(name, self.master))
     }
 
     /// The backups of a tenant, unless those in its directory are of another one.
     pub(super) fn list_tenant(&self, directory: ClusterId, name: &str) -> Result<Vec<BackupName>> {
         let is_of_other =
-            self.runtime.block_on(self.store.folder(directory).is_of_other_tenant(name))?;
+            task::block_on(&self.runtime, self.store.folder(directory).is_of_other_tenant(name))?;
         if is_of_other { Ok(Vec::new()) } else { self.list(directory) }
     }
 
@@ -80,7 +81,7 @@ impl<'a> Reading<'a> {
         names.push(plan.tables);
         names.sort();
         names.dedup();
-        let sizes = names.iter().map(|name| self.runtime.block_on(folder.size_bytes(name)));
+        let sizes = names.iter().map(|name| task::block_on(&self.runtime, folder.size_bytes(name)));
         let size_bytes = sizes.sum::<Result<u64>>()?;
         let is_remote = folder.file(&plan.tables).is_none();
         let copies = if is_remote { self.directory_of_copies()? } else { PathBuf::new() };
@@ -89,7 +90,7 @@ impl<'a> Reading<'a> {
         if is_remote {
             let mut report = counter("copy", size_bytes, report);
             for name in &names {
-                self.runtime.block_on(folder.download(name, &copy(name), &mut report))?;
+                task::block_on(&self.runtime, folder.download(name, &copy(name), &mut report))?;
             }
         }
         let path = |name: &BackupName| folder.file(name).unwrap_or_else(|| copy(name));

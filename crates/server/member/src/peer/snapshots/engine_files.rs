@@ -16,6 +16,7 @@ use replication::messages::ConsensusInput;
 use state::FormatLevel;
 use state::schema::{Table, meta};
 use storage::file_set::Export;
+use thread_group::task;
 
 use super::OutgoingSnapshot;
 use crate::peer::Peers;
@@ -69,7 +70,7 @@ impl Peers {
     pub(in crate::peer) fn set_snapshot(&self, snapshot: Option<OutgoingSnapshot>) {
         let old = std::mem::replace(&mut *self.0.outgoing_snapshot.lock(), snapshot);
         // The core thread must not wait for the removal of files.
-        self.0.runtime.spawn(async move { drop(old) });
+        task::spawn_on(&self.0.runtime, async move { drop(old) });
     }
 
     /// Waits for files that are being prepared, and removes them.

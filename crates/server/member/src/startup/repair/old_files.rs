@@ -8,6 +8,7 @@ use replication::repair::Wait;
 use replication::wal::LogEnd;
 use start_plan::{Ask, Purpose, Round};
 use storage::data_dir::{DataDir, OldFiles};
+use thread_group::task;
 
 use super::urls_of_others;
 use crate::cluster::ask::Asker;
@@ -58,7 +59,7 @@ pub(super) async fn watch(handle: &MemberHandle, data_dir: &DataDir) {
                 end => is_urgent && has_cluster_all(&config, data_dir, end).await,
             };
             if is_proved {
-                tokio::task::spawn_blocking(move || remove(&files));
+                task::spawn_blocking(move || remove(&files));
             } else if !has_caught_up {
                 kept.push(files);
             }
