@@ -3,6 +3,7 @@
 //! Their number is fixed, and further work waits. The work of a cancelled request does not start, or stops at
 //! its next step. Clients wait for all of this work, so the threads have the normal priority.
 
+use std::any::Any;
 use std::io;
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
@@ -71,6 +72,18 @@ impl Pool {
         work: impl FnOnce(Arc<ReadBudget>) -> T + Send + 'static,
     ) -> Result<T, Stopped> {
         self.start(work).finish().await
+    }
+
+    /// Like [`Pool::run`], for work off the hot path. It boxes the closure and the result, so that
+    /// tokio's code for tasks is not compiled for each caller.
+    pub async fn run_boxed<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(Arc<ReadBudget>) -> T + Send + 'static,
+    ) -> Result<T, Stopped> {
+        let work: Box<dyn FnOnce(Arc<ReadBudget>) -> Box<dyn Any + Send> + Send> =
+            Box::new(|budget| Box::new(work(budget)));
+
+        Ok(*self.run(work).await?.downcast().expect("the work has returned this type"))
     }
 
     /// Polls a future that computes much on these threads. While it waits, it holds none.

@@ -42,6 +42,7 @@ mod tenancy;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 
+use futures_util::future::BoxFuture;
 use state::alarms::Quota;
 use state::command::Operation;
 use state::outcome::Outcome;
@@ -308,7 +309,7 @@ impl KeyspaceApi {
             };
         }
         // Rare paths are boxed: the future of a request is as large as its largest path, and it is copied.
-        Box::pin(self.raise_nospace(caller, operation())).await?;
+        self.raise_nospace(caller, operation()).await?;
         // The client gets the error only after the alarm is active, because clients list the alarms next.
         Err(EtcdError::NoSpace)
     }
@@ -321,19 +322,25 @@ impl KeyspaceApi {
     }
 
     /// Raises the NOSPACE alarm, unless the caller may not execute the `operation`: an alarm stops the writes of everybody.
-    async fn raise_nospace(&self, caller: &Caller, operation: Result<Operation>) -> Result<()> {
-        // Like etcd, a member without users reports the quota before it validates the request.
-        let operation = if self.is_auth_enabled() { Some(operation?) } else { operation.ok() };
-        let request = self.authorize(caller, OverQuota(operation)).await?;
-        if self.store.alarms().is_empty() {
-            tracing::warn!(
-                size = self.store.inspect_cluster(|cluster| cluster.size.in_use_bytes),
-                quota = self.config().limits.quota_bytes,
-                "the quota is used up: writes are refused until data was compacted or deleted and the \
-                 alarm NOSPACE was cleared"
-            );
-        }
-        self.store.raise_nospace(request).await
+    fn raise_nospace<'a>(
+        &'a self,
+        caller: &'a Caller,
+        operation: Result<Operation>,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            // Like etcd, a member without users reports the quota before it validates the request.
+            let operation = if self.is_auth_enabled() { Some(operation?) } else { operation.ok() };
+            let request = self.authorize(caller, OverQuota(operation)).await?;
+            if self.store.alarms().is_empty() {
+                tracing::warn!(
+                    size = self.store.inspect_cluster(|cluster| cluster.size.in_use_bytes),
+                    quota = self.config().limits.quota_bytes,
+                    "the quota is used up: writes are refused until data was compacted or deleted and the \
+                     alarm NOSPACE was cleared"
+                );
+            }
+            self.store.raise_nospace(request).await
+        })
     }
 
     /// Puts an operation into the log and waits until this member has applied it. `request_bytes` is the
@@ -362,7 +369,7 @@ impl KeyspaceApi {
         };
         match unread {
             None => Ok(reply),
-            Some(unread) => Box::pin(self.read_response_values(reply, *unread)).await,
+            Some(unread) => self.read_response_values(reply, *unread).await,
         }
     }
 

@@ -184,7 +184,7 @@ impl Passwords {
             drop(turn);
             done
         };
-        Ok(self.threads.run(work).await?)
+        Ok(self.threads.run_boxed(work).await?)
     }
 }
 

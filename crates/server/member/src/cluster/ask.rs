@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use config::{Config, InitialCluster, Url};
 use futures_util::StreamExt as _;
+use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use http::{Request, StatusCode};
 use hyper::body::Incoming;
@@ -65,8 +66,8 @@ impl<'a> Asker<'a> {
     }
 
     /// Asks all URLs at the same time, and waits for all.
-    pub async fn ask(&self, ask: &Ask) -> Round {
-        self.ask_until(ask, |_| false).await.0
+    pub fn ask<'b>(&'b self, ask: &'b Ask) -> BoxFuture<'b, Round> {
+        Box::pin(async move { self.ask_until(ask, |_| false).await.0 })
     }
 
     /// The same, but it returns early if `is_enough`. Also returns the largest data that a member has named.

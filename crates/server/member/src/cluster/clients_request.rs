@@ -70,18 +70,21 @@ pub type OwnClients = Arc<dyn Fn(ClientQuery) -> BoxFuture<'static, Option<Vec<u
 
 /// # Errors
 /// Why the clients of the member are missing, for operators.
-pub async fn send(
-    handle: &MemberHandle,
+pub fn send<'a>(
+    handle: &'a MemberHandle,
     member: MemberId,
-    query: &ClientQuery,
-) -> Result<ClientListResponse> {
-    let (path, body) = (format!("{PATH}/clients"), Bytes::from(query.encode_to_vec()));
-    let patience = query.patience();
-    let exchange = handle.peers.exchange(member, &path, Some(body), patience, read);
-    let response = timeout(patience, exchange).await.ok().context("it does not respond in time")?;
-    response
-        .context("it does not respond")?
-        .context("it runs etcd or an older release, which does not count its clients")
+    query: &'a ClientQuery,
+) -> BoxFuture<'a, Result<ClientListResponse>> {
+    Box::pin(async move {
+        let (path, body) = (format!("{PATH}/clients"), Bytes::from(query.encode_to_vec()));
+        let patience = query.patience();
+        let exchange = handle.peers.exchange(member, &path, Some(body), patience, read);
+        let response =
+            timeout(patience, exchange).await.ok().context("it does not respond in time")?;
+        response
+            .context("it does not respond")?
+            .context("it runs etcd or an older release, which does not count its clients")
+    })
 }
 
 async fn read(response: Response<Incoming>) -> Result<Option<ClientListResponse>> {

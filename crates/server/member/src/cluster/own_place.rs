@@ -3,7 +3,7 @@
 
 use anyhow::{Result, ensure};
 use config::Config;
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use replication::messages::Fatal;
 use replication::places::{Question, find_loss, is_survivor, is_wanted_elsewhere, proves_removal};
 use replication::wal::LogEnd;
@@ -47,17 +47,23 @@ pub(crate) async fn take_vote(handle: &MemberHandle) -> Result<()> {
 ///
 /// # Errors
 /// The member has stopped, or the files of TLS cannot be read.
-pub async fn until_undisputed(handle: &MemberHandle, config: &Config) -> Result<()> {
-    if !config.waits_for_place() {
-        return Ok(());
-    }
-    let (dialer, urls) = (Dialer::new(config)?, texts(&config.initial_cluster.urls_of_others()));
-    let asker = Asker::new(config, &dialer);
-    let mut waits = Vec::new();
-    for url in &urls {
-        waits.push(until_undisputed_by(handle, &asker, url));
-    }
-    join_all(waits).await.into_iter().collect()
+pub fn until_undisputed<'a>(
+    handle: &'a MemberHandle,
+    config: &'a Config,
+) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        if !config.waits_for_place() {
+            return Ok(());
+        }
+        let (dialer, urls) =
+            (Dialer::new(config)?, texts(&config.initial_cluster.urls_of_others()));
+        let asker = Asker::new(config, &dialer);
+        let mut waits = Vec::new();
+        for url in &urls {
+            waits.push(until_undisputed_by(handle, &asker, url));
+        }
+        join_all(waits).await.into_iter().collect()
+    })
 }
 
 /// A silent member raises no objection, and withdraws none.
@@ -90,32 +96,34 @@ async fn until_undisputed_by(handle: &MemberHandle, asker: &Asker<'_>, url: &Str
 
 /// Ends a member that has missed its removal, or a recovery without it. Its consensus believes only the members that it knows, and
 /// with an empty log it knows none.
-pub async fn watch_for_removal(handle: MemberHandle) {
-    let config = Config::clone(&handle.config());
-    let (cluster, urls) =
-        (handle.own_report().cluster, texts(&config.initial_cluster.urls_of_others()));
-    let question = Question { member: handle.member_id(), committed: LogEnd::EMPTY };
-    while config.waits_for_place() {
-        sleep(config.raft.election).await;
-        if handle.status().leader != 0 {
-            continue;
+pub fn watch_for_removal(handle: MemberHandle) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let config = Config::clone(&handle.config());
+        let (cluster, urls) =
+            (handle.own_report().cluster, texts(&config.initial_cluster.urls_of_others()));
+        let question = Question { member: handle.member_id(), committed: LogEnd::EMPTY };
+        while config.waits_for_place() {
+            sleep(config.raft.election).await;
+            if handle.status().leader != 0 {
+                continue;
+            }
+            let Ok(dialer) = Dialer::new(&config) else { continue };
+            let responses = Asker::new(&config, &dialer)
+                .ask(&Ask { question, ..Ask::new(Purpose::Place, &urls) })
+                .await
+                .responses;
+            let Ok(own) = progress_of(&handle, question.member).await else { continue };
+            let term = Term(own.position.term);
+            let end = match find_loss(cluster, question.member, term, &responses) {
+                Some(proof) => CoreInput::Failed(CoreError::Fatal(Fatal::Superseded(proof))),
+                None if proves_removal(cluster, &responses) => CoreInput::Removed,
+                None => continue,
+            };
+            // The core thread may have ended.
+            let _ = handle.send(end);
+            return;
         }
-        let Ok(dialer) = Dialer::new(&config) else { continue };
-        let responses = Asker::new(&config, &dialer)
-            .ask(&Ask { question, ..Ask::new(Purpose::Place, &urls) })
-            .await
-            .responses;
-        let Ok(own) = progress_of(&handle, question.member).await else { continue };
-        let term = Term(own.position.term);
-        let end = match find_loss(cluster, question.member, term, &responses) {
-            Some(proof) => CoreInput::Failed(CoreError::Fatal(Fatal::Superseded(proof))),
-            None if proves_removal(cluster, &responses) => CoreInput::Removed,
-            None => continue,
-        };
-        // The core thread may have ended.
-        let _ = handle.send(end);
-        return;
-    }
+    })
 }
 
 /// Returns when a voter that has served before finds no leader. Its data may be all that is left.

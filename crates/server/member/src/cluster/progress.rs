@@ -19,6 +19,7 @@ use axum::Router;
 use axum::extract::State;
 use axum::routing::{get, post};
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http::{HeaderMap, Response, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
@@ -200,10 +201,12 @@ async fn own_contacts(handle: &MemberHandle) -> Result<Progress> {
 
 /// # Errors
 /// The member has stopped.
-pub async fn own_position(handle: &MemberHandle) -> Result<Position> {
-    let (reply, position) = oneshot::channel();
-    handle.send(CoreInput::Position(reply))?;
-    Ok(position.await?)
+pub fn own_position(handle: &MemberHandle) -> BoxFuture<'_, Result<Position>> {
+    Box::pin(async move {
+        let (reply, position) = oneshot::channel();
+        handle.send(CoreInput::Position(reply))?;
+        Ok(position.await?)
+    })
 }
 
 async fn own_progress(handle: &MemberHandle) -> Result<Progress> {

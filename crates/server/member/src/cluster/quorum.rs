@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use replication::quorum::{QuorumCheck, Risk};
 use state::MemberId;
 use state::members::MemberChange;
@@ -21,15 +22,20 @@ const ASK_PAUSE: Duration = Duration::from_millis(50);
 ///
 /// # Errors
 /// The change could cost the quorum.
-pub async fn check_change(handle: &MemberHandle, change: &MemberChange) -> Result<(), Risk> {
-    let deadline = Instant::now() + RESPONSE_WAIT + 2 * handle.config().raft.heartbeat;
-    until_safe(handle, change, deadline).await?;
-    let MemberChange::Promote(id) = change else { return Ok(()) };
-    // A learner whose data differs raises no alarm, so only it knows.
-    match timeout_at(deadline, progress_of(handle, *id)).await {
-        Ok(Ok(progress)) if progress.is_corrupt => Err(Risk::LearnerNotReady),
-        _ => Ok(()),
-    }
+pub fn check_change<'a>(
+    handle: &'a MemberHandle,
+    change: &'a MemberChange,
+) -> BoxFuture<'a, Result<(), Risk>> {
+    Box::pin(async move {
+        let deadline = Instant::now() + RESPONSE_WAIT + 2 * handle.config().raft.heartbeat;
+        until_safe(handle, change, deadline).await?;
+        let MemberChange::Promote(id) = change else { return Ok(()) };
+        // A learner whose data differs raises no alarm, so only it knows.
+        match timeout_at(deadline, progress_of(handle, *id)).await {
+            Ok(Ok(progress)) if progress.is_corrupt => Err(Risk::LearnerNotReady),
+            _ => Ok(()),
+        }
+    })
 }
 
 async fn until_safe(

@@ -8,6 +8,7 @@ use axum::Router;
 use axum::extract::State;
 use axum::routing::post;
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http::{HeaderMap, Response, StatusCode};
 use hyper::body::Incoming;
 use replication::messages::ConsensusInput;
@@ -25,15 +26,18 @@ use crate::requests::replies::RequestError;
 ///
 /// # Errors
 /// This member has stopped.
-pub async fn send(handle: &MemberHandle, target: MemberId) -> Result<bool, RequestError> {
-    let leader = MemberId(handle.status().leader);
-    if leader == handle.member_id() {
-        return transfer(handle, target).map(|()| true);
-    }
-    let (path, body) = (format!("{PATH}/transfer"), Bytes::from(target.0.to_be_bytes().to_vec()));
-    let read = async |response: Response<Incoming>| Ok(response.status());
-    let status = handle.peers.exchange(leader, &path, Some(body), patience(handle), read).await;
-    Ok(!status.is_ok_and(|status| status == StatusCode::NOT_FOUND))
+pub fn send(handle: &MemberHandle, target: MemberId) -> BoxFuture<'_, Result<bool, RequestError>> {
+    Box::pin(async move {
+        let leader = MemberId(handle.status().leader);
+        if leader == handle.member_id() {
+            return transfer(handle, target).map(|()| true);
+        }
+        let (path, body) =
+            (format!("{PATH}/transfer"), Bytes::from(target.0.to_be_bytes().to_vec()));
+        let read = async |response: Response<Incoming>| Ok(response.status());
+        let status = handle.peers.exchange(leader, &path, Some(body), patience(handle), read).await;
+        Ok(!status.is_ok_and(|status| status == StatusCode::NOT_FOUND))
+    })
 }
 
 pub(crate) fn router(handle: MemberHandle) -> Router<Peers> {

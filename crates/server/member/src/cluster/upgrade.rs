@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use replication::upgrade::{Levels, NotFinalizable};
 use state::FormatLevel;
 use state::command::Operation;
@@ -14,19 +14,21 @@ use tokio::sync::Semaphore;
 use crate::handle::MemberHandle;
 
 /// The active level as this member has applied it, and what each member reads now.
-pub async fn levels(handle: &MemberHandle) -> Levels {
-    // Each round opens a connection to every member, so clients must not start any number of them.
-    static ROUND: Local<Arc<Semaphore>> = Local::new(|| Arc::new(Semaphore::new(1)));
-    let _permit = ROUND.with(Arc::clone).acquire_owned().await.expect("it is never closed");
-    let own = handle.own_report();
-    let members = own.members.iter().map(|member| member.member_id()).map(async |member| {
-        let highest = match member == handle.member_id() {
-            true => Some(FormatLevel::HIGHEST),
-            false => handle.peers.report_of(member).await.map(|report| report.highest_level),
-        };
-        (member, highest)
-    });
-    Levels { active: own.active_level, members: join_all(members).await.into_iter().collect() }
+pub fn levels(handle: &MemberHandle) -> BoxFuture<'_, Levels> {
+    Box::pin(async move {
+        // Each round opens a connection to every member, so clients must not start any number of them.
+        static ROUND: Local<Arc<Semaphore>> = Local::new(|| Arc::new(Semaphore::new(1)));
+        let _permit = ROUND.with(Arc::clone).acquire_owned().await.expect("it is never closed");
+        let own = handle.own_report();
+        let members = own.members.iter().map(|member| member.member_id()).map(async |member| {
+            let highest = match member == handle.member_id() {
+                true => Some(FormatLevel::HIGHEST),
+                false => handle.peers.report_of(member).await.map(|report| report.highest_level),
+            };
+            (member, highest)
+        });
+        Levels { active: own.active_level, members: join_all(members).await.into_iter().collect() }
+    })
 }
 
 /// Raises the level of a cluster that this member has seen new. If some of its members have not started yet, a task goes on trying, and

@@ -8,7 +8,7 @@ use std::future::pending;
 use std::time::{Duration, Instant};
 
 use config::AutoCompaction;
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use replication::compactor::{Compactor, Policy};
 use state::command::{Compact, Operation};
 use state::outcome::Refusal;
@@ -18,18 +18,23 @@ use tokio::sync::watch;
 use crate::handle::MemberHandle;
 
 /// Compacts by the settings, which may change.
-pub async fn run(mut settings: watch::Receiver<AutoCompaction>, handle: MemberHandle) {
-    loop {
-        let policy = policy(&settings.borrow_and_update());
-        let changed = tokio::select! {
-            changed = settings.changed() => changed,
-            () = compact_by(policy, &handle) => Ok(()),
-        };
-        // Who could change them has ended, so the member stops.
-        if changed.is_err() {
-            return;
+pub fn run(
+    mut settings: watch::Receiver<AutoCompaction>,
+    handle: MemberHandle,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        loop {
+            let policy = policy(&settings.borrow_and_update());
+            let changed = tokio::select! {
+                changed = settings.changed() => changed,
+                () = compact_by(policy, &handle) => Ok(()),
+            };
+            // Who could change them has ended, so the member stops.
+            if changed.is_err() {
+                return;
+            }
         }
-    }
+    })
 }
 
 /// The policy of the configuration.

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, bail};
+use futures_util::future::BoxFuture;
 use replication::comparison::{Standing, Verdict};
 use state::outcome::{AlarmMember, AlarmType};
 use state::repair::Cause;
@@ -42,42 +43,47 @@ const NOBODY: MemberId = MemberId(0);
 ///
 /// # Errors
 /// The data differs and is not repaired, and the feature gate `InitialCorruptCheck` is on.
-pub async fn check_at_start(handle: &MemberHandle, data_dir: &Arc<DataDir>) -> Result<()> {
-    let is_required = handle.config().comparisons.at_start;
-    let is_repairing = data_dir.outvoted_repair()?.is_some();
-    if !(is_required || is_repairing || handle.has_corrupt_alarm()) {
-        // No alarm remembers that a learner differs. One that is cut off must still start.
-        let patience = handle.config().raft.election;
-        if checks_itself(handle)
-            && let Ok(Ok(Standing::Minority | Standing::Outvoted)) =
-                timeout(patience, examine(handle, LogIndex(0))).await
-        {
-            fence(handle);
-        }
-        return Ok(());
-    }
-    let mut standing = examine_patiently(handle).await?;
-    if standing == Standing::Outvoted && is_required && is_automatic(handle) {
-        standing = repair(handle, data_dir).await?;
-    }
-    match standing {
-        Standing::Confirmed | Standing::SameHistory => {
-            if data_dir.outvoted_repair()?.is_some() {
-                finish_repair(handle, data_dir).await?;
+pub fn check_at_start<'a>(
+    handle: &'a MemberHandle,
+    data_dir: &'a Arc<DataDir>,
+) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let is_required = handle.config().comparisons.at_start;
+        let is_repairing = data_dir.outvoted_repair()?.is_some();
+        if !(is_required || is_repairing || handle.has_corrupt_alarm()) {
+            // No alarm remembers that a learner differs. One that is cut off must still start.
+            let patience = handle.config().raft.election;
+            if checks_itself(handle)
+                && let Ok(Ok(Standing::Minority | Standing::Outvoted)) =
+                    timeout(patience, examine(handle, LogIndex(0))).await
+            {
+                fence(handle);
             }
-            if is_required && handle.members().len() > 1 {
-                tracing::info!("initial corruption checking passed; no corruption");
+            return Ok(());
+        }
+        let mut standing = examine_patiently(handle).await?;
+        if standing == Standing::Outvoted && is_required && is_automatic(handle) {
+            standing = repair(handle, data_dir).await?;
+        }
+        match standing {
+            Standing::Confirmed | Standing::SameHistory => {
+                if data_dir.outvoted_repair()?.is_some() {
+                    finish_repair(handle, data_dir).await?;
+                }
+                if is_required && handle.members().len() > 1 {
+                    tracing::info!("initial corruption checking passed; no corruption");
+                }
             }
+            Standing::Unknown if is_repairing => fence(handle),
+            Standing::Unknown => {}
+            _ if is_required => {
+                bail!("{} found data inconsistency with peers: {WHAT_TO_DO}", handle.member_id())
+            }
+            // Even without a majority against it now, there was one before.
+            Standing::Disputed | Standing::Minority | Standing::Outvoted => fence(handle),
         }
-        Standing::Unknown if is_repairing => fence(handle),
-        Standing::Unknown => {}
-        _ if is_required => {
-            bail!("{} found data inconsistency with peers: {WHAT_TO_DO}", handle.member_id())
-        }
-        // Even without a majority against it now, there was one before.
-        Standing::Disputed | Standing::Minority | Standing::Outvoted => fence(handle),
-    }
-    Ok(())
+        Ok(())
+    })
 }
 
 /// Gives voters that start at the same time the chance to settle a dispute.
@@ -102,25 +108,27 @@ fn checks_itself(handle: &MemberHandle) -> bool {
 }
 
 /// Compares again and again.
-pub async fn run(handle: MemberHandle, data_dir: Arc<DataDir>) {
-    let pause = handle.config().raft.election;
-    let mut monitor = Monitor {
-        handle,
-        data_dir,
-        compared: Instant::now(),
-        examined: None,
-        same_until: LogIndex(0),
-        is_alarm_refuted: false,
-        has_raised_unnamed_alarm: false,
-    };
-    loop {
-        sleep(pause).await;
-        if let Err(error) = monitor.tick().await {
-            tracing::warn!(
-                "failed to compare the data with that of other members, or to repair it: {error:#}"
-            );
+pub fn run(handle: MemberHandle, data_dir: Arc<DataDir>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let pause = handle.config().raft.election;
+        let mut monitor = Monitor {
+            handle,
+            data_dir,
+            compared: Instant::now(),
+            examined: None,
+            same_until: LogIndex(0),
+            is_alarm_refuted: false,
+            has_raised_unnamed_alarm: false,
+        };
+        loop {
+            sleep(pause).await;
+            if let Err(error) = monitor.tick().await {
+                tracing::warn!(
+                    "failed to compare the data with that of other members, or to repair it: {error:#}"
+                );
+            }
         }
-    }
+    })
 }
 
 struct Monitor {

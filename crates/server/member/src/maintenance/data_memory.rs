@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use config::Engine;
 use conventions::size;
+use futures_util::future::BoxFuture;
 use telemetry::metrics::METRICS;
 use telemetry::metrics::data::signed;
 use tokio::time::sleep;
@@ -20,26 +21,28 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 const GROWTH_BYTES_PER_MS: u64 = 256 << 10;
 
 /// Updates the metrics, and warns long before writes are rejected.
-pub async fn run(handle: MemberHandle) {
-    let (engine, capacity) = (handle.config().engine, Capacity::new(&handle.config()));
-    METRICS.data.engine.in_use.with_label_values(&[engine.name()]).set(1);
-    METRICS.data.data_memory_max_bytes.set(signed(capacity.bytes));
-    let remedy = match engine == Engine::Memory {
-        true => "compact, raise the memory limit, or restart with --engine=rocksdb",
-        false => "compact, or raise the memory limit",
-    };
-    let (threshold, mut has_warned) = (capacity.warning_bytes(), false);
-    loop {
-        let needed = data_size(&handle).memory_bytes(engine);
-        METRICS.data.data_memory_bytes.set(signed(needed));
-        if needed > threshold && !has_warned {
-            let (needed, capacity) = (size(needed), size(capacity.bytes));
-            tracing::warn!(needed, capacity, "the data is outgrowing the memory: {remedy}");
+pub fn run(handle: MemberHandle) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let (engine, capacity) = (handle.config().engine, Capacity::new(&handle.config()));
+        METRICS.data.engine.in_use.with_label_values(&[engine.name()]).set(1);
+        METRICS.data.data_memory_max_bytes.set(signed(capacity.bytes));
+        let remedy = match engine == Engine::Memory {
+            true => "compact, raise the memory limit, or restart with --engine=rocksdb",
+            false => "compact, or raise the memory limit",
+        };
+        let (threshold, mut has_warned) = (capacity.warning_bytes(), false);
+        loop {
+            let needed = data_size(&handle).memory_bytes(engine);
+            METRICS.data.data_memory_bytes.set(signed(needed));
+            if needed > threshold && !has_warned {
+                let (needed, capacity) = (size(needed), size(capacity.bytes));
+                tracing::warn!(needed, capacity, "the data is outgrowing the memory: {remedy}");
+            }
+            // Otherwise the warning would return after each compaction.
+            has_warned = needed > if has_warned { threshold / 4 * 3 } else { threshold };
+            pause(needed, threshold).await;
         }
-        // Otherwise the warning would return after each compaction.
-        has_warned = needed > if has_warned { threshold / 4 * 3 } else { threshold };
-        pause(needed, threshold).await;
-    }
+    })
 }
 
 /// Tells the admission how much memory is used. Where that cannot be measured, an estimate counts.

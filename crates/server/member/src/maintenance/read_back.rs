@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use futures_util::future::BoxFuture;
 use replication::consensus::DurableFiles;
 use replication::messages::{ConsensusInput, DamagedFile, SegmentId};
 use state::repair::Cause;
@@ -43,10 +44,12 @@ const RELEASE_MAX: Duration = Duration::from_secs(60);
 const RELEASE_POLL: Duration = Duration::from_millis(20);
 
 /// Runs as long as the member does.
-pub async fn run(handle: MemberHandle, data_dir: Arc<DataDir>) {
-    let reader =
-        ReadBack { handle: handle.clone(), data_dir, pass_bytes: 0, reported: BTreeSet::new() };
-    tokio::join!(reader.run(), watch_engine(&handle));
+pub fn run(handle: MemberHandle, data_dir: Arc<DataDir>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let reader =
+            ReadBack { handle: handle.clone(), data_dir, pass_bytes: 0, reported: BTreeSet::new() };
+        tokio::join!(reader.run(), watch_engine(&handle));
+    })
 }
 
 /// Replaces the data when a pass or a request has found the engine's own files damaged.

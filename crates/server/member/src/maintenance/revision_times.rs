@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use state::{KeyspaceId, Revision};
 
@@ -128,26 +129,32 @@ impl RevisionTimes {
 }
 
 /// Looks at the revisions every second, unless nothing was applied.
-pub async fn run(times: Arc<RevisionTimes>, handle: MemberHandle) {
-    let (mut last, mut is_current) = (None, false);
-    loop {
-        let since = *times.current_at.lock();
-        // After a startup, a partition or a pause, the member first catches up with revisions that are not new.
-        let has_paused = since.is_some_and(|since| since.elapsed() > UNCERTAINTY_MAX);
-        is_current = handle.status().leader != 0
-            && ((is_current && !has_paused) || handle.read_barrier().await.is_ok());
-        if is_current {
-            let (now, applied) = (Instant::now(), Some(handle.inspect(|it| it.applied)));
-            if std::mem::replace(&mut last, applied) != applied {
-                let (since, tenants) = (since.unwrap_or(now), handle.reader().tenants());
-                times.note(KeyspaceId::DEFAULT, since, now, handle.reader().revision());
-                tenants.iter().for_each(|(id, it)| times.note(*id, since, now, it.revision()));
-                times.keyspaces.lock().retain(|id, _| id.is_default() || tenants.contains_key(id));
+pub fn run(times: Arc<RevisionTimes>, handle: MemberHandle) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let (mut last, mut is_current) = (None, false);
+        loop {
+            let since = *times.current_at.lock();
+            // After a startup, a partition or a pause, the member first catches up with revisions that are not new.
+            let has_paused = since.is_some_and(|since| since.elapsed() > UNCERTAINTY_MAX);
+            is_current = handle.status().leader != 0
+                && ((is_current && !has_paused) || handle.read_barrier().await.is_ok());
+            if is_current {
+                let (now, applied) = (Instant::now(), Some(handle.inspect(|it| it.applied)));
+                if std::mem::replace(&mut last, applied) != applied {
+                    let (since, tenants) = (since.unwrap_or(now), handle.reader().tenants());
+                    times.note(KeyspaceId::DEFAULT, since, now, handle.reader().revision());
+                    tenants.iter().for_each(|(id, it)| times.note(*id, since, now, it.revision()));
+                    times
+                        .keyspaces
+                        .lock()
+                        .retain(|id, _| id.is_default() || tenants.contains_key(id));
+                }
+                *times.current_at.lock() = Some(now);
             }
-            *times.current_at.lock() = Some(now);
+            tokio::time::sleep(if is_current { REVISION_TIMES_INTERVAL } else { LEADER_POLL })
+                .await;
         }
-        tokio::time::sleep(if is_current { REVISION_TIMES_INTERVAL } else { LEADER_POLL }).await;
-    }
+    })
 }
 
 #[test]

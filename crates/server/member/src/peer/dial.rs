@@ -13,12 +13,15 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use config::{Config, TlsConfig, Url};
+use futures_util::future::BoxFuture;
+use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use tls::{ClientTls, TlsError};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;
 use tokio_rustls::client::TlsStream;
 use tokio_util::either::Either;
+use tonic::transport::{Channel, Endpoint};
 
 /// A connection to another member.
 pub type PeerSocket = Either<PlainSocket, TlsStream<PlainSocket>>;
@@ -67,21 +70,47 @@ impl Dialer {
         &self.tls
     }
 
+    /// Opens a gRPC channel to one of `urls`. The address in `endpoint` is not dialed.
+    pub(crate) async fn channel(
+        self,
+        endpoint: Endpoint,
+        urls: Vec<Url>,
+    ) -> Result<Channel, tonic::transport::Error> {
+        let connector = tower::service_fn(move |_| {
+            let dialer = self.clone();
+            let urls = urls.clone();
+            async move { dialer.dial_any(&urls).await.map(TokioIo::new) }
+        });
+
+        endpoint.connect_with_connector(connector).await
+    }
+
+    /// Connects to the first endpoint that answers.
+    async fn dial_any(&self, urls: &[Url]) -> io::Result<PeerSocket> {
+        let attempts = urls.iter().map(|url| self.dial(url)).collect();
+        let socket = metastore_dial::race(attempts).await;
+        socket.map_err(|mut errors| {
+            errors.pop().unwrap_or_else(|| io::Error::other("there is no endpoint"))
+        })
+    }
+
     /// Connects, and ends the handshake of TLS.
     ///
     /// # Errors
     /// Nobody listens there, its certificate is not accepted, or it takes too long.
-    pub async fn dial(&self, url: &Url) -> io::Result<PeerSocket> {
-        let connecting = async {
-            let socket = connect(url, self.source).await?;
-            if !url.is_tls() {
-                return Ok(Either::Left(socket));
-            }
-            Ok(Either::Right(self.tls.connect(self.server_name(url)?, socket).await?))
-        };
-        timeout(self.timeout, connecting).await.unwrap_or_else(|_| {
-            let message = format!("no connection within {:?}", self.timeout);
-            Err(io::Error::new(io::ErrorKind::TimedOut, message))
+    pub fn dial<'a>(&'a self, url: &'a Url) -> BoxFuture<'a, io::Result<PeerSocket>> {
+        Box::pin(async move {
+            let connecting = async {
+                let socket = connect(url, self.source).await?;
+                if !url.is_tls() {
+                    return Ok(Either::Left(socket));
+                }
+                Ok(Either::Right(self.tls.connect(self.server_name(url)?, socket).await?))
+            };
+            timeout(self.timeout, connecting).await.unwrap_or_else(|_| {
+                let message = format!("no connection within {:?}", self.timeout);
+                Err(io::Error::new(io::ErrorKind::TimedOut, message))
+            })
         })
     }
 

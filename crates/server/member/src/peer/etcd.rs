@@ -9,6 +9,7 @@
 
 use anyhow::{Context as _, Result, bail};
 use config::Url;
+use futures_util::future::BoxFuture;
 use http::{Request, StatusCode, header};
 use http_body_util::{BodyExt as _, Limited};
 use replication::comparison::HistoryHash;
@@ -60,40 +61,49 @@ struct HeaderJson {
 ///
 /// # Errors
 /// No etcd of this cluster responds.
-pub async fn hash(
-    dialer: &Dialer,
-    url: &Url,
+pub fn hash<'a>(
+    dialer: &'a Dialer,
+    url: &'a Url,
     cluster: ClusterId,
     revision: i64,
-) -> Result<HashResponse> {
-    let cluster = format!("{:x}", cluster.0);
-    let request = Request::get(HASH_PATH).header(CLUSTER, &cluster);
-    let body = format!(r#"{{"revision":{revision}}}"#).into();
-    let is_closed = |error: &anyhow::Error| {
-        error.downcast_ref::<hyper::Error>().is_some_and(hyper::Error::is_incomplete_message)
-    };
-    let (head, body) = match send_body_once(dialer, url, request, body).await {
-        // etcd 3.4 closes the connection instead of saying that it lacks the revision.
-        Err(error) if revision != 0 && is_closed(&error) => return Ok(HashResponse::NoRevision),
-        response => response?.into_parts(),
-    };
-    let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await;
-    let body = body.map_err(anyhow::Error::from_boxed)?.to_bytes();
-    let text = String::from_utf8_lossy(&body);
-    Ok(match head.status {
-        // Older releases do not check the header of the request.
-        StatusCode::OK if head.headers.get(CLUSTER).is_some_and(|id| *id != cluster) => {
-            bail!("it belongs to another cluster")
-        }
-        StatusCode::OK => {
-            let HashJson { header, hash, compact_revision } =
-                serde_json::from_str(&text).context("read its hash")?;
-            let revision = if revision == 0 { header.revision } else { revision };
-            HashResponse::Hash(HistoryHash { hash, compact_revision, revision }, header.revision)
-        }
-        StatusCode::BAD_REQUEST if text.contains("required revision") => HashResponse::NoRevision,
-        StatusCode::NOT_FOUND => HashResponse::NoRoute,
-        status => bail!("the status is {status}"),
+) -> BoxFuture<'a, Result<HashResponse>> {
+    Box::pin(async move {
+        let cluster = format!("{:x}", cluster.0);
+        let request = Request::get(HASH_PATH).header(CLUSTER, &cluster);
+        let body = format!(r#"{{"revision":{revision}}}"#).into();
+        let is_closed = |error: &anyhow::Error| {
+            error.downcast_ref::<hyper::Error>().is_some_and(hyper::Error::is_incomplete_message)
+        };
+        let (head, body) = match send_body_once(dialer, url, request, body).await {
+            // etcd 3.4 closes the connection instead of saying that it lacks the revision.
+            Err(error) if revision != 0 && is_closed(&error) => {
+                return Ok(HashResponse::NoRevision);
+            }
+            response => response?.into_parts(),
+        };
+        let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await;
+        let body = body.map_err(anyhow::Error::from_boxed)?.to_bytes();
+        let text = String::from_utf8_lossy(&body);
+        Ok(match head.status {
+            // Older releases do not check the header of the request.
+            StatusCode::OK if head.headers.get(CLUSTER).is_some_and(|id| *id != cluster) => {
+                bail!("it belongs to another cluster")
+            }
+            StatusCode::OK => {
+                let HashJson { header, hash, compact_revision } =
+                    serde_json::from_str(&text).context("read its hash")?;
+                let revision = if revision == 0 { header.revision } else { revision };
+                HashResponse::Hash(
+                    HistoryHash { hash, compact_revision, revision },
+                    header.revision,
+                )
+            }
+            StatusCode::BAD_REQUEST if text.contains("required revision") => {
+                HashResponse::NoRevision
+            }
+            StatusCode::NOT_FOUND => HashResponse::NoRoute,
+            status => bail!("the status is {status}"),
+        })
     })
 }
 

@@ -21,6 +21,7 @@ use anyhow::{Context as _, Result, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use config::METASTORE_VERSION;
+use futures_util::future::BoxFuture;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
@@ -174,36 +175,40 @@ pub fn encode_report(from: MemberId, report: ClusterReport) -> (HeaderMap, Strin
 ///
 /// # Errors
 /// It is no list of members.
-pub async fn read_report(response: Response<Incoming>) -> Result<ReceivedReport> {
-    ensure!(response.status() == StatusCode::OK, "the status is {}", response.status());
-    let (head, body) = response.into_parts();
-    let cluster = ClusterId(id(&head.headers, CLUSTER).context("it names no cluster")?);
-    let body = Limited::new(body, MEMBER_LIST_BYTES_MAX).collect().await;
-    let body = body.map_err(anyhow::Error::from_boxed)?.to_bytes();
-    let members: Vec<MemberJson> =
-        serde_json::from_slice(&body).context("read the list of members")?;
-    let recoveries = STANDARD.decode(members.first().map_or("", |first| &first.recoveries))?;
-    let recoveries = Arc::new(Recoveries::decode(&recoveries[..]).context("read the recoveries")?);
-    let registered = members.iter().filter(|member| member.directory != DirectoryId::MISSING.0);
-    let directories = registered.map(|it| (MemberId(it.id), DirectoryId(it.directory))).collect();
-    let members = members.into_iter().map(Member::from);
-    let level = |name| number(&head.headers, name).map_or(FormatLevel::FIRST, FormatLevel);
-    let (active_level, highest_level) = (level(ACTIVE_LEVEL), level(HIGHEST_LEVEL));
-    Ok(ReceivedReport {
-        report: ClusterReport {
-            cluster,
-            members: members.collect(),
-            active_level,
-            highest_level,
-            recoveries,
-            directories,
-        },
-        from: id(&head.headers, FROM).map(MemberId),
-        is_metastore: head.headers.contains_key(VERSION),
-        data: DataSize {
-            bytes: number(&head.headers, DATA_BYTES).unwrap_or(0),
-            versions: number(&head.headers, DATA_VERSIONS).unwrap_or(0),
-        },
+pub fn read_report(response: Response<Incoming>) -> BoxFuture<'static, Result<ReceivedReport>> {
+    Box::pin(async move {
+        ensure!(response.status() == StatusCode::OK, "the status is {}", response.status());
+        let (head, body) = response.into_parts();
+        let cluster = ClusterId(id(&head.headers, CLUSTER).context("it names no cluster")?);
+        let body = Limited::new(body, MEMBER_LIST_BYTES_MAX).collect().await;
+        let body = body.map_err(anyhow::Error::from_boxed)?.to_bytes();
+        let members: Vec<MemberJson> =
+            serde_json::from_slice(&body).context("read the list of members")?;
+        let recoveries = STANDARD.decode(members.first().map_or("", |first| &first.recoveries))?;
+        let recoveries =
+            Arc::new(Recoveries::decode(&recoveries[..]).context("read the recoveries")?);
+        let registered = members.iter().filter(|member| member.directory != DirectoryId::MISSING.0);
+        let directories =
+            registered.map(|it| (MemberId(it.id), DirectoryId(it.directory))).collect();
+        let members = members.into_iter().map(Member::from);
+        let level = |name| number(&head.headers, name).map_or(FormatLevel::FIRST, FormatLevel);
+        let (active_level, highest_level) = (level(ACTIVE_LEVEL), level(HIGHEST_LEVEL));
+        Ok(ReceivedReport {
+            report: ClusterReport {
+                cluster,
+                members: members.collect(),
+                active_level,
+                highest_level,
+                recoveries,
+                directories,
+            },
+            from: id(&head.headers, FROM).map(MemberId),
+            is_metastore: head.headers.contains_key(VERSION),
+            data: DataSize {
+                bytes: number(&head.headers, DATA_BYTES).unwrap_or(0),
+                versions: number(&head.headers, DATA_VERSIONS).unwrap_or(0),
+            },
+        })
     })
 }
 
@@ -252,8 +257,8 @@ impl Peers {
     }
 
     /// Asks another member for its report; `None` if it does not respond.
-    pub async fn report_of(&self, member: MemberId) -> Option<ClusterReport> {
-        self.ask_for_report(member).await?.of(self.0.cluster, member)
+    pub fn report_of(&self, member: MemberId) -> BoxFuture<'_, Option<ClusterReport>> {
+        Box::pin(async move { self.ask_for_report(member).await?.of(self.0.cluster, member) })
     }
 
     /// The same for the size of its data.

@@ -19,6 +19,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use bytes::Bytes;
 use config::Url;
+use futures_util::future::BoxFuture;
 use futures_util::{StreamExt as _, stream};
 use http::{Request, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
@@ -214,23 +215,28 @@ async fn ask_and_probe(
 ///
 /// # Errors
 /// The member of `expected` does not respond at this URL.
-pub async fn probe(
-    dialer: &Dialer,
-    url: &Url,
-    expected: &Status,
+pub fn probe<'a>(
+    dialer: &'a Dialer,
+    url: &'a Url,
+    expected: &'a Status,
     patience: Duration,
-) -> Result<()> {
-    let exchange = async {
-        let (mut sender, _connected) = connect_with(dialer, 2 * patience, url).await?;
-        let first = stream::iter([Ok::<_, Infallible>(Bytes::from_static(b"probe"))]);
-        let body = PeerBody::Right(Body::from_stream(first.chain(stream::pending())));
-        anyhow::Ok(sender.send_request(Request::post(uri(url, STATUS_PATH)).body(body)?).await?)
-    };
-    let response = timeout(patience, exchange).await.context("no response")??;
-    ensure!(response.status() == StatusCode::OK, "the status is {}", response.status());
-    let ids = [CLUSTER, FROM].map(|name| id(response.headers(), name));
-    ensure!(ids == [expected.cluster.0, expected.member.0].map(Some), "another member responds");
-    Ok(())
+) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let exchange = async {
+            let (mut sender, _connected) = connect_with(dialer, 2 * patience, url).await?;
+            let first = stream::iter([Ok::<_, Infallible>(Bytes::from_static(b"probe"))]);
+            let body = PeerBody::Right(Body::from_stream(first.chain(stream::pending())));
+            anyhow::Ok(sender.send_request(Request::post(uri(url, STATUS_PATH)).body(body)?).await?)
+        };
+        let response = timeout(patience, exchange).await.context("no response")??;
+        ensure!(response.status() == StatusCode::OK, "the status is {}", response.status());
+        let ids = [CLUSTER, FROM].map(|name| id(response.headers(), name));
+        ensure!(
+            ids == [expected.cluster.0, expected.member.0].map(Some),
+            "another member responds"
+        );
+        Ok(())
+    })
 }
 
 async fn ask(dialer: &Dialer, url: &Url) -> Result<Neighbor> {

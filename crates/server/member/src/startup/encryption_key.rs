@@ -17,6 +17,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use config::{KeyCommand, KeySource};
 use conventions::text_file;
+use futures_util::future::BoxFuture;
 use rustix::process::{Pid, Signal, kill_process};
 use storage::data_dir::DataDir;
 use storage::encryption::MasterKeys;
@@ -76,36 +77,38 @@ fn run(command: &KeyCommand) -> Result<String> {
 }
 
 /// Reads the keys again from time to time, and replaces the key in use when there is a new one.
-pub async fn watch(source: KeySource, data_dir: Arc<DataDir>) {
-    let interval = match &source {
-        KeySource::File(_) => KEY_FILE_INTERVAL,
-        KeySource::Command(command) => command.interval,
-    };
-    let source = Arc::new(source);
-    let mut is_readable = true;
-    loop {
-        tokio::time::sleep(interval).await;
-        let (source, data_dir) = (Arc::clone(&source), Arc::clone(&data_dir));
-        // A command may take long.
-        let rotated = task::spawn_blocking(move || rotate(&source, &data_dir)).await;
-        match rotated.map_err(anyhow::Error::from).flatten() {
-            Ok(is_new) => {
-                is_readable = true;
-                if is_new {
-                    tracing::info!(
-                        "the data directory has a new encryption key; only backups from before need the old one"
+pub fn watch(source: KeySource, data_dir: Arc<DataDir>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let interval = match &source {
+            KeySource::File(_) => KEY_FILE_INTERVAL,
+            KeySource::Command(command) => command.interval,
+        };
+        let source = Arc::new(source);
+        let mut is_readable = true;
+        loop {
+            tokio::time::sleep(interval).await;
+            let (source, data_dir) = (Arc::clone(&source), Arc::clone(&data_dir));
+            // A command may take long.
+            let rotated = task::spawn_blocking(move || rotate(&source, &data_dir)).await;
+            match rotated.map_err(anyhow::Error::from).flatten() {
+                Ok(is_new) => {
+                    is_readable = true;
+                    if is_new {
+                        tracing::info!(
+                            "the data directory has a new encryption key; only backups from before need the old one"
+                        );
+                    }
+                }
+                Err(error) if is_readable => {
+                    is_readable = false;
+                    tracing::warn!(
+                        "the member keeps its encryption key, but could not start again: {error:#}"
                     );
                 }
+                Err(_) => {}
             }
-            Err(error) if is_readable => {
-                is_readable = false;
-                tracing::warn!(
-                    "the member keeps its encryption key, but could not start again: {error:#}"
-                );
-            }
-            Err(_) => {}
         }
-    }
+    })
 }
 
 fn rotate(source: &KeySource, data_dir: &DataDir) -> Result<bool> {

@@ -17,6 +17,7 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post};
 use bytes::Bytes;
 use config::Url;
+use futures_util::future::LocalBoxFuture;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, StatusCode};
 use prost::Message as _;
@@ -87,44 +88,50 @@ impl Startup {
     ///
     /// # Errors
     /// The files have changed, and cannot be used.
-    pub async fn wait(&mut self, dialer: &Dialer, shown: &Shown) -> Result<()> {
-        let (mut logged, mut pause) = (String::new(), Duration::ZERO);
-        (self.data_dir, self.log) = (None, None);
-        let mut inspected = Fingerprint::of(location(&self.config));
-        let mut seen = inspected.clone();
-        loop {
-            if let Step::Wait(mut waiting) = self.decide() {
-                if waiting.ask.application.is_some() {
-                    waiting.ask.urls.extend(shown.state.borrow().callers.iter().cloned());
+    pub fn wait<'a>(
+        &'a mut self,
+        dialer: &'a Dialer,
+        shown: &'a Shown,
+    ) -> LocalBoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let (mut logged, mut pause) = (String::new(), Duration::ZERO);
+            (self.data_dir, self.log) = (None, None);
+            let mut inspected = Fingerprint::of(location(&self.config));
+            let mut seen = inspected.clone();
+            loop {
+                if let Step::Wait(mut waiting) = self.decide() {
+                    if waiting.ask.application.is_some() {
+                        waiting.ask.urls.extend(shown.state.borrow().callers.iter().cloned());
+                    }
+                    let is_due = shown.is_rehearsed()
+                        || matches!(waiting.reason, Reason::Repair { wait: Wait::Admission, .. });
+                    self.publish(&waiting, shown, &mut logged);
+                    let round = async {
+                        sleep(if is_due { pause.min(SHORT_PAUSE) } else { pause }).await;
+                        self.ask(&waiting.ask, dialer, shown.is_rehearsed()).await;
+                    };
+                    tokio::select! {
+                        () = round => pause = ASK_PAUSE,
+                        () = shown.rehearsed.notified() => {}
+                    }
+                } else {
+                    sleep(ASK_PAUSE).await;
                 }
-                let is_due = shown.is_rehearsed()
-                    || matches!(waiting.reason, Reason::Repair { wait: Wait::Admission, .. });
-                self.publish(&waiting, shown, &mut logged);
-                let round = async {
-                    sleep(if is_due { pause.min(SHORT_PAUSE) } else { pause }).await;
-                    self.ask(&waiting.ask, dialer, shown.is_rehearsed()).await;
-                };
-                tokio::select! {
-                    () = round => pause = ASK_PAUSE,
-                    () = shown.rehearsed.notified() => {}
+                // A copy that is still being made must not be taken for a whole one.
+                let now = Fingerprint::of(location(&self.config));
+                let is_at_rest = std::mem::replace(&mut seen, now) == seen;
+                if !is_at_rest || seen == inspected && matches!(self.decide(), Step::Wait(_)) {
+                    continue;
                 }
-            } else {
-                sleep(ASK_PAUSE).await;
-            }
-            // A copy that is still being made must not be taken for a whole one.
-            let now = Fingerprint::of(location(&self.config));
-            let is_at_rest = std::mem::replace(&mut seen, now) == seen;
-            if !is_at_rest || seen == inspected && matches!(self.decide(), Step::Wait(_)) {
-                continue;
-            }
-            if self.inspect_again(&inspected)? {
-                if !matches!(self.decide(), Step::Wait(_)) {
-                    return Ok(());
+                if self.inspect_again(&inspected)? {
+                    if !matches!(self.decide(), Step::Wait(_)) {
+                        return Ok(());
+                    }
+                    (self.data_dir, self.log) = (None, None);
+                    inspected = Fingerprint::of(location(&self.config));
                 }
-                (self.data_dir, self.log) = (None, None);
-                inspected = Fingerprint::of(location(&self.config));
             }
-        }
+        })
     }
 
     /// Returns `false` if another command works on the files. What the others have said holds only for the files as they were.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use config::Config;
+use futures_util::future::BoxFuture;
 use state::command::Operation;
 use tokio::time::timeout;
 
@@ -18,33 +19,39 @@ impl Running {
     ///
     /// # Errors
     /// The core thread has ended.
-    pub async fn become_ready(&self, config: &Config) -> Result<()> {
-        let publish = Operation::Publish(publish(config, self.handle.member_id()));
-        let publishing = self.until_applied(publish);
-        if self.handle.is_standby() && self.handle.own_row().is_some_and(|own| own.has_started()) {
-            // It serves its old data even if it is cut off. The applier publishes it when there is a leader.
-            return timeout(2 * config.raft.election, publishing).await.unwrap_or(Ok(()));
-        }
-        tokio::select! {
-            published = publishing => published?,
-            () = own_place::until_survivor(&self.handle), if config.waits_for_place() => return Ok(()),
-        }
-        if self.handle.inspect(|it| it.tables.members.iter().count() == 1) {
-            // A caller may be about to prove that this member has bootstrapped although its cluster exists.
-            self.handle.peers.until_called_back().await;
-        }
-        // The first members of a cluster find no version. Later on, only the leader changes it.
-        let is_new = self.handle.status().cluster_version.is_none();
-        if is_new || self.data_dir.is_founder() {
-            self.data_dir.set_founder(true)?;
-            let is_unanimous =
-                is_new && config.waits_for_place() && !self.data_dir.marks().was_restored();
-            upgrade::start_at_highest_level(&self.handle, &self.data_dir, is_unanimous).await;
-        }
-        if let Some(version) = is_new.then(|| cluster_version::correction(&self.handle)).flatten() {
-            self.until_applied(version).await?;
-        }
-        own_place::take_vote(&self.handle).await
+    pub fn become_ready<'a>(&'a self, config: &'a Config) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let publish = Operation::Publish(publish(config, self.handle.member_id()));
+            let publishing = self.until_applied(publish);
+            if self.handle.is_standby()
+                && self.handle.own_row().is_some_and(|own| own.has_started())
+            {
+                // It serves its old data even if it is cut off. The applier publishes it when there is a leader.
+                return timeout(2 * config.raft.election, publishing).await.unwrap_or(Ok(()));
+            }
+            tokio::select! {
+                published = publishing => published?,
+                () = own_place::until_survivor(&self.handle), if config.waits_for_place() => return Ok(()),
+            }
+            if self.handle.inspect(|it| it.tables.members.iter().count() == 1) {
+                // A caller may be about to prove that this member has bootstrapped although its cluster exists.
+                self.handle.peers.until_called_back().await;
+            }
+            // The first members of a cluster find no version. Later on, only the leader changes it.
+            let is_new = self.handle.status().cluster_version.is_none();
+            if is_new || self.data_dir.is_founder() {
+                self.data_dir.set_founder(true)?;
+                let is_unanimous =
+                    is_new && config.waits_for_place() && !self.data_dir.marks().was_restored();
+                upgrade::start_at_highest_level(&self.handle, &self.data_dir, is_unanimous).await;
+            }
+            if let Some(version) =
+                is_new.then(|| cluster_version::correction(&self.handle)).flatten()
+            {
+                self.until_applied(version).await?;
+            }
+            own_place::take_vote(&self.handle).await
+        })
     }
 
     /// Proposes until it is applied: applying it twice does no harm. There may be no connection to the leader

@@ -16,6 +16,7 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use config::Config;
+use futures_util::future::BoxFuture;
 use replication::identity::has_no_writes;
 use replication::known_peers::KnownPeers;
 use replication::messages::Fatal;
@@ -33,13 +34,15 @@ use crate::error::CoreError;
 use crate::handle::MemberHandle;
 
 /// Runs alongside a member from its startup on, whether it is ready or not.
-pub async fn run(handle: MemberHandle, data_dir: Arc<DataDir>) {
-    if handle.config().auto_repair {
-        tokio::join!(
-            second_bootstrap::watch(&handle, &data_dir),
-            old_files::watch(&handle, &data_dir)
-        );
-    }
+pub fn run(handle: MemberHandle, data_dir: Arc<DataDir>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        if handle.config().auto_repair {
+            tokio::join!(
+                second_bootstrap::watch(&handle, &data_dir),
+                old_files::watch(&handle, &data_dir)
+            );
+        }
+    })
 }
 
 /// Whether the member waits for a repair, or for a person. Another startup would not shorten that.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail};
 use config::{Config, Engine, InitialCluster, InitialState, Url};
+use futures_util::future::LocalBoxFuture;
 use replication::wal::CheckedLog;
 use start_plan::{
     Ask, Fault, Files, Flags, Found, Loading, Purpose, Reason, Replay, Round, Step, Warning,
@@ -126,55 +127,63 @@ impl Startup {
     ///
     /// # Errors
     /// The step has failed, or is [`Step::Stop`].
-    pub async fn carry_out(&mut self, step: Step, report: &mut dyn FnMut(Progress)) -> Result<()> {
-        match step {
-            Step::Discover => {
-                self.listed =
-                    InitialCluster { discovery: None, ..bootstrap::discover(&self.listed).await? };
-                return self.read_flags();
+    pub fn carry_out<'a>(
+        &'a mut self,
+        step: Step,
+        report: &'a mut dyn FnMut(Progress),
+    ) -> LocalBoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            match step {
+                Step::Discover => {
+                    self.listed = InitialCluster {
+                        discovery: None,
+                        ..bootstrap::discover(&self.listed).await?
+                    };
+                    return self.read_flags();
+                }
+                Step::Ask(ask) => {
+                    self.ask(&ask, &Dialer::new(&self.config)?, false).await;
+                    return Ok(());
+                }
+                Step::Bootstrap => return self.bootstrap(),
+                Step::Enter(entry) => return self.enter(entry).await,
+                Step::Load { replay, may_repair } => {
+                    return self.load(LoadOptions { replay, may_repair }).await;
+                }
+                Step::Convert => self.convert(report)?,
+                Step::FinishMove => repair::finish_set_aside(self.locked())?,
+                Step::MarkSuperseded(proof) => {
+                    (self.loaded, self.round) = (None, None);
+                    self.locked().marks().set_superseded(&proof)?;
+                }
+                Step::LeaveEpoch => {
+                    self.leave_epoch().context("--rejoin")?;
+                    self.round = None;
+                }
+                Step::Fence => {
+                    self.locked().marks().forget_plans()?;
+                    self.locked().fence_outdated()?;
+                }
+                Step::GiveUpState => {
+                    self.locked().give_up_state()?;
+                    tracing::warn!("deleted the old data to make room for that of the leader");
+                }
+                Step::SetStateAside => {
+                    self.report_repair();
+                    self.locked().set_state_aside()?;
+                    let files = self.files();
+                    files.remedied =
+                        matches!(files.loading, Loading::Failed(..)).then_some(Fault::StateDamaged);
+                    (files.is_state_damaged, files.loading) = (false, Loading::NotTried);
+                    return Ok(());
+                }
+                Step::Stop(reason) => return Err(self.stop(reason)),
+                Step::TakeOver | Step::Wait(_) | Step::Serve(_) | Step::Restart => {
+                    bail!("the member cannot start here: {step:?}")
+                }
             }
-            Step::Ask(ask) => {
-                self.ask(&ask, &Dialer::new(&self.config)?, false).await;
-                return Ok(());
-            }
-            Step::Bootstrap => return self.bootstrap(),
-            Step::Enter(entry) => return self.enter(entry).await,
-            Step::Load { replay, may_repair } => {
-                return self.load(LoadOptions { replay, may_repair }).await;
-            }
-            Step::Convert => self.convert(report)?,
-            Step::FinishMove => repair::finish_set_aside(self.locked())?,
-            Step::MarkSuperseded(proof) => {
-                (self.loaded, self.round) = (None, None);
-                self.locked().marks().set_superseded(&proof)?;
-            }
-            Step::LeaveEpoch => {
-                self.leave_epoch().context("--rejoin")?;
-                self.round = None;
-            }
-            Step::Fence => {
-                self.locked().marks().forget_plans()?;
-                self.locked().fence_outdated()?;
-            }
-            Step::GiveUpState => {
-                self.locked().give_up_state()?;
-                tracing::warn!("deleted the old data to make room for that of the leader");
-            }
-            Step::SetStateAside => {
-                self.report_repair();
-                self.locked().set_state_aside()?;
-                let files = self.files();
-                files.remedied =
-                    matches!(files.loading, Loading::Failed(..)).then_some(Fault::StateDamaged);
-                (files.is_state_damaged, files.loading) = (false, Loading::NotTried);
-                return Ok(());
-            }
-            Step::Stop(reason) => return Err(self.stop(reason)),
-            Step::TakeOver | Step::Wait(_) | Step::Serve(_) | Step::Restart => {
-                bail!("the member cannot start here: {step:?}")
-            }
-        }
-        self.inspect()
+            self.inspect()
+        })
     }
 
     /// Carries out [`Step::Serve`].

@@ -12,7 +12,7 @@ mod ranking;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use member::cluster::clients_request::{ClientQuery, KeyspaceQuery};
 use member::status::member_name;
 use metastore_proto::metastore::v1::{
@@ -32,40 +32,46 @@ const KEY_BYTES_MAX: usize = 256;
 
 impl ClusterApi {
     /// Lists the clients of a tenant, or in `default` those of all keyspaces that the caller may see.
-    pub async fn client_list(
-        &self,
-        keyspace: &KeyspaceApi,
-        caller: &Caller,
+    pub fn client_list<'a>(
+        &'a self,
+        keyspace: &'a KeyspaceApi,
+        caller: &'a Caller,
         request: ClientListRequest,
-    ) -> Result<Reply<ClientListResponse>> {
-        // Only permissions need a quorum.
-        if keyspace.is_auth_enabled() {
-            keyspace.confirm_copy(caller).await?;
-        }
-        let authorized = keyspace.authorize(caller, ClientList).await?;
-        ClientOrder::try_from(request.order).map_err(|_| EtcdError::InvalidSortOption)?;
-        let _memory = caller.memory().hold(MEASUREMENT_BYTES)?;
-        let (visible, threads) = (self.client_store.visible(&authorized), &keyspace.shared.scans);
-        let (searched, key) = (visible.clone(), request.key.clone());
-        let query = ClientQuery {
-            keyspaces: threads.run(move |_| keyspace_queries(&searched, &key)).await??,
-            is_of_tenant: keyspace.tenancy.is_some() && !authorized.principal().is_host(),
-            request,
-        };
-        let members: Vec<_> =
-            self.store.inspect(|it| it.tables.members.iter().map(|it| MemberId(it.id)).collect());
-        let lists: Vec<_> = members.into_iter().map(|id| self.clients_of(id, &query)).collect();
-        let (lists, request) = (join_all(lists).await, query.request.clone());
-        let mut list = threads.run(move |_| ranking::merge(lists, &request)).await?;
-        lease_keys::add(&mut list.clients, &visible, &query.request.key, threads).await;
-        keyspace.recheck_permission(&authorized)?;
-        Ok(keyspace.reply(list))
+    ) -> BoxFuture<'a, Result<Reply<ClientListResponse>>> {
+        Box::pin(async move {
+            // Only permissions need a quorum.
+            if keyspace.is_auth_enabled() {
+                keyspace.confirm_copy(caller).await?;
+            }
+            let authorized = keyspace.authorize(caller, ClientList).await?;
+            ClientOrder::try_from(request.order).map_err(|_| EtcdError::InvalidSortOption)?;
+            let _memory = caller.memory().hold(MEASUREMENT_BYTES)?;
+            let (visible, threads) =
+                (self.client_store.visible(&authorized), &keyspace.shared.scans);
+            let (searched, key) = (visible.clone(), request.key.clone());
+            let query = ClientQuery {
+                keyspaces: threads.run_boxed(move |_| keyspace_queries(&searched, &key)).await??,
+                is_of_tenant: keyspace.tenancy.is_some() && !authorized.principal().is_host(),
+                request,
+            };
+            let members: Vec<_> = self
+                .store
+                .inspect(|it| it.tables.members.iter().map(|it| MemberId(it.id)).collect());
+            let lists: Vec<_> = members.into_iter().map(|id| self.clients_of(id, &query)).collect();
+            let (lists, request) = (join_all(lists).await, query.request.clone());
+            let mut list = threads.run_boxed(move |_| ranking::merge(lists, &request)).await?;
+            lease_keys::add(&mut list.clients, &visible, &query.request.key, threads).await;
+            keyspace.recheck_permission(&authorized)?;
+            Ok(keyspace.reply(list))
+        })
     }
 
     /// The encoded clients of this member, for another one that has authorized the query.
-    pub async fn clients_for_member(&self, query: ClientQuery) -> Result<Vec<u8>> {
-        let list = self.measure_clients(query).await?;
-        Ok(self.default.shared.scans.run(move |_| list.encode_to_vec()).await?)
+    pub fn clients_for_member(&self, query: ClientQuery) -> BoxFuture<'_, Result<Vec<u8>>> {
+        Box::pin(async move {
+            let list = self.measure_clients(query).await?;
+            Ok(self.default.shared.scans.run_boxed(move |_| list.encode_to_vec()).await?)
+        })
     }
 
     async fn clients_of(&self, member: MemberId, query: &ClientQuery) -> ClientListResponse {

@@ -9,6 +9,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use config::{Url, member_id};
+use futures_util::future::BoxFuture;
 use metastore_proto::etcdserverpb::{
     MemberAddRequest, MemberPromoteRequest, MemberRemoveRequest, MemberUpdateRequest,
 };
@@ -153,20 +154,25 @@ impl ClusterApi {
         }
     }
 
-    async fn change_member(&self, change: Authorized<MemberChange>) -> Result<Reply<Vec<Member>>> {
-        if self.config().strict_reconfig_check {
-            self.store.check_quorum(&change).await?;
-        }
-        self.require_level(change.request().level()).await?;
-        if self.default.is_auth_enabled() {
-            // A change of the membership is not checked again when it is applied.
-            self.store.read_barrier().await?;
-            self.default.recheck_permission(&change)?;
-        }
-        match self.store.change_member(change).await? {
-            Outcome::Members(members) => Ok(self.default.members_reply(members)),
-            outcome => mismatched(&outcome),
-        }
+    fn change_member(
+        &self,
+        change: Authorized<MemberChange>,
+    ) -> BoxFuture<'_, Result<Reply<Vec<Member>>>> {
+        Box::pin(async move {
+            if self.config().strict_reconfig_check {
+                self.store.check_quorum(&change).await?;
+            }
+            self.require_level(change.request().level()).await?;
+            if self.default.is_auth_enabled() {
+                // A change of the membership is not checked again when it is applied.
+                self.store.read_barrier().await?;
+                self.default.recheck_permission(&change)?;
+            }
+            match self.store.change_member(change).await? {
+                Outcome::Members(members) => Ok(self.default.members_reply(members)),
+                outcome => mismatched(&outcome),
+            }
+        })
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use member::cluster::progress::Progress;
 use member::cluster::recovery::Survey as Responses;
 use member::peer::timeout_advice;
@@ -22,32 +23,34 @@ use crate::{Caller, ClusterApi, EtcdError, KeyspaceApi, Reply, Result};
 
 impl ClusterApi {
     /// Asks all members. It needs no quorum, so the list of members may be old.
-    pub async fn region_status(
-        &self,
-        keyspace: &KeyspaceApi,
-        caller: &Caller,
+    pub fn region_status<'a>(
+        &'a self,
+        keyspace: &'a KeyspaceApi,
+        caller: &'a Caller,
         request: own_pb::RegionStatusRequest,
-    ) -> Result<Reply<own_pb::RegionStatusResponse>> {
-        let known_users = self.known_users().ok_or(EtcdError::NoLeader)?;
-        let caller = keyspace.with_credentials(caller, request.credentials).await?;
-        let permission = keyspace.authorize(&caller, Survey::RegionStatus).await?;
-        let responses = self.store.survey(&permission).await;
-        if known_users.are_outdated(&responses) {
-            return Err(EtcdError::NoLeader);
-        }
-        let tables = &self.store.published().tables;
-        let members: Vec<Member> = tables.members.iter().cloned().collect();
-        Ok(self.default.reply(own_pb::RegionStatusResponse {
-            header: None,
-            members: region_members(tables, &responses),
-            leader: self.store.status().leader,
-            preferred_region: tables.preferred_region.clone(),
-            epoch: tables.recoveries.epoch(),
-            survives: survived_failures(&members, |member| {
-                responses.get(&member.member_id()).is_some_and(|it| !it.position.is_fenced)
-            }),
-            warnings: warnings(tables, &responses, &self.config().region),
-        }))
+    ) -> BoxFuture<'a, Result<Reply<own_pb::RegionStatusResponse>>> {
+        Box::pin(async move {
+            let known_users = self.known_users().ok_or(EtcdError::NoLeader)?;
+            let caller = keyspace.with_credentials(caller, request.credentials).await?;
+            let permission = keyspace.authorize(&caller, Survey::RegionStatus).await?;
+            let responses = self.store.survey(&permission).await;
+            if known_users.are_outdated(&responses) {
+                return Err(EtcdError::NoLeader);
+            }
+            let tables = &self.store.published().tables;
+            let members: Vec<Member> = tables.members.iter().cloned().collect();
+            Ok(self.default.reply(own_pb::RegionStatusResponse {
+                header: None,
+                members: region_members(tables, &responses),
+                leader: self.store.status().leader,
+                preferred_region: tables.preferred_region.clone(),
+                epoch: tables.recoveries.epoch(),
+                survives: survived_failures(&members, |member| {
+                    responses.get(&member.member_id()).is_some_and(|it| !it.position.is_fenced)
+                }),
+                warnings: warnings(tables, &responses, &self.config().region),
+            }))
+        })
     }
 
     /// Whether a member that is not ready may serve a caller who [reads its own copy](Caller::reads_own_copy) of a keyspace: it has

@@ -5,6 +5,7 @@
 
 use std::path::Path;
 
+use futures_util::future::BoxFuture;
 use member::status::member_name;
 use serde::Serialize;
 use state::repair::{BUDGET_MS, Cause};
@@ -48,42 +49,45 @@ impl RepairFinding {
 }
 
 impl ClusterApi {
-    pub async fn repair_findings(&self) -> Vec<RepairFinding> {
-        let data_dir = self.config().data_dir.clone();
-        let set_aside = task::spawn_blocking(move || set_aside(&data_dir)).await;
-        let (config, published) = (self.config(), self.store.published());
-        let (name, tables) = (&config.name, &published.tables);
-        let own = self.store.own_repair().borrow().clone();
-        let mut found = Vec::new();
-        found.extend(
-            own.wait
-                .map(|wait| RepairFinding::of_wait(format!("{name} {own}"), wait.needs_person())),
-        );
-        for other in &own.other_histories {
-            found.push(RepairFinding::problem(
-                format!(
-                    "{name} has another history than {}, and both are kept",
-                    member_name(tables, *other)
-                ),
-                "Choose one, and move the data directories with the other one away",
-            ));
-        }
-        // The tables of a member that needs a repair are old or empty.
-        if own.cause.is_none() && published.applied.0 > 0 {
-            found.extend(recorded(tables, self.store.cluster_time()));
-        }
-        if !config.auto_repair {
-            let what = format!("{name} runs with --auto-repair=false");
-            found.push(RepairFinding::note(what, "It stops if it needs a repair"));
-        }
-        for directory in set_aside.unwrap_or_default() {
-            let what = format!("{name} keeps old files in {directory}, in its data directory");
-            found.push(RepairFinding::note(
-                what,
-                "Delete them once you know that the cluster has all that you need",
-            ));
-        }
-        found
+    pub fn repair_findings(&self) -> BoxFuture<'_, Vec<RepairFinding>> {
+        Box::pin(async move {
+            let data_dir = self.config().data_dir.clone();
+            let set_aside = task::spawn_blocking(move || set_aside(&data_dir)).await;
+            let (config, published) = (self.config(), self.store.published());
+            let (name, tables) = (&config.name, &published.tables);
+            let own = self.store.own_repair().borrow().clone();
+            let mut found = Vec::new();
+            found.extend(
+                own.wait.map(|wait| {
+                    RepairFinding::of_wait(format!("{name} {own}"), wait.needs_person())
+                }),
+            );
+            for other in &own.other_histories {
+                found.push(RepairFinding::problem(
+                    format!(
+                        "{name} has another history than {}, and both are kept",
+                        member_name(tables, *other)
+                    ),
+                    "Choose one, and move the data directories with the other one away",
+                ));
+            }
+            // The tables of a member that needs a repair are old or empty.
+            if own.cause.is_none() && published.applied.0 > 0 {
+                found.extend(recorded(tables, self.store.cluster_time()));
+            }
+            if !config.auto_repair {
+                let what = format!("{name} runs with --auto-repair=false");
+                found.push(RepairFinding::note(what, "It stops if it needs a repair"));
+            }
+            for directory in set_aside.unwrap_or_default() {
+                let what = format!("{name} keeps old files in {directory}, in its data directory");
+                found.push(RepairFinding::note(
+                    what,
+                    "Delete them once you know that the cluster has all that you need",
+                ));
+            }
+            found
+        })
     }
 }
 

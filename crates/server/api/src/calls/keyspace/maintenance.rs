@@ -1,6 +1,7 @@
 //! Calls for the operators of a keyspace: status, alarms, hashes and snapshots.
 
 use config::SnapshotFormat;
+use futures_util::future::BoxFuture;
 use member::status::NodeStatus;
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
 use metastore_proto::etcdserverpb::{AlarmRequest, AlarmType, HashKvRequest};
@@ -97,7 +98,7 @@ impl KeyspaceApi {
         let permission = self.authorize(caller, Maintenance::HASH).await?;
         let view = self.store.engine_view(&permission);
         let _duration = METRICS.maintenance.hashes.start_timer();
-        let hash = self.shared.scans.run(move |budget| hash_all(&*view, &budget)).await??;
+        let hash = self.shared.scans.run_boxed(move |budget| hash_all(&*view, &budget)).await??;
         Ok(self.reply(hash))
     }
 
@@ -107,31 +108,34 @@ impl KeyspaceApi {
         let reader = self.store.reader(&permission).clone();
         let hash = move |budget| hash_kv(&reader.within(budget), request.revision);
         let _duration = METRICS.maintenance.history_hashes.start_timer();
-        let hash = self.shared.scans.run(hash).await??;
+        let hash = self.shared.scans.run_boxed(hash).await??;
         Ok(Reply { header: self.header().at(Revision(hash.store_revision)), outcome: hash })
     }
 
     /// Begins to copy the keyspace of the request. One that names none copies the whole cluster.
-    pub async fn snapshot(&self, caller: &Caller) -> Result<SnapshotReader> {
-        let permission = self.authorize(caller, Maintenance::SNAPSHOT).await?;
-        let view = self.store.engine_view(&permission);
-        let (view, format) = match self.tenancy.is_some() || caller.keyspace.is_some() {
-            true => {
-                let version = self.storage_version();
-                let single =
-                    move |_| with_cluster_version(single_keyspace(view)?, Some(version.as_bytes()));
-                (self.shared.scans.run(single).await??, SnapshotFormat::Etcd)
-            }
-            false => {
-                let chosen = self.config().snapshot_format;
-                let choose =
-                    move |_| format_of_cluster(&*view, chosen).map(|format| (view, format));
-                self.shared.scans.run(choose).await??
-            }
-        };
-        let (threads, busy) = (self.shared.scans.clone(), &self.shared.admission.busy);
-        let cluster = ClusterId(self.header().cluster_id);
-        SnapshotReader::open(view, cluster, self.tenancy.is_some(), format, threads, busy).await
+    pub fn snapshot<'a>(&'a self, caller: &'a Caller) -> BoxFuture<'a, Result<SnapshotReader>> {
+        Box::pin(async move {
+            let permission = self.authorize(caller, Maintenance::SNAPSHOT).await?;
+            let view = self.store.engine_view(&permission);
+            let (view, format) = match self.tenancy.is_some() || caller.keyspace.is_some() {
+                true => {
+                    let version = self.storage_version();
+                    let single = move |_| {
+                        with_cluster_version(single_keyspace(view)?, Some(version.as_bytes()))
+                    };
+                    (self.shared.scans.run_boxed(single).await??, SnapshotFormat::Etcd)
+                }
+                false => {
+                    let chosen = self.config().snapshot_format;
+                    let choose =
+                        move |_| format_of_cluster(&*view, chosen).map(|format| (view, format));
+                    self.shared.scans.run_boxed(choose).await??
+                }
+            };
+            let (threads, busy) = (self.shared.scans.clone(), &self.shared.admission.busy);
+            let cluster = ClusterId(self.header().cluster_id);
+            SnapshotReader::open(view, cluster, self.tenancy.is_some(), format, threads, busy).await
+        })
     }
 }
 

@@ -14,6 +14,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use futures_util::future::BoxFuture;
 use state::command::{Range, Txn};
 use state::engine::EngineError;
 use state::mvcc::range::{
@@ -67,7 +68,7 @@ impl KeyspaceApi {
         let (reader, query) = (self.store.reader(request), request.request());
         let is_list = !query.range_end.is_empty() && in_key_order(query) && !is_filtered(query);
         let outcome = if is_list && !query.count_only {
-            Box::pin(self.read_list(caller, request)).await?
+            self.read_list(caller, request).await?
         } else if let Some(outcome) = answer_at_once(reader, |reader| range(reader, query)) {
             outcome?
         } else {
@@ -85,41 +86,48 @@ impl KeyspaceApi {
     }
 
     /// Reads keys in their order. Short steps need no budget, so that a long list is not begun twice.
-    async fn read_list(
-        &self,
-        caller: &Caller,
-        request: &Authorized<Range>,
-    ) -> Result<RangeOutcome> {
-        let (reader, query) = (self.store.reader(request), request.request());
-        let cursor = RangeCursor::open(reader, query.clone())?;
-        let keys_max =
-            if reader.keeps_values_resident() { INLINE_READ_KEYS } else { INLINE_STORED_LIST_KEYS };
-        if !cursor.has_short_steps()
-            && let Some(outcome) = answer_within(keys_max, reader, |reader| range(reader, query))
-        {
-            let outcome = outcome?;
-            self.pause_after(caller, request.principal(), ListCost::of_kvs(&outcome.kvs)).await?;
-            return Ok(outcome);
-        }
-        let (mut list, mut kvs, mut bytes) =
-            (self.list_from(caller, cursor, request), Vec::new(), 0);
-        let mut _memory = None;
-        loop {
-            let mut chunk = list.next(READ_STEP_BYTES).await?;
-            bytes += self.list_bytes(&chunk.kvs);
-            if kvs.is_empty() {
-                kvs = chunk.kvs;
+    fn read_list<'a>(
+        &'a self,
+        caller: &'a Caller,
+        request: &'a Authorized<Range>,
+    ) -> BoxFuture<'a, Result<RangeOutcome>> {
+        Box::pin(async move {
+            let (reader, query) = (self.store.reader(request), request.request());
+            let cursor = RangeCursor::open(reader, query.clone())?;
+            let keys_max = if reader.keeps_values_resident() {
+                INLINE_READ_KEYS
             } else {
-                kvs.append(&mut chunk.kvs);
+                INLINE_STORED_LIST_KEYS
+            };
+            if !cursor.has_short_steps()
+                && let Some(outcome) =
+                    answer_within(keys_max, reader, |reader| range(reader, query))
+            {
+                let outcome = outcome?;
+                self.pause_after(caller, request.principal(), ListCost::of_kvs(&outcome.kvs))
+                    .await?;
+                return Ok(outcome);
             }
-            if let Some(outcome) = chunk.end {
-                return Ok(RangeOutcome { kvs, ..outcome });
+            let (mut list, mut kvs, mut bytes) =
+                (self.list_from(caller, cursor, request), Vec::new(), 0);
+            let mut _memory = None;
+            loop {
+                let mut chunk = list.next(READ_STEP_BYTES).await?;
+                bytes += self.list_bytes(&chunk.kvs);
+                if kvs.is_empty() {
+                    kvs = chunk.kvs;
+                } else {
+                    kvs.append(&mut chunk.kvs);
+                }
+                if let Some(outcome) = chunk.end {
+                    return Ok(RangeOutcome { kvs, ..outcome });
+                }
+                // Many lists may grow at the same time. The old reservation must not count against the new one.
+                _memory = None;
+                _memory = Some(self.hold_list_bytes(bytes)?);
+                tokio::task::yield_now().await;
             }
-            // Many lists may grow at the same time. The old reservation must not count against the new one.
-            _memory = None;
-            _memory = Some(self.hold_list_bytes(bytes)?);
-            tokio::task::yield_now().await;
-        }
+        })
     }
 
     /// Evaluates a transaction that only reads.

@@ -1,6 +1,7 @@
 //! Reads the values that the response to a write still lacks; see [`state::unread`].
 
 use admission::holds::Owner;
+use futures_util::future::BoxFuture;
 use state::outcome::Outcome;
 use state::unread::UnreadValues;
 use state::view::ReadBudget;
@@ -13,14 +14,16 @@ const INLINE_VALUES_MAX: usize = 8;
 impl KeyspaceApi {
     /// Completes the reply to a command that has taken effect. So each failure becomes a timeout: after another error, the
     /// client could conclude that nothing has changed.
-    pub(crate) async fn read_response_values(
+    pub(crate) fn read_response_values(
         &self,
         reply: Reply<Outcome>,
         unread: UnreadValues,
-    ) -> Result<Reply<Outcome>> {
-        let Reply { header, outcome } = reply;
-        let outcome = self.fill_gaps(outcome, unread).await.map_err(|_| EtcdError::Timeout)?;
-        Ok(Reply { header, outcome })
+    ) -> BoxFuture<'_, Result<Reply<Outcome>>> {
+        Box::pin(async move {
+            let Reply { header, outcome } = reply;
+            let outcome = self.fill_gaps(outcome, unread).await.map_err(|_| EtcdError::Timeout)?;
+            Ok(Reply { header, outcome })
+        })
     }
 
     async fn fill_gaps(&self, mut outcome: Outcome, mut unread: UnreadValues) -> Result<Outcome> {

@@ -96,7 +96,7 @@ impl SnapshotReader {
                 }
             }
         };
-        let (total_bytes, content) = threads.run(open).await??;
+        let (total_bytes, content) = threads.run_boxed(open).await??;
         Ok(SnapshotReader::of(total_bytes, content, threads, busy, begun))
     }
 

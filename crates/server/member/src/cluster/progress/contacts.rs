@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use anyhow::{Context as _, Result, ensure};
 use config::{TlsConfig, Url};
 use futures_util::future::{BoxFuture, join_all, try_join};
-use hyper_util::rt::TokioIo;
 use metastore_proto::metastore::v1::RecoverRequest;
 use metastore_proto::metastore::v1::regions_client::RegionsClient;
 use replication::recovery::Contact;
@@ -84,13 +83,7 @@ async fn reach(
 }
 
 async fn probe(handle: &MemberHandle, dialer: Dialer, url: Url) -> Result<Contact> {
-    let connector = tower::service_fn(move |_| {
-        let (dialer, url) = (dialer.clone(), url.clone());
-        async move { dialer.dial(&url).await.map(TokioIo::new) }
-    });
-    // The connector ignores this address.
-    let channel =
-        Endpoint::from_static("http://localhost").connect_with_connector(connector).await?;
+    let channel = dialer.channel(Endpoint::from_static("http://localhost"), vec![url]).await?;
     let request = RecoverRequest { is_probe: true, ..RecoverRequest::default() };
     let response = RegionsClient::new(channel).recover(request).await?.into_inner();
     let header = response.header.context("it names no cluster")?;

@@ -7,12 +7,10 @@
 //!
 //! The first members that register found the cluster, as many as the size says. Later ones are refused.
 
-use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use config::{DiscoveryService, Keepalive, Login, Url};
-use hyper_util::rt::TokioIo;
+use config::{DiscoveryService, Keepalive, Login};
 use metastore_proto::etcdserverpb::auth_client::AuthClient;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::watch_client::WatchClient;
@@ -27,7 +25,7 @@ use tokio_stream::StreamExt;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 
-use crate::peer::dial::{Dialer, PeerSocket};
+use crate::peer::dial::Dialer;
 
 /// The first pause before the discovery service is asked again. It doubles up to [`DISCOVERY_RETRY_MAX`].
 const DISCOVERY_RETRY: Duration = Duration::from_secs(1);
@@ -124,12 +122,7 @@ impl Registry<'_> {
                 .keep_alive_timeout(timeout)
                 .keep_alive_while_idle(true);
         }
-        let (dialer, urls) = (self.dialer.clone(), self.service.endpoints.clone());
-        let connector = tower::service_fn(move |_| {
-            let (dialer, urls) = (dialer.clone(), urls.clone());
-            async move { dial_any(&dialer, &urls).await.map(TokioIo::new) }
-        });
-        let channel = endpoint.connect_with_connector(connector).await?;
+        let channel = self.dialer.clone().channel(endpoint, self.service.endpoints.clone()).await?;
         let mut session = Session { channel, token: None, timeout: self.service.request_timeout };
         if let Some(Login { user, password }) = &self.service.login {
             let login = AuthenticateRequest { name: user.clone(), password: password.clone() };
@@ -196,15 +189,6 @@ fn initial_members(
     }
     let members: Vec<_> = members.iter().map(|kv| String::from_utf8_lossy(&kv.value)).collect();
     Ok(Some(members.join(",")))
-}
-
-/// Connects to the first endpoint that answers.
-async fn dial_any(dialer: &Dialer, urls: &[Url]) -> io::Result<PeerSocket> {
-    let attempts = urls.iter().map(|url| dialer.dial(url)).collect();
-    let socket = metastore_dial::race(attempts).await;
-    socket.map_err(|mut errors| {
-        errors.pop().unwrap_or_else(|| io::Error::other("there is no endpoint"))
-    })
 }
 
 /// A connection to the discovery service.

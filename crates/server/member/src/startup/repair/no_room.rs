@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use futures_util::future::BoxFuture;
 use replication::disk_space::Exchange;
 use replication::messages::ConsensusInput;
 use replication::snapshots::SnapshotSource;
@@ -21,20 +22,22 @@ const ROOM_PAUSE: Duration = Duration::from_secs(2);
 const SAMPLE_BYTES: usize = 4 << 20;
 
 /// Returns when the decision is recorded. The process must then start again without a shutdown, which would wait for the disk.
-pub async fn until_decided(handle: &MemberHandle, data_dir: &DataDir) {
-    let mut status = handle.own_repair();
-    while status.wait_for(|it| it.gives_up_state).await.is_ok() {
-        let pause = match record(handle, data_dir).await {
-            Ok(true) => return,
-            Ok(false) => ROOM_PAUSE,
-            Err(error) => {
-                tracing::warn!("failed to give up the old data: {error:#}");
-                RETRY_PAUSE
-            }
-        };
-        tokio::time::sleep(pause).await;
-    }
-    std::future::pending().await
+pub fn until_decided<'a>(handle: &'a MemberHandle, data_dir: &'a DataDir) -> BoxFuture<'a, ()> {
+    Box::pin(async move {
+        let mut status = handle.own_repair();
+        while status.wait_for(|it| it.gives_up_state).await.is_ok() {
+            let pause = match record(handle, data_dir).await {
+                Ok(true) => return,
+                Ok(false) => ROOM_PAUSE,
+                Err(error) => {
+                    tracing::warn!("failed to give up the old data: {error:#}");
+                    RETRY_PAUSE
+                }
+            };
+            tokio::time::sleep(pause).await;
+        }
+        std::future::pending().await
+    })
 }
 
 /// Returns `false` if nothing would be gained.

@@ -71,7 +71,7 @@ async fn look_up(
     let Some(mut keys) = keyspace.keys_of(LeaseId(lease.id)).await else { return };
     lease.key_count = Some(keys.len() as u64);
     let (keyspace, wanted, suffix) = (keyspace.clone(), wanted.to_vec(), key_of(b"", lease.id));
-    let described = threads.run(move |_| {
+    let described = threads.run_boxed(move |_| {
         keys.sort_by_key(|key| (!key.starts_with(&wanted), !key.ends_with(&suffix)));
         let describe = |key: &Bytes| ClientLeaseKey {
             key: shortened(key),

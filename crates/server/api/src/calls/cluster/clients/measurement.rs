@@ -36,13 +36,13 @@ impl ClusterApi {
     /// All work is done by other threads, because the core thread polls this for other members.
     pub(super) async fn measure_clients(&self, query: ClientQuery) -> Result<ClientListResponse> {
         let (threads, shared) = (&self.default.shared.scans, Arc::clone(&self.default.shared));
-        let measurement = threads.run(move |_| Measurement::begin(shared, query)).await?;
+        let measurement = threads.run_boxed(move |_| Measurement::begin(shared, query)).await?;
         let query = &measurement.query;
         tokio::time::sleep(query.interval()).await;
         let leases: Vec<_> =
             query.keyspaces.keys().map(|id| self.leases_for(query, KeyspaceId(*id))).collect();
         let leases = try_join_all(leases).await?;
-        Ok(threads.run(move |_| measurement.finish(leases)).await?)
+        Ok(threads.run_boxed(move |_| measurement.finish(leases)).await?)
     }
 
     async fn leases_for(
