@@ -468,8 +468,7 @@ where
     I: Clone + Send + 'static,
     F: Future<Output = ()> + Send + 'static,
 {
-    let task = supervised::run(name, move || task(input.clone()));
-    task::spawn(stop.clone().run_until_cancelled_owned(task));
+    supervised::spawn_until(name, stop.clone(), move || task(input.clone()));
 }
 
 /// Stops clients first, so that the log contains everything that was acknowledged, then the core thread.

@@ -13,8 +13,8 @@ use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use thread_group::Local;
-use thread_group::task;
+use futures_util::future::BoxFuture;
+use thread_group::{Local, task};
 use tokio_util::sync::CancellationToken;
 
 /// The pause before a task that has panicked starts again.
@@ -25,7 +25,26 @@ pub fn spawn<T>(name: &'static str, start: impl FnMut() -> T + Send + 'static)
 where
     T: Future<Output = ()> + Send + 'static,
 {
-    task::spawn(run(name, start));
+    spawn_until(name, CancellationToken::new(), start);
+}
+
+/// Like [`spawn`], but `stop` ends the task.
+pub fn spawn_until<T>(
+    name: &'static str,
+    stop: CancellationToken,
+    mut start: impl FnMut() -> T + Send + 'static,
+) where
+    T: Future<Output = ()> + Send + 'static,
+{
+    spawn_boxed(name, stop, Box::new(move || start().boxed()));
+}
+
+fn spawn_boxed(
+    name: &'static str,
+    stop: CancellationToken,
+    start: Box<dyn FnMut() -> BoxFuture<'static, ()> + Send>,
+) {
+    task::spawn(stop.run_until_cancelled_owned(run(name, start)));
 }
 
 /// Runs a task until it ends without a panic.

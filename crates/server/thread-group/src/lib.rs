@@ -7,6 +7,8 @@
 //!
 //! The server starts its threads and runtimes here, and each inherits the group of its parent. A group stops nothing: each thread
 //! has its own reason to end. The binary has one member and needs no group.
+//!
+//! [`task`] starts tasks on these runtimes.
 
 pub mod task;
 

@@ -20,7 +20,6 @@ use state::auth::Auth;
 use state::command::auth::{self, AuthOperation, RenewTokens};
 use state::command::{Operation, Principal, User};
 use state::view::Published;
-use thread_group::task;
 
 use super::permissions::LongWait;
 use crate::{Caller, EtcdError, KeyspaceApi, Result, Token};
@@ -153,7 +152,7 @@ impl KeyspaceApi {
         let renew = AuthOperation::RenewTokens(RenewTokens { digests: vec![digest.clone()] });
         let renew = Operation::Auth(auth::Auth { operation: Some(renew) });
         let proposed = self.store.propose_as_member(renew);
-        task::spawn(async move {
+        tokio::spawn(async move {
             let _ = proposed.await;
             renewals.lock().remove(&digest);
         });

@@ -5,6 +5,7 @@
 
 use std::time::{Duration, Instant};
 
+use futures_util::future::BoxFuture;
 use state::MemberId;
 use tokio::time::sleep;
 
@@ -17,16 +18,18 @@ const COMPARISON_INTERVAL: Duration = Duration::from_secs(1);
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Runs from the startup on, before the member serves clients.
-pub async fn report(handle: MemberHandle) {
-    let mut compared_after = None;
-    loop {
-        sleep(COMPARISON_INTERVAL).await;
-        let leader_change = handle.status.leader_changes().last;
-        if leader_change != compared_after || is_under_way(&handle) {
-            compared_after = leader_change;
-            follow(&handle).await;
+pub fn report(handle: MemberHandle) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut compared_after = None;
+        loop {
+            sleep(COMPARISON_INTERVAL).await;
+            let leader_change = handle.status.leader_changes().last;
+            if leader_change != compared_after || is_under_way(&handle) {
+                compared_after = leader_change;
+                follow(&handle).await;
+            }
         }
-    }
+    })
 }
 
 pub fn is_under_way(handle: &MemberHandle) -> bool {

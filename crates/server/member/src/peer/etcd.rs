@@ -117,26 +117,30 @@ pub struct Responder {
 
 /// # Errors
 /// No member responds.
-pub async fn identify(dialer: &Dialer, url: &Url) -> Result<Responder> {
-    let response = get_once(dialer, url, MEMBERS_PATH).await?;
-    // Neither etcd nor MetaStore sends these.
-    let proxy =
-        [header::SERVER, header::VIA].into_iter().find_map(|name| response.headers().get(name));
-    let proxy = proxy.map(|name| String::from_utf8_lossy(name.as_bytes()).into_owned());
-    Ok(Responder { cluster: read_report(response).await?.report.cluster, proxy })
+pub fn identify<'a>(dialer: &'a Dialer, url: &'a Url) -> BoxFuture<'a, Result<Responder>> {
+    Box::pin(async move {
+        let response = get_once(dialer, url, MEMBERS_PATH).await?;
+        // Neither etcd nor MetaStore sends these.
+        let proxy =
+            [header::SERVER, header::VIA].into_iter().find_map(|name| response.headers().get(name));
+        let proxy = proxy.map(|name| String::from_utf8_lossy(name.as_bytes()).into_owned());
+        Ok(Responder { cluster: read_report(response).await?.report.cluster, proxy })
+    })
 }
 
 /// Whether a proxy accepts HTTP/2 as members begin it. The peer port of etcd itself need not.
 ///
 /// # Errors
 /// There is no connection.
-pub async fn accepts_http2(dialer: &Dialer, url: &Url) -> Result<bool> {
-    let mut socket = dialer.dial(url).await.context("connect")?;
-    socket.write_all(HTTP2_PREFACE).await?;
-    socket.flush().await?;
-    // The length and the type of the first frame.
-    let mut head = [0; 4];
-    Ok(socket.read_exact(&mut head).await.is_ok() && head[3] == SETTINGS_FRAME)
+pub fn accepts_http2<'a>(dialer: &'a Dialer, url: &'a Url) -> BoxFuture<'a, Result<bool>> {
+    Box::pin(async move {
+        let mut socket = dialer.dial(url).await.context("connect")?;
+        socket.write_all(HTTP2_PREFACE).await?;
+        socket.flush().await?;
+        // The length and the type of the first frame.
+        let mut head = [0; 4];
+        Ok(socket.read_exact(&mut head).await.is_ok() && head[3] == SETTINGS_FRAME)
+    })
 }
 
 #[cfg(test)]
