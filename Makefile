@@ -90,7 +90,7 @@ test: ## tests the product: its crates, a cluster of three and a short simulatio
 	$(TESTING) scripts/count-tests \
 	  '$(CARGO) test --tests $(TEST_FEATURES)' \
 	  '$(CARGO) test --doc --workspace --exclude metastore-client --exclude bench --exclude compat --exclude e2e --exclude fuzz $(TEST_FEATURES)' \
-	  '$(CARGO) test --package sim --test short'
+	  '$(CARGO) test --package sim --test simulation short::'
 
 test-full: ## the same with RocksDB, and crashes, comparisons with etcd, other clients, the console, the manual and our tools; STAGES=e2e
 	@scripts/prepare test-full

@@ -51,7 +51,7 @@ const MAKE_TEST: [&str; 3] = [
     "test --tests $(TEST_FEATURES)",
     "test --doc --workspace --exclude metastore-client --exclude bench --exclude compat \
      --exclude e2e --exclude fuzz $(TEST_FEATURES)",
-    "test --package sim --test short",
+    "test --package sim --test simulation short::",
 ];
 
 // Filters of nextest.
@@ -92,7 +92,7 @@ fn product(suite: &mut Suite<'_>) -> anyhow::Result<()> {
 
 fn tools(suite: &mut Suite<'_>) -> anyhow::Result<()> {
     build_references(suite.root, &[&["compat/build"]])?;
-    suite.run_tests("default", &["-E", &format!("{TOOLS} - binary_id(sim::short)")])
+    suite.run_tests("default", &["-E", &format!("{TOOLS} - test(/^short::/)")])
 }
 
 fn e2e(suite: &mut Suite<'_>) -> anyhow::Result<()> {

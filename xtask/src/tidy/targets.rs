@@ -1,4 +1,5 @@
-//! A crate has at most one integration binary, and no `#[path]` leads out of a crate.
+//! A crate other than `e2e` has at most one integration binary, and no `#[path]` leads out of a
+//! crate.
 //!
 //! Each binary is linked on its own, with all that it uses. A file that two crates include is compiled twice, and hides a
 //! dependency from the table of edges.
@@ -6,6 +7,9 @@
 use super::Violation;
 use super::dead::{is_root, join};
 use super::tree::Tree;
+
+/// These tests link no server, and one binary would take too long to compile.
+const E2E_BINARIES_MAX: usize = 4;
 
 pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
     let mut found = Vec::new();
@@ -20,7 +24,8 @@ pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
         };
         let binaries =
             sources().filter(|(path, _)| path.starts_with(&tests) && is_root(tree, path));
-        for (path, _) in binaries.skip(1) {
+        let binaries_max = if root == "dev/e2e" { E2E_BINARIES_MAX } else { 1 };
+        for (path, _) in binaries.skip(binaries_max) {
             found.push(violation(path, 0, format!("{root} has an integration binary already")));
         }
         for (path, source) in sources() {

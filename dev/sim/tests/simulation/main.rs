@@ -5,6 +5,7 @@
 mod cluster;
 mod history;
 mod places;
+mod short;
 mod startups;
 mod takeover;
 

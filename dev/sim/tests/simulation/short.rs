@@ -1,4 +1,4 @@
-//! The seeds that `make test` runs. `make test-full` runs ten times as many, in `simulation`.
+//! The seeds that `make test` runs. `make test-full` runs ten times as many, in `cluster`.
 
 use sim::cluster::run;
 use sim::shrink::Replay;
