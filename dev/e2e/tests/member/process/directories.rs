@@ -3,8 +3,6 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::os::unix::net::UnixListener;
-use std::path::Path;
-use std::process::Command;
 
 use e2e::shell;
 use metastore_proto::etcdserverpb as pb;

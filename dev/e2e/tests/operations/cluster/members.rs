@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use e2e::until;
 use futures_util::future::join_all;
@@ -14,7 +14,7 @@ use metastore_proto::etcdserverpb::cluster_client::ClusterClient;
 use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use testkit::ports::PortBlock;
 use testkit::programs::metastore;
-use testkit::{Member, PATIENCE, Setup};
+use testkit::{Member, Setup};
 use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
