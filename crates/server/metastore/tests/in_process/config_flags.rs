@@ -511,8 +511,7 @@ fn a_conflicting_or_invalid_variable_exits_with_code_1() {
     }
     let same = started("metastore", &[("ETCD_NAME", "a"), ("METASTORE_NAME", "a")]);
     assert_eq!(same.config.name, "a");
-    let Outcome::Print { code: 0, .. } = outcome("etcd --version", &[("ETCD_MAX_TXN_OPS", "abc")])
-    else {
+    let Outcome::Version(_) = outcome("etcd --version", &[("ETCD_MAX_TXN_OPS", "abc")]) else {
         panic!("--version does not read the environment");
     };
 }
