@@ -19,14 +19,16 @@ struct Library {
 
 type Features = BTreeMap<Library, BTreeSet<String>>;
 
-/// Compares `cargo build`, `cargo xtask` and each `cargo test -p CRATE` with a build of all tests.
+/// Compares `cargo build`, `cargo xtask`, `make test` and each `cargo test -p CRATE` with a build
+/// of all tests.
 pub(crate) fn are_shared(root: &Path) -> anyhow::Result<bool> {
     // RocksDB may add features only to our own crates.
     let mut all = features(root, "test --workspace")?;
     let with_rocksdb = features(root, "test --workspace --features=rocksdb")?;
     all.extend(with_rocksdb.into_iter().filter(|(it, _)| !it.package.starts_with("path+")));
 
-    let mut commands = vec!["build".to_owned(), "build -p xtask".to_owned()];
+    let with_rocksdb = "test --features=rocksdb,testkit/rocksdb";
+    let mut commands = Vec::from(["build", "build -p xtask", with_rocksdb].map(str::to_owned));
     commands.extend(packages(root)?.iter().map(|package| format!("test -p {package}")));
 
     let mut are_shared = true;
