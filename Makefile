@@ -50,6 +50,7 @@ help: ## this list
 
 server: ## only builds the server of run and cluster; ENGINE=rocksdb; PROFILE=dev
 	@scripts/prepare '$(ENGINE)'
+	@[ '$(ENGINE)' = memory ] || echo 'building with RocksDB: that takes some ten minutes the first time, and seconds afterwards'
 ifeq ($(PROFILE),optimized)
 	$(CARGO) build --locked --bin metastore $(FEATURES)
 else ifeq ($(PROFILE),dev)

@@ -35,21 +35,27 @@ fn pack_image(root: &Path, build_options: &[&str]) -> anyhow::Result<PathBuf> {
     let notices = notices::notices(root)? + "\n";
     fs::write(programs.join("THIRD-PARTY-NOTICES"), notices).context("write the notices")?;
 
-    remove_outdated_files(root)?;
+    for directory in ["dist", "dist/symbols"] {
+        remove_outdated_files(&root.join(directory), &version(root)?)?;
+    }
+
     run(script(root, "scripts/release/image").arg(programs.join("metastore")).arg("dist"))?;
     Ok(programs)
 }
 
-/// Removes the files of other versions, and the checksums.
-fn remove_outdated_files(root: &Path) -> anyhow::Result<()> {
+fn version(root: &Path) -> anyhow::Result<String> {
     let mut package = cargo(root);
     package.args(["pkgid", "--package=metastore"]);
     let package = output(package)?;
     let (_, version) = package.trim().rsplit_once(['#', '@']).context("read the version")?;
+    Ok(version.to_owned())
+}
 
-    fs::create_dir_all(root.join("dist")).context("create dist")?;
-    for name in file_names(root)?.iter().filter(|name| !has_version(name, version)) {
-        fs::remove_file(root.join("dist").join(name)).with_context(|| format!("remove {name}"))?;
+/// Removes the files of other versions, and the checksums.
+fn remove_outdated_files(directory: &Path, version: &str) -> anyhow::Result<()> {
+    fs::create_dir_all(directory).context("create dist")?;
+    for name in file_names(directory)?.iter().filter(|name| !has_version(name, version)) {
+        fs::remove_file(directory.join(name)).with_context(|| format!("remove {name}"))?;
     }
 
     Ok(())
@@ -66,12 +72,12 @@ fn has_version(file_name: &str, version: &str) -> bool {
 }
 
 fn print_files(root: &Path) -> anyhow::Result<bool> {
-    say(&format!("packed:\n{}", file_names(root)?.join("\n")))?;
+    say(&format!("packed:\n{}", file_names(&root.join("dist"))?.join("\n")))?;
     Ok(true)
 }
 
-fn file_names(root: &Path) -> anyhow::Result<Vec<String>> {
-    let entries = fs::read_dir(root.join("dist")).context("list dist")?.flatten();
+fn file_names(directory: &Path) -> anyhow::Result<Vec<String>> {
+    let entries = fs::read_dir(directory).context("list dist")?.flatten();
     let files = entries.filter(|entry| entry.path().is_file());
 
     let mut names: Vec<_> = files.filter_map(|file| file.file_name().into_string().ok()).collect();

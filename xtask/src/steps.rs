@@ -136,6 +136,8 @@ pub(crate) fn build(mut cargo: Command) -> anyhow::Result<Vec<PathBuf>> {
 pub(crate) fn compile_with(cargo: &mut Command, root: &Path, script: &str) {
     let script = root.join("scripts").join(script).display().to_string();
     cargo.args(["--config", &format!("build.rustc-workspace-wrapper={script:?}")]);
+    // The variable would overrule that setting, even if it is empty.
+    cargo.env_remove("RUSTC_WORKSPACE_WRAPPER");
 }
 
 /// A cargo command in the checkout, with the environment of the user.
@@ -164,7 +166,7 @@ fn in_checkout(root: &Path, mut command: Command) -> Command {
 
 /// Prints a line.
 pub(crate) fn say(line: &str) -> anyhow::Result<()> {
-    // The harness does not capture it, and a reader of `make test` would take the planted failures for real ones.
+    // The harness does not capture it, and a reader of the log would take the planted failures for real ones.
     if cfg!(test) {
         return Ok(());
     }

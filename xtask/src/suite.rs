@@ -46,8 +46,7 @@ pub(crate) fn run(
     let mut suite = Suite::new(root);
     for stage in select(stages, &arguments)? {
         if let Err(error) = timed(&format!("stage {}", stage.name), || (stage.run)(&mut suite)) {
-            suite.failures.push(format!("the stage {} has failed: {error:#}", stage.name));
-            suite.add(Counts::default(), false, stage.name)?;
+            suite.fail(&format!("the stage {}", stage.name), &error)?;
         }
 
         suite.variables.clear();
@@ -185,6 +184,11 @@ impl Suite<'_> {
             coverage.count(&mut cargo, self.root);
         }
         cargo
+    }
+
+    fn fail(&mut self, name: &str, error: &anyhow::Error) -> anyhow::Result<()> {
+        self.failures.push(format!("{name} has failed: {error:#}"));
+        self.add(Counts::default(), false, name)
     }
 
     /// A step that fails without a failed test counts as one.

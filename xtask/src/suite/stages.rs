@@ -1,4 +1,4 @@
-//! The stages of `make test-full` and `make test-all`. Each test belongs to one stage of a task.
+//! The stages of `make test-full` and `make test-all`.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -148,7 +148,11 @@ fn sanitizers(suite: &mut Suite<'_>) -> anyhow::Result<()> {
 fn packages(suite: &mut Suite<'_>) -> anyhow::Result<()> {
     // `testkit::programs` reads the variables.
     for (arch, variable) in [("", "METASTORE_RELEASE"), ("arm64", "METASTORE_RELEASE_ARM64")] {
-        dist(suite.root, arch)?;
+        // The release for the other processor is still tested.
+        if let Err(error) = dist(suite.root, arch) {
+            suite.fail(&format!("make dist ARCH={arch}"), &error)?;
+            continue;
+        }
 
         let mut directory = script(suite.root, "scripts/release/directory");
         directory.env("ARCH", arch);
