@@ -139,7 +139,7 @@ impl Core {
     /// The thread of the applier cannot be started.
     pub(crate) fn new(
         consensus: Consensus,
-        applier: ApplierLoop,
+        mut applier: ApplierLoop,
         files: CoreFiles,
         inbox: CoreReceiver,
         handle: &MemberHandle,
@@ -148,6 +148,12 @@ impl Core {
         let now = Instant::now();
         let CoreFiles { disk, log_reader, data_dir } = files;
         handle.status.start_reports(&consensus);
+
+        // The first turn of the applier may already wait for disk space, and then reports nothing.
+        let mut consensus_inbox = VecDeque::new();
+        applier.check_free_space();
+        applier.take_consensus_inputs(&mut consensus_inbox);
+
         Ok(Core {
             installing: consensus.missing_snapshot(),
             consensus,
@@ -163,7 +169,7 @@ impl Core {
             reads: PendingReads::default(),
             entry_times: EntryTimes::default(),
             applier: ApplierRunner::start(applier, handle.core().clone())?,
-            consensus_inbox: VecDeque::new(),
+            consensus_inbox,
             consensus_inbox_memory: Vec::new(),
             to_applier: Vec::new(),
             started,

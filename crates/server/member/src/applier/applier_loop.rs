@@ -372,7 +372,7 @@ impl ApplierLoop {
     }
 
     /// Tells both machines how much room the disk has. An operator may have cleared the alarm too early.
-    fn check_free_space(&mut self) {
+    pub(crate) fn check_free_space(&mut self) {
         if self.awaits_sweep() {
             return;
         }

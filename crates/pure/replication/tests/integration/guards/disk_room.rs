@@ -132,3 +132,30 @@ fn a_snapshot_that_did_not_fit_does_not_hide_that_the_budget_is_used_up() {
     member.take(condition(2, 2, [0, 0], &verdict));
     assert_eq!(member.consensus.repair_status().wait, Some(Wait::Budget));
 }
+
+/// An applier that waits for space never reports that the disk is full.
+#[test]
+fn a_member_that_is_stalled_while_it_frees_space_takes_no_snapshot() {
+    for (room, installs_count) in [(DiskRoom::default(), 1), (RECLAIMING, 0)] {
+        let mut config = config(2);
+        config.directory.id = state::repair::DirectoryId(7);
+        config.directory.registered_at = LogIndex(1);
+        let mut member = Member::open_with(Member::of(3, 2).disk, config, &EngineState::default());
+        member.settle();
+        member.take(tables_without(9));
+
+        member.receive(&message(MessageType::MsgHeartbeat, 2, 2));
+        member.take(ConsensusInput::DiskRoom(room));
+        member.tick(3);
+
+        let mut snapshot = message(MessageType::MsgSnapshot, 2, 2);
+        let metadata = snapshot.mut_snapshot().mut_metadata();
+        metadata.index = 50;
+        metadata.term = 2;
+        metadata.mut_conf_state().voters = vec![1, 2, 3];
+        member.receive(&snapshot);
+        member.settle();
+
+        assert_eq!(member.installs.len(), installs_count, "{room:?}");
+    }
+}

@@ -77,7 +77,7 @@ impl Repair {
 
     /// Whether a snapshot could not be installed now. With one in its log, this member could no longer prove its history.
     pub(crate) fn is_stalled(&self, log: LogView<'_>) -> bool {
-        log.disk_room.is_full && self.stall.ticks > 1
+        log.disk_room.is_used_up() && self.stall.ticks > 1
     }
 
     pub(super) fn is_stuck(&self, log: LogView<'_>) -> bool {
