@@ -187,6 +187,8 @@ impl Core {
     ///
     /// # Errors
     /// A machine or the log failed: nothing more may be acknowledged.
+    // A dump of the stacks shows the core thread by this name.
+    #[inline(never)]
     pub(crate) fn run(mut self, runtime: &CoreRuntime) -> Result<StopReason, CoreError> {
         let errands = Arc::clone(&self.errands);
         let task = runtime.handle().spawn(async move {
