@@ -139,6 +139,7 @@ fn a_member_that_is_stalled_while_it_frees_space_takes_no_snapshot() {
     for (room, installs_count) in [(DiskRoom::default(), 1), (RECLAIMING, 0)] {
         let mut config = config(2);
         config.directory.id = state::repair::DirectoryId(7);
+        config.auto_repair = true;
         config.directory.registered_at = LogIndex(1);
         let mut member = Member::open_with(Member::of(3, 2).disk, config, &EngineState::default());
         member.settle();
