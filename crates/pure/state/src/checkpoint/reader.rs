@@ -25,8 +25,9 @@ use crate::mvcc::record::Record;
 use crate::schema::{Table, meta};
 use crate::types::{KeyspaceId, Revision, Version};
 
-/// The most bytes in rows of [`meta`]: a real state has a few hundred.
-const META_BYTES_MAX: usize = 1024 * 1024;
+/// The most bytes in rows of [`meta`]. The [terms](crate::terms) grow by about 20 bytes with each
+/// election and are never pruned, so this allows three million elections.
+const META_BYTES_MAX: usize = 64 << 20;
 
 /// Describes a complete stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

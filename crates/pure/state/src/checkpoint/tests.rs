@@ -466,3 +466,22 @@ fn states_that_differ_anywhere_have_different_streams() {
     let distinct: BTreeSet<_> = streams.map(|writes| stream(engine_with(writes).view())).into();
     assert_eq!(distinct.len(), 3);
 }
+
+#[test]
+fn the_terms_of_a_year_with_an_election_every_minute_are_restored() {
+    use crate::schema::meta;
+    use crate::terms::{TermHistory, TermStart};
+
+    let elections = 365 * 24 * 60;
+    let mut row = Vec::new();
+    for term in 1..=elections {
+        let start = TermStart { index: term * 1000, term, id: term };
+        prost::encoding::message::encode(1, &start, &mut row);
+    }
+    let terms = Write::Put(Table::Meta, meta::TERMS.into(), row.into());
+    let engine = engine_with(vec![applied(elections * 1000, elections), revision(1), terms]);
+
+    let (_, copy) = restored(&stream(engine.view()), usize::MAX).expect("it is readable");
+    let terms = TermHistory::read(&*copy.view()).expect("memory");
+    assert_eq!(terms.starts().len() as u64, elections);
+}
