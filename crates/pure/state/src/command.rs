@@ -294,7 +294,8 @@ pub fn request_ids(batch: &[u8]) -> impl Iterator<Item = RequestId> {
     })
 }
 
-/// Decodes a batch. Keys and values share the memory of `batch`.
+/// Decodes a batch. Keys and values share the memory of `batch`, but no field that the state keeps
+/// does: a token of a few bytes would keep the whole batch in memory.
 ///
 /// # Errors
 /// The bytes are not a batch that this program can read.
@@ -308,9 +309,23 @@ pub fn decode_batch(mut batch: Bytes) -> Result<(ClusterTime, Vec<Command>), Com
         if len > batch.remaining() {
             return Err(CommandError::Torn);
         }
-        commands.push(Command::read(batch.split_to(len))?);
+        let mut command = Command::read(batch.split_to(len))?;
+        if command.operation.as_ref().is_some_and(has_kept_fields) {
+            // Decoding from a slice copies each field.
+            command = Command::decode(&command.encode_to_vec()[..])?;
+        }
+        commands.push(command);
     }
     Ok((time, commands))
+}
+
+/// Whether the state keeps `Bytes` of an operation. It copies the others into records and rows.
+fn has_kept_fields(operation: &Operation) -> bool {
+    match operation {
+        Operation::Auth(_) | Operation::DeleteInSteps(_) => true,
+        Operation::InKeyspace(wrapped) => wrapped.operation.as_ref().is_some_and(has_kept_fields),
+        _ => false,
+    }
 }
 
 /// Whether this program knows an operation and all its parts.

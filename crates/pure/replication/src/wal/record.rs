@@ -313,7 +313,8 @@ pub fn read(record: &Bytes) -> Result<LogRecord, RecordError> {
     }
     if flags & SNAPSHOT != 0 {
         let (index, term) = (get_varint(&mut payload)?, get_varint(&mut payload)?);
-        let conf_state = get_bytes(&mut payload)?;
+        // The mark outlives the replay, and a slice would keep its whole segment in memory.
+        let conf_state = Bytes::copy_from_slice(&get_bytes(&mut payload)?);
         if index == u64::MAX {
             return Err(RecordError::Torn); // nothing could follow it
         }
@@ -438,6 +439,9 @@ mod tests {
             prop_assert_eq!((frame.number, frame.synced_through), (number, number - 2));
             prop_assert_eq!((frame.bytes, frame.says_oldest), (out.len(), log_record.oldest.is_some()));
             prop_assert_eq!(read(&Bytes::copy_from_slice(&out)), Ok(log_record.clone()));
+            let segment = Bytes::copy_from_slice(&out);
+            let mark = read(&segment).expect("a record").snapshot;
+            prop_assert!(segment.is_unique(), "{:?} keeps its segment", mark);
             prop_assert!(!has_seal(&out));
             add_seal(&mut out, 0, seed);
             let frame = decode(&out, seed).expect("a whole record");

@@ -56,7 +56,13 @@ impl PageCounts {
                 }
             }
         };
-        let (start, end) = (range.start.clone(), range.end.clone());
+
+        // Without copies, the bounds would keep their whole request or log entry in memory.
+        let start = Bytes::copy_from_slice(&range.start);
+        let end = match &range.end {
+            RangeEnd::Before(end) => RangeEnd::Before(Bytes::copy_from_slice(end)),
+            end => end.clone(),
+        };
         self.put(PageCount { revision, end, start, count });
         count
     }
@@ -126,6 +132,17 @@ mod tests {
 
     fn from(start: usize) -> KeyRange {
         KeyRange { start: key(start).into(), end: RangeEnd::Unbounded }
+    }
+
+    #[test]
+    fn a_stored_count_does_not_keep_its_request() {
+        let index = long_ago();
+        let view = index.reader().at(Revision(101)).expect("published");
+        let counts = PageCounts::default();
+        let request = Bytes::from(b"09".to_vec());
+
+        counts.count(&view, &KeyRange::from_request(request.slice(..1), request.slice(1..)));
+        assert!(request.is_unique());
     }
 
     #[test]
