@@ -27,9 +27,6 @@ DATA ?= metastore-data
 CLIENTS ?= 127.0.0.1:2379 127.0.0.1:22379 127.0.0.1:32379
 PEERS ?= 127.0.0.1:2380 127.0.0.1:22380 127.0.0.1:32380
 
-# Tests overload the machine, and would starve the threads of low priority that they wait for. No priority is much lower than this.
-TESTING := nice -n 18
-
 ifneq ($(filter-out memory rocksdb,$(ENGINE)),)
 $(error ENGINE=$(ENGINE): the engines are memory, which is the default, and rocksdb)
 endif
@@ -88,19 +85,19 @@ bench: compat build ## measures MetaStore and etcd for an hour, and rewrites the
 
 test: ## tests the product: its crates, a cluster of three and a short simulation; ENGINE=rocksdb
 	@scripts/prepare '$(ENGINE)'
-	$(TESTING) scripts/count-tests \
+	scripts/count-tests \
 	  '$(CARGO) test --tests $(TEST_FEATURES)' \
 	  '$(CARGO) test --doc --workspace --exclude metastore-client --exclude bench --exclude compat --exclude e2e --exclude fuzz $(TEST_FEATURES)' \
 	  '$(CARGO) test --package sim --test simulation short::'
 
 test-full: ## the same with RocksDB, and crashes, comparisons with etcd, other clients, the console, the manual and our tools; STAGES=e2e
 	@scripts/prepare test-full
-	@$(TESTING) scripts/with-ccache cargo xtask test-full $(STAGES) $(SKIP:%=--skip=%)
+	@scripts/with-ccache cargo xtask test-full $(STAGES) $(SKIP:%=--skip=%)
 
 test-all: ## the same with long searches and coverage, and also the mutants, sanitizers, and the release: binaries, packages and image; STAGES=mutants
 	@ARCH= scripts/prepare test-all static
 	@ARCH=arm64 scripts/prepare rocksdb static
-	@$(TESTING) scripts/with-ccache cargo xtask test-all $(STAGES) $(SKIP:%=--skip=%)
+	@scripts/with-ccache cargo xtask test-all $(STAGES) $(SKIP:%=--skip=%)
 
 compat: ## builds etcd, etcdctl and etcdutl 3.7 from their Go modules and links them into compat/bin
 	@mkdir -p compat/bin

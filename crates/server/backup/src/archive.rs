@@ -19,7 +19,7 @@
 //! Each keyspace has its own backups, in the directory of the cluster id that its clients see (`archivers`). The writer
 //! knows how old they are (`age`).
 //!
-//! Everything runs on one thread of low priority.
+//! Everything runs on one thread. It has the normal priority, because compactions wait for it.
 
 mod age;
 mod archivers;
@@ -57,7 +57,7 @@ use storage::data_dir::DataDir;
 use storage::encryption::MasterKeys;
 use storage::etcd::with_cluster_version;
 use storage::single_keyspace::single_keyspace;
-use telemetry::{low_priority, supervised};
+use telemetry::supervised;
 use thread_group::task;
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -115,7 +115,7 @@ pub fn start(
         BackupStore::create(&settings.store, settings.timeouts).context("--backup-store")?;
     let runtime = thread_group::runtime().enable_all().build()?;
     let settings = settings.clone();
-    low_priority::spawn("backup", move || {
+    thread_group::spawn("backup", move || {
         let archivers = Archivers::new(Archiver::new(settings, handle, data_dir, &store), store);
         task::block_on(&runtime, async {
             tokio::select! {

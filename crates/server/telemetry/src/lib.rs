@@ -26,7 +26,7 @@ pub mod cpu_profile;
 pub mod flight;
 mod format;
 pub mod line;
-pub mod low_priority;
+mod low_priority;
 pub mod metrics;
 mod output;
 pub mod prefixes;
@@ -113,7 +113,7 @@ pub fn start(
     let repeats = outputs.iter().map(|output| output.repeats.clone()).collect();
     output::watch_repeats(repeats).map_err(TelemetryError::Thread)?;
     std::panic::set_hook(Box::new(|panic| {
-        // First, because a thread of low priority can take a minute for the backtrace.
+        // First, because the backtrace can take long on a busy machine.
         METRICS.panics.inc();
         let message = panic.payload_as_str().unwrap_or("no message");
         let place = panic.location().map(ToString::to_string);

@@ -1,10 +1,7 @@
-//! Threads of low priority for long work that nobody waits for.
+//! Threads of low priority for the compression of rotated logs, which nobody waits for.
 //!
-//! Saving the state or a scheduled backup takes seconds of CPU time. The system runs threads that serve requests
-//! first. On a machine with few cores, this lowers the highest latencies of requests.
-//!
-//! Work that a client or another member waits for does not belong here: the priority also yields to every other
-//! program, so a busy machine would make it ten times slower. A pool of threads bounds such work instead.
+//! Work on the state does not belong here, because compactions and writes wait for what it holds.
+//! The priority also yields to every other program, so a busy machine would starve that work.
 
 use std::io;
 use std::thread::JoinHandle;
@@ -17,7 +14,7 @@ const NICE: i32 = 10;
 ///
 /// # Errors
 /// The thread cannot be started.
-pub fn spawn<T: Send + 'static>(
+pub(crate) fn spawn<T: Send + 'static>(
     name: &str,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<JoinHandle<T>> {

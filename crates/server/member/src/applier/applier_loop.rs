@@ -496,7 +496,7 @@ impl ApplierOutputs for Outputs {
             ApplierOutput::Discard(tenants) => {
                 tenants.0.iter().for_each(|tenant| self.pressure.keep_deleted(tenant));
                 // Without a thread they are dropped here.
-                let _ = telemetry::low_priority::spawn("discard", move || drop(tenants));
+                let _ = thread_group::spawn("discard", move || drop(tenants));
             }
             ApplierOutput::Consensus(input) => {
                 if let ConsensusInput::Applied { index } = input {

@@ -32,7 +32,6 @@ use state::{LogIndex, State, Term};
 use storage::file_set::Export;
 use storage::read_back::{Damage, Pace};
 use storage::volume::Reserve;
-use telemetry::low_priority;
 use telemetry::metrics::METRICS;
 use tokio::sync::oneshot;
 
@@ -376,7 +375,7 @@ impl StateSaver {
             Some(Remedy::Shrink) => {
                 self.can_shrink = false;
                 let applied = state.applied();
-                self.spawn(None, true, move |method, is_cancelled| {
+                self.spawn(None, move |method, is_cancelled| {
                     let index = method.shrink(applied, is_cancelled)?;
                     Ok(SavedState { index, log_kept_after: index })
                 });
@@ -441,7 +440,7 @@ impl StateSaver {
             && !self.is_short
             && self.method.is_cleaning_due(data_bytes)
         {
-            self.spawn(None, false, |method, _| {
+            self.spawn(None, |method, _| {
                 method.clean()?;
                 Ok(SavedState { index: LogIndex(0), log_kept_after: LogIndex(0) })
             });
@@ -456,7 +455,7 @@ impl StateSaver {
         (self.log_bytes, self.failed) = (0, None);
         let (index, term) = (state.applied(), state.applied_term());
         let state = AppliedState { view: state.reader().engine_view(), index, term };
-        self.spawn(Some(save), self.is_short || !requests.is_empty(), move |method, cancelled| {
+        self.spawn(Some(save), move |method, cancelled| {
             let begun = Instant::now();
             let saved = without_panic(|| match is_rewrite {
                 true => method.rewrite(state, cancelled),
@@ -480,7 +479,6 @@ impl StateSaver {
     fn spawn(
         &mut self,
         save: Option<BegunSave>,
-        is_urgent: bool,
         job: impl FnOnce(&dyn SaveMethod, &AtomicBool) -> anyhow::Result<SavedState> + Send + 'static,
     ) {
         if let Some(save) = save.filter(|_| self.is_short) {
@@ -495,11 +493,7 @@ impl StateSaver {
             // The core thread may have ended meanwhile.
             let _ = core.send(CoreInput::Applier(ApplierMessage::StateSaved(saved)));
         };
-        let started = match is_urgent {
-            true => thread_group::spawn("save", work),
-            false => low_priority::spawn("save", work),
-        };
-        match started {
+        match thread_group::spawn("save", work) {
             Ok(thread) => {
                 self.running =
                     Some(RunningJob { thread, is_cancelled, begun: Instant::now(), save })

@@ -22,7 +22,6 @@ use replication::messages::{ConsensusInput, DamagedFile, SegmentId};
 use state::repair::Cause;
 use storage::data_dir::DataDir;
 use storage::read_back::{Damage, Pace, check_log};
-use telemetry::low_priority;
 use telemetry::metrics::METRICS;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
@@ -211,7 +210,7 @@ impl ReadBack {
             });
             drop(reply.send((checked, read_bytes)));
         };
-        low_priority::spawn("read-back", work).context("start a thread")?;
+        thread_group::spawn("read-back", work).context("start a thread")?;
         let (checked, read_bytes) = result.await.context("the thread panicked")?;
         self.pass_bytes += read_bytes;
         METRICS.data.read_back_bytes.inc_by(read_bytes as u64);

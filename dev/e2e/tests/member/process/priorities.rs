@@ -43,3 +43,14 @@ fn handshakes_passwords_and_hashes_have_the_normal_priority() {
         }
     }
 }
+
+#[test]
+fn scheduled_backups_have_the_normal_priority() {
+    let folder = tempfile::tempdir().expect("make a directory");
+    let member = Setup::new().folder(folder.path()).flags(["--backup-store=backups"]).start();
+    member.wait_for_line("wrote a full backup");
+
+    let nice = nice_values(member.process().id());
+    assert!(nice.contains_key("backup"), "{nice:?}");
+    assert!(nice.values().all(|value| *value == nice["core"]), "{nice:?}");
+}
