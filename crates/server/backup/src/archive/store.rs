@@ -9,18 +9,23 @@
 //! from the machine. A backup appears under its name when it is whole.
 
 use std::collections::BTreeMap;
-use std::io::Write as _;
+use std::io::{Read as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use bytes::Bytes;
 use config::StoreTimeouts;
+use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use object_store::aws::AmazonS3Builder;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path as ObjectPath;
-use object_store::{ObjectStore, ObjectStoreExt as _, PutPayload, RetryConfig, WriteMultipart};
+use object_store::{
+    GetResult, GetResultPayload, ObjectStore, ObjectStoreExt as _, PutPayload, RetryConfig,
+    WriteMultipart,
+};
 use state::checkpoint::{CheckpointError, CheckpointWriter};
 use state::mvcc::record::Record;
 use state::{ClusterId, Revision};
@@ -34,6 +39,10 @@ use super::proxy::Proxies;
 
 /// The beginning of a backup that shows which key and which release it needs.
 const BACKUP_HEADING_BYTES: usize = 256 << 10;
+
+/// Bytes that are read from a file at a time. Each read changes threads, which is slow on a busy
+/// machine.
+const BACKUP_BLOCK_BYTES: usize = 1 << 20;
 
 /// Bytes that are sent to S3 together: the least that it accepts. A smaller backup is one request.
 const BACKUP_PART_BYTES: u64 = 5 << 20;
@@ -355,7 +364,7 @@ impl BackupFolder {
         if let Some(key) = key {
             check.look_for(key);
         }
-        let mut content = stored.into_stream();
+        let mut content = blocks(stored);
         let mut read_bytes = 0;
         while let Some(bytes) = content.try_next().await? {
             if read_bytes > bytes_max {
@@ -442,7 +451,7 @@ impl BackupFolder {
     ) -> Result<()> {
         let path = self.path_of(name);
         let mut copy = async || -> Result<()> {
-            let mut content = self.store.store.get(&path).await?.into_stream();
+            let mut content = blocks(self.store.store.get(&path).await?);
             // Nobody else needs this thread.
             let mut file = std::fs::File::create(file)?;
             while let Some(bytes) = content.next().await {
@@ -454,4 +463,31 @@ impl BackupFolder {
         };
         copy().await.with_context(|| format!("copy {path} to {}", file.display()))
     }
+}
+
+/// The content of a whole object. The stream of the library reads a file in blocks of only 8 KiB.
+fn blocks(stored: GetResult) -> BoxStream<'static, Result<Bytes>> {
+    let GetResultPayload::File(file, _) = stored.payload else {
+        return stored.into_stream().err_into().boxed();
+    };
+    let read = |file: std::fs::File| {
+        let mut block = Vec::with_capacity(BACKUP_BLOCK_BYTES);
+        (&file).take(BACKUP_BLOCK_BYTES as u64).read_to_end(&mut block)?;
+        anyhow::Ok((!block.is_empty()).then(|| (Bytes::from(block), file)))
+    };
+    let next = move |file| async move { tokio::task::spawn_blocking(move || read(file)).await? };
+    stream::try_unfold(file, next).boxed()
+}
+
+#[tokio::test]
+async fn a_file_is_read_in_large_blocks() {
+    let folder = tempfile::tempdir().expect("make a directory");
+    let content = b"12345".repeat(BACKUP_BLOCK_BYTES / 2);
+    std::fs::write(folder.path().join("backup"), &content).expect("write a file");
+    let store = LocalFileSystem::new_with_prefix(folder.path()).expect("it exists");
+
+    let stored = store.get(&"backup".into()).await.expect("it exists");
+    let read: Vec<Bytes> = blocks(stored).try_collect().await.expect("it is readable");
+    assert_eq!(read.len(), 3);
+    assert!(read.concat() == content);
 }
