@@ -5,6 +5,9 @@
 //! /sys/fs/cgroup      memory.max ─ system.slice/memory.max ─ system.slice/metastore.service/memory.max
 //!                     the lowest of them counts; a container sees only its own as the first one
 //! ```
+//!
+//! `memory.high` (systemd's `MemoryHigh=`) counts like `memory.max`: above it, the kernel throttles
+//! the process.
 
 use std::path::Path;
 
@@ -30,15 +33,16 @@ fn cgroup_limit(cgroups: &str, mounted: &Path) -> Option<u64> {
         let mut fields = line.splitn(3, ':').skip(1);
         let (controllers, path) = (fields.next()?, fields.next()?.trim_start_matches('/'));
         match controllers {
-            "" => Some((mounted.to_path_buf(), path, "memory.max")),
-            "memory" => Some((mounted.join("memory"), path, "memory.limit_in_bytes")),
+            "" => Some((mounted.to_path_buf(), path, &["memory.max", "memory.high"][..])),
+            "memory" => Some((mounted.join("memory"), path, &["memory.limit_in_bytes"][..])),
             _ => None,
         }
     });
-    let limits = groups.flat_map(|(root, path, file)| {
-        let folders = Path::new(path).ancestors().map(move |group| root.join(group).join(file));
+    let limits = groups.flat_map(|(root, path, files)| {
+        let folders = Path::new(path).ancestors().map(move |group| root.join(group));
+        let paths = folders.flat_map(move |folder| files.iter().map(move |file| folder.join(file)));
         // No limit is the word `max`, or a number that is larger than any memory.
-        folders.filter_map(|path| std::fs::read_to_string(path).ok()?.trim().parse::<u64>().ok())
+        paths.filter_map(|path| std::fs::read_to_string(path).ok()?.trim().parse::<u64>().ok())
     });
     limits.min()
 }
@@ -64,6 +68,10 @@ mod tests {
         write("a.slice/memory.max", "3000\n");
         write("memory.max", "4000\n");
         assert_eq!(limit("0::/a.slice/b.service\n"), Some(3000));
+        for (high, lowest) in [("max\n", 3000), ("3500\n", 3000), ("2500\n", 2500)] {
+            write("a.slice/b.service/memory.high", high);
+            assert_eq!(limit("0::/a.slice/b.service\n"), Some(lowest));
+        }
         // In a container the path may be that of the host, and the limit is that of the root.
         assert_eq!(limit("0::/elsewhere\n"), Some(4000));
         write("memory/c/memory.limit_in_bytes", "2000\n");
