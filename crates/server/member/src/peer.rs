@@ -204,7 +204,11 @@ impl Peers {
         });
         self.0.own_urls.lock().set_listed(urls(members, self.0.member).unwrap_or_default());
         let mut links = self.0.links.lock();
-        links.retain(|id, _| members.get(*id).is_some() || !members.was_removed(*id));
+        let is_removed = |id: &MemberId| members.get(*id).is_none() && members.was_removed(*id);
+        for id in links.keys().copied().filter(is_removed).collect::<Vec<_>>() {
+            links.remove(&id);
+            METRICS.peers.remove(self.0.member, id);
+        }
         let own_region = members.get(self.0.member).map_or("", |own| &own.region);
         for member in members.iter().filter(|member| member.member_id() != self.0.member) {
             let id = member.member_id();

@@ -50,19 +50,48 @@ metrics! {
 }
 
 impl PeerMetrics {
+    /// Removes the series of a member that has left the cluster. Tasks look up their series before
+    /// they wait, so that one that ends later does not bring them back.
+    pub fn remove(&self, own: MemberId, removed: MemberId) {
+        // An error means that there is no such series.
+        let _ = self.disconnections.remove_label_values(&[label(own), label(removed)]);
+        let labels = [label(removed)];
+        for counters in [
+            &self.sent_bytes,
+            &self.received_bytes,
+            &self.failures,
+            &self.receive_failures,
+            &self.snapshots_sent,
+            &self.snapshots_not_sent,
+            &self.snapshots_received,
+            &self.snapshots_not_received,
+        ] {
+            let _ = counters.remove_label_values(&labels);
+        }
+        for gauges in [&self.snapshots_sending, &self.snapshots_receiving] {
+            let _ = gauges.remove_label_values(&labels);
+        }
+        for times in [&self.round_trip, &self.snapshot_send_times, &self.snapshot_receive_times] {
+            let _ = times.remove_label_values(&labels);
+        }
+    }
+
     /// Runs and measures a transfer, which returns whether the whole snapshot has arrived.
     pub async fn send_snapshot(&self, to: MemberId, transfer: impl Future<Output = bool>) -> bool {
         let (labels, begun) = ([label(to)], Instant::now());
         let running = self.snapshots_sending.with_label_values(&labels);
         let _running = Counted::new(&running);
+        let times = self.snapshot_send_times.with_label_values(&labels);
+        let sent = self.snapshots_sent.with_label_values(&labels);
+        let not_sent = self.snapshots_not_sent.with_label_values(&labels);
+
         let is_complete = transfer.await;
         if is_complete {
-            self.snapshot_send_times
-                .with_label_values(&labels)
-                .observe(begun.elapsed().as_secs_f64());
+            times.observe(begun.elapsed().as_secs_f64());
+            sent.inc();
+        } else {
+            not_sent.inc();
         }
-        let sent = if is_complete { &self.snapshots_sent } else { &self.snapshots_not_sent };
-        sent.with_label_values(&labels).inc();
         is_complete
     }
 
@@ -78,13 +107,13 @@ impl PeerMetrics {
         let (labels, begun) = ([label(from)], Instant::now());
         let running = self.snapshots_receiving.with_label_values(&labels);
         let _running = Counted::new(&running);
-        transfer
-            .await
-            .inspect_err(|_| self.snapshots_not_received.with_label_values(&labels).inc())?;
-        self.snapshot_receive_times
-            .with_label_values(&labels)
-            .observe(begun.elapsed().as_secs_f64());
-        self.snapshots_received.with_label_values(&labels).inc();
+        let times = self.snapshot_receive_times.with_label_values(&labels);
+        let received = self.snapshots_received.with_label_values(&labels);
+        let not_received = self.snapshots_not_received.with_label_values(&labels);
+
+        transfer.await.inspect_err(|_| not_received.inc())?;
+        times.observe(begun.elapsed().as_secs_f64());
+        received.inc();
         Ok(())
     }
 }
@@ -92,4 +121,28 @@ impl PeerMetrics {
 /// A member in the labels of etcd.
 pub fn label(member: MemberId) -> String {
     format!("{:x}", member.0)
+}
+
+#[tokio::test]
+async fn a_member_that_is_removed_during_a_transfer_leaves_no_series() {
+    let builder = Builder(prometheus::Registry::new());
+    let peers = PeerMetrics::new(&builder);
+    let [own, kept, removed] = [1, 2, 3].map(MemberId);
+    peers.sent_bytes.with_label_values(&[label(kept)]).inc();
+    let before = builder.0.gather();
+
+    for counters in
+        [&peers.sent_bytes, &peers.received_bytes, &peers.failures, &peers.receive_failures]
+    {
+        counters.with_label_values(&[label(removed)]).inc();
+    }
+    peers.disconnections.with_label_values(&[label(own), label(removed)]).inc();
+    peers.round_trip.with_label_values(&[label(removed)]).observe(1.0);
+    let receiving = peers.receive_snapshot(removed, async {
+        peers.remove(own, removed);
+        Err(())
+    });
+    peers.send_snapshot(removed, async { receiving.await.is_ok() }).await;
+
+    assert_eq!(builder.0.gather(), before);
 }
