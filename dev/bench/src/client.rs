@@ -37,7 +37,15 @@ pub(crate) struct Connection {
 
 impl Connection {
     pub(crate) async fn open(address: SocketAddr) -> Result<Connection> {
-        let connection = testkit::grpc::Connection::open(address, WINDOW_BYTES).await?;
+        Connection::open_with_window(address, WINDOW_BYTES).await
+    }
+
+    /// The server may send only `window_bytes` ahead on each call.
+    pub(crate) async fn open_with_window(
+        address: SocketAddr,
+        window_bytes: u32,
+    ) -> Result<Connection> {
+        let connection = testkit::grpc::Connection::open(address, window_bytes).await?;
         Ok(Connection { connection })
     }
 
@@ -233,6 +241,8 @@ pub(crate) mod method {
     pub(crate) const LEASE_REVOKE: &str = "/etcdserverpb.Lease/LeaseRevoke";
     pub(crate) const LEASE_KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
     pub(crate) const SNAPSHOT: &str = "/etcdserverpb.Maintenance/Snapshot";
+    pub(crate) const ALARM: &str = "/etcdserverpb.Maintenance/Alarm";
+    pub(crate) const DEFRAGMENT: &str = "/etcdserverpb.Maintenance/Defragment";
     pub(crate) const STATUS: &str = "/etcdserverpb.Maintenance/Status";
     pub(crate) const MOVE_LEADER: &str = "/etcdserverpb.Maintenance/MoveLeader";
     pub(crate) const MEMBER_ADD: &str = "/etcdserverpb.Cluster/MemberAdd";

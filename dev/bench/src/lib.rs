@@ -28,6 +28,8 @@
 //!                                     ─▶ what keyspaces cost, and tenants in them compared with a cluster for each
 //! bench regions --server memory=bin/metastore
 //!                                     ─▶ standbys, a switch and three regions, over links with a delay
+//! bench containers --server bin/metastore --etcd PATH
+//!                                     ─▶ refusals, kills and peak memory of both in memory cgroups
 //! ```
 //!
 //! The exit code is 1 if a limit is exceeded. `docs/performance-details.md` explains the numbers. All of it needs an idle machine.
@@ -41,6 +43,7 @@ mod clients;
 mod cluster;
 mod compare;
 mod comparison;
+mod containers;
 mod deployment;
 mod disturbed;
 mod failover;
@@ -105,6 +108,8 @@ enum Command {
     Keyspaces(keyspaces::Options),
     /// Long links: the lag of a standby, the pause during a switch, and a write with three regions
     Regions(regions::Options),
+    /// MetaStore and etcd in memory cgroups: refusals, kills, peak memory, and service for others
+    Containers(containers::Options),
 }
 
 /// Runs a command line, whose first word is the program, and writes the table to `out` line by line. An invalid
@@ -141,6 +146,7 @@ fn measure(
         Command::Interfaces(options) => runtime.block_on(interfaces::run(&options, out, table)),
         Command::Migration(options) => runtime.block_on(migration::run(&options, out, table)),
         Command::Keyspaces(options) => runtime.block_on(keyspaces::run(&options, out, table)),
+        Command::Containers(options) => runtime.block_on(containers::run(&options, out)),
         Command::Regions(options) => runtime.block_on(regions::run(&options, out, table)),
     }
 }

@@ -1,0 +1,144 @@
+//! The members of a cell as child processes, each in its own cgroup.
+//!
+//! The waits of `testkit` block the thread. The waits here do not, so a signal can end them.
+
+use std::fs::{self, File};
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::process::{Child, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Error, Result, bail, ensure};
+use tempfile::TempDir;
+use testkit::{Member, PATIENCE, READY, Setup};
+use tokio::time::sleep;
+
+use super::cell::{Cell, Server};
+use super::cgroup::{Cgroup, Parent};
+use super::{Options, cores};
+use crate::process::folder;
+
+/// The kernel records no peak of anonymous memory, so it is sampled.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Dropping it kills the members, and removes their cgroups and their data.
+pub(super) struct Members {
+    processes: Vec<Process>,
+    peak_bytes: u64,
+    _directory: TempDir,
+}
+
+struct Process {
+    child: Child,
+    cgroup: Cgroup,
+    member: Member,
+    log: PathBuf,
+}
+
+impl Members {
+    pub(super) fn spawn(cell: Cell, options: &Options, parent: &Parent) -> Result<Members> {
+        let directory = folder(options.dir.as_deref())?;
+        let logs = options.logs.as_deref().unwrap_or(directory.path());
+        fs::create_dir_all(logs).with_context(|| format!("create {}", logs.display()))?;
+        let setup = setup(cell, options)?.folder(directory.path());
+
+        let mut processes = Vec::new();
+        for member in setup.build_cluster(cell.container.members.into()) {
+            let name = format!("{}-m{}", cell.name(), processes.len());
+            let cgroup = parent.create(&name, cell.container.bytes())?;
+            let log = logs.join(format!("{name}.log"));
+            let file = File::create(&log).with_context(|| format!("create {}", log.display()))?;
+
+            let mut command = member.command();
+            command.env("CGROUP_PROCS", cgroup.processes_file());
+            command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(file);
+            let child = command.spawn().context("start a member")?;
+            processes.push(Process { child, cgroup, member, log });
+        }
+        Ok(Members { processes, peak_bytes: 0, _directory: directory })
+    }
+
+    pub(super) async fn wait_until_ready(&mut self) -> Result<()> {
+        let started = Instant::now();
+        while !self.processes.iter().all(|process| process.log().contains(READY)) {
+            self.sample()?;
+            ensure!(started.elapsed() < PATIENCE, "a member is not ready after {PATIENCE:?}");
+            sleep(SAMPLE_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    /// Samples the memory until a member ends.
+    pub(super) async fn monitor(&mut self) -> Error {
+        loop {
+            if let Err(error) = self.sample() {
+                return error;
+            }
+            sleep(SAMPLE_INTERVAL).await;
+        }
+    }
+
+    fn sample(&mut self) -> Result<()> {
+        for (index, process) in self.processes.iter_mut().enumerate() {
+            self.peak_bytes = self.peak_bytes.max(process.cgroup.anonymous_bytes()?);
+            if let Some(status) = process.child.try_wait()? {
+                ensure!(process.cgroup.oom_kills()? == 0, "m{index} was killed: out of memory");
+                let log = process.log();
+                bail!("m{index} ended with {status}: {}", log.lines().last().unwrap_or_default());
+            }
+        }
+        Ok(())
+    }
+
+    /// The number of members that the kernel has killed, or that have ended for another reason.
+    pub(super) fn kills(&mut self) -> Result<usize> {
+        let mut kills = 0;
+        for Process { cgroup, child, .. } in &mut self.processes {
+            kills += usize::from(cgroup.oom_kills()? > 0 || child.try_wait()?.is_some());
+        }
+        Ok(kills)
+    }
+
+    /// The most anonymous memory that one member has had.
+    pub(super) fn peak_bytes(&self) -> u64 {
+        self.peak_bytes
+    }
+
+    pub(super) fn addresses(&self) -> Vec<SocketAddr> {
+        self.processes.iter().map(|process| process.member.client).collect()
+    }
+}
+
+fn setup(cell: Cell, options: &Options) -> Result<Setup> {
+    let etcd = options.etcd.as_ref().filter(|_| cell.server == Server::Etcd);
+    let binary = etcd.unwrap_or(&options.server);
+    let binary = binary.canonicalize().with_context(|| format!("find {}", binary.display()))?;
+
+    let cores = cell.container.cores;
+    let setup = Setup::of(binary);
+    let setup = match cell.server {
+        Server::Etcd => setup.envs([("GOMAXPROCS", cores.to_string())]),
+        Server::Default => setup,
+        Server::Memory => setup.flags(["--engine=memory"]),
+        Server::Rocksdb => setup.flags(["--engine=rocksdb"]),
+    };
+
+    // Only the inner shell enters the cgroup, so the memory of `strace` does not count.
+    let prefix = if etcd.is_some() { String::new() } else { cores::command_prefix(cores)? };
+    let enter = r#"echo $$ >"$CGROUP_PROCS" && exec "$0" "$@""#;
+    Ok(setup.after_shell_line(&format!(r#"exec {prefix} sh -c '{enter}' "$0" "$@""#)))
+}
+
+impl Process {
+    fn log(&self) -> String {
+        fs::read_to_string(&self.log).unwrap_or_default()
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        // Errors mean that the process has ended already.
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}

@@ -1,0 +1,32 @@
+//! Runs a few cells of `bench containers` on the server of this build.
+
+use std::io::Write as _;
+use std::process::Command;
+
+use testkit::programs::metastore;
+
+#[test]
+fn the_default_engine_serves_in_a_small_container() {
+    // The memory engine cannot hold the data of the other loads.
+    let loads =
+        if cfg!(feature = "rocksdb") { "watches,readers,deletions,lists" } else { "watches" };
+
+    // The benchmark needs its own process: it handles signals, and may change its cgroup.
+    let mut bench = Command::new(env!("CARGO_BIN_EXE_bench"));
+    bench.args(["containers", "--only=default", "--mib=128", "--cores=2", "--patience=60"]);
+    bench.args(["--loads", loads, "--server"]).arg(metastore());
+    let output = bench.output().expect("run the benchmark");
+    let table = String::from_utf8_lossy(&output.stdout);
+    let errors = String::from_utf8_lossy(&output.stderr);
+
+    if errors.contains("cannot create memory cgroups") {
+        assert!(!output.status.success() && table.is_empty(), "{table}");
+        assert!(errors.contains("run as root") && errors.contains("Delegate=yes"), "{errors}");
+        // `skipped` would fail in CI, which cannot install a permission.
+        writeln!(std::io::stderr(), "no cell was run: {errors}").expect("write the reason");
+        return;
+    }
+
+    assert!(output.status.success(), "{table}{errors}");
+    assert_eq!(table.matches("| served ").count(), loads.split(',').count(), "{table}");
+}
