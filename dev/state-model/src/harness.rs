@@ -54,15 +54,28 @@ impl Harness {
 
     /// Applies commands as one entry, and as one turn unless one is going on.
     pub fn apply_all(&mut self, operations: Vec<Operation>) -> Vec<CommandReply> {
-        let answers = self.apply_unpublished(operations);
-        if !self.in_turn {
-            self.publish();
+        if self.in_turn {
+            return self.apply_unpublished(operations);
         }
-        answers
+
+        let mut replies = self.apply_entry(operations);
+        self.publish();
+        for reply in &mut replies {
+            reply.read_values().expect("the view of a reply has its values");
+        }
+        replies
     }
 
     /// Applies commands as one entry, in a turn that goes on.
     pub fn apply_unpublished(&mut self, operations: Vec<Operation>) -> Vec<CommandReply> {
+        let mut replies = self.apply_entry(operations);
+        for reply in &mut replies {
+            reply.read_unpublished(&self.state).expect("the view of a reply has its values");
+        }
+        replies
+    }
+
+    fn apply_entry(&mut self, operations: Vec<Operation>) -> Vec<CommandReply> {
         let mut batch = begin_batch(self.time);
         for operation in operations {
             self.next_request += 1;
@@ -74,11 +87,7 @@ impl Harness {
         self.log.push((self.term, batch.clone()));
         let index = LogIndex(self.log.len() as u64);
         let entry = CommittedEntry { index, term: self.term, payload: Payload::Batch(batch) };
-        let mut replies = self.state.apply_entry(entry).expect("a test engine does not fail");
-        for reply in &mut replies {
-            reply.read_values().expect("the view of a reply has its values");
-        }
-        replies
+        self.state.apply_entry(entry).expect("a test engine does not fail")
     }
 
     pub fn publish(&mut self) {

@@ -22,6 +22,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("storage", &["etcd-files", "replication", "thread-group"], &["state-model", "testkit"]),
     ("metastore-proto", &[], &[]),
     ("static-link", &[], &[]),
+    ("free-pages", &[], &[]),
     ("git-commit", &[], &[]),
     ("metastore-dial", &[], &[]),
     ("conventions", &["metastore-dial"], &[]),
@@ -50,7 +51,11 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("frontend", &["api"], &["testkit"]),
     ("console", &["key-tools", "api"], &[]),
     ("backup", &["key-tools", "api"], &[]),
-    ("metastore", &["backup", "console", "ctl", "frontend", "git-commit"], &["testkit"]),
+    (
+        "metastore",
+        &["backup", "console", "ctl", "free-pages", "frontend", "git-commit"],
+        &["testkit"],
+    ),
     // For development.
     ("features-base", &[], &[]),
     ("features-shell", &[], &[]),

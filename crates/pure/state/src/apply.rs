@@ -19,7 +19,6 @@ use crate::tenant::{Applied, Request};
 use crate::terms::TermId;
 use crate::types::{EntryId, KeyspaceId, LogIndex, RequestId, Revision, Term};
 use crate::unread::UnreadValues;
-use crate::view::ReadBudget;
 
 /// The answer to one command of an entry.
 #[derive(Debug)]
@@ -36,20 +35,6 @@ pub struct CommandReply {
     pub over_quota: bool,
     /// The values that must be read into `result` before a client gets it.
     pub unread: Option<Box<UnreadValues>>,
-}
-
-impl CommandReply {
-    /// Completes the result on this thread, which may wait for the disk.
-    ///
-    /// # Errors
-    /// The engine failed.
-    pub fn read_values(&mut self) -> Result<(), EngineError> {
-        if let (Some(unread), Ok(outcome)) = (&self.unread, &mut self.result) {
-            unread.read(outcome, &ReadBudget::until_cancelled())?;
-        }
-        self.unread = None;
-        Ok(())
-    }
 }
 
 /// An entry of the log that is committed.
@@ -171,7 +156,7 @@ impl State {
             }
             operation => {
                 let result = self.apply_in_default(&request, operation)?;
-                let unread = self.default.gaps.take(&self.default.reader);
+                let unread = self.default.take_unread();
                 Some(Applied {
                     request: request.id,
                     revision: self.default.revision,

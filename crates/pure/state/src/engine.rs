@@ -304,6 +304,9 @@ pub enum EngineError {
     /// The read used up its [`ReadBudget`](crate::view::ReadBudget), or was cancelled.
     #[error("the read was interrupted")]
     Interrupted,
+    /// A [`Collector`](crate::mvcc::collector::Collector) may not take more memory.
+    #[error("there is not enough memory for the read")]
+    NoMemory,
     /// The member has taken the view from its reader.
     #[error("the read was ended to free the old data that it kept")]
     HoldEnded,

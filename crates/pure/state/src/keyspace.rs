@@ -15,6 +15,7 @@ use bytes::Bytes;
 use crate::auth::TokenDeadlines;
 use crate::digest::{DigestInputs, LastChanges};
 use crate::engine::{EngineError, Write};
+use crate::gaps::Gaps;
 use crate::lease::Leases;
 use crate::limits::SWEEP_VERSIONS_PER_SLICE;
 use crate::mutants::{self, Mutant};
@@ -26,7 +27,7 @@ use crate::outcome::Event;
 use crate::schema::{Table, meta};
 use crate::tenant::Usage;
 use crate::types::{ClusterTime, EntryId, KeyRange, Revision};
-use crate::unread::Gaps;
+use crate::unread::UnreadRanges;
 use crate::view::{Published, Reader, Tables};
 
 pub use load::read_format_level;
@@ -49,6 +50,7 @@ pub struct Keyspace {
     appended: Vec<Record>,
     /// Those in the outcome of the command being applied. Empty between commands.
     pub(crate) gaps: Gaps,
+    pub(crate) unread_ranges: Option<UnreadRanges>,
     /// Revision of the newest change, published or not.
     pub(crate) revision: Revision,
     pub(crate) compacted: Option<Revision>,
@@ -199,7 +201,7 @@ impl Keyspace {
         self.reader.engine_view().record(version)?.ok_or(EngineError::Missing { version })
     }
 
-    /// The next `KeyValue` of the response, or a [gap](crate::unread) if only the engine has its value.
+    /// The next `KeyValue` of the response, or a [gap](crate::gaps) if only the engine has its value.
     pub(crate) fn response_kv(&mut self, record: Record) -> Bytes {
         let record = self.resolve_unpublished(record);
         self.gaps.kv_or_gap(record)

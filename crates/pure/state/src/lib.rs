@@ -12,15 +12,18 @@ pub mod outcome;
 
 pub mod alarms;
 pub mod apply;
+pub mod apply_memory;
 pub mod auth;
 pub mod catalog;
 pub mod digest;
 pub mod etcd_replay;
 mod following;
 pub mod format_level;
+pub mod gaps;
 pub mod keyspace;
 pub mod lease;
 pub mod members;
+pub mod memory_room;
 pub mod mvcc;
 pub mod placement;
 pub mod recovery;

@@ -11,6 +11,7 @@
 //! Each operation that changes at least one key gets a new revision; all changes of a transaction share
 //! it. A read at a revision sees the newest version of each key up to that revision.
 
+pub mod collector;
 pub mod hash;
 pub mod history_key;
 pub mod keys;

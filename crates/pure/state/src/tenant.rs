@@ -17,6 +17,7 @@ use crate::catalog::{Catalog, Definition};
 use crate::command::auth::AuthOperation;
 use crate::command::{Alarm, Operation, Principal};
 use crate::engine::{EngineError, EngineSize, EngineView};
+use crate::gaps::Gaps;
 use crate::keyspace::{Keyspace, Opening};
 use crate::limits::LEASE_OVERHEAD_BYTES;
 use crate::mutants::{self, Mutant};
@@ -24,7 +25,7 @@ use crate::outcome::{AlarmMember, AlarmType, CommandResult, Event, Refusal};
 use crate::recovery::Recovery;
 use crate::schema::{Table, meta};
 use crate::types::{KeyspaceId, RequestId, Revision};
-use crate::unread::{Gaps, UnreadValues};
+use crate::unread::UnreadValues;
 use crate::view::{Published, Tables};
 
 pub use deletion::{DeletedRange, Deletion};
@@ -187,7 +188,7 @@ impl Tenant {
             }
         };
         let revision = self.keyspace.revision;
-        let unread = self.keyspace.gaps.take(&self.keyspace.reader);
+        let unread = self.keyspace.take_unread();
         Ok(reply.map(|(request, result)| Applied { request, revision, result, unread }))
     }
 

@@ -5,6 +5,7 @@
 
 pub mod forgetful;
 pub mod mirror;
+mod replies;
 pub mod samples;
 mod search_scale;
 

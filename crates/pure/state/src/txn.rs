@@ -15,19 +15,28 @@ use crate::command::{Compare, Put, Range, Txn, TxnOp, TxnOperation};
 use crate::engine::EngineError;
 use crate::keyspace::Keyspace;
 use crate::mutants::{self, Mutant};
+use crate::mvcc::collector::{Collector, Selection};
 use crate::mvcc::keys::Keys;
-use crate::mvcc::range::{ReadError, Selection, key_only, range_of, select};
+use crate::mvcc::range::{Collected, ReadError, key_only};
 use crate::mvcc::record::Record;
 use crate::mvcc::write::Change;
 use crate::outcome::{RangeOutcome, Refusal, TxnOutcome, TxnResponse};
 use crate::types::{KeyRange, LeaseId, Revision};
-use crate::view::{ReadView, Reader};
+use crate::unread::UnreadRange;
+use crate::view::Reader;
 
 /// Which list each transaction executes.
 struct Path {
     succeeded: bool,
     /// One per nested transaction of the chosen list, in order.
     nested: Vec<Path>,
+}
+
+/// The reads that a transaction has executed so far.
+#[derive(Default)]
+struct Reads {
+    count: usize,
+    unread: Vec<UnreadRange>,
 }
 
 fn chosen(txn: &Txn, succeeded: bool) -> &[TxnOp] {
@@ -126,6 +135,18 @@ fn is(compare: &Compare, order: Ordering) -> bool {
 /// # Panics
 /// If a step writes: the server sends those through the log.
 pub fn read_only(reader: &Reader, txn: &Txn) -> Result<TxnOutcome, ReadError> {
+    Ok(collect_read_only(reader, txn, &mut Collector::unlimited())?.outcome)
+}
+
+/// The same within the limits of `collector`.
+///
+/// # Errors
+/// As for [`read_only`], or there is not enough memory.
+pub fn collect_read_only(
+    reader: &Reader,
+    txn: &Txn,
+    collector: &mut Collector<'_>,
+) -> Result<Collected<TxnOutcome>, ReadError> {
     let view = reader.latest_loaded()?;
     let path = choose(&view, txn)?;
     // A compare that was interrupted has seen only some keys: its choice means nothing.
@@ -141,16 +162,16 @@ pub fn read_only(reader: &Reader, txn: &Txn) -> Result<TxnOutcome, ReadError> {
     for op in ops {
         if let Some(TxnOperation::Range(range)) = &op.operation {
             let mut found = if range.revision > 0 {
-                range_of(&reader.at(Revision(range.revision))?, range)?
+                collector.range(&reader.at(Revision(range.revision))?, range)?
             } else {
-                range_of(&view, range)?
+                collector.range(&view, range)?
             };
             found.revision = view.revision();
             responses.push(TxnResponse::Range(found));
         }
     }
-    view.check_budget()?;
-    Ok(TxnOutcome { revision: view.revision(), succeeded: path.succeeded, responses })
+    let outcome = TxnOutcome { revision: view.revision(), succeeded: path.succeeded, responses };
+    Collected::new(outcome, &view, collector)
 }
 
 /// Whether a put keeps the value or lease of a key that a step before it deletes: the overlap rules allow
@@ -209,7 +230,11 @@ impl Keyspace {
         if keeps_deleted_key(txn, &path, &mut Vec::new()) {
             return Ok(Err(Refusal::KeyNotFound));
         }
-        self.execute(change, txn, &path).map(Ok)
+
+        let mut reads = Reads::default();
+        let outcome = self.execute(change, txn, &path, &mut reads)?;
+        self.leave_unread(reads.unread, &change.events);
+        Ok(Ok(outcome))
     }
 
     fn check(&self, txn: &Txn, path: &Path) -> Result<(), Refusal> {
@@ -249,6 +274,7 @@ impl Keyspace {
         change: &mut Change,
         txn: &Txn,
         path: &Path,
+        reads: &mut Reads,
     ) -> Result<TxnOutcome, EngineError> {
         let ops = chosen(txn, path.succeeded);
         let mut nested = path.nested.iter();
@@ -256,7 +282,7 @@ impl Keyspace {
         for op in ops {
             responses.push(match op.operation.as_ref().expect("decoding refuses an empty step") {
                 TxnOperation::Range(range) => {
-                    let Selection { records, totals } = self.range_inside(range)?;
+                    let Selection { records, totals } = self.range_inside(range, change, reads)?;
                     let kvs = if range.keys_only {
                         records.iter().map(key_only).collect()
                     } else {
@@ -270,7 +296,7 @@ impl Keyspace {
                 }
                 TxnOperation::Txn(inner) => {
                     let path = nested.next().expect("one path per nested transaction");
-                    TxnResponse::Txn(self.execute(change, inner, path)?)
+                    TxnResponse::Txn(self.execute(change, inner, path, reads)?)
                 }
             });
         }
@@ -278,15 +304,23 @@ impl Keyspace {
     }
 
     /// A read between the writes of a transaction. It sees them, unless it has an explicit revision.
-    fn range_inside(&self, range: &Range) -> Result<Selection, EngineError> {
-        if range.revision <= 0 {
-            return select(&self.writer_keys(Revision::MAX), range);
+    ///
+    /// The applier finds only a single present key. Other reads can take any time and memory, and
+    /// stay [unread](crate::unread).
+    fn range_inside(
+        &self,
+        range: &Range,
+        change: &Change,
+        reads: &mut Reads,
+    ) -> Result<Selection, EngineError> {
+        let index = reads.count;
+        reads.count += 1;
+        if range.revision <= 0 && range.range_end.is_empty() {
+            return Collector::unlimited().select(&self.writer_keys(Revision::MAX), range);
         }
-        let revision = Revision(range.revision);
-        // A published view can count without visiting the keys; this turn is not published yet.
-        match self.reader.at(revision) {
-            Ok(view) => select(&view as &ReadView, range),
-            Err(_) => select(&self.writer_keys(revision), range),
-        }
+
+        let changes_count = if range.revision <= 0 { change.events.len() } else { 0 };
+        reads.unread.push(UnreadRange { query: range.clone(), index, changes_count });
+        Ok(Selection::default())
     }
 }

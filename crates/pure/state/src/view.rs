@@ -261,6 +261,13 @@ impl Reader {
         source.index.owns(hold).then(|| source.engine_view())
     }
 
+    /// See [`IndexReader::held_at`].
+    pub(crate) fn held_at(&self, hold: &HistoryHold, revision: Revision) -> Option<ReadView> {
+        let source = self.source.load();
+        let index = source.loaded_index().ok()?.held_at(hold, revision)?;
+        Some(self.view(&source, index, revision))
+    }
+
     /// The published state, except the keys.
     pub fn published(&self) -> Arc<Published> {
         self.source.load().published.load_full()

@@ -13,6 +13,7 @@
 use std::ops::Range;
 use std::sync::OnceLock;
 
+use crate::encode::wire_bytes;
 use crate::history::History;
 use state::engine::EngineError;
 use state::mvcc::record::{Record, RecordKind};
@@ -27,6 +28,7 @@ const LINEAR_EVENTS_MAX: usize = 16;
 pub struct EventBatch {
     events: Vec<BatchEvent>,
     groups: Vec<Group>,
+    held_bytes: usize,
     by_key: OnceLock<Vec<u32>>,
 }
 
@@ -34,7 +36,7 @@ pub struct EventBatch {
 #[derive(Debug)]
 pub(crate) struct BatchEvent {
     record: Record,
-    /// The version that the applier has replaced, which may lack its value. Events from history have none.
+    /// The version that it has replaced, which may lack its value. Events from history may have none.
     replaced: Option<Record>,
     /// The version one revision before, with its value. `None` inside: there is none.
     previous: OnceLock<Option<Record>>,
@@ -73,8 +75,10 @@ impl EventBatch {
                 }),
             }
         }
-        let events = events.into_iter().map(BatchEvent::new).collect();
-        EventBatch { events, groups, by_key: OnceLock::new() }
+        let events: Vec<_> = events.into_iter().map(BatchEvent::new).collect();
+        let events_bytes: usize = events.iter().map(|event| event.wire_bytes(true)).sum();
+        let held_bytes = size_of::<EventBatch>() + size_of_val(&events[..]) + events_bytes;
+        EventBatch { events, groups, held_bytes, by_key: OnceLock::new() }
     }
 
     /// The first revision with events in the batch.
@@ -95,12 +99,7 @@ impl EventBatch {
     /// The most memory that it takes: its records, and the previous ones with their values.
     /// Queues of batches are limited by it.
     pub fn held_bytes(&self) -> usize {
-        let event_bytes = |event: &BatchEvent| {
-            let previous_bytes = event.replaced.as_ref().map_or(0, Record::wire_bytes);
-            let previous_bytes = usize::try_from(previous_bytes).expect("it has been in memory");
-            size_of::<BatchEvent>() + event.record.bytes().len() + previous_bytes
-        };
-        size_of::<EventBatch>() + self.events.iter().map(event_bytes).sum::<usize>()
+        self.held_bytes
     }
 
     /// How many revisions it holds.
@@ -166,6 +165,11 @@ impl EventBatch {
     }
 }
 
+/// Whether a change has no previous value.
+pub(crate) fn creates_key(record: &Record) -> bool {
+    record.is_put() && record.fields().create_revision == record.revision()
+}
+
 impl BatchEvent {
     fn new(event: Event) -> BatchEvent {
         BatchEvent { record: event.record, replaced: event.previous, previous: OnceLock::new() }
@@ -173,6 +177,12 @@ impl BatchEvent {
 
     pub(crate) fn record(&self) -> &Record {
         &self.record
+    }
+
+    /// About its size in a response.
+    pub(crate) fn wire_bytes(&self, with_previous: bool) -> usize {
+        let previous = self.replaced.as_ref().filter(|_| with_previous);
+        self.record.bytes().len() + previous.map_or(0, wire_bytes)
     }
 
     pub(crate) fn key(&self) -> &[u8] {
@@ -242,7 +252,7 @@ impl BatchEvent {
 
     /// The version of the key one revision before; `None` if this event creates the key.
     fn previous_version(&self, history: &dyn History) -> Result<Option<Record>, EngineError> {
-        if self.is_put() && self.record.fields().create_revision == self.revision() {
+        if creates_key(&self.record) {
             return Ok(None);
         }
         match &self.replaced {
@@ -269,6 +279,10 @@ mod tests {
     struct OneValue(Record);
 
     impl History for OneValue {
+        fn view_of(&self, _: Revision) -> Result<crate::RevisionView, EngineError> {
+            unreachable!("no revision is large")
+        }
+
         fn revision(&self) -> Revision {
             Revision::MAX
         }

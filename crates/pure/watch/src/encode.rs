@@ -131,8 +131,8 @@ pub(crate) struct WireEvent<'a> {
 
 impl<'a> WireEvent<'a> {
     pub(crate) fn new(record: &'a Record, previous: Option<&'a Record>) -> WireEvent<'a> {
-        let mut kv_bytes = record.bytes().len();
-        let mut body_bytes = previous.map_or(0, |previous| field_bytes(previous.bytes().len()));
+        let mut kv_bytes = wire_bytes(record);
+        let mut body_bytes = previous.map_or(0, |previous| field_bytes(wire_bytes(previous)));
         if !record.is_put() {
             kv_bytes += 1 + encoded_len_varint(record.revision().0.cast_unsigned());
             body_bytes += 2;
@@ -161,6 +161,11 @@ impl<'a> WireEvent<'a> {
         }
         assert_eq!(out.len() - start, self.body_bytes, "an event has the length that was computed");
     }
+}
+
+/// The size of a record with its value, even if that is on disk.
+pub(crate) fn wire_bytes(record: &Record) -> usize {
+    usize::try_from(record.wire_bytes()).expect("it has been in memory")
 }
 
 /// The size of a length-delimited field, for field numbers below 16.

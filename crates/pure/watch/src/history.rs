@@ -4,8 +4,9 @@
 //! watching have a store of their own, small enough to be obviously right.
 
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
-use state::engine::EngineError;
+use state::engine::{EngineError, EngineView};
 use state::mvcc::index::{IndexView, ViewError};
 use state::mvcc::record::Record;
 use state::types::{Revision, Version};
@@ -62,9 +63,35 @@ pub trait History {
     /// # Errors
     /// The data is unloaded.
     fn version_at(&self, key: &[u8], revision: Revision) -> Result<Option<Record>, EngineError>;
+
+    /// Keeps the changes of `revision`, unless it is below [`History::compacted`] afterwards.
+    ///
+    /// # Errors
+    /// The data is unloaded.
+    fn view_of(&self, revision: Revision) -> Result<RevisionView, EngineError>;
+}
+
+/// See [`History::view_of`].
+pub struct RevisionView {
+    /// The keys one revision before; `None` if that is compacted.
+    pub before: Option<IndexView>,
+    /// Has the values of `before` too.
+    pub engine: Arc<dyn EngineView>,
+    pub is_resident: bool,
 }
 
 impl History for Reader {
+    fn view_of(&self, revision: Revision) -> Result<RevisionView, EngineError> {
+        let before = self.at(Revision(revision.0 - 1)).ok();
+        let view = before.clone().map_or_else(|| self.latest_loaded(), Ok);
+
+        Ok(RevisionView {
+            engine: Arc::clone(view.map_err(|_| EngineError::Unloaded)?.engine()),
+            before: before.map(|view| view.index().clone()),
+            is_resident: self.keeps_values_resident(),
+        })
+    }
+
     fn revision(&self) -> Revision {
         Reader::revision(self)
     }

@@ -47,6 +47,7 @@ mod encode;
 mod history;
 mod hub;
 mod interest;
+mod large_response;
 mod outbox;
 mod quiet;
 mod range_tree;
@@ -57,8 +58,9 @@ mod watchers;
 
 pub use batch::EventBatch;
 pub use encode::Sender;
-pub use history::History;
+pub use history::{History, RevisionView};
 pub use hub::{Deliveries, HubInput, HubRequestId, StreamId, StreamInput, WatchHub};
+pub use large_response::{LargeResponse, ResponseSize};
 pub use outbox::{MESSAGE_PREFIX_BYTES, Outbox, Responses};
 pub use quiet::NeededChanges;
 pub use request::{
@@ -70,7 +72,8 @@ pub use stream::{FinishedRead, HistoryRead, StreamConfig, WatchStream};
 /// Most revisions in one catch-up response: etcd's limit, which clients rely on.
 pub const CATCH_UP_REVISIONS_MAX: usize = 1000;
 /// Bytes after which a slice of history ends, with a whole revision: the memory of one stream that
-/// catches up, and small enough that live watchers of the stream hardly wait for it.
+/// catches up, and small enough that live watchers of the stream hardly wait for it. Previous values
+/// count. A revision that is larger by itself becomes a [`LargeResponse`].
 pub const CATCH_UP_BYTES_MAX: usize = 512 * 1024;
 /// Responses are split into fragments from this size on, added to that of the largest request.
 pub const FRAGMENT_OVERHEAD_BYTES: usize = 512 * 1024;

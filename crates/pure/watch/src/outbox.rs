@@ -9,9 +9,12 @@
 //! ```
 //!
 //! The outbox is bounded: [`Outbox::is_full`] stops every loop that fills it. It may exceed its
-//! limit by one response, because a response must carry all events of a revision, however large.
+//! limit by one response, because a response must carry all events of a revision. For a large
+//! revision it has a [`LargeResponse`] instead of the bytes.
 
 use bytes::{Buf, Bytes};
+
+use crate::large_response::LargeResponse;
 
 /// Bytes in front of each message: gRPC's compression flag and length.
 /// Source: <https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md>.
@@ -24,7 +27,10 @@ const LARGE_RESPONSE_BYTES: usize = 16 << 10;
 #[derive(Debug)]
 pub struct Outbox {
     bytes: Vec<u8>,
-    /// How many responses `bytes` contains.
+    large: Option<Box<LargeResponse>>,
+    /// Where in `bytes` the large response belongs.
+    large_at: usize,
+    /// How many responses there are.
     responses: usize,
     /// The events in these responses.
     events: usize,
@@ -36,12 +42,22 @@ impl Outbox {
     /// An empty outbox that is full at `bytes_max` bytes or `responses_max` responses.
     pub fn new(bytes_max: usize, responses_max: usize) -> Outbox {
         assert!(bytes_max > 0 && responses_max > 0, "an outbox must be able to hold something");
-        Outbox { bytes: Vec::new(), responses: 0, events: 0, bytes_max, responses_max }
+        Outbox {
+            bytes: Vec::new(),
+            large: None,
+            large_at: 0,
+            responses: 0,
+            events: 0,
+            bytes_max,
+            responses_max,
+        }
     }
 
     /// Whether the transport has to take something before more is produced.
     pub fn is_full(&self) -> bool {
-        self.bytes.len() >= self.bytes_max || self.responses >= self.responses_max
+        self.bytes.len() >= self.bytes_max
+            || self.responses >= self.responses_max
+            || self.large.is_some()
     }
 
     /// Whether there is nothing to take.
@@ -71,10 +87,20 @@ impl Outbox {
 
     pub fn take(&mut self) -> Responses {
         self.events = 0;
-        Responses {
-            framed: Bytes::from(std::mem::take(&mut self.bytes)),
-            count: std::mem::take(&mut self.responses),
-        }
+        self.responses = 0;
+
+        let mut framed = Bytes::from(std::mem::take(&mut self.bytes));
+        let large = self.large.take();
+        let after = if large.is_some() { framed.split_off(self.large_at) } else { Bytes::new() };
+        Responses { framed, large, after }
+    }
+
+    /// Appends a large response to an outbox that is not full, and fills it.
+    pub(crate) fn push_large(&mut self, response: LargeResponse) {
+        assert!(self.large.is_none(), "an outbox has one large response");
+        self.large = Some(Box::new(response));
+        self.large_at = self.bytes.len();
+        self.responses += 1;
     }
 
     /// Appends one response; `write` adds its bytes, at least `bytes_min`, and nothing else.
@@ -96,30 +122,38 @@ impl Outbox {
 }
 
 /// Responses that were taken from an [`Outbox`].
-#[derive(Clone, Debug)]
+#[derive(Debug, Default)]
 pub struct Responses {
-    framed: Bytes,
-    count: usize,
+    /// The first ones, each with its gRPC prefix: the body of an HTTP response goes on with this.
+    pub framed: Bytes,
+    pub large: Option<Box<LargeResponse>>,
+    /// The framed responses after the large one.
+    pub after: Bytes,
 }
 
 impl Responses {
-    /// All of them, each with its gRPC prefix: the body of an HTTP response goes on with this.
-    pub fn into_framed(self) -> Bytes {
-        self.framed
-    }
+    /// Each `WatchResponse` alone, without its prefix. Only tests may leave a large one to it.
+    ///
+    /// # Panics
+    /// If the large response cannot be read.
+    pub fn messages(self) -> impl Iterator<Item = Bytes> {
+        const PIECE_BYTES: usize = 64;
 
-    /// How many there are.
-    pub fn count(&self) -> usize {
-        self.count
-    }
+        let mut rest = self.framed;
+        if let Some(mut large) = self.large {
+            large.measure().and_then(|_| large.find_previous()).expect("a readable history");
+            let next = || large.next_piece(PIECE_BYTES).expect("a readable history");
+            rest = rest
+                .into_iter()
+                .chain(std::iter::from_fn(next).flatten())
+                .chain(self.after)
+                .collect();
+        }
 
-    /// Each `WatchResponse` alone, without its prefix. Shares memory, copies nothing.
-    pub fn messages(&self) -> impl Iterator<Item = Bytes> + '_ {
-        let mut rest = self.framed.clone();
-        (0..self.count).map(move |_| {
-            rest.advance(1);
+        std::iter::from_fn(move || {
+            rest.try_get_u8().ok()?;
             let message_bytes = rest.get_u32() as usize;
-            rest.split_to(message_bytes)
+            Some(rest.split_to(message_bytes))
         })
     }
 }
@@ -149,8 +183,8 @@ mod tests {
         assert!(outbox.is_full());
         let responses = outbox.take();
         assert!(outbox.is_empty() && !outbox.is_full());
+        assert_eq!(&responses.framed[..13], b"\0\0\0\0\x03abc\0\0\0\0\0");
         let messages: Vec<Bytes> = responses.messages().collect();
         assert_eq!(messages, [&b"abc"[..], &b""[..], &b"\x07"[..]]);
-        assert_eq!(&responses.into_framed()[..13], b"\0\0\0\0\x03abc\0\0\0\0\0");
     }
 }

@@ -1,23 +1,26 @@
 //! A tree of accounts for bytes or connections.
 //!
 //! ```text
-//! requests: 90 ─┬ 10.0.0.7: at most 45 ─┬ connection: at most 30
+//! requests: 64 ─┬ 10.0.0.7: at most 56 ─┬ connection: at most 49
 //!               │                       └ connection
-//!               └ 10.0.0.8
+//!               └ a tenant: at most 32
 //! ```
 //!
-//! An account may hold as much as remains free in its parent. So whoever takes all it can leaves as much to the others, and no
-//! account needs to know how many others there are. Nobody waits for a budget, because a waiting request needs memory too.
+//! An account may hold a part of what the others leave free in its parent. So whoever takes all it
+//! can leaves something, and no account needs to know how many others there are.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 
-/// Twenty addresses that take all they can leave nothing. So a child of the root that holds at most one of so many parts of it
-/// is *modest*, and may exceed it by one of [`MODEST_EXTRA_DIVISOR`] parts.
+/// A few accounts that take all they can leave nothing. So one that holds at most one of so many
+/// parts of the root is *modest*, and may exceed its share.
 const MODEST_DIVISOR: u64 = 1024;
-const MODEST_EXTRA_DIVISOR: u64 = 8;
+/// A modest address may fill so many sixteenths of the root.
+const MODEST_ADDRESS_SIXTEENTHS: u64 = 18;
+/// The same for a modest connection, whatever its address holds.
+const MODEST_CONNECTION_SIXTEENTHS: u64 = 15;
 
 /// An account. Clones share it.
 #[derive(Clone, Debug)]
@@ -29,6 +32,8 @@ struct Account {
     taken: AtomicU64,
     max: AtomicU64,
     parent: Option<Budget>,
+    /// Its share of what the others leave free in the parent.
+    eighths: u64,
 }
 
 /// An amount that counts in an account and its ancestors until it is dropped.
@@ -41,16 +46,23 @@ pub struct Reservation {
 impl Budget {
     /// The root of a tree.
     pub fn new(max: u64) -> Budget {
-        Budget(Arc::new(Account { taken: 0.into(), max: max.into(), parent: None }))
+        Budget(Arc::new(Account { taken: 0.into(), max: max.into(), parent: None, eighths: 8 }))
     }
 
+    /// A child that may take half of what is free.
     pub fn child(&self) -> Budget {
-        self.child_up_to(u64::MAX)
+        self.child_with(4, u64::MAX)
     }
 
-    /// A child that never holds more than `max`, however much is free.
-    pub fn child_up_to(&self, max: u64) -> Budget {
-        Budget(Arc::new(Account { taken: 0.into(), max: max.into(), parent: Some(self.clone()) }))
+    /// A child that may take seven eighths of what is free, up to `max`. One address or connection
+    /// may carry all the traffic of a cluster.
+    pub fn large_child(&self, max: u64) -> Budget {
+        self.child_with(7, max)
+    }
+
+    fn child_with(&self, eighths: u64, max: u64) -> Budget {
+        let parent = Some(self.clone());
+        Budget(Arc::new(Account { taken: 0.into(), max: max.into(), parent, eighths }))
     }
 
     /// Reservations above the new size stay valid.
@@ -74,7 +86,7 @@ impl Budget {
     }
 
     /// Takes an amount of any size, unless the account is full already: for a message that may be larger than its budget.
-    pub fn overdraw(&self, amount: u64) -> Option<Reservation> {
+    fn overdraw(&self, amount: u64) -> Option<Reservation> {
         let mut reservation = self.empty();
         reservation.force(amount);
         self.has_room(amount).then_some(reservation)
@@ -86,22 +98,30 @@ impl Budget {
     }
 
     fn free(&self, ignored: u64) -> Option<u64> {
-        let max = match &self.0.parent {
-            Some(parent) => self.max().min(parent.free(ignored)?),
-            None => self.max(),
-        };
-        max.checked_sub(self.taken() - ignored)
+        let taken = self.taken() - ignored;
+        let Some(parent) = &self.0.parent else { return self.max().checked_sub(taken) };
+
+        let share =
+            (parent.free(ignored)?.saturating_add(taken)).saturating_mul(self.0.eighths) / 8;
+        share.min(self.max()).checked_sub(taken)
     }
 
     fn is_modest(&self, ignored: u64) -> bool {
         let Some(parent) = &self.0.parent else { return false };
+        let root = self.root();
         let taken = self.taken() - ignored;
-        if parent.0.parent.is_some() {
-            return taken <= self.max() && parent.is_modest(ignored);
-        }
-        let max = parent.max();
-        taken <= max / MODEST_DIVISOR
-            && parent.taken() - ignored <= max + max / MODEST_EXTRA_DIVISOR
+
+        let is_address = parent.0.parent.is_none();
+        let sixteenths =
+            if is_address { MODEST_ADDRESS_SIXTEENTHS } else { MODEST_CONNECTION_SIXTEENTHS };
+        let is_modest = taken <= root.max() / MODEST_DIVISOR
+            && root.taken() - ignored <= (root.max() / 16).saturating_mul(sixteenths);
+
+        taken <= self.max() && (is_modest || parent.is_modest(ignored))
+    }
+
+    pub(crate) fn root(&self) -> &Budget {
+        self.0.parent.as_ref().map_or(self, Budget::root)
     }
 
     pub(crate) fn max(&self) -> u64 {
@@ -127,6 +147,13 @@ impl Reservation {
             self.release(amount);
         }
         fits
+    }
+
+    /// Grows or shrinks to `amount`, as [`Reservation::grow`] does.
+    #[must_use]
+    pub fn resize(&mut self, amount: u64) -> bool {
+        self.release(self.amount.saturating_sub(amount));
+        amount == self.amount || self.grow(amount - self.amount)
     }
 
     /// Counts memory that is in use already, whether it fits or not.
@@ -203,25 +230,33 @@ mod tests {
     }
 
     #[test]
-    fn each_level_leaves_as_much_as_it_takes() {
-        let root = Budget::new(90);
-        let address = root.child();
-        assert_eq!(take_all(&root).amount(), 90);
-        assert_eq!(take_all(&address).amount(), 45);
-        let greedy = take_all(&address.child());
-        assert_eq!(greedy.amount(), 30);
-        assert_eq!(take_all(&address.child()).amount(), 10, "another connection of the address");
-        assert_eq!(take_all(&root.child().child()).amount(), 20, "one of another address");
+    fn each_level_leaves_a_part_to_the_others() {
+        let root = Budget::new(512);
+        let address = root.large_child(u64::MAX);
+        assert_eq!(take_all(&root).amount(), 512);
+        assert_eq!(take_all(&root.child()).amount(), 256);
+        assert_eq!(take_all(&address).amount(), 448);
+
+        let greedy = take_all(&address.large_child(u64::MAX));
+        assert_eq!(greedy.amount(), 392);
+        assert_eq!(take_all(&address.large_child(u64::MAX)).amount(), 49, "another connection");
+        assert_eq!(take_all(&root.large_child(u64::MAX)).amount(), 105, "another address");
+
         drop(greedy);
         assert_eq!((root.taken(), address.taken()), (0, 0));
     }
 
     #[test]
-    fn an_address_with_many_connections_leaves_half() {
-        let root = Budget::new(1000);
-        let address = root.child();
-        let _held: Vec<_> = (0..1000).map(|_| take_all(&address.child())).collect();
-        assert_eq!(root.taken(), 499);
+    fn greedy_connections_leave_room_for_a_modest_one_and_for_other_addresses() {
+        let root = Budget::new(16 << 20);
+        let address = root.large_child(u64::MAX);
+        let greedy = |_| take_all(&address.large_child(u64::MAX));
+
+        let mut held: Vec<_> = (0..50).map(greedy).collect();
+        assert!(address.large_child(u64::MAX).take(8192).is_some());
+
+        held.extend((0..1000).map(greedy));
+        assert_eq!(root.taken(), 15 << 20);
     }
 
     #[test]
@@ -237,7 +272,7 @@ mod tests {
     #[test]
     fn a_child_can_have_a_smaller_size_and_a_root_another_one() {
         let root = Budget::new(1 << 30);
-        assert_eq!(take_all(&root.child().child_up_to(7)).amount(), 7);
+        assert_eq!(take_all(&root.child().large_child(7)).amount(), 7);
         let mut held = root.take(100).expect("it fits");
         root.set_max(50);
         assert!(root.take(1).is_none());

@@ -53,6 +53,7 @@ pub struct Clients {
     /// The parents of the accounts of each client.
     requests: Budget,
     streams: Budget,
+    lists: Budget,
     /// For the requests of all clients together.
     all: Bucket,
     /// Identifies the user of the last request. Races between threads change a pause at most.
@@ -81,6 +82,7 @@ enum Name<'a> {
 pub struct Client {
     pub requests: Budget,
     pub streams: Budget,
+    pub lists: Budget,
     pub(crate) connections: Budget,
     /// One permit for each thread that checks passwords, so that addresses take turns.
     pub logins: Arc<Semaphore>,
@@ -88,12 +90,12 @@ pub struct Client {
 }
 
 impl Clients {
-    pub(crate) fn new(requests: Budget, streams: Budget) -> Clients {
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    pub(crate) fn new(requests: Budget, streams: Budget, lists: Budget, cores: usize) -> Clients {
         Clients {
             table: RwLock::default(),
             requests,
             streams,
+            lists,
             all: Bucket::default(),
             last_user: 0.into(),
             alternations: Bucket::default(),
@@ -182,13 +184,19 @@ impl Clients {
         drop(table);
         let mut table = self.table.write();
         table.prune();
-        Arc::clone(table.clients.entry(owned()).or_insert_with(|| self.new_client()))
+        Arc::clone(
+            table
+                .clients
+                .entry(owned())
+                .or_insert_with(|| self.new_client(|budget| budget.large_child(u64::MAX))),
+        )
     }
 
-    pub(crate) fn new_client(&self) -> Arc<Client> {
+    pub(crate) fn new_client(&self, child: fn(&Budget) -> Budget) -> Arc<Client> {
         Arc::new(Client {
-            requests: self.requests.child(),
-            streams: self.streams.child(),
+            requests: child(&self.requests),
+            streams: child(&self.streams),
+            lists: child(&self.lists),
             connections: Budget::new(u64::MAX),
             logins: Arc::new(Semaphore::new(self.password_threads)),
             bucket: Bucket::default(),
@@ -229,7 +237,7 @@ mod tests {
     use super::*;
 
     fn clients() -> Clients {
-        Clients::new(Budget::new(0), Budget::new(0))
+        Clients::new(Budget::new(0), Budget::new(0), Budget::new(0), 2)
     }
 
     fn limits(flags: &[&str]) -> Limits {

@@ -259,6 +259,8 @@ mod tests {
 
     use tokio::time::{Instant, timeout};
 
+    use state::memory_room::MemoryRoom;
+
     use super::*;
 
     fn limits(kinds: &[bool], total: &RangeInclusive<usize>) -> ConnectionLimits {
@@ -283,6 +285,11 @@ mod tests {
             held.push((slot, counted));
         }
         held
+    }
+
+    fn free_memory_for(slots: &EndpointSlots, connections: u64) {
+        let unused_bytes = slots.admission.shares.reserve + connections * CONNECTION_BYTES;
+        slots.admission.set_memory(unused_bytes, MemoryRoom::Enough);
     }
 
     #[test]
@@ -311,12 +318,12 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn there_are_more_slots_while_memory_is_free() {
         let slots = Arc::clone(&limits(&[true], &(160..=1000)).0[0]);
-        slots.admission.resize(Some(5000 * CONNECTION_BYTES));
+        free_memory_for(&slots, 5000);
         assert_eq!(fill(&slots, 7).await.len(), 990, "the open files limit them");
-        slots.admission.resize(Some(500 * CONNECTION_BYTES));
+        free_memory_for(&slots, 500);
         let proxy = fill(&slots, 7).await;
         assert_eq!(proxy.len(), 509);
-        slots.admission.resize(None);
+        free_memory_for(&slots, 0);
         assert_eq!(fill(&slots, 8).await.len(), 10, "the spare slots stay");
         drop(proxy);
         assert_eq!(fill(&slots, 7).await.len(), 150);
@@ -343,7 +350,7 @@ mod tests {
         assert_eq!(fill(&slots, 3).await.len(), 3);
         assert_eq!(fill(&slots, 999).await.len(), 150);
         let growing = Arc::clone(&limits(&[true], &(160..=1000)).0[0]);
-        growing.admission.resize(Some(5000 * CONNECTION_BYTES));
+        free_memory_for(&growing, 5000);
         assert_eq!(fill(&growing, 0).await.len(), 500);
     }
 

@@ -22,7 +22,7 @@ mod duty_cycle;
 mod pool;
 mod shares;
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 
 pub use budget::{Budget, QueueBudget, Reservation, hold};
 pub use clients::tenant::TenantAccount;
@@ -31,9 +31,13 @@ pub use duty_cycle::{Busy, DutyCycle};
 use holds::Holds;
 pub use pool::{Pool, Running, Stopped};
 pub use shares::Shares;
+use state::memory_room::MemoryRoom;
 
-/// While memory is scarce, the budgets of clients are divided by this. Then they fit into the reserve.
-const SCARCE_DIVISOR: u64 = 4;
+/// The three budgets of clients each get one of so many parts of the free memory.
+const FREE_MEMORY_PARTS: u64 = 3;
+
+/// They shrink no further than to their shares divided by this. Then they fit into the reserve.
+const SHARE_DIVISOR_MAX: u64 = 4;
 
 /// The budgets and clients of a member. [`Shares`] describes each budget.
 #[derive(Debug)]
@@ -44,79 +48,116 @@ pub struct Admission {
     pub streams: Budget,
     pub lists: Budget,
     pub commands: QueueBudget,
+    /// What small commands make the applier allocate. It may take all free memory.
+    pub applying: Budget,
     pub peers: Budget,
     pub clients: Clients,
     pub busy: Busy,
     pub holds: Holds,
-    free_memory_bytes: AtomicU64,
+    /// The limit less the memory of the process.
+    unused_bytes: AtomicU64,
+    room: AtomicU8,
 }
 
 impl Admission {
     pub fn new(shares: Shares) -> Admission {
-        let [requests, liveness, streams] =
-            [shares.requests, shares.liveness, shares.streams].map(Budget::new);
+        let [requests, liveness, streams, lists] =
+            [shares.requests, shares.liveness, shares.streams, shares.lists].map(Budget::new);
         Admission {
-            clients: Clients::new(requests.clone(), streams.clone()),
+            clients: Clients::new(requests.clone(), streams.clone(), lists.clone(), shares.cores()),
             commands: QueueBudget { all: Budget::new(shares.commands), small: liveness.child() },
             requests,
             liveness,
             streams,
-            lists: Budget::new(shares.lists),
+            lists,
+            applying: Budget::new(u64::MAX),
             peers: Budget::new(shares.peers),
             busy: Busy::default(),
             holds: Holds::default(),
-            free_memory_bytes: AtomicU64::new(u64::MAX),
+            unused_bytes: AtomicU64::new(u64::MAX),
+            room: AtomicU8::new(MemoryRoom::Enough as u8),
             shares,
         }
     }
 
-    /// Resizes the budgets to what the data and the traffic leave of the memory, again and again.
-    pub async fn watch_memory(&self, used: impl Fn() -> u64) {
-        let Some(limit) = self.shares.limit else { return };
-        memory::watch(limit, self.shares.reserve, used, |free| self.resize(free)).await;
-    }
+    /// Takes a sample of the memory, and resizes the budgets to what is left.
+    pub fn set_memory(&self, unused_bytes: u64, room: MemoryRoom) {
+        self.unused_bytes.store(unused_bytes, Ordering::Relaxed);
+        self.room.store(room as u8, Ordering::Relaxed);
+        self.applying.set_max(unused_bytes);
 
-    /// Whether requests that need much memory must be refused.
-    pub fn is_memory_scarce(&self) -> bool {
-        self.free_memory_bytes() == 0
-    }
-
-    /// What the process may still take before memory is scarce, as of the last sample.
-    pub fn free_memory_bytes(&self) -> u64 {
-        self.free_memory_bytes.load(Ordering::Relaxed)
-    }
-
-    /// `free` is the memory beyond the reserve; `None` while it is scarce.
-    fn resize(&self, free: Option<u64>) {
-        let Shares { requests, requests_max, streams, lists, unread_max, .. } = self.shares;
-        self.free_memory_bytes.store(free.unwrap_or(0), Ordering::Relaxed);
-        let divisor = if free.is_some() { 1 } else { SCARCE_DIVISOR };
-        // The clients of a proxy exceed a share for a moment. A request may be reserved before it takes memory, and a growing
-        // list may have allocated twice its bytes, so these two get smaller parts.
-        for (budget, share, max, parts) in [
-            (&self.requests, requests, requests_max, 4),
-            (&self.streams, streams, unread_max, 2),
-            (&self.lists, lists, unread_max, 4),
+        let Shares { requests, requests_max, streams, lists, unread_max, reserve, .. } =
+            self.shares;
+        for (budget, share, max) in [
+            (&self.requests, requests, requests_max),
+            (&self.streams, streams, unread_max),
+            (&self.lists, lists, unread_max),
         ] {
-            let spare = free.map_or(0, |free| (free + budget.taken()) / parts).min(max);
-            budget.set_max(spare.max(share / divisor));
+            let free = unused_bytes.saturating_add(budget.taken()).saturating_sub(reserve / 2);
+            let size = if max == u64::MAX { free / FREE_MEMORY_PARTS } else { free.min(share) };
+            budget.set_max(size.max(share / SHARE_DIVISOR_MAX));
         }
+    }
+
+    /// Whether new data fits, as of the last sample.
+    pub fn memory_room(&self) -> MemoryRoom {
+        MemoryRoom::ALL[usize::from(self.room.load(Ordering::Relaxed))]
+    }
+
+    /// The limit less the memory of the process, as of the last sample.
+    pub fn unused_bytes(&self) -> u64 {
+        self.unused_bytes.load(Ordering::Relaxed)
+    }
+
+    /// The same without the reserve.
+    pub fn free_memory_bytes(&self) -> u64 {
+        self.unused_bytes().saturating_sub(self.shares.reserve)
+    }
+
+    /// The memory that requests and messages have reserved.
+    pub fn traffic_bytes(&self) -> u64 {
+        let budgets = [&self.requests, &self.streams, &self.lists, &self.commands.all, &self.peers];
+        budgets.map(Budget::taken).iter().sum()
+    }
+
+    /// What a response of this size counts in `budget`; `None` if the memory has no room for it.
+    ///
+    /// It counts for less than half of the budget. So one response may be larger than the budget,
+    /// and still leaves room for smaller ones.
+    pub fn charge_for(&self, budget: &Budget, bytes: u64) -> Option<u64> {
+        let charged_max = budget.root().max() / 16 * 7;
+        (bytes <= charged_max.max(self.free_memory_bytes() / 2)).then(|| bytes.min(charged_max))
     }
 }
 
-#[test]
-fn budgets_get_a_part_of_the_free_memory_and_little_when_it_is_scarce() {
-    let config =
-        config::Config::from_flags(&["--max-memory-bytes=536870912"]).expect("valid").config;
-    let admission = Admission::new(Shares::new(&config.limits));
-    let sizes_mib = |free_mib: Option<u64>| {
-        admission.resize(free_mib.map(|mib| mib << 20));
-        [&admission.requests, &admission.streams, &admission.lists]
-            .map(|budget| (0..).take_while(|mib| budget.take(mib << 20).is_some()).last())
-            .map(|mib| mib.expect("nothing always fits"))
-    };
-    assert_eq!(sizes_mib(Some(8000)), [2000, 4000, 2000], "no fixed size limits them");
-    assert_eq!(sizes_mib(Some(400)), [128, 200, 100]);
-    assert_eq!(sizes_mib(Some(10)), [128, 64, 32]);
-    assert_eq!(sizes_mib(None), [32, 16, 8]);
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A member with 512 MiB, of which so many are unused.
+    fn admission(flag: &str, unused_mib: u64) -> Admission {
+        let loaded = config::Config::from_flags(&["--max-memory-bytes=536870912", flag]);
+        let admission = Admission::new(Shares::new(&loaded.expect("valid").config.limits));
+        admission.set_memory(unused_mib << 20, MemoryRoom::Enough);
+        admission
+    }
+
+    #[test]
+    fn budgets_follow_the_free_memory_unless_a_flag_sets_them() {
+        let sizes_mib = |flag, unused_mib| {
+            let Admission { requests, streams, lists, .. } = admission(flag, unused_mib);
+            [requests, streams, lists].map(|budget| budget.max() >> 20)
+        };
+        assert_eq!(sizes_mib("--name=a", 482), [150, 150, 150]);
+        assert_eq!(sizes_mib("--name=a", 10), [32, 16, 8]);
+        assert_eq!(sizes_mib("--max-in-flight-bytes=419430400", 482), [400, 150, 150]);
+        assert_eq!(sizes_mib("--max-unread-bytes=1048576", 482), [150, 1, 1]);
+    }
+
+    #[test]
+    fn a_response_may_exceed_its_budget_but_not_the_free_memory() {
+        let admission = admission("--max-unread-bytes=1048576", 264);
+        let charge = |bytes| admission.charge_for(&admission.lists.child(), bytes);
+        assert_eq!([1000, 100 << 20, 101 << 20].map(charge), [Some(1000), Some(448 << 10), None]);
+    }
 }

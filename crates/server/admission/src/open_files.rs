@@ -9,8 +9,13 @@
 //!
 //! It only computes the shares: the listeners and RocksDB enforce them.
 
+use std::num::NonZeroUsize;
+use std::ops::RangeInclusive;
+
 use config::{Config, Engine};
 use rustix::process::{Resource, getrlimit};
+
+use crate::shares::{CONNECTION_BYTES, Shares};
 
 /// Connections that other members may have open to one address of this member. Each has two, and more for snapshots and
 /// hashes; the rest is for tools that ask for versions and members.
@@ -70,6 +75,17 @@ impl FileShares {
     }
 }
 
+impl Shares {
+    /// The connections of clients and monitoring, within the limit on open files: `--max-connections`, or else from their share up to
+    /// half of the memory, as far as that is free.
+    pub fn connection_counts(&self, config: &Config) -> RangeInclusive<usize> {
+        let files = FileShares::new(config).client_connections;
+        let count = |share| config.limits.connections.map_or(share, NonZeroUsize::get).min(files);
+        let half = self.limit.unwrap_or(u64::MAX) / 2 / CONNECTION_BYTES;
+        count(self.connections)..=count(usize::try_from(half).unwrap_or(usize::MAX))
+    }
+}
+
 fn files_max() -> usize {
     let limit = getrlimit(Resource::Nofile).current.and_then(|limit| limit.try_into().ok());
     limit.unwrap_or(usize::MAX).min(FILES_UNLIMITED)
@@ -84,7 +100,7 @@ fn reserved(config: &Config) -> usize {
 
 /// The number of threads that serve clients.
 pub fn connection_threads(config: &Config) -> usize {
-    let cores = || std::thread::available_parallelism().map_or(1, usize::from);
+    let cores = || Shares::new(&config.limits).cores();
     config.threads.clients.map_or_else(|| default_threads(cores(), files_max()), usize::from)
 }
 

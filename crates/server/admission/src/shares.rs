@@ -1,22 +1,23 @@
 //! The size of each budget: a part of the memory that the process may use.
 //!
 //! Each kind of traffic has its own part, so that a flood of one kind takes nothing from the others. Together they leave the reserve
-//! free. The data has no part: it may use all that the traffic does not use. When [`memory`](crate::memory) becomes scarce, the
-//! parts of clients shrink.
+//! free. The data has no part: it may use all that the traffic does not use. The parts of clients grow and shrink with the
+//! free [`memory`].
 
-use std::num::{NonZeroU64, NonZeroUsize};
-use std::ops::RangeInclusive;
+use std::num::NonZeroU64;
 
-use config::{Config, Limits, RECOMMENDED_REQUEST_BYTES, WATCH_QUEUES_BYTES_MIN};
+use config::{Limits, RECOMMENDED_REQUEST_BYTES, WATCH_QUEUES_BYTES_MIN};
 
 use crate::memory;
-use crate::open_files::FileShares;
 
 /// The limit consists of so many parts.
 const PARTS: u64 = 32;
 
 /// The memory of an idle connection: its task, the buffers of HTTP/2, and the session of TLS.
 pub(crate) const CONNECTION_BYTES: u64 = 32 << 10;
+
+/// The allocator keeps a few MiB for each thread that has handled large messages.
+const BYTES_PER_THREAD: u64 = 32 << 20;
 
 /// Sizes in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,13 +56,15 @@ impl Shares {
         Shares::of(limits, limits.memory.limit.map(NonZeroU64::get).or_else(memory::available))
     }
 
-    /// The connections of clients and monitoring, within the limit on open files: `--max-connections`, or else from their share up to
-    /// half of the memory, as far as that is free.
-    pub fn connection_counts(&self, config: &Config) -> RangeInclusive<usize> {
-        let files = FileShares::new(config).client_connections;
-        let count = |share| config.limits.connections.map_or(share, NonZeroUsize::get).min(files);
-        let half = self.limit.unwrap_or(u64::MAX) / 2 / CONNECTION_BYTES;
-        count(self.connections)..=count(usize::try_from(half).unwrap_or(usize::MAX))
+    /// How many of the `wanted` threads of one kind the memory allows.
+    pub fn threads(&self, wanted: usize) -> usize {
+        let allowed = usize::try_from(self.limit.unwrap_or(u64::MAX) / BYTES_PER_THREAD);
+        wanted.min(allowed.unwrap_or(usize::MAX)).max(1)
+    }
+
+    /// The cores that a member has the memory to use.
+    pub fn cores(&self) -> usize {
+        self.threads(std::thread::available_parallelism().map_or(1, usize::from))
     }
 
     fn of(limits: &Limits, limit: Option<u64>) -> Shares {
@@ -73,9 +76,9 @@ impl Shares {
         let largest = (limits.request_bytes as u64).max(RECOMMENDED_REQUEST_BYTES) + (1 << 20);
         Shares {
             limit,
-            // Twice the reserve must become free again.
+            // The capacity for data leaves twice the reserve free.
             reserve: or(flags.reserve, bytes / PARTS * 4).min(bytes / 3),
-            // One connection gets a third, which must fit the largest request while others hold some.
+            // It may shrink to a quarter.
             requests: or(flags.requests, part(8, 528)).max(4 * largest),
             requests_max: or(flags.requests, u64::MAX),
             connection_requests: or(flags.connection_requests, u64::MAX).max(largest),
@@ -124,6 +127,11 @@ mod tests {
         let one = |flag| of(1 << 30, &[flag]).connection_requests / MIB;
         assert_eq!(one("--max-in-flight-bytes-per-connection=33554432"), 32);
         assert_eq!(one("--max-in-flight-bytes-per-connection=1"), 11);
+    }
+
+    #[test]
+    fn a_small_container_on_a_large_machine_has_few_threads() {
+        assert_eq!([MIB, 256 * MIB, 8 << 30].map(|limit| of(limit, &[]).threads(96)), [1, 8, 96]);
     }
 
     #[test]

@@ -14,6 +14,7 @@ use member::requests::replies::RequestError;
 use state::engine::EngineError;
 use state::mvcc::range::ReadError;
 use state::outcome::Refusal;
+use telemetry::metrics::METRICS;
 use tonic::{Code, Status};
 
 /// The result of a call.
@@ -94,6 +95,7 @@ errors! {
     TooManyWatches = ResourceExhausted, "etcdserver: too many watches";
     TooManyLeases = ResourceExhausted, "etcdserver: too many leases";
     TooManyConnections = ResourceExhausted, "etcdserver: too many connections of this keyspace";
+    TooLargeForMemory = ResourceExhausted, "etcdserver: the request needs more memory than is free";
     RateExceeded = ResourceExhausted, "etcdserver: too many requests per second";
     NoLeader = Unavailable, "etcdserver: no leader";
     NotLeader = FailedPrecondition, "etcdserver: not leader";
@@ -255,12 +257,27 @@ impl From<EngineError> for EtcdError {
         if matches!(error, EngineError::HoldEnded) {
             return EtcdError::HoldEnded;
         }
+        if matches!(error, EngineError::NoMemory) {
+            return no_memory();
+        }
         if matches!(error, EngineError::Unloaded) {
             return EtcdError::Installing;
         }
         tracing::error!(error = &error as &dyn std::error::Error, "failed to read from the engine");
         EtcdError::StorageFailed
     }
+}
+
+/// Counts a rejection for a lack of memory.
+pub(crate) fn no_memory() -> EtcdError {
+    METRICS.refused("memory");
+    EtcdError::TooManyRequests
+}
+
+/// The same for a request that would not fit even if it were the only one.
+pub(crate) fn too_large_for_memory() -> EtcdError {
+    METRICS.refused("memory");
+    EtcdError::TooLargeForMemory
 }
 
 #[cfg(test)]

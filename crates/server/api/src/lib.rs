@@ -45,6 +45,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize};
 use futures_util::future::BoxFuture;
 use state::alarms::Quota;
 use state::command::Operation;
+use state::memory_room::MemoryRoom;
 use state::outcome::Outcome;
 use tokio::sync::{SetOnce, mpsc};
 use tokio_util::sync::CancellationToken;
@@ -60,11 +61,14 @@ pub use calls::cluster::repair_findings::RepairFinding;
 pub use calls::cluster::settings::{ReloadError, SettingsRequest};
 pub use calls::keyspace::batch::BatchOutcome;
 pub use calls::keyspace::election::LeaderObserver;
+pub use calls::keyspace::large_message::LargeMessage;
 pub use calls::keyspace::lease::GrantedLease;
-pub use calls::keyspace::list::{List, WHOLE_LIST_BYTES};
+pub use calls::keyspace::list::List;
 pub use calls::keyspace::maintenance::MemberStatus;
 pub use calls::keyspace::members::UpgradeStatus;
 pub use calls::keyspace::open_watches::AuthorizedWatch;
+pub use calls::keyspace::pieces::{MESSAGE_BYTES_MAX, PIECE_BYTES, Pieces};
+pub use calls::keyspace::response_values::{PartialReply, Unread, WHOLE_LIST_BYTES};
 pub use calls::keyspace::snapshot::{SnapshotPart, SnapshotReader};
 pub use error::{EtcdError, Result};
 pub use tenancy::keyspace_settings::PortCheck;
@@ -85,7 +89,7 @@ use access::store::{AuthorizedStore, WriteReply};
 use accounting::{Accounts, LeaseOwners};
 use audit::log::{AuditError, AuditLog};
 use calls::keyspace::open_watches::OpenWatches;
-use limits::{memory_budget, size};
+use limits::size;
 use tenancy::routing::{Tenancy, TenantApis};
 
 /// Threads for snapshots and hashes: one that waits for its client takes none, see `snapshot`.
@@ -228,6 +232,11 @@ impl SharedResources {
     ) -> Result<SharedResources, ApiError> {
         let (config, admission) = (handle.config(), Arc::clone(handle.admission()));
         let password_threads = admission.clients.password_threads();
+        let mut readers = config.threads.readers;
+        if config.threads.has_default_readers {
+            readers = admission.shares.threads(readers);
+        }
+
         Ok(SharedResources {
             audit: config.audit.as_ref().map(AuditLog::open).transpose()?,
             passwords: Passwords::new(
@@ -235,8 +244,8 @@ impl SharedResources {
                 config.auth.logins,
                 password_threads,
             )?,
-            readers: Pool::new("reader", config.threads.readers)?,
-            short_readers: Pool::new("short-reader", config.threads.readers)?,
+            readers: Pool::new("reader", readers)?,
+            short_readers: Pool::new("short-reader", readers)?,
             scans: Pool::new("scan", SCAN_THREADS)?,
             admission,
             draining,
@@ -296,8 +305,8 @@ impl KeyspaceApi {
         if cost_bytes == 0 {
             return Ok(());
         }
-        if self.shared.admission.is_memory_scarce() {
-            return Err(memory_budget::no_memory());
+        if self.shared.admission.memory_room() != MemoryRoom::Enough {
+            self.wait_for_memory().await?;
         }
         if self.store.quota_available(cost_bytes)
             || Box::pin(self.store.quota_available_after_sweep(cost_bytes)).await?
@@ -351,6 +360,17 @@ impl KeyspaceApi {
         operation: Operation,
         request_bytes: usize,
     ) -> Result<Reply<Outcome>> {
+        let written = self.propose_partly(caller, operation, request_bytes).await?;
+        self.complete(caller, written).await
+    }
+
+    /// The same, but the values of a large response stay unread.
+    async fn propose_partly(
+        &self,
+        caller: &Caller,
+        operation: Operation,
+        request_bytes: usize,
+    ) -> Result<PartialReply<Outcome>> {
         if self.must_confirm_route(caller) {
             Box::pin(self.confirm_route(caller)).await?;
         }
@@ -363,13 +383,14 @@ impl KeyspaceApi {
         if self.check_command(&operation).is_err() {
             Box::pin(self.confirm_refusal(caller, &operation)).await?;
         }
+        let _memory = self.reserve_for_applier(operation.request())?;
         let WriteReply { reply, unread } = match self.shared.audit {
             None => self.store.propose(operation, caller).await?,
             Some(_) => Box::pin(self.propose_audited(caller, operation)).await?,
         };
         match unread {
-            None => Ok(reply),
-            Some(unread) => self.read_response_values(reply, *unread).await,
+            None => Ok(PartialReply { reply, unread: Unread::of_write(None) }),
+            Some(unread) => self.read_response_values(caller, reply, *unread).await,
         }
     }
 

@@ -222,6 +222,7 @@ pub struct Threads {
     pub clients: Option<NonZeroUsize>,
     /// For reads that take long or wait for a disk.
     pub readers: usize,
+    pub has_default_readers: bool,
 }
 
 /// What a member shows about itself.

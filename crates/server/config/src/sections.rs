@@ -201,6 +201,7 @@ fn threads(settings: &Settings) -> Result<Threads, InvalidConfig> {
     Ok(Threads {
         clients: NonZeroUsize::new(bounded_size(settings, "client-threads", CLIENT_THREADS)?),
         readers: bounded_size(settings, "reader-threads", READER_THREADS)?,
+        has_default_readers: !settings.is_set("reader-threads"),
     })
 }
 

@@ -23,7 +23,6 @@ use http::{HeaderMap, Request, Response, header};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::grpc::health::v1 as health_pb;
 use prost::Message;
-use state::outcome::{TxnOutcome, TxnResponse};
 use telemetry::metrics::{CallMetrics, METRICS};
 use telemetry::shutdown::Shutdown;
 use telemetry::supervised;
@@ -75,6 +74,7 @@ mod health;
 mod idle_timeout;
 mod keep_alive;
 mod keyspaces;
+mod kv;
 mod lock_and_election;
 mod messages;
 mod range_stream;
@@ -338,52 +338,8 @@ fn message(message: impl Message) -> Result<GrpcBody, Status> {
     Ok(GrpcBody::message(&message))
 }
 
-/// Whether a transaction has executed more than reads.
-fn has_changes(outcome: &TxnOutcome) -> bool {
-    outcome.responses.iter().any(|response| match response {
-        TxnResponse::Range(_) => false,
-        TxnResponse::Put(_) | TxnResponse::DeleteRange(_) => true,
-        TxnResponse::Txn(inner) => has_changes(inner),
-    })
-}
-
 /// The methods of each service. Each function returns `None` for an unknown method.
 impl Call<'_> {
-    fn kv(self, method: &str) -> Option<ResponseFuture> {
-        Some(match method {
-            "Range" => self.hot_unary(async |api, caller, request: pb::RangeRequest| {
-                if api.is_learner() && !request.serializable {
-                    return Err(EtcdError::NotSupportedForLearner.into());
-                }
-                let reply = api.range(&caller, request).await?;
-                let memory = api.hold_list(&reply.outcome)?;
-                let unread_max = api.config().limits.unread_view;
-                chunked_list::body(response::range(reply), memory, unread_max, |it| {
-                    api.keep_values(it)
-                })
-            }),
-            "RangeStream" => self.range_stream(),
-            "Put" => self.hot_unary(async |api, caller, request| {
-                message(response::put(api.put(&caller, request).await?))
-            }),
-            "DeleteRange" => self.hot_unary(async |api, caller, request| {
-                let reply = api.delete_range(&caller, request).await?;
-                // The keys are deleted, so the error for a lack of memory must not say that nothing was written.
-                chunked_list::message(&api, response::delete_range(reply), EtcdError::Timeout).await
-            }),
-            "Txn" => self.hot_unary(async |api, caller, request| {
-                let reply = api.txn(&caller, request).await?;
-                let refusal = match has_changes(&reply.outcome) {
-                    true => EtcdError::Timeout,
-                    false => EtcdError::TooManyRequests,
-                };
-                chunked_list::message(&api, response::txn(reply), refusal).await
-            }),
-            "Compact" => forward!(self, compact(request) => response::only_header),
-            _ => return None,
-        })
-    }
-
     fn watch(self, method: &str) -> Option<ResponseFuture> {
         (method == "Watch").then(|| {
             let end = self.end_on_drain();
@@ -545,14 +501,6 @@ impl Call<'_> {
             let reservation = messages.into_reservation();
             let request = decode(request, kind)?;
             handler(api, caller, request).await?.hold(reservation)
-        })
-    }
-
-    fn range_stream(self) -> ResponseFuture {
-        let end = self.end_on_close();
-        self.server_stream(async move |api, caller, request| {
-            let messages = range_stream::messages(api.range_stream(&caller, request).await?);
-            Ok(GrpcBody::stream(ShutdownStream::new(pausing_stream(messages, &api, &caller), end)))
         })
     }
 

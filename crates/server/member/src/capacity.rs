@@ -17,6 +17,7 @@ use conventions::size;
 use state::LogIndex;
 use state::engine::memory::MemoryEngine;
 use state::engine::{self, EngineBatch, EngineError, EngineSize, EngineView};
+use storage::volume::Volume;
 
 /// What the memory engine needs for a version besides its bytes: its record, its places in two trees, and its checksums.
 const RESIDENT_VERSION_BYTES: u64 = 128;
@@ -39,6 +40,9 @@ const CAPACITY_BYTES_MIN: u64 = 8 << 20;
 
 /// The growth of the data between two checks while it is loaded. Each check visits all keyspaces.
 const CHECK_INTERVAL_BYTES: u64 = 4 << 20;
+
+/// For the choice of the engine, an unlimited quota counts as the default one.
+const UNLIMITED_QUOTA_BYTES: u64 = 2 << 30;
 
 /// The size of the data of all keyspaces.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -105,7 +109,7 @@ impl TooLarge {
 /// The memory that a member has for its data.
 #[derive(Clone, Copy, Debug)]
 pub struct Capacity {
-    /// With more, a member that has rejected writes once may never accept them again.
+    /// With more, a member may have to reject writes.
     pub(crate) bytes: u64,
     /// What a member needs besides its data.
     pub(crate) overhead_bytes: u64,
@@ -153,6 +157,20 @@ impl Capacity {
         }
         warn(excess);
         Ok(self.fallback.unwrap_or(self.engine))
+    }
+
+    /// The other engine, if the quota and the volume both allow more data than the capacity.
+    fn for_growth(
+        &self,
+        quota_bytes: Option<u64>,
+        volume: Volume,
+        data: DataSize,
+    ) -> Option<Engine> {
+        let bytes_max = quota_bytes.unwrap_or(UNLIMITED_QUOTA_BYTES).min(volume.total_bytes);
+        // RocksDB is filled from a copy of the data, and the log needs room too.
+        let can_load = data.bytes <= volume.free_bytes / 3;
+
+        self.fallback.filter(|_| bytes_max > self.bytes && can_load && !self.is_embedded)
     }
 
     /// `None` unless the engine is `memory`, and the data is above the capacity.
@@ -216,6 +234,24 @@ impl Capacity {
     }
 }
 
+/// The engine of a new data directory with this data; see [`Capacity::choose`]. Without `--engine`
+/// it is RocksDB if the data may outgrow the memory: etcd keeps a whole quota in a small container.
+///
+/// # Errors
+/// The data is above the limit, and there is no other engine.
+pub fn choose_engine(
+    config: &Config,
+    data: DataSize,
+    warn: impl FnOnce(TooLarge),
+) -> Result<Engine, TooLarge> {
+    let capacity = Capacity::new(config);
+    let engine = capacity.choose(data, warn)?;
+
+    let folder = config.data_dir.ancestors().find(|folder| folder.exists());
+    let volume = Volume::of(folder.unwrap_or(".".as_ref()));
+    Ok(capacity.for_growth(config.limits.quota_bytes, volume, data).unwrap_or(engine))
+}
+
 /// What a member needs to accept writes with some data.
 #[derive(Clone, Copy, Debug)]
 pub struct MemoryNeed {
@@ -229,9 +265,11 @@ impl MemoryNeed {
     /// `key_bytes` is the part of the data that stays in memory with RocksDB too.
     pub fn of(config: &Config, data: DataSize, key_bytes: u64) -> MemoryNeed {
         let with = |engine| MemoryNeed::with_engine(config, engine, data, key_bytes);
-        let need = with(config.engine);
-        let is_lacking = need.limit_bytes.is_some_and(|limit| limit < need.needed_bytes);
-        Capacity::new(config).fallback.filter(|_| is_lacking).map_or(need, with)
+        let fits = |need: &MemoryNeed| need.limit_bytes.is_none_or(|it| it >= need.needed_bytes);
+
+        let engines = choose_engine(config, data, drop).into_iter().chain([config.engine]);
+        let fitting = engines.map(with).find(fits);
+        fitting.unwrap_or_else(|| with(Capacity::new(config).fallback.unwrap_or(config.engine)))
     }
 
     fn with_engine(config: &Config, engine: Engine, data: DataSize, key_bytes: u64) -> MemoryNeed {
@@ -309,6 +347,22 @@ mod tests {
         assert_eq!(choose(data(1100, 1000)), Engine::named("rocksdb"));
         assert_eq!(choose(data(300, 8_000_000)), Engine::named("rocksdb"));
         assert_eq!(choose(data(u64::MAX, u64::MAX)), Engine::named("rocksdb"));
+    }
+
+    #[test]
+    fn a_new_member_takes_rocksdb_if_its_quota_and_its_volume_exceed_its_capacity() {
+        let choose = |capacity: Capacity, quota_mib: Option<u64>, volume_mib: u64| {
+            let volume = Volume { total_bytes: volume_mib << 20, free_bytes: volume_mib << 20 };
+            capacity.for_growth(quota_mib.map(|mib| mib << 20), volume, data(1, 1))
+        };
+        let automatic = capacity("--engine=auto");
+
+        assert_eq!(choose(automatic, Some(800), 800), Engine::named("rocksdb"));
+        assert_eq!(choose(automatic, None, 800), Engine::named("rocksdb"));
+        assert_eq!(choose(automatic, Some(700), 800), None);
+        assert_eq!(choose(automatic, Some(800), 700), None);
+        assert_eq!(choose(capacity("--engine=memory"), None, 800), None);
+        assert_eq!(choose(Capacity { is_embedded: true, ..automatic }, None, 800), None);
     }
 
     #[test]

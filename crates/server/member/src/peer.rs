@@ -128,6 +128,8 @@ struct Shared {
     snapshot_room: snapshots::room::Room,
     /// The memory of messages that have arrived in part.
     pending_bytes: admission::Budget,
+    /// The memory for the messages to one member.
+    queue_bytes_max: u64,
     snapshot_rate: Option<NonZeroU64>,
     /// For hashes of the data, and for reports.
     reader: Reader,
@@ -184,6 +186,7 @@ impl Peers {
             receiving: Receiving::new(snapshots),
             snapshot_room: snapshots::room::Room::new(config, data_dir),
             pending_bytes: admission::Budget::new(frames::PENDING_BYTES_MAX),
+            queue_bytes_max: admission.shares.peers,
             snapshot_rate: config.log.snapshot_rate,
             reader: reader.clone(),
             catch_up: Arc::default(),

@@ -50,6 +50,7 @@ fn run_with_signals(loaded: &Loaded) -> Result<End> {
     systemd::connect();
     frontend::listen::raise_files_limit();
     memory::disable_huge_pages();
+    memory::RELEASE_FREE_PAGES.get_or_init(|| free_pages::release);
     if loaded.config.locks_memory {
         memory::lock().context("--memory-mlock")?;
     }

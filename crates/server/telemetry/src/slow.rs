@@ -93,7 +93,7 @@ pub fn read(
     found: &RangeOutcome,
 ) {
     if took > limit {
-        let size: usize = found.kvs.iter().map(Bytes::len).sum();
+        let size: usize = found.kvs.iter().map(state::gaps::wire_bytes).sum();
         let found = format!("range_response_count:{} size:{size}", found.kvs.len());
         warn(
             took,

@@ -20,6 +20,8 @@ pub const CALL_SECONDS: f64 = 0.1;
 const SLOW_ON_PURPOSE: [&str; 3] = ["Authenticate", "UserAdd", "UserChangePassword"];
 /// The share of the quota above which there is little space left.
 const QUOTA_SHARE: f64 = 0.8;
+/// The same for the memory limit: a little below the default reserve.
+const MEMORY_SHARE: f64 = 0.85;
 /// Entries that a member may be behind.
 const LAG_ENTRIES: u64 = 1000;
 const LEADERS_PER_HOUR: f64 = 3.0;
@@ -256,6 +258,19 @@ impl Findings<'_> {
             let what = format!("uses {percent:.0} % of the memory for its data");
             self.add(what, "Compact, add memory, or use RocksDB: docs/operations/engine.md");
         }
+
+        let used = metrics.value("metastore_memory_used_bytes").unwrap_or(0.0);
+        if let Some(limit) = metrics.value("metastore_memory_limit_bytes")
+            && used > MEMORY_SHARE * limit
+        {
+            let owners = memory_owners(metrics, used);
+            let what =
+                format!("uses {:.0} of {:.0} MB of memory: {owners}", used / 1e6, limit / 1e6);
+            self.add(
+                what,
+                "Reduce the largest part, or add memory: docs/operations/sizing.md#memory",
+            );
+        }
     }
 
     fn of_times(&mut self, metrics: &Metrics) {
@@ -332,6 +347,24 @@ impl Findings<'_> {
             self.add(what, "Raise the limit: docs/operations/install.md#open-files");
         }
     }
+}
+
+/// What holds the `used` bytes, the largest part first.
+fn memory_owners(metrics: &Metrics, used: f64) -> String {
+    let series = metrics.series("metastore_memory_bytes");
+    let named = series.filter_map(|(labels, bytes)| Some((label(labels, "owner")?, bytes)));
+    let mut owners: Vec<_> = named.filter(|(owner, _)| *owner != "data").collect();
+    owners.extend(metrics.value("metastore_data_memory_bytes").map(|it| ("data and index", it)));
+
+    let known: f64 = owners.iter().map(|(_, bytes)| bytes).sum();
+    owners.push(("connections, watches and freed pages", used - known));
+    owners.retain(|(_, bytes)| *bytes >= used / 50.0);
+    owners.sort_by(|a, b| b.1.total_cmp(&a.1));
+
+    let text = |&(owner, bytes): &(&str, f64)| {
+        format!("{:.0} MB for {}", bytes / 1e6, owner.replace('_', " "))
+    };
+    owners.iter().map(text).collect::<Vec<_>>().join("; ")
 }
 
 #[test]

@@ -268,7 +268,11 @@ impl Cluster {
     /// A command was applied at the member that a client has asked.
     pub(super) fn replied(&mut self, member: MemberId, mut reply: CommandReply) {
         let Some(waiting) = self.requests.remove(&(member, reply.request)) else { return };
-        reply.read_values().expect("the view of a reply has its values");
+        match reply.read_values() {
+            // No client looks at the ranges, which a snapshot has made unreadable.
+            Ok(()) | Err(state::engine::EngineError::Unloaded) => {}
+            Err(error) => panic!("the view of a reply lacks its values: {error}"),
+        }
         match waiting {
             Waiting::Client(at) => {
                 let outcome = match reply.result {

@@ -1,7 +1,7 @@
 //! What to do after an error of a server.
 
-const NO_SPACE: &str = "The data has reached `--quota-backend-bytes`, or the disk is full: the log of the member says which. Free \
-                        space on the disk, or delete keys and run `compaction` and `defrag`. Then run `alarm disarm`: \
+const NO_SPACE: &str = "The data has reached `--quota-backend-bytes`, or the disk or the memory is full: the log of the member \
+                        says which. Add room, or delete keys and run `compaction` and `defrag`. Then run `alarm disarm`: \
                         docs/operations/out-of-space.md";
 const CORRUPT: &str =
     "A member has other data than the others. Start it with `--rebuild`: docs/repair.md";
@@ -44,7 +44,11 @@ const ADVICE: &[(&str, &str)] = &[
     ),
     (
         "too many requests",
-        "The members apply writes more slowly than they arrive. Send fewer, and look for the reason with `explain`.",
+        "The member is short of memory, or requests arrive faster than it handles them. Send fewer: `explain` looks for the reason.",
+    ),
+    (
+        "more memory than is free",
+        "Delete or read the keys in smaller ranges, or add memory: docs/operations/sizing.md#memory",
     ),
     (
         "too many watches",

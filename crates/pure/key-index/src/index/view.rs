@@ -129,6 +129,18 @@ impl IndexReader {
         is_whole.then_some(HistoryHold { after: revision, registration })
     }
 
+    /// The state at a published revision that `hold` keeps, even if it is compacted by now.
+    pub fn held_at(&self, hold: &HistoryHold, revision: Revision) -> Option<IndexView> {
+        if !self.owns(hold) || !(hold.after..=self.revision()).contains(&revision) {
+            return None;
+        }
+
+        Some(self.at(revision).unwrap_or_else(|_| {
+            let registration = Some(Arc::new(hold.registration.at(revision)));
+            IndexView { published: self.shared.current.load_full(), revision, registration }
+        }))
+    }
+
     /// Whether `hold` belongs to this index, and not to one that was replaced by the state of another member.
     pub fn owns(&self, hold: &HistoryHold) -> bool {
         hold.registration.is_of(&self.shared)

@@ -14,6 +14,7 @@ use crate::catalog::Catalog;
 use crate::digest::LastChanges;
 use crate::engine::{EngineError, EngineView, StoredChange};
 use crate::format_level::FormatLevel;
+use crate::gaps::Gaps;
 use crate::lease::{LeaseRow, Leases};
 use crate::members::Member;
 use crate::mutants::{self, Mutant};
@@ -26,7 +27,6 @@ use crate::schema::{Table, meta};
 use crate::tenant::Usage;
 use crate::terms::TermHistory;
 use crate::types::{ClusterTime, EntryId, KeyspaceId, LeaseId, Revision, Version};
-use crate::unread::Gaps;
 use crate::view::{Published, Reader, Tables};
 
 /// What all keyspaces of a state begin with.
@@ -64,6 +64,7 @@ impl Keyspace {
             writes: Vec::new(),
             appended: Vec::new(),
             gaps: Gaps::default(),
+            unread_ranges: None,
             revision: revision.unwrap_or_default().max(Revision::FIRST),
             compacted,
             compact_at_publish: None,

@@ -13,7 +13,7 @@ use crate::view::{ReadBudget, ReadView};
 const SCAN_SLOTS_PER_STEP: usize = 4096;
 /// Values that are read from the engine before checking whether the read was cancelled: enough that the
 /// engine finds values that were written together with one seek.
-pub(crate) const RESOLVED_PER_STEP: usize = 4096;
+const RESOLVED_PER_STEP: usize = 4096;
 
 /// The live keys at one revision.
 pub trait Keys {

@@ -11,16 +11,18 @@
 //! Without an explicit order and without filters only `limit + 1` keys are visited, so that all pages of
 //! a list cost the same.
 
-use std::cmp::Ordering;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
 use crate::command::Range;
-use crate::engine::EngineError;
+use crate::engine::{EngineError, EngineView};
+use crate::gaps::{Gaps, KeyValues as _};
+use crate::mvcc::collector::Collector;
 use crate::mvcc::index::{ScanEnd, ViewError};
 use crate::mvcc::keys::Keys;
-use crate::mvcc::record::{Record, RecordKind};
+use crate::mvcc::record::Record;
 use crate::outcome::{RangeOutcome, Refusal};
 use crate::types::{KeyRange, Revision};
 use crate::view::{ReadView, Reader};
@@ -28,9 +30,6 @@ use crate::view::{ReadView, Reader};
 /// Keys that one step of a cursor visits, existing or not: about 100 µs, so that a long list does not
 /// block a thread that serves others.
 const CURSOR_SLOTS_PER_STEP: usize = 1000;
-
-/// A step is split if it has at least this many values on disk. Reading half of them takes much longer than waking a thread.
-const SPLIT_VALUES_MIN: usize = 32;
 
 /// Values of [`Range::sort_order`].
 pub mod sort_order {
@@ -85,10 +84,39 @@ impl Reader {
 /// # Errors
 /// The revision cannot be read, or the engine failed.
 pub fn range(reader: &Reader, query: &Range) -> Result<RangeOutcome, ReadError> {
+    Ok(collect_range(reader, query, &mut Collector::unlimited())?.outcome)
+}
+
+/// The same within the limits of `collector`.
+///
+/// # Errors
+/// As for [`range`], or there is not enough memory.
+pub fn collect_range(
+    reader: &Reader,
+    query: &Range,
+    collector: &mut Collector<'_>,
+) -> Result<Collected<RangeOutcome>, ReadError> {
     let view = reader.view_for(query.revision)?;
-    let outcome = range_of(&view, query)?;
-    view.check_budget()?;
-    Ok(outcome)
+    let outcome = collector.range(&view, query)?;
+    Collected::new(outcome, &view, collector)
+}
+
+/// The outcome of a read.
+pub struct Collected<T> {
+    pub outcome: T,
+    /// Has the values of its [gaps](crate::gaps). `None` if there are none.
+    pub view: Option<Arc<dyn EngineView>>,
+}
+
+impl<T> Collected<T> {
+    pub(crate) fn new(
+        outcome: T,
+        view: &ReadView,
+        collector: &Collector<'_>,
+    ) -> Result<Collected<T>, ReadError> {
+        view.check_budget()?;
+        Ok(Collected { outcome, view: collector.has_gaps().then(|| Arc::clone(view.engine())) })
+    }
 }
 
 /// Reads from `keys`, whatever the revision in the query.
@@ -96,44 +124,10 @@ pub fn range(reader: &Reader, query: &Range) -> Result<RangeOutcome, ReadError> 
 /// # Errors
 /// The engine failed.
 pub fn range_of(keys: &dyn Keys, query: &Range) -> Result<RangeOutcome, EngineError> {
-    let Selection { records, totals } = select(keys, query)?;
-    Ok(RangeOutcome { kvs: output(keys, records, query)?, ..totals })
+    Collector::unlimited().range(keys, query)
 }
 
-/// The result of a read, whose values may still be on disk.
-pub(crate) struct Selection {
-    pub(crate) records: Vec<Record>,
-    /// The answer without its keys.
-    pub(crate) totals: RangeOutcome,
-}
-
-/// Finds the keys of a read. It reads values only to sort by them.
-pub(crate) fn select(keys: &dyn Keys, query: &Range) -> Result<Selection, EngineError> {
-    let range = query.keys();
-    let revision = keys.store_revision();
-    if query.count_only {
-        let count = signed_count(keys.count(&range));
-        let totals = RangeOutcome { revision, kvs: Vec::new(), more: false, count };
-        return Ok(Selection { records: Vec::new(), totals });
-    }
-    let limit = usize::try_from(query.limit).ok().filter(|limit| *limit > 0);
-    let whole = needs_whole_range(query);
-    let fetch = if whole { None } else { limit };
-    let mut records = collect(keys, &range, fetch);
-    let count = match fetch {
-        Some(limit) if records.len() > limit => signed_count(keys.count_page(&range)),
-        _ => i64::try_from(records.len()).expect("fewer than 2^63 keys"),
-    };
-    records.retain(|record| passes(record, query));
-    if !in_key_order(query) {
-        records = sort(keys, records, query)?;
-    }
-    let more = limit.is_some_and(|limit| records.len() > limit);
-    records.truncate(limit.unwrap_or(usize::MAX));
-    Ok(Selection { records, totals: RangeOutcome { revision, kvs: Vec::new(), more, count } })
-}
-
-fn signed_count(keys: u64) -> i64 {
+pub(super) fn signed_count(keys: u64) -> i64 {
     i64::try_from(keys).expect("fewer than 2^63 keys")
 }
 
@@ -157,21 +151,7 @@ pub fn needs_whole_range(query: &Range) -> bool {
     (query.sort_order != sort_order::NONE && !in_key_order(query)) || is_filtered(query)
 }
 
-/// At most `limit + 1` records, so that the caller can tell whether there are more.
-fn collect(keys: &dyn Keys, range: &KeyRange, limit: Option<usize>) -> Vec<Record> {
-    if let Some(key) = range.as_single() {
-        return keys.get(key).into_iter().collect();
-    }
-    let mut records = Vec::new();
-    let enough = limit.map_or(usize::MAX, |limit| limit.saturating_add(1));
-    keys.scan(range, &mut |record| {
-        records.push(record);
-        if records.len() >= enough { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-    });
-    records
-}
-
-fn passes(record: &Record, query: &Range) -> bool {
+pub(super) fn passes(record: &Record, query: &Range) -> bool {
     if !is_filtered(query) {
         return true;
     }
@@ -181,44 +161,6 @@ fn passes(record: &Record, query: &Range) -> bool {
         && (query.min_mod_revision == 0 || modified >= query.min_mod_revision)
         && (query.max_create_revision == 0 || created <= query.max_create_revision)
         && (query.min_create_revision == 0 || created >= query.min_create_revision)
-}
-
-/// Sorts by the target; ties stay in ascending key order in both directions.
-fn sort(
-    keys: &dyn Keys,
-    mut records: Vec<Record>,
-    query: &Range,
-) -> Result<Vec<Record>, EngineError> {
-    let descend = query.sort_order == sort_order::DESCEND;
-    if query.sort_target == sort_target::VALUE {
-        records = keys.resolve_all(records)?;
-    }
-    let directed = |order: Ordering| if descend { order.reverse() } else { order };
-    match query.sort_target {
-        sort_target::VERSION => records.sort_by_cached_key(|r| signed(r.fields().version, descend)),
-        sort_target::CREATE => {
-            records.sort_by_cached_key(|r| signed(r.fields().create_revision.0, descend));
-        }
-        sort_target::MOD => {
-            records.sort_by_cached_key(|r| signed(r.fields().mod_revision.0, descend));
-        }
-        sort_target::VALUE => records.sort_by(|a, b| directed(a.value().cmp(b.value()))),
-        _ => records.sort_by(|a, b| directed(a.key().cmp(b.key()))),
-    }
-    Ok(records)
-}
-
-/// Negates numbers for a descending order: a stable ascending sort then keeps ties in key order.
-/// Revisions and versions are positive, so nothing overflows.
-fn signed(number: i64, descend: bool) -> i64 {
-    if descend { -number } else { number }
-}
-
-fn output(keys: &dyn Keys, records: Vec<Record>, query: &Range) -> Result<Vec<Bytes>, EngineError> {
-    if query.keys_only {
-        return Ok(records.iter().map(key_only).collect());
-    }
-    Ok(keys.resolve_all(records)?.into_iter().map(Record::into_bytes).collect())
 }
 
 /// The approximate size of a record in the answer.
@@ -258,28 +200,6 @@ pub struct RangeChunk {
     pub end: Option<RangeOutcome>,
 }
 
-/// The keys of one step of a [`RangeCursor`], whose values may still be on disk.
-#[derive(Default)]
-pub struct RangeKeys {
-    records: Vec<Record>,
-    end: Option<RangeOutcome>,
-    /// Whether the answer contains values.
-    has_values: bool,
-}
-
-impl RangeKeys {
-    /// Takes the second half of the values on disk, and the end of the list, if a second thread is worthwhile.
-    pub fn split_off(&mut self) -> Option<RangeKeys> {
-        let is_on_disk = |at: &usize| self.records[*at].kind() == RecordKind::Stored;
-        let on_disk: Vec<usize> = (0..self.records.len()).filter(is_on_disk).collect();
-        (self.has_values && on_disk.len() >= SPLIT_VALUES_MIN).then(|| RangeKeys {
-            records: self.records.split_off(on_disk[on_disk.len() / 2]),
-            end: self.end.take(),
-            has_values: true,
-        })
-    }
-}
-
 impl RangeCursor {
     /// Opens the view for `query`, which must be in key order and without filters.
     ///
@@ -298,13 +218,15 @@ impl RangeCursor {
     /// # Errors
     /// The engine failed.
     pub fn next(&mut self, max_bytes: usize) -> Result<RangeChunk, EngineError> {
-        let keys = self.next_keys(max_bytes);
-        self.read(keys)
+        let mut chunk = self.next_keys(max_bytes);
+        chunk.kvs.read_from(&**self.view.engine())?;
+        Ok(chunk)
     }
 
-    /// The first part of [`RangeCursor::next`], which uses only the index.
-    pub fn next_keys(&mut self, max_bytes: usize) -> RangeKeys {
-        let mut keys = RangeKeys { has_values: !self.query.keys_only, ..RangeKeys::default() };
+    /// The same from the index alone: values on disk become [gaps](crate::gaps).
+    pub fn next_keys(&mut self, max_bytes: usize) -> RangeChunk {
+        let mut keys = RangeChunk::default();
+        let mut gaps = Gaps::default();
         let Some(rest) = self.rest.take() else { return keys };
         if self.query.count_only {
             let count = self.view.count(&self.query.keys());
@@ -313,24 +235,24 @@ impl RangeCursor {
         }
         let (mut bytes, mut left, mut more) = (0, self.left, false);
         let mut next_start = None;
-        let (records, query) = (&mut keys.records, &self.query);
+        let (kvs, query) = (&mut keys.kvs, &self.query);
         let mut slots = CURSOR_SLOTS_PER_STEP;
         let end = self.view.index().scan(&rest, &mut slots, &mut |record| {
             if left == Some(0) {
                 more = true;
                 return ControlFlow::Break(());
             }
-            if bytes >= max_bytes && !records.is_empty() {
+            if bytes >= max_bytes && !kvs.is_empty() {
                 next_start = Some(Bytes::copy_from_slice(record.key()));
                 return ControlFlow::Break(());
             }
             bytes += output_bytes(&record, query);
             left = left.map(|left| left - 1);
-            records.push(record);
+            kvs.push(if query.keys_only { key_only(&record) } else { gaps.kv_or_gap(record) });
             ControlFlow::Continue(())
         });
         self.left = left;
-        self.returned += keys.records.len() as u64;
+        self.returned += keys.kvs.len() as u64;
         match (end, next_start) {
             (ScanEnd::Budget(start), _) | (ScanEnd::Stopped, Some(start)) => {
                 self.rest = Some(KeyRange { start, end: rest.end });
@@ -345,17 +267,15 @@ impl RangeCursor {
         keys
     }
 
-    /// The second part, which reads the values of keys from this cursor or a clone of it.
-    ///
-    /// # Errors
-    /// The engine failed.
-    pub fn read(&self, keys: RangeKeys) -> Result<RangeChunk, EngineError> {
-        Ok(RangeChunk { kvs: output(&self.view, keys.records, &self.query)?, end: keys.end })
+    /// Has the values of the gaps. `None` if there can be none.
+    pub fn values(&self) -> Option<Arc<dyn EngineView>> {
+        let has_gaps = !self.view.keeps_values_resident() && !self.query.keys_only;
+        has_gaps.then(|| Arc::clone(self.view.engine()))
     }
 
-    /// Whether each step takes a bounded time: it neither waits for a disk nor counts by visiting every key.
+    /// Whether [`RangeCursor::next_keys`] takes a bounded time: it does not count by visiting keys.
     pub fn has_short_steps(&self) -> bool {
-        self.view.keeps_values_resident() && self.view.index().counts_at_once()
+        self.view.index().counts_at_once() || self.left.is_none() && !self.query.count_only
     }
 
     /// The revision that the sweep cannot pass while this cursor exists.

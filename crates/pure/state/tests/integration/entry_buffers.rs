@@ -109,9 +109,9 @@ fn apply(state: &mut State, operation: Operation) -> Option<Outcome> {
         term: state.applied_term(),
         payload: Payload::Batch(batch.clone()),
     };
-    let reply = state.apply_entry(entry).expect("memory").pop();
+    let result = state.apply_entry(entry).expect("memory").pop().map(|reply| reply.result);
     drop(state.publish());
 
     assert!(batch.is_unique(), "the state keeps the entry of {command:?}");
-    reply.map(|reply| reply.result.unwrap_or_else(|refusal| panic!("{refusal:?}: {command:?}")))
+    result.map(|result| result.unwrap_or_else(|refusal| panic!("{refusal:?}: {command:?}")))
 }

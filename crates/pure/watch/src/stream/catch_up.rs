@@ -15,11 +15,11 @@
 //! [search of the index](super::search) instead.
 
 use super::WatchStream;
-use super::job::{Job, Recipients, Window};
+use super::job::{Job, Recipients, Slice, Window};
 use super::read::Read;
-use super::search::{IndexSearch, SearchStep};
-use crate::batch::EventBatch;
+use super::search::{IndexSearch, SearchStep, versions_in};
 use crate::history::History;
+use crate::large_response::LargeResponse;
 use crate::outbox::Outbox;
 use crate::send::Sending;
 use crate::watchers::{BehindWatcher, WatcherState};
@@ -42,14 +42,13 @@ impl WatchStream {
         if first > target || out.is_full() || self.search_index(farthest, target, history) {
             return;
         }
-        let ranges = (self.watchers.behind_count() <= FILTERED_WATCHERS_MAX).then(|| {
-            let slots = self.watchers.behind_between(first, target).into_iter();
-            slots
-                .filter_map(|slot| Some(self.watchers.get(slot)?.range.clone()))
-                .collect::<Vec<KeyRange>>()
-        });
+        let slots = self.watchers.behind_between(first, target);
+        let watchers = || slots.iter().filter_map(|slot| self.watchers.get(*slot));
+        let ranges = (self.watchers.behind_count() <= FILTERED_WATCHERS_MAX)
+            .then(|| watchers().map(|it| it.range.clone()).collect::<Vec<KeyRange>>());
+        let with_previous = watchers().any(|watcher| watcher.prev_kv);
         let window = Window { first, last: target, target, request_id: self.last_request_id };
-        self.plan(Read::Scan { window, ranges, config: self.config });
+        self.plan(Read::Scan { window, ranges, with_previous, config: self.config });
     }
 
     /// Continues the search, or begins one for the watcher that is `farthest` behind. Returns false if the history must be scanned.
@@ -85,10 +84,15 @@ impl WatchStream {
                 let window = Window { first, last, target, request_id: search.request_id };
                 if versions.is_empty() {
                     let recipients = Recipients::new(vec![search.slot]);
-                    self.job = Some(Job::CatchUp { batch: None, window, recipients });
+                    self.job = Some(Job::CatchUp { slice: Slice::Empty, window, recipients });
                 } else {
                     self.plan(Read::Versions { window, slot: search.slot, versions });
                 }
+            }
+            SearchStep::Large(last) => {
+                let window = Window { first, last, target, request_id: search.request_id };
+                let recipients = Recipients::new(vec![search.slot]);
+                self.job = Some(Job::CatchUp { slice: Slice::Large, window, recipients });
             }
             SearchStep::GivenUp => {
                 self.scans_through = target;
@@ -102,7 +106,7 @@ impl WatchStream {
     /// Sends a slice to the watchers that need it, until `out` is full.
     pub(crate) fn send_window(
         &mut self,
-        batch: Option<&EventBatch>,
+        slice: &Slice,
         window: Window,
         recipients: &mut Recipients,
         history: &dyn History,
@@ -124,7 +128,20 @@ impl WatchStream {
             if next < window.first || next > window.last || watcher.request_id > window.request_id {
                 continue;
             }
-            if let Some(batch) = batch {
+            if let Slice::Large = slice
+                && let Some(versions) = versions_in(history, watcher, window.last)
+            {
+                sending.header = self.config.sender.header(window.last);
+                let response = LargeResponse::new(&sending, watcher, versions, None)?;
+                if history.compacted().is_some_and(|compacted| compacted > window.last) {
+                    // The next step checks the watchers below the compaction.
+                    self.search = None;
+                    break;
+                }
+                watcher.active = true;
+                out.push_large(response);
+            }
+            if let Slice::Batch(batch) = slice {
                 batch.select_all(&watcher.range, &mut self.selected);
                 self.selected.retain(|&index| {
                     let event = batch.event(index);

@@ -15,12 +15,13 @@ use super::WatchStream;
 use crate::batch::EventBatch;
 use crate::history::History;
 use crate::hub::HubRequestId;
+use crate::large_response::LargeResponse;
 use crate::outbox::Outbox;
 use crate::send::Sending;
 use crate::watchers::WatcherState;
 use state::engine::EngineError;
 use state::mutants::{self, Mutant};
-use state::types::Revision;
+use state::types::{Revision, Version};
 
 /// Something that is partly sent.
 #[derive(Debug)]
@@ -33,14 +34,18 @@ pub(crate) enum Job {
         recipients: Recipients,
     },
     /// A slice of history.
-    CatchUp {
-        /// `None`: there are no changes in these revisions.
-        batch: Option<Arc<EventBatch>>,
-        window: Window,
-        recipients: Recipients,
-    },
+    CatchUp { slice: Slice, window: Window, recipients: Recipients },
     /// Progress notifications: first the answers to requests.
     Progress { revision: Revision, requests: u32, recipients: Recipients },
+}
+
+/// The changes in a [`Window`].
+#[derive(Debug)]
+pub(crate) enum Slice {
+    Empty,
+    Batch(Arc<EventBatch>),
+    /// Only the last revision has any, and they are too large for a batch.
+    Large,
 }
 
 /// The revisions of a slice of history.
@@ -95,8 +100,8 @@ impl WatchStream {
             Job::Deliver { batch, group, recipients } => {
                 self.deliver(batch, group, recipients, history, out)
             }
-            Job::CatchUp { batch, window, recipients } => {
-                self.send_window(batch.as_deref(), *window, recipients, history, out)
+            Job::CatchUp { slice, window, recipients } => {
+                self.send_window(slice, *window, recipients, history, out)
             }
             Job::Progress { revision, requests, recipients } => {
                 Ok(self.send_progress(*revision, requests, recipients, out))
@@ -117,7 +122,7 @@ impl WatchStream {
 
     fn deliver(
         &mut self,
-        batch: &EventBatch,
+        batch: &Arc<EventBatch>,
         group: &mut usize,
         recipients: &mut Recipients,
         history: &dyn History,
@@ -168,7 +173,7 @@ impl WatchStream {
     fn deliver_to(
         &mut self,
         slot: u32,
-        batch: &EventBatch,
+        batch: &Arc<EventBatch>,
         group: usize,
         sending: &Sending<'_>,
         out: &mut Outbox,
@@ -178,7 +183,11 @@ impl WatchStream {
             WatcherState::Live { from } if from <= batch.group_revision(group) => {}
             _ => return Ok(()),
         }
-        if let [event] = batch.group_events(group) {
+        let bytes_max = self.config.catch_up_bytes_max;
+        let is_small = batch.held_bytes() <= bytes_max;
+        if let [event] = batch.group_events(group)
+            && is_small
+        {
             if watcher.range.contains(event.key()) && watcher.wants(event.is_put()) {
                 watcher.active = true;
                 sending.one(watcher, event, out)?;
@@ -187,10 +196,19 @@ impl WatchStream {
         }
         batch.select_in_group(group, &watcher.range, &mut self.selected);
         self.selected.retain(|&index| watcher.wants(batch.event(index).is_put()));
-        if !self.selected.is_empty() {
-            watcher.active = true;
-            sending.several(watcher, batch, &self.selected, out)?;
+        if self.selected.is_empty() {
+            return Ok(());
         }
+        watcher.active = true;
+
+        let sizes = self.selected.iter().map(|at| batch.event(*at).wire_bytes(watcher.prev_kv));
+        if is_small || sizes.sum::<usize>() <= bytes_max {
+            return sending.several(watcher, batch, &self.selected, out);
+        }
+
+        let revision = batch.group_revision(group);
+        let versions = Version::first_of(revision)..Version::first_of(revision.next());
+        out.push_large(LargeResponse::new(sending, watcher, versions, Some(Arc::clone(batch)))?);
         Ok(())
     }
 }

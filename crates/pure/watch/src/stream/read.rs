@@ -15,9 +15,10 @@ use state::mvcc::record::Record;
 use state::outcome::Event;
 use state::types::{KeyRange, Revision, Version};
 
-use super::job::{Job, Recipients, Window};
+use super::job::{Job, Recipients, Slice, Window};
 use super::{StreamConfig, WatchStream};
-use crate::batch::{BatchEvent, EventBatch};
+use crate::batch::{BatchEvent, EventBatch, creates_key};
+use crate::encode::wire_bytes;
 use crate::history::History;
 use crate::watchers::{Watcher, WatcherState};
 
@@ -39,7 +40,12 @@ pub(super) enum ReadState {
 #[derive(Debug)]
 pub(super) enum Read {
     /// The first slice of `window`. Without `ranges`, it has the changes of all keys.
-    Scan { window: Window, ranges: Option<Vec<KeyRange>>, config: StreamConfig },
+    Scan {
+        window: Window,
+        ranges: Option<Vec<KeyRange>>,
+        with_previous: bool,
+        config: StreamConfig,
+    },
     /// The slice that a search has found for the watcher in `slot`.
     Versions { window: Window, slot: u32, versions: Vec<Version> },
     /// Loads previous values into their batches.
@@ -57,7 +63,7 @@ pub(super) struct Selection {
 enum Found {
     /// For the watcher in `slot`, or for all that need the window.
     Slice {
-        batch: Option<Arc<EventBatch>>,
+        slice: Slice,
         window: Window,
         slot: Option<u32>,
     },
@@ -108,10 +114,10 @@ impl WatchStream {
         assert!(matches!(self.read, ReadState::Taken), "the stream does not wait for a read");
         self.read = ReadState::Idle;
         match read.0 {
-            Ok(Found::Slice { batch, window, slot }) => {
+            Ok(Found::Slice { slice, window, slot }) => {
                 let all = || self.watchers.behind_between(window.first, window.last);
                 let recipients = Recipients::new(slot.map_or_else(all, |slot| vec![slot]));
-                self.job = Some(Job::CatchUp { batch, window, recipients });
+                self.job = Some(Job::CatchUp { slice, window, recipients });
             }
             // The next step checks the watchers below the compaction, and scans for the others.
             Ok(Found::Gap(window)) => (self.search, self.scans_through) = (None, window.target),
@@ -130,7 +136,8 @@ impl WatchStream {
 
     /// Plans to read all previous values that `job` lacks.
     pub(super) fn plan_previous_values(&mut self, job: &Job) {
-        let (Job::Deliver { batch, .. } | Job::CatchUp { batch: Some(batch), .. }) = job else {
+        let (Job::Deliver { batch, .. } | Job::CatchUp { slice: Slice::Batch(batch), .. }) = job
+        else {
             unreachable!("only events have previous values");
         };
         let selection = self.select_unloaded(Arc::clone(batch), matches!(job, Job::Deliver { .. }));
@@ -178,13 +185,19 @@ impl HistoryRead {
     /// Reads, and may wait for a disk.
     pub fn run(self, history: &dyn History) -> FinishedRead {
         FinishedRead(match *self.0 {
-            Read::Scan { window, ranges, config } => {
-                scan(window, ranges.as_deref(), &config, history)
+            Read::Scan { window, ranges, with_previous, config } => {
+                scan(window, ranges.as_deref(), with_previous, &config, history)
             }
             Read::Versions { window, slot, versions } => {
                 history.records(&versions).map(|records| {
-                    let records: Option<Vec<Record>> = records.into_iter().collect();
-                    records.map_or(Found::Gap(window), |records| slice(records, window, Some(slot)))
+                    let event =
+                        |record: Option<Record>| Some(Event { record: record?, previous: None });
+                    match records.into_iter().map(event).collect() {
+                        Some(events) => {
+                            Found::Slice { slice: slice(events), window, slot: Some(slot) }
+                        }
+                        None => Found::Gap(window),
+                    }
                 })
             }
             Read::Previous(selections) => {
@@ -197,38 +210,59 @@ impl HistoryRead {
     }
 }
 
-/// Reads whole revisions from the start of `window` on, until the slice is full.
+/// Reads whole revisions from the start of `window` on, until the slice is full or one is large.
 fn scan(
-    window: Window,
+    mut window: Window,
     ranges: Option<&[KeyRange]>,
+    with_previous: bool,
     config: &StreamConfig,
     history: &dyn History,
 ) -> Result<Found, EngineError> {
-    let (mut records, mut bytes, mut revisions) = (Vec::new(), 0, 0);
-    let (mut current, mut last) = (None, window.last);
+    let (mut events, mut bytes, mut revisions) = (Vec::new(), 0, 0);
+    let mut current = Revision(0);
+    let mut current_bytes = 0;
+
     history.scan(window.first, window.last, &mut |record| {
-        let revision = record.revision();
-        let begins = current != Some(revision);
-        if begins && config.is_slice_full(revisions, bytes) {
-            last = Revision(revision.0 - 1);
-            return ControlFlow::Break(());
+        let before = Revision(record.revision().0 - 1);
+        if current != record.revision() {
+            if config.is_slice_full(revisions, bytes) {
+                window.last = before;
+                return ControlFlow::Break(());
+            }
+            current = record.revision();
+            current_bytes = 0;
+            revisions += 1;
         }
-        current = Some(revision);
-        revisions += usize::from(begins);
+
         bytes += record.bytes().len();
         if ranges.is_none_or(|ranges| ranges.iter().any(|range| range.contains(record.key()))) {
-            records.push(record.clone());
+            // After an error, the response looks for the previous version again.
+            let find = || history.version_at(record.key(), before).ok()?;
+            let previous = (with_previous && !creates_key(record)).then(find).flatten();
+            let previous_bytes = previous.as_ref().map_or(0, wire_bytes);
+
+            bytes += previous_bytes;
+            current_bytes += record.bytes().len() + previous_bytes;
+            events.push(Event { record: record.clone(), previous });
         }
-        ControlFlow::Continue(())
+        let is_large = current_bytes > config.catch_up_bytes_max;
+        if is_large { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     })?;
     if history.compacted().is_some_and(|compacted| window.first < compacted) {
         return Ok(Found::Gap(window));
     }
-    Ok(slice(records, Window { last, ..window }, None))
+
+    if current_bytes > config.catch_up_bytes_max {
+        events.retain(|event| event.record.revision() < current);
+        if events.is_empty() {
+            window.last = current;
+            return Ok(Found::Slice { slice: Slice::Large, window, slot: None });
+        }
+        window.last = Revision(current.0 - 1);
+    }
+    Ok(Found::Slice { slice: slice(events), window, slot: None })
 }
 
-fn slice(records: Vec<Record>, window: Window, slot: Option<u32>) -> Found {
-    let events = records.into_iter().map(|record| Event { record, previous: None });
-    let batch = (events.len() > 0).then(|| Arc::new(EventBatch::new(events.collect())));
-    Found::Slice { batch, window, slot }
+fn slice(events: Vec<Event>) -> Slice {
+    if events.is_empty() { Slice::Empty } else { Slice::Batch(Arc::new(EventBatch::new(events))) }
 }

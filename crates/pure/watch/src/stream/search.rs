@@ -9,13 +9,14 @@
 //! keys, and is given up as soon as the scan would be cheaper.
 
 use std::collections::VecDeque;
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 
 use state::mvcc::index::{IndexView, ScanEnd};
 use state::mvcc::record::Record;
 use state::types::{KeyRange, Revision, Version};
 
 use super::StreamConfig;
+use crate::history::History;
 use crate::hub::HubRequestId;
 use crate::watchers::Watcher;
 
@@ -25,11 +26,15 @@ const KEYS_PER_SCANNED_CHANGE: usize = 8;
 /// A search keeps the versions of so many slices, which take as much memory as one slice. A watcher with more is served by scans.
 const SLICES_MAX: usize = 32;
 
+/// The most keys that [`versions_in`] visits: some 100 µs.
+const NARROW_RANGE_KEYS: usize = 1000;
+
 #[derive(Debug)]
 pub(crate) struct IndexSearch {
     pub(crate) slot: u32,
     /// Tells the watcher from a later one in its slot.
     pub(crate) request_id: HubRequestId,
+    with_previous: bool,
     first: Revision,
     last: Revision,
     /// The keys that are not visited yet. `None` once `found` is complete and sorted.
@@ -50,6 +55,8 @@ struct Found {
 pub(crate) enum SearchStep {
     Unfinished,
     GivenUp,
+    /// The next revision with changes is too large for a slice.
+    Large(Revision),
     /// The next changes, and the last revision that they cover.
     Slice {
         versions: Vec<Version>,
@@ -73,6 +80,7 @@ impl IndexSearch {
         (is_small_part && keys < keys_left as u64).then(|| IndexSearch {
             slot,
             request_id: watcher.request_id,
+            with_previous: watcher.prev_kv,
             first,
             last,
             rest: Some(watcher.range.clone()),
@@ -88,7 +96,7 @@ impl IndexSearch {
         let found_max = config.catch_up_revisions_max * SLICES_MAX;
         let (mut keys, found) = (budget, &mut self.found);
         let end = index.scan_changes(rest, self.first..=self.last, &mut keys, &mut |record| {
-            found.push_back(Found::of(record));
+            found.push_back(Found::of(record, self.with_previous));
             if found.len() > found_max { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         });
         self.keys_left -= budget - keys;
@@ -116,7 +124,14 @@ impl IndexSearch {
         let (mut versions, mut revisions, mut bytes) = (Vec::<Version>::new(), 0, 0);
         while let Some(&Found { main, sub, bytes: size }) = self.found.front() {
             let begins = versions.last().is_none_or(|version| version.main < main);
-            if begins && config.is_slice_full(revisions, bytes) {
+            let changes = self.found.iter().take_while(|found| found.main == main);
+            let sizes = changes.clone().map(|found| found.bytes as usize);
+            let is_large = begins && sizes.sum::<usize>() > config.catch_up_bytes_max;
+            if is_large && versions.is_empty() {
+                self.found.drain(..changes.count());
+                return SearchStep::Large(main);
+            }
+            if is_large || begins && config.is_slice_full(revisions, bytes) {
                 return SearchStep::Slice { versions, last: Revision(main.0 - 1) };
             }
             revisions += usize::from(begins);
@@ -129,8 +144,41 @@ impl IndexSearch {
 }
 
 impl Found {
-    fn of(record: &Record) -> Found {
+    fn of(record: &Record, with_previous: bool) -> Found {
         let Version { main, sub } = record.version();
-        Found { main, sub, bytes: u32::try_from(record.wire_bytes()).unwrap_or(u32::MAX) }
+        let previous = with_previous.then(|| record.previous()).flatten();
+        let bytes = record.wire_bytes() + previous.as_ref().map_or(0, Record::wire_bytes);
+        Found { main, sub, bytes: u32::try_from(bytes).unwrap_or(u32::MAX) }
+    }
+}
+
+/// The part of a large revision that may have events for `watcher`; `None` if it has none.
+/// Otherwise each of a thousand watchers of single keys would scan all of it.
+pub(crate) fn versions_in(
+    history: &dyn History,
+    watcher: &Watcher,
+    revision: Revision,
+) -> Option<Range<Version>> {
+    let mut found: Option<Range<Version>> = None;
+    let mut add = |record: &Record| {
+        let version = record.version();
+        if watcher.wants(record.is_put()) {
+            let found = found.get_or_insert(version..version);
+            found.start = found.start.min(version);
+            found.end = found.end.max(Version { sub: version.sub + 1, ..version });
+        }
+        ControlFlow::Continue(())
+    };
+
+    let mut keys = NARROW_RANGE_KEYS;
+    let index = history.index().filter(|index| index.revision() >= revision);
+    let end =
+        index.map(|it| it.scan_changes(&watcher.range, revision..=revision, &mut keys, &mut add));
+
+    let is_complete = end == Some(ScanEnd::Done) && history.compacted() < Some(revision);
+    if is_complete {
+        found
+    } else {
+        Some(Version::first_of(revision)..Version::first_of(revision.next()))
     }
 }

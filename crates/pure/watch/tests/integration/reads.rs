@@ -81,3 +81,36 @@ fn a_lagging_stream_rejoins_although_the_store_changes_during_each_read() {
     }
     assert_eq!(world.connections[0].stream.behind_count(), 0);
 }
+
+#[test]
+fn a_large_revision_takes_no_room_in_the_outbox_and_arrives_as_the_same_messages() {
+    let responses = |catch_up_bytes, is_live: bool, fragment| {
+        let mut world = World::new();
+        world.store.cached_from = Some(Revision::MAX);
+        world.open(Sizes { catch_up_bytes, fragment_bytes: 2500, ..Sizes::default() });
+        let keys = || (0..20).map(|number| format!("k{number:02}"));
+        world.write(&keys().map(|key| Change::Put(key, "v".repeat(500))).collect::<Vec<_>>());
+
+        let all = WatchCreate { key: "k".into(), range_end: "l".into(), ..WatchCreate::default() };
+        let create = WatchCreate { start_revision: 3, prev_kv: true, fragment, ..all };
+        world.request(0, WatchRequest::Create(create));
+        if is_live {
+            world.settle(&[true]);
+        }
+        world.write(&keys().map(Change::Delete).collect::<Vec<_>>());
+        world.handle_hub_input(0);
+        world.deliver(0);
+        while world.step(0) {}
+        assert!(world.connections[0].outbox.bytes_held() < catch_up_bytes);
+
+        // The answer to this request must not overtake the events.
+        world.request(0, WatchRequest::Cancel { watch_id: 0 });
+        world.take(0)
+    };
+
+    for (is_live, fragment) in [(true, true), (true, false), (false, true), (false, false)] {
+        let whole = responses(1 << 20, is_live, fragment);
+        assert_eq!(whole.iter().map(|it| it.events.len()).sum::<usize>(), 20);
+        assert_eq!(responses(1000, is_live, fragment), whole);
+    }
+}

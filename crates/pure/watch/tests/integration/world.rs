@@ -11,15 +11,16 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use prost::Message;
-use state::engine::EngineError;
+use state::engine::memory::MemoryEngine;
+use state::engine::{Engine as _, EngineBatch, EngineError, Write};
 use state::mvcc::index::{IndexView, KeyIndex};
 use state::mvcc::record::{PutFields, Record};
 use state::outcome::Event;
 use state::{ClusterId, LeaseId, MemberId, Revision, Term, Version};
 use watch::{
     EventBatch, FinishedRead, History, HistoryRead, HubInput, Outbox, ReadEverything,
-    ReadPermission, Sender, StreamConfig, StreamId, StreamInput, WatchHub, WatchRequest,
-    WatchStream,
+    ReadPermission, RevisionView, Sender, StreamConfig, StreamId, StreamInput, WatchHub,
+    WatchRequest, WatchStream,
 };
 
 /// `etcdserverpb.WatchResponse`, with a decoder that is independent of the encoder.
@@ -244,6 +245,16 @@ impl History for Store {
             return Ok(None);
         }
         Ok(self.at(key, revision).map(|record| self.as_indexed(record)))
+    }
+
+    fn view_of(&self, revision: Revision) -> Result<RevisionView, EngineError> {
+        let mut engine = MemoryEngine::new();
+        engine.commit(EngineBatch {
+            writes: self.kept.iter().cloned().map(Write::Append).collect(),
+        })?;
+
+        let before = self.index.reader().at(Revision(revision.0 - 1)).ok();
+        Ok(RevisionView { before, engine: engine.view(), is_resident: self.is_resident() })
     }
 
     fn record_in_memory(&self, version: Version) -> Option<Record> {

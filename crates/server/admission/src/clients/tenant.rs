@@ -16,9 +16,8 @@ use crate::{Admission, Budget};
 #[derive(Debug)]
 pub struct TenantAccount {
     pub(crate) keyspace: u32,
-    /// Its memory for requests and streams, and its token bucket.
+    /// Its memory, and its token bucket.
     pub client: Arc<Client>,
-    pub lists: Budget,
     pub watches: AtomicUsize,
     /// For the metrics.
     requests: AtomicU64,
@@ -27,8 +26,8 @@ pub struct TenantAccount {
 impl Admission {
     /// A new account. The caller keeps it for as long as the keyspace exists.
     pub fn tenant(&self, keyspace: u32) -> TenantAccount {
-        let (client, lists) = (self.clients.new_client(), self.lists.child());
-        TenantAccount { keyspace, client, lists, watches: 0.into(), requests: 0.into() }
+        let client = self.clients.new_client(Budget::child);
+        TenantAccount { keyspace, client, watches: 0.into(), requests: 0.into() }
     }
 }
 

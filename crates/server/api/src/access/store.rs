@@ -93,6 +93,11 @@ impl AuthorizedStore {
         Ok(self.member.reader().view_for(0)?.index().count(keys))
     }
 
+    /// About what the applier allocates for an operation besides its own bytes.
+    pub(crate) fn apply_bytes(&self, operation: &Operation) -> u64 {
+        state::apply_memory::estimate(self.member.reader(), operation)
+    }
+
     /// Whether the engine keeps all values in memory.
     pub(crate) fn keeps_values_resident(&self) -> bool {
         self.member.reader().keeps_values_resident()

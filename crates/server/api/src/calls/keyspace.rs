@@ -5,6 +5,8 @@
 //! | `kv`, `batch` | reads and writes of keys |
 //! | [`validate`] | checks their requests in etcd's order |
 //! | `read`, `list`, `list_pace` | read without holding up a thread, and long lists in steps |
+//! | `response_values`, `large_message`, `pieces` | read values from the disk, and large responses as the client takes them |
+//! | `write_memory` | whether the member has the memory for a write |
 //! | `lease` | leases |
 //! | `watch`, `authorized_watch`, `open_watches` | watch streams |
 //! | `lock`, `election`, `lock_queue`, `range_changes` | locks and elections, and how they wait |
@@ -19,6 +21,7 @@ pub(crate) mod batch;
 pub(crate) mod election;
 mod health;
 mod kv;
+pub(crate) mod large_message;
 pub(crate) mod lease;
 pub(crate) mod list;
 mod list_pace;
@@ -27,9 +30,11 @@ pub(crate) mod lock_queue;
 pub(crate) mod maintenance;
 pub(crate) mod members;
 pub(crate) mod open_watches;
+pub(crate) mod pieces;
 mod range_changes;
 mod read;
-mod response_values;
+pub(crate) mod response_values;
 pub(crate) mod snapshot;
 pub mod validate;
 mod watch;
+mod write_memory;

@@ -6,11 +6,12 @@
 //! ```
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use admission::{Admission, Budget, Client, Reservation, Shares, TenantAccount};
-use telemetry::metrics::METRICS;
+use tokio::time::{Instant, sleep};
 
-use crate::error::{EtcdError, Result};
+use crate::error::{EtcdError, Result, no_memory, too_large_for_memory};
 
 /// Bytes of headers that honest clients need: the longest token, and some more.
 pub const USUAL_HEADER_BYTES: u32 = 10 << 10;
@@ -25,6 +26,12 @@ const LIVENESS_BYTES_MAX: u64 = 4 * REQUEST_OVERHEAD_BYTES + USUAL_HEADER_BYTES 
 /// A response of up to so many bytes is sent even above the budget.
 const SMALL_RESPONSE_BYTES_MAX: u64 = 16 << 10;
 
+/// How long a large response waits for others to be sent.
+const LARGE_WAIT_MAX: Duration = Duration::from_secs(30);
+/// The bounds of the time between its attempts.
+const LARGE_RETRY_MIN: Duration = Duration::from_millis(2);
+const LARGE_RETRY_MAX: Duration = Duration::from_millis(250);
+
 /// The accounts of one connection. Clones share them.
 #[derive(Clone, Debug)]
 pub struct MemoryBudget(Arc<Accounts>);
@@ -34,6 +41,8 @@ struct Accounts {
     admission: Arc<Admission>,
     client: Arc<Client>,
     requests: Budget,
+    streams: Budget,
+    lists: Budget,
     liveness: Budget,
 }
 
@@ -78,7 +87,9 @@ impl MemoryBudget {
     pub fn new(admission: &Arc<Admission>, client: Arc<Client>) -> MemoryBudget {
         MemoryBudget(Arc::new(Accounts {
             admission: Arc::clone(admission),
-            requests: client.requests.child_up_to(admission.shares.connection_requests),
+            requests: client.requests.large_child(admission.shares.connection_requests),
+            streams: client.streams.large_child(u64::MAX),
+            lists: client.lists.large_child(u64::MAX),
             liveness: Budget::new(LIVENESS_BYTES_MAX),
             client,
         }))
@@ -89,6 +100,8 @@ impl MemoryBudget {
         MemoryBudget(Arc::new(Accounts {
             admission: Arc::clone(admission),
             requests: tenant.client.requests.clone(),
+            streams: tenant.client.streams.clone(),
+            lists: tenant.client.lists.clone(),
             liveness: admission.liveness.child(),
             client: Arc::clone(&tenant.client),
         }))
@@ -129,7 +142,35 @@ impl MemoryBudget {
 
     /// Holds the bytes of a message of a stream until it has been sent.
     pub fn hold_stream(&self, bytes: u64) -> Result<Reservation> {
-        self.0.client.streams.overdraw(bytes).ok_or_else(no_memory)
+        let Accounts { admission, streams, .. } = &*self.0;
+        admission.charge_for(streams, bytes).and_then(|it| streams.take(it)).ok_or_else(no_memory)
+    }
+
+    /// Holds what a large response needs until it has been sent. It waits for room, because one
+    /// change may cause a thousand such responses. They have their own budget, so that clients
+    /// which do not read them delay no small ones.
+    pub async fn hold_large(&self, bytes: u64) -> Result<Reservation> {
+        let Accounts { admission, lists, .. } = &*self.0;
+        let begun = Instant::now();
+
+        while begun.elapsed() < LARGE_WAIT_MAX {
+            let charged = admission.charge_for(lists, bytes);
+            if let Some(reservation) = charged.and_then(|charged| lists.take(charged)) {
+                return Ok(reservation);
+            }
+            if charged.is_none()
+                && bytes > admission.free_memory_bytes() / 2 + admission.lists.taken()
+            {
+                return Err(too_large_for_memory());
+            }
+            sleep(begun.elapsed().clamp(LARGE_RETRY_MIN, LARGE_RETRY_MAX)).await;
+        }
+        Err(no_memory())
+    }
+
+    /// An empty reservation for the keys that a read finds.
+    pub(crate) fn for_keys(&self) -> Reservation {
+        self.0.requests.empty()
     }
 }
 
@@ -170,12 +211,6 @@ impl MemoryReservation {
     }
 }
 
-/// Counts a rejection for a lack of memory.
-pub(crate) fn no_memory() -> EtcdError {
-    METRICS.refused("memory");
-    EtcdError::TooManyRequests
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -189,7 +224,7 @@ mod tests {
 
     #[test]
     fn a_full_budget_rejects_and_a_response_makes_room() {
-        let memory = budget(6 * REQUEST_OVERHEAD_BYTES);
+        let memory = budget(3 * REQUEST_OVERHEAD_BYTES);
         let (first, second) = (memory.take().expect("room"), memory.take().expect("room"));
         assert_eq!(memory.take().expect_err("full"), EtcdError::TooManyRequests);
         drop(first);
@@ -199,7 +234,7 @@ mod tests {
 
     #[test]
     fn only_small_responses_are_sent_above_the_budget() {
-        let memory = budget(6 * REQUEST_OVERHEAD_BYTES);
+        let memory = budget(3 * REQUEST_OVERHEAD_BYTES);
         let mut request = memory.take().expect("room");
         assert_eq!(request.charge_answer(400 << 10), Err(EtcdError::Timeout));
         assert_eq!(request.charge_answer(SMALL_RESPONSE_BYTES_MAX), Ok(()));
@@ -229,11 +264,24 @@ mod tests {
         let admission = memory.admission();
         admission.streams.set_max(512 << 20);
         let held: Vec<_> = (0..5000).map_while(|_| memory.hold_stream(512 << 10).ok()).collect();
-        assert_eq!(held.len(), 513, "half of all, and the message that goes beyond");
+        assert_eq!(held.len(), 784, "seven eighths of seven eighths");
         let other =
             MemoryBudget::new(admission, admission.clients.at(0, Some([10, 0, 0, 7].into())));
         let _also = [(); 10].map(|()| other.hold_stream(512 << 10).expect("there is room"));
         memory.take().expect("requests have their own budget");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_large_response_waits_for_others_but_not_for_ever() {
+        let memory = MemoryBudget::default();
+        let first = memory.hold_large(1 << 30).await.expect("nothing else is held");
+        assert_eq!(memory.hold_large(1 << 30).await.err(), Some(EtcdError::TooManyRequests));
+
+        let send_first = async {
+            sleep(LARGE_WAIT_MAX / 2).await;
+            drop(first);
+        };
+        assert!(tokio::join!(memory.hold_large(1 << 30), send_first).0.is_ok());
     }
 
     #[test]

@@ -11,7 +11,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use anyhow::{Context as _, Result, anyhow, ensure};
 use config::Config;
 use conventions::sha1;
-use member::capacity::{Capacity, DataSize};
+use member::capacity::{DataSize, choose_engine};
 use member::startup::{self, encryption_key};
 use serde_json::json;
 use state::ClusterId;
@@ -119,8 +119,9 @@ pub(crate) fn write_data_dir(
     }
     refuse_low_bump(bump, &state, opened)?;
     let mut remark = String::new();
-    let engine = Capacity::new(config)
-        .choose(DataSize::of(&*state.view()), |excess| remark = format!("{excess}\n"))?;
+    let engine = choose_engine(config, DataSize::of(&*state.view()), |excess| {
+        remark = format!("{excess}\n")
+    })?;
     let member = NewMember {
         location: startup::location(config),
         stamp: Stamp::new(engine.name(), cluster, bootstrap.member_id),

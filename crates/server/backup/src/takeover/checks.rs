@@ -66,7 +66,8 @@ pub(crate) fn local(
     objections.extend(lack_of_memory(memory));
     if memory.engine != config.engine {
         warnings.push(
-            "the data does not fit the memory: this member takes the engine rocksdb".to_owned(),
+            "the quota or the data does not fit the memory: this member takes the engine rocksdb"
+                .to_owned(),
         );
     }
 

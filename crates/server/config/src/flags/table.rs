@@ -72,7 +72,7 @@ const MEMBER: &[Flag] = &[
     met("backend-batch-limit", Int, "0", "Not used, like --backend-batch-interval."),
     reloaded("max-txn-ops", Uint, "128", "Maximum number of operations in a transaction."),
     reloaded("max-request-bytes", Uint, "1572864", "Maximum size of a client request in bytes. More than 128 MiB counts as 128 MiB."),
-    works("max-concurrent-streams", Uint32, "100000", "Maximum number of open streams per client connection. 0 means no limit."),
+    works("max-concurrent-streams", Uint32, "4294967295", "Maximum number of open streams per client connection. 0 means no limit."),
     works("grpc-keepalive-min-time", Duration, "0s", "Minimum time between two pings of a client that receives no data. The member closes the connection at the third ping that comes too early. 0s means no limit."),
     works("grpc-keepalive-interval", Duration, "2h", "Idle time after which a client is pinged. 0s disables pings."),
     works("grpc-keepalive-timeout", Duration, "20s", "Time to wait for the response to a ping before the connection is closed. 0s disables pings."),
@@ -83,14 +83,14 @@ const MEMBER: &[Flag] = &[
     works("peer-dial-timeout", Duration, "1s", "Time in which another member must accept a connection, in addition to an election timeout."),
     works("join-timeout", Duration, "10s", "Time for which a member that joins a cluster waits for the response of another member."),
     works("stop-timeout", Duration, "30s", "Time for which a shutdown waits for the disk after the last request. If it expires, the next startup recovers as after a crash. Set the stop timeout of systemd or Kubernetes to a longer time."),
-    works("client-threads", Uint, "0", "Number of threads that serve client connections. 0 means one for each core, but at most one for every 32 files that the process may open."),
+    works("client-threads", Uint, "0", "Number of threads that serve client connections. 0 means one for each core, but at most one for every 32 MiB of memory, and for every 32 files that the process may open."),
     works("enable-grpc-gateway", Bool, "true", "Serve JSON under /v3/."),
     works("feature-gates", Gates, "", "Features to enable or disable, as Name=true,Other=false, with etcd's names."),
 ];
 
 #[rustfmt::skip]
 const STORAGE: &[Flag] = &[
-    works("engine", Choice(&["auto", "memory", "rocksdb"]), "auto", "Storage engine: memory (with log and snapshot files on disk) or rocksdb. A restart with the other one converts the data. With auto, a member keeps its engine, a new one takes memory, and both take rocksdb if the data does not fit the memory limit."),
+    works("engine", Choice(&["auto", "memory", "rocksdb"]), "auto", "Storage engine: memory (with log and snapshot files on disk) or rocksdb. A restart with the other one converts the data. With auto, a new member takes rocksdb if its quota and its volume both exceed what its memory holds, and memory otherwise. An existing member keeps its engine while the data fits the memory limit."),
     works("adopt-etcd-data", Text, "", "Data directory of a single-member etcd, which the first startup copies into --data-dir. To take over etcd's directory in place, pass it as --data-dir instead."),
     works("auto-repair", Bool, "true", "Let this member repair itself from the others if its data directory is empty, outdated or damaged. With false it stops instead."),
     works("rebuild", Bool, "false", "Replace the data of this member with a copy from the leader before it serves clients. The member's WAL must be intact."),
@@ -144,21 +144,21 @@ const LIMITS: &[Flag] = &[
 
 #[rustfmt::skip]
 const LIMIT_OVERRIDES: &[Flag] = &[
-    works("memory-reserve-bytes", Uint, "0", "When less memory than this is free, the member rejects new data until twice as much is free. 0 means 1/8 of --max-memory-bytes. The maximum is a third of --max-memory-bytes."),
-    works("max-in-flight-bytes", Uint, "0", "Size of the budget for requests and responses in progress. With 0, it grows with the free memory, from 1/4 of --max-memory-bytes or 528 MiB."),
-    works("max-in-flight-bytes-per-connection", Uint, "0", "Maximum part of --max-in-flight-bytes that one connection may use. 0 means a third of it."),
-    works("max-unread-bytes", Uint, "0", "Size of the budget for unread stream messages, and of the budget for unread large responses. With 0, they grow with the free memory, from 1/8 of --max-memory-bytes for streams and 1/16 for large responses."),
+    works("memory-reserve-bytes", Uint, "0", "When less memory than this is free, the member rejects new data. While the data is small, it may use half of this reserve. 0 means 1/8 of --max-memory-bytes. The maximum is a third of --max-memory-bytes."),
+    works("max-in-flight-bytes", Uint, "0", "Size of the budget for requests and responses in progress. 0 means a third of the free memory."),
+    works("max-in-flight-bytes-per-connection", Uint, "0", "Maximum part of --max-in-flight-bytes that one connection may use. 0 means about three quarters of it."),
+    works("max-unread-bytes", Uint, "0", "Size of the budget for unread stream messages, and of the budget for unread large responses. 0 means a third of the free memory for each."),
     works("max-watch-queue-bytes", Uint, "0", "Size of the budget for events that are queued for watch streams. When half of it is used, slow streams read their events from the history instead. 0 means 1/32 of --max-memory-bytes, between 8 and 64 MiB."),
     works("max-watch-queue-bytes-per-stream", Uint, "8388608", "Maximum part of --max-watch-queue-bytes that one stream may use. A stream that needs more reads its events from the history instead."),
     reloaded("max-watches-per-stream", Uint, "1000000", "Maximum number of watches on one stream."),
-    reloaded("max-txn-total-ops", Uint, "0", "Maximum number of operations on all levels of a transaction. 0 means eight times --max-txn-ops."),
+    reloaded("max-txn-total-ops", Uint, "0", "Maximum number of operations on all levels of a transaction. 0 means 10000, or eight times --max-txn-ops if that is more."),
     works("max-useless-frames-per-second", Uint32, "0", "Rate at which one IP address may send abusive HTTP/2 frames: early resets, empty frames, continuations, and each KiB of overlong headers. A burst of 100 times this number is allowed. 0 means no limit."),
     works("max-reset-streams", Uint32, "0", "Maximum number of requests on a connection that are cancelled before the member has looked at them. 0 means no limit. Calls that time out while the member is paused count too."),
     works("tls-handshake-timeout", Duration, "1m0s", "Time in which a client must complete the handshake of TLS."),
     works("login-free-attempts", Uint32, "5", "Number of different wrong passwords for one user from one address before further attempts are delayed."),
     works("login-delay-max", Duration, "500ms", "Longest delay of a login after wrong passwords. Keep it below the timeouts of clients, because the real user is delayed too if an attacker shares its address."),
     works("login-queue-timeout", Duration, "30s", "Time for which a login waits for a thread that checks its password. Then it is rejected."),
-    works("reader-threads", Uint, "16", "Threads for reads that take long or wait for the disk."),
+    works("reader-threads", Uint, "16", "Threads for reads that take long or wait for the disk. The default is limited to one for every 32 MiB of memory."),
 ];
 
 #[rustfmt::skip]

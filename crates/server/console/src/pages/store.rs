@@ -126,6 +126,6 @@ impl Watcher {
                 false => Ok(response),
             }
         };
-        self.outbox.take().messages().map(decoded).collect()
+        self.watch.take_messages(&mut self.outbox).await?.into_iter().map(decoded).collect()
     }
 }

@@ -162,8 +162,12 @@ impl Changes {
                 return (COMMENT.to_owned(), true);
             }
         }
+        let responses = match self.watch.take_messages(&mut self.outbox).await {
+            Ok(responses) => responses,
+            Err(error) => return (failure(error.text()), false),
+        };
         let mut text = String::new();
-        for response in self.outbox.take().messages() {
+        for response in responses {
             let response = pb::WatchResponse::decode(response).expect("the stream has encoded it");
             if response.canceled {
                 let why = if response.compact_revision > 0 {

@@ -1,6 +1,6 @@
 //! `metastore.v1.Batch`.
 
-use api::{BatchOutcome, EtcdError, Reply};
+use api::{BatchOutcome, EtcdError, PartialReply, Reply};
 use metastore_proto::metastore::v1 as batch_pb;
 
 use super::response::{self, header};
@@ -12,9 +12,8 @@ impl Call<'_> {
             "BatchPut" => forward!(self, batch_put(request) => changed),
             "BatchDelete" => forward!(self, batch_delete(request) => changed),
             "BatchGet" => self.unary(async |api, caller, request| {
-                let reply = api.batch_get(&caller, request).await?;
-                let refusal = EtcdError::TooManyRequests;
-                chunked_list::message(&api, response::range(reply), refusal).await
+                let PartialReply { reply, unread } = api.batch_get(&caller, request).await?;
+                chunked_list::body(&api, &caller, response::range(reply), unread).await
             }),
             _ => return None,
         })

@@ -41,8 +41,6 @@ pub struct GrpcBody {
     reservation: Option<MemoryReservation>,
     /// For the messages of a stream.
     memory: Option<MemoryBudget>,
-    /// The stream charges its messages itself.
-    charges_itself: bool,
     /// Ends a stream between two messages, never inside one: the Go client reports half a message as
     /// `Internal: unexpected EOF`, whatever status follows it. A client that stops waiting earlier resets the stream.
     deadline: Option<Pin<Box<Sleep>>>,
@@ -64,6 +62,9 @@ enum Content {
 }
 
 /// The bytes of framed messages: an item has several, one, or a piece of one. Its end means success.
+///
+/// A refusal must not come between two pieces. So the first one is small, and the stream has
+/// reserved the memory of the others.
 type MessageStream = Pin<Box<dyn Stream<Item = Result<Bytes, Status>> + Send>>;
 
 impl GrpcBody {
@@ -76,13 +77,6 @@ impl GrpcBody {
         stream: impl Stream<Item = Result<Bytes, Status>> + Send + 'static,
     ) -> GrpcBody {
         GrpcBody { content: Content::Stream(Box::pin(stream)), ..GrpcBody::default() }
-    }
-
-    /// A stream of pieces of messages, which calls [`charge`] itself: a refusal must not come between two pieces.
-    pub(super) fn charged_stream(
-        stream: impl Stream<Item = Result<Bytes, Status>> + Send + 'static,
-    ) -> GrpcBody {
-        GrpcBody { charges_itself: true, ..GrpcBody::stream(stream) }
     }
 
     /// Keeps the reservation of the request until the body has been sent, with the bytes of the answer.
@@ -98,7 +92,7 @@ impl GrpcBody {
 
     /// Charges the messages of a stream to the connection until they have been sent.
     pub(super) fn charge_stream(&mut self, memory: &MemoryBudget) {
-        if matches!(self.content, Content::Stream(_)) && !self.charges_itself {
+        if matches!(self.content, Content::Stream(_)) {
             self.memory = Some(memory.clone());
         }
     }
@@ -201,7 +195,7 @@ impl http_body::Body for GrpcBody {
             stream @ Content::Stream(_) => {
                 self.content = stream;
                 let next = ready!(self.poll_stream(context));
-                let charged = match &self.memory {
+                let charged = match self.memory.as_ref().filter(|_| self.unsent_bytes == 0) {
                     Some(memory) => next.and_then(|messages| {
                         charge(memory, messages).inspect_err(|_| {
                             self.metrics.into_iter().for_each(CallMetrics::failed_to_send)

@@ -15,7 +15,7 @@ use admission::DutyCycle;
 use tokio::time::Sleep;
 use tokio_stream::Stream;
 
-/// Bytes of key-values in one message of a range stream, or in one chunk of a large response. At most two are in memory.
+/// Bytes of key-values in one message of a range stream. At most two are in memory.
 pub(super) const STREAM_CHUNK_BYTES: usize = 128 << 10;
 
 /// The time a long stream works between two decisions whether to pause: a put may wait this long. A pause takes at

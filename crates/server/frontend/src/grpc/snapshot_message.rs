@@ -30,7 +30,7 @@ pub(super) fn body(
         let [head, data, tail] = pieces(part?, &version);
         Ok::<_, Status>(stream::iter([head, charge(&memory, data)?, tail].map(Ok)))
     });
-    GrpcBody::charged_stream(messages.try_flatten())
+    GrpcBody::stream(messages.try_flatten())
 }
 
 /// The bytes of one `SnapshotResponse` with its gRPC prefix, in three pieces.

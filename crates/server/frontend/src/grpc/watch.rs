@@ -17,13 +17,15 @@ use std::task::{Context, Poll, ready};
 
 use api::{AuthorizedWatch, Caller, KeyspaceApi};
 use bytes::Bytes;
+use futures_util::{StreamExt as _, TryFutureExt as _, TryStreamExt as _, stream};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
 use tokio_stream::Stream;
 use tonic::Status;
-use watch::{Outbox, WatchCreate, WatchRequest};
+use watch::{Outbox, Responses, WatchCreate, WatchRequest};
 
 use super::body::GrpcBody;
+use super::idle_timeout::IdleTimeoutStream;
 use super::messages::MessageReader;
 use super::shutdown_stream::ShutdownStream;
 use super::stream_end::StreamEnd;
@@ -48,6 +50,7 @@ pub(super) fn open(
     end: StreamEnd,
 ) -> Result<GrpcBody, Status> {
     let responses = WatchResponses {
+        api: Arc::clone(&api),
         watch: AuthorizedWatch::open(api, caller)?,
         outbox: Outbox::new(WATCH_OUTBOX_BYTES, WATCH_OUTBOX_RESPONSES),
         requests,
@@ -56,11 +59,45 @@ pub(super) fn open(
         must_yield: false,
         failure: None,
     };
-    Ok(GrpcBody::stream(ShutdownStream::new(responses, end)))
+    Ok(GrpcBody::stream(WatchBody { responses: ShutdownStream::new(responses, end), pieces: None }))
+}
+
+/// Sends all pieces of a large response before anything else, even before the end of the stream.
+struct WatchBody {
+    responses: ShutdownStream<WatchResponses>,
+    pieces: Option<IdleTimeoutStream<Bytes>>,
+}
+
+/// The contents of one outbox.
+enum Framed {
+    Whole(Bytes),
+    Pieces(IdleTimeoutStream<Bytes>),
+}
+
+impl Stream for WatchBody {
+    type Item = Result<Bytes, Status>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        loop {
+            if let Some(pieces) = &mut self.pieces {
+                match ready!(pieces.poll_next_unpin(context)) {
+                    None => self.pieces = None,
+                    piece => return Poll::Ready(piece),
+                }
+            }
+
+            match ready!(self.responses.poll_next_unpin(context)?) {
+                Some(Framed::Whole(bytes)) => return Poll::Ready(Some(Ok(bytes))),
+                Some(Framed::Pieces(pieces)) => self.pieces = Some(pieces),
+                None => return Poll::Ready(None),
+            }
+        }
+    }
 }
 
 /// The responses of one stream. Dropped when the client has gone.
 struct WatchResponses {
+    api: Arc<KeyspaceApi>,
     watch: AuthorizedWatch,
     outbox: Outbox,
     /// Kept after the last request, because it holds the memory reservation of the stream.
@@ -76,7 +113,7 @@ struct WatchResponses {
 }
 
 impl Stream for WatchResponses {
-    type Item = Result<Bytes, Status>;
+    type Item = Result<Framed, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = &mut *self;
@@ -101,13 +138,25 @@ impl Stream for WatchResponses {
                 Poll::Pending => true,
             };
             if is_done && !this.outbox.is_empty() {
-                return Poll::Ready(Some(Ok(this.outbox.take().into_framed())));
+                return Poll::Ready(Some(Ok(this.take_outbox())));
             }
         }
     }
 }
 
 impl WatchResponses {
+    fn take_outbox(&mut self) -> Framed {
+        let Responses { framed, large, after } = self.outbox.take();
+        let Some(large) = large else { return Framed::Whole(framed) };
+
+        let whole = |bytes: Bytes| stream::iter((!bytes.is_empty()).then_some(Ok(bytes)));
+        let pieces = self.watch.pieces(large);
+        let pieces = pieces.map_ok(move |pieces| whole(framed).chain(pieces).chain(whole(after)));
+
+        let unread_max = self.api.config().limits.unread_view;
+        Framed::Pieces(IdleTimeoutStream::new(pieces.try_flatten_stream().err_into(), unread_max))
+    }
+
     /// Handles the waiting requests, or runs one step of the stream.
     fn poll_work(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Status>> {
         // Requests are answered soon even by a stream that has a lot to catch up with. Events that have arrived go first once:

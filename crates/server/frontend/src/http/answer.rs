@@ -13,6 +13,9 @@ use tonic::{Code, Status};
 use crate::grpc::body::{GrpcBody, PREFIX_BYTES, UNCHARGED_BYTES_MAX};
 use crate::grpc::{RequestBody, Services};
 
+/// A message that arrives in pieces takes so many times its size: joined, and as JSON.
+const JOINED_FACTOR: u64 = 3;
+
 /// The headers that every gRPC request has.
 pub(super) fn grpc_headers() -> HeaderMap {
     HeaderMap::from_iter([
@@ -87,7 +90,9 @@ impl AnswerMessages {
     /// # Errors
     /// The status that ends the answer.
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Status> {
-        self.copies.clear();
+        if self.pieces.is_empty() {
+            self.copies.clear();
+        }
         loop {
             if let Some(message) = self.take_message() {
                 self.call.received();
@@ -95,6 +100,13 @@ impl AnswerMessages {
             }
             if self.is_ended {
                 return Ok(None);
+            }
+            if let Some(end) = message_end(&self.received) {
+                // Reserved before the first value is read.
+                let copies = Box::pin(self.memory.hold_large(JOINED_FACTOR * end as u64)).await;
+                self.copies.push(copies.map_err(|_| EtcdError::Timeout)?);
+                self.pieces.reserve(end);
+                self.pieces.extend_from_slice(&std::mem::take(&mut self.received));
             }
             match self.body.frame().await {
                 None => self.is_ended = true,
@@ -122,33 +134,33 @@ impl AnswerMessages {
     }
 
     fn add(&mut self, data: Bytes) -> Result<(), Status> {
+        if !self.pieces.is_empty() {
+            self.pieces.extend_from_slice(&data);
+            return Ok(());
+        }
+
         if data.len() > UNCHARGED_BYTES_MAX {
             let copies = self.memory.hold_stream(2 * data.len() as u64);
             // The call may have changed data, so that its client must not take this for a refusal.
             self.copies.push(copies.map_err(|_| EtcdError::Timeout)?);
         }
-        if self.received.is_empty() && self.pieces.is_empty() {
-            self.received = data;
-        } else {
-            self.pieces.extend_from_slice(&std::mem::take(&mut self.received));
-            self.pieces.extend_from_slice(&data);
-        }
+        self.received = data;
         Ok(())
     }
 
     fn take_message(&mut self) -> Option<Bytes> {
-        let is_whole = self.pieces.is_empty();
-        let bytes: &[u8] = if is_whole { &self.received } else { &self.pieces };
-        let mut prefix = bytes.get(1..PREFIX_BYTES)?;
-        let end = PREFIX_BYTES + prefix.get_u32() as usize;
-        if bytes.len() < end {
-            return None;
+        if message_end(&self.pieces).is_some_and(|end| end <= self.pieces.len()) {
+            self.received = std::mem::take(&mut self.pieces).freeze();
         }
-        let mut message = match is_whole {
-            true => self.received.split_to(end),
-            false => self.pieces.split_to(end).freeze(),
-        };
+
+        let end = message_end(&self.received).filter(|end| *end <= self.received.len())?;
+        let mut message = self.received.split_to(end);
         message.advance(PREFIX_BYTES);
         Some(message)
     }
+}
+
+/// Where the first message ends. No piece ends inside a prefix.
+fn message_end(framed: &[u8]) -> Option<usize> {
+    Some(PREFIX_BYTES + framed.get(1..PREFIX_BYTES)?.get_u32() as usize)
 }

@@ -8,7 +8,7 @@
 //! | `linearizable_read` | a read cannot be confirmed by the cluster in time | `/readyz` |
 //! | `non_learner` | the member has no vote | `/readyz` |
 //!
-//! `/health` is older: it fails with any alarm, without a leader, or if a read fails. So a member that
+//! `/health` is older: it fails with any alarm, without a leader, without memory, or if a read fails. So a member that
 //! refuses writes because its quota is used up fails `/health`, but not the others.
 
 use std::fmt::Write;
@@ -193,6 +193,9 @@ async fn unhealthy_reason(
         if !excluded.iter().any(|excluded| excluded == name) {
             return Some(format!("ALARM {name}"));
         }
+    }
+    if api.lacks_memory() && !excluded.iter().any(|excluded| excluded == "NOSPACE") {
+        return Some("NO MEMORY".to_owned());
     }
     // Liveness probes ask with `serializable`, and a restart would not help.
     if !serializable && let Some(wait) = api.repair_wait() {

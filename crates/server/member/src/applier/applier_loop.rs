@@ -23,6 +23,7 @@ use replication::messages::{
     ApplierInput, ApplierOutput, ConsensusInput, EntryId, Fatal, PeerLane, ReceivedSnapshot,
 };
 use state::members::Member;
+use state::memory_room::MemoryRoom;
 use state::outcome::{AlarmMember, AlarmType};
 use state::view::Tables;
 use state::{ClusterTime, KeyspaceId, LogIndex, MemberId};
@@ -394,9 +395,14 @@ impl ApplierLoop {
             tracing::info!("the log can grow again: the disk has room");
         }
         let alarm = AlarmMember { member: self.member, alarm: AlarmType::NO_SPACE };
+        // Full memory has the same alarm. The consensus is not told, so no state is given up for it.
+        let memory = self.outputs.pressure.admission.memory_room();
+        let has_room = !room.is_used_up() && memory != MemoryRoom::Full;
         match state.tables().alarms.contains(alarm) {
-            false if room.is_full => self.inbox.push_back(ApplierInput::DiskFull),
-            true if !room.is_used_up() => self.inbox.push_back(ApplierInput::DiskHasRoom),
+            false if room.is_full || memory == MemoryRoom::Full => {
+                self.inbox.push_back(ApplierInput::DiskFull)
+            }
+            true if has_room => self.inbox.push_back(ApplierInput::DiskHasRoom),
             _ => {}
         }
     }

@@ -29,7 +29,7 @@ const DISK_URGENT_BYTES: u64 = 128 << 20;
 const DELETED_KEPT_MIN: Duration = Duration::from_secs(5);
 
 pub(super) struct Pressure {
-    admission: Arc<Admission>,
+    pub(super) admission: Arc<Admission>,
     /// That of `default`.
     reader: Reader,
     pub(super) quota: Quota,

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use admission::holds::{Held, Hold, Owner};
+use state::Revision;
 use state::engine::EngineView;
-use state::mvcc::range::RangeCursor;
 
 use super::MemberInfo;
 use crate::requests::replies::RequestError;
@@ -14,17 +14,9 @@ use crate::requests::replies::RequestError;
 const SWEEP_POLL: Duration = Duration::from_millis(10);
 
 impl MemberInfo {
-    /// Makes a hold of the cursor of a client.
-    pub fn keep_cursor(&self, cursor: RangeCursor) -> Held<RangeCursor> {
-        let revision = Some(cursor.held_revision());
-        self.admission.holds.keep(Hold { revision, ..self.hold(Owner::Client) }, cursor)
-    }
-
-    /// Makes a hold of values that a client has read. Those from files are copies, which keep nothing in the engine.
-    pub fn keep_values<T: Send + 'static>(&self, values: T) -> Held<T> {
-        let hold = self.hold(Owner::Client);
-        let view_bytes = if self.reader.keeps_values_resident() { hold.view_bytes } else { 0 };
-        self.admission.holds.keep(Hold { view_bytes, ..hold }, values)
+    /// Makes a hold of the unsent part of a response. The sweep cannot pass `revision` meanwhile.
+    pub fn keep_response<T: Send + 'static>(&self, revision: Option<Revision>, rest: T) -> Held<T> {
+        self.admission.holds.keep(Hold { revision, ..self.hold(Owner::Client) }, rest)
     }
 
     /// Makes a hold of a view.

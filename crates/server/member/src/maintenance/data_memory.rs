@@ -1,12 +1,14 @@
 //! Compares the data of a running member with its [capacity](crate::capacity).
 //!
-//! A member that serves only warns. All members reach the capacity with the same entry, and would convert at the same time.
+//! A member that serves keeps its engine. All members reach the capacity with the same entry, and would convert at the same time.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use admission::memory::RELEASE_FREE_PAGES;
 use config::Engine;
 use conventions::size;
 use futures_util::future::BoxFuture;
+use state::memory_room::{MemoryPlanner, MemoryRoom, MemoryUsage};
 use telemetry::metrics::METRICS;
 use telemetry::metrics::data::signed;
 use tokio::time::sleep;
@@ -19,6 +21,17 @@ const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// Between them, it is the time in which the data would reach the next threshold at this rate.
 const GROWTH_BYTES_PER_MS: u64 = 256 << 10;
+
+/// The time between two samples of the process is that in which its free memory would be used at
+/// this rate: four times that of requests. A sample takes some 20 µs.
+const USE_BYTES_PER_MS: u64 = 4 << 20;
+/// Its bounds. The shortest one applies while the process grows.
+const GROWING_SAMPLE_MIN: Duration = Duration::from_millis(5);
+const SAMPLE_MIN: Duration = Duration::from_millis(50);
+const SAMPLE_MAX: Duration = Duration::from_secs(1);
+
+/// How often a process near its limit returns free pages, which it may soon have to touch again.
+const RELEASE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Updates the metrics, and warns long before writes are rejected.
 pub fn run(handle: MemberHandle) -> BoxFuture<'static, ()> {
@@ -48,8 +61,70 @@ pub fn run(handle: MemberHandle) -> BoxFuture<'static, ()> {
 /// Tells the admission how much memory is used. Where that cannot be measured, an estimate counts.
 pub async fn report_use(handle: MemberHandle) {
     let (engine, capacity) = (handle.config().engine, Capacity::new(&handle.config()));
-    let estimate = || data_size(&handle).memory_bytes(engine) + capacity.overhead_bytes;
-    handle.admission().watch_memory(|| capacity.measure().unwrap_or_else(estimate)).await;
+    let admission = handle.admission();
+    let Some(limit) = admission.shares.limit else { return };
+    let reserve = admission.shares.reserve;
+    METRICS.data.memory_limit_bytes.set(signed(limit));
+
+    let mut planner = MemoryPlanner::new(limit, reserve, capacity.warning_bytes());
+    let begun = Instant::now();
+    let mut released = begun;
+    let mut grown = begun;
+    loop {
+        if admission.free_memory_bytes() < reserve
+            && released.elapsed() >= RELEASE_INTERVAL
+            && let Some(release) = RELEASE_FREE_PAGES.get()
+        {
+            release();
+            released = Instant::now();
+        }
+
+        // The estimate visits all keyspaces, and matters only near the limit.
+        let measured = capacity.measure();
+        let is_near = measured.is_none_or(|used| used > limit - 2 * reserve);
+        let data_bytes = if is_near { data_size(&handle).memory_bytes(engine) } else { 0 };
+        let usage = MemoryUsage {
+            used_bytes: measured.unwrap_or(data_bytes + capacity.overhead_bytes),
+            traffic_bytes: measured.map_or(0, |_| admission.traffic_bytes()),
+            data_bytes,
+            has_garbage: handle.reader().inspect(|published| published.has_garbage),
+        };
+
+        let room = planner.plan(begun.elapsed().as_millis().try_into().unwrap_or(u64::MAX), usage);
+        if room != admission.memory_room() {
+            log_room(room, usage.used_bytes, limit);
+        }
+
+        let unused_bytes = limit.saturating_sub(usage.used_bytes);
+        if unused_bytes < admission.unused_bytes() {
+            grown = Instant::now();
+        }
+        admission.set_memory(unused_bytes, room);
+        METRICS.data.memory_used_bytes.set(signed(usage.used_bytes));
+
+        let pause_min = if grown.elapsed() < SAMPLE_MIN { GROWING_SAMPLE_MIN } else { SAMPLE_MIN };
+        let pause = Duration::from_millis(unused_bytes / USE_BYTES_PER_MS);
+        sleep(pause.clamp(pause_min, SAMPLE_MAX)).await;
+    }
+}
+
+fn log_room(room: MemoryRoom, used: u64, limit: u64) {
+    // Operators filter these lines by the target of that module.
+    const TARGET: &str = "admission::memory";
+
+    let warning = match room {
+        MemoryRoom::Enough => {
+            return tracing::info!(target: TARGET, used, limit, "there is enough memory again");
+        }
+        MemoryRoom::Scarce => {
+            "memory is scarce: new data and large requests are refused; delete or compact data, or raise the limit"
+        }
+        MemoryRoom::Full => {
+            "the data fills the memory: raising the alarm NOSPACE; delete or compact data, or raise the limit"
+        }
+        MemoryRoom::Stuck => "memory stays scarce: `metastorectl explain` shows what holds it",
+    };
+    tracing::warn!(target: TARGET, used, limit, "{warning}");
 }
 
 /// Waits for `catching_up`, unless the entries of the leader outgrow the memory engine meanwhile.

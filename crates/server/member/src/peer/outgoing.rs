@@ -127,7 +127,7 @@ impl Link {
         let closed = peers.0.closed.child_token();
         let urls = Arc::new(Mutex::new(MemberUrls { listed: parse(urls), reached: None }));
         let lane = |lane, is_compressed| {
-            let (queue, body) = new_queue(to, &is_compressed);
+            let (queue, body) = new_queue(peers, to, &is_compressed);
             let state = Arc::new(Mutex::new(Lane::new(queue)));
             let (urls, shared) = (Arc::clone(&urls), Arc::clone(&state));
             let task =
@@ -175,10 +175,15 @@ impl Link {
     }
 }
 
-fn new_queue(to: MemberId, is_compressed: &Arc<AtomicBool>) -> (LaneQueue, LaneBody) {
+fn new_queue(
+    peers: &Peers,
+    to: MemberId,
+    is_compressed: &Arc<AtomicBool>,
+) -> (LaneQueue, LaneBody) {
     lane_queue::new(
         METRICS.peers.sent_bytes.with_label_values(&[&label(to)]),
         Arc::clone(is_compressed),
+        peers.0.queue_bytes_max,
     )
 }
 
@@ -215,7 +220,7 @@ impl LaneTask {
                 self.peers.report(ConsensusInput::Stopped(to));
             }
             let queue;
-            (queue, body) = new_queue(to, &self.is_compressed);
+            (queue, body) = new_queue(&self.peers, to, &self.is_compressed);
             let old = std::mem::replace(&mut *self.state.lock(), Lane::new(queue));
             was_connected = old.connected_since.is_some();
             drop(old);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use bytes::Bytes;
-use config::{Config, Engine};
+use config::Config;
 use replication::consensus;
 use replication::known_peers::KnownPeers;
 
@@ -33,7 +33,7 @@ impl Startup {
         }
         self.round.iter().for_each(super::bootstrap::warn_of_other_token);
         let founder = self.listed.bootstrap()?;
-        self.claim(founder.cluster_id, founder.member_id, Layout::Member, self.config.engine)?;
+        self.claim(founder.cluster_id, founder.member_id, Layout::Member)?;
         self.lift_fence()?;
         let row = |member: &Member| (member.member_id(), Bytes::from(member.encode_to_vec()));
         self.create_log(&founder.members.iter().map(row).collect::<Vec<_>>(), Log::Sound)
@@ -56,18 +56,11 @@ impl Startup {
         if self.flags.waits_for_place() {
             tracing::info!(%member, "the cluster has a place for this process");
         }
-        let engine = match &self.data_dir {
-            Some(_) => self.config.engine,
-            None => {
-                engine_choice::for_new_member(&self.config, self.former_engine, self.cluster_data)?
-            }
-        };
         // Until its cluster is finalized, it can be rolled back to a release that knows only the flat layout.
         self.claim(
             cluster,
             member,
             if level == FormatLevel::FIRST { Layout::Flat } else { Layout::Member },
-            engine,
         )?;
         let Some((cause, id)) = admission else {
             self.lift_fence()?;
@@ -103,15 +96,11 @@ impl Startup {
     }
 
     /// Creates the directory for this member, or gives it one without data.
-    fn claim(
-        &mut self,
-        cluster: ClusterId,
-        member: MemberId,
-        layout: Layout,
-        engine: Engine,
-    ) -> Result<()> {
+    fn claim(&mut self, cluster: ClusterId, member: MemberId, layout: Layout) -> Result<()> {
         let master = self.master.as_ref();
         let Some(data_dir) = self.data_dir.as_mut().map(exclusive) else {
+            let engine =
+                engine_choice::for_new_member(&self.config, self.former_engine, self.cluster_data)?;
             let stamp = Stamp::new(engine.name(), cluster, member);
             self.data_dir =
                 Some(Arc::new(DataDir::open_at(location(&self.config), layout, &stamp, master)?));

@@ -2,7 +2,7 @@
 //!
 //! | `--engine` | a new directory | an existing one |
 //! |---|---|---|
-//! | `auto` | RocksDB if the data of its cluster does not fit the memory | keeps its engine, until the data is [too large](crate::capacity::TooLarge) |
+//! | `auto` | RocksDB if the quota or the data does not fit the memory | keeps its engine, until the data is [too large](crate::capacity::TooLarge) |
 //! | an engine | that one | is converted to it |
 
 use anyhow::{Context as _, Result};
@@ -10,7 +10,7 @@ use config::{Config, Engine};
 use storage::data_dir::Stamp;
 
 use crate::applier::engines;
-use crate::capacity::{Capacity, DataSize};
+use crate::capacity::{Capacity, DataSize, choose_engine};
 
 /// The engine of an existing directory.
 pub(super) fn recorded(config: &Config, stamp: &Stamp) -> Result<Engine> {
@@ -35,7 +35,15 @@ pub(super) fn for_new_member(
         config,
         former.filter(|_| config.is_engine_automatic).unwrap_or(config.engine),
     );
-    Capacity::new(&config)
-        .choose(data, |excess| tracing::warn!("{excess}"))
-        .context("join the cluster")
+    let warn = |excess| tracing::warn!("{excess}");
+    let chosen = match former {
+        Some(_) => Capacity::new(&config).choose(data, warn),
+        None => choose_engine(&config, data, warn),
+    };
+
+    let engine = chosen.context("join the cluster")?;
+    if engine != config.engine {
+        tracing::info!("the data may outgrow the memory: this member takes the engine rocksdb");
+    }
+    Ok(engine)
 }

@@ -9,12 +9,11 @@ use config::{
 use metastore::cli::{Outcome, decide};
 
 /// The flags of etcd that have another default here. `docs/compat.md` says why.
-const OTHER_DEFAULTS: [&str; 8] = [
+const OTHER_DEFAULTS: [&str; 7] = [
     "compaction-batch-limit",
     "compaction-sleep-interval",
     "corrupt-check-time",
     "grpc-keepalive-min-time",
-    "max-concurrent-streams",
     "max-wals",
     "raft-read-timeout",
     "raft-write-timeout",
@@ -243,7 +242,7 @@ fn the_defaults_are_those_of_etcd() {
     assert_eq!((config.raft.heartbeat.as_millis(), config.raft.election_ticks()), (100, 10));
     assert_eq!(config.limits.quota_bytes, Some(2 << 30));
     assert_eq!((config.limits.txn_ops, config.limits.request_bytes), (128, 1_572_864));
-    assert_eq!(config.limits.streams, 100_000, "the exception: etcd has no limit");
+    assert_eq!(config.limits.streams, u32::MAX);
     assert_eq!(config.auto_compaction, AutoCompaction::Off);
     assert_eq!(config.watch_progress_interval.as_secs(), 600);
     assert_eq!(config.slow_apply.as_millis(), 100);

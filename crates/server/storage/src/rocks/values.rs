@@ -22,6 +22,10 @@ const RECORD_BYTES_MEAN: u64 = 1024;
 /// next read is often of a record that was just written.
 const HOT_PART: f64 = 0.5;
 
+/// The least size of a shard. The library would choose their number by the cores, and a record
+/// that is larger than half of its shard is not cached.
+const SHARD_BYTES_MIN: u64 = 4 << 20;
+
 pub(super) struct Values(Cache<(KeyspaceId, Version), Record, ByBytes>);
 
 #[derive(Clone)]
@@ -37,6 +41,7 @@ impl Values {
     pub(super) fn new(bytes_max: u64) -> Values {
         let entries = usize::try_from(bytes_max / RECORD_BYTES_MEAN).unwrap_or(usize::MAX);
         let mut options = OptionsBuilder::new();
+        options.shards(1 << (bytes_max / SHARD_BYTES_MIN).max(1).ilog2());
         options.estimated_items_capacity(entries).weight_capacity(bytes_max);
         let options = options.hot_allocation(HOT_PART).build().expect("both capacities are set");
         let (hasher, lifecycle) = (DefaultHashBuilder::default(), DefaultLifecycle::default());

@@ -32,7 +32,7 @@ fn refused(member: &mut Member) -> String {
 #[test]
 fn a_member_warns_while_it_still_accepts_writes() {
     let limits = ["--max-memory-bytes=150000000", "--memory-reserve-bytes=50000000"];
-    let member = Member::start(&[FLAGS, limits].concat());
+    let member = Member::start(&[&FLAGS[..], &limits, &["--engine=memory"]].concat());
     let is_reported = || {
         let (Ok(text) | Err(text)) = ctl(&member, "default", "explain");
         text.contains("% of the memory for its data")
@@ -42,6 +42,21 @@ fn a_member_warns_while_it_still_accepts_writes() {
     member.wait_for_line("the data is outgrowing the memory");
     until("explain reports it", async || is_reported().then_some(()));
     ok(&member, "default", "put more data");
+}
+
+#[test]
+fn only_a_new_member_takes_the_engine_that_fits_its_quota() {
+    let small = "--max-memory-bytes=200000000";
+    let has_rocksdb = |member: &Member| {
+        let metrics = http1::get(member.client_port, "/metrics").1;
+        metrics.contains("metastore_engine_in_use{engine=\"rocksdb\"} 1")
+    };
+    assert_eq!(has_rocksdb(&Member::start(&[small])), cfg!(feature = "rocksdb"));
+
+    let mut member = Member::start(&[small, "--quota-backend-bytes=50000000"]);
+    member.stop();
+    member.set_flags(&[small]).serve();
+    assert!(!has_rocksdb(&member));
 }
 
 #[test]

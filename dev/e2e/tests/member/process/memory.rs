@@ -14,11 +14,18 @@ const VALUE_BYTES: usize = 1_000_000;
 const WRITERS: usize = 16;
 /// Without a limit, all values would take twice as much.
 const PUTS: usize = 50;
+const REFUSALS: [&str; 2] =
+    ["etcdserver: too many requests", "etcdserver: mvcc: database space exceeded"];
 
 #[tokio::test]
 async fn overload_is_refused_before_the_memory_is_used_up() {
     let limit = format!("--max-memory-bytes={LIMIT_BYTES}");
-    let member = Member::start(&[&limit, "--quota-backend-bytes=-1", "--unsafe-no-fsync"]);
+    let member = Member::start(&[
+        &limit,
+        "--engine=memory",
+        "--quota-backend-bytes=-1",
+        "--unsafe-no-fsync",
+    ]);
     let mut writers = JoinSet::new();
     for writer in 0..WRITERS {
         let mut kv = member.kv().await;
@@ -29,7 +36,7 @@ async fn overload_is_refused_before_the_memory_is_used_up() {
                 match kv.put(put(&format!("{writer} {number}"), &value)).await {
                     Ok(_) => {}
                     Err(refused) => {
-                        assert_eq!(refused.message(), "etcdserver: too many requests");
+                        assert!(REFUSALS.contains(&refused.message()), "{refused}");
                         refusals += 1;
                     }
                 }
@@ -42,7 +49,11 @@ async fn overload_is_refused_before_the_memory_is_used_up() {
     let peak = peak_bytes(member.process().id());
     assert!(peak < LIMIT_BYTES, "{peak} bytes");
 
-    // What frees memory is served, and then there is room again.
+    member.wait_for_line("the data fills the memory");
+    let (Ok(text) | Err(text)) = super::keyspaces::ctl(&member, "default", "explain");
+    assert!(text.contains("NOSPACE") && text.contains("MB for data and index"), "{text}");
+
+    // What frees memory is served, and then the alarm clears itself.
     assert_eq!(http1::get(member.client_port, "/livez").0, 200);
     let mut kv = member.kv().await;
     let all = pb::DeleteRangeRequest {

@@ -32,7 +32,12 @@ pub(crate) const FAULTS: &[Fault] = &[
     Fault { job: "quota", flags: &[NO_SYNCS, "--quota-backend-bytes=1000000"], inject: fill_quota },
     Fault {
         job: "memory",
-        flags: &[NO_SYNCS, "--max-memory-bytes=150000000", "--memory-reserve-bytes=50000000"],
+        flags: &[
+            NO_SYNCS,
+            "--engine=memory",
+            "--max-memory-bytes=150000000",
+            "--memory-reserve-bytes=50000000",
+        ],
         inject: fill_memory,
     },
     Fault { job: "tenant", flags: &[NO_SYNCS], inject: fill_tenant },

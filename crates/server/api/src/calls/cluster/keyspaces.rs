@@ -20,7 +20,6 @@ use tonic::Status;
 
 use crate::access::permissions::Maintenance;
 use crate::caller::WayIn;
-use crate::limits::memory_budget;
 use crate::tenancy::keyspace_settings::{self, PortCheck};
 use crate::tenancy::routing::tenant_url;
 use crate::{Caller, ClusterApi, EtcdError, KeyspaceApi, Reply, mismatched};
@@ -146,9 +145,7 @@ impl ClusterApi {
         request: own_pb::KeyspaceRestorePartRequest,
     ) -> KeyspaceReply {
         let _ = keyspace.authorize(caller, Maintenance::KEYSPACES).await?;
-        if self.admission().is_memory_scarce() {
-            return Err(memory_budget::no_memory().into());
-        }
+        self.default.wait_for_memory().await?;
         // Without the alarm, which would stop the writes of all keyspaces.
         let fits = self.store.quota_available_after_sweep(2 * request.encoded_len() as u64);
         if !fits.await.map_err(EtcdError::from)? {

@@ -34,7 +34,7 @@ const INSTALLATION_POLL: Duration = Duration::from_millis(100);
 
 pub(super) struct WatchState {
     api: Arc<KeyspaceApi>,
-    caller: Caller,
+    pub(super) caller: Caller,
     /// The user, as identified at the last request.
     principal: Principal,
     /// The permissions for which all watchers were checked.

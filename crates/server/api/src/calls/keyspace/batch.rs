@@ -12,7 +12,7 @@ use state::outcome::{RangeOutcome, TxnResponse};
 use tonic::Code;
 
 use super::lock_queue::op;
-use crate::{Caller, EtcdError, KeyspaceApi, Reply, Result};
+use crate::{Caller, EtcdError, KeyspaceApi, PartialReply, Reply, Result};
 
 /// The requests of a batch that wait together. `join_all` gives each request a waker of its own if there are more.
 const JOINED_REQUESTS: usize = 30;
@@ -42,7 +42,7 @@ impl KeyspaceApi {
         if request.atomic {
             let changed = i64::try_from(request.puts.len()).expect("it was checked");
             let puts = request.puts.into_iter().map(Request::RequestPut);
-            let Reply { header, .. } = self.all_at_once(caller, puts).await?;
+            let Reply { header, .. } = self.all_at_once(caller, puts).await?.reply;
             return Ok(Reply { header, outcome: BatchOutcome { changed, results: Vec::new() } });
         }
         let puts = request.puts.into_iter().map(|put| async {
@@ -61,7 +61,8 @@ impl KeyspaceApi {
         let deletes = request.keys.into_iter();
         let deletes = deletes.map(|key| pb::DeleteRangeRequest { key, ..Default::default() });
         if request.atomic {
-            let done = self.all_at_once(caller, deletes.map(Request::RequestDeleteRange)).await?;
+            let done =
+                self.all_at_once(caller, deletes.map(Request::RequestDeleteRange)).await?.reply;
             let deleted = |response: &TxnResponse| match response {
                 TxnResponse::DeleteRange(deleted) => deleted.deleted,
                 _ => 0,
@@ -82,14 +83,15 @@ impl KeyspaceApi {
         &self,
         caller: &Caller,
         request: BatchGetRequest,
-    ) -> Result<Reply<RangeOutcome>> {
+    ) -> Result<PartialReply<RangeOutcome>> {
         self.check_batch_keys(request.keys.len())?;
         let BatchGetRequest { keys, revision, serializable } = request;
         let gets = keys.into_iter().map(|key| {
             let get = pb::RangeRequest { key, revision, serializable, ..Default::default() };
             Request::RequestRange(get)
         });
-        let Reply { header, outcome: responses } = self.all_at_once(caller, gets).await?;
+        let PartialReply { reply, unread } = self.all_at_once(caller, gets).await?;
+        let Reply { header, outcome: responses } = reply;
         let found = responses.into_iter().flat_map(|response| match response {
             TxnResponse::Range(found) => found.kvs,
             _ => Vec::new(),
@@ -97,7 +99,8 @@ impl KeyspaceApi {
         let kvs: Vec<_> = found.collect();
         let count = i64::try_from(kvs.len()).expect("it was checked");
         let revision = Revision(header.revision);
-        Ok(Reply { header, outcome: RangeOutcome { revision, kvs, more: false, count } })
+        let outcome = RangeOutcome { revision, kvs, more: false, count };
+        Ok(PartialReply { reply: Reply { header, outcome }, unread })
     }
 
     fn check_batch_keys(&self, keys: usize) -> Result<()> {
@@ -108,12 +111,16 @@ impl KeyspaceApi {
         &self,
         caller: &Caller,
         operations: impl Iterator<Item = Request>,
-    ) -> Result<Reply<Vec<TxnResponse>>> {
+    ) -> Result<PartialReply<Vec<TxnResponse>>> {
         let keys_max = self.config().limits.batch_keys;
         let success = operations.map(op).collect();
         let txn = pb::TxnRequest { success, ..pb::TxnRequest::default() };
-        let Reply { header, outcome } = self.txn_with_limit(caller, txn, keys_max.into()).await?;
-        Ok(Reply { header, outcome: outcome.responses })
+        let PartialReply { reply, unread } =
+            self.txn_with_limit(caller, txn, keys_max.into()).await?;
+        Ok(PartialReply {
+            reply: Reply { header: reply.header, outcome: reply.outcome.responses },
+            unread,
+        })
     }
 
     fn one_by_one(&self, done: Vec<Result<KeyResult>>) -> Result<Reply<BatchOutcome>> {

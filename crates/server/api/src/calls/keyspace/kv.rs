@@ -16,7 +16,7 @@ use telemetry::metrics::METRICS;
 use super::list_pace::{ListCost, has_scan};
 use super::validate::{self, TXN_OPS_FACTOR, TxnKind, TxnOpsMax};
 use crate::caller::RequestNotes;
-use crate::{Caller, EtcdError, KeyspaceApi, List, Reply, Result, mismatched};
+use crate::{Caller, EtcdError, KeyspaceApi, List, PartialReply, Reply, Result, mismatched};
 
 /// A tenant deletes more keys in steps of this many, which take a few milliseconds each.
 const DELETED_KEYS_PER_STEP: u32 = 4096;
@@ -44,17 +44,27 @@ impl KeyspaceApi {
         caller: &Caller,
         request: RangeRequest,
     ) -> Result<Reply<RangeOutcome>> {
+        self.complete(caller, self.range_partly(caller, request).await?).await
+    }
+
+    /// The same for an adapter that sends a large response in [pieces](KeyspaceApi::pieces).
+    pub async fn range_partly(
+        &self,
+        caller: &Caller,
+        request: RangeRequest,
+    ) -> Result<PartialReply<RangeOutcome>> {
         caller.notes.set_range(&request.key, &request.range_end);
         let range = validate::range(request)?;
         if !range.serializable {
             self.read_barrier(caller).await?;
         }
         let range = self.authorize(caller, range).await?;
-        let outcome = self.read(caller, &range).await?;
+        let (outcome, unread) = self.read(caller, &range).await?;
         self.recheck_permission(&range)?;
         METRICS.requests.ranges.inc();
         // The header has the revision of the store, even if the request reads an older one.
-        Ok(Reply { header: self.store.header_of_read(outcome.revision), outcome })
+        let reply = Reply { header: self.store.header_of_read(outcome.revision), outcome };
+        Ok(PartialReply { reply, unread })
     }
 
     /// Reads the keys of a range step by step, in constant memory.
@@ -76,7 +86,8 @@ impl KeyspaceApi {
         let operation = || validate::put(request.clone()).map(Operation::Put);
         self.check_quota(caller, validate::put_cost(&request), operation).await?;
         let put = Operation::Put(validate::put(request)?);
-        let Reply { header, outcome } = self.propose(caller, put, request_bytes).await?;
+        let written = self.propose_partly(caller, put, request_bytes).await?;
+        let Reply { header, outcome } = self.complete(caller, written).await?;
         let Outcome::Put(outcome) = outcome else { mismatched(&outcome) };
         METRICS.requests.puts.inc();
         Ok(Reply { header: header.at(outcome.revision), outcome })
@@ -87,16 +98,28 @@ impl KeyspaceApi {
         caller: &Caller,
         request: DeleteRangeRequest,
     ) -> Result<Reply<DeleteOutcome>> {
+        self.complete(caller, self.delete_range_partly(caller, request).await?).await
+    }
+
+    /// See [`KeyspaceApi::range_partly`].
+    pub async fn delete_range_partly(
+        &self,
+        caller: &Caller,
+        request: DeleteRangeRequest,
+    ) -> Result<PartialReply<DeleteOutcome>> {
         caller.notes.set_range(&request.key, &request.range_end);
         let request_bytes = request.encoded_len();
         let delete = validate::delete_range(request)?;
-        let Reply { header, outcome } = match self.is_deleted_in_steps(&delete) {
+        let PartialReply { reply, unread } = match self.is_deleted_in_steps(&delete) {
             true => Box::pin(self.delete_in_steps(caller, delete, request_bytes)).await?,
-            false => self.propose(caller, Operation::DeleteRange(delete), request_bytes).await?,
+            false => {
+                self.propose_partly(caller, Operation::DeleteRange(delete), request_bytes).await?
+            }
         };
+        let Reply { header, outcome } = reply;
         let Outcome::DeleteRange(outcome) = outcome else { mismatched(&outcome) };
         METRICS.requests.deletes.inc();
-        Ok(Reply { header: header.at(outcome.revision), outcome })
+        Ok(PartialReply { reply: Reply { header: header.at(outcome.revision), outcome }, unread })
     }
 
     fn is_deleted_in_steps(&self, delete: &DeleteRange) -> bool {
@@ -113,16 +136,25 @@ impl KeyspaceApi {
         caller: &Caller,
         delete: DeleteRange,
         request_bytes: usize,
-    ) -> Result<Reply<Outcome>> {
+    ) -> Result<PartialReply<Outcome>> {
         let DeleteRange { key, range_end, prev_kv } = delete;
         let delete =
             DeleteInSteps { key, range_end, keys_per_step: DELETED_KEYS_PER_STEP, prev_kv };
         let caller = Caller { awaits_late_outcome: true, ..caller.clone() };
-        self.propose(&caller, Operation::DeleteInSteps(delete), request_bytes).await
+        self.propose_partly(&caller, Operation::DeleteInSteps(delete), request_bytes).await
     }
 
     /// Evaluates the conditions, then executes one of two lists of operations.
     pub async fn txn(&self, caller: &Caller, request: TxnRequest) -> Result<Reply<TxnOutcome>> {
+        self.complete(caller, self.txn_partly(caller, request).await?).await
+    }
+
+    /// See [`KeyspaceApi::range_partly`].
+    pub async fn txn_partly(
+        &self,
+        caller: &Caller,
+        request: TxnRequest,
+    ) -> Result<PartialReply<TxnOutcome>> {
         self.txn_with_limit(caller, request, self.txn_ops_max(caller)).await
     }
 
@@ -154,13 +186,13 @@ impl KeyspaceApi {
             || self.identify_now(caller).is_ok_and(|principal| principal.user_name().is_some())
     }
 
-    /// Like [`KeyspaceApi::txn`], with another limit.
+    /// Like [`KeyspaceApi::txn_partly`], with another limit.
     pub(crate) async fn txn_with_limit(
         &self,
         caller: &Caller,
         request: TxnRequest,
         ops_max: TxnOpsMax,
-    ) -> Result<Reply<TxnOutcome>> {
+    ) -> Result<PartialReply<TxnOutcome>> {
         note_first_range(&request, &caller.notes);
         let request_bytes = request.encoded_len();
         let _memory = caller.memory().hold(validate::txn_memory_bytes(&request) as u64)?;
@@ -178,12 +210,13 @@ impl KeyspaceApi {
                 self.read_barrier(caller).await?;
             }
             let txn = self.authorize(caller, txn).await?;
-            let outcome = self.read_txn(&txn).await?;
+            let (outcome, unread) = self.read_txn(caller, &txn).await?;
             self.recheck_permission(&txn)?;
             self.pause_after(caller, txn.principal(), ListCost::of_txn(&outcome, has_scan)).await?;
             count(&outcome);
             timer.succeeded();
-            return Ok(Reply { header: self.header().at(outcome.revision), outcome });
+            let reply = Reply { header: self.header().at(outcome.revision), outcome };
+            return Ok(PartialReply { reply, unread });
         }
         let operation = match caller.replay_revision {
             // Members of older releases cannot read a replay. Only a cluster that follows another one has none
@@ -193,7 +226,9 @@ impl KeyspaceApi {
             None => Operation::Txn(txn),
         };
         let timer = METRICS.requests.txn_times.start();
-        let (header, outcome) = match self.propose(caller, operation, request_bytes).await? {
+        let PartialReply { reply, unread } =
+            self.propose_partly(caller, operation, request_bytes).await?;
+        let (header, outcome) = match reply {
             Reply { header, outcome: Outcome::Txn(outcome) } => (header, outcome),
             Reply { outcome, .. } => mismatched(&outcome),
         };
@@ -206,7 +241,7 @@ impl KeyspaceApi {
             // It was executed, so the client gets the answer even if there is no memory for a pause.
             let _ = self.pause_after(caller, &principal, cost).await;
         }
-        Ok(Reply { header: header.at(outcome.revision), outcome })
+        Ok(PartialReply { reply: Reply { header: header.at(outcome.revision), outcome }, unread })
     }
 
     /// Makes revisions below this one unreadable, and removes their data.

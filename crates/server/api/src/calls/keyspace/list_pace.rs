@@ -7,11 +7,12 @@ use std::num::NonZeroU64;
 
 use bytes::Bytes;
 use state::command::{Principal, Txn, TxnOperation};
+use state::gaps::wire_bytes;
 use state::mvcc::range::needs_whole_range;
 use state::outcome::{RangeOutcome, TxnOutcome, TxnResponse};
 
 use crate::limits::memory_budget::MemoryBudget;
-use crate::{Caller, KeyspaceApi, Result};
+use crate::{Caller, KeyspaceApi, Result, WHOLE_LIST_BYTES};
 
 /// Charged for each key of a list on top of its bytes: finding it takes as long as sending these.
 const LIST_KEY_BYTES: u64 = 128;
@@ -92,8 +93,9 @@ impl ListPace {
             ),
         };
         if !pause.is_zero() {
-            let _held =
-                self.holds_values.then(|| self.memory.hold_stream(cost.bytes)).transpose()?;
+            // Further values are not read yet.
+            let bytes = cost.bytes.min(WHOLE_LIST_BYTES as u64);
+            let _held = self.holds_values.then(|| self.memory.hold_stream(bytes)).transpose()?;
             tokio::time::sleep(pause).await;
         }
         Ok(())
@@ -102,7 +104,7 @@ impl ListPace {
 
 impl ListCost {
     pub(crate) fn of_kvs(kvs: &[Bytes]) -> ListCost {
-        ListCost { bytes: kvs.iter().map(|kv| kv.len() as u64).sum(), keys: kvs.len() as u64 }
+        ListCost { bytes: kvs.iter().map(|kv| wire_bytes(kv) as u64).sum(), keys: kvs.len() as u64 }
     }
 
     /// `is_scan`: the read has visited all keys of its range.

@@ -103,8 +103,8 @@ impl QueuedKey {
         // Without memory, the task ends with its timeout.
         let memory = self.api.late_lock_memory.take((LOCK_TASK_BYTES + txn.encoded_len()) as u64);
         let caller = Caller { awaits_late_outcome: memory.is_some(), ..self.caller.clone() };
-        let Reply { header, outcome } =
-            self.api.txn_with_limit(&caller, txn, usize::MAX.into()).await?;
+        let partial = self.api.txn_with_limit(&caller, txn, usize::MAX.into()).await?;
+        let Reply { header, outcome } = self.api.complete(&caller, partial).await?;
         self.header = header;
         self.create_revision =
             first_key(&outcome, 1).map_or(header.revision, |own| own.create_revision);
@@ -131,10 +131,11 @@ impl QueuedKey {
         let reads = pb::TxnRequest { success: reads, ..pb::TxnRequest::default() };
         let mut has_waited = false;
         loop {
-            let Reply { header, outcome } = self
+            let partial = self
                 .api
                 .txn_with_limit(&self.caller, reads.clone(), reads.success.len().into())
                 .await?;
+            let Reply { header, outcome } = self.api.complete(&self.caller, partial).await?;
             let own = first_key(&outcome, 0);
             let own = own.filter(|own| own.create_revision == self.create_revision);
             let own = own.ok_or(EtcdError::SessionExpired)?;

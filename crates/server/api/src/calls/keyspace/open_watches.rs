@@ -7,16 +7,22 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 
+use bytes::Bytes;
+use futures_util::TryStreamExt as _;
+use futures_util::future::BoxFuture;
 use member::requests::watch_queue::WatchQueue;
 use parking_lot::Mutex;
 use state::KeyspaceId;
 use state::command::Principal;
 use watch::stream::backlog::WatcherLag;
-use watch::{Outbox, StreamId, WatchRequest};
+use watch::{LargeResponse, Outbox, StreamId, WatchRequest};
 
 use super::authorized_watch::WatchState;
 use crate::accounting::{Account, AccountId};
-use crate::{Caller, KeyspaceApi, Result};
+use crate::{Caller, KeyspaceApi, Pieces, Result};
+
+/// A response and its decoded events take about so many times its size.
+const DECODED_FACTOR: u64 = 3;
 
 /// One watch stream, as its adapter has it.
 pub struct AuthorizedWatch {
@@ -66,6 +72,35 @@ impl AuthorizedWatch {
         let stepped = state.poll_step(context, outbox);
         self.is_reading = state.is_reading();
         stepped
+    }
+
+    /// The framed messages of a large response from the outbox. The adapter must await this before
+    /// it sends the responses in front of it: until then, compactions wait for it.
+    pub fn pieces(&self, response: Box<LargeResponse>) -> BoxFuture<'static, Result<Pieces>> {
+        let api = Arc::clone(&self.api);
+        let memory = self.state.lock().caller.memory().clone();
+        Box::pin(async move { api.event_pieces(&memory, response).await })
+    }
+
+    /// Takes the responses for an adapter that decodes each as a whole.
+    ///
+    /// # Errors
+    /// There is no memory for a large one.
+    pub async fn take_messages(&self, outbox: &mut Outbox) -> Result<Vec<Bytes>> {
+        let mut responses = outbox.take();
+        if let Some(large) = responses.large.take() {
+            let mut memory = self.state.lock().caller.memory().hold(0)?;
+            let mut pieces = self.pieces(large).await?;
+            let mut joined = responses.framed.to_vec();
+            while let Some(piece) = pieces.try_next().await? {
+                memory.charge(DECODED_FACTOR * piece.len() as u64)?;
+                joined.extend_from_slice(&piece);
+            }
+
+            joined.extend_from_slice(&responses.after);
+            responses.framed = joined.into();
+        }
+        Ok(responses.messages().collect())
     }
 
     /// Whether the last step has left something for the next one.

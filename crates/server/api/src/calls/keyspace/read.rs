@@ -5,29 +5,37 @@
 //! begin with a small budget:
 //!
 //! ```text
-//! a list in key order, in memory ─────────────────────────▶ steps, with others in between
-//! one key, sorted, filtered, old, on disk
+//! a list in key order ────────────────────────────────────▶ steps, with others in between
+//! one key, sorted, filtered
 //!   └▶ ReadBudget::small ─┬─ answered ────────────────────▶ done, where the request arrived
 //!                         └─ used up, or a value is on disk ▶ a reader thread
 //! ```
+//!
+//! The values of a large response stay on disk until its [pieces](super::pieces) are sent.
 
 use std::sync::Arc;
 use std::time::Instant;
 
+use admission::Reservation;
 use futures_util::future::BoxFuture;
 use state::command::{Range, Txn};
 use state::engine::EngineError;
+use state::mvcc::collector::{Collector, KV_BYTES};
 use state::mvcc::range::{
-    RangeCursor, ReadError, in_key_order, is_filtered, needs_whole_range, range,
+    Collected, ReadError, collect_range, in_key_order, is_filtered, needs_whole_range,
 };
 use state::outcome::{RangeOutcome, TxnOutcome};
-use state::view::{ReadBudget, Reader};
+use state::txn::collect_read_only;
+use state::view::ReadBudget;
 use telemetry::metrics::METRICS;
 use telemetry::slow;
 use telemetry::stages::RequestTimes;
 
+use super::list::List;
 use super::list_pace::ListCost;
+use super::response_values::{Unread, WHOLE_LIST_BYTES};
 use crate::access::authorize::Authorized;
+use crate::error::no_memory;
 use crate::{Caller, KeyspaceApi, Result};
 
 /// Keys, live or not, that a read may look at on the thread of its connection: some 50 µs. Beyond, others come
@@ -63,18 +71,22 @@ impl KeyspaceApi {
         &self,
         caller: &Caller,
         request: &Authorized<Range>,
-    ) -> Result<RangeOutcome> {
+    ) -> Result<(RangeOutcome, Unread)> {
         let timer = METRICS.requests.read_times.start();
         let (reader, query) = (self.store.reader(request), request.request());
         let is_list = !query.range_end.is_empty() && in_key_order(query) && !is_filtered(query);
-        let outcome = if is_list && !query.count_only {
+        let (outcome, unread) = if is_list && !query.count_only {
             self.read_list(caller, request).await?
-        } else if let Some(outcome) = answer_at_once(reader, |reader| range(reader, query)) {
-            outcome?
+        } else if let Some(found) =
+            self.read_at_once(|budget, into| collect_range(&reader.within(budget), query, into))
+        {
+            with_unread((found?, None))
         } else {
             let (reader, query) = (reader.clone(), query.clone());
-            let read = move |budget| range(&reader.within(budget), &query);
-            Box::pin(self.shared.readers.run(read)).await??
+            let read = self.read_on_thread(caller, move |budget, into| {
+                collect_range(&reader.within(budget), &query, into)
+            });
+            with_unread(read.await?)
         };
         let keyspace = caller.notes.tenant();
         slow::read(timer.succeeded(), self.config().slow_apply, keyspace, query, &outcome);
@@ -82,7 +94,7 @@ impl KeyspaceApi {
             let cost = ListCost::of_range(&outcome, needs_whole_range(query) && !query.count_only);
             self.pause_after(caller, request.principal(), cost).await?;
         }
-        Ok(outcome)
+        Ok((outcome, unread))
     }
 
     /// Reads keys in their order. Short steps need no budget, so that a long list is not begun twice.
@@ -90,75 +102,116 @@ impl KeyspaceApi {
         &'a self,
         caller: &'a Caller,
         request: &'a Authorized<Range>,
-    ) -> BoxFuture<'a, Result<RangeOutcome>> {
+    ) -> BoxFuture<'a, Result<(RangeOutcome, Unread)>> {
         Box::pin(async move {
             let (reader, query) = (self.store.reader(request), request.request());
-            let cursor = RangeCursor::open(reader, query.clone())?;
-            let keys_max = if reader.keeps_values_resident() {
-                INLINE_READ_KEYS
-            } else {
-                INLINE_STORED_LIST_KEYS
-            };
-            if !cursor.has_short_steps()
-                && let Some(outcome) =
-                    answer_within(keys_max, reader, |reader| range(reader, query))
+            let is_resident = reader.keeps_values_resident();
+            let keys_max = if is_resident { INLINE_READ_KEYS } else { INLINE_STORED_LIST_KEYS };
+            if (!is_resident
+                || query.revision > 0 && !reader.view_for(query.revision)?.index().counts_at_once())
+                && let Some(found) = read_within(keys_max, |budget, into| {
+                    collect_range(&reader.within(budget), query, into)
+                })
             {
-                let outcome = outcome?;
+                let (outcome, unread) = with_unread((found?, None));
                 self.pause_after(caller, request.principal(), ListCost::of_kvs(&outcome.kvs))
                     .await?;
-                return Ok(outcome);
+                return Ok((outcome, unread));
             }
-            let (mut list, mut kvs, mut bytes) =
-                (self.list_from(caller, cursor, request), Vec::new(), 0);
-            let mut _memory = None;
-            loop {
-                let mut chunk = list.next(READ_STEP_BYTES).await?;
-                bytes += self.list_bytes(&chunk.kvs);
-                if kvs.is_empty() {
-                    kvs = chunk.kvs;
-                } else {
-                    kvs.append(&mut chunk.kvs);
-                }
-                if let Some(outcome) = chunk.end {
-                    return Ok(RangeOutcome { kvs, ..outcome });
-                }
-                // Many lists may grow at the same time. The old reservation must not count against the new one.
-                _memory = None;
-                _memory = Some(self.hold_list_bytes(bytes)?);
-                tokio::task::yield_now().await;
-            }
+
+            let list = self.list_in_key_order(caller, request)?;
+            let (mut outcome, mut unread) = with_unread(collect(list, caller, query).await?);
+            self.read_if_small(&mut outcome, &mut unread).await?;
+            Ok((outcome, unread))
         })
     }
 
     /// Evaluates a transaction that only reads.
-    pub(crate) async fn read_txn(&self, txn: &Authorized<Txn>) -> Result<TxnOutcome> {
-        let reader = self.store.reader(txn);
-        let evaluate = |reader: &Reader| state::txn::read_only(reader, txn.request());
-        if let Some(outcome) = answer_at_once(reader, evaluate) {
-            return Ok(outcome?);
+    pub(crate) async fn read_txn(
+        &self,
+        caller: &Caller,
+        txn: &Authorized<Txn>,
+    ) -> Result<(TxnOutcome, Unread)> {
+        let (reader, txn) = (self.store.reader(txn), txn.request());
+        if let Some(found) =
+            self.read_at_once(|budget, into| collect_read_only(&reader.within(budget), txn, into))
+        {
+            return Ok(with_unread((found?, None)));
         }
-        let (reader, txn) = (reader.clone(), txn.request().clone());
-        let read = move |budget| state::txn::read_only(&reader.within(budget), &txn);
-        Ok(self.shared.readers.run(read).await??)
+
+        let (reader, txn) = (reader.clone(), txn.clone());
+        let read = self.read_on_thread(caller, move |budget, into| {
+            collect_read_only(&reader.within(budget), &txn, into)
+        });
+        Ok(with_unread(read.await?))
+    }
+
+    /// Runs a read on this thread with a small budget. `None`: the budget was too small, or a value is on disk.
+    pub(super) fn read_at_once<T>(
+        &self,
+        read: impl FnOnce(Arc<ReadBudget>, &mut Collector<'_>) -> Result<T, ReadError>,
+    ) -> Option<Result<T, ReadError>> {
+        read_within(INLINE_READ_KEYS, read)
+    }
+
+    /// Runs a read on another thread, and charges the keys that it finds to the caller.
+    pub(super) fn read_on_thread<T: Send + 'static>(
+        &self,
+        caller: &Caller,
+        read: impl FnOnce(Arc<ReadBudget>, &mut Collector<'_>) -> Result<T, ReadError> + Send + 'static,
+    ) -> BoxFuture<'_, Result<(T, Option<Reservation>)>> {
+        let mut memory = caller.memory().for_keys();
+        let read = move |budget| {
+            let mut reserve = |bytes| memory.resize(bytes);
+            let found = read(budget, &mut Collector::new(WHOLE_LIST_BYTES as u64, &mut reserve))?;
+            Ok((found, Some(memory)))
+        };
+        Box::pin(async move { self.shared.readers.run(read).await? })
     }
 }
 
-/// Runs a read on this thread with a small budget. `None`: the budget was too small, or a value is on disk.
-fn answer_at_once<T>(
-    reader: &Reader,
-    read: impl FnOnce(&Reader) -> Result<T, ReadError>,
-) -> Option<Result<T, ReadError>> {
-    answer_within(INLINE_READ_KEYS, reader, read)
+/// Finds all keys of a list, and lets other tasks run between the steps.
+async fn collect(
+    mut list: List,
+    caller: &Caller,
+    query: &Range,
+) -> Result<(Collected<RangeOutcome>, Option<Reservation>)> {
+    let mut kvs = Vec::new();
+    let mut memory = None;
+    loop {
+        let Collected { outcome: mut chunk, view } = list.next_keys(READ_STEP_BYTES).await?;
+        let copies =
+            chunk.kvs.iter().filter(|_| query.keys_only).map(|kv| KV_BYTES + kv.len() as u64);
+        let bytes = chunk.kvs.len() as u64 * KV_BYTES + copies.sum::<u64>();
+        if kvs.is_empty() {
+            kvs = chunk.kvs;
+        } else {
+            kvs.append(&mut chunk.kvs);
+        }
+
+        if let Some(totals) = chunk.end {
+            return Ok((Collected { outcome: RangeOutcome { kvs, ..totals }, view }, memory));
+        }
+        if !memory.get_or_insert_with(|| caller.memory().for_keys()).grow(bytes) {
+            return Err(no_memory());
+        }
+        tokio::task::yield_now().await;
+    }
 }
 
-fn answer_within<T>(
+fn with_unread<T>((found, memory): (Collected<T>, Option<Reservation>)) -> (T, Unread) {
+    (found.outcome, Unread { view: found.view, memory, has_written: false })
+}
+
+fn read_within<T>(
     keys_max: usize,
-    reader: &Reader,
-    read: impl FnOnce(&Reader) -> Result<T, ReadError>,
+    read: impl FnOnce(Arc<ReadBudget>, &mut Collector<'_>) -> Result<T, ReadError>,
 ) -> Option<Result<T, ReadError>> {
     let budget = Arc::new(ReadBudget::small(keys_max));
-    match read(&reader.within(budget)) {
-        Err(ReadError::Engine(EngineError::Interrupted)) => None,
+    let bytes_max = WHOLE_LIST_BYTES as u64;
+
+    match read(budget, &mut Collector::new(bytes_max, &mut |bytes| bytes <= bytes_max)) {
+        Err(ReadError::Engine(EngineError::Interrupted | EngineError::NoMemory)) => None,
         done => Some(done),
     }
 }
@@ -174,10 +227,19 @@ pub(super) mod tests {
     };
     use state::engine::Engine;
     use state::engine::memory::MemoryEngine;
+    use state::mvcc::range::range;
     use state::txn::read_only;
+    use state::view::Reader;
     use state::{ClusterTime, LogIndex, RequestId, State, Term};
 
     use super::*;
+
+    fn answer_at_once<T>(
+        reader: &Reader,
+        read: impl FnOnce(&Reader) -> Result<T, ReadError>,
+    ) -> Option<Result<T, ReadError>> {
+        read_within(INLINE_READ_KEYS, |budget, _| read(&reader.within(budget)))
+    }
 
     fn state(operations: impl Iterator<Item = Operation>) -> State {
         state_in(MemoryEngine::new(), operations)

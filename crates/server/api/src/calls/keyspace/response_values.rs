@@ -1,45 +1,152 @@
-//! Reads the values that the response to a write still lacks; see [`state::unread`].
+//! Reads the values that a response still lacks; see [`state::gaps`] and [`state::unread`].
 
-use admission::holds::Owner;
+use std::sync::Arc;
+
+use admission::{Pool, Reservation};
 use futures_util::future::BoxFuture;
+use state::engine::EngineView;
+use state::gaps::{self, Gap, KeyValues};
+use state::mvcc::collector::Collector;
+use state::mvcc::range::ReadError;
 use state::outcome::Outcome;
 use state::unread::UnreadValues;
 use state::view::ReadBudget;
 
-use crate::{EtcdError, KeyspaceApi, Reply, Result, WHOLE_LIST_BYTES};
+use crate::{Caller, EtcdError, KeyspaceApi, Reply, Result};
+
+/// Responses with up to this many bytes of key-values are read and encoded at once.
+pub const WHOLE_LIST_BYTES: usize = 512 << 10;
 
 /// So many values are taken from the engine's caches on the thread of the connection. That costs less than waking a reader.
 const INLINE_VALUES_MAX: usize = 8;
 
-impl KeyspaceApi {
-    /// Completes the reply to a command that has taken effect. So each failure becomes a timeout: after another error, the
-    /// client could conclude that nothing has changed.
-    pub(crate) fn read_response_values(
-        &self,
-        reply: Reply<Outcome>,
-        unread: UnreadValues,
-    ) -> BoxFuture<'_, Result<Reply<Outcome>>> {
-        Box::pin(async move {
-            let Reply { header, outcome } = reply;
-            let outcome = self.fill_gaps(outcome, unread).await.map_err(|_| EtcdError::Timeout)?;
-            Ok(Reply { header, outcome })
-        })
+/// Two threads share the reading of so many values. Half of them takes much longer than waking one.
+const SPLIT_VALUES_MIN: usize = 32;
+
+/// A reply that has gaps instead of its values if it is large.
+pub struct PartialReply<T> {
+    pub reply: Reply<T>,
+    pub unread: Unread,
+}
+
+/// What it takes to complete a [`PartialReply`].
+#[derive(Default)]
+pub struct Unread {
+    /// Has the values of the gaps.
+    pub(super) view: Option<Arc<dyn EngineView>>,
+    /// The memory of the keys, if they are many.
+    pub(super) memory: Option<Reservation>,
+    pub(super) has_written: bool,
+}
+
+impl Unread {
+    pub(crate) fn of_write(view: Option<Arc<dyn EngineView>>) -> Unread {
+        Unread { view, memory: None, has_written: true }
     }
 
-    async fn fill_gaps(&self, mut outcome: Outcome, mut unread: UnreadValues) -> Result<Outcome> {
-        let is_large = unread.wire_bytes() > WHOLE_LIST_BYTES as u64;
-        if !is_large
-            && unread.count() <= INLINE_VALUES_MAX
-            && unread.read(&mut outcome, &ReadBudget::small(INLINE_VALUES_MAX)).is_ok()
-        {
-            return Ok(outcome);
-        }
-        // The adapter reserves the memory again while it sends the response.
-        let _memory = is_large.then(|| self.hold_answer(unread.wire_bytes())).transpose()?;
-        unread.view = self.store.keep_view(Owner::Client, unread.view);
-        let readers = &self.shared.readers;
-        Ok(readers
-            .run(move |budget| unread.read(&mut outcome, &budget).map(|()| outcome))
-            .await??)
+    pub fn has_gaps(&self) -> bool {
+        self.view.is_some()
     }
+
+    /// After a write, each failure becomes a timeout. From another error, the client could conclude
+    /// that nothing has changed.
+    pub(super) fn failure(&self, error: EtcdError) -> EtcdError {
+        if self.has_written { EtcdError::Timeout } else { error }
+    }
+}
+
+impl KeyspaceApi {
+    /// Reads the ranges of a command that has taken effect, and its values unless they are large.
+    pub(crate) fn read_response_values<'a>(
+        &'a self,
+        caller: &'a Caller,
+        mut reply: Reply<Outcome>,
+        values: UnreadValues,
+    ) -> BoxFuture<'a, Result<PartialReply<Outcome>>> {
+        let read = async move {
+            let mut unread = Unread::of_write(Some(values.view));
+            if let Some(ranges) = values.ranges {
+                let mut outcome = reply.outcome;
+                let mut read = move |budget: Arc<ReadBudget>, collector: &mut Collector<'_>| {
+                    let view = ranges.read(&mut outcome, budget, collector)?;
+                    Ok::<_, ReadError>((std::mem::replace(&mut outcome, Outcome::Done), Some(view)))
+                };
+                ((reply.outcome, unread.view), unread.memory) = match self.read_at_once(&mut read) {
+                    Some(found) => (found?, None),
+                    None => self.read_on_thread(caller, read).await?,
+                };
+            }
+
+            self.read_if_small(&mut reply.outcome, &mut unread).await?;
+            Ok::<_, EtcdError>(PartialReply { reply, unread })
+        };
+        Box::pin(futures_util::TryFutureExt::map_err(read, |_| EtcdError::Timeout))
+    }
+
+    /// Fills the gaps of a response that will not be sent in pieces.
+    pub(super) async fn read_if_small(
+        &self,
+        outcome: &mut dyn KeyValues,
+        unread: &mut Unread,
+    ) -> Result<()> {
+        match unread.view.take_if(|_| outcome.unread_bytes() <= WHOLE_LIST_BYTES) {
+            Some(view) => fill(&self.shared.readers, view, outcome).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Reads all values, for a caller that cannot send them in pieces.
+    pub(crate) async fn complete<T: KeyValues>(
+        &self,
+        caller: &Caller,
+        mut partial: PartialReply<T>,
+    ) -> Result<Reply<T>> {
+        if let Some(view) = partial.unread.view.take() {
+            let filled = self.fill_large(caller, view, &mut partial.reply.outcome).await;
+            filled.map_err(|error| partial.unread.failure(error))?;
+        }
+        Ok(partial.reply)
+    }
+
+    fn fill_large<'a>(
+        &'a self,
+        caller: &'a Caller,
+        view: Arc<dyn EngineView>,
+        outcome: &'a mut dyn KeyValues,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let _memory = caller.memory().hold_large(outcome.unread_bytes() as u64).await?;
+            fill(&self.shared.readers, view, outcome).await
+        })
+    }
+}
+
+/// Fills all gaps of `outcome`, without waiting for the disk on this thread.
+pub(super) async fn fill(
+    threads: &Pool,
+    view: Arc<dyn EngineView>,
+    outcome: &mut dyn KeyValues,
+) -> Result<()> {
+    let mut gaps = outcome.gaps();
+    let cached = |gap: &Gap| view.record_in_memory(gap.version).ok()?;
+    if gaps.len() <= INLINE_VALUES_MAX
+        && let Some(records) = gaps.iter().map(cached).collect()
+    {
+        outcome.fill(records);
+        return Ok(());
+    }
+
+    let start = |gaps: Vec<Gap>| {
+        let view = Arc::clone(&view);
+        threads.start(move |_| gaps::read(&*view, &gaps))
+    };
+    let second_half =
+        (gaps.len() >= SPLIT_VALUES_MIN).then(|| start(gaps.split_off(gaps.len() / 2)));
+    let mut records = start(gaps).finish().await??;
+    if let Some(mut second_half) = second_half {
+        records.extend(second_half.finish().await??);
+    }
+
+    outcome.fill(records);
+    Ok(())
 }

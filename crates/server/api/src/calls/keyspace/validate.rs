@@ -23,6 +23,8 @@ const _: () = assert!(2 * TXN_DEPTH_MAX + 4 < 100);
 
 /// By default, the operations on all levels of a transaction may be this many times `--max-txn-ops`, which limits each list.
 pub(crate) const TXN_OPS_FACTOR: usize = 8;
+/// They may always be so many: programs nest transactions to write thousands of keys at once.
+const TXN_TOTAL_OPS_MIN: usize = 10_000;
 
 /// A read.
 ///
@@ -122,7 +124,7 @@ pub struct TxnOpsMax {
 /// From the limit for each list.
 impl From<usize> for TxnOpsMax {
     fn from(list: usize) -> TxnOpsMax {
-        TxnOpsMax { list, total: TXN_OPS_FACTOR.saturating_mul(list) }
+        TxnOpsMax { list, total: TXN_OPS_FACTOR.saturating_mul(list).max(TXN_TOTAL_OPS_MIN) }
     }
 }
 

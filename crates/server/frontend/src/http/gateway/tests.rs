@@ -108,14 +108,16 @@ async fn an_answer_counts_as_memory_until_it_was_read() {
     let found = call("/v3/kv/range", r#"{"key":"YQ=="}"#.to_owned()).await;
     assert_eq!(found.status(), 200);
     assert!(
-        memory.admission().streams.taken() >= 1 << 20,
+        memory.admission().lists.taken() >= 1 << 20,
         "{} bytes",
-        memory.admission().streams.taken()
+        memory.admission().lists.taken()
     );
     drop(found);
-    assert_eq!(memory.admission().streams.taken(), 0);
+    assert_eq!(memory.admission().lists.taken(), 0);
 
-    let _unread = memory.hold_stream(1 << 30).expect("nobody else leaves anything unread");
+    memory.admission().set_memory(0, state::memory_room::MemoryRoom::Enough);
+    memory.admission().lists.set_max(0);
+    memory.admission().streams.set_max(0);
     let put = call("/v3/kv/put", r#"{"key":"Yg==","value":"MQ=="}"#.to_owned()).await;
     assert_eq!(put.status(), 200, "a small answer needs no room");
     let delete = r#"{"key":"YQ==","prev_kv":true}"#.to_owned();

@@ -222,5 +222,9 @@ fn nesting_does_not_multiply_the_operations_of_a_transaction() {
     let nested = |lists: usize, count: usize| txn_of((0..lists).map(|_| inner(count)).collect());
     assert!(txn(nested(8, 15), 128).is_ok());
     assert_eq!(txn(nested(8, 15), TxnOpsMax { list: 128, total: 100 }), Err(EtcdError::TooManyOps));
-    assert_eq!(txn(nested(16, 64), 128), Err(EtcdError::TooManyOps));
+    assert!(txn(nested(64, 64), 128).is_ok());
+    assert_eq!(
+        txn(txn_of((0..40).map(|_| txn_op_of(nested(16, 16))).collect()), 128),
+        Err(EtcdError::TooManyOps)
+    );
 }
