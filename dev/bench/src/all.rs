@@ -127,13 +127,13 @@ impl Options {
     fn command(&self, line: &str, etcd: &Program) -> Vec<OsString> {
         let compare::Options { server, without_rocksdb, shrink, rounds, .. } = &self.compare;
         let rocksdb = format!("{server} --engine=rocksdb");
-        let memory = format!("--server=memory={server}");
+        let memory = format!("--server=memory={server} --engine=memory");
         let mut words = vec!["bench".to_owned()];
         for word in line.split(' ') {
             words.extend(match word {
                 "SHRINK" => vec![format!("--shrink={shrink}")],
                 "ROUNDS" => vec![format!("--rounds={rounds}")],
-                "ONE" => vec![format!("--server={server}")],
+                "ONE" => vec![format!("--server={server} --engine=memory")],
                 "ROCKSDB" => vec![format!("--server={rocksdb} --quota-backend-bytes=-1")],
                 "NAMED_ROCKSDB" => vec![format!("--server=rocksdb={rocksdb}")],
                 "GIGABYTES" => vec![format!("--gigabytes={}", 1.5 / f64::from(*shrink))],

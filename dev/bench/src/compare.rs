@@ -191,7 +191,8 @@ impl Options {
     fn program(&self, server: Server) -> Result<Program> {
         Ok(match server {
             Server::Etcd => self.etcd.clone().context("--etcd is missing")?,
-            Server::Memory => self.server.clone(),
+            Server::Memory if self.server.is_rocksdb() => self.server.clone(),
+            Server::Memory => self.server.clone().with_flag("--engine=memory"),
             Server::Rocks => self.server.clone().with_flag("--engine=rocksdb"),
             Server::Bare => Program::of(std::env::current_exe()?.with_file_name("bare-grpc")),
         })

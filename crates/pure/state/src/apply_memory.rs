@@ -7,91 +7,98 @@ use std::ops::ControlFlow;
 
 use crate::command::{DeleteRange, Operation, Put, Txn, TxnOp, TxnOperation};
 use crate::mvcc::collector::KV_BYTES;
+use crate::mvcc::keys::Keys as _;
+use crate::mvcc::range::ReadError;
 use crate::types::KeyRange;
-use crate::view::Reader;
+use crate::view::{ReadView, Reader};
 
-/// A tombstone, its event and its entries in the index and the engine, without the key.
-const TOMBSTONE_BYTES: u64 = 256;
-
-/// An engine with files has each change as a record, in a batch, and in its write buffer.
-const COPIES_WITH_FILES: u64 = 3;
-
-/// The size of the keys of a range is taken from the first among so many, existing or not.
-const SAMPLE_SLOTS: usize = 64;
-
-#[derive(Clone, Copy, Default)]
-struct Cost {
-    deleted_keys: u64,
-    bytes_per_key: u64,
-    copied_bytes: u64,
+/// What an engine needs for a change, by measurement.
+struct Prices {
+    /// A tombstone, its event and its entries in the index and the engine, without the key.
+    tombstone_bytes: u64,
+    key_copies: u64,
+    value_copies: u64,
 }
 
-/// Uses only the index. Of the two lists of a transaction, the more expensive one counts.
-pub fn estimate(reader: &Reader, operation: &Operation) -> u64 {
-    let mut cost = match operation {
-        Operation::DeleteRange(delete) => of_deletion(reader, delete),
-        Operation::Put(put) => of_put(reader, put),
-        Operation::Txn(txn) => of_txn(reader, txn),
-        _ => return 0,
+const IN_MEMORY: Prices = Prices { tombstone_bytes: 256, key_copies: 1, value_copies: 1 };
+/// A change is in a batch, in the copy for a retry and in the write buffer, each with two rows.
+const WITH_FILES: Prices = Prices { tombstone_bytes: 512, key_copies: 9, value_copies: 4 };
+
+/// Whether an operation can need much more than its own size.
+pub fn may_be_large(operation: &Operation) -> bool {
+    let count = |step: Step<'_>| match step {
+        Step::Put(put) => u64::from(put.ignore_value),
+        Step::Delete(delete) => u64::from(!delete.range_end.is_empty()),
     };
-
-    if cost.deleted_keys > 0 {
-        // Ranges may overlap.
-        cost.deleted_keys = cost.deleted_keys.min(reader.key_count());
-    }
-    cost.bytes()
+    sum(operation, &count) > 0
 }
 
-fn of_txn(reader: &Reader, txn: &Txn) -> Cost {
-    let of_step = |step: &TxnOp| match &step.operation {
-        Some(TxnOperation::DeleteRange(delete)) => of_deletion(reader, delete),
-        Some(TxnOperation::Put(put)) => of_put(reader, put),
-        Some(TxnOperation::Txn(inner)) => of_txn(reader, inner),
-        Some(TxnOperation::Range(_)) | None => Cost::default(),
-    };
-    let of_list = |steps: &[TxnOp]| steps.iter().map(of_step).fold(Cost::default(), Cost::plus);
+/// Visits the deleted keys in the index, and reads no value.
+///
+/// # Errors
+/// The data is unloaded, or the budget of the reader is used up.
+pub fn estimate(reader: &Reader, operation: &Operation) -> Result<u64, ReadError> {
+    let view = reader.latest_loaded()?;
+    let prices = if view.keeps_values_resident() { IN_MEMORY } else { WITH_FILES };
 
-    std::cmp::max_by_key(of_list(&txn.success), of_list(&txn.failure), |cost| cost.bytes())
-}
-
-fn of_put(reader: &Reader, put: &Put) -> Cost {
-    let kept = put.ignore_value.then(|| reader.index().get_latest(&put.key).1).flatten();
-    Cost { copied_bytes: kept.map_or(0, |it| it.wire_bytes() * copies(reader)), ..Cost::default() }
-}
-
-fn of_deletion(reader: &Reader, delete: &DeleteRange) -> Cost {
-    if delete.range_end.is_empty() {
-        return Cost::default();
-    }
-    let range: KeyRange = delete.keys();
-    let index = reader.index().latest();
-
-    let mut key_bytes = delete.key.len();
-    index.scan(&range, &mut { SAMPLE_SLOTS }, &mut |record| {
-        key_bytes = record.key().len();
-        ControlFlow::Break(())
+    let copied_bytes = sum(operation, &|step| match step {
+        Step::Put(put) if put.ignore_value => view.get(&put.key).map_or(0, |it| it.wire_bytes()),
+        _ => 0,
+    });
+    let deleted_count = sum(operation, &|step| match step {
+        Step::Delete(delete) => view.count(&delete.keys()),
+        Step::Put(_) => 0,
     });
 
-    // Each key is in the history and in the index.
-    let copied_bytes = (2 * copies(reader) - 1) * (key_bytes as u64 + KV_BYTES / 2);
-    let bytes_per_key = TOMBSTONE_BYTES + copied_bytes + u64::from(delete.prev_kv) * KV_BYTES;
-    Cost { deleted_keys: index.count(&range), bytes_per_key, copied_bytes: 0 }
+    // Ranges may overlap, but no key is deleted twice.
+    let deletion_bytes = if deleted_count > reader.key_count() {
+        of_deletion(&view, &KeyRange::all(), true, &prices)
+    } else {
+        sum(operation, &|step| match step {
+            Step::Delete(delete) => of_deletion(&view, &delete.keys(), delete.prev_kv, &prices),
+            Step::Put(_) => 0,
+        })
+    };
+
+    view.check_budget()?;
+    Ok(copied_bytes * prices.value_copies + deletion_bytes)
 }
 
-fn copies(reader: &Reader) -> u64 {
-    if reader.keeps_values_resident() { 1 } else { COPIES_WITH_FILES }
+fn of_deletion(view: &ReadView, range: &KeyRange, prev_kv: bool, prices: &Prices) -> u64 {
+    let fixed_bytes = prices.tombstone_bytes + u64::from(prev_kv) * KV_BYTES;
+
+    let mut bytes = 0;
+    view.scan(range, &mut |record| {
+        bytes += fixed_bytes + prices.key_copies * record.key().len() as u64;
+        ControlFlow::Continue(())
+    });
+    bytes
 }
 
-impl Cost {
-    fn plus(self, other: Cost) -> Cost {
-        Cost {
-            deleted_keys: self.deleted_keys + other.deleted_keys,
-            bytes_per_key: self.bytes_per_key.max(other.bytes_per_key),
-            copied_bytes: self.copied_bytes + other.copied_bytes,
-        }
-    }
+#[derive(Clone, Copy)]
+enum Step<'a> {
+    Put(&'a Put),
+    Delete(&'a DeleteRange),
+}
 
-    fn bytes(self) -> u64 {
-        self.deleted_keys.saturating_mul(self.bytes_per_key).saturating_add(self.copied_bytes)
+/// Of the two lists of a transaction, the one with the larger sum counts.
+fn sum(operation: &Operation, cost: &dyn Fn(Step<'_>) -> u64) -> u64 {
+    match operation {
+        Operation::Put(put) => cost(Step::Put(put)),
+        Operation::DeleteRange(delete) => cost(Step::Delete(delete)),
+        Operation::Txn(txn) => sum_of_txn(txn, cost),
+        _ => 0,
     }
+}
+
+fn sum_of_txn(txn: &Txn, cost: &dyn Fn(Step<'_>) -> u64) -> u64 {
+    let of_step = |step: &TxnOp| match &step.operation {
+        Some(TxnOperation::Put(put)) => cost(Step::Put(put)),
+        Some(TxnOperation::DeleteRange(delete)) => cost(Step::Delete(delete)),
+        Some(TxnOperation::Txn(inner)) => sum_of_txn(inner, cost),
+        Some(TxnOperation::Range(_)) | None => 0,
+    };
+
+    let of_list = |steps: &[TxnOp]| steps.iter().map(of_step).sum::<u64>();
+    of_list(&txn.success).max(of_list(&txn.failure))
 }

@@ -202,6 +202,8 @@ fn execute(state: &mut State, term: Term, operation: &Operation) -> Result<bool,
         Some(grant) => default.apply_unchecked_grant(grant.clone()),
         None => default.apply_operation(term, operation.clone())?,
     };
+    // Nobody gets the reply.
+    default.take_unread();
     state.commit_entry()?;
     Ok(result.is_ok())
 }

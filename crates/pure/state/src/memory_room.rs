@@ -39,6 +39,8 @@ pub struct MemoryUsage {
     pub traffic_bytes: u64,
     /// An estimate, with the garbage.
     pub data_bytes: u64,
+    /// Otherwise the data is never the cause.
+    pub is_large: bool,
     pub has_garbage: bool,
 }
 
@@ -47,8 +49,6 @@ pub struct MemoryUsage {
 pub struct MemoryPlanner {
     limit_bytes: u64,
     reserve_bytes: u64,
-    /// Less data is never the cause.
-    large_bytes: u64,
     /// The data when the reserve was last free.
     fitted_bytes: u64,
     scarce_since_ms: Option<u64>,
@@ -56,20 +56,22 @@ pub struct MemoryPlanner {
 }
 
 impl MemoryPlanner {
-    pub fn new(limit_bytes: u64, reserve_bytes: u64, large_bytes: u64) -> MemoryPlanner {
-        MemoryPlanner { limit_bytes, reserve_bytes, large_bytes, ..MemoryPlanner::default() }
+    pub fn new(limit_bytes: u64, reserve_bytes: u64) -> MemoryPlanner {
+        MemoryPlanner { limit_bytes, reserve_bytes, ..MemoryPlanner::default() }
     }
 
     pub fn plan(&mut self, now_ms: u64, usage: MemoryUsage) -> MemoryRoom {
-        let MemoryUsage { used_bytes, traffic_bytes, data_bytes, has_garbage } = usage;
-        let lasting_bytes = used_bytes.saturating_sub(traffic_bytes);
+        let MemoryUsage { used_bytes, traffic_bytes, data_bytes, is_large, has_garbage } = usage;
+        // A reservation need not be in use, so it does not end an alarm.
+        let is_full = self.full_since_ms.is_some_and(|since_ms| now_ms - since_ms >= FULL_AFTER_MS);
+        let lasting_bytes = used_bytes.saturating_sub(if is_full { 0 } else { traffic_bytes });
         let used_bytes_max = self.limit_bytes - self.reserve_bytes / 2;
         if lasting_bytes <= self.limit_bytes - self.reserve_bytes {
             self.fitted_bytes = data_bytes;
         }
 
-        let is_filled = data_bytes > self.large_bytes
-            && (data_bytes > self.fitted_bytes || lasting_bytes > used_bytes_max);
+        let is_filled =
+            is_large && (data_bytes > self.fitted_bytes || lasting_bytes > used_bytes_max);
         let lasts = |since_ms: &mut Option<u64>, holds: bool| {
             *since_ms = holds.then(|| since_ms.unwrap_or(now_ms));
             since_ms.map(|since_ms| now_ms - since_ms)
@@ -92,12 +94,12 @@ mod tests {
     use super::*;
 
     fn usage(used_bytes: u64, data_bytes: u64) -> MemoryUsage {
-        MemoryUsage { used_bytes, data_bytes, ..MemoryUsage::default() }
+        MemoryUsage { used_bytes, data_bytes, is_large: data_bytes > 350, ..MemoryUsage::default() }
     }
 
     #[test]
     fn what_a_compaction_frees_is_writable_although_the_process_does_not_shrink() {
-        let mut planner = MemoryPlanner::new(800, 100, 350);
+        let mut planner = MemoryPlanner::new(800, 100);
         for (second, (used, data, room)) in (0..).zip([
             (700, 600, Enough),
             (710, 610, Scarce),
@@ -113,13 +115,20 @@ mod tests {
     }
 
     #[test]
+    fn a_read_does_not_end_the_alarm() {
+        let mut planner = MemoryPlanner::new(800, 100);
+        planner.plan(0, usage(710, 600));
+        assert_eq!(planner.plan(2000, MemoryUsage { traffic_bytes: 50, ..usage(720, 600) }), Full);
+    }
+
+    #[test]
     fn traffic_garbage_and_small_data_raise_no_alarm() {
         for usage in [
             MemoryUsage { traffic_bytes: 100, ..usage(790, 600) },
             MemoryUsage { has_garbage: true, ..usage(710, 600) },
             usage(790, 350),
         ] {
-            let mut planner = MemoryPlanner::new(800, 100, 350);
+            let mut planner = MemoryPlanner::new(800, 100);
             let rooms = [0, 9_000, 10_000].map(|now_ms| planner.plan(now_ms, usage));
             assert_eq!(rooms, [Scarce, Scarce, Stuck], "{usage:?}");
         }

@@ -19,8 +19,7 @@ use state::types::{Revision, Version};
 
 use crate::batch::EventBatch;
 use crate::encode::{self, HeaderBytes, WireEvent};
-use crate::history::RevisionView;
-use crate::send::Sending;
+use crate::history::{History, RevisionView};
 use crate::watchers::Watcher;
 
 pub struct LargeResponse {
@@ -64,17 +63,19 @@ pub struct ResponseSize {
 impl LargeResponse {
     /// `versions` lie within one revision.
     pub(crate) fn new(
-        sending: &Sending<'_>,
+        header: HeaderBytes,
+        fragment_bytes: usize,
+        history: &dyn History,
         watcher: &Watcher,
         versions: Range<Version>,
         batch: Option<Arc<EventBatch>>,
     ) -> Result<LargeResponse, EngineError> {
-        let mut view = sending.history.view_of(versions.start.main)?;
+        let mut view = history.view_of(versions.start.main)?;
         view.before.take_if(|_| !watcher.prev_kv);
 
         Ok(LargeResponse {
-            header: sending.header,
-            fragment_bytes: if watcher.fragment { sending.fragment_bytes } else { usize::MAX },
+            header,
+            fragment_bytes: if watcher.fragment { fragment_bytes } else { usize::MAX },
             events: Events { watcher: watcher.clone(), versions, batch, view },
             messages: VecDeque::new(),
             unsent_count: 0,

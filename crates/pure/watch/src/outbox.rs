@@ -35,6 +35,7 @@ pub struct Outbox {
     /// The events in these responses.
     events: usize,
     bytes_max: usize,
+    room_bytes: usize,
     responses_max: usize,
 }
 
@@ -49,13 +50,19 @@ impl Outbox {
             responses: 0,
             events: 0,
             bytes_max,
+            room_bytes: bytes_max,
             responses_max,
         }
     }
 
+    /// Lowers its size while the transport has little memory.
+    pub fn set_room(&mut self, bytes: usize) {
+        self.room_bytes = bytes.clamp(1, self.bytes_max);
+    }
+
     /// Whether the transport has to take something before more is produced.
     pub fn is_full(&self) -> bool {
-        self.bytes.len() >= self.bytes_max
+        self.bytes.len() >= self.room_bytes
             || self.responses >= self.responses_max
             || self.large.is_some()
     }
@@ -108,7 +115,7 @@ impl Outbox {
         let start = self.bytes.len();
         let mut room = MESSAGE_PREFIX_BYTES + bytes_min;
         if bytes_min >= LARGE_RESPONSE_BYTES && start > 0 && start + room > self.bytes.capacity() {
-            room += self.bytes_max.saturating_sub(start);
+            room += self.room_bytes.saturating_sub(start);
         }
         self.bytes.reserve(room);
         self.bytes.extend_from_slice(&[0; MESSAGE_PREFIX_BYTES]);

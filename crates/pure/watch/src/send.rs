@@ -6,13 +6,17 @@
 //! events e1 e2 e3, limit 2 MiB   →   { e1 e2, fragment } { e3 }
 //! ```
 
+use std::ops::Range;
+use std::sync::Arc;
+
 use crate::batch::{BatchEvent, EventBatch};
 use crate::encode::{self, HeaderBytes, WireEvent};
 use crate::history::History;
+use crate::large_response::LargeResponse;
 use crate::outbox::Outbox;
 use crate::watchers::Watcher;
 use state::engine::EngineError;
-use state::types::Revision;
+use state::types::{Revision, Version};
 
 /// What the responses of one revision, or of one slice of history, have in common. A call that fails has written nothing.
 pub(crate) struct Sending<'a> {
@@ -60,6 +64,16 @@ impl Sending<'_> {
             rest = after;
         }
         Ok(())
+    }
+
+    /// The response for some `versions` of a large revision.
+    pub(crate) fn large(
+        &self,
+        watcher: &Watcher,
+        versions: Range<Version>,
+        batch: Option<Arc<EventBatch>>,
+    ) -> Result<LargeResponse, EngineError> {
+        LargeResponse::new(self.header, self.fragment_bytes, self.history, watcher, versions, batch)
     }
 
     /// How many of `events` fit into a fragment: at least one.

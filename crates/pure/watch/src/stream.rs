@@ -79,7 +79,8 @@ pub struct StreamConfig {
     pub progress_period_ms: u64,
     /// At most so many revisions in one catch-up response.
     pub catch_up_revisions_max: usize,
-    /// A slice of history ends with the revision that reaches this size.
+    /// A slice of history ends with the revision that reaches this size. A revision that exceeds
+    /// it by itself becomes a [`LargeResponse`](crate::LargeResponse).
     pub catch_up_bytes_max: usize,
 }
 
@@ -166,6 +167,11 @@ impl WatchStream {
     /// Sets the term in response headers.
     pub fn set_term(&mut self, term: Term) {
         self.config.sender.term = term;
+    }
+
+    /// Changes [`StreamConfig::catch_up_bytes_max`] for the next steps.
+    pub fn set_bytes_max(&mut self, bytes: usize) {
+        self.config.catch_up_bytes_max = bytes;
     }
 
     /// Handles a request of the client and writes the answer into `out`. To keep the outbox bounded, the

@@ -74,6 +74,11 @@ impl Budget {
         self.0.taken.load(Ordering::Relaxed)
     }
 
+    /// What it may still take within its share.
+    pub fn room(&self) -> u64 {
+        self.free(0).unwrap_or(0)
+    }
+
     /// A reservation that can grow.
     pub fn empty(&self) -> Reservation {
         Reservation { budget: self.clone(), amount: 0 }
@@ -120,7 +125,7 @@ impl Budget {
         taken <= self.max() && (is_modest || parent.is_modest(ignored))
     }
 
-    pub(crate) fn root(&self) -> &Budget {
+    pub fn root(&self) -> &Budget {
         self.0.parent.as_ref().map_or(self, Budget::root)
     }
 

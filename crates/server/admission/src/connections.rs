@@ -214,12 +214,16 @@ impl ConnectionSlot {
         if is_charged {
             self.first_tenant.get_or_init(|| tenant.keyspace);
         } else {
-            self.rejected.notify_one();
+            self.reject();
         }
         is_charged
     }
 
-    /// Returns when [`ConnectionSlot::charge_to`] has failed.
+    pub(crate) fn reject(&self) {
+        self.rejected.notify_one();
+    }
+
+    /// Returns when [`ConnectionSlot::charge_to`] has failed, or the client has stalled.
     pub async fn until_rejected(&self) {
         self.rejected.notified().await;
     }

@@ -21,16 +21,20 @@ mod clients;
 mod duty_cycle;
 mod pool;
 mod shares;
+mod stalled;
 
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::time::Instant;
 
 pub use budget::{Budget, QueueBudget, Reservation, hold};
 pub use clients::tenant::TenantAccount;
 pub use clients::{Client, Clients};
+use connections::ConnectionSlot;
 pub use duty_cycle::{Busy, DutyCycle};
 use holds::Holds;
 pub use pool::{Pool, Running, Stopped};
 pub use shares::Shares;
+pub use stalled::{StalledClients, UnreadAccounts};
 use state::memory_room::MemoryRoom;
 
 /// The three budgets of clients each get one of so many parts of the free memory.
@@ -38,6 +42,9 @@ const FREE_MEMORY_PARTS: u64 = 3;
 
 /// They shrink no further than to their shares divided by this. Then they fit into the reserve.
 const SHARE_DIVISOR_MAX: u64 = 4;
+
+/// So much is always granted to commands, so that a full member can delete its keys in parts.
+const APPLYING_BYTES_MIN: u64 = 1 << 20;
 
 /// The budgets and clients of a member. [`Shares`] describes each budget.
 #[derive(Debug)]
@@ -48,12 +55,13 @@ pub struct Admission {
     pub streams: Budget,
     pub lists: Budget,
     pub commands: QueueBudget,
-    /// What small commands make the applier allocate. It may take all free memory.
+    /// What small commands make the applier allocate. It may take nearly all free memory.
     pub applying: Budget,
     pub peers: Budget,
     pub clients: Clients,
     pub busy: Busy,
     pub holds: Holds,
+    pub stalled: StalledClients<ConnectionSlot>,
     /// The limit less the memory of the process.
     unused_bytes: AtomicU64,
     room: AtomicU8,
@@ -74,6 +82,7 @@ impl Admission {
             peers: Budget::new(shares.peers),
             busy: Busy::default(),
             holds: Holds::default(),
+            stalled: StalledClients::new(),
             unused_bytes: AtomicU64::new(u64::MAX),
             room: AtomicU8::new(MemoryRoom::Enough as u8),
             shares,
@@ -84,7 +93,8 @@ impl Admission {
     pub fn set_memory(&self, unused_bytes: u64, room: MemoryRoom) {
         self.unused_bytes.store(unused_bytes, Ordering::Relaxed);
         self.room.store(room as u8, Ordering::Relaxed);
-        self.applying.set_max(unused_bytes);
+        self.applying
+            .set_max(unused_bytes.saturating_sub(self.shares.reserve / 4).max(APPLYING_BYTES_MIN));
 
         let Shares { requests, requests_max, streams, lists, unread_max, reserve, .. } =
             self.shares;
@@ -96,6 +106,20 @@ impl Admission {
             let free = unused_bytes.saturating_add(budget.taken()).saturating_sub(reserve / 2);
             let size = if max == u64::MAX { free / FREE_MEMORY_PARTS } else { free.min(share) };
             budget.set_max(size.max(share / SHARE_DIVISOR_MAX));
+        }
+    }
+
+    /// Closes the connections of clients that have stopped reading, if others need their memory.
+    pub fn close_stalled(&self, now: Instant) {
+        if !stalled::is_short(&self.streams) && !stalled::is_short(&self.lists) {
+            return;
+        }
+
+        let stalled = self.stalled.take(now);
+        if !stalled.is_empty() {
+            let count = stalled.len();
+            tracing::warn!(count, "closing connections whose clients do not read, to free memory");
+            stalled.iter().for_each(|slot| slot.reject());
         }
     }
 
@@ -120,13 +144,25 @@ impl Admission {
         budgets.map(Budget::taken).iter().sum()
     }
 
-    /// What a response of this size counts in `budget`; `None` if the memory has no room for it.
-    ///
-    /// It counts for less than half of the budget. So one response may be larger than the budget,
-    /// and still leaves room for smaller ones.
-    pub fn charge_for(&self, budget: &Budget, bytes: u64) -> Option<u64> {
+    /// The limits for one response in `budget`.
+    pub fn response_limit(&self, budget: &Budget) -> ResponseLimit {
         let charged_max = budget.root().max() / 16 * 7;
-        (bytes <= charged_max.max(self.free_memory_bytes() / 2)).then(|| bytes.min(charged_max))
+        ResponseLimit { bytes_max: charged_max.max(self.free_memory_bytes() / 3 * 2), charged_max }
+    }
+}
+
+/// One response may be larger than its budget. It counts for less than half of that, so it leaves
+/// room for smaller ones, but not for a second one of its size.
+#[derive(Clone, Copy, Debug)]
+pub struct ResponseLimit {
+    pub bytes_max: u64,
+    pub charged_max: u64,
+}
+
+impl ResponseLimit {
+    /// What a response of this size counts for; `None` if the memory has no room for it.
+    pub fn charge_for(self, bytes: u64) -> Option<u64> {
+        (bytes <= self.bytes_max).then(|| bytes.min(self.charged_max))
     }
 }
 
@@ -156,8 +192,8 @@ mod tests {
 
     #[test]
     fn a_response_may_exceed_its_budget_but_not_the_free_memory() {
-        let admission = admission("--max-unread-bytes=1048576", 264);
-        let charge = |bytes| admission.charge_for(&admission.lists.child(), bytes);
+        let admission = admission("--max-unread-bytes=1048576", 214);
+        let charge = |bytes| admission.response_limit(&admission.lists.child()).charge_for(bytes);
         assert_eq!([1000, 100 << 20, 101 << 20].map(charge), [Some(1000), Some(448 << 10), None]);
     }
 }

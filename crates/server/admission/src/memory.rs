@@ -4,15 +4,9 @@ mod huge_pages;
 mod limit;
 mod lock;
 
-use std::sync::OnceLock;
-
 pub use huge_pages::disable_huge_pages;
 pub(crate) use limit::available;
 pub use lock::lock;
-
-/// Makes the allocators return their free pages to the kernel. The program sets it, because it
-/// chooses them.
-pub static RELEASE_FREE_PAGES: OnceLock<fn()> = OnceLock::new();
 
 /// The bytes of this process that the kernel cannot take back. `None` on systems that do not say.
 pub fn used() -> Option<u64> {

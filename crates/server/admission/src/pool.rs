@@ -10,7 +10,7 @@ use std::task::{Context, Poll, Wake, Waker};
 
 use state::view::ReadBudget;
 use tokio::runtime::{Handle, Runtime};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio::task::JoinHandle;
 
 /// The limit of [`Pool::start_paced`]: enough that the threads have work while the callers are woken.
@@ -60,10 +60,15 @@ impl Pool {
         let budget = Arc::new(ReadBudget::until_cancelled());
         let (pool, given) = (self.clone(), Arc::clone(&budget));
         let task = tokio::spawn(async move {
-            let _permit = pool.0.paced.acquire().await.expect("it is never closed");
+            let _permit = pool.pace().await;
             pool.run(move |_| work(given)).await
         });
         Running { task, budget }
+    }
+
+    /// The same limit for a caller that is sure to take its result. It keeps the permit until then.
+    pub async fn pace(&self) -> SemaphorePermit<'_> {
+        self.0.paced.acquire().await.expect("it is never closed")
     }
 
     /// Does `work` and waits for it; see [`Pool::start`].

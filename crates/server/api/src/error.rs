@@ -257,9 +257,6 @@ impl From<EngineError> for EtcdError {
         if matches!(error, EngineError::HoldEnded) {
             return EtcdError::HoldEnded;
         }
-        if matches!(error, EngineError::NoMemory) {
-            return no_memory();
-        }
         if matches!(error, EngineError::Unloaded) {
             return EtcdError::Installing;
         }

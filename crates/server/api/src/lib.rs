@@ -383,7 +383,10 @@ impl KeyspaceApi {
         if self.check_command(&operation).is_err() {
             Box::pin(self.confirm_refusal(caller, &operation)).await?;
         }
-        let _memory = self.reserve_for_applier(operation.request())?;
+        let _memory = match state::apply_memory::may_be_large(operation.request()) {
+            true => Some(self.reserve_for_applier(&operation).await?),
+            false => None,
+        };
         let WriteReply { reply, unread } = match self.shared.audit {
             None => self.store.propose(operation, caller).await?,
             Some(_) => Box::pin(self.propose_audited(caller, operation)).await?,

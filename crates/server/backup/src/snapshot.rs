@@ -17,7 +17,7 @@ pub(crate) mod archived;
 pub(crate) mod etcd_member;
 pub(crate) mod export;
 pub(crate) mod hash;
-mod home;
+pub(crate) mod home;
 pub(crate) mod keys;
 mod keyspaces;
 mod log_request;

@@ -11,6 +11,7 @@ use config::Config;
 use member::startup::encryption_key;
 use replication::wal::{CheckedLog, ReplayError};
 use storage::data_dir::{DataDir, Stamp};
+use storage::encryption::MasterKeys;
 use storage::log_disk::{LogDir, LogOptions};
 
 use crate::arguments::{Arguments, BadArguments, KEY_FLAGS};
@@ -20,6 +21,7 @@ use log_files::LogFiles;
 pub(crate) struct StoppedMember {
     pub(crate) config: Config,
     pub(crate) data_dir: Arc<DataDir>,
+    pub(crate) master: Option<MasterKeys>,
 }
 
 impl StoppedMember {
@@ -37,7 +39,15 @@ impl StoppedMember {
         let config = arguments.config(&KEY_FLAGS, &[&data_dir, &engine])?.config;
         let master = encryption_key::read(config.encryption_key.as_ref())?;
         let data_dir = DataDir::open_with(&config.data_dir, &stamp, master.as_ref())?;
-        Ok(StoppedMember { config, data_dir: Arc::new(data_dir) })
+        Ok(StoppedMember { config, data_dir: Arc::new(data_dir), master })
+    }
+
+    /// A member in the empty directory `path` that has the same saved state, and no log.
+    pub(crate) fn copy_state_to(&self, path: &Path) -> Result<StoppedMember> {
+        self.data_dir.copy_state_to(path)?;
+
+        let data_dir = Arc::new(DataDir::open_with(path, self.stamp(), self.master.as_ref())?);
+        Ok(StoppedMember { config: self.config.clone(), data_dir, master: None })
     }
 
     pub(crate) fn stamp(&self) -> &Stamp {

@@ -1,5 +1,6 @@
 //! The process around a member: its log, its limits, its signals, its restart and its exit.
 
+mod allocator;
 mod restart;
 mod signals;
 
@@ -50,7 +51,7 @@ fn run_with_signals(loaded: &Loaded) -> Result<End> {
     systemd::connect();
     frontend::listen::raise_files_limit();
     memory::disable_huge_pages();
-    memory::RELEASE_FREE_PAGES.get_or_init(|| free_pages::release);
+    allocator::start(&loaded.config.limits).context("start a thread")?;
     if loaded.config.locks_memory {
         memory::lock().context("--memory-mlock")?;
     }

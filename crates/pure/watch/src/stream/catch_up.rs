@@ -19,7 +19,6 @@ use super::job::{Job, Recipients, Slice, Window};
 use super::read::Read;
 use super::search::{IndexSearch, SearchStep, versions_in};
 use crate::history::History;
-use crate::large_response::LargeResponse;
 use crate::outbox::Outbox;
 use crate::send::Sending;
 use crate::watchers::{BehindWatcher, WatcherState};
@@ -132,7 +131,7 @@ impl WatchStream {
                 && let Some(versions) = versions_in(history, watcher, window.last)
             {
                 sending.header = self.config.sender.header(window.last);
-                let response = LargeResponse::new(&sending, watcher, versions, None)?;
+                let response = sending.large(watcher, versions, None)?;
                 if history.compacted().is_some_and(|compacted| compacted > window.last) {
                     // The next step checks the watchers below the compaction.
                     self.search = None;

@@ -15,7 +15,6 @@ use super::WatchStream;
 use crate::batch::EventBatch;
 use crate::history::History;
 use crate::hub::HubRequestId;
-use crate::large_response::LargeResponse;
 use crate::outbox::Outbox;
 use crate::send::Sending;
 use crate::watchers::WatcherState;
@@ -208,7 +207,7 @@ impl WatchStream {
 
         let revision = batch.group_revision(group);
         let versions = Version::first_of(revision)..Version::first_of(revision.next());
-        out.push_large(LargeResponse::new(sending, watcher, versions, Some(Arc::clone(batch)))?);
+        out.push_large(sending.large(watcher, versions, Some(Arc::clone(batch)))?);
         Ok(())
     }
 }

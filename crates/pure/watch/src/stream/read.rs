@@ -182,6 +182,13 @@ impl HistoryRead {
         !matches!(*self.0, Read::Previous(_))
     }
 
+    /// Changes the size of a scan, which may have waited long for a thread.
+    pub fn set_bytes_max(&mut self, bytes: usize) {
+        if let Read::Scan { config, .. } = &mut *self.0 {
+            config.catch_up_bytes_max = bytes;
+        }
+    }
+
     /// Reads, and may wait for a disk.
     pub fn run(self, history: &dyn History) -> FinishedRead {
         FinishedRead(match *self.0 {

@@ -29,7 +29,7 @@ use state::mvcc::range::{ReadError, range};
 use state::outcome::Outcome;
 use state::schema::Table;
 use state::unread::UnreadValues;
-use state::view::Reader;
+use state::view::{ReadBudget, Reader};
 use state::{KeyRange, LeaseId, Revision};
 use telemetry::stages::RequestTimes;
 use watch::StreamId;
@@ -93,9 +93,14 @@ impl AuthorizedStore {
         Ok(self.member.reader().view_for(0)?.index().count(keys))
     }
 
-    /// About what the applier allocates for an operation besides its own bytes.
-    pub(crate) fn apply_bytes(&self, operation: &Operation) -> u64 {
-        state::apply_memory::estimate(self.member.reader(), operation)
+    /// Estimates what the applier allocates for an operation besides its own bytes.
+    pub(crate) fn apply_bytes(
+        &self,
+        operation: &Authorized<Operation>,
+    ) -> impl Fn(Arc<ReadBudget>) -> Result<u64, ReadError> + Send + 'static {
+        let reader = self.member.reader().clone();
+        let operation = operation.request().clone();
+        move |budget| state::apply_memory::estimate(&reader.within(budget), &operation)
     }
 
     /// Whether the engine keeps all values in memory.

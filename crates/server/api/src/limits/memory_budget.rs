@@ -8,7 +8,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use admission::{Admission, Budget, Client, Reservation, Shares, TenantAccount};
+use admission::{
+    Admission, Budget, Client, Reservation, ResponseLimit, Shares, TenantAccount, UnreadAccounts,
+};
 use tokio::time::{Instant, sleep};
 
 use crate::error::{EtcdError, Result, no_memory, too_large_for_memory};
@@ -32,6 +34,9 @@ const LARGE_WAIT_MAX: Duration = Duration::from_secs(30);
 const LARGE_RETRY_MIN: Duration = Duration::from_millis(2);
 const LARGE_RETRY_MAX: Duration = Duration::from_millis(250);
 
+/// A response may take so many times the memory that it counts for; see [`ResponseLimit`].
+const UNCHARGED_FACTOR: u64 = 4;
+
 /// The accounts of one connection. Clones share them.
 #[derive(Clone, Debug)]
 pub struct MemoryBudget(Arc<Accounts>);
@@ -41,8 +46,7 @@ struct Accounts {
     admission: Arc<Admission>,
     client: Arc<Client>,
     requests: Budget,
-    streams: Budget,
-    lists: Budget,
+    unread: Arc<UnreadAccounts>,
     liveness: Budget,
 }
 
@@ -88,8 +92,10 @@ impl MemoryBudget {
         MemoryBudget(Arc::new(Accounts {
             admission: Arc::clone(admission),
             requests: client.requests.large_child(admission.shares.connection_requests),
-            streams: client.streams.large_child(u64::MAX),
-            lists: client.lists.large_child(u64::MAX),
+            unread: UnreadAccounts::new(
+                client.streams.large_child(u64::MAX),
+                client.lists.large_child(u64::MAX),
+            ),
             liveness: Budget::new(LIVENESS_BYTES_MAX),
             client,
         }))
@@ -100,8 +106,7 @@ impl MemoryBudget {
         MemoryBudget(Arc::new(Accounts {
             admission: Arc::clone(admission),
             requests: tenant.client.requests.clone(),
-            streams: tenant.client.streams.clone(),
-            lists: tenant.client.lists.clone(),
+            unread: UnreadAccounts::new(tenant.client.streams.clone(), tenant.client.lists.clone()),
             liveness: admission.liveness.child(),
             client: Arc::clone(&tenant.client),
         }))
@@ -109,6 +114,10 @@ impl MemoryBudget {
 
     pub fn admission(&self) -> &Arc<Admission> {
         &self.0.admission
+    }
+
+    pub fn unread(&self) -> &Arc<UnreadAccounts> {
+        &self.0.unread
     }
 
     pub fn client(&self) -> &Arc<Client> {
@@ -142,25 +151,34 @@ impl MemoryBudget {
 
     /// Holds the bytes of a message of a stream until it has been sent.
     pub fn hold_stream(&self, bytes: u64) -> Result<Reservation> {
-        let Accounts { admission, streams, .. } = &*self.0;
-        admission.charge_for(streams, bytes).and_then(|it| streams.take(it)).ok_or_else(no_memory)
+        let streams = &self.0.unread.streams;
+        let charged = self.0.admission.response_limit(streams).charge_for(bytes);
+        charged.and_then(|charged| streams.take(charged)).ok_or_else(no_memory)
     }
 
-    /// Holds what a large response needs until it has been sent. It waits for room, because one
-    /// change may cause a thousand such responses. They have their own budget, so that clients
-    /// which do not read them delay no small ones.
-    pub async fn hold_large(&self, bytes: u64) -> Result<Reservation> {
-        let Accounts { admission, lists, .. } = &*self.0;
-        let begun = Instant::now();
+    /// Holds what a large response needs until it has been sent: `bytes`, and `keys_bytes` that it
+    /// has already. These responses have their own budget, so that they delay no small ones.
+    pub async fn hold_large(&self, bytes: u64, keys_bytes: u64) -> Result<Reservation> {
+        self.wait_for(&self.0.unread.lists, bytes, keys_bytes).await
+    }
 
+    /// Holds the copy of a large response for an adapter that needs it whole. In the budget of that
+    /// response, the two could wait for each other.
+    pub async fn hold_joined(&self, bytes: u64) -> Result<Reservation> {
+        self.wait_for(&self.0.unread.streams, bytes, 0).await
+    }
+
+    /// It waits for room, because one change may cause a thousand large responses.
+    async fn wait_for(&self, budget: &Budget, bytes: u64, used_bytes: u64) -> Result<Reservation> {
+        let begun = Instant::now();
         while begun.elapsed() < LARGE_WAIT_MAX {
-            let charged = admission.charge_for(lists, bytes);
-            if let Some(reservation) = charged.and_then(|charged| lists.take(charged)) {
+            let limit = self.0.admission.response_limit(budget);
+            if bytes <= limit.bytes_max
+                && let Some(reservation) = budget.take((bytes + used_bytes).min(limit.charged_max))
+            {
                 return Ok(reservation);
             }
-            if charged.is_none()
-                && bytes > admission.free_memory_bytes() / 2 + admission.lists.taken()
-            {
+            if bytes > limit.bytes_max + budget.root().taken() * UNCHARGED_FACTOR {
                 return Err(too_large_for_memory());
             }
             sleep(begun.elapsed().clamp(LARGE_RETRY_MIN, LARGE_RETRY_MAX)).await;
@@ -168,9 +186,35 @@ impl MemoryBudget {
         Err(no_memory())
     }
 
-    /// An empty reservation for the keys that a read finds.
-    pub(crate) fn for_keys(&self) -> Reservation {
-        self.0.requests.empty()
+    pub(crate) fn for_keys(&self) -> KeysMemory {
+        let limit = self.0.admission.response_limit(&self.0.requests);
+        KeysMemory { reservation: self.0.requests.empty(), limit, bytes: 0 }
+    }
+}
+
+/// The memory of the keys that a read finds.
+pub(crate) struct KeysMemory {
+    reservation: Reservation,
+    /// As of the beginning of the read, whose own keys lower the free memory.
+    limit: ResponseLimit,
+    /// What it has last asked for.
+    bytes: u64,
+}
+
+impl KeysMemory {
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    #[must_use]
+    pub(crate) fn resize(&mut self, bytes: u64) -> bool {
+        self.bytes = bytes;
+        self.limit.charge_for(bytes).is_some_and(|charged| self.reservation.resize(charged))
+    }
+
+    /// Why [`KeysMemory::resize`] has failed.
+    pub(crate) fn refusal(&self) -> EtcdError {
+        if self.bytes > self.limit.bytes_max { too_large_for_memory() } else { no_memory() }
     }
 }
 
@@ -274,14 +318,14 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_large_response_waits_for_others_but_not_for_ever() {
         let memory = MemoryBudget::default();
-        let first = memory.hold_large(1 << 30).await.expect("nothing else is held");
-        assert_eq!(memory.hold_large(1 << 30).await.err(), Some(EtcdError::TooManyRequests));
+        let first = memory.hold_large(1 << 30, 0).await.expect("nothing else is held");
+        assert_eq!(memory.hold_large(1 << 30, 0).await.err(), Some(EtcdError::TooManyRequests));
 
         let send_first = async {
             sleep(LARGE_WAIT_MAX / 2).await;
             drop(first);
         };
-        assert!(tokio::join!(memory.hold_large(1 << 30), send_first).0.is_ok());
+        assert!(tokio::join!(memory.hold_large(1 << 30, 0), send_first).0.is_ok());
     }
 
     #[test]

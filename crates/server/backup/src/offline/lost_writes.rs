@@ -30,7 +30,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<String> {
         "this member knows of no recovery without it: start it once, where it can reach the recovered cluster",
     )?;
     // The member never starts again, so its engine may get every entry.
-    let (state, damage) = newest_state(&member, true)?;
+    let (state, damage) = newest_state(&member, &member)?;
     let (mut out, mut notes) = (BufWriter::new(std::io::stdout().lock()), std::io::stderr());
     let tenants = state.tables().catalog.tenants().filter(|tenant| !tenant.is_restoring);
     let tenants = tenants.map(|tenant| (tenant.keyspace_id(), tenant.name.as_str()));

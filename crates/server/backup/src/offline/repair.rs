@@ -22,15 +22,28 @@ use state::{ClusterId, LogIndex, State};
 use storage::etcd::EtcdImage;
 
 use crate::arguments::Arguments;
-use crate::snapshot::snapshot_file;
 use crate::snapshot::write_out::Report;
+use crate::snapshot::{home, snapshot_file};
 use crate::stopped::StoppedMember;
 use crate::stopped::newest_state::newest_state;
 
 pub(super) fn run(arguments: &Arguments) -> Result<String> {
     let file = Path::new(arguments.only_file("repair")?);
     let member = StoppedMember::open(arguments)?;
-    let (state, damage, source) = newest_copy(arguments, &member)?;
+
+    // An engine with files of its own must not get the last entries: the member could start again, and get others.
+    let mut copies = Vec::new();
+    let read = |member: &StoppedMember| {
+        if member.config.engine == Engine::Memory {
+            return newest_state(member, member);
+        }
+        let directory = home::create_directory(file)?;
+        let copy = member.copy_state_to(&directory.0)?;
+        copies.push(directory);
+        newest_state(member, &copy)
+    };
+
+    let (state, damage, source) = newest_copy(arguments, &member, read)?;
     let revision = state.reader().revision();
     write(state.reader().engine_view(), member.stamp().cluster, file)?;
     let damage = damage.map(|place| place.to_string());
@@ -52,10 +65,8 @@ pub(super) fn run(arguments: &Arguments) -> Result<String> {
 fn newest_copy(
     arguments: &Arguments,
     member: &StoppedMember,
+    mut read: impl FnMut(&StoppedMember) -> Result<(State, Option<Place>)>,
 ) -> Result<(State, Option<Place>, Option<String>)> {
-    // An engine with files of its own must not get the last entries: the member could start again, and get others.
-    let read =
-        |member: &StoppedMember| newest_state(member, member.config.engine == Engine::Memory);
     let mut newest = read(member).map(|(state, damage)| (state, damage, None));
     let is_fenced = member.data_dir.directory().fence.is_some();
     let is_cut_off = |error: &anyhow::Error| {

@@ -36,8 +36,8 @@ pub(super) fn open(home: &Path, master: Option<&MasterKeys>, target: &Path) -> R
         Err(DataDirError::NotEncrypted { .. }) => DataDir::open(&copies.0, &stamp),
         opened => opened,
     };
-    let member = StoppedMember { config, data_dir: Arc::new(data_dir?) };
-    let (state, damage) = newest_state(&member, true)?;
+    let member = StoppedMember { config, data_dir: Arc::new(data_dir?), master: None };
+    let (state, damage) = newest_state(&member, &member)?;
     if let Some(place) = damage {
         // A copy of a running member can miss a record of the last segment, and have later ones.
         ensure!(
@@ -56,7 +56,7 @@ pub(super) fn open(home: &Path, master: Option<&MasterKeys>, target: &Path) -> R
     Ok(Opened { warning, _copies: Some(copies), ..Opened::new(backup) })
 }
 
-fn create_directory(target: &Path) -> Result<Copies> {
+pub(crate) fn create_directory(target: &Path) -> Result<Copies> {
     let parent = target.ancestors().find(|path| path.is_dir()).unwrap_or(Path::new("."));
     let time = UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos();
     let path = parent.join(format!("metastore-working-copy-{}-{time}", std::process::id()));

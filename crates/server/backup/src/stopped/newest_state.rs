@@ -14,23 +14,23 @@ use storage::data_dir::Stamp;
 use super::StoppedMember;
 use super::log_files::{LogFiles, damaged_place};
 
-/// Also returns where the log is damaged. `applies_rest` includes the last entries, which the member does not know to be committed:
-/// they were perhaps acknowledged.
+/// Applies the log of `member` to the saved state of `copy`, and also returns where it is damaged.
+/// That includes the last entries, which are not known to be committed but were perhaps acknowledged.
 pub(crate) fn newest_state(
     member: &StoppedMember,
-    applies_rest: bool,
+    copy: &StoppedMember,
 ) -> Result<(State, Option<Place>)> {
     let (log, damage) = readable_log(member)?;
     let mark = log.as_ref().map_or(Ok(None), CheckedLog::snapshot).context("read the log")?;
     let SavedState { mut state, older, missing, .. } =
-        SavedState::open(&member.config, &member.data_dir, Quota(None), mark, &mut |_| {})?;
+        SavedState::open(&copy.config, &copy.data_dir, Quota(None), mark, &mut |_| {})?;
     ensure!(missing.is_none(), "the snapshot that the log continues after is missing or damaged");
     ensure!(
         state.applied().0 > 0 || !member.data_dir.marks().has_given_up_state(),
         "this member has deleted its data to make room for that of the leader: use another member"
     );
     if let Some(log) = log {
-        state = replay(member, log, state, older, applies_rest)?;
+        state = replay(member, log, state, older)?;
     }
     Ok((state, damage))
 }
@@ -63,7 +63,6 @@ fn replay(
     log: CheckedLog<LogFiles>,
     state: State,
     older: Option<EntryId>,
-    applies_rest: bool,
 ) -> Result<State> {
     let Stamp { cluster, member: id, .. } = *member.stamp();
     let config = consensus::Config::new(cluster, id, 0);
@@ -72,10 +71,8 @@ fn replay(
     while let Some(entry) = restart.next_committed().context("replay the log")? {
         replayed.apply(entry).context("replay the log")?;
     }
-    if applies_rest {
-        for entry in restart.rest().context("replay the log")? {
-            replayed.apply(entry).context("replay the log")?;
-        }
+    for entry in restart.rest().context("replay the log")? {
+        replayed.apply(entry).context("replay the log")?;
     }
     replayed.finish().context("replay the log")
 }

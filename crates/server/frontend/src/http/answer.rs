@@ -16,6 +16,10 @@ use crate::grpc::{RequestBody, Services};
 /// A message that arrives in pieces takes so many times its size: joined, and as JSON.
 const JOINED_FACTOR: u64 = 3;
 
+/// The methods with large responses that never write.
+const READS: [&str; 3] =
+    ["/etcdserverpb.KV/Range", "/etcdserverpb.Watch/Watch", "/metastore.v1.Batch/BatchGet"];
+
 /// The headers that every gRPC request has.
 pub(super) fn grpc_headers() -> HeaderMap {
     HeaderMap::from_iter([
@@ -48,6 +52,8 @@ pub(super) struct AnswerMessages {
     /// The same if a message has arrived in several pieces. Then `received` is empty.
     pieces: BytesMut,
     is_ended: bool,
+    /// It changes nothing, so its client may learn why it has failed.
+    is_read: bool,
 }
 
 impl AnswerMessages {
@@ -67,6 +73,7 @@ impl AnswerMessages {
         *request.headers_mut() = metadata;
 
         let memory = caller.memory().clone();
+        let is_read = READS.contains(&request.uri().path());
         let mut call = InnerCall::begin(request.uri().path());
         let response = services.call(request, caller).await;
         let status = Status::from_header_map(response.headers());
@@ -82,6 +89,7 @@ impl AnswerMessages {
             received: Bytes::new(),
             pieces: BytesMut::new(),
             is_ended: false,
+            is_read,
         })
     }
 
@@ -90,6 +98,16 @@ impl AnswerMessages {
     /// # Errors
     /// The status that ends the answer.
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Status> {
+        let next = self.receive().await;
+        if next.is_err() {
+            // A stream must not go on behind a message that it has lost.
+            (self.body, self.received, self.pieces) = Default::default();
+            self.is_ended = true;
+        }
+        next
+    }
+
+    async fn receive(&mut self) -> Result<Option<Bytes>, Status> {
         if self.pieces.is_empty() {
             self.copies.clear();
         }
@@ -103,8 +121,11 @@ impl AnswerMessages {
             }
             if let Some(end) = message_end(&self.received) {
                 // Reserved before the first value is read.
-                let copies = Box::pin(self.memory.hold_large(JOINED_FACTOR * end as u64)).await;
-                self.copies.push(copies.map_err(|_| EtcdError::Timeout)?);
+                let copies = Box::pin(self.memory.hold_joined(JOINED_FACTOR * end as u64)).await;
+                self.copies.push(
+                    copies
+                        .map_err(|error| if self.is_read { error } else { EtcdError::Timeout })?,
+                );
                 self.pieces.reserve(end);
                 self.pieces.extend_from_slice(&std::mem::take(&mut self.received));
             }
@@ -135,6 +156,7 @@ impl AnswerMessages {
 
     fn add(&mut self, data: Bytes) -> Result<(), Status> {
         if !self.pieces.is_empty() {
+            self.memory.unread().note_progress();
             self.pieces.extend_from_slice(&data);
             return Ok(());
         }

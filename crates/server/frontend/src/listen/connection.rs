@@ -188,6 +188,7 @@ impl Server {
         let Some(opened) = opened else { return };
         let Ok(_of_address) = count() else { return };
         let memory = MemoryBudget::new(&self.admission, client);
+        self.admission.stalled.add(slot, Arc::clone(memory.unread()));
         let _counted = Counted::new(&METRICS.connections);
         self.serve(opened, address, memory, slot).await;
     }
@@ -260,7 +261,7 @@ impl Server {
         let deadlines = self.age_limit.begin();
         let is_plain = matches!(socket.socket, Either::Left(_));
         let routes = self.plain_routes.as_ref().filter(|_| is_plain).unwrap_or(&self.routes);
-        let socket = ClientSocket::new(socket, Arc::clone(memory.client()), &self.limits);
+        let socket = ClientSocket::new(socket, memory.clone(), &self.limits);
         let connection = Connection::new(address, certificate, memory).with_way_in(way_in);
         let connection = Arc::new(connection.with_slot(slot));
         charge_to_tenant(routes, &connection);
@@ -284,7 +285,7 @@ impl Server {
             ended = socket.run(connection.as_mut()) => ended,
             () = slot.until_rejected() => {
                 METRICS.refused("connections");
-                tracing::debug!(%address, "rejected connection: too many of its keyspace");
+                tracing::debug!(%address, "rejected connection: too many of its keyspace, or it has stalled");
                 connection.as_mut().graceful_shutdown();
                 let _ = tokio::time::timeout(FINAL_MESSAGES_MAX, socket.run(connection.as_mut())).await;
                 return;
@@ -313,6 +314,7 @@ impl Server {
         if let Some(mut upgraded) = next_protocol.take() {
             tokio::select! {
                 () = socket.run(upgraded.as_mut()) => {}
+                () = slot.until_rejected() => {}
                 () = wait_until(deadlines.close, wait_until_closed(shutdown, *grace)) => {}
             }
         }

@@ -108,10 +108,10 @@ mod tests {
                 wait.await.expect_err("the client has not said enough");
                 far.write_all(&[*byte]).await.expect("there is room");
             }
-            let address = api::limits::memory_budget::MemoryBudget::default().client().clone();
+            let memory = api::limits::memory_budget::MemoryBudget::default();
             let limits = config::Config::from_flags(&[]).expect("valid").config.limits;
             let mut opened =
-                ClientSocket::new(opened.await.expect("it has begun"), address, &limits);
+                ClientSocket::new(opened.await.expect("it has begun"), memory, &limits);
             far.write_all(b"rest").await.expect("there is room");
             let mut read = vec![0; opening.len() + 4];
             opened.read_exact(&mut read).await.expect("all bytes are there");

@@ -12,11 +12,10 @@
 use std::io;
 use std::num::NonZeroU32;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
-use admission::Client;
+use api::limits::memory_budget::MemoryBudget;
 use bytes::{Buf as _, BytesMut};
 use config::Limits;
 use telemetry::metrics::METRICS;
@@ -45,7 +44,7 @@ pub(super) struct ClientSocket<S> {
     /// Useless frames that do not count. Each write of the server adds one.
     free_frames: u32,
     pings: Pings,
-    address: Arc<Client>,
+    memory: MemoryBudget,
     /// Useless frames per second; `None` means no limit.
     rate: Option<NonZeroU32>,
     /// Whether the next read is short, so that the work between two pauses is short.
@@ -56,7 +55,7 @@ pub(super) struct ClientSocket<S> {
 impl<S: AsyncRead + Unpin> ClientSocket<S> {
     pub(super) fn new(
         opened: OpenedSocket<S>,
-        address: Arc<Client>,
+        memory: MemoryBudget,
         limits: &Limits,
     ) -> ClientSocket<S> {
         let rate = limits.useless_frame_rate;
@@ -67,8 +66,8 @@ impl<S: AsyncRead + Unpin> ClientSocket<S> {
             frames: UselessFrames::default(),
             free_frames: FREE_USELESS_FRAMES,
             pings: Pings::new(limits.ping_interval_min),
-            is_throttled: rate.is_some_and(|rate| !address.frames_pause(0, rate).is_zero()),
-            address,
+            is_throttled: rate.is_some_and(|rate| !memory.client().frames_pause(0, rate).is_zero()),
+            memory,
             rate,
             pause: None,
         }
@@ -134,7 +133,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for ClientSocket<S> {
         self.free_frames -= free;
         let count = count - free;
         let rate = self.rate.filter(|_| count > 0);
-        let pause = rate.map_or(Duration::ZERO, |rate| self.address.frames_pause(count, rate));
+        let pause =
+            rate.map_or(Duration::ZERO, |rate| self.memory.client().frames_pause(count, rate));
         self.is_throttled = !pause.is_zero();
         if self.is_throttled {
             METRICS.refused("useless_frames");
@@ -151,6 +151,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for ClientSocket<S> {
         buffer: &[u8],
     ) -> Poll<io::Result<usize>> {
         let bytes = ready!(Pin::new(&mut self.socket).poll_write(context, buffer))?;
+        self.memory.unread().note_progress();
         self.frames.server_has_written(bytes);
         self.pings.server_has_written(bytes);
         self.free_frames = FREE_USELESS_FRAMES.min(self.free_frames + 1);
@@ -168,7 +169,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for ClientSocket<S> {
 
 #[tokio::test(start_paused = true)]
 async fn a_flood_is_read_at_the_allowed_rate_and_other_connections_at_once() {
-    let address = Arc::clone(api::limits::memory_budget::MemoryBudget::default().client());
+    let memory = MemoryBudget::default();
     let config = config::Config::from_flags(&["--max-useless-frames-per-second=1000"]);
     let limits = config.expect("valid").config.limits;
     let seconds_to_read = async |frame: &[u8], count: usize| {
@@ -176,7 +177,7 @@ async fn a_flood_is_read_at_the_allowed_rate_and_other_connections_at_once() {
             (tokio::time::Instant::now(), [super::frames::PREFACE, &frame.repeat(count)].concat());
         let socket = tokio::io::join(&bytes[..], tokio::io::sink());
         let opened = OpenedSocket { first_bytes: BytesMut::new(), socket };
-        let mut socket = ClientSocket::new(opened, Arc::clone(&address), &limits);
+        let mut socket = ClientSocket::new(opened, memory.clone(), &limits);
         let mut read = Vec::new();
         tokio::io::copy(&mut socket, &mut read).await.expect("memory");
         assert!(read == bytes);

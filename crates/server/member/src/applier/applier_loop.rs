@@ -397,7 +397,7 @@ impl ApplierLoop {
         let alarm = AlarmMember { member: self.member, alarm: AlarmType::NO_SPACE };
         // Full memory has the same alarm. The consensus is not told, so no state is given up for it.
         let memory = self.outputs.pressure.admission.memory_room();
-        let has_room = !room.is_used_up() && memory != MemoryRoom::Full;
+        let has_room = !room.is_used_up() && memory == MemoryRoom::Enough;
         match state.tables().alarms.contains(alarm) {
             false if room.is_full || memory == MemoryRoom::Full => {
                 self.inbox.push_back(ApplierInput::DiskFull)

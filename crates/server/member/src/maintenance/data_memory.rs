@@ -2,13 +2,14 @@
 //!
 //! A member that serves keeps its engine. All members reach the capacity with the same entry, and would convert at the same time.
 
+use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
-use admission::memory::RELEASE_FREE_PAGES;
 use config::Engine;
 use conventions::size;
 use futures_util::future::BoxFuture;
 use state::memory_room::{MemoryPlanner, MemoryRoom, MemoryUsage};
+use state::{Revision, Version};
 use telemetry::metrics::METRICS;
 use telemetry::metrics::data::signed;
 use tokio::time::sleep;
@@ -30,8 +31,10 @@ const GROWING_SAMPLE_MIN: Duration = Duration::from_millis(5);
 const SAMPLE_MIN: Duration = Duration::from_millis(50);
 const SAMPLE_MAX: Duration = Duration::from_secs(1);
 
-/// How often a process near its limit returns free pages, which it may soon have to touch again.
-const RELEASE_INTERVAL: Duration = Duration::from_millis(200);
+/// The estimate for the index of RocksDB covers keys of this length.
+const ESTIMATED_KEY_BYTES: u64 = 40;
+/// The real length is taken from so many of the newest changes.
+const SAMPLED_CHANGES: u32 = 128;
 
 /// Updates the metrics, and warns long before writes are rejected.
 pub fn run(handle: MemberHandle) -> BoxFuture<'static, ()> {
@@ -66,27 +69,26 @@ pub async fn report_use(handle: MemberHandle) {
     let reserve = admission.shares.reserve;
     METRICS.data.memory_limit_bytes.set(signed(limit));
 
-    let mut planner = MemoryPlanner::new(limit, reserve, capacity.warning_bytes());
+    let mut planner = MemoryPlanner::new(limit, reserve);
     let begun = Instant::now();
-    let mut released = begun;
+    let mut keys_bytes = 0;
+    let mut keys_sampled = begun;
     let mut grown = begun;
     loop {
-        if admission.free_memory_bytes() < reserve
-            && released.elapsed() >= RELEASE_INTERVAL
-            && let Some(release) = RELEASE_FREE_PAGES.get()
-        {
-            release();
-            released = Instant::now();
-        }
-
         // The estimate visits all keyspaces, and matters only near the limit.
         let measured = capacity.measure();
         let is_near = measured.is_none_or(|used| used > limit - 2 * reserve);
         let data_bytes = if is_near { data_size(&handle).memory_bytes(engine) } else { 0 };
+        if is_near && engine != Engine::Memory && keys_sampled.elapsed() >= SAMPLE_MAX {
+            keys_bytes = long_keys_bytes(&handle);
+            keys_sampled = Instant::now();
+        }
+
         let usage = MemoryUsage {
             used_bytes: measured.unwrap_or(data_bytes + capacity.overhead_bytes),
             traffic_bytes: measured.map_or(0, |_| admission.traffic_bytes()),
             data_bytes,
+            is_large: data_bytes + keys_bytes > capacity.warning_bytes(),
             has_garbage: handle.reader().inspect(|published| published.has_garbage),
         };
 
@@ -100,12 +102,35 @@ pub async fn report_use(handle: MemberHandle) {
             grown = Instant::now();
         }
         admission.set_memory(unused_bytes, room);
+        admission.close_stalled(Instant::now());
         METRICS.data.memory_used_bytes.set(signed(usage.used_bytes));
 
         let pause_min = if grown.elapsed() < SAMPLE_MIN { GROWING_SAMPLE_MIN } else { SAMPLE_MIN };
         let pause = Duration::from_millis(unused_bytes / USE_BYTES_PER_MS);
         sleep(pause.clamp(pause_min, SAMPLE_MAX)).await;
     }
+}
+
+/// The most that long keys add to the estimate for an index. The largest keyspace stands for all.
+fn long_keys_bytes(handle: &MemberHandle) -> u64 {
+    let all = handle.reader().engine_view();
+    let tenants = all.keyspaces().into_iter().map(|id| all.keyspace(id));
+    let view = tenants.fold(all.clone(), |a, b| {
+        std::cmp::max_by_key(a, b, |it| it.content_size().history.entries)
+    });
+
+    let newest = view.newest().main;
+    let from = Version::first_of(Revision((newest.0 - i64::from(SAMPLED_CHANGES)).max(1)));
+    let mut lengths = Vec::new();
+    // The reads that matter report a damaged engine.
+    let _ = view.scan_changes(from, Version::first_of(newest.next()), &mut |change| {
+        lengths.push(change.record.key().len() as u64);
+        let is_enough = lengths.len() >= SAMPLED_CHANGES as usize;
+        if is_enough { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    });
+
+    let mean = lengths.iter().sum::<u64>().checked_div(lengths.len() as u64).unwrap_or(0);
+    DataSize::of(&*all).versions * mean.saturating_sub(ESTIMATED_KEY_BYTES)
 }
 
 fn log_room(room: MemoryRoom, used: u64, limit: u64) {
@@ -120,7 +145,7 @@ fn log_room(room: MemoryRoom, used: u64, limit: u64) {
             "memory is scarce: new data and large requests are refused; delete or compact data, or raise the limit"
         }
         MemoryRoom::Full => {
-            "the data fills the memory: raising the alarm NOSPACE; delete or compact data, or raise the limit"
+            "the data fills the memory: new data is refused; delete or compact data, or raise the limit"
         }
         MemoryRoom::Stuck => "memory stays scarce: `metastorectl explain` shows what holds it",
     };

@@ -29,6 +29,9 @@ use crate::log_disk::segment_path;
 /// The large files, which never change and are therefore linked.
 const IMMUTABLE_EXTENSIONS: [&str; 3] = ["snap", "sst", "blob"];
 
+/// RocksDB deletes a larger table by truncating it in steps, which would follow a link.
+const LINKED_TABLE_BYTES_MAX: u64 = 64 << 20;
+
 impl DataDir {
     /// Fills the empty data directory `path` from `home`. Returns the last segment of the log.
     ///
@@ -41,13 +44,7 @@ impl DataDir {
         let home = home.canonicalize().map_err(FileError::new("find", home))?;
         runs::reject_overlay(&home)?;
         let location = Location::new(path);
-        create_dir(&location.database())?;
-        for name in names_in(&home)? {
-            if [MANIFEST, SNAP, GIVEN_UP].contains(&name.as_str()) || is_engine_folder(&name) {
-                copy_state(&home.join(&name), &location.database().join(&name))?;
-            }
-        }
-        create_dir(&location.default_log())?;
+        copy_without_log(&home, &location)?;
         let mut last = None;
         for (id, file) in find_log(&home)? {
             if !is_other_segment(&file, id).map_err(FileError::new("read", &file))? {
@@ -57,6 +54,25 @@ impl DataDir {
         }
         last.ok_or(DataDirError::CopyWithoutLog { home })
     }
+
+    /// Fills the empty data directory `path` with the saved state of this one.
+    ///
+    /// # Errors
+    /// It cannot be copied.
+    pub fn copy_state_to(&self, path: &Path) -> Result<(), FileError> {
+        let home = self.home.canonicalize().map_err(FileError::new("find", &self.home))?;
+        copy_without_log(&home, &Location::new(path))
+    }
+}
+
+fn copy_without_log(home: &Path, location: &Location) -> Result<(), FileError> {
+    create_dir(&location.database())?;
+    for name in names_in(home)? {
+        if [MANIFEST, SNAP, GIVEN_UP].contains(&name.as_str()) || is_engine_folder(&name) {
+            copy_state(&home.join(&name), &location.database().join(&name))?;
+        }
+    }
+    create_dir(&location.default_log())
 }
 
 fn find_log(home: &Path) -> Result<BTreeMap<SegmentId, PathBuf>, FileError> {
@@ -91,12 +107,15 @@ fn is_other_segment(file: &Path, id: SegmentId) -> io::Result<bool> {
 
 fn copy_state(from: &Path, to: &Path) -> Result<(), FileError> {
     let extension = from.extension().and_then(|extension| extension.to_str()).unwrap_or_default();
+    let is_small = || from.metadata().is_ok_and(|it| it.len() <= LINKED_TABLE_BYTES_MAX);
+    let may_link = IMMUTABLE_EXTENSIONS.contains(&extension) && (extension == "snap" || is_small());
+
     if extension == "tmp" {
         Ok(())
     } else if from.is_dir() {
         create_dir(to)?;
         names_in(from)?.iter().try_for_each(|name| copy_state(&from.join(name), &to.join(name)))
-    } else if IMMUTABLE_EXTENSIONS.contains(&extension) && symlink(from, to).is_ok() {
+    } else if may_link && symlink(from, to).is_ok() {
         Ok(())
     } else {
         copy_file(from, to)

@@ -27,9 +27,15 @@ pub(super) fn write(
     batch: WriteBatch,
     options: &WriteOptions,
 ) -> Result<(), EngineError> {
+    let fills_buffer = batch.size_in_bytes() as u64 > shared.write_buffer_bytes;
     let write = |batch| {
         wait_while_stalled(shared);
-        shared.db.write_opt(batch, options)
+        shared.db.write_opt(batch, options)?;
+        if fills_buffer {
+            // Only the next write begins the flush, and a member that lacks memory accepts none.
+            wait_while_stalled(shared);
+        }
+        Ok(())
     };
     let failed = |error| engine_error("commit", error);
     let Some(reserve) = shared.reserve.get() else { return write(batch).map_err(failed) };

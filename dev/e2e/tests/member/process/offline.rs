@@ -81,6 +81,30 @@ fn files_without_unused_space_hold_the_same_data() {
 }
 
 #[test]
+fn a_salvage_has_the_last_write_before_the_damage() {
+    let engines = if cfg!(feature = "rocksdb") { &["memory", "rocksdb"][..] } else { &["memory"] };
+    for engine in engines {
+        let mut member = Member::start(&[&format!("--engine={engine}")]);
+        for value in ["precious", "rotten", "later", "last"] {
+            assert_eq!(testkit::http1::send(member.client_port, "PUT /kv/a", "", value).0, 204);
+        }
+        member.kill();
+
+        for entry in member.data_dir().join("member/wal").read_dir().expect("the log") {
+            let path = entry.expect("a file").path();
+            let mut bytes = std::fs::read(&path).unwrap_or_default();
+            if let Some(at) = bytes.windows(6).take(1 << 20).position(|it| it == b"rotten") {
+                bytes[at] ^= 1;
+                std::fs::write(path, bytes).expect("damage it");
+            }
+        }
+
+        let (_, text) = offline(&member, "repair --data-dir data saved.db");
+        assert!(text.contains("saved revision 2 in"), "{engine}: {text}");
+    }
+}
+
+#[test]
 fn wrong_arguments_are_explained() {
     let member = Member::start(&[]);
     for (line, code, expected) in [

@@ -20,7 +20,7 @@ use watch::{
 
 use super::watch::WatchContext;
 use crate::access::subscription::HubSubscription;
-use crate::limits::memory_budget::MemoryReservation;
+use crate::limits::memory_budget::{MemoryBudget, MemoryReservation};
 use crate::{Caller, EtcdError, KeyspaceApi, Result};
 
 /// Keys of a watcher above this size are charged to its connection.
@@ -31,6 +31,11 @@ const STEPS_PER_SAMPLE: u32 = 64;
 
 /// How often a stream that waits for the installation of a snapshot checks whether it has ended.
 const INSTALLATION_POLL: Duration = Duration::from_millis(100);
+
+/// A step leaves room for so many of its size, because many slices of history are read at once.
+const STEPS_PER_BUDGET: u64 = 64;
+/// About what a stream may send without a reservation.
+const STEP_BYTES_MIN: usize = 256;
 
 pub(super) struct WatchState {
     api: Arc<KeyspaceApi>,
@@ -217,13 +222,22 @@ impl WatchState {
         self.check_permissions(outbox);
         let (responses, events) = (outbox.count(), outbox.events_count());
         let begun = self.steps.is_multiple_of(STEPS_PER_SAMPLE).then(Instant::now);
+
+        let bytes_max = step_bytes_max(self.caller.memory());
+        self.stream.set_bytes_max(bytes_max);
+        outbox.set_room(bytes_max);
+
         let done = self.stream.step(self.subscription.reader(), outbox);
         done.map_err(EtcdError::from)?;
-        if let Some(read) = self.stream.take_read(|| self.queue.batches()) {
+        if let Some(mut read) = self.stream.take_read(|| self.queue.batches()) {
             let reader = self.subscription.reader().clone();
             let threads = &self.api.shared.short_readers;
             self.read = Some(if read.is_slice() {
-                threads.start_paced(move |_| read.run(&reader))
+                let memory = self.caller.memory().clone();
+                threads.start_paced(move |_| {
+                    read.set_bytes_max(step_bytes_max(&memory));
+                    read.run(&reader)
+                })
             } else {
                 threads.start(move |_| Ok(read.run(&reader)))
             });
@@ -303,6 +317,13 @@ impl Drop for WatchState {
             let _ = self.subscription.send(input);
         }
     }
+}
+
+/// Steps shrink as the budget for streams fills. A revision that exceeds its step becomes a large
+/// response, which waits for room instead of ending the stream.
+fn step_bytes_max(memory: &MemoryBudget) -> usize {
+    let bytes = usize::try_from(memory.unread().streams.room() / STEPS_PER_BUDGET);
+    bytes.unwrap_or(usize::MAX).clamp(STEP_BYTES_MIN, CATCH_UP_BYTES_MAX)
 }
 
 fn elapsed_ms(since: Instant) -> u64 {

@@ -47,9 +47,8 @@ impl KeyspaceApi {
         }
 
         let (mut totals, unread) = self.read(caller, request).await?;
-        let keys_bytes = unread.memory.as_ref().map_or(0, Reservation::amount);
         let values_bytes = totals.kvs.iter().map(Bytes::len).sum::<usize>().min(WHOLE_LIST_BYTES);
-        let memory = caller.memory().hold_large(keys_bytes + values_bytes as u64).await?;
+        let memory = caller.memory().hold_large(values_bytes as u64, unread.keys_bytes()).await?;
 
         let kvs = std::mem::take(&mut totals.kvs).into_iter();
         let source = Source::Sorted { kvs, totals, view: unread.view, _memory: memory };

@@ -24,13 +24,16 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use watch::LargeResponse;
 
 use super::large_message::LargeMessage;
-use super::response_values::Unread;
+use super::response_values::{Unread, WHOLE_LIST_BYTES};
 use crate::error::too_large_for_memory;
 use crate::limits::memory_budget::MemoryBudget;
 use crate::{Caller, EtcdError, KeyspaceApi, Result};
 
 /// The size of a piece, unless one value is larger.
 pub const PIECE_BYTES: usize = 128 << 10;
+
+/// A piece is larger than that only if so many of its size would fit into the budget.
+const PIECES_PER_BUDGET: u64 = 256;
 
 /// No client takes a larger message, and etcd sends none.
 pub const MESSAGE_BYTES_MAX: usize = i32::MAX as usize;
@@ -67,26 +70,28 @@ impl KeyspaceApi {
         message: LargeMessage,
         mut unread: Unread,
     ) -> BoxFuture<'a, Result<Pieces>> {
-        let collected_bytes = unread.memory.as_ref().map_or(0, Reservation::amount);
-        let keys_bytes = collected_bytes.max(message.kvs_count as u64 * KV_BYTES);
-        let bytes = keys_bytes + Window::bytes(message.encoded_len(), message.kv_bytes_max);
+        let piece_bytes =
+            if unread.has_gaps() { read_piece_bytes(caller.memory()) } else { PIECE_BYTES };
+        let bytes = Window::bytes(message.encoded_len(), piece_bytes.max(message.kv_bytes_max));
+        let keys_bytes = unread.keys_bytes().max(message.kvs_count as u64 * KV_BYTES);
 
         let threads = unread.has_gaps().then(|| self.shared.readers.clone());
         let rest = self.store.keep_response(None, (message, unread.view.take()));
 
         Box::pin(async move {
-            let window = Window::reserve(caller.memory(), bytes).await;
+            let window = caller.memory().hold_large(bytes, keys_bytes).await.map(Window::new);
             let window = window.map_err(|error| unread.failure(error))?;
 
-            let reads = try_unfold((window, rest, threads), |(window, rest, threads)| async move {
-                if rest.with(|(message, _)| message.encoded_len())? == 0 {
-                    return Ok(None);
-                }
-                let place = window.place().await;
-                let piece = rest.with(|(message, _)| message.split_piece(PIECE_BYTES))?;
-                let read = read_piece(piece, place, rest.clone(), threads.clone());
-                Ok::<_, EtcdError>(Some((read, (window, rest, threads))))
-            });
+            let reads =
+                try_unfold((window, rest, threads), move |(window, rest, threads)| async move {
+                    if rest.with(|(message, _)| message.encoded_len())? == 0 {
+                        return Ok(None);
+                    }
+                    let place = window.place().await;
+                    let piece = rest.with(|(message, _)| message.split_piece(piece_bytes))?;
+                    let read = read_piece(piece, place, rest.clone(), threads.clone());
+                    Ok::<_, EtcdError>(Some((read, (window, rest, threads))))
+                });
             Ok(reads.try_buffered(READS_MAX).boxed())
         })
     }
@@ -104,8 +109,11 @@ impl KeyspaceApi {
             return Err(too_large_for_memory());
         }
 
-        let bytes = Window::bytes(size.events_count * size.event_bytes_max, size.event_bytes_max);
-        let window = Window::reserve(memory, bytes + size.held_bytes as u64).await;
+        let bytes = Window::bytes(
+            size.events_count * size.event_bytes_max,
+            PIECE_BYTES.max(size.event_bytes_max),
+        );
+        let window = memory.hold_large(bytes + size.held_bytes as u64, 0).await.map(Window::new);
         // After this error, clients create their watchers again.
         let window = window.map_err(|_| EtcdError::Timeout)?;
 
@@ -120,6 +128,12 @@ impl KeyspaceApi {
         });
         Ok(pieces.boxed())
     }
+}
+
+/// Values that lie together on the disk are read faster together, so a piece grows with the room.
+fn read_piece_bytes(memory: &MemoryBudget) -> usize {
+    let bytes = usize::try_from(memory.unread().lists.room() / PIECES_PER_BUDGET);
+    bytes.unwrap_or(usize::MAX).clamp(PIECE_BYTES, WHOLE_LIST_BYTES)
 }
 
 /// Without `threads`, the piece has no gaps.
@@ -152,13 +166,12 @@ async fn step<T: Send + 'static>(
 
 impl Window {
     /// The memory of the pieces of a response.
-    fn bytes(response_bytes: usize, value_bytes_max: usize) -> u64 {
-        response_bytes.min(PIECES_MAX * value_bytes_max.max(PIECE_BYTES)) as u64
+    fn bytes(response_bytes: usize, piece_bytes: usize) -> u64 {
+        response_bytes.min(PIECES_MAX * piece_bytes) as u64
     }
 
-    async fn reserve(memory: &MemoryBudget, bytes: u64) -> Result<Window> {
-        let memory = Arc::new(memory.hold_large(bytes).await?);
-        Ok(Window { places: Arc::new(Semaphore::new(PIECES_MAX)), memory })
+    fn new(memory: Reservation) -> Window {
+        Window { places: Arc::new(Semaphore::new(PIECES_MAX)), memory: Arc::new(memory) }
     }
 
     async fn place(&self) -> Place {

@@ -16,7 +16,6 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use admission::Reservation;
 use futures_util::future::BoxFuture;
 use state::command::{Range, Txn};
 use state::engine::EngineError;
@@ -35,7 +34,7 @@ use super::list::List;
 use super::list_pace::ListCost;
 use super::response_values::{Unread, WHOLE_LIST_BYTES};
 use crate::access::authorize::Authorized;
-use crate::error::no_memory;
+use crate::limits::memory_budget::KeysMemory;
 use crate::{Caller, KeyspaceApi, Result};
 
 /// Keys, live or not, that a read may look at on the thread of its connection: some 50 µs. Beyond, others come
@@ -159,14 +158,20 @@ impl KeyspaceApi {
         &self,
         caller: &Caller,
         read: impl FnOnce(Arc<ReadBudget>, &mut Collector<'_>) -> Result<T, ReadError> + Send + 'static,
-    ) -> BoxFuture<'_, Result<(T, Option<Reservation>)>> {
+    ) -> BoxFuture<'_, Result<(T, Option<KeysMemory>)>> {
         let mut memory = caller.memory().for_keys();
         let read = move |budget| {
             let mut reserve = |bytes| memory.resize(bytes);
-            let found = read(budget, &mut Collector::new(WHOLE_LIST_BYTES as u64, &mut reserve))?;
-            Ok((found, Some(memory)))
+            match read(budget, &mut Collector::new(WHOLE_LIST_BYTES as u64, &mut reserve)) {
+                Err(ReadError::Engine(EngineError::NoMemory)) => Err(memory.refusal()),
+                found => Ok((found?, Some(memory))),
+            }
         };
-        Box::pin(async move { self.shared.readers.run(read).await? })
+
+        Box::pin(async move {
+            let _permit = self.shared.readers.pace().await;
+            self.shared.readers.run(read).await?
+        })
     }
 }
 
@@ -175,7 +180,7 @@ async fn collect(
     mut list: List,
     caller: &Caller,
     query: &Range,
-) -> Result<(Collected<RangeOutcome>, Option<Reservation>)> {
+) -> Result<(Collected<RangeOutcome>, Option<KeysMemory>)> {
     let mut kvs = Vec::new();
     let mut memory = None;
     loop {
@@ -192,14 +197,15 @@ async fn collect(
         if let Some(totals) = chunk.end {
             return Ok((Collected { outcome: RangeOutcome { kvs, ..totals }, view }, memory));
         }
-        if !memory.get_or_insert_with(|| caller.memory().for_keys()).grow(bytes) {
-            return Err(no_memory());
+        let memory = memory.get_or_insert_with(|| caller.memory().for_keys());
+        if !memory.resize(memory.bytes() + bytes) {
+            return Err(memory.refusal());
         }
         tokio::task::yield_now().await;
     }
 }
 
-fn with_unread<T>((found, memory): (Collected<T>, Option<Reservation>)) -> (T, Unread) {
+fn with_unread<T>((found, memory): (Collected<T>, Option<KeysMemory>)) -> (T, Unread) {
     (found.outcome, Unread { view: found.view, memory, has_written: false })
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use admission::{Pool, Reservation};
+use admission::Pool;
 use futures_util::future::BoxFuture;
 use state::engine::EngineView;
 use state::gaps::{self, Gap, KeyValues};
@@ -12,6 +12,7 @@ use state::outcome::Outcome;
 use state::unread::UnreadValues;
 use state::view::ReadBudget;
 
+use crate::limits::memory_budget::KeysMemory;
 use crate::{Caller, EtcdError, KeyspaceApi, Reply, Result};
 
 /// Responses with up to this many bytes of key-values are read and encoded at once.
@@ -22,6 +23,9 @@ const INLINE_VALUES_MAX: usize = 8;
 
 /// Two threads share the reading of so many values. Half of them takes much longer than waking one.
 const SPLIT_VALUES_MIN: usize = 32;
+
+/// Values up to this size need not wait for others: each request is charged as much anyway.
+const UNPACED_BYTES_MAX: usize = 4 << 10;
 
 /// A reply that has gaps instead of its values if it is large.
 pub struct PartialReply<T> {
@@ -35,7 +39,7 @@ pub struct Unread {
     /// Has the values of the gaps.
     pub(super) view: Option<Arc<dyn EngineView>>,
     /// The memory of the keys, if they are many.
-    pub(super) memory: Option<Reservation>,
+    pub(super) memory: Option<KeysMemory>,
     pub(super) has_written: bool,
 }
 
@@ -46,6 +50,10 @@ impl Unread {
 
     pub fn has_gaps(&self) -> bool {
         self.view.is_some()
+    }
+
+    pub(super) fn keys_bytes(&self) -> u64 {
+        self.memory.as_ref().map_or(0, KeysMemory::bytes)
     }
 
     /// After a write, each failure becomes a timeout. From another error, the client could conclude
@@ -89,10 +97,16 @@ impl KeyspaceApi {
         outcome: &mut dyn KeyValues,
         unread: &mut Unread,
     ) -> Result<()> {
-        match unread.view.take_if(|_| outcome.unread_bytes() <= WHOLE_LIST_BYTES) {
-            Some(view) => fill(&self.shared.readers, view, outcome).await,
-            None => Ok(()),
+        if !unread.has_gaps() {
+            return Ok(());
         }
+        let bytes = outcome.unread_bytes();
+        let Some(view) = unread.view.take_if(|_| bytes <= WHOLE_LIST_BYTES) else { return Ok(()) };
+
+        // The values are charged only when the thread of the caller has encoded them.
+        let threads = &self.shared.readers;
+        let _permit = if bytes > UNPACED_BYTES_MAX { Some(threads.pace().await) } else { None };
+        fill(threads, view, outcome).await
     }
 
     /// Reads all values, for a caller that cannot send them in pieces.
@@ -115,7 +129,7 @@ impl KeyspaceApi {
         outcome: &'a mut dyn KeyValues,
     ) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
-            let _memory = caller.memory().hold_large(outcome.unread_bytes() as u64).await?;
+            let _memory = caller.memory().hold_large(outcome.unread_bytes() as u64, 0).await?;
             fill(&self.shared.readers, view, outcome).await
         })
     }

@@ -9,15 +9,13 @@ use state::memory_room::MemoryRoom;
 use state::outcome::{AlarmMember, AlarmType};
 use tokio::time::{Instant, sleep};
 
+use crate::access::authorize::Authorized;
 use crate::error::{no_memory, too_large_for_memory};
 use crate::{EtcdError, KeyspaceApi, Result};
 
 /// How long new data waits for memory: longer than the alarm takes, and shorter than etcdctl waits.
 const WAIT_MAX: Duration = Duration::from_millis(2500);
 const WAIT_POLL: Duration = Duration::from_millis(10);
-
-/// A command that needs less always passes, so that a full member can delete its keys in parts.
-const UNRESERVED_BYTES_MAX: u64 = 1 << 20;
 
 impl KeyspaceApi {
     /// Lets new data wait while memory is scarce, which a sweep or a flush mostly ends soon.
@@ -29,34 +27,43 @@ impl KeyspaceApi {
         let deadline = Instant::now() + WAIT_MAX;
 
         Box::pin(async move {
-            while self.shared.admission.memory_room() != MemoryRoom::Enough {
-                // Clients list the alarms after this error.
-                if self.store.inspect_cluster(|cluster| cluster.tables.alarms.contains(alarm)) {
-                    return Err(EtcdError::NoSpace);
-                }
-                if Instant::now() >= deadline || self.lacks_memory() {
-                    return Err(no_memory());
+            loop {
+                // Clients list the alarms after this error. A member without a vote raises none.
+                let has_alarm = self.store.inspect_cluster(|it| it.tables.alarms.contains(alarm));
+                match self.shared.admission.memory_room() {
+                    MemoryRoom::Enough => return Ok(()),
+                    MemoryRoom::Full if has_alarm || self.store.is_standby() => {
+                        return Err(EtcdError::NoSpace);
+                    }
+                    MemoryRoom::Full | MemoryRoom::Scarce if Instant::now() < deadline => {}
+                    _ => return Err(no_memory()),
                 }
                 sleep(WAIT_POLL).await;
             }
-            Ok(())
         })
     }
 
-    /// Whether the member has rejected new data for long, and no alarm says so.
+    /// Whether the member rejects new data, and that will not pass by itself.
     pub fn lacks_memory(&self) -> bool {
-        self.shared.admission.memory_room() == MemoryRoom::Stuck
+        matches!(self.shared.admission.memory_room(), MemoryRoom::Full | MemoryRoom::Stuck)
     }
 
     /// Once in the log, a command that does not fit would end all members, and each restart too.
-    pub(crate) fn reserve_for_applier(&self, operation: &Operation) -> Result<Option<Reservation>> {
-        let bytes = self.store.apply_bytes(operation);
-        if bytes <= UNRESERVED_BYTES_MAX {
-            return Ok(None);
-        }
+    pub(crate) fn reserve_for_applier(
+        &self,
+        operation: &Authorized<Operation>,
+    ) -> BoxFuture<'_, Result<Reservation>> {
+        let estimate = self.store.apply_bytes(operation);
 
-        let budget = &self.shared.admission.applying;
-        let refusal = || if budget.taken() == 0 { too_large_for_memory() } else { no_memory() };
-        budget.take(bytes).map(Some).ok_or_else(refusal)
+        Box::pin(async move {
+            let bytes = match self.read_at_once(|budget, _| estimate(budget)) {
+                Some(bytes) => bytes?,
+                None => self.shared.readers.run_boxed(estimate).await??,
+            };
+
+            let budget = &self.shared.admission.applying;
+            let refusal = || if budget.taken() == 0 { too_large_for_memory() } else { no_memory() };
+            budget.take(bytes).ok_or_else(refusal)
+        })
     }
 }

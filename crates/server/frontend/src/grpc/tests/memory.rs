@@ -42,6 +42,12 @@ async fn call(
     }
 }
 
+fn little_memory() -> MemoryBudget {
+    let memory = MemoryBudget::default();
+    memory.admission().lists.set_max(20 << 20);
+    memory
+}
+
 fn value(number: u8) -> Vec<u8> {
     vec![number; 50_000]
 }
@@ -107,7 +113,7 @@ async fn read_across_a_compaction<M: Message + Default>(
 #[tokio::test]
 async fn a_stalled_list_keeps_a_few_pieces_and_delays_no_compaction() {
     for member in filled_members().await {
-        let memory = MemoryBudget::default();
+        let memory = little_memory();
         let services = services(&member);
         let body = call(&services, &memory, "/etcdserverpb.KV/Range", &get("k", "l")).await;
 
@@ -131,7 +137,7 @@ async fn a_stalled_transaction_keeps_a_few_pieces_and_delays_no_compaction() {
         request_op::Request::RequestTxn(txn(vec![request_op::Request::RequestPut(put("a", "1"))])),
     ]);
     for member in filled_members().await {
-        let memory = MemoryBudget::default();
+        let memory = little_memory();
         let services = services(&member);
         let body = call(&services, &memory, TXN, &request).await.expect("begun");
 
@@ -160,7 +166,7 @@ async fn a_stalled_watcher_keeps_a_few_pieces_and_delays_no_compaction() {
     let request = pb::WatchRequest { request_union };
 
     for member in filled_members().await {
-        let memory = MemoryBudget::default();
+        let memory = little_memory();
         let services = services(&member);
         let mut body =
             call(&services, &memory, "/etcdserverpb.Watch/Watch", &request).await.expect("open");
@@ -233,7 +239,7 @@ async fn a_small_command_that_would_exceed_the_memory_stays_out_of_the_log() {
             assert_eq!((refused.code(), refused.message()), EtcdError::TooLargeForMemory.row());
             assert_eq!(member.handle.reader().revision(), revision);
 
-            member.handle.admission().set_memory(20 << 20, MemoryRoom::Enough);
+            member.handle.admission().set_memory(u64::MAX, MemoryRoom::Enough);
             kv.txn(request.clone()).await.expect("it fits");
         }
     }

@@ -108,19 +108,23 @@ async fn an_answer_counts_as_memory_until_it_was_read() {
     let found = call("/v3/kv/range", r#"{"key":"YQ=="}"#.to_owned()).await;
     assert_eq!(found.status(), 200);
     assert!(
-        memory.admission().lists.taken() >= 1 << 20,
+        memory.admission().streams.taken() >= 1 << 20,
         "{} bytes",
-        memory.admission().lists.taken()
+        memory.admission().streams.taken()
     );
     drop(found);
-    assert_eq!(memory.admission().lists.taken(), 0);
+    assert_eq!(memory.admission().streams.taken(), 0);
 
     memory.admission().set_memory(0, state::memory_room::MemoryRoom::Enough);
-    memory.admission().lists.set_max(0);
     memory.admission().streams.set_max(0);
     let put = call("/v3/kv/put", r#"{"key":"Yg==","value":"MQ=="}"#.to_owned()).await;
     assert_eq!(put.status(), 200, "a small answer needs no room");
     let delete = r#"{"key":"YQ==","prev_kv":true}"#.to_owned();
     let deleted = call("/v3/kv/deleterange", delete).await;
     assert_eq!(deleted.status(), 503, "the key is deleted, so that this is no refusal");
+
+    let replay = r#"{"create_request":{"key":"YQ==","start_revision":1}}"#.to_owned();
+    let lines = axum::body::to_bytes(call("/v3/watch", replay).await.into_body(), 1000).await;
+    let lines = String::from_utf8_lossy(&lines.expect("the stream ends at its error")).into_owned();
+    assert!(lines.contains("more memory than is free") && !lines.contains("DELETE"), "{lines}");
 }
