@@ -66,7 +66,7 @@
 #max-request-bytes: 1572864
 
 # Maximum number of open streams per client connection. 0 means no limit.
-#max-concurrent-streams: 100000
+#max-concurrent-streams: 4294967295
 
 # Minimum time between two pings of a client that receives no data. The member closes the connection
 # at the third ping that comes too early. 0s means no limit.
@@ -92,7 +92,7 @@
 #stop-timeout: "30s"
 
 # Number of threads that serve client connections. 0 means one for each core, but at most one for
-# every 32 files that the process may open.
+# every 32 MiB of memory, and for every 32 files that the process may open.
 #client-threads: 0
 
 # Serve JSON under /v3/.
@@ -104,8 +104,9 @@
 # --- Storage of MetaStore ------------------------------------------------------------
 
 # Storage engine: memory (with log and snapshot files on disk) or rocksdb. A restart with the other
-# one converts the data. With auto, a member keeps its engine, a new one takes memory, and both take
-# rocksdb if the data does not fit the memory limit.
+# one converts the data. With auto, a new member takes rocksdb if its quota and its volume both
+# exceed what its memory holds, and memory otherwise. An existing member keeps its engine while the
+# data fits the memory limit.
 #engine: "auto"
 
 # Data directory of a single-member etcd, which the first startup copies into --data-dir. To take
@@ -259,20 +260,20 @@
 
 # --- Limit overrides, rarely needed ------------------------------------------------------------
 
-# When less memory than this is free, the member rejects new data until twice as much is free. 0
-# means 1/8 of --max-memory-bytes. The maximum is a third of --max-memory-bytes.
+# When less memory than this is free, the member rejects new data. While the data is small, it may
+# use half of this reserve. 0 means 1/8 of --max-memory-bytes. The maximum is a third of
+# --max-memory-bytes.
 #memory-reserve-bytes: 0
 
-# Size of the budget for requests and responses in progress. With 0, it grows with the free memory,
-# from 1/4 of --max-memory-bytes or 528 MiB.
+# Size of the budget for requests and responses in progress. 0 means a third of the free memory.
 #max-in-flight-bytes: 0
 
-# Maximum part of --max-in-flight-bytes that one connection may use. 0 means a third of it.
+# Maximum part of --max-in-flight-bytes that one connection may use. 0 means about three quarters of
+# it.
 #max-in-flight-bytes-per-connection: 0
 
-# Size of the budget for unread stream messages, and of the budget for unread large responses. With
-# 0, they grow with the free memory, from 1/8 of --max-memory-bytes for streams and 1/16 for large
-# responses.
+# Size of the budget for unread stream messages, and of the budget for unread large responses. 0
+# means a third of the free memory for each.
 #max-unread-bytes: 0
 
 # Size of the budget for events that are queued for watch streams. When half of it is used, slow
@@ -287,7 +288,8 @@
 # Maximum number of watches on one stream.
 #max-watches-per-stream: 1000000
 
-# Maximum number of operations on all levels of a transaction. 0 means eight times --max-txn-ops.
+# Maximum number of operations on all levels of a transaction. 0 means 10000, or eight times
+# --max-txn-ops if that is more.
 #max-txn-total-ops: 0
 
 # Rate at which one IP address may send abusive HTTP/2 frames: early resets, empty frames,
@@ -313,7 +315,8 @@
 # Time for which a login waits for a thread that checks its password. Then it is rejected.
 #login-queue-timeout: "30s"
 
-# Threads for reads that take long or wait for the disk.
+# Threads for reads that take long or wait for the disk. The default is limited to one for every 32
+# MiB of memory.
 #reader-threads: 16
 
 # --- REST API of MetaStore ------------------------------------------------------------

@@ -94,7 +94,7 @@ impl Admission {
         self.unused_bytes.store(unused_bytes, Ordering::Relaxed);
         self.room.store(room as u8, Ordering::Relaxed);
         self.applying
-            .set_max(unused_bytes.saturating_sub(self.shares.reserve / 4).max(APPLYING_BYTES_MIN));
+            .set_max(unused_bytes.saturating_sub(self.shares.reserve / 8).max(APPLYING_BYTES_MIN));
 
         let Shares { requests, requests_max, streams, lists, unread_max, reserve, .. } =
             self.shares;

@@ -4,6 +4,8 @@ mod huge_pages;
 mod limit;
 mod lock;
 
+use state::memory_room::MemoryRoom;
+
 pub use huge_pages::disable_huge_pages;
 pub(crate) use limit::available;
 pub use lock::lock;
@@ -11,6 +13,23 @@ pub use lock::lock;
 /// The bytes of this process that the kernel cannot take back. `None` on systems that do not say.
 pub fn used() -> Option<u64> {
     limit::bytes_after("RssAnon:", &std::fs::read_to_string("/proc/self/status").ok()?)
+}
+
+/// Logs a change of the room for new data.
+pub fn log_room(room: MemoryRoom, used: u64, limit: u64) {
+    let warning = match room {
+        MemoryRoom::Enough => {
+            return tracing::info!(used, limit, "there is enough memory again");
+        }
+        MemoryRoom::Scarce => {
+            "memory is scarce: new data and large requests are refused; delete or compact data, or raise the limit"
+        }
+        MemoryRoom::Full => {
+            "the data fills the memory: new data is refused; delete or compact data, or raise the limit"
+        }
+        MemoryRoom::Stuck => "memory stays scarce: `metastorectl explain` shows what holds it",
+    };
+    tracing::warn!(used, limit, "{warning}");
 }
 
 #[cfg(test)]

@@ -268,7 +268,7 @@ impl Findings<'_> {
                 format!("uses {:.0} of {:.0} MB of memory: {owners}", used / 1e6, limit / 1e6);
             self.add(
                 what,
-                "Reduce the largest part, or add memory: docs/operations/sizing.md#memory",
+                "Reduce the largest part, or add memory: docs/operations/out-of-space.md#full-memory",
             );
         }
     }

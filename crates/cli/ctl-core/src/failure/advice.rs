@@ -48,7 +48,7 @@ const ADVICE: &[(&str, &str)] = &[
     ),
     (
         "more memory than is free",
-        "Delete or read the keys in smaller ranges, or add memory: docs/operations/sizing.md#memory",
+        "Delete or read the keys in smaller ranges, or add memory: docs/configuration.md#metastore-limits",
     ),
     (
         "too many watches",

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use config::Engine;
 use conventions::size;
 use futures_util::future::BoxFuture;
-use state::memory_room::{MemoryPlanner, MemoryRoom, MemoryUsage};
+use state::memory_room::{MemoryPlanner, MemoryUsage};
 use state::{Revision, Version};
 use telemetry::metrics::METRICS;
 use telemetry::metrics::data::signed;
@@ -94,7 +94,7 @@ pub async fn report_use(handle: MemberHandle) {
 
         let room = planner.plan(begun.elapsed().as_millis().try_into().unwrap_or(u64::MAX), usage);
         if room != admission.memory_room() {
-            log_room(room, usage.used_bytes, limit);
+            admission::memory::log_room(room, usage.used_bytes, limit);
         }
 
         let unused_bytes = limit.saturating_sub(usage.used_bytes);
@@ -131,25 +131,6 @@ fn long_keys_bytes(handle: &MemberHandle) -> u64 {
 
     let mean = lengths.iter().sum::<u64>().checked_div(lengths.len() as u64).unwrap_or(0);
     DataSize::of(&*all).versions * mean.saturating_sub(ESTIMATED_KEY_BYTES)
-}
-
-fn log_room(room: MemoryRoom, used: u64, limit: u64) {
-    // Operators filter these lines by the target of that module.
-    const TARGET: &str = "admission::memory";
-
-    let warning = match room {
-        MemoryRoom::Enough => {
-            return tracing::info!(target: TARGET, used, limit, "there is enough memory again");
-        }
-        MemoryRoom::Scarce => {
-            "memory is scarce: new data and large requests are refused; delete or compact data, or raise the limit"
-        }
-        MemoryRoom::Full => {
-            "the data fills the memory: new data is refused; delete or compact data, or raise the limit"
-        }
-        MemoryRoom::Stuck => "memory stays scarce: `metastorectl explain` shows what holds it",
-    };
-    tracing::warn!(target: TARGET, used, limit, "{warning}");
 }
 
 /// Waits for `catching_up`, unless the entries of the leader outgrow the memory engine meanwhile.

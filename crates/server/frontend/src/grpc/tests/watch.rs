@@ -224,6 +224,7 @@ async fn a_watcher_that_does_not_read_holds_nobody_up_and_loses_nothing() {
 #[tokio::test]
 async fn large_keys_of_watchers_are_limited_until_they_are_cancelled() {
     let member = TestServer::start().await;
+    member.handle.admission().requests.set_max(200 << 20);
     let mut watching = Watching::begin(member.channel().await).await;
     let key = bytes::Bytes::from(vec![b'k'; 3 << 19]);
     let create = watch(pb::WatchCreateRequest { key, ..Default::default() });

@@ -323,6 +323,7 @@ async fn a_web_page_can_send_and_read_the_revisions_of_keys() {
 #[tokio::test]
 async fn a_long_history_is_refused_instead_of_kept_in_memory() {
     let member = TestServer::start().await;
+    member.handle.admission().requests.set_max(200 << 20);
     let value: &'static str = "v".repeat(1 << 20).leak();
     for _ in 0..140 {
         assert_eq!(send(&member, "PUT /kv/a", &[], value).await.status, 204);
