@@ -180,6 +180,27 @@ async fn a_stalled_watcher_keeps_a_few_pieces_and_delays_no_compaction() {
 }
 
 #[tokio::test]
+async fn a_watcher_gets_its_event_although_the_budget_for_streams_is_full() {
+    let create = pb::WatchCreateRequest { key: "a".into(), ..Default::default() };
+    let request_union = Some(pb::watch_request::RequestUnion::CreateRequest(create));
+    let request = pb::WatchRequest { request_union };
+    let memory = little_memory();
+    let mut of_others = memory.admission().streams.empty();
+    of_others.force(1 << 40);
+
+    let member = TestServer::start().await;
+    let services = services(&member);
+    let mut body =
+        call(&services, &memory, "/etcdserverpb.Watch/Watch", &request).await.expect("open");
+    next_piece(&mut body).await;
+    KvClient::new(member.channel().await).put(put("a", value(7))).await.expect("put");
+
+    let framed = [next_piece(&mut body).await, next_piece(&mut body).await].concat();
+    let response = pb::WatchResponse::decode(&framed[PREFIX_BYTES..]).expect("one message");
+    assert!(response.events[0].kv.as_ref().is_some_and(|kv| kv.value == value(7)));
+}
+
+#[tokio::test]
 async fn only_a_large_answer_needs_memory_and_a_change_is_not_reported_as_refused() {
     let memory = MemoryBudget::default();
     memory.admission().set_memory(0, MemoryRoom::Enough);
