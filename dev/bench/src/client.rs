@@ -8,7 +8,7 @@
 //! ```
 
 use std::fmt;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
@@ -19,7 +19,7 @@ use metastore_proto::etcdserverpb::{
 };
 use prost::Message;
 use testkit::grpc::{Reply, Stream, frame};
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 use tokio_rustls::TlsConnector;
 use workload::{Error, Method, Wire};
 
@@ -46,6 +46,17 @@ impl Connection {
         window_bytes: u32,
     ) -> Result<Connection> {
         let connection = testkit::grpc::Connection::open(address, window_bytes).await?;
+        Ok(Connection { connection })
+    }
+
+    /// The same as another machine would connect.
+    pub(crate) async fn open_from(source: Ipv4Addr, address: SocketAddr) -> Result<Connection> {
+        let socket = TcpSocket::new_v4()?;
+        socket.bind((source, 0).into())?;
+        socket.set_nodelay(true)?;
+
+        let socket = socket.connect(address).await?;
+        let connection = testkit::grpc::Connection::over(socket, address, WINDOW_BYTES).await?;
         Ok(Connection { connection })
     }
 

@@ -114,7 +114,7 @@ pub struct Held<T: Send + 'static>(Arc<Slot<Mutex<Option<T>>>>);
 /// A hold that its owner can no longer use. Dropping this frees the data, which may take long.
 pub struct EndedHold {
     pub hold: Hold,
-    /// What was short; `None` if the data of the member is replaced.
+    /// What was short; `None` if the data is replaced or deleted.
     pub resource: Option<Resource>,
     slot: Arc<Slot<dyn Clear>>,
 }
@@ -180,6 +180,14 @@ impl Holds {
         // From the end, so that the other positions stay valid.
         let due = due.into_iter().rev().filter(|(rank, ..)| *rank == first);
         due.filter_map(|(_, at, resource)| entries.swap_remove(at).end(Some(resource))).collect()
+    }
+
+    /// Ends the holds of the clients of a deleted keyspace.
+    pub fn end_clients_of(&self, keyspace: KeyspaceId) -> Vec<EndedHold> {
+        let is_due =
+            |it: &mut Entry| it.hold.owner == Owner::Client && it.hold.keyspace == keyspace;
+        let entries = &mut self.table.lock().entries;
+        entries.extract_if(.., is_due).filter_map(|entry| entry.end(None)).collect()
     }
 
     /// Ends all holds, because the member replaces its data.

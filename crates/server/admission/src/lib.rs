@@ -105,7 +105,11 @@ impl Admission {
         ] {
             let free = unused_bytes.saturating_add(budget.taken()).saturating_sub(reserve / 2);
             let size = if max == u64::MAX { free / FREE_MEMORY_PARTS } else { free.min(share) };
-            budget.set_max(size.max(share / SHARE_DIVISOR_MAX));
+
+            // It shrinks only as reservations end. Otherwise a client that holds its seven eighths
+            // would suddenly hold all of it.
+            let kept = (budget.taken() / 7 * 8).min(budget.max());
+            budget.set_max(size.max(kept).max(share / SHARE_DIVISOR_MAX));
         }
     }
 
@@ -188,6 +192,20 @@ mod tests {
         assert_eq!(sizes_mib("--name=a", 10), [32, 16, 8]);
         assert_eq!(sizes_mib("--max-in-flight-bytes=419430400", 482), [400, 150, 150]);
         assert_eq!(sizes_mib("--max-unread-bytes=1048576", 482), [150, 1, 1]);
+    }
+
+    #[test]
+    fn a_shrinking_budget_keeps_the_part_of_the_other_clients() {
+        let admission = admission("--name=a", 482);
+        let greedy = admission.requests.large_child(u64::MAX);
+        let held = greedy.take(greedy.room()).expect("it fits");
+
+        admission.set_memory(50 << 20, MemoryRoom::Enough);
+        assert!(admission.requests.large_child(u64::MAX).take(1 << 20).is_some());
+
+        drop(held);
+        admission.set_memory(50 << 20, MemoryRoom::Enough);
+        assert_eq!(admission.requests.max(), 32 << 20);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Each flood against a member with little memory and default limits: it must stay below its limit, and remain alive.
 //!
 //! The probes with gRPC come from the address of the flood, on a connection that was open before it. The probe with HTTP
-//! connects anew from another address, as a kubelet does.
+//! connects anew from another address, as a kubelet does. A client at that address also puts and watches.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use metastore_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
+    PutRequest, PutResponse, WatchCreateRequest,
 };
 use metastore_proto::grpc::health::v1::{HealthCheckRequest, HealthCheckResponse};
 use testkit::PATIENCE;
@@ -49,12 +50,15 @@ pub(super) async fn measure(options: &Options, report: &mut Report<'_>) -> Resul
         let http_address = http_address.unwrap_or(address);
         let connection = Connection::open(address).await?;
         connection.call::<LeaseGrantResponse>(method::LEASE_GRANT, &LEASE).await?;
+        let other = Connection::open_from(OTHER_ADDRESS, address).await?;
 
         let attack = Attack::start(kind, address, tls_address).await?;
         let (end, mut probes, mut failures) =
             (Instant::now() + options.pace().lasting, 0, Vec::new());
         while probes == 0 || Instant::now() < end {
-            let probed = tokio::time::timeout(PATIENCE, probe(&connection, http_address)).await;
+            let both =
+                async { tokio::try_join!(probe(&connection, http_address), put_and_watch(&other)) };
+            let probed = tokio::time::timeout(PATIENCE, both).await;
             failures.extend(probed.context("no response").and_then(|probed| probed).err());
             probes += 1;
             tokio::time::sleep(PROBE_INTERVAL).await;
@@ -68,13 +72,26 @@ pub(super) async fn measure(options: &Options, report: &mut Report<'_>) -> Resul
             matches!(kind, Hostile::Nobody | Hostile::HalfSentRequests | Hostile::UnreadLists);
         report.add(&row.shown_if(is_shown, units::size(f64::from(peak_mib) * units::MIB)))?;
         let first = failures.first().map(|error| format!(", first {error:#}")).unwrap_or_default();
-        let what = format!("failed health checks and keep-alives with {}", kind.name());
+        let what =
+            format!("failed health checks, keep-alives, puts and watches with {}", kind.name());
         let failed = u32::try_from(failures.len())?;
         report.add(&Row::at_most(&what, failed.into(), 0.0, "", &format!("of {probes}{first}")))?;
         failure_count += failures.len();
     }
     let what = "failed health checks and keep-alives in all floods";
     report.add(&Row::plain(what, failure_count.to_string()).shown(failure_count.to_string()))
+}
+
+async fn put_and_watch(connection: &Connection) -> Result<()> {
+    let put =
+        PutRequest { key: "probe".into(), value: vec![b'x'; 2000].into(), ..Default::default() };
+    let watcher = WatchCreateRequest { key: put.key.clone(), ..Default::default() };
+
+    let mut events =
+        workload::Connection::watch(connection, vec![watcher]).await.context("watch")?;
+    connection.call::<PutResponse>(method::PUT, &put).await.context("put")?;
+    ensure!(events.watch_response().await.context("event")?.events.len() == 1, "no event");
+    Ok(())
 }
 
 async fn probe(connection: &Connection, http_address: SocketAddr) -> Result<()> {

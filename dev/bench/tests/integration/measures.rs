@@ -140,7 +140,14 @@ fn the_cost_of_authentication_and_encryption_is_measured() {
 /// The only test here whose numbers count: they do not depend on the speed of the machine.
 #[test]
 fn a_member_with_little_memory_stays_below_its_limit_and_alive_during_floods() {
-    let server = format!("--server={}", metastore().display());
+    flood("memory");
+    if cfg!(feature = "rocksdb") {
+        flood("rocksdb");
+    }
+}
+
+fn flood(engine: &str) {
+    let server = format!("--server={} --engine={engine}", metastore().display());
     let floods = "--attacks=idle-connections,half-sent-requests,unread-lists";
     let line =
         ["bench", "limits", &server, "--only=bounded", floods, "--keys=10000", "--seconds=2"];

@@ -40,6 +40,7 @@ pub(super) struct Pressure {
 }
 
 struct DeletedKeyspace {
+    id: KeyspaceId,
     since: Instant,
     last_state: Held<LastState>,
 }
@@ -88,7 +89,7 @@ impl Pressure {
         let hold = self.hold(Owner::DeletedKeyspace, tenant.id());
         let last_state = LastState(tenant.keyspace().reader().downgrade());
         let last_state = self.admission.holds.keep(hold, last_state);
-        self.deleted.push(DeletedKeyspace { since: Instant::now(), last_state });
+        self.deleted.push(DeletedKeyspace { id: tenant.id(), since: Instant::now(), last_state });
     }
 
     fn hold(&self, owner: Owner, keyspace: KeyspaceId) -> Hold {
@@ -105,7 +106,8 @@ impl Pressure {
             now.saturating_duration_since(deleted.since) >= self.deleted_kept
                 || deleted.last_state.inspect(|state| state.0.is_used()) != Some(true)
         };
-        free(self.deleted.extract_if(.., is_over).collect());
+        let over = self.deleted.extract_if(.., is_over);
+        free(over.map(|it| (self.admission.holds.end_clients_of(it.id), it)).collect());
 
         let shared =
             [self.of_quota(), self.of_files(), self.of_memory(), self.of_disk(disk_room_bytes)];

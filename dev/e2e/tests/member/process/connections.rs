@@ -115,7 +115,7 @@ const GROWTH_MIB_MAX: u64 = 256;
 
 #[tokio::test]
 async fn requests_that_are_never_finished_take_bounded_memory() {
-    let member = Member::start(&["--max-memory-bytes=2147483648"]);
+    let member = Member::start(&["--max-memory-bytes=734003200"]);
     let resident_mib = || resident_kib(member.process().id()) >> 10;
     let before_mib = resident_mib();
     let address = ([127, 0, 0, 1], member.client_port).into();

@@ -160,10 +160,11 @@ fn received_files_of_rocksdb_are_installed_before_the_memory_engine_takes_over()
     member.stop();
     let data = member.data_dir();
     fs::remove_dir_all(&data).expect("remove it");
-    // The log of a restored member names a snapshot, and `repair` makes files of RocksDB of that.
-    for line in ["snapshot restore saved.db --engine=rocksdb", "repair unused.db"] {
-        assert_eq!(offline(&member, &format!("{line} --data-dir data")).0, Some(0));
-    }
+    // The log of a restored member names a snapshot, and its startup makes files of RocksDB of that.
+    let restore = "snapshot restore saved.db --engine=rocksdb --data-dir data";
+    assert_eq!(offline(&member, restore).0, Some(0));
+    member.serve();
+    member.kill();
     let received = data.join(SNAPSHOTS).join("0000000000000001-0000000000000001.snap.received");
     fs::rename(data.join(HOME).join("rocksdb-0000000000000001"), received).expect("move them");
     member.add_flag("--engine=memory").serve();
