@@ -82,9 +82,10 @@ impl KeyspaceApi {
             with_unread((found?, None))
         } else {
             let (reader, query) = (reader.clone(), query.clone());
-            let read = self.read_on_thread(caller, move |budget, into| {
-                collect_range(&reader.within(budget), &query, into)
-            });
+            let read =
+                self.read_on_thread(caller, !query.range_end.is_empty(), move |budget, into| {
+                    collect_range(&reader.within(budget), &query, into)
+                });
             with_unread(read.await?)
         };
         let keyspace = caller.notes.tenant();
@@ -139,7 +140,7 @@ impl KeyspaceApi {
         }
 
         let (reader, txn) = (reader.clone(), txn.clone());
-        let read = self.read_on_thread(caller, move |budget, into| {
+        let read = self.read_on_thread(caller, true, move |budget, into| {
             collect_read_only(&reader.within(budget), &txn, into)
         });
         Ok(with_unread(read.await?))
@@ -153,10 +154,12 @@ impl KeyspaceApi {
         read_within(INLINE_READ_KEYS, read)
     }
 
-    /// Runs a read on another thread, and charges the keys that it finds to the caller.
+    /// Runs a read on another thread, and charges the keys that it finds to the caller. Reads of
+    /// many keys are paced. For a single key, waiting would add too much CPU time.
     pub(super) fn read_on_thread<T: Send + 'static>(
         &self,
         caller: &Caller,
+        is_paced: bool,
         read: impl FnOnce(Arc<ReadBudget>, &mut Collector<'_>) -> Result<T, ReadError> + Send + 'static,
     ) -> BoxFuture<'_, Result<(T, Option<KeysMemory>)>> {
         let mut memory = caller.memory().for_keys();
@@ -169,7 +172,7 @@ impl KeyspaceApi {
         };
 
         Box::pin(async move {
-            let _permit = self.shared.readers.pace().await;
+            let _permit = if is_paced { Some(self.shared.readers.pace().await) } else { None };
             self.shared.readers.run(read).await?
         })
     }

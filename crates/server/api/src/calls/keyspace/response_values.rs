@@ -81,7 +81,7 @@ impl KeyspaceApi {
                 };
                 ((reply.outcome, unread.view), unread.memory) = match self.read_at_once(&mut read) {
                     Some(found) => (found?, None),
-                    None => self.read_on_thread(caller, read).await?,
+                    None => self.read_on_thread(caller, true, read).await?,
                 };
             }
 
