@@ -1,4 +1,4 @@
-//! Who may use how much. Four mechanisms keep one client from using up what all share:
+//! Who may use how much. Five mechanisms keep one client from using up what all share:
 //!
 //! | mechanism | bounds | above the bound |
 //! |---|---|---|
@@ -6,6 +6,7 @@
 //! | the table of [`Clients`], each with one token bucket | requests, listed bytes and abusive frames per second | a pause, or a rejection |
 //! | the [`DutyCycle`] | the CPU time of streams, snapshots and compactions | a pause while requests arrive |
 //! | the table of [`Holds`] | the old data that slow readers and backups keep | the read or the backup fails |
+//! | the table of [`StalledClients`] | how long unread responses fill a budget | the connection is closed |
 //!
 //! Work that would block a connection thread runs in a [`Pool`]. [`memory`] and [`open_files`] know what the process may use.
 //! The callers reject and pause; this crate tells them when.
