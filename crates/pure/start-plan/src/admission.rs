@@ -134,8 +134,13 @@ fn wait_for_admission(inputs: Inputs<'_>, application: Application, reason: Reas
     let asked = inputs.round.into_iter().flat_map(|round: &Round| round.responses.keys());
     let urls = urls.chain(asked).chain(flags.others.keys()).chain(&flags.rejoin);
     let mut ask = Ask::new(Purpose::Place, urls.filter(|url| !flags.peer_urls.contains(url)));
-    (ask.application, ask.question.member) =
-        (Some(application), files.map_or(member, |it| it.member));
+    ask.question.member = files.map_or(member, |it| it.member);
+
+    // An admission takes the vote from the old directory, which a mount may still bring back.
+    let lack_of_room = inputs.found.lack_of_room.clone();
+    ask.application = lack_of_room.is_none().then_some(application);
+    let reason = lack_of_room.map_or(reason, Reason::Unwritable);
+
     let without_data =
         files.is_none().then(|| flags.founder.as_ref().map_or(cluster, |it| it.cluster));
     Step::Wait(Waiting { reason, ask, without_data, member: Some((cluster, member)) })

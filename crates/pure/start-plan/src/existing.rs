@@ -88,13 +88,13 @@ fn before_loading(inputs: Inputs<'_>, files: &Files, may_repair: bool) -> Decisi
     if files.outdated.is_some() && !flags.force_new_cluster {
         return Ok(Step::Fence);
     }
-    Ok(if may_repair && files.is_giving_up_state && files.peers.term.is_some() {
-        Step::GiveUpState
+    if may_repair && files.is_giving_up_state && files.peers.term.is_some() {
+        Ok(Step::GiveUpState)
     } else if may_repair && files.is_state_damaged {
-        Step::SetStateAside
+        without_state(inputs, files)
     } else {
-        load(flags, files)
-    })
+        Ok(load(flags, files))
+    }
 }
 
 /// With its old data, a member that `--rejoin` is meant for could bring the earlier epoch back to life.
@@ -112,7 +112,6 @@ fn check_epoch(inputs: Inputs<'_>, files: &Files) -> Result<Option<Step>, Reason
 
 /// Chooses the smallest remedy that has not been tried.
 fn after_fault(inputs: Inputs<'_>, files: &Files, fault: Fault, error: &str) -> Decision {
-    let is_new = files.remedied < Some(fault);
     match fault {
         Fault::Outgrown => Ok(Step::Restart),
         // The flag removes the other members, and only the replay finds all of them.
@@ -121,13 +120,18 @@ fn after_fault(inputs: Inputs<'_>, files: &Files, fault: Fault, error: &str) -> 
             Ok(Step::Load { replay: Replay::Deferred, may_repair: may_repair(inputs.flags, files) })
         }
         _ if !may_repair(inputs.flags, files) => Err(Reason::Damage(error.to_owned())),
-        Fault::StateDamaged if is_new => Ok(Step::SetStateAside),
-        Fault::StateDamaged => Err(Reason::Damage(error.to_owned())),
-        // Without its state, a fenced member could not prove its history to a leader.
-        Fault::StateLost if is_new && files.directory.fence.is_none() => {
-            Ok(Step::Load { replay: Replay::StateLost, may_repair: true })
-        }
-        Fault::StateLost | Fault::LogDamaged => admission::decide(inputs, files, Cause::LogDamaged),
+        Fault::StateDamaged | Fault::StateLost => without_state(inputs, files),
+        Fault::LogDamaged => admission::decide(inputs, files, Cause::LogDamaged),
+    }
+}
+
+/// The files of the state stay in place, because they may be the last copy of the data.
+fn without_state(inputs: Inputs<'_>, files: &Files) -> Decision {
+    // Without its state, a fenced member could not prove its history to a leader.
+    if files.remedied < Some(Fault::StateLost) && files.directory.fence.is_none() {
+        Ok(Step::Load { replay: Replay::StateLost, may_repair: true })
+    } else {
+        admission::decide(inputs, files, Cause::LogDamaged)
     }
 }
 

@@ -21,6 +21,8 @@ pub struct Found {
     pub files: Option<Files>,
     /// The peer URLs that have said that they have data, and have not taken that back.
     pub objections: BTreeSet<String>,
+    /// Why the process could not set its files aside and create a log.
+    pub lack_of_room: Option<String>,
 }
 
 /// The files of a member.

@@ -59,6 +59,9 @@ pub enum Reason {
          `metastorectl upgrade finalize` and `metastorectl member apply`"
     )]
     NoRepair(MemberId),
+    /// The text is the error of the disk.
+    #[error("{0}: mount its volume, let the member write to it, or free some disk space")]
+    Unwritable(String),
 
     /// The text is the error of the settings.
     #[error("{0}")]
@@ -147,6 +150,8 @@ pub enum Remedy {
     AllowRepair,
     #[error("Add disk space.")]
     AddSpace,
+    #[error("Give it a writable volume with free space.")]
+    MakeWritable,
     #[error("Correct the settings, or install a newer release.")]
     CorrectSettings,
     #[error("Stop the other process of this member.")]
@@ -190,6 +195,7 @@ impl Reason {
             R::Asking => Remedy::Patience,
             R::Unmounted(_) => Remedy::Mount,
             R::NoRoom(_) => Remedy::AddSpace,
+            R::Unwritable(_) => Remedy::MakeWritable,
             R::Objection(_)
             | R::Silent { .. }
             | R::DataWithoutQuorum(_)
@@ -240,6 +246,7 @@ impl Reason {
             Reason::TwoClusters,
             Reason::Unproved,
             Reason::NoRepair(MemberId(1)),
+            Reason::Unwritable("write to DIR: ERROR".to_owned()),
         ];
         repairs.map(|wait| Reason::Repair { cause: Cause::Empty, wait }).chain(others).collect()
     }

@@ -33,8 +33,6 @@ pub enum Step {
     Fence,
     /// Delete the state, as a leader has decided.
     GiveUpState,
-    /// Take the damaged state out of use, and keep its files.
-    SetStateAside,
     /// Copy the state to the engine in the flags.
     Convert,
     /// Remove the marks that no step has acted on, load the state and replay the log.
@@ -56,7 +54,8 @@ pub enum Replay {
     Now,
     /// The running member applies them. It can vote and respond while it waits for room, and a startup cannot.
     Deferred,
-    /// The member starts from the end of its log, and asks the leader for its state.
+    /// The saved state is not used. Unless the log has all entries, the member starts from its end,
+    /// and asks the leader for its state.
     StateLost,
 }
 

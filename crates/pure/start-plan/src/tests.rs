@@ -239,6 +239,7 @@ fn all_found() -> Vec<Found> {
         Found::default(),
         Found { objections: [url(2)].into(), ..Found::default() },
         Found { has_etcd_data: true, ..Found::default() },
+        Found { lack_of_room: Some(String::new()), ..Found::default() },
     ];
     all.into_iter()
         .map(|files| Found { files: Some(files), ..Found::default() })
@@ -282,7 +283,7 @@ fn is_allowed(step: &Step, found: &Found, flags: &Flags, others: &[Other]) -> bo
         }
         Step::FinishMove => found.files.as_ref().is_some_and(|it| it.is_moving),
         Step::GiveUpState => repairs && has_log && has(|it| it.is_giving_up_state),
-        Step::SetStateAside => repairs && has_log,
+        Step::Load { replay: Replay::StateLost, .. } => repairs && has_log,
         Step::Fence => has_log,
         Step::Load { replay: Replay::Deferred, .. } => {
             has_log
@@ -301,6 +302,7 @@ fn is_allowed(step: &Step, found: &Found, flags: &Flags, others: &[Other]) -> bo
         Step::Serve(_) => has_log && has(|it| matches!(it.loading, Loading::Done(_))),
         // The same question again would never end.
         Step::Ask(ask) => others.is_empty() || ask.purpose == Purpose::Standby,
+        Step::Wait(it) if it.ask.application.is_some() && found.lack_of_room.is_some() => false,
         // Data is never reported as none.
         Step::Wait(waiting) => {
             waiting.without_data.is_some() == files.is_none()
@@ -330,7 +332,7 @@ fn every_input_leads_to_a_step_that_the_rules_allow() {
             }
         }
     }
-    assert_eq!(kinds.len(), 17, "every kind of step is reached");
+    assert_eq!(kinds.len(), 16, "every kind of step is reached");
 }
 
 #[test]
