@@ -180,6 +180,8 @@ impl Fault {
     pub fn of(error: &OpenError) -> Option<Fault> {
         match error {
             OpenError::LogAhead { .. } | OpenError::SnapshotLost(_) => Some(Fault::StateLost),
+            // The log has released all its entries, so it ends where the older state does.
+            OpenError::CommitBeyondLog { .. } => Some(Fault::StateLost),
             OpenError::LogBehind { .. } => Some(Fault::LogDamaged),
             _ => None,
         }

@@ -116,6 +116,18 @@ impl State {
         Ok(())
     }
 
+    /// Continues with an engine that has opened the same files again, without rebuilding the index.
+    ///
+    /// # Panics
+    /// The engine has another state, or either one keeps values in memory.
+    pub fn reopen(&mut self, engine: Box<dyn Engine>) {
+        assert_eq!(engine.durable_index(), self.applied(), "the engine has the same state");
+        assert!(!engine.keeps_values_resident() && !self.engine.keeps_values_resident());
+
+        self.engine = engine;
+        self.publish();
+    }
+
     /// Opens views; cheap to clone. It also leads to the readers of the tenants.
     pub fn reader(&self) -> &Reader {
         &self.default.reader

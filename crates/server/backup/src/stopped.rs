@@ -1,70 +1,126 @@
-//! Reads the data directory of a member that does not run, for the offline commands and for restores.
+//! Reads the files of a member that does not run, for the offline commands and for restores.
+//!
+//! They use the reader of the startup, on a [`WorkingCopy`]. So they find what a member would find,
+//! and change nothing.
 
-pub(crate) mod log_files;
 pub(crate) mod newest_state;
 
-use std::path::Path;
+use std::fs::DirBuilder;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::UNIX_EPOCH;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, anyhow};
 use config::Config;
 use member::startup::encryption_key;
-use replication::wal::{CheckedLog, ReplayError};
-use storage::data_dir::{DataDir, Stamp};
+use replication::consensus;
+use storage::data_dir::{CopyPurpose, DataDir, DataDirError, Stamp, WorkingCopy};
 use storage::encryption::MasterKeys;
-use storage::log_disk::{LogDir, LogOptions};
 
 use crate::arguments::{Arguments, BadArguments, KEY_FLAGS};
-use log_files::LogFiles;
 
-/// The locked data directory of a member.
+/// A working copy of the files of a member.
 pub(crate) struct StoppedMember {
     pub(crate) config: Config,
     pub(crate) data_dir: Arc<DataDir>,
-    pub(crate) master: Option<MasterKeys>,
+    pub(crate) copy: WorkingCopy,
+    pub(crate) folder: Copies,
 }
 
 impl StoppedMember {
-    pub(crate) fn open(arguments: &Arguments) -> Result<StoppedMember> {
-        let missing = || BadArguments("--data-dir is missing".to_owned());
-        StoppedMember::open_at(arguments, arguments.get("data-dir").ok_or_else(missing)?)
+    /// Locks the directory in the arguments, and puts the copy among the temporary files.
+    pub(crate) fn open(arguments: &Arguments, purpose: CopyPurpose) -> Result<StoppedMember> {
+        let path = data_dir_of(arguments)?;
+        stamp_of(path)?;
+
+        // A container may have no temporary directory, and the volume may be full.
+        let folder = Copies::create(&std::env::temp_dir()).or_else(|error| {
+            let others = [path, Path::new("/dev/shm")];
+            let created = others.into_iter().find_map(|it| Copies::create(it).ok());
+            created.ok_or_else(|| error.context("set TMPDIR to a writable directory"))
+        })?;
+        let copy = WorkingCopy::create(path, purpose, &folder.0)?;
+        StoppedMember::of(copy, folder, master_keys(arguments)?.as_ref())
     }
 
-    /// The same for another data directory than that in the arguments.
-    pub(crate) fn open_at(arguments: &Arguments, path: &str) -> Result<StoppedMember> {
-        let stamp = DataDir::stamp_of(Path::new(path))?;
-        let stamp = stamp.with_context(|| format!("there is no member in {path}"))?;
-        let (data_dir, engine) =
-            (format!("--data-dir={path}"), format!("--engine={}", stamp.engine));
-        let config = arguments.config(&KEY_FLAGS, &[&data_dir, &engine])?.config;
-        let master = encryption_key::read(config.encryption_key.as_ref())?;
-        let data_dir = DataDir::open_with(&config.data_dir, &stamp, master.as_ref())?;
-        Ok(StoppedMember { config, data_dir: Arc::new(data_dir), master })
-    }
+    /// `folder` contains the `copy`.
+    pub(crate) fn of(
+        copy: WorkingCopy,
+        folder: Copies,
+        master: Option<&MasterKeys>,
+    ) -> Result<StoppedMember> {
+        let open = || {
+            let stamp = stamp_of(&folder.0)?;
+            let data_dir = match DataDir::open_with(&folder.0, &stamp, master) {
+                // The key may be meant for a new member.
+                Err(DataDirError::NotEncrypted { .. }) => DataDir::open(&folder.0, &stamp),
+                opened => opened,
+            }?;
+            Ok((config_of(&data_dir)?, Arc::new(data_dir)))
+        };
 
-    /// A member in the empty directory `path` that has the same saved state, and no log.
-    pub(crate) fn copy_state_to(&self, path: &Path) -> Result<StoppedMember> {
-        self.data_dir.copy_state_to(path)?;
-
-        let data_dir = Arc::new(DataDir::open_with(path, self.stamp(), self.master.as_ref())?);
-        Ok(StoppedMember { config: self.config.clone(), data_dir, master: None })
+        let (config, data_dir) = open().map_err(|error| name_original(&copy, &error))?;
+        Ok(StoppedMember { config, data_dir, copy, folder })
     }
 
     pub(crate) fn stamp(&self) -> &Stamp {
         self.data_dir.stamp()
     }
+}
 
-    pub(crate) fn log_files(&self) -> LogFiles {
-        let options = LogOptions { keys: self.data_dir.keys(), ..LogOptions::default() };
-        LogFiles::new(LogDir::new(&self.data_dir.log(), options))
+pub(crate) fn consensus_config(data_dir: &DataDir) -> consensus::Config {
+    consensus::Config::new(data_dir.stamp().cluster, data_dir.stamp().member, 0)
+}
+
+/// The user knows only the paths of the original.
+pub(crate) fn name_original(copy: &WorkingCopy, error: &anyhow::Error) -> anyhow::Error {
+    // An error about a file that the copy lacks would hide its cause.
+    let unreadable: String = copy.unreadable.iter().map(|it| config::chain(it) + "\n").collect();
+    anyhow!("{unreadable}{}", copy.name_original(&format!("{error:#}")))
+}
+
+pub(crate) fn data_dir_of(arguments: &Arguments) -> Result<&Path, BadArguments> {
+    let missing = || BadArguments("--data-dir is missing".to_owned());
+    arguments.get("data-dir").map(Path::new).ok_or_else(missing)
+}
+
+pub(crate) fn stamp_of(path: &Path) -> Result<Stamp> {
+    DataDir::stamp_of(path)?.with_context(|| format!("there is no member in {}", path.display()))
+}
+
+pub(crate) fn config_of(data_dir: &DataDir) -> Result<Config> {
+    let path = format!("--data-dir={}", data_dir.path().display());
+    let engine = format!("--engine={}", data_dir.stamp().engine);
+    Ok(Config::from_flags(&[path.as_str(), engine.as_str()])?.config)
+}
+
+/// The keys for encrypted files, if there are any.
+pub(crate) fn master_keys(arguments: &Arguments) -> Result<Option<MasterKeys>> {
+    encryption_key::read(arguments.config(&KEY_FLAGS, &[])?.config.encryption_key.as_ref())
+}
+
+/// A folder with copies of files, which is deleted with this value.
+pub(crate) struct Copies(pub(crate) PathBuf);
+
+impl Copies {
+    /// Creates the folder on the disk of `target`, which need not exist.
+    pub(crate) fn near(target: &Path) -> Result<Copies> {
+        Copies::create(target.ancestors().find(|path| path.is_dir()).unwrap_or(Path::new(".")))
     }
 
-    /// Checks the log. `None` if there is none.
-    pub(crate) fn check_log(
-        &self,
-        files: LogFiles,
-    ) -> Result<Option<CheckedLog<LogFiles>>, ReplayError> {
-        let Stamp { cluster, member, .. } = *self.stamp();
-        CheckedLog::open(files, cluster, member)
+    fn create(parent: &Path) -> Result<Copies> {
+        let time = UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos();
+        let path = parent.join(format!("metastore-working-copy-{}-{time}", std::process::id()));
+        let created = DirBuilder::new().mode(0o700).create(&path);
+        created.with_context(|| format!("create {}", path.display()))?;
+        Ok(Copies(path))
+    }
+}
+
+impl Drop for Copies {
+    fn drop(&mut self) {
+        // What remains is in the way of nothing, and has a name that says what it is.
+        let _ = std::fs::remove_dir_all(&self.0);
     }
 }

@@ -6,6 +6,7 @@
 //! | [`engines`] | opens the configured engine, and installs snapshots |
 //! | [`state_saver`] | saves the state while writes continue |
 //! | `snapshot_method`, `flush_method` | how each engine saves, and how much space that takes |
+//! | `unused_files` | takes their place while RocksDB is not open for writing |
 //! | `volumes` | measures the free space |
 //! | `sweep_pace` | limits the time for the removal of compacted versions |
 //! | `pressure` | ends the holds on old data when quota, memory or disk run short |
@@ -22,4 +23,6 @@ pub(crate) mod snapshot_method;
 pub mod state_saver;
 mod sweep_pace;
 mod table_changes;
+#[cfg(feature = "rocksdb")]
+mod unused_files;
 pub(crate) mod volumes;

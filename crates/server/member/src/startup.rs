@@ -3,7 +3,7 @@
 //! | file | job |
 //! |---|---|
 //! | [`steps`] | [`Startup`]: what the process knows so far, and the steps |
-//! | `inspection`, `log` | reads the flags and the files, and changes nothing |
+//! | `inspection`, [`log`], `saved_state` | reads the flags and the files, also for the offline commands |
 //! | [`place`] | waits, and responds to the others meanwhile |
 //! | [`bootstrap`] | finds the members in DNS or a discovery service |
 //! | `directory` | creates the directory and the log of a member |
@@ -26,7 +26,7 @@ mod inspection;
 #[cfg(feature = "rocksdb")]
 mod large_defaults;
 mod load;
-mod log;
+pub mod log;
 pub mod open;
 pub mod place;
 mod ready;
@@ -43,7 +43,7 @@ use std::sync::Arc;
 use config::Config;
 use storage::data_dir::{DataDir, Location};
 
-pub use load::engine_state;
+pub use inspection::{LogFault, read_log};
 pub use place::USE_OTHER_MEMBER;
 pub use saved_state::SavedState;
 pub use steps::Startup;

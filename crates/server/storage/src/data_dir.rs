@@ -12,7 +12,7 @@
 //!     rocksdb/    see rocks; used by the RocksDB engine
 //!     rocksdb-…/  takes its place after a snapshot of another member was installed
 //!     BORN        exists once the log was created; lists the runs since, see `runs.rs`
-//!     DIRECTORY   the random id of the directory, whether it may vote, its log, and its marks; see `registration.rs` and `marks.rs`
+//!     DIRECTORY   the random id of the directory, whether it may vote, its log and the end of that, and its marks; see `registration.rs`
 //!     PEERS       the members, for a startup that has lost its state; see `peers.rs`
 //!     SET_ASIDE   exists while damaged files are moved away; see `set_aside.rs`
 //!     GIVING_UP, GIVEN_UP   the state makes room for a snapshot; see `no_room.rs`
@@ -38,12 +38,12 @@
 //! This module does not interpret the log, the snapshots or the files of an engine.
 
 mod creation;
-mod damaged_state;
 mod engine_folders;
 mod fingerprint;
 mod keys;
 mod layout;
 mod log_copy;
+mod log_end;
 mod log_folder;
 mod manifest;
 mod marks;
@@ -58,7 +58,9 @@ mod records;
 mod registration;
 mod relocation;
 mod removed;
+mod room;
 mod runs;
+mod salvage;
 mod set_aside;
 mod superseded;
 mod working_copy;
@@ -91,6 +93,7 @@ pub use manifest::ManifestError;
 pub use marks::Marks;
 pub use set_aside::OldFiles;
 pub use superseded::SetAsideError;
+pub use working_copy::{CopyPurpose, WorkingCopy};
 
 const LOCK: &str = "LOCK";
 const LOG: &str = "log";
@@ -355,7 +358,7 @@ impl DataDir {
     }
 
     /// Replaces the key of the operator while the directory is in use. What is written from now on has a new data key.
-    /// Returns `false` if the first of the keys is still the same.
+    /// Returns `false` if the manifest was already written with the first of the keys.
     ///
     /// # Errors
     /// The manifest cannot be written. Then the keys that were valid before are still needed.

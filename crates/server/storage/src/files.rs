@@ -31,6 +31,10 @@ pub struct FileError {
 }
 
 impl FileError {
+    pub fn is_lack_of_room(&self) -> bool {
+        is_full(&self.source)
+    }
+
     /// For `map_err`.
     pub(crate) fn new(
         action: &'static str,

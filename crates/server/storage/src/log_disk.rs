@@ -65,6 +65,7 @@ use crate::files::FileError;
 use crate::folder::Folder;
 use crate::limits::{LOG_FILL_INTERVAL, LOG_FILL_STEP_BYTES};
 use crate::pinned::PinnedDir;
+pub(crate) use changes::DurableEnd;
 pub use changes::LogChanges;
 pub use inline_writer::InlineWriter;
 use sealed::LogSealer;
@@ -368,6 +369,7 @@ impl Drop for LogDisk {
         for writer in self.writers.drain(..) {
             let _ = writer.join();
         }
+        self.shared.report_end(&self.shared.lock());
         self.shared.end_preparer();
         if let Some(preparer) = self.preparer.take() {
             let _ = preparer.join();

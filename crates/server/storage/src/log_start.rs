@@ -54,6 +54,11 @@ pub enum LogStartError {
     /// The member had a log before.
     #[error("the log is lost")]
     Lost,
+    /// The data directory has recorded a later end.
+    #[error("the log is cut off at {0}: what stood there may have been acknowledged")]
+    Short(Place),
+    #[error("the data directory was last used with another log")]
+    Other,
     #[error("create the log")]
     Create(#[source] LogError),
     #[error("the log is empty right after it was created")]

@@ -37,6 +37,7 @@
 //!
 //! This module makes no backups: checkpoints are read from its views, as with every engine.
 
+use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -170,6 +171,37 @@ impl RocksEngine {
         let opened = open::open(path, options, owner, &rows)?;
         transfer::remove_links(path)?;
         Ok(RocksEngine::new(opened, path, options, rows))
+    }
+
+    /// Opens the engine for reading only. Returns `None` if it has no data.
+    ///
+    /// Opening it for writing deletes the files that its manifest does not list, even if that is an
+    /// older copy or was cut short.
+    ///
+    /// # Errors
+    /// As for [`RocksEngine::open_with`].
+    pub fn read(
+        path: &Path,
+        options: &RocksOptions,
+        owner: Owner,
+        keys: Option<Arc<DataKeys>>,
+    ) -> Result<Option<RocksEngine>, OpenError> {
+        let rows = Rows::new(keys, options.compression);
+        let opened = open::read(path, options, owner, &rows)?.filter(|it| it.applied.0 > 0);
+        Ok(opened.map(|opened| RocksEngine::new(opened, path, options, rows)))
+    }
+
+    /// Reads every row, which checks every block that has one.
+    ///
+    /// # Errors
+    /// A file is damaged or cannot be read.
+    pub fn verify(&self) -> Result<(), EngineError> {
+        read_back::scan(
+            &self.shared.db,
+            &mut Default::default(),
+            &mut |_| ControlFlow::Continue(()),
+        )
+        .map_err(|error| engine_error("check the files", error))
     }
 
     fn new(opened: open::Opened, path: &Path, options: &RocksOptions, rows: Rows) -> RocksEngine {

@@ -12,11 +12,12 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use rustix::fs::{Mode, OFlags, StatVfs};
+use rustix::io::Errno;
 
 use crate::files::{is_full, preallocate};
 
 /// The file that keeps space for a startup.
-const STARTUP_SPACE: &str = "startup-space";
+pub(crate) const STARTUP_SPACE: &str = "startup-space";
 /// It takes this part of its volume, which is four write buffers.
 const STARTUP_SPACES_PER_VOLUME: u64 = 16;
 const STARTUP_SPACE_BYTES_MAX: u64 = 128 << 20;
@@ -105,6 +106,19 @@ pub fn settle(folder: &Path) {
 /// space for a moment.
 pub fn lacks_room(folder: &Path, bytes: u64) -> bool {
     allocate_unnamed(folder, bytes).is_err_and(|error| is_full(&error))
+}
+
+/// Allocates `bytes` for a moment. A file system without unnamed files is only measured.
+pub(crate) fn prove_room(folder: &Path, bytes: u64) -> io::Result<()> {
+    let Err(error) = allocate_unnamed(folder, bytes) else { return Ok(()) };
+
+    match Errno::from_io_error(&error) {
+        Some(Errno::OPNOTSUPP | Errno::ISDIR | Errno::INVAL | Errno::NOSYS) => {
+            let fits = Volume::of(folder).free_bytes >= bytes;
+            if fits { Ok(()) } else { Err(io::ErrorKind::StorageFull.into()) }
+        }
+        _ => Err(error),
+    }
 }
 
 fn allocate_unnamed(folder: &Path, bytes: u64) -> io::Result<File> {

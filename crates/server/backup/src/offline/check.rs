@@ -1,21 +1,23 @@
-//! `metastore check`: reads everything in a data directory, as a start does, and repairs nothing. RocksDB writes new files when it is opened.
+//! `metastore check`: reads a data directory as a startup does, and also the values that a startup
+//! leaves on the disk. It changes no file.
 
 use std::fmt::Write as _;
+use std::sync::Arc;
 
-use anyhow::{Context as _, Result, bail};
-use config::chain;
+use anyhow::{Context as _, Result, anyhow};
+use config::Config;
 use member::applier::engines;
+use member::startup::{SavedState, log, read_log};
 use replication::snapshots::due_at_startup;
 use replication::wal::CheckedLog;
 use serde_json::json;
-use state::State;
-use state::alarms::Quota;
+use storage::data_dir::{CopyPurpose, DataDir, Location};
+use storage::log_start::{LogStartError, Segments};
 use storage::snapshots::SnapshotFiles;
 
 use crate::arguments::Arguments;
 use crate::snapshot::write_out::Report;
-use crate::stopped::StoppedMember;
-use crate::stopped::log_files::LogFiles;
+use crate::stopped::{StoppedMember, consensus_config, data_dir_of, name_original};
 
 /// What a start needs, and what to do without it.
 const ADVICE: &str = "\
@@ -25,60 +27,79 @@ Without others, restore a backup, or save what can be read with `metastore repai
 
 pub(super) fn run(arguments: &Arguments) -> Result<String> {
     arguments.refuse_files()?;
-    let member = StoppedMember::open(arguments)?;
+    let mut member = StoppedMember::open(arguments, CopyPurpose::Check)?;
     let stamp = member.stamp();
     let (id, cluster, engine) = (stamp.member.0, stamp.cluster.0, &stamp.engine);
     let mut report = Report {
         text: format!("member {id:x} of cluster {cluster:x}, engine {engine}\n"),
         json: json!({"member_id": format!("{id:x}"), "cluster_id": format!("{cluster:x}"), "engine": engine}),
     };
-    let mut problems = Vec::new();
-    let applied = match check_state(&member, &mut report) {
-        Ok(applied) => Some(applied),
-        Err(error) => {
-            problems.push(format!("the saved state: {error:#}"));
-            None
-        }
-    };
-    match member.check_log(member.log_files()) {
-        Ok(None) => problems.push("the log is missing".to_owned()),
-        Ok(Some(log)) => {
-            let applied = applied.map(|applied| check_pending(&member, &log, applied)).transpose();
-            let applied = applied.unwrap_or_else(|error| {
-                problems.push(format!("the snapshot that the log continues after: {error:#}"));
-                None
-            });
-            problems.extend(
-                check_entries(log, applied, &mut report).err().map(|why| format!("{why:#}")),
-            );
-        }
-        Err(error) => problems.push(format!("the log: {}", chain(&error))),
+
+    let errors = read(&member.config, &mut member.data_dir, &mut report);
+    let mut problems: Vec<String> = errors.iter().map(|error| format!("{error:#}")).collect();
+    let damaged = engines::verify(&member.config, &member.data_dir).unwrap_or_else(|error| {
+        problems.push(format!("the saved state: {error:#}"));
+        problems.dedup();
+        Vec::new()
+    });
+    if let floor @ 1.. = member.data_dir.log_floor().0 {
+        problems.push(format!(
+            "the log is damaged before segment {floor}, where the saved state replaces it"
+        ));
     }
+    let records = member.data_dir.damaged_records();
+    problems.extend(records.iter().map(|path| format!("{} is damaged", path.display())));
+
     if let Some(reason) = member.data_dir.marks().outdated()? {
         problems.push(format!("an earlier run has found that {reason}"));
     }
     if let Some(cause) = member.data_dir.directory().fence {
-        let old = member.data_dir.set_aside_directories();
+        let old = Location::new(data_dir_of(arguments)?).set_aside_directories();
         let old: String = old
             .iter()
             .map(|path| format!("; its earlier files are in {}", path.display()))
             .collect();
         problems.push(format!("the member waits for a repair, because {cause}{old}"));
     }
-    if problems.is_empty() {
-        report.text += "No file is damaged.\n";
+
+    if problems.is_empty() && member.copy.unreadable.is_empty() {
+        for damage in &damaged {
+            let file = member.copy.name_original(&damage.path.to_string_lossy());
+            writeln!(report.text, "{file} is damaged, and the member does not need it.")?;
+        }
+        report.text += if damaged.is_empty() { "No file is damaged.\n" } else { "" };
         return Ok(report.output(arguments));
     }
     // Its data may be the only copy of lost writes, and the reason above has the remedy.
     let advice = if member.data_dir.marks().superseded_by()?.is_some() { "" } else { ADVICE };
-    bail!("{}\n{}{advice}", problems.join("\n"), report.text)
+    Err(name_original(&member.copy, &anyhow!("{}\n{}{advice}", problems.join("\n"), report.text)))
 }
 
-/// Returns the last entry that the state contains.
-fn check_state(member: &StoppedMember, Report { text, json }: &mut Report) -> Result<u64> {
-    let opened = engines::open(&member.config, &member.data_dir)?;
-    let damaged = opened.damaged.len();
-    let state = State::open(opened.engine, Quota(None)).context("open it")?;
+/// Whether a startup could use the log and the saved state.
+pub(super) fn is_readable(config: &Config, data_dir: &mut Arc<DataDir>) -> bool {
+    read(config, data_dir, &mut Report { text: String::new(), json: json!({}) }).is_empty()
+}
+
+/// Returns the errors that a startup would meet.
+fn read(config: &Config, data_dir: &mut Arc<DataDir>, report: &mut Report) -> Vec<anyhow::Error> {
+    let log = match read_log(config, data_dir).map_err(|fault| fault.error) {
+        Ok(log) => log.context("the log is missing"),
+        Err(LogStartError::Read(error)) => Err(error).context("the log"),
+        Err(error) => Err(error.into()),
+    };
+    let saved = SavedState::read(config, data_dir).context("the saved state");
+
+    let saved = saved.and_then(|saved| describe_state(&saved, report).map(|()| saved));
+    let errors = match (log.and_then(|log| describe_log(log, report)), saved) {
+        (Ok(()), Ok(saved)) => [check_fit(config, data_dir, &saved).err(), None],
+        (log, saved) => [log.err(), saved.err()],
+    };
+    errors.into_iter().flatten().collect()
+}
+
+fn describe_state(saved: &SavedState, Report { text, json }: &mut Report) -> Result<()> {
+    let state = &saved.state;
+    let damaged = saved.damaged.len();
     let (revision, applied) = (state.reader().revision().0, state.applied().0);
     writeln!(text, "saved state: revision {revision}, entry {applied}")?;
     let tenant_count = state.reader().tenants().len();
@@ -94,24 +115,24 @@ fn check_state(member: &StoppedMember, Report { text, json }: &mut Report) -> Re
         "tenants": tenant_count,
         "damaged_snapshots": damaged,
     });
-    Ok(applied)
+    Ok(())
 }
 
-/// Reads the snapshot that the next startup installs, if there is one. Returns the last entry that the state contains after that.
-fn check_pending(member: &StoppedMember, log: &CheckedLog<LogFiles>, applied: u64) -> Result<u64> {
-    let Some(mark) = due_at_startup(log.snapshot()?, state::LogIndex(applied)) else {
-        return Ok(applied);
-    };
-    SnapshotFiles::of(&member.data_dir)?.check_pending(mark.entry().into())?;
-    Ok(mark.index)
+/// Replays the log without applying it, or reads the snapshot that the next startup installs.
+fn check_fit(config: &Config, data_dir: &DataDir, saved: &SavedState) -> Result<()> {
+    let log = log::check(config, data_dir)?.context("the log is missing")?;
+    if let Some(mark) = due_at_startup(log.snapshot()?, saved.state.applied()) {
+        let checked = SnapshotFiles::of(data_dir)?.check_pending(mark.entry().into());
+        return checked.context("the snapshot that the log continues after");
+    }
+
+    let mut restart = saved.restart(consensus_config(data_dir), log)?;
+    while restart.next_committed()?.is_some() {}
+    Ok(restart.finish().map(drop)?)
 }
 
-/// Reads all entries, and checks that none is missing between them and the state.
-fn check_entries(
-    log: CheckedLog<LogFiles>,
-    applied: Option<u64>,
-    Report { text, json }: &mut Report,
-) -> Result<()> {
+/// Reads all entries.
+fn describe_log(log: CheckedLog<Segments>, Report { text, json }: &mut Report) -> Result<()> {
     let cut = log.cut().map(|place| place.to_string());
     if let Some(place) = &cut {
         writeln!(text, "unfinished writes at the end of the log are ignored: {place}")?;
@@ -124,14 +145,6 @@ fn check_entries(
     match last < first {
         true => writeln!(text, "log: no entries after {last}")?,
         false => writeln!(text, "log: entries {first} to {last}")?,
-    }
-    if let Some(applied) = applied {
-        if first > applied + 1 {
-            bail!("the log begins at entry {first}, but the saved state ends at entry {applied}");
-        }
-        if last < applied {
-            bail!("the log ends at entry {last}, but the saved state has entry {applied}");
-        }
     }
     Ok(())
 }

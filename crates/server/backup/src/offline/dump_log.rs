@@ -10,6 +10,7 @@ use std::fmt;
 use std::io::{BufWriter, Write as _};
 
 use anyhow::{Context as _, Result};
+use member::startup::log;
 use prost::Message as _;
 use replication::wal::{Entry, EntryKind};
 use serde::Serialize;
@@ -18,16 +19,19 @@ use state::LogIndex;
 use state::command::client_info::ClientInfo;
 use state::command::decode_batch;
 use state::repair::{Cause, LeaderNote};
+use storage::data_dir::CopyPurpose;
 use telemetry::slow;
 
 use crate::arguments::Arguments;
-use crate::stopped::StoppedMember;
+use crate::stopped::{StoppedMember, name_original};
 
 pub(super) fn run(arguments: &Arguments) -> Result<String> {
     arguments.refuse_files()?;
     let from: u64 = arguments.number("from", "the number of an entry")?;
-    let member = StoppedMember::open(arguments)?;
-    let log = member.check_log(member.log_files()).context("read the log")?;
+    let mut member = StoppedMember::open(arguments, CopyPurpose::Check)?;
+    member.copy.unreadable.pop().map_or(Ok(()), Err)?;
+    let log = log::check(&member.config, &member.data_dir);
+    let log = log.map_err(|error| name_original(&member.copy, &error))?;
     let Some(log) = log else { return Ok(String::new()) };
     let mut replay = log.replay(LogIndex(from), 0);
     let mut output = BufWriter::new(std::io::stdout().lock());

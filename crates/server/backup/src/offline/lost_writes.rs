@@ -18,19 +18,19 @@ use state::catalog::DEFAULT_NAME;
 use state::mvcc::record::Record;
 use state::view::Reader;
 use state::{KeyspaceId, Revision, Version};
+use storage::data_dir::CopyPurpose;
 
 use crate::arguments::Arguments;
-use crate::stopped::StoppedMember;
-use crate::stopped::newest_state::newest_state;
+use crate::stopped::newest_state::{Loss, newest_state};
+use crate::stopped::{StoppedMember, name_original};
 
 pub(super) fn run(arguments: &Arguments) -> Result<String> {
     arguments.refuse_files()?;
-    let member = StoppedMember::open(arguments)?;
+    let mut member = StoppedMember::open(arguments, CopyPurpose::Salvage)?;
     let recovery = member.data_dir.marks().superseded_by()?.context(
         "this member knows of no recovery without it: start it once, where it can reach the recovered cluster",
     )?;
-    // The member never starts again, so its engine may get every entry.
-    let (state, damage) = newest_state(&member, &member)?;
+    let (state, loss) = newest_state(&mut member).map_err(|it| name_original(&member.copy, &it))?;
     let (mut out, mut notes) = (BufWriter::new(std::io::stdout().lock()), std::io::stderr());
     let tenants = state.tables().catalog.tenants().filter(|tenant| !tenant.is_restoring);
     let tenants = tenants.map(|tenant| (tenant.keyspace_id(), tenant.name.as_str()));
@@ -51,8 +51,12 @@ pub(super) fn run(arguments: &Arguments) -> Result<String> {
         }
     }
     out.flush().context("print the changes")?;
-    if let Some(place) = damage {
-        writeln!(notes, "the log is damaged, so later changes are missing: {place}")?;
+    match loss {
+        Some(Loss::Damage(place)) => {
+            writeln!(notes, "the log is damaged, so later changes are missing: {place}")?
+        }
+        Some(loss) => writeln!(notes, "{loss}")?,
+        None => {}
     }
     writeln!(notes, "changes that epoch {} may lack: {count}", recovery.epoch)?;
     Ok(String::new())

@@ -9,53 +9,65 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use anyhow::{Result, ensure};
-use config::Engine;
-use replication::wal::replay::Place;
+use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::json;
-
 use start_plan::Fault;
 use state::checkpoint::CheckpointWriter;
 use state::engine::EngineView;
 use state::schema::Table;
 use state::{ClusterId, LogIndex, State};
+use storage::data_dir::{CopyPurpose, DataDirError, Location, WorkingCopy};
+use storage::encryption::MasterKeys;
 use storage::etcd::EtcdImage;
 
 use crate::arguments::Arguments;
+use crate::snapshot::snapshot_file;
 use crate::snapshot::write_out::Report;
-use crate::snapshot::{home, snapshot_file};
-use crate::stopped::StoppedMember;
-use crate::stopped::newest_state::newest_state;
+use crate::stopped::newest_state::{Loss, newest_state};
+use crate::stopped::{Copies, StoppedMember, data_dir_of, master_keys, name_original, stamp_of};
+
+/// What was read in one data directory.
+struct Salvage {
+    /// It comes first, so that its engine is closed before the working copy is removed.
+    state: Result<(State, Option<Loss>)>,
+    member: StoppedMember,
+}
 
 pub(super) fn run(arguments: &Arguments) -> Result<String> {
     let file = Path::new(arguments.only_file("repair")?);
-    let member = StoppedMember::open(arguments)?;
+    let path = data_dir_of(arguments)?;
+    let master = master_keys(arguments)?;
+    snapshot_file::reject_existing(file)?;
 
-    // An engine with files of its own must not get the last entries: the member could start again, and get others.
-    let mut copies = Vec::new();
-    let read = |member: &StoppedMember| {
-        if member.config.engine == Engine::Memory {
-            return newest_state(member, member);
-        }
-        let directory = home::create_directory(file)?;
-        let copy = member.copy_state_to(&directory.0)?;
-        copies.push(directory);
-        newest_state(member, &copy)
-    };
+    let (salvage, source) = newest_copy(path, |path| read(path, master.as_ref(), file))?;
+    let Salvage { state, member } = &salvage;
+    let (state, loss) = state.as_ref().map_err(|error| name_original(&member.copy, error))?;
+    ensure!(
+        state.applied() > LogIndex(0),
+        "no data can be read in {}: use another member, or restore a backup",
+        path.display()
+    );
+    let written = write(state.reader().engine_view(), member.stamp().cluster, file);
+    written.map_err(|error| name_original(&member.copy, &error))?;
 
-    let (state, damage, source) = newest_copy(arguments, &member, read)?;
-    let revision = state.reader().revision();
-    write(state.reader().engine_view(), member.stamp().cluster, file)?;
-    let damage = damage.map(|place| place.to_string());
-    let json = json!({"file": file.to_string_lossy(), "revision": revision.0, "damage": damage, "set_aside": source});
-    let loss =
-        damage.map(|place| format!("The log is damaged: {place}. Later changes are lost.\n"));
-    let (loss, revision, file) = (loss.unwrap_or_default(), revision.0, file.display());
-    let source = source
-        .map(|path| format!("The newest data is in {path}, which the member has set aside.\n"))
-        .unwrap_or_default();
+    let unreadable = member.copy.unreadable.iter();
+    let unreadable = unreadable.map(|it| format!("A file is left out: {}", config::chain(it)));
+    let warnings: Vec<String> = unreadable.chain(loss.map(|it| it.to_string())).collect();
+    let revision = state.reader().revision().0;
+    let json = json!({
+        "file": file.to_string_lossy(),
+        "revision": revision,
+        "damage": loss.and_then(Loss::place).map(|place| place.to_string()),
+        "set_aside": source,
+        "warnings": warnings,
+    });
+
+    let file = file.display();
+    let source =
+        source.map(|it| format!("The newest data is in {it}, which the member has set aside."));
+    let remarks: String = source.into_iter().chain(warnings).map(|line| line + "\n").collect();
     let text = format!(
-        "{source}{loss}saved revision {revision} in {file}\n\
+        "{remarks}saved revision {revision} in {file}\n\
          Create a new cluster with it: metastore snapshot restore {file} --data-dir NEW\n"
     );
     Ok(Report { text, json }.output(arguments))
@@ -63,51 +75,73 @@ pub(super) fn run(arguments: &Arguments) -> Result<String> {
 
 /// A member that waits for a repair may have more in the files that it has set aside. The text is their path.
 fn newest_copy(
-    arguments: &Arguments,
-    member: &StoppedMember,
-    mut read: impl FnMut(&StoppedMember) -> Result<(State, Option<Place>)>,
-) -> Result<(State, Option<Place>, Option<String>)> {
-    let mut newest = read(member).map(|(state, damage)| (state, damage, None));
-    let is_fenced = member.data_dir.directory().fence.is_some();
-    let is_cut_off = |error: &anyhow::Error| {
-        error
-            .chain()
-            .filter_map(|it| it.downcast_ref())
-            .any(|it| Fault::of(it) == Some(Fault::StateLost))
-    };
-    if let (Err(error), Some(old)) =
-        (&newest, member.data_dir.set_aside_directories().iter().max().filter(|_| is_fenced))
-    {
+    path: &Path,
+    read: impl Fn(&Path) -> Result<Salvage>,
+) -> Result<(Salvage, Option<String>)> {
+    let mut newest = read(path)?;
+    if newest.member.data_dir.directory().fence.is_none() {
+        return Ok((newest, None));
+    }
+
+    let set_aside = Location::new(path).set_aside_directories();
+    let causes = newest.state.as_ref().err().into_iter().flat_map(anyhow::Error::chain);
+    let is_cut_off =
+        causes.filter_map(|it| it.downcast_ref()).any(|it| Fault::of(it) == Some(Fault::StateLost));
+    if let Some(old) = set_aside.iter().max().filter(|_| is_cut_off) {
         // An older release has set the state aside while the log was not mounted.
-        ensure!(
-            !is_cut_off(error),
+        bail!(
             "the log has later writes than the state in {0}: copy `snap` and any `rocksdb` from {0}/member/snap/db to {1}/member/snap/db, \
              and start the member or run this command again. To do without these writes, give it --data-dir {0}",
             old.display(),
-            member.data_dir.path().display()
+            path.display()
         );
     }
-    for path in member.data_dir.set_aside_directories().iter().filter(|_| is_fenced) {
-        let path = path.display().to_string();
-        let applied = newest.as_ref().map_or(LogIndex(0), |(state, ..)| state.applied());
-        match StoppedMember::open_at(arguments, &path).and_then(|old| read(&old)) {
-            Ok((state, damage)) if state.applied() > applied => {
-                newest = Ok((state, damage, Some(path)))
+
+    let mut source = None;
+    for path in set_aside {
+        let is_empty = newest.applied() == LogIndex(0);
+        match read(&path).with_context(|| format!("read {}", path.display())) {
+            Ok(old) if is_empty || old.applied() > newest.applied() => {
+                newest = old;
+                source = Some(path.display().to_string());
             }
             // A backup without these files would look complete.
-            Err(error) if applied == LogIndex(0) => {
-                newest = Err(error.context(format!("read {path}")))
-            }
+            Err(error) if is_empty => newest.state = Err(error),
             _ => {}
         }
     }
-    let newest = newest?;
-    ensure!(
-        newest.0.applied() > LogIndex(0),
-        "no data can be read in {}: use another member, or restore a backup",
-        member.data_dir.path().display()
+    Ok((newest, source))
+}
+
+/// The working copy is put on the disk of `file`.
+fn read(path: &Path, master: Option<&MasterKeys>, file: &Path) -> Result<Salvage> {
+    let read = |has_manifest: bool| {
+        let folder = Copies::near(file)?;
+        let copy = WorkingCopy::create(path, CopyPurpose::Salvage, &folder.0)?;
+        if !has_manifest {
+            copy.rebuild_manifest()?;
+        }
+        let mut member = StoppedMember::of(copy, folder, master)?;
+        anyhow::Ok(Salvage { state: newest_state(&mut member), member })
+    };
+
+    let Err(error) = stamp_of(path) else { return read(true) };
+    let lacks_manifest = matches!(
+        error.downcast_ref(),
+        Some(
+            DataDirError::ManifestLost { .. }
+                | DataDirError::ManifestDamaged { .. }
+                | DataDirError::File(_)
+        )
     );
-    Ok(newest)
+    let rebuilt = (lacks_manifest && master.is_none()).then(|| read(false).ok()).flatten();
+    rebuilt.filter(|it| it.applied() > LogIndex(0)).ok_or(error)
+}
+
+impl Salvage {
+    fn applied(&self) -> LogIndex {
+        self.state.as_ref().map_or(LogIndex(0), |(state, _)| state.applied())
+    }
 }
 
 fn write(view: Arc<dyn EngineView>, cluster: ClusterId, path: &Path) -> Result<()> {

@@ -11,12 +11,12 @@ use state::schema::{Table, meta};
 use storage::etcd::{EtcdImage, with_cluster_version};
 use storage::restore::Progress;
 
-use super::opened::master_keys;
 use super::progress::Reporter;
 use super::source::Source;
 use super::write_out::Report;
 use super::{keyspaces, snapshot_file};
 use crate::arguments::{Arguments, BadArguments};
+use crate::stopped::master_keys;
 
 pub(crate) fn run(arguments: &Arguments) -> Result<String> {
     let [source, target] = arguments.files() else {

@@ -11,10 +11,10 @@ use state::mvcc::hash::hash_kv;
 use state::{ClusterId, State};
 
 use super::keyspaces;
-use super::opened::master_keys;
 use super::source::inspect;
 use super::write_out::{Column, Format};
 use crate::arguments::Arguments;
+use crate::stopped::master_keys;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]

@@ -23,10 +23,10 @@ use state::{ClusterId, LeaseId, Revision, Version};
 use storage::restore::{BackupFormat, Progress};
 
 use super::keyspaces;
-use super::opened::master_keys;
 use super::progress::Reporter;
 use super::source::Source;
 use crate::arguments::{Arguments, BadArguments};
+use crate::stopped::master_keys;
 
 pub(crate) fn run(arguments: &Arguments) -> Result<String> {
     let keys = Keys::read(arguments)?;

@@ -1,20 +1,16 @@
-//! A backup that is open, and the keys to open one.
+//! A backup that is open.
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use anyhow::Result;
-use member::startup::encryption_key;
 use state::engine::EngineView;
 use state::{KeyspaceId, Revision};
-use storage::encryption::MasterKeys;
 use storage::restore::Backup;
 
 use super::replay::Replayed;
-use crate::arguments::{Arguments, KEY_FLAGS};
+use crate::stopped::Copies;
 
 const NEXT_WARNING: &str = "\nwarning: ";
 
@@ -78,19 +74,4 @@ impl Opened {
         let replayed = self.replayed.as_ref().map(|replayed| &replayed.view);
         Arc::clone(replayed.unwrap_or(&self.backup.view))
     }
-}
-
-/// A folder with copies of backups, which is deleted with this value.
-pub(crate) struct Copies(pub(crate) PathBuf);
-
-impl Drop for Copies {
-    fn drop(&mut self) {
-        // What remains is in the way of nothing, and has a name that says what it is.
-        let _ = std::fs::remove_dir_all(&self.0);
-    }
-}
-
-/// The keys for encrypted backups, if there are any.
-pub(crate) fn master_keys(arguments: &Arguments) -> Result<Option<MasterKeys>> {
-    encryption_key::read(arguments.config(&KEY_FLAGS, &[])?.config.encryption_key.as_ref())
 }

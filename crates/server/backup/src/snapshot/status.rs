@@ -14,10 +14,10 @@ use storage::etcd::EtcdStatus;
 use storage::restore::Backup;
 
 use super::keyspaces;
-use super::opened::master_keys;
 use super::source::inspect;
 use super::write_out::{Column, Format};
 use crate::arguments::Arguments;
+use crate::stopped::master_keys;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]

@@ -1,78 +1,141 @@
-//! The newest state of a stopped member: its saved state, and the entries of its log up to the first damaged one.
+//! The newest state of a stopped member. What keeps a startup from reading the working copy is
+//! removed from that copy, and reported as a [`Loss`].
+
+use std::iter;
 
 use anyhow::{Context as _, Result, ensure};
-use member::startup::{SavedState, engine_state};
-use replication::consensus::{self, Restart};
-use replication::messages::EntryId;
-use replication::replay::ReplayedState;
-use replication::wal::CheckedLog;
+use config::Engine;
+use member::applier::engines;
+use member::startup::{LogFault, SavedState, log, read_log};
+use replication::consensus::OpenError;
 use replication::wal::replay::Place;
-use state::State;
-use state::alarms::Quota;
-use storage::data_dir::Stamp;
+use replication::wal::{CheckedLog, ReplayError};
+use state::{LogIndex, State};
+use storage::log_start::{LogStartError, Segments};
 
-use super::StoppedMember;
-use super::log_files::{LogFiles, damaged_place};
+use super::{StoppedMember, consensus_config};
 
-/// Applies the log of `member` to the saved state of `copy`, and also returns where it is damaged.
-/// That includes the last entries, which are not known to be committed but were perhaps acknowledged.
-pub(crate) fn newest_state(
-    member: &StoppedMember,
-    copy: &StoppedMember,
-) -> Result<(State, Option<Place>)> {
-    let (log, damage) = readable_log(member)?;
-    let mark = log.as_ref().map_or(Ok(None), CheckedLog::snapshot).context("read the log")?;
-    let SavedState { mut state, older, missing, .. } =
-        SavedState::open(&copy.config, &copy.data_dir, Quota(None), mark, &mut |_| {})?;
-    ensure!(missing.is_none(), "the snapshot that the log continues after is missing or damaged");
-    ensure!(
-        state.applied().0 > 0 || !member.data_dir.marks().has_given_up_state(),
-        "this member has deleted its data to make room for that of the leader: use another member"
-    );
-    if let Some(log) = log {
-        state = replay(member, log, state, older)?;
-    }
-    Ok((state, damage))
+/// Why a state may lack acknowledged writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Loss {
+    #[error("The log is damaged: {0}. Later changes are lost.")]
+    Damage(Place),
+    #[error("The log is cut off: {0}. Later changes are lost.")]
+    Short(Place),
+    #[error("The log is lost. The changes after the saved state are missing.")]
+    NoLog,
+    #[error("The log does not continue the saved state. Later changes are lost.")]
+    Gap,
+    #[error(
+        "The log was read from its copy, which is not synced. The last changes may be missing."
+    )]
+    CopiedLog,
 }
 
-/// The log up to the first damage, and where that is.
-fn readable_log(member: &StoppedMember) -> Result<(Option<CheckedLog<LogFiles>>, Option<Place>)> {
-    let mut end: Option<Place> = None;
-    loop {
-        let files = member.log_files();
-        let files = match end {
-            Some(end) => files.until(end),
-            None => files,
-        };
-        let error = match member.check_log(files) {
-            Ok(log) => return Ok((log, end)),
-            Err(error) => error,
-        };
-        // Each attempt reads less, so that they come to an end.
-        let order = |place: Place| (place.segment.0, place.offset);
-        match damaged_place(&error) {
-            Some(place) if end.is_none_or(|end| order(place) < order(end)) => end = Some(place),
-            _ => return Err(error).context("read the log"),
+impl Loss {
+    pub(crate) fn place(self) -> Option<Place> {
+        match self {
+            Loss::Damage(place) | Loss::Short(place) => Some(place),
+            Loss::NoLog | Loss::Gap | Loss::CopiedLog => None,
         }
     }
 }
 
-/// Applies what the state lacks.
+/// Applies the log to the saved state. That includes the last entries, which are not known to be
+/// committed but were perhaps acknowledged.
+pub(crate) fn newest_state(member: &mut StoppedMember) -> Result<(State, Option<Loss>)> {
+    member.copy.rebuild_current(&member.data_dir)?;
+    let (log, loss) = readable_log(member)?;
+    let saved = saved_state(member, log.as_ref())?;
+
+    let has_data = saved.state.applied() > LogIndex(0);
+    ensure!(
+        has_data || saved.missing.is_none(),
+        "the snapshot that the log continues after is missing or damaged"
+    );
+    ensure!(
+        has_data || !member.data_dir.marks().has_given_up_state(),
+        "this member has deleted its data to make room for that of the leader: use another member"
+    );
+    let Some(log) = log else { return Ok((saved.state, loss.or(Some(Loss::NoLog)))) };
+    if saved.missing.is_some() {
+        return Ok((saved.state, Some(Loss::Gap)));
+    }
+
+    let (state, has_gap) = replay(member, saved, log)?;
+    Ok((state, has_gap.then_some(Loss::Gap).or(loss)))
+}
+
+/// Cuts the log until it can be read.
+fn readable_log(
+    member: &mut StoppedMember,
+) -> Result<(Option<CheckedLog<Segments>>, Option<Loss>)> {
+    let mut loss = member.copy.has_copied_log.then_some(Loss::CopiedLog);
+    loop {
+        let LogFault { error, last } = match read_log(&member.config, &mut member.data_dir) {
+            Ok(log) => return Ok((log, loss)),
+            Err(fault) => fault,
+        };
+        let found = match error {
+            LogStartError::Short(place) => Some(Loss::Short(place)),
+            LogStartError::Read(ReplayError::Record { place, .. }) => Some(Loss::Damage(place)),
+            LogStartError::Read(ReplayError::Read { segment, .. }) => {
+                Some(Loss::Damage(Place { segment, offset: 0 }))
+            }
+            _ => last.map(Loss::Damage),
+        };
+
+        // Each attempt reads less, so that they come to an end.
+        let order = |place: Place| (place.segment, place.offset);
+        let is_earlier =
+            |place: &Place| loss.and_then(Loss::place).is_none_or(|end| order(*place) < order(end));
+        let end = found.and_then(Loss::place).filter(is_earlier).ok_or(error);
+        member.copy.cut_log(&member.data_dir, end.context("read the log")?)?;
+        loss = found;
+    }
+}
+
+fn saved_state(member: &StoppedMember, log: Option<&CheckedLog<Segments>>) -> Result<SavedState> {
+    let StoppedMember { config, data_dir, .. } = member;
+    // The memory engine does without a damaged snapshot by itself.
+    let is_needless = config.engine != Engine::Memory && log::is_whole(config, data_dir);
+    if is_needless && !engines::verify(config, data_dir).is_ok_and(|_| has_data(member)) {
+        data_dir.remove_rocksdb()?;
+    }
+
+    let mark = log.map_or(Ok(None), CheckedLog::snapshot).context("read the log")?;
+    SavedState::read(config, data_dir)?.install(config, data_dir, mark, &mut |_| {})
+}
+
+fn has_data(member: &StoppedMember) -> bool {
+    SavedState::read(&member.config, &member.data_dir).is_ok_and(|it| it.state.applied().0 > 0)
+}
+
+/// Also returns whether entries are missing between the state and the log.
 fn replay(
     member: &StoppedMember,
-    log: CheckedLog<LogFiles>,
-    state: State,
-    older: Option<EntryId>,
-) -> Result<State> {
-    let Stamp { cluster, member: id, .. } = *member.stamp();
-    let config = consensus::Config::new(cluster, id, 0);
-    let mut restart = Restart::new(config, log, engine_state(&state)?, older);
-    let mut replayed = ReplayedState::new(state);
-    while let Some(entry) = restart.next_committed().context("replay the log")? {
-        replayed.apply(entry).context("replay the log")?;
-    }
-    for entry in restart.rest().context("replay the log")? {
-        replayed.apply(entry).context("replay the log")?;
-    }
-    replayed.finish().context("replay the log")
+    saved: SavedState,
+    log: CheckedLog<Segments>,
+) -> Result<(State, bool)> {
+    let applied = saved.state.applied();
+    let mut restart = Some(saved.restart(consensus_config(&member.data_dir), log)?);
+    let mut rest = Vec::new().into_iter();
+    let mut next = || -> Result<_, OpenError> {
+        if let Some(entry) = restart.as_mut().map_or(Ok(None), |it| it.next_committed())? {
+            return Ok(Some(entry));
+        }
+        if let Some(restart) = restart.take() {
+            rest = restart.rest()?.into_iter();
+        }
+        Ok(rest.next())
+    };
+
+    let first = match next() {
+        Err(OpenError::LogAhead { .. }) if applied > LogIndex(0) => return Ok((saved.state, true)),
+        first => first.context("replay the log")?,
+    };
+
+    let later = iter::from_fn(|| next().context("replay the log").transpose());
+    let saved = saved.open_for_writing(&member.config, &member.data_dir)?;
+    Ok((saved.apply(&mut first.map(Ok).into_iter().chain(later))?, false))
 }

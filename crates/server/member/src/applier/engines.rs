@@ -7,6 +7,7 @@
 //!
 //! Only this file knows which engine is in use. The rest of the member has an [`Engine`] and a [`SaveMethod`].
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use anyhow::{Result, bail};
@@ -23,6 +24,7 @@ use state::view::Reader;
 use state::{ClusterId, FormatLevel};
 use storage::data_dir::DataDir;
 use storage::files::FileError;
+use storage::read_back::Damage;
 use storage::snapshots::{SnapshotFiles, SnapshotName};
 
 use super::snapshot_method::SnapshotMethod;
@@ -63,6 +65,52 @@ pub fn open(config: &Config, data_dir: &DataDir) -> Result<OpenEngine> {
         #[cfg(feature = "rocksdb")]
         config::Engine::RocksDb => rocks::open(config, data_dir),
     }
+}
+
+/// The same without changing the files. Only the memory engine takes commits then.
+pub(crate) fn read(config: &Config, data_dir: &Arc<DataDir>) -> Result<OpenEngine> {
+    match config.engine {
+        config::Engine::Memory => open_memory(config, data_dir),
+        #[cfg(feature = "rocksdb")]
+        config::Engine::RocksDb => {
+            let mut opened = empty(config, data_dir)?;
+            if let Some(engine) = rocks::read(config, data_dir)? {
+                opened.engine = Box::new(engine);
+            }
+            Ok(opened)
+        }
+    }
+}
+
+/// An engine without data, whatever the files hold.
+pub(crate) fn empty(config: &Config, data_dir: &Arc<DataDir>) -> Result<OpenEngine> {
+    let save_method: Arc<dyn SaveMethod> = match config.engine {
+        config::Engine::Memory => Arc::new(SnapshotMethod::new(
+            Arc::new(SnapshotFiles::of(data_dir)?),
+            data_dir.stamp().cluster,
+            config.log.snapshot_after_bytes,
+        )),
+        #[cfg(feature = "rocksdb")]
+        config::Engine::RocksDb => Arc::new(super::unused_files::UnusedFiles {
+            data_dir: Arc::clone(data_dir),
+            reserve_bytes: super::flush_method::reserve_bytes(config),
+        }),
+    };
+    let engine = Box::new(MemoryEngine::new());
+    Ok(OpenEngine { engine, save_method, older: None, damaged: Vec::new() })
+}
+
+/// Reads the files to their ends, and changes none. Returns the damaged snapshot files, which a
+/// member may not need.
+///
+/// # Errors
+/// RocksDB is damaged, or a file cannot be read.
+pub fn verify(config: &Config, data_dir: &Arc<DataDir>) -> Result<Vec<Damage>> {
+    #[cfg(feature = "rocksdb")]
+    if config.engine == config::Engine::RocksDb {
+        rocks::read(config, data_dir)?.map_or(Ok(()), |engine| engine.verify())?;
+    }
+    empty(config, data_dir)?.save_method.read_back(&mut |_| ControlFlow::Continue(()))
 }
 
 /// Replaces the state of the engine by snapshots that other members have sent.
@@ -257,6 +305,17 @@ pub(crate) mod rocks {
         Ok(opened)
     }
 
+    pub(super) fn read(config: &Config, data_dir: &DataDir) -> Result<Option<RocksEngine>> {
+        let options = options(config);
+        let read =
+            || RocksEngine::read(&data_dir.rocksdb()?, &options, owner(data_dir), data_dir.keys());
+
+        match read()? {
+            None if data_dir.take_back_rocksdb()? => Ok(read()?),
+            found => Ok(found),
+        }
+    }
+
     /// Fills a new folder from a snapshot file, which is not needed after that. Files of RocksDB are moved instead.
     pub(crate) fn install(
         config: &Config,
@@ -300,10 +359,16 @@ pub(crate) mod rocks {
         data_dir: &DataDir,
         path: &Path,
     ) -> Result<RocksEngine, OpenError> {
-        let stamp = data_dir.stamp();
-        let owner = Owner { cluster: stamp.cluster, member: stamp.member };
+        RocksEngine::open_with(path, &options(config), owner(data_dir), data_dir.keys())
+    }
+
+    fn owner(data_dir: &DataDir) -> Owner {
+        Owner { cluster: data_dir.stamp().cluster, member: data_dir.stamp().member }
+    }
+
+    fn options(config: &Config) -> RocksOptions {
         let settings = config.rocksdb;
-        let options = RocksOptions {
+        RocksOptions {
             cache_bytes: settings.cache_bytes,
             write_buffer_bytes: settings.write_buffer_bytes,
             bloom_bits: settings.bloom_bits,
@@ -315,8 +380,7 @@ pub(crate) mod rocks {
             background_jobs: settings.background_jobs,
             open_files: FileShares::new(config).tables,
             ..RocksOptions::default()
-        };
-        RocksEngine::open_with(path, &options, owner, data_dir.keys())
+        }
     }
 
     fn open_in(config: &Config, data_dir: &DataDir, path: PathBuf) -> Result<OpenEngine> {

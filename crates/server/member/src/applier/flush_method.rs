@@ -35,7 +35,7 @@ pub(crate) struct FlushMethod {
     buffer_bytes: u64,
     /// Each compaction that runs needs free space for its output.
     compactions_max: u64,
-    segment_bytes: u64,
+    reserve_bytes: u64,
 }
 
 impl FlushMethod {
@@ -47,9 +47,15 @@ impl FlushMethod {
             path,
             buffer_bytes: config.rocksdb.write_buffer_bytes,
             compactions_max: config.rocksdb.compactions_max().into(),
-            segment_bytes: config.log.segment_bytes,
+            reserve_bytes: reserve_bytes(config),
         }
     }
+}
+
+/// RocksDB repeats a failed flush only with room for a write buffer, and the log may take its two
+/// spares first.
+pub(super) fn reserve_bytes(config: &Config) -> u64 {
+    config.rocksdb.write_buffer_bytes + 2 * config.log.segment_bytes
 }
 
 impl SaveMethod for FlushMethod {
@@ -143,9 +149,8 @@ impl SaveMethod for FlushMethod {
         3 * key_count.min(data.versions) * change_bytes.div_ceil(data.versions.max(1))
     }
 
-    /// RocksDB repeats a failed flush only with room for a write buffer, and the log may take its two spares first.
     fn reserve_bytes(&self) -> u64 {
-        self.buffer_bytes + 2 * self.segment_bytes
+        self.reserve_bytes
     }
 
     fn set_reserve(&self, reserve: Arc<Reserve>) {

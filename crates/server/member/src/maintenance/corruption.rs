@@ -49,7 +49,7 @@ pub fn check_at_start<'a>(
 ) -> BoxFuture<'a, Result<()>> {
     Box::pin(async move {
         let is_required = handle.config().comparisons.at_start;
-        let is_repairing = data_dir.outvoted_repair()?.is_some();
+        let is_repairing = data_dir.outvoted_repair().is_some();
         if !(is_required || is_repairing || handle.has_corrupt_alarm()) {
             // No alarm remembers that a learner differs. One that is cut off must still start.
             let patience = handle.config().raft.election;
@@ -67,7 +67,7 @@ pub fn check_at_start<'a>(
         }
         match standing {
             Standing::Confirmed | Standing::SameHistory => {
-                if data_dir.outvoted_repair()?.is_some() {
+                if data_dir.outvoted_repair().is_some() {
                     finish_repair(handle, data_dir).await?;
                 }
                 if is_required && handle.members().len() > 1 {
@@ -220,7 +220,7 @@ impl Monitor {
     /// Whether an examination can change what this member does.
     fn is_in_doubt(&self) -> Result<bool> {
         Ok(match self.handle.is_fenced() {
-            true => is_automatic(&self.handle) || self.data_dir.outvoted_repair()?.is_some(),
+            true => is_automatic(&self.handle) || self.data_dir.outvoted_repair().is_some(),
             false => self.handle.has_corrupt_alarm() && !self.is_alarm_refuted,
         })
     }
@@ -234,9 +234,7 @@ impl Monitor {
         }
         match standing {
             Standing::Minority | Standing::Outvoted => fence(handle),
-            Standing::Confirmed | Standing::SameHistory
-                if data_dir.outvoted_repair()?.is_some() =>
-            {
+            Standing::Confirmed | Standing::SameHistory if data_dir.outvoted_repair().is_some() => {
                 finish_repair(handle, data_dir).await?;
             }
             Standing::Confirmed => {

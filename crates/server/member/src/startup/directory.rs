@@ -12,15 +12,15 @@ use prost::Message;
 use replication::repair::Directory;
 use replication::wal::LogEnd;
 use start_plan::{Entry, Files, Log};
-use state::alarms::Quota;
 use state::members::Member;
 use state::repair::{Cause, DirectoryId};
-use state::{ClusterId, FormatLevel, LogIndex, MemberId, State};
+use state::{ClusterId, FormatLevel, LogIndex, MemberId};
 use storage::data_dir::{DataDir, Layout, Stamp};
 
 use super::load::consensus_config;
 use super::log::{self, with_log};
 use super::repair::{self, old_files};
+use super::saved_state::SavedState;
 use super::steps::Startup;
 use super::{disk_room, engine_choice, exclusive, inspection, location};
 use crate::applier::engines;
@@ -135,10 +135,14 @@ impl Startup {
 }
 
 /// `None` if the damage hides it.
-fn end_of_log(config: &Config, data_dir: &DataDir) -> Option<LogEnd> {
+fn end_of_log(config: &Config, data_dir: &Arc<DataDir>) -> Option<LogEnd> {
     let config =
         engines::configure(config, engine_choice::recorded(config, data_dir.stamp()).ok()?);
+    if let Ok(Some(log)) = log::check(&config, data_dir) {
+        log::check_recorded(data_dir, &log).ok()?;
+    }
+
     let search = log::folder(&config, data_dir).search_end()?;
-    let state = State::open(engines::open(&config, data_dir).ok()?.engine, Quota(None)).ok()?;
+    let state = SavedState::read(&config, data_dir).ok()?.state;
     search.finish(&state.tables().terms, state.applied())
 }

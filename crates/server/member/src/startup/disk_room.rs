@@ -10,7 +10,7 @@ use storage::data_dir::DataDir;
 use storage::snapshots::SnapshotFiles;
 use storage::volume::{Volume, adjust_startup_space, settle};
 
-use super::log;
+use super::{location, log};
 use crate::applier::snapshot_method::keep_only;
 
 /// A volume holds at least this many log segments or write buffers. A member needs about twenty apart from its data.
@@ -56,6 +56,20 @@ pub(super) fn prepare(config: &Config, data_dir: &DataDir) -> Config {
     }
     fitted.log.segment_bytes = segment_bytes;
     fitted
+}
+
+/// Why a process could not begin a new log. With its `locked` directory, it frees spare files for
+/// that.
+pub(super) fn lack_of_room(config: &Config, locked: Option<&DataDir>) -> Option<String> {
+    let check = || location(config).check_room(FREE_SEGMENTS * SEGMENT_BYTES_MIN);
+    if let Some(data_dir) = locked.filter(|_| check().is_err_and(|it| it.is_lack_of_room())) {
+        // The second check reports what remains.
+        let _ = adjust_startup_space(&data_dir.snapshots(), &data_dir.log());
+        let _ = log::folder(config, data_dir).trim(&[]);
+        settle(&data_dir.log());
+    }
+
+    check().err().map(|error| format!("{error}: {}", error.source))
 }
 
 /// Returns `config` with a write buffer that fits the volume, and with the defaults for the data that it can hold.

@@ -3,23 +3,25 @@
 use std::collections::BTreeSet;
 use std::error::Error;
 use std::io;
+use std::sync::Arc;
 
 use anyhow::{Result, anyhow};
 use config::{Config, InitialCluster};
 
 use replication::messages::{Fatal, SegmentId};
+use replication::wal::replay::Place;
 use replication::wal::{CheckedLog, ReplayError};
 use start_plan::{Fault, Files, Flags, Founder, InitialState, Listed, Log};
-use state::alarms::Quota;
 use state::engine::EngineError;
 use state::repair::DirectoryId;
-use state::{FormatLevel, LogIndex, State};
+use state::{FormatLevel, LogIndex};
 use storage::data_dir::{DataDir, DataDirError, Layout};
 use storage::encryption::MasterKeys;
 use storage::log_start::{LogMarker as _, LogStartError, Segments};
 
 use super::log::{self, log_error, with_log};
-use super::{engine_choice, location};
+use super::saved_state::SavedState;
+use super::{engine_choice, exclusive, location};
 use crate::applier::engines;
 use crate::capacity::TooLarge;
 use crate::cluster::ask::texts;
@@ -83,7 +85,7 @@ pub(super) fn objections(config: &Config, flags: &Flags) -> Result<BTreeSet<Stri
 }
 
 /// Locks the directory of a member, if there is one.
-pub(super) fn lock(config: &Config, master: Option<&MasterKeys>) -> Result<Option<DataDir>> {
+pub(super) fn lock(config: &Config, master: Option<&MasterKeys>) -> Result<Option<Arc<DataDir>>> {
     let Some(stamp) = DataDir::stamp_of(&config.data_dir)? else {
         // The disk of the data directory may not be mounted. To report no data would let the others bootstrap.
         return match DataDir::refuse_content(location(config)) {
@@ -93,7 +95,8 @@ pub(super) fn lock(config: &Config, master: Option<&MasterKeys>) -> Result<Optio
     };
     engine_choice::recorded(config, &stamp)?;
     DataDir::reject_shared_log(location(config))?;
-    let open = |master| DataDir::open_at(location(config), Layout::Member, &stamp, master);
+    let open =
+        |master| DataDir::open_at(location(config), Layout::Member, &stamp, master).map(Arc::new);
     let error = match open(master) {
         Err(error @ DataDirError::NotEncrypted { .. }) => error,
         opened => return Ok(Some(opened?)),
@@ -111,15 +114,15 @@ pub(super) fn lock(config: &Config, master: Option<&MasterKeys>) -> Result<Optio
 /// Also returns the log, if it was read and can be used.
 pub(super) fn inspect(
     config: &Config,
-    data_dir: &mut DataDir,
+    data_dir: &mut Arc<DataDir>,
 ) -> Result<(Files, Option<CheckedLog<Segments>>)> {
     data_dir.clean_mirror()?;
     if data_dir.is_setting_aside() {
         return Ok((describe(data_dir, Log::Unborn)?, None));
     }
     let config = &engines::configure(config, engine_choice::recorded(config, data_dir.stamp())?);
-    let (found, log) = match check_log(config, data_dir) {
-        Ok(Some(log)) if data_dir.is_other_log(log.salt()) => (Log::Other, None),
+    let (found, log) = match read_log(config, data_dir).map_err(|fault| fault.error) {
+        Err(LogStartError::Other) => (Log::Other, None),
         Ok(Some(log)) if data_dir.directory().fence.is_some() => {
             (if log.is_blank() { Log::Blank } else { Log::Sound }, None)
         }
@@ -134,7 +137,7 @@ pub(super) fn inspect(
             (Log::Unmounted(format!("{:#}", log_error(LogStartError::Lost, data_dir))), None)
         }
         Ok(None) => (Log::Damaged(log::finding(&log_error(LogStartError::Lost, data_dir))), None),
-        Err(error) if damaged_segment(&error).is_some() => {
+        Err(error) if damaged_place(&error).is_some() => {
             (Log::Damaged(log::finding(&log_error(error, data_dir))), None)
         }
         Err(error) => return Err(log_error(error, data_dir)),
@@ -163,27 +166,45 @@ pub(super) fn describe(data_dir: &DataDir, log: Log) -> Result<Files> {
     })
 }
 
-/// Does without damaged segments whose entries the saved state has. They were kept only for other members.
-fn check_log(
+/// Why a log cannot be used.
+#[derive(Debug)]
+pub struct LogFault {
+    /// The first error.
+    pub error: LogStartError,
+    /// The last damage, if the error is one. The log may be usable up to there.
+    pub last: Option<Place>,
+}
+
+/// Reads the log as far back as it is needed. Returns `None` if there is none.
+///
+/// It does without damaged segments whose entries the saved state has, and raises the
+/// [floor](DataDir::log_floor) for that. They were kept only for other members.
+///
+/// # Errors
+/// The log is damaged, is another one, or cannot be read.
+pub fn read_log(
     config: &Config,
-    data_dir: &mut DataDir,
-) -> Result<Option<CheckedLog<Segments>>, LogStartError> {
-    let check = |data_dir: &mut DataDir, floor| {
-        data_dir.set_log_floor(floor);
-        with_log(config, data_dir, |log| log.check())
+    data_dir: &mut Arc<DataDir>,
+) -> Result<Option<CheckedLog<Segments>>, LogFault> {
+    let check = |data_dir: &mut Arc<DataDir>, floor| {
+        exclusive(data_dir).set_log_floor(floor);
+        let log = with_log(config, data_dir, |log| log.check());
+        log.and_then(|log| {
+            log.map(|it| log::check_recorded(data_dir, &it).map(|()| it)).transpose()
+        })
+        .map_err(|error| LogFault { last: damaged_place(&error), error })
     };
-    let error = match check(data_dir, SegmentId::default()) {
-        Err(error) => error,
+    let mut fault = match check(data_dir, SegmentId::default()) {
+        Err(fault) => fault,
         checked => return checked,
     };
-    let segments = log::folder(config, data_dir).segments().unwrap_or_default();
-    let mut damaged = damaged_segment(&error);
-    for floor in segments {
-        if damaged.is_none_or(|damaged| floor <= damaged) {
+
+    for floor in log::folder(config, data_dir).segments().unwrap_or_default() {
+        if fault.last.is_none_or(|damaged| floor <= damaged.segment) {
             continue;
         }
         match check(data_dir, floor) {
-            Err(error) => damaged = damaged_segment(&error),
+            Err(later) => fault.last = later.last.or(fault.last),
             Ok(rest) => {
                 let first = rest.and_then(CheckedLog::first_committed);
                 if first.is_none_or(|first| {
@@ -193,30 +214,28 @@ fn check_log(
                 }
                 tracing::warn!(
                     "the saved state has the entries of a damaged file, which is removed: {:#}",
-                    anyhow::Error::new(error)
+                    anyhow::Error::new(fault.error)
                 );
                 return check(data_dir, floor);
             }
         }
     }
-    data_dir.set_log_floor(SegmentId::default());
-    Err(error)
+
+    exclusive(data_dir).set_log_floor(SegmentId::default());
+    Err(fault)
 }
 
-fn damaged_segment(error: &LogStartError) -> Option<SegmentId> {
-    match error {
-        LogStartError::Read(ReplayError::Rot(place)) => Some(place.segment),
-        LogStartError::Read(ReplayError::Missing(segment)) => Some(*segment),
+fn damaged_place(error: &LogStartError) -> Option<Place> {
+    match *error {
+        LogStartError::Read(ReplayError::Rot(place)) | LogStartError::Short(place) => Some(place),
+        LogStartError::Read(ReplayError::Missing(segment)) => Some(Place { segment, offset: 0 }),
         _ => None,
     }
 }
 
 /// The last entry of the saved state; `None` if that cannot be read.
-fn saved_index(config: &Config, data_dir: &DataDir) -> Option<LogIndex> {
-    if !data_dir.has_state_files() {
-        return Some(LogIndex(0));
-    }
-    Some(State::open(engines::open(config, data_dir).ok()?.engine, Quota(None)).ok()?.applied())
+fn saved_index(config: &Config, data_dir: &Arc<DataDir>) -> Option<LogIndex> {
+    Some(SavedState::read(config, data_dir).ok()?.state.applied())
 }
 
 /// What an error of loading says about the files; `None` if it is no damage. The manifest and the key have opened by then, so a failed

@@ -9,16 +9,15 @@
 
 use std::sync::Arc;
 use std::time::Instant;
+use std::{iter, slice};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use config::Config;
-use replication::consensus::{self, Consensus, EngineState, LostTables, OpenError, Restart};
+use replication::consensus::{self, Consensus, LostTables, OpenError, Restart};
 use replication::messages::{ConsensusInput, EntryId};
-use replication::replay::ReplayedState;
 use replication::wal::{CheckedLog, SnapshotMark};
 use start_plan::{Replay, Replayed};
 use state::State;
-use state::alarms::Quota;
 use state::apply::CommittedEntry;
 use state::repair::Cause;
 use state::view::Tables;
@@ -31,7 +30,6 @@ use storage::snapshots::SnapshotFiles;
 use super::location;
 use super::log::{self, AdvisedError, log_error};
 use super::saved_state::SavedState;
-use crate::applier::engines;
 use crate::applier::state_saver::StateSaver;
 use crate::applier::volumes::Volumes;
 use crate::capacity::{Capacity, DataSize};
@@ -71,62 +69,40 @@ pub(super) fn load(
     log: Option<CheckedLog<Segments>>,
     options: LoadOptions,
 ) -> Result<(Machines, Replayed)> {
-    let (SavedState { state, save_method, older, damaged, mut missing, .. }, log) =
-        open_data(config, data_dir, log)?;
-    // With the size of the saved data: the replay adds to it.
-    let saved_bytes = state.reader().published().size.in_use_bytes;
-    let volumes = Volumes::new(
-        data_dir.snapshots(),
-        data_dir.log(),
-        config.log.segment_bytes,
-        save_method.reserve_bytes(),
-    );
-    let mut state_saver = StateSaver::new(core.clone(), save_method, saved_bytes, volumes);
+    let mut is_state_lost = options.replay == Replay::StateLost;
+    if is_state_lost && config.engine != config::Engine::Memory && log::is_whole(config, data_dir) {
+        tracing::warn!("the log has all entries: building the data again from them");
+        data_dir.remove_rocksdb()?;
+        is_state_lost = false;
+    }
+
+    let open = if is_state_lost { SavedState::empty } else { SavedState::read };
+    let (saved, log) = open_data(config, data_dir, open(config, data_dir)?, log)?;
     adopt_log(data_dir, &log)?;
+    if saved.state.applied().0 > 0 {
+        data_dir.marks().note_new_state()?;
+        is_state_lost = false;
+    }
+
     // A snapshot that was damaged on its way here is sent again without a repair.
     let was_installed = |mark: &SnapshotMark| {
-        data_dir.damaged_rocksdb().is_some() || damaged.iter().any(|name| name.index.0 > mark.index)
+        data_dir.known_peers().index >= mark.index
+            || saved.damaged.iter().any(|name| name.index.0 > mark.index)
     };
-    if state.applied().0 > 0 {
-        data_dir.marks().note_new_state()?;
-    }
-    let cause =
-        if data_dir.marks().has_given_up_state() { Cause::NoRoom } else { Cause::DataDamaged };
-    let is_state_lost = cause == Cause::NoRoom
-        || options.replay == Replay::StateLost
-        || missing.as_ref().is_some_and(was_installed) && options.may_repair;
-    let mut settings = consensus_config(config, data_dir)?;
-    if is_state_lost {
-        missing = Some(lost_state(config, data_dir, &mut settings)?);
-    }
-    let (missing_snapshot, lost_tables) = (
-        missing.as_ref().map(SnapshotMark::entry),
-        settings.lost_tables.as_ref().map(LostTables::tables),
-    );
-    let (state, mut consensus, replayed) = match missing {
-        None => {
-            let restart = Restart::new(settings, log, engine_state(&state)?, older);
-            replay(config, data_dir, state, (restart, options.replay), &mut state_saver)?
-        }
-        Some(mark) => {
-            let consensus = start_without_snapshot(config, data_dir, settings, &state, log, mark)?;
-            (state, consensus, Replayed::default())
-        }
+    is_state_lost |= options.may_repair && saved.missing.as_ref().is_some_and(was_installed);
+    let cause = match data_dir.marks().has_given_up_state() {
+        true => Some(Cause::NoRoom),
+        false => is_state_lost.then_some(Cause::DataDamaged),
     };
-    state_saver.outlast_full_disk();
-    consensus.set_tables(Arc::clone(state.tables()));
-    // They were not needed. Under their names they would count among the snapshots to keep, and sound ones
-    // would be removed in their place.
-    damaged.into_iter().try_for_each(|name| SnapshotFiles::of(data_dir)?.set_aside(name))?;
-    // A snapshot and the log have just proved to contain everything.
-    if config.engine == config::Engine::Memory && missing_snapshot.is_none() {
-        data_dir.remove_rocksdb()?;
-    }
-    if is_state_lost {
-        // The caller holds the receiver.
-        let _ = core.send(CoreInput::Consensus([ConsensusInput::ReplaceState(cause)].into()));
-    }
-    Ok((Machines { state, consensus, state_saver, missing_snapshot, lost_tables }, replayed))
+
+    let loader = Loader { config, data_dir, core };
+    let (mut machines, replayed) = match cause.is_some() || saved.missing.is_some() {
+        true => (loader.without_state(saved, log, cause)?, Replayed::default()),
+        false => loader.replay(saved, log, options.replay)?,
+    };
+    machines.state_saver.outlast_full_disk();
+    machines.consensus.set_tables(Arc::clone(machines.state.tables()));
+    Ok((machines, replayed))
 }
 
 /// From now on the directory and its marks belong to this log.
@@ -164,21 +140,19 @@ fn lost_state(
     Ok(mark)
 }
 
-/// Opens the saved state, and finishes the installation of a snapshot that a stop has interrupted.
+/// Finishes the installation of a snapshot that a stop has interrupted.
 fn open_data(
     config: &Config,
     data_dir: &Arc<DataDir>,
+    saved: SavedState,
     log: Option<CheckedLog<Segments>>,
 ) -> Result<(SavedState, CheckedLog<Segments>)> {
     let log = log.map_or_else(|| log::check(config, data_dir), |log| Ok(Some(log)))?;
     let mut log = log.ok_or_else(|| log_error(LogStartError::Lost, data_dir))?;
     log::confirm_large_tail(config, data_dir, &mut log);
+
     let mark = log.snapshot().map_err(|error| log_error(error.into(), data_dir))?;
-    let quota = Quota(config.limits.quota_bytes);
-    let mut saved = SavedState::open(config, data_dir, quota, mark, &mut log_installation())?;
-    if let Some(replaced) = saved.replaced.take() {
-        replaced.discard();
-    }
+    let saved = saved.install(config, data_dir, mark, &mut log_installation())?;
     SnapshotFiles::of(data_dir)?.discard_received()?;
     Ok((saved, log))
 }
@@ -189,104 +163,212 @@ pub(super) fn newest_data(
     config: &Config,
     data_dir: &Arc<DataDir>,
 ) -> Result<Arc<dyn state::engine::EngineView>> {
-    let (SavedState { mut state, save_method, missing, .. }, log) =
-        open_data(config, data_dir, None)?;
-    if missing.is_none() {
-        let saved = engine_state(&state)?;
-        let mut restart = Restart::new(consensus_config(config, data_dir)?, log, saved, None);
-        state = apply_committed(config, data_dir, state, &mut restart, |_| {})?;
+    let (saved, log) = open_data(config, data_dir, SavedState::read(config, data_dir)?, None)?;
+    if saved.missing.is_some() {
+        return Ok(saved.state.reader().engine_view());
     }
+
+    let mut restart = saved.restart(consensus_config(config, data_dir)?, log)?;
+    let mut entries = committed(config, data_dir, &mut restart);
+    let Some(first) = entries.next().transpose()? else {
+        return Ok(saved.state.reader().engine_view());
+    };
+
+    let saved = saved.open_for_writing(config, data_dir)?;
+    let save_method = Arc::clone(&saved.save_method);
+    let state = apply(config, saved, &mut iter::once(Ok(first)).chain(entries))?;
     save_method.close();
     Ok(state.reader().engine_view())
 }
 
-/// Applies what the log holds as committed after the saved state, and starts consensus on the rest.
-fn replay(
+#[derive(Clone, Copy)]
+struct Loader<'a> {
+    config: &'a Config,
+    data_dir: &'a Arc<DataDir>,
+    core: &'a CoreSender,
+}
+
+impl Loader<'_> {
+    /// Applies what the log holds as committed after the saved state, and starts the consensus on
+    /// the rest.
+    fn replay(
+        self,
+        mut saved: SavedState,
+        log: CheckedLog<Segments>,
+        replay: Replay,
+    ) -> Result<(Machines, Replayed)> {
+        let Loader { config, data_dir, .. } = self;
+        let saved_index = saved.state.applied();
+        let damaged = std::mem::take(&mut saved.damaged);
+        let mut restart = saved.restart(consensus_config(config, data_dir)?, log)?;
+
+        // Either the first entry or the end of the log shows that the two fit together.
+        let first = match replay {
+            Replay::Deferred => None,
+            _ => committed(config, data_dir, &mut restart).next().transpose()?,
+        };
+        let (applied, started);
+        if let Some(first) = first {
+            let rest = committed(config, data_dir, &mut restart);
+            applied = self.apply(saved, &mut iter::once(Ok(first)).chain(rest), replay)?;
+            started = self.start_consensus(restart)?;
+        } else {
+            started = self.start_consensus(restart)?;
+            applied = self.apply(saved, &mut iter::empty(), replay)?;
+        }
+        let (state, mut state_saver) = applied;
+        let (consensus, last) = started;
+        state_saver.count_segments(consensus.log_bytes_after(saved_index));
+
+        // The damaged snapshots were not needed. Under their names they would count among those to
+        // keep, and sound ones would be removed in their place.
+        damaged.into_iter().try_for_each(|name| SnapshotFiles::of(data_dir)?.set_aside(name))?;
+        if config.engine == config::Engine::Memory {
+            // A snapshot and the log have just proved to contain everything.
+            data_dir.remove_rocksdb()?;
+        }
+
+        let replayed = Replayed {
+            members: state.tables().members.iter().cloned().collect(),
+            terms: Arc::clone(&state.tables().terms),
+            applied: state.applied(),
+            last,
+            term: consensus.status().term,
+        };
+        let machines =
+            Machines { state, consensus, state_saver, missing_snapshot: None, lost_tables: None };
+        Ok((machines, replayed))
+    }
+
+    fn apply(
+        self,
+        saved: SavedState,
+        entries: &mut dyn Iterator<Item = Result<CommittedEntry>>,
+        replay: Replay,
+    ) -> Result<(State, StateSaver)> {
+        let Loader { config, data_dir, .. } = self;
+        let saved = saved.open_for_writing(config, data_dir)?;
+        let mut state_saver = self.state_saver(&saved);
+        if config.engine != config::Engine::Memory {
+            // The replay could fill the disk, and a member does nothing before its first write to
+            // the log.
+            log::folder(config, data_dir).allocate_spares()?;
+        }
+        if replay == Replay::Deferred {
+            tracing::warn!(
+                "no room on the disk to replay the log: this member applies it when there is some"
+            );
+            return Ok((saved.state, state_saver));
+        }
+
+        let begun = Instant::now();
+        let saved_index = saved.state.applied();
+        let count = |entry: Result<_>| entry.inspect(|it| state_saver.count(slice::from_ref(it)));
+        let state = apply(config, saved, &mut entries.map(count))?;
+
+        let entries = state.applied().0 - saved_index.0;
+        if entries > 0 {
+            tracing::info!(entries, took = format!("{:?}", begun.elapsed()), "replayed the log");
+        }
+        Ok((state, state_saver))
+    }
+
+    /// Also returns the last entry of the log.
+    fn start_consensus(self, restart: Restart<Segments>) -> Result<(Consensus, EntryId)> {
+        let Loader { config, data_dir, .. } = self;
+        let (consensus, last) = if config.force_new_cluster {
+            let original = EtcdDir(location(config)).original();
+            restart.finish_alone().with_context(|| match original.exists() {
+                true => format!(
+                    "--force-new-cluster (the data that etcd had is still in {})",
+                    original.display()
+                ),
+                false => "--force-new-cluster".to_owned(),
+            })?
+        } else {
+            let consensus = restart.finish().map_err(|it| replay_error(it, config, data_dir))?;
+            let last = consensus.last_entry();
+            (consensus, last)
+        };
+
+        // An operator who has lost a majority needs to know which member has the newest data.
+        tracing::info!(term = last.term.0, index = last.index.0, "last entry of the log");
+        Ok((consensus, last))
+    }
+
+    /// For a member that needs the data of the leader. With a `cause`, that is a repair.
+    fn without_state(
+        self,
+        mut saved: SavedState,
+        log: CheckedLog<Segments>,
+        cause: Option<Cause>,
+    ) -> Result<Machines> {
+        let Loader { config, data_dir, core } = self;
+        ensure!(
+            !config.force_new_cluster,
+            "--force-new-cluster: this member cannot load its newest snapshot: continue with another member, or restore a backup"
+        );
+
+        let mut settings = consensus_config(config, data_dir)?;
+        let mark = match saved.missing.take().filter(|_| cause.is_none()) {
+            Some(mark) => mark,
+            None => {
+                saved = SavedState::empty(config, data_dir)?;
+                lost_state(config, data_dir, &mut settings)?
+            }
+        };
+        let missing_snapshot = Some(mark.entry());
+        let lost_tables = settings.lost_tables.as_ref().map(LostTables::tables);
+        let consensus = Consensus::without_snapshot(settings, log, mark, &saved.engine_state()?);
+        let consensus = consensus.map_err(|error| replay_error(error, config, data_dir))?;
+        tracing::warn!("asking the leader for another snapshot");
+
+        if let Some(cause) = cause {
+            // The caller holds the receiver.
+            let _ = core.send(CoreInput::Consensus([ConsensusInput::ReplaceState(cause)].into()));
+        } else if saved.state.applied().0 > 0 {
+            saved = saved.open_for_writing(config, data_dir)?;
+        }
+        let state_saver = self.state_saver(&saved);
+        Ok(Machines { state: saved.state, consensus, state_saver, missing_snapshot, lost_tables })
+    }
+
+    fn state_saver(self, saved: &SavedState) -> StateSaver {
+        let volumes = Volumes::new(
+            self.data_dir.snapshots(),
+            self.data_dir.log(),
+            self.config.log.segment_bytes,
+            saved.save_method.reserve_bytes(),
+        );
+        let saved_bytes = saved.state.reader().published().size.in_use_bytes;
+        StateSaver::new(self.core.clone(), Arc::clone(&saved.save_method), saved_bytes, volumes)
+    }
+}
+
+fn committed(
     config: &Config,
     data_dir: &DataDir,
-    mut state: State,
-    (mut restart, replay): (Restart<Segments>, Replay),
-    state_saver: &mut StateSaver,
-) -> Result<(State, Consensus, Replayed)> {
-    if config.engine != config::Engine::Memory {
-        // The replay could fill the disk, and a member does nothing before its first write to the log.
-        log::folder(config, data_dir).allocate_spares()?;
-    }
-    let (begun, saved_index) = (Instant::now(), state.applied());
-    if replay == Replay::Deferred {
-        tracing::warn!(
-            "no room on the disk to replay the log: this member applies it when there is some"
-        );
-    } else {
-        let count = |entry: &CommittedEntry| state_saver.count(std::slice::from_ref(entry));
-        state = apply_committed(config, data_dir, state, &mut restart, count)?;
-    }
-    let entries = state.applied().0 - saved_index.0;
-    if entries > 0 {
-        tracing::info!(entries, took = format!("{:?}", begun.elapsed()), "replayed the log");
-    }
-    let (consensus, last) = if config.force_new_cluster {
-        let original = EtcdDir(location(config)).original();
-        restart.finish_alone().with_context(|| match original.exists() {
-            true => format!(
-                "--force-new-cluster (the data that etcd had is still in {})",
-                original.display()
-            ),
-            false => "--force-new-cluster".to_owned(),
-        })?
-    } else {
-        let consensus = restart.finish().map_err(|error| replay_error(error, config, data_dir))?;
-        let last = consensus.last_entry();
-        (consensus, last)
-    };
-    // An operator who has lost a majority needs to know which member has the newest data.
-    tracing::info!(term = last.term.0, index = last.index.0, "last entry of the log");
-    state_saver.count_segments(consensus.log_bytes_after(saved_index));
-    let (members, terms) =
-        (state.tables().members.iter().cloned().collect(), Arc::clone(&state.tables().terms));
-    let replayed =
-        Replayed { members, terms, applied: state.applied(), last, term: consensus.status().term };
-    Ok((state, consensus, replayed))
+    restart: &mut Restart<Segments>,
+) -> impl Iterator<Item = Result<CommittedEntry>> {
+    let failed = move |error| replay_error(error, config, data_dir);
+    iter::from_fn(move || restart.next_committed().map_err(failed).transpose())
 }
 
 /// Stops if the data outgrows the memory.
-fn apply_committed(
+fn apply(
     config: &Config,
-    data_dir: &DataDir,
-    state: State,
-    restart: &mut Restart<Segments>,
-    mut count: impl FnMut(&CommittedEntry),
+    saved: SavedState,
+    entries: &mut dyn Iterator<Item = Result<CommittedEntry>>,
 ) -> Result<State> {
-    let (mut capacity, data) = (Capacity::new(config), state.reader().clone());
-    let mut replayed = ReplayedState::new(state);
-    let failed = |error| replay_error(error, config, data_dir);
-    while let Some(entry) = restart.next_committed().map_err(failed)? {
-        count(&entry);
-        replayed.apply(entry).context("replay the log")?;
+    let mut capacity = Capacity::new(config);
+    let data = saved.state.reader().clone();
+    let state = saved.apply(&mut entries.map(|entry| {
         capacity.check_growing(data.inspect(|it| it.size.total_bytes), || data.engine_view())?;
-    }
-    let state = replayed.finish().context("replay the log")?;
+        entry
+    }))?;
+
     capacity.check(DataSize::of(&*data.engine_view()))?;
     Ok(state)
-}
-
-/// Starts the consensus of a member that needs the data of the leader.
-fn start_without_snapshot(
-    config: &Config,
-    data_dir: &DataDir,
-    settings: consensus::Config,
-    state: &State,
-    log: CheckedLog<Segments>,
-    mark: SnapshotMark,
-) -> Result<Consensus> {
-    ensure!(
-        !config.force_new_cluster,
-        "--force-new-cluster: this member cannot load its newest snapshot: continue with another member, or restore a backup"
-    );
-    let consensus = Consensus::without_snapshot(settings, log, mark, &engine_state(state)?);
-    let consensus = consensus.map_err(|error| replay_error(error, config, data_dir))?;
-    tracing::warn!("asking the leader for another snapshot");
-    Ok(consensus)
 }
 
 fn replay_error(error: OpenError, config: &Config, data_dir: &DataDir) -> anyhow::Error {
@@ -303,16 +385,6 @@ fn replay_error(error: OpenError, config: &Config, data_dir: &DataDir) -> anyhow
             AdvisedError { advice, cause: error.into() }.into()
         }
     }
-}
-
-/// What the log must know about the saved data.
-///
-/// # Errors
-/// The members cannot be read.
-pub fn engine_state(state: &State) -> Result<EngineState> {
-    let (index, term) = (state.applied(), state.applied_term());
-    let conf_state = engines::conf_state(&*state.reader().engine_view())?;
-    Ok(EngineState { index, term, time: state.time(), conf_state })
 }
 
 pub(super) fn consensus_config(config: &Config, data_dir: &DataDir) -> Result<consensus::Config> {

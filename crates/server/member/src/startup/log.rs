@@ -7,6 +7,7 @@ use config::Config;
 use replication::messages::SegmentId;
 use replication::wal::{CheckedLog, ReplayError};
 use start_plan::Finding;
+use state::LogIndex;
 use storage::data_dir::{DataDir, Stamp};
 use storage::log_disk::{LogDir, LogOptions, segment_path};
 use storage::log_start::{LogStart, LogStartError, Segments};
@@ -15,7 +16,7 @@ use storage::log_start::{LogStart, LogStartError, Segments};
 #[derive(Debug, thiserror::Error)]
 #[error(
     "{} has lost its log: restore the whole data directory from a copy. If you have only a copy of member/snap/db, use `metastore \
-     snapshot restore --skip-hash-check`",
+     snapshot restore --skip-hash-check`. Without a copy, save the rest with `metastore repair`",
     .0.display()
 )]
 struct LostLog(PathBuf);
@@ -41,8 +42,32 @@ pub(super) fn with_log<T>(
 }
 
 /// Checks the log; `None` if the member has none.
-pub(super) fn check(config: &Config, data_dir: &DataDir) -> Result<Option<CheckedLog<Segments>>> {
+///
+/// # Errors
+/// It is damaged or cannot be read.
+pub fn check(config: &Config, data_dir: &DataDir) -> Result<Option<CheckedLog<Segments>>> {
     with_log(config, data_dir, |log| log.check()).map_err(|error| log_error(error, data_dir))
+}
+
+/// Whether the log has every entry from the first one on, so that it needs no saved state.
+pub fn is_whole(config: &Config, data_dir: &DataDir) -> bool {
+    let Ok(Some(log)) = check(config, data_dir) else { return false };
+
+    log.snapshot().is_ok_and(|mark| mark.is_none_or(|mark| mark.index == 0))
+        && log.first_committed() == Some(LogIndex(1))
+}
+
+/// Checks that it is the log which the directory was last used with, and all of it.
+pub(super) fn check_recorded(
+    data_dir: &DataDir,
+    log: &CheckedLog<Segments>,
+) -> Result<(), LogStartError> {
+    if data_dir.is_other_log(log.salt()) {
+        return Err(LogStartError::Other);
+    }
+
+    let missing = log.ends().pop().map_or(Ok(None), |end| data_dir.missing_log_end(end))?;
+    missing.map_or(Ok(()), |place| Err(LogStartError::Short(place)))
 }
 
 /// Keeps the first write within the size of a segment, which fits the disk.
@@ -64,19 +89,19 @@ pub(super) fn confirm_large_tail(
 
 /// Adds the path of the file that an error of the log is about.
 pub(super) fn log_error(error: LogStartError, data_dir: &DataDir) -> anyhow::Error {
-    match error {
-        LogStartError::Read(error) => {
-            let segment = segment_of(&error);
-            let place = segment.map_or(data_dir.log(), |id| segment_path(&data_dir.log(), id));
-            let advice = format!(
-                "read the log in {}; if it is damaged, restore the whole data directory from a copy",
-                place.display()
-            );
-            AdvisedError { advice, cause: error.into() }.into()
-        }
-        LogStartError::Lost => LostLog(data_dir.path().to_owned()).into(),
-        error => error.into(),
-    }
+    let (segment, cause) = match error {
+        LogStartError::Read(error) => (segment_of(&error), error.into()),
+        LogStartError::Short(place) => (Some(place.segment), error.into()),
+        LogStartError::Lost => return LostLog(data_dir.path().to_owned()).into(),
+        error => return error.into(),
+    };
+
+    let place = segment.map_or(data_dir.log(), |id| segment_path(&data_dir.log(), id));
+    let advice = format!(
+        "read the log in {}; if it is damaged, restore the whole data directory from a copy, or save the rest with `metastore repair`",
+        place.display()
+    );
+    AdvisedError { advice, cause }.into()
 }
 
 /// Separates the cause of an error from its advice.

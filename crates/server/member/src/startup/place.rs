@@ -30,8 +30,8 @@ use storage::data_dir::{DataDirError, Fingerprint};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 
-use super::location;
 use super::steps::Startup;
+use super::{disk_room, location};
 use crate::cluster::place_request;
 use crate::cluster::progress::{Progress, path_of};
 use crate::peer::dial::Dialer;
@@ -95,10 +95,11 @@ impl Startup {
     ) -> LocalBoxFuture<'a, Result<()>> {
         Box::pin(async move {
             let (mut logged, mut pause) = (String::new(), Duration::ZERO);
-            (self.data_dir, self.log) = (None, None);
+            self.unlock();
             let mut inspected = Fingerprint::of(location(&self.config));
             let mut seen = inspected.clone();
             loop {
+                self.check_room();
                 if let Step::Wait(mut waiting) = self.decide() {
                     if waiting.ask.application.is_some() {
                         waiting.ask.urls.extend(shown.state.borrow().callers.iter().cloned());
@@ -127,11 +128,24 @@ impl Startup {
                     if !matches!(self.decide(), Step::Wait(_)) {
                         return Ok(());
                     }
-                    (self.data_dir, self.log) = (None, None);
+                    self.unlock();
                     inspected = Fingerprint::of(location(&self.config));
                 }
             }
         })
+    }
+
+    fn unlock(&mut self) {
+        self.check_room();
+        (self.data_dir, self.log) = (None, None);
+    }
+
+    /// Only a process that would ask for its admission needs room.
+    fn check_room(&mut self) {
+        self.found.lack_of_room = None;
+        if matches!(self.decide(), Step::Wait(waiting) if waiting.ask.application.is_some()) {
+            self.found.lack_of_room = disk_room::lack_of_room(&self.config, self.data_dir());
+        }
     }
 
     /// Returns `false` if another command works on the files. What the others have said holds only for the files as they were.
@@ -155,7 +169,7 @@ impl Startup {
     fn publish(&mut self, waiting: &Waiting, shown: &Shown, logged: &mut String) {
         let activity = self.activity_of(&waiting.reason);
         let text = with_subject(&waiting.reason, &activity);
-        if matches!(waiting.reason, Reason::Repair { .. }) {
+        if matches!(waiting.reason, Reason::Repair { .. } | Reason::Unwritable(_)) {
             self.report_repair();
         }
         let status = waiting.reason.repair_status().unwrap_or_default();
@@ -194,6 +208,7 @@ impl Startup {
 
         let cause = match &self.found.files {
             _ if *reason == Reason::Asking => return start_plan::ASKS.to_owned(),
+            _ if matches!(reason, Reason::Unwritable(_)) => "it cannot begin a new log",
             Some(files) if files.is_superseded => "the cluster was recovered without its member",
             Some(files) if matches!(files.log, Log::Unmounted(_)) => "it has no log",
             Some(files) if !files.is_unused() => "its member was removed",

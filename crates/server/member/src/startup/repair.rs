@@ -65,7 +65,7 @@ pub(super) fn record_failure(
         CoreError::Fatal(Fatal::Engine(error))
             if inspection::is_damage_of_engine(error) && may_repair(config, data_dir) =>
         {
-            data_dir.marks().set_state_damaged(true)
+            data_dir.marks().set_state_damaged()
         }
         // The applier has ended, so no write can follow this check.
         CoreError::BootstrappedAgain(members) if has_no_writes(data) => {

@@ -168,15 +168,6 @@ impl Startup {
                     self.locked().give_up_state()?;
                     tracing::warn!("deleted the old data to make room for that of the leader");
                 }
-                Step::SetStateAside => {
-                    self.report_repair();
-                    self.locked().set_state_aside()?;
-                    let files = self.files();
-                    files.remedied =
-                        matches!(files.loading, Loading::Failed(..)).then_some(Fault::StateDamaged);
-                    (files.is_state_damaged, files.loading) = (false, Loading::NotTried);
-                    return Ok(());
-                }
                 Step::Stop(reason) => return Err(self.stop(reason)),
                 Step::TakeOver | Step::Wait(_) | Step::Serve(_) | Step::Restart => {
                     bail!("the member cannot start here: {step:?}")
@@ -196,6 +187,10 @@ impl Startup {
             self.locked().marks().set_forced()?;
             tracing::warn!("all other members are removed from the cluster");
         }
+        if let Some(master) = self.locked().master_keys() {
+            // The last run may have ended before it could replace an old key.
+            self.locked().rotate(&master)?;
+        }
         if self.has_taken_over {
             self.locked().set_founder(true)?;
         }
@@ -213,9 +208,9 @@ impl Startup {
     /// Locks the directory unless it is locked, and reads it.
     pub(super) fn inspect(&mut self) -> Result<()> {
         if self.data_dir.is_none() {
-            self.data_dir = inspection::lock(&self.config, self.master.as_ref())?.map(Arc::new);
+            self.data_dir = inspection::lock(&self.config, self.master.as_ref())?;
         }
-        let data_dir = self.data_dir.as_mut().map(super::exclusive);
+        let data_dir = self.data_dir.as_mut();
         let inspected = data_dir.map(|it| inspection::inspect(&self.config, it)).transpose()?;
         (self.found.files, self.log) =
             inspected.map_or((None, None), |(files, log)| (Some(files), log));
@@ -273,6 +268,7 @@ impl Startup {
         );
         let data_dir =
             Arc::clone(self.data_dir.as_ref().expect("a member is loaded from its directory"));
+        data_dir.check_log_writable()?;
         data_dir.marks().forget_plans()?;
         location(&self.config).remove_objections()?;
         old_files::make_room(&self.config, &data_dir).await;
@@ -339,7 +335,7 @@ impl Startup {
         reason.into()
     }
 
-    pub(super) fn locked(&self) -> &DataDir {
+    pub(super) fn locked(&self) -> &Arc<DataDir> {
         self.data_dir.as_ref().expect("the step is for a directory that exists")
     }
 

@@ -8,14 +8,10 @@ use state::LogIndex;
 use super::{DataDir, ROCKSDB, set_aside};
 use crate::files::{FileError, names_in, sync_dir, temporary_name};
 
-impl DataDir {
-    /// Whether an engine has left a file.
-    pub fn has_state_files(&self) -> bool {
-        let is_snapshot = |name: &String| name.ends_with(".snap");
-        self.rocksdb().is_ok_and(|folder| folder.exists())
-            || names_in(&self.snapshots()).is_ok_and(|names| names.iter().any(is_snapshot))
-    }
+/// Where older releases move a damaged engine, before they create an empty one.
+const DAMAGED_ROCKSDB: &str = "rocksdb.damaged";
 
+impl DataDir {
     /// The folder of the RocksDB engine. It does not exist until the engine creates it. After the data was replaced by a
     /// snapshot of another member, it is another one; see [`DataDir::new_rocksdb`].
     ///
@@ -63,6 +59,20 @@ impl DataDir {
         Ok(folder)
     }
 
+    /// Lets an engine that an older release has moved away take the place of the empty one. Returns
+    /// whether there was one.
+    ///
+    /// # Errors
+    /// It cannot be renamed.
+    pub fn take_back_rocksdb(&self) -> Result<bool, FileError> {
+        let moved = self.home.join(DAMAGED_ROCKSDB);
+        if moved.exists() {
+            self.adopt_rocksdb(LogIndex(0), &moved).map(|_| true)
+        } else {
+            Ok(false)
+        }
+    }
+
     fn next_rocksdb(&self, index: LogIndex) -> Result<PathBuf, FileError> {
         // The same state can be installed twice, and the new directory must have the highest number.
         let newest = self.rocksdb_folders()?.pop().and_then(|name| rocksdb_number(&name));
@@ -75,18 +85,16 @@ impl DataDir {
     /// # Errors
     /// One cannot be removed.
     pub fn remove_old_rocksdb(&self) -> Result<(), FileError> {
-        let mut folders = self.rocksdb_folders()?;
-        folders.pop();
-        let names = names_in(&self.home)?.into_iter();
-        folders.extend(names.filter(|name| is_engine_folder(name) && name.ends_with(".tmp")));
-        for folder in folders {
+        let used = self.rocksdb_folders()?.pop();
+        let is_old = |name: &String| is_engine_folder(name) && Some(name) != used.as_ref();
+        for folder in names_in(&self.home)?.into_iter().filter(is_old) {
             let path = self.home.join(folder);
             fs::remove_dir_all(&path).map_err(FileError::new("remove", &path))?;
         }
         Ok(())
     }
 
-    /// Removes what a change of the engine has left of RocksDB.
+    /// Removes all folders of RocksDB.
     ///
     /// # Errors
     /// A folder cannot be removed.
@@ -111,7 +119,7 @@ impl DataDir {
 /// Whether it is the name of a directory of RocksDB, finished or not.
 pub(super) fn is_engine_folder(name: &str) -> bool {
     let name = name.strip_suffix(".tmp").unwrap_or(name);
-    name == ROCKSDB || rocksdb_number(name).is_some()
+    [ROCKSDB, DAMAGED_ROCKSDB].contains(&name) || rocksdb_number(name).is_some()
 }
 
 /// The number in the name of a directory that was filled from a snapshot.

@@ -13,8 +13,7 @@ pub struct Fingerprint(Vec<(PathBuf, [i128; 5])>);
 impl Fingerprint {
     pub fn of(location: Location<'_>) -> Fingerprint {
         // In the flat layout the data directory is the home. Otherwise it has files of the user too.
-        let home =
-            if location.is_flat() { location.path.to_path_buf() } else { location.database() };
+        let home = location.found_home();
         let folders = [
             home.join(SNAP),
             home.join(LOG),

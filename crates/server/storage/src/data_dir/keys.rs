@@ -7,6 +7,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 
@@ -19,6 +20,8 @@ pub(super) struct DirectoryKeys {
     pub(super) data_keys: Arc<DataKeys>,
     /// The keys that the manifest was written with.
     master: Mutex<MasterKeys>,
+    /// The manifest was written with another than the first of them.
+    has_old_master: AtomicBool,
 }
 
 impl DirectoryKeys {
@@ -34,8 +37,7 @@ impl DirectoryKeys {
         Ok(DirectoryKeys::new(DataKeys::new(data_keys)?, master))
     }
 
-    /// Decrypts the data keys. If that takes an old key of the operator, it is replaced: the last run has ended before it
-    /// could do so.
+    /// Decrypts the data keys. An old key of the operator stays in use until the next rotation.
     pub(super) fn open(
         path: &Path,
         manifest: &Manifest,
@@ -46,14 +48,15 @@ impl DirectoryKeys {
         let Unwrapped { data_keys, is_current } =
             unwrapped.ok_or_else(|| DataDirError::OtherKey { path: path.to_path_buf() })?;
         let keys = DirectoryKeys::new(DataKeys::new(data_keys)?, master);
-        if !is_current {
-            keys.write(path, stamp, master)?;
-        }
-        Ok(keys)
+        Ok(DirectoryKeys { has_old_master: AtomicBool::new(!is_current), ..keys })
     }
 
     fn new(data_keys: DataKeys, master: &MasterKeys) -> DirectoryKeys {
-        DirectoryKeys { data_keys: Arc::new(data_keys), master: Mutex::new(master.clone()) }
+        DirectoryKeys {
+            data_keys: Arc::new(data_keys),
+            master: Mutex::new(master.clone()),
+            has_old_master: AtomicBool::new(false),
+        }
     }
 
     pub(super) fn master(&self) -> MasterKeys {
@@ -69,9 +72,10 @@ impl DirectoryKeys {
     ) -> Result<bool, DataDirError> {
         // Held while the manifest is written, so that two rotations cannot mix.
         let mut current = self.master.lock();
-        let is_new = !master.encrypts_like(&current);
+        let is_new = !master.encrypts_like(&current) || self.has_old_master.load(Ordering::Relaxed);
         if is_new {
             self.write(path, stamp, master)?;
+            self.has_old_master.store(false, Ordering::Relaxed);
         }
         *current = master.clone();
         Ok(is_new)

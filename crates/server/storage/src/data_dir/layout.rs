@@ -13,9 +13,12 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use replication::messages::SegmentId;
+use replication::wal::Segment;
+use replication::wal::segment::HEADER_BYTES;
 
 use super::manifest::{self, MANIFEST};
 use super::{DataDirError, LOCK, LOG, LOG_CREATED, ROCKSDB, SNAP, runs};
@@ -86,6 +89,11 @@ impl<'a> Location<'a> {
             Layout::Member => self.database(),
             Layout::Flat => self.path.to_path_buf(),
         }
+    }
+
+    /// The home of the member that is here, or of a new one. Nothing is checked.
+    pub(super) fn found_home(self) -> PathBuf {
+        self.home(if self.is_flat() { Layout::Flat } else { Layout::Member })
     }
 
     /// The directory of the log that belongs to this home.
@@ -206,6 +214,13 @@ pub(super) fn segments_in(folder: &Path) -> Result<BTreeMap<SegmentId, PathBuf>,
         _ => None,
     };
     Ok(names_if_any(folder)?.into_iter().filter_map(segment).collect())
+}
+
+/// `None` if it is damaged or cannot be read.
+pub(super) fn header_of(segment: &Path) -> Option<Segment> {
+    let mut header = [0; HEADER_BYTES];
+    File::open(segment).ok()?.read_exact(&mut header).ok()?;
+    Segment::decode(&header).ok()
 }
 
 pub(crate) fn log_file_of_etcd(folder: &Path) -> Result<Option<PathBuf>, FileError> {

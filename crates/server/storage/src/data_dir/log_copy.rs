@@ -14,7 +14,7 @@ use std::io::{self, BufReader, BufWriter, Read as _, Seek as _, SeekFrom, Write 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use replication::messages::SegmentId;
 use replication::wal::segment::HEADER_BYTES;
@@ -42,7 +42,8 @@ const GROWING_SEGMENTS_COUNT: usize = 2;
 /// Copied records leave this many times their size free, because the next saved state needs the room more.
 const FREE_BYTES_PER_COPIED_BYTE: u64 = 2;
 
-/// Refreshes the copy when the log changes, and once more when it is dropped.
+/// Records [the end](super::log_end) of the log and refreshes the copy when the log changes, and
+/// once more when it is dropped.
 #[derive(Debug)]
 pub struct LogCopier {
     changes: Arc<LogChanges>,
@@ -51,14 +52,9 @@ pub struct LogCopier {
 }
 
 impl LogCopier {
-    /// Returns `None` for the flat layout, which has no `member/snap/db`.
-    ///
     /// # Errors
     /// The thread cannot be started.
-    pub fn start(data_dir: Arc<DataDir>) -> io::Result<Option<LogCopier>> {
-        if data_dir.is_flat() {
-            return Ok(None);
-        }
+    pub fn start(data_dir: Arc<DataDir>) -> io::Result<LogCopier> {
         let changes = data_dir.log_changes();
         let ((stop, stopped), (ending, ended)) = (mpsc::channel(), mpsc::channel());
         thread_group::spawn("log-copy", move || {
@@ -67,7 +63,7 @@ impl LogCopier {
             drop(data_dir);
             drop(ending);
         })?;
-        Ok(Some(LogCopier { changes, stop, ended }))
+        Ok(LogCopier { changes, stop, ended })
     }
 }
 
@@ -83,23 +79,30 @@ impl Drop for LogCopier {
 fn refresh_until(data_dir: &DataDir, stopped: &Receiver<()>) {
     let (mut copy, changes) = (LogCopy::of(data_dir), &data_dir.log_changes);
     let mut is_stopped = false;
+    let mut retry_at: Option<Instant> = None;
     loop {
         // Before the files are read, so that no write is missed.
         changes.want_write(true);
-        let has_failed = data_dir.is_in_place() && !copy.refresh();
+        if let Err(error) = data_dir.record_log_end() {
+            // The disk may be full. The earlier record stays true.
+            tracing::debug!("failed to record the end of the log: {error}: {}", error.source);
+        }
+
+        retry_at.take_if(|at| is_stopped || *at <= Instant::now());
+        // The flat layout has no `member/snap/db`.
+        if retry_at.is_none() && !data_dir.is_flat() && data_dir.is_in_place() && !copy.refresh() {
+            retry_at = Some(Instant::now() + RETRY_INTERVAL);
+        }
         if is_stopped {
             return;
         }
-        let pause = if has_failed {
-            RETRY_INTERVAL
-        } else if copy.copied_bytes.values().any(Option::is_some) {
-            changes.wait();
-            REFRESH_INTERVAL
-        } else {
+
+        let copies_records = copy.copied_bytes.values().any(Option::is_some);
+        if !copies_records {
             changes.want_write(false);
-            changes.wait();
-            Duration::ZERO
-        };
+        }
+        changes.wait(retry_at);
+        let pause = if copies_records { REFRESH_INTERVAL } else { Duration::ZERO };
         is_stopped = stopped.recv_timeout(pause) != Err(RecvTimeoutError::Timeout);
     }
 }

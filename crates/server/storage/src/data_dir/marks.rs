@@ -44,6 +44,18 @@ impl Marks<'_> {
         self.has(RESTORED)
     }
 
+    /// A startup does not read every value, so the running member notes the damage that it finds.
+    ///
+    /// # Errors
+    /// The mark cannot be written.
+    pub fn set_state_damaged(&self) -> Result<(), FileError> {
+        self.set(DAMAGED, b"")
+    }
+
+    pub fn is_state_damaged(&self) -> bool {
+        self.has(DAMAGED)
+    }
+
     pub(super) fn read(&self, name: &str) -> Result<Option<Vec<u8>>, FileError> {
         Ok(self
             .read_file(name)?

@@ -12,7 +12,7 @@ use std::fs;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
-use super::DataDir;
+use super::{DataDir, Location};
 use crate::archive::BackupContent;
 use crate::files::{
     FileError, PacedWriter, create_dir, create_truncated, names_in, sync_dir, temporary_name,
@@ -30,7 +30,7 @@ impl DataDir {
     /// # Errors
     /// The data cannot be read or written.
     pub fn keep_outvoted_data(&self, content: BackupContent) -> Result<PathBuf, FileError> {
-        let folder = match self.outvoted_repair()? {
+        let folder = match self.outvoted_repair() {
             Some(folder) => folder,
             None => self.begin_outvoted_repair()?,
         };
@@ -48,12 +48,9 @@ impl DataDir {
     }
 
     /// The directory of a repair that has not ended.
-    ///
-    /// # Errors
-    /// The data directory cannot be listed.
-    pub fn outvoted_repair(&self) -> Result<Option<PathBuf>, FileError> {
-        let names = names_in(&self.path)?.into_iter().filter(|name| name.starts_with(PREFIX));
-        Ok(names.map(|name| self.path.join(name)).find(|folder| folder.join(REPAIRING).exists()))
+    pub fn outvoted_repair(&self) -> Option<PathBuf> {
+        let mut folders = Location::new(&self.path).folders_aside(PREFIX).into_iter();
+        folders.find(|folder| folder.join(REPAIRING).exists())
     }
 
     /// Data that is outvoted after this gets a copy of its own.
@@ -61,7 +58,7 @@ impl DataDir {
     /// # Errors
     /// The mark cannot be removed.
     pub fn end_outvoted_repair(&self) -> Result<(), FileError> {
-        let Some(folder) = self.outvoted_repair()? else { return Ok(()) };
+        let Some(folder) = self.outvoted_repair() else { return Ok(()) };
         // It exists only after a crash.
         let _ = fs::remove_file(temporary_name(&folder.join(SNAPSHOT)));
         let mark = folder.join(REPAIRING);
@@ -73,7 +70,8 @@ impl DataDir {
     }
 
     fn begin_outvoted_repair(&self) -> Result<PathBuf, FileError> {
-        let mut folders = (1..u64::MAX).map(|number| self.path.join(format!("{PREFIX}{number}")));
+        let mut folders =
+            (1..u64::MAX).map(|number| self.place_aside(&format!("{PREFIX}{number}")));
         let is_free =
             |it: &PathBuf| !it.exists() || names_in(it).is_ok_and(|names| names.is_empty());
         let folder = folders.find(is_free).expect("fewer than 2^64 directories");

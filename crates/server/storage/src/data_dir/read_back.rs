@@ -1,8 +1,11 @@
 //! Checks the directory of a running member, and its file `DIRECTORY`.
 
 use std::io::{self, Read as _};
+use std::path::PathBuf;
 
 use super::DataDir;
+use super::peers::PEERS;
+use super::records::{self, Record};
 use super::registration::DIRECTORY;
 use crate::files::FileError;
 use crate::read_back::{Damage, READ_BYTES, UncachedFile};
@@ -12,6 +15,12 @@ impl DataDir {
     /// files would look damaged.
     pub fn is_in_place(&self) -> bool {
         self.home.is_in_place()
+    }
+
+    /// The small files that fail their checksums.
+    pub fn damaged_records(&self) -> Vec<PathBuf> {
+        let is_damaged = |path: &PathBuf| matches!(records::read::<()>(path), Ok(Record::Damaged));
+        [DIRECTORY, PEERS].iter().map(|name| self.home.join(name)).filter(is_damaged).collect()
     }
 
     /// Reads from the disk what [`DataDir::save_directory`] has written.

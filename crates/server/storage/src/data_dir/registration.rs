@@ -11,6 +11,7 @@ use state::{FormatLevel, LogIndex};
 use super::records::{self, Record};
 use super::{DataDir, DataDirError, peers};
 use crate::files::FileError;
+use crate::log_disk::DurableEnd;
 
 pub(super) const DIRECTORY: &str = "DIRECTORY";
 
@@ -37,6 +38,9 @@ pub(super) struct Content {
     pub(super) marks: BTreeMap<String, Vec<u8>>,
     #[prost(bool, tag = "6")]
     is_founder: bool,
+    /// See [`log_end`](super::log_end). Older releases skip it, and drop it when they write.
+    #[prost(message, optional, tag = "7")]
+    pub(super) log_end: Option<DurableEnd>,
 }
 
 impl OwnRecord {
@@ -104,7 +108,7 @@ impl DataDir {
             return Ok(());
         }
         drop(own);
-        self.edit_record(|it| it.log = Some(salt))
+        self.edit_record(|it| (it.log, it.log_end) = (Some(salt), None))
     }
 
     /// Whether the member has seen its cluster new, and has not brought it to the highest format level yet.

@@ -126,7 +126,7 @@ fn marks_that_discard_the_state_do_not_count_in_a_mirror_of_several_runs() {
     let member = DataDir::open(folder.path(), &stamp).expect("open");
     for (run, counts) in [(3, true), (7, false), (7, true)] {
         member.marks().set_giving_up_state(true).expect("mark");
-        member.marks().set_state_damaged(true).expect("mark");
+        member.marks().set_state_damaged().expect("mark");
         fs::write(file(&member.home, run), "").expect("write");
         member.clean_mirror().expect("clean");
         assert_eq!(

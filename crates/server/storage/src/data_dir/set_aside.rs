@@ -7,28 +7,27 @@
 //!   <wal-dir>/set-aside-CAUSE-N/           the log, if that is on another disk
 //! ```
 //!
+//! With a mount below the data directory, the files stay [within that](super::room).
+//!
 //! The manifest stays, so the member keeps its ids and its encryption.
 
-use std::io::Read as _;
-use std::os::unix::fs::{MetadataExt as _, symlink};
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use prost::Message;
 use replication::known_peers::KnownPeers;
 use replication::repair::Directory;
-use replication::wal::segment::HEADER_BYTES;
-use replication::wal::{LogEnd, Segment};
+use replication::wal::LogEnd;
 use state::repair::{Cause, DirectoryId};
 
-use super::damaged_state::DAMAGED_ROCKSDB;
-use super::layout::{first_segment, names_if_any, segments_in};
+use super::layout::{first_segment, header_of, segments_in};
 use super::log_copy::LOG_COPY;
 use super::manifest::MANIFEST;
 use super::marks;
 use super::no_room::GIVEN_UP;
 use super::records::{self, Record};
-
+use super::room::{can_rename, is_same_disk};
 use super::runs;
 use super::{
     DataDir, DataDirError, LOG, LOG_CREATED, Location, SNAP, Stamp, create, is_engine_folder,
@@ -72,24 +71,20 @@ pub struct OldFiles {
     pub path: PathBuf,
     pub end: LogEnd,
     /// Exists only if their log is on another disk.
-    pub(super) log: Option<PathBuf>,
+    log: Option<PathBuf>,
 }
 
 impl DataDir {
     /// Decides durably that the files are set aside. [`DataDir::finish_set_aside`] moves them.
     ///
     /// # Errors
-    /// The plan cannot be written, or could not be carried out.
+    /// The plan cannot be written.
     pub fn plan_set_aside(
         &self,
         cause: Cause,
         end: Option<LogEnd>,
         next: DirectoryId,
     ) -> Result<(), FileError> {
-        if !is_same_disk(&self.home, &self.path) {
-            let error = io::ErrorKind::CrossesDevices.into();
-            return Err(FileError::new("set aside the files in", &self.home)(error));
-        }
         let mut plan = Plan {
             cause: cause.into(),
             number: 1,
@@ -97,7 +92,7 @@ impl DataDir {
             directory: next.0,
             log: Some(self.salt_of_log()),
         };
-        while [&*self.path, &*self.log].iter().any(|parent| parent.join(plan.name()).exists()) {
+        while self.place_aside(&plan.name()).exists() || self.log.join(plan.name()).exists() {
             plan.number += 1;
         }
         records::write(&self.home.join(SET_ASIDE), &plan)
@@ -125,17 +120,17 @@ impl DataDir {
         }
         self.fence(plan.cause())?;
         self.save_peers(&KnownPeers::new(&self.known_peers().members))?;
-        let (path, log) = (self.path.join(plan.name()), self.log.join(plan.name()));
+        let (path, log) = (self.place_aside(&plan.name()), self.log.join(plan.name()));
         let place = Location::new(&path);
         self.move_state(&place.database())?;
-        if self.log.is_symlink() || !is_same_disk(&self.log, &path) {
+        if self.log.is_symlink() || !can_rename(&self.log, &path) {
             move_log(&self.log, &log)?;
             link_log(&place.database(), &log)?;
         } else {
             move_log(&self.log, &place.default_log())?;
         }
         self.marks().remove(&marks::ALL)?;
-        self.edit_record(|it| it.log = None)?;
+        self.edit_record(|it| (it.log, it.log_end) = (None, None))?;
         self.set_founder(false)?;
         self.save_directory(Directory {
             id: DirectoryId(plan.directory),
@@ -153,12 +148,9 @@ impl DataDir {
 
     /// `u64::MAX` if no segment has a readable header.
     fn salt_of_log(&self) -> u64 {
-        let salt = |file: &PathBuf| {
-            let mut header = [0; HEADER_BYTES];
-            fs::File::open(file).ok()?.read_exact(&mut header).ok()?;
-            Some(u64::from(Segment::decode(&header).ok()?.salt))
-        };
-        segments_in(&self.log).unwrap_or_default().values().rev().find_map(salt).unwrap_or(u64::MAX)
+        let segments = segments_in(&self.log).unwrap_or_default();
+        let header = segments.values().rev().find_map(|file| header_of(file));
+        header.map_or(u64::MAX, |it| it.salt.into())
     }
 
     fn move_state(&self, to: &Path) -> Result<(), FileError> {
@@ -167,13 +159,8 @@ impl DataDir {
         let manifest = fs::read(&manifest).map_err(FileError::new("read", &manifest))?;
         write_atomically(&to.join(MANIFEST), &manifest)?;
         for name in names_in(&self.home)? {
-            let moved = [SNAP, LOG_COPY, LOG_CREATED, DAMAGED_ROCKSDB, GIVEN_UP];
             // After an interruption, an empty `snap` has taken the place of the one that has moved.
-            if (moved.contains(&name.as_str())
-                || is_engine_folder(&name)
-                || name.starts_with(runs::PREFIX))
-                && !to.join(&name).exists()
-            {
+            if is_state(&name) && !to.join(&name).exists() {
                 rename(&self.home.join(&name), &to.join(&name))?;
             }
         }
@@ -207,13 +194,6 @@ impl DataDir {
         self.home.join(SET_ASIDE).exists()
     }
 
-    /// The data directories with the files that were set aside, whether or not their end is known.
-    pub fn set_aside_directories(&self) -> Vec<PathBuf> {
-        let names = names_if_any(&self.path).unwrap_or_default().into_iter();
-        let paths = names.filter(|name| name.starts_with(PREFIX)).map(|name| self.path.join(name));
-        paths.filter(|path| DataDir::is_home(&Location::new(path).database())).collect()
-    }
-
     /// What the state could take on its volume if the member had no other files.
     pub fn room_without_files(&self) -> u64 {
         let log_bytes =
@@ -223,19 +203,35 @@ impl DataDir {
 
     /// The files that were set aside with a known end.
     pub fn old_files(&self) -> Vec<OldFiles> {
-        let names = names_if_any(&self.path).unwrap_or_default().into_iter();
-        let found = names.filter(|name| name.starts_with(PREFIX)).filter_map(|name| {
-            let (path, log) = (self.path.join(&name), Some(self.log.join(&name)));
-            match records::read(&path.join(SET_ASIDE)) {
-                Ok(Record::Sound(Plan { end: Some(end), .. })) => Some(OldFiles { path, end, log }),
-                _ => None,
-            }
-        });
-        found.chain(self.damaged_rocksdb()).collect()
+        let found =
+            Location::new(&self.path).folders_aside(PREFIX).into_iter().filter_map(|path| {
+                let log = Some(self.log.join(path.file_name()?));
+                match records::read(&path.join(SET_ASIDE)) {
+                    Ok(Record::Sound(Plan { end: Some(end), .. })) => {
+                        Some(OldFiles { path, end, log })
+                    }
+                    _ => None,
+                }
+            });
+        found.collect()
+    }
+}
+
+impl Location<'_> {
+    /// The data directories with the files that were set aside, whether or not their end is known.
+    pub fn set_aside_directories(self) -> Vec<PathBuf> {
+        let mut paths = self.folders_aside(PREFIX);
+        paths.retain(|path| DataDir::is_home(&Location::new(path).database()));
+        paths
     }
 }
 
 impl OldFiles {
+    /// The folder of an engine, which has no entry beyond the log that is in use.
+    pub fn of_state(path: PathBuf) -> OldFiles {
+        OldFiles { path, end: LogEnd::EMPTY, log: None }
+    }
+
     /// Whether their disks have room for the same amount again, and for `more_bytes`.
     pub fn leave_room(&self, more_bytes: u64) -> bool {
         self.log
@@ -252,6 +248,13 @@ impl OldFiles {
     }
 }
 
+/// Whether this entry of the home is set aside with the log.
+pub(super) fn is_state(name: &str) -> bool {
+    [SNAP, LOG_COPY, LOG_CREATED, GIVEN_UP].contains(&name)
+        || is_engine_folder(name)
+        || name.starts_with(runs::PREFIX)
+}
+
 fn bytes_in(path: &Path) -> u64 {
     match path.symlink_metadata() {
         // It consists of links, or gives way on a full disk.
@@ -261,11 +264,6 @@ fn bytes_in(path: &Path) -> u64 {
         }
         found => found.map_or(0, |file| file.len()),
     }
-}
-
-fn is_same_disk(one: &Path, other: &Path) -> bool {
-    let disk = |path: &Path| path.metadata().map(|found| found.dev()).ok();
-    disk(one) == disk(other)
 }
 
 /// Moves the segments, and frees the space of those that were never written.

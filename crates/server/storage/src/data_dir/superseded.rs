@@ -61,16 +61,24 @@ impl DataDir {
             return Err(SetAsideError::Flat(self.path().to_owned()));
         }
         let name = format!("superseded-{:x}", self.stamp().member.0);
-        let link = self.home.join(LOG);
-        if let Some(folder) = fs::read_link(&link).ok().filter(|folder| !folder.ends_with(&name)) {
+        let place = self.place_aside(&name);
+        let old = Location::new(&self.path);
+        let new = Location::new(&place);
+
+        // A mount cannot be moved. Then the home moves alone, and gets a link to its log.
+        let is_whole = place.parent() == Some(old.path);
+        let log = fs::read_link(self.home.join(LOG)).ok().or((!is_whole).then(|| self.log()));
+        if let Some(folder) = log.filter(|folder| !folder.ends_with(&name)) {
             move_log(&folder, &folder.join(&name))?;
             link_log(&self.home, &folder.join(&name))?;
         }
-        let place = self.path.join(name);
-        create_dir(&place)?;
-        rename(&Location::new(&self.path).member(), &Location::new(&place).member())?;
-        sync_dir(&place)?;
-        sync_dir(&self.path)?;
+
+        let [from, to] = [old, new].map(|it| if is_whole { it.member() } else { it.database() });
+        let [left, entered] = [&from, &to].map(|it| it.parent().expect("it was joined"));
+        create_dir(entered)?;
+        rename(&from, &to)?;
+        sync_dir(entered)?;
+        sync_dir(left)?;
         Ok(place)
     }
 }

@@ -1,131 +1,270 @@
-//! Makes a data directory of a home that a user names as a backup: `member/snap/db`, in its place or copied.
+//! Makes a data directory of the files of a stopped member, or of a copy of `member/snap/db`.
 //!
 //! ```text
-//! manifest and saved state ──────────────────────────────┬─▶ a data directory
-//! the member's log if it is in place, else log-copy/ ────┘
+//! manifest, marks and saved state ─────────────────────────┬─▶ a data directory
+//! each segment from the log, or from log-copy/ if longer ──┘
 //! ```
 //!
-//! Opening an engine and replaying a log change files, but a backup must stay as it is, and may be read-only.
+//! Opening a directory and replaying its log change files, but the original must stay as it is, and
+//! may be read-only. Large files are linked.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{self, Read as _};
+use std::fs::{self, File, TryLockError};
+use std::io;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use replication::messages::SegmentId;
-use replication::wal::Segment;
 use replication::wal::segment::HEADER_BYTES;
+use replication::wal::{Segment, record};
+use state::FormatLevel;
 
-use super::layout::{names_if_any, segments_in};
+use super::layout::{header_of, names_if_any, segments_in};
 use super::log_copy::LOG_COPY;
-use super::log_folder::{is_same_file, owner_of};
+use super::log_folder::{is_same_file, lock_linked, owner_of};
 use super::manifest::MANIFEST;
 use super::no_room::GIVEN_UP;
-use super::{DataDir, DataDirError, LOG, Location, SNAP, is_engine_folder, runs};
+use super::peers::PEERS;
+use super::registration::{DIRECTORY, OwnRecord};
+use super::{
+    DataDir, DataDirError, DirectoryLock, LOCK, LOG, LOG_CREATED, Location, SNAP, is_engine_folder,
+    marks, runs,
+};
 use crate::files::{FileError, create_dir, create_truncated, names_in};
 use crate::log_disk::segment_path;
-
-/// The large files, which never change and are therefore linked.
-const IMMUTABLE_EXTENSIONS: [&str; 3] = ["snap", "sst", "blob"];
+use crate::volume::STARTUP_SPACE;
 
 /// RocksDB deletes a larger table by truncating it in steps, which would follow a link.
 const LINKED_TABLE_BYTES_MAX: u64 = 64 << 20;
 
-impl DataDir {
-    /// Fills the empty data directory `path` from `home`. Returns the last segment of the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CopyPurpose {
+    /// The copy has what a startup would find. Its engine must not be opened for writing.
+    Check,
+    /// The copy has all that is left of a stopped member.
+    Salvage,
+    /// The same for a home, whose member may run.
+    Restore,
+}
+
+/// Where the files of a working copy come from. A stopped member cannot start while it exists.
+#[derive(Debug)]
+pub struct WorkingCopy {
+    /// The files that are left out, because they cannot be read.
+    pub unreadable: Vec<FileError>,
+    /// Records were taken from `log-copy/`, which may lack the last ones.
+    pub has_copied_log: bool,
+    pub last_segment: Option<SegmentId>,
+    pub(super) path: PathBuf,
+    purpose: CopyPurpose,
+    source: PathBuf,
+    home: PathBuf,
+    /// `None` for a home that was copied without its log.
+    log: Option<PathBuf>,
+    _locks: [Option<DirectoryLock>; 2],
+}
+
+impl WorkingCopy {
+    /// Fills the empty directory `path`. For a restore `source` is a home, and otherwise a data
+    /// directory.
     ///
     /// # Errors
-    /// The home has no log, is a mixture of two, or cannot be copied.
-    pub fn create_working_copy(home: &Path, path: &Path) -> Result<SegmentId, DataDirError> {
-        // From its second run on, `cp -a member/snap/db backup.db` writes to `backup.db/db`.
-        let nested = home.join("db");
-        let home = if DataDir::is_home(&nested) { nested.as_path() } else { home };
-        let home = home.canonicalize().map_err(FileError::new("find", home))?;
-        runs::reject_overlay(&home)?;
-        let location = Location::new(path);
-        copy_without_log(&home, &location)?;
-        let mut last = None;
-        for (id, file) in find_log(&home)? {
-            if !is_other_segment(&file, id).map_err(FileError::new("read", &file))? {
-                copy_file(&file, &segment_path(&location.default_log(), id))?;
-                last = Some(id);
+    /// The source is in use or is a mixture of two, or the copy cannot be written.
+    pub fn create(
+        source: &Path,
+        purpose: CopyPurpose,
+        path: &Path,
+    ) -> Result<WorkingCopy, DataDirError> {
+        let mut copy = WorkingCopy {
+            unreadable: Vec::new(),
+            has_copied_log: false,
+            last_segment: None,
+            path: path.to_path_buf(),
+            purpose,
+            source: source.to_path_buf(),
+            home: Location::new(source).found_home(),
+            log: None,
+            _locks: [None, None],
+        };
+        if purpose == CopyPurpose::Restore { copy.find_backup() } else { copy.lock_member() }?;
+
+        let home = Location::new(path).database();
+        let own = [MANIFEST, DIRECTORY, PEERS, LOG_CREATED, GIVEN_UP, SNAP];
+        create_dir(&home)?;
+        for name in names_in(&copy.home)? {
+            if own.iter().chain(&marks::ALL).any(|it| *it == name) || is_engine_folder(&name) {
+                copy.add(&copy.home.join(&name), &home.join(&name))?;
             }
         }
-        last.ok_or(DataDirError::CopyWithoutLog { home })
+
+        copy.add_log()?;
+        Ok(copy)
     }
 
-    /// Fills the empty data directory `path` with the saved state of this one.
-    ///
-    /// # Errors
-    /// It cannot be copied.
-    pub fn copy_state_to(&self, path: &Path) -> Result<(), FileError> {
-        let home = self.home.canonicalize().map_err(FileError::new("find", &self.home))?;
-        copy_without_log(&home, &Location::new(path))
+    /// Replaces the paths of the copy in a message by those of the original.
+    pub fn name_original(&self, message: &str) -> String {
+        let copy = Location::new(&self.path);
+        let paths = [
+            (copy.database(), &self.home),
+            (copy.default_log(), self.log.as_ref().unwrap_or(&self.home)),
+            (self.path.clone(), &self.source),
+        ];
+        paths.iter().fold(message.to_owned(), |message, (copy, original)| {
+            message.replace(&*copy.to_string_lossy(), &original.to_string_lossy())
+        })
     }
-}
 
-fn copy_without_log(home: &Path, location: &Location) -> Result<(), FileError> {
-    create_dir(&location.database())?;
-    for name in names_in(home)? {
-        if [MANIFEST, SNAP, GIVEN_UP].contains(&name.as_str()) || is_engine_folder(&name) {
-            copy_state(&home.join(&name), &location.database().join(&name))?;
+    fn lock_member(&mut self) -> Result<(), DataDirError> {
+        let location = Location::new(&self.source);
+        let lock = File::open(self.home.join(LOCK)).ok();
+        if let Some(Err(TryLockError::WouldBlock)) = lock.as_ref().map(File::try_lock_shared) {
+            return Err(DataDirError::InUse { path: self.source.clone() });
+        }
+
+        let log = location.log_of(&self.home);
+        let log_lock = match lock_linked(&log) {
+            Err(error @ DataDirError::InUse { .. }) => return Err(error),
+            // Its disk may be lost.
+            locked => locked.unwrap_or_default(),
+        };
+        self._locks = [lock.map(DirectoryLock), log_lock];
+
+        // A startup drops the link if the operator has moved the log to its default place.
+        let default = location.default_log();
+        let has_moved = segments_in(&log)?.is_empty() && !segments_in(&default)?.is_empty();
+        self.log = Some(if has_moved { default } else { log });
+        Ok(())
+    }
+
+    fn find_backup(&mut self) -> Result<(), DataDirError> {
+        // From its second run on, `cp -a member/snap/db backup.db` writes to `backup.db/db`.
+        let nested = self.source.join("db");
+        let home = if DataDir::is_home(&nested) { &nested } else { &self.source };
+        self.home = home.canonicalize().map_err(FileError::new("find", home))?;
+        runs::reject_overlay(&self.home)?;
+
+        let own = self.home.join(LOG);
+        let is_in_member = self.home.ends_with("snap/db");
+        let lacks_copy = self.copied_segments()?.is_empty();
+        // The link of a copy leads to the log of the original, which has gone on since. Only the
+        // flat layout has no owner.
+        let owns_link = owner_of(&self.home).is_none_or(|owner| {
+            let original = Location::new(&owner).database();
+            is_same_file(&original, &self.home) || is_in_member && lacks_copy && !original.exists()
+        });
+        self.log = match own.symlink_metadata() {
+            Ok(found) if found.is_dir() || owns_link => Some(own),
+            Err(_) if is_in_member => Some(self.home.join("../../wal")),
+            _ => None,
+        };
+        Ok(())
+    }
+
+    fn copied_segments(&self) -> Result<BTreeMap<SegmentId, PathBuf>, FileError> {
+        // An earlier release does not refresh the copy. Only a salvage accepts old data.
+        if self.purpose == CopyPurpose::Restore && !runs::is_last_listed(&self.home)? {
+            return Ok(BTreeMap::new());
+        }
+
+        let folder = self.home.join(LOG_COPY);
+        let parse = |name: &String| Some((SegmentId(name.parse().ok()?), folder.join(name)));
+        Ok(names_if_any(&folder)?.iter().filter_map(parse).collect())
+    }
+
+    fn add_log(&mut self) -> Result<(), DataDirError> {
+        let mut segments = self.log.as_deref().map(segments_in).transpose()?.unwrap_or_default();
+        if self.purpose != CopyPurpose::Check {
+            self.complete(&mut segments)?;
+        }
+        if self.purpose == CopyPurpose::Restore && segments.is_empty() {
+            return Err(DataDirError::CopyWithoutLog { home: self.home.clone() });
+        }
+
+        let folder = Location::new(&self.path).default_log();
+        create_dir(&folder)?;
+        for (id, file) in segments {
+            self.add(&file, &segment_path(&folder, id))?;
+            self.last_segment = Some(id);
+        }
+        Ok(())
+    }
+
+    /// Takes each segment from `log-copy/` of which that has more records than the log.
+    fn complete(&mut self, segments: &mut BTreeMap<SegmentId, PathBuf>) -> Result<(), FileError> {
+        let recorded = OwnRecord::read(&Location::new(&self.path).database(), FormatLevel::FIRST)?;
+        let found = || segments.values().find_map(|file| Some(header_of(file)?.salt));
+        let salt = recorded.content.log.or_else(found);
+        // A file may be of another log, not written yet, or recycled already.
+        let is_own = |id: SegmentId, file: &Path| {
+            header_of(file).is_none_or(|it| it.id == id && salt.is_none_or(|salt| salt == it.salt))
+        };
+        segments.retain(|id, file| is_own(*id, file));
+
+        for (id, copy) in self.copied_segments()? {
+            let is_longer = match segments.get(&id) {
+                Some(file) => !is_same_file(file, &copy) && sound_bytes(&copy) > sound_bytes(file),
+                None => true,
+            };
+            if is_longer && is_own(id, &copy) {
+                // An earlier segment is complete if the replay finds no gap after it.
+                self.has_copied_log |= segments.keys().all(|other| *other <= id);
+                segments.insert(id, copy);
+            }
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, from: &Path, to: &Path) -> Result<(), FileError> {
+        let name = to.file_name().and_then(|it| it.to_str()).unwrap_or_default();
+        let is_text_log = name.starts_with("LOG");
+        if is_text_log || [LOCK, STARTUP_SPACE].contains(&name) || name.ends_with(".tmp") {
+            return Ok(());
+        }
+
+        let opened = File::open(from).and_then(|file| Ok((file.metadata()?, file)));
+        let (found, mut file) = match opened {
+            Ok(opened) => opened,
+            Err(error) => {
+                self.unreadable.push(FileError::new("read", from)(error));
+                return Ok(());
+            }
+        };
+        if found.is_dir() {
+            create_dir(to)?;
+            return names_in(from)?
+                .iter()
+                .try_for_each(|it| self.add(&from.join(it), &to.join(it)));
+        }
+
+        let link = || symlink(from.canonicalize()?, to);
+        if self.may_link(name, found.len()) && link().is_ok() {
+            return Ok(());
+        }
+        // Unlike `fs::copy`, this makes a writable file of a read-only one.
+        let copied = io::copy(&mut file, &mut create_truncated(to)?);
+        copied.map(drop).map_err(FileError::new("copy", from))
+    }
+
+    /// Whether neither the original nor the copy will change the file.
+    fn may_link(&self, name: &str, bytes: u64) -> bool {
+        match name.rsplit('.').next() {
+            _ if self.purpose == CopyPurpose::Check => true,
+            Some("snap" | "damaged" | "received" | "part") => true,
+            Some("sst" | "blob") => bytes <= LINKED_TABLE_BYTES_MAX,
+            Some("wal") => self.purpose == CopyPurpose::Salvage,
+            _ => false,
         }
     }
-    create_dir(&location.default_log())
 }
 
-fn find_log(home: &Path) -> Result<BTreeMap<SegmentId, PathBuf>, FileError> {
-    let (own, folder) = (home.join(LOG), home.join(LOG_COPY));
-    // An earlier release does not refresh the copy.
-    let names = if runs::is_last_listed(home)? { names_if_any(&folder)? } else { Vec::new() };
-    let parse = |name: &String| Some((SegmentId(name.parse().ok()?), folder.join(name)));
-    let copied: BTreeMap<_, _> = names.iter().filter_map(parse).collect();
-    let is_in_member = home.ends_with("snap/db");
-    // The link of a copy leads to the log of the original, which has gone on since. Only the flat layout has no owner.
-    let owns_link = || {
-        owner_of(home).is_none_or(|owner| {
-            let original = Location::new(&owner).database();
-            is_same_file(&original, home)
-                || (is_in_member && copied.is_empty() && !original.exists())
-        })
-    };
-    let in_place = match own.symlink_metadata() {
-        Ok(found) if found.is_dir() || owns_link() => segments_in(&own)?,
-        Err(_) if is_in_member => segments_in(&home.join("../../wal"))?,
-        _ => BTreeMap::new(),
-    };
-    Ok(if in_place.is_empty() { copied } else { in_place })
-}
+/// The size of the header and the whole records that follow it.
+fn sound_bytes(segment: &Path) -> usize {
+    let bytes = fs::read(segment).unwrap_or_default();
+    let Ok(header) = Segment::decode(&bytes) else { return 0 };
 
-/// Whether the file was copied just before its first write, or just after it was recycled.
-fn is_other_segment(file: &Path, id: SegmentId) -> io::Result<bool> {
-    let mut header = Vec::new();
-    File::open(file)?.take(HEADER_BYTES as u64).read_to_end(&mut header)?;
-    Ok(Segment::decode(&header).is_ok_and(|header| header.id != id))
-}
-
-fn copy_state(from: &Path, to: &Path) -> Result<(), FileError> {
-    let extension = from.extension().and_then(|extension| extension.to_str()).unwrap_or_default();
-    let is_small = || from.metadata().is_ok_and(|it| it.len() <= LINKED_TABLE_BYTES_MAX);
-    let may_link = IMMUTABLE_EXTENSIONS.contains(&extension) && (extension == "snap" || is_small());
-
-    if extension == "tmp" {
-        Ok(())
-    } else if from.is_dir() {
-        create_dir(to)?;
-        names_in(from)?.iter().try_for_each(|name| copy_state(&from.join(name), &to.join(name)))
-    } else if may_link && symlink(from, to).is_ok() {
-        Ok(())
-    } else {
-        copy_file(from, to)
+    let mut end = HEADER_BYTES;
+    while let Some(frame) = record::decode(&bytes[end..], header.seed()) {
+        end += frame.bytes;
     }
-}
-
-/// Unlike [`fs::copy`], it makes a writable file of a read-only one.
-fn copy_file(from: &Path, to: &Path) -> Result<(), FileError> {
-    let mut source = File::open(from).map_err(FileError::new("read", from))?;
-    io::copy(&mut source, &mut create_truncated(to)?)
-        .map(drop)
-        .map_err(FileError::new("copy to", to))
+    end
 }

@@ -184,7 +184,11 @@ impl Shared {
             Ok(Some(times)) => {
                 let mut state = self.lock();
                 let was_full = state.unreported.len() >= LOG_WRITES_IN_FLIGHT_MAX;
+                let segment = state.durable.map(|it| it.segment);
                 state.finish_batch(batch, times);
+                if state.durable.map(|it| it.segment) != segment {
+                    self.report_end(&state);
+                }
                 self.report_events(state);
                 // It is a system call even if nobody waits.
                 if was_full {
@@ -193,6 +197,13 @@ impl Shared {
             }
             Ok(None) => {}
             Err(error) => self.fail(error),
+        }
+    }
+
+    /// A log without syncs has no end that a power cut would keep.
+    pub(crate) fn report_end(&self, state: &DiskState) {
+        if let Some(end) = state.durable_end().filter(|_| self.options.durable) {
+            self.options.changes.report_end(end);
         }
     }
 

@@ -10,8 +10,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use replication::messages::{LogWrite, SegmentId};
+use replication::wal::replay::Place;
 
-use super::LogEvent;
+use super::{DurableEnd, LogEvent};
 
 /// Log writes that one sync makes durable. The rest waits for the next writer thread: a batch
 /// without a limit would never be acknowledged.
@@ -38,6 +39,8 @@ pub(crate) struct DiskState {
     pub(super) is_opening_segment: bool,
     /// The size of each segment file when it got its name.
     pub(crate) segments: BTreeMap<SegmentId, u64>,
+    /// Where the last write that was reported as durable begins.
+    pub(super) durable: Option<Place>,
     /// Bytes appended since the start.
     pub(crate) appended_bytes: u64,
     /// The end of the last write in its segment.
@@ -61,6 +64,7 @@ pub(crate) struct DiskState {
 /// A write that was appended and not yet reported.
 pub(super) struct UnreportedWrite {
     pub(super) number: u64,
+    place: Place,
     /// `None` until the write is durable.
     pub(super) times: Option<BatchTimes>,
 }
@@ -116,7 +120,8 @@ impl DiskState {
         if let Some(last) = self.unreported.back() {
             assert!(last.number + 1 == number, "log write {number} follows {}", last.number);
         }
-        self.unreported.push_back(UnreportedWrite { number, times: None });
+        let place = Place { segment: write.segment, offset: write.offset };
+        self.unreported.push_back(UnreportedWrite { number, place, times: None });
         self.appended_bytes += write.bytes.len() as u64;
         self.segment_used_bytes = write.offset.saturating_add(write.bytes.len() as u64);
         self.queued.push_back(write);
@@ -162,10 +167,18 @@ impl DiskState {
         if self.has_failed {
             return;
         }
-        while let Some(&UnreportedWrite { number, times: Some(times) }) = self.unreported.front() {
+        while let Some(&UnreportedWrite { number, place, times: Some(times) }) =
+            self.unreported.front()
+        {
             let BatchTimes { write: write_time, sync: sync_time } = times;
             self.events.push_back(LogEvent::Persisted { number, sync_time, write_time });
             self.unreported.pop_front();
+            self.durable = Some(place);
         }
+    }
+
+    pub(super) fn durable_end(&self) -> Option<DurableEnd> {
+        let Place { segment, offset } = self.durable?;
+        Some(DurableEnd { segment: segment.0, offset, file_bytes: *self.segments.get(&segment)? })
     }
 }

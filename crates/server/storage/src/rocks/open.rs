@@ -69,7 +69,12 @@ impl OpenError {
     /// Whether the files fail a checksum, or some of them are lost. The source of [`OpenError::Row`] says so itself.
     pub fn is_damage(&self) -> bool {
         match self {
-            OpenError::Rocks { source, .. } => source.kind() == ErrorKind::Corruption,
+            // RocksDB has no kinds for a lost file, or for a manifest that ends early.
+            OpenError::Rocks { source, .. } => {
+                let losses = ["No such file or directory", "Column family not found"];
+                source.kind() == ErrorKind::Corruption
+                    || losses.iter().any(|text| source.as_ref().contains(text))
+            }
             error => matches!(error, OpenError::Incomplete { .. } | OpenError::Damaged { .. }),
         }
     }
@@ -116,7 +121,51 @@ pub(super) fn open(
     if opening_bytes != options.write_buffer_bytes {
         resize_buffers(&db, options.write_buffer_bytes);
     }
+
+    let metadata = Metadata { path, db: &db, rows };
+    if metadata.format(owner)? < Some(FORMAT_VERSION) {
+        metadata.write_format(owner)?;
+    }
     read_metadata(db, path, owner, rows)
+}
+
+/// Opens the files without changing one. Returns `None` if nothing was ever flushed.
+pub(super) fn read(
+    path: &Path,
+    options: &RocksOptions,
+    owner: Owner,
+    rows: &Rows,
+) -> Result<Option<Opened>, OpenError> {
+    let exists = path.try_exists().map_err(FileError::new("look for", path))?;
+    if !exists || !names_in(path)?.iter().any(|name| has_data(name)) {
+        return Ok(None);
+    }
+    refuse_incomplete(path)?;
+
+    let rocks = |source| OpenError::Rocks { path: path.to_path_buf(), source };
+    let db = open_existing(path, options, false).map_err(rocks)?;
+    read_metadata(db, path, owner, rows).map(Some)
+}
+
+/// Opens files that exist, without compactions.
+pub(super) fn open_existing(
+    path: &Path,
+    options: &RocksOptions,
+    is_writable: bool,
+) -> Result<DB, rocksdb::Error> {
+    let cache = usize::try_from(options.block_cache_bytes()).unwrap_or(usize::MAX);
+    let cache = Cache::new_lru_cache(cache);
+    let mut database = options.database(path, &cache)?;
+    database.create_if_missing(false);
+    database.create_missing_column_families(false);
+    database.set_avoid_unnecessary_blocking_io(false);
+    database.set_disable_auto_compactions(true);
+
+    let families = options.families(&database, &cache, options.write_buffer_bytes, false);
+    match is_writable {
+        true => DB::open_cf_descriptors(&database, path, families),
+        false => DB::open_cf_descriptors_read_only(&database, path, families, false),
+    }
 }
 
 pub(super) fn read_metadata(
@@ -126,7 +175,7 @@ pub(super) fn read_metadata(
     rows: &Rows,
 ) -> Result<Opened, OpenError> {
     let metadata = Metadata { path, db: &db, rows };
-    let has_keyspaces = metadata.check_or_create(owner)? == KEYSPACES_FORMAT;
+    let has_keyspaces = metadata.format(owner)? == Some(KEYSPACES_FORMAT);
     let applied = metadata.applied()?;
     let mut found = metadata.histories()?;
     let rows = metadata.rows(&mut found)?;
@@ -154,18 +203,17 @@ fn resize_buffers(db: &DB, bytes: u64) {
 /// Without this check, RocksDB would create a new database next to the files of the old one.
 fn refuse_incomplete(path: &Path) -> Result<(), OpenError> {
     if path.join("CURRENT").exists() {
-        // RocksDB reports this as an I/O error, which is not repaired.
-        if !names_in(path)?.iter().any(|name| name.starts_with("MANIFEST-")) {
-            return Err(OpenError::Damaged { path: path.to_path_buf(), entry: "no MANIFEST file" });
-        }
         return Ok(());
     }
     // An interrupted creation leaves no files with data.
-    let has_data = |name: &String| name.ends_with(".sst") || name.ends_with(".blob");
-    match names_in(path)?.into_iter().find(has_data) {
+    match names_in(path)?.into_iter().find(|name| has_data(name)) {
         Some(entry) => Err(OpenError::Incomplete { path: path.to_path_buf(), entry }),
         None => Ok(()),
     }
+}
+
+fn has_data(name: &str) -> bool {
+    name.ends_with(".sst") || name.ends_with(".blob")
 }
 
 fn foreign(path: &Path, reason: &'static str) -> OpenError {
@@ -180,10 +228,10 @@ struct Metadata<'a> {
 }
 
 impl Metadata<'_> {
-    /// Checks format and owner, or writes them into a new database. Returns the format.
-    fn check_or_create(&self, owner: Owner) -> Result<u32, OpenError> {
+    /// Checks format and owner. Returns `None` for a new database.
+    fn format(&self, owner: Owner) -> Result<Option<u32>, OpenError> {
         let Some(format) = self.db.get(FORMAT).map_err(|error| self.rocks(error))? else {
-            return self.create(owner).map(|()| FORMAT_VERSION);
+            return self.reject_data().map(|()| None);
         };
         let format = format[..].try_into().map_err(|_| foreign(self.path, "format"))?;
         let format = u32::from_be_bytes(format);
@@ -196,22 +244,21 @@ impl Metadata<'_> {
             let path = self.path.to_path_buf();
             return Err(OpenError::OtherOwner { path, found, wanted: owner });
         }
-        if format < FORMAT_VERSION {
-            // It is flushed together with the first rows of this format.
-            let written = self.db.put_opt(FORMAT, FORMAT_VERSION.to_be_bytes(), &without_log());
-            written.map_err(|error| self.rocks(error))?;
-        }
-        Ok(format.max(FORMAT_VERSION))
+        Ok(Some(format))
     }
 
-    /// Writes format and owner. A crash before the first flush loses them together with all data.
-    fn create(&self, owner: Owner) -> Result<(), OpenError> {
+    fn reject_data(&self) -> Result<(), OpenError> {
         for name in layout::FAMILIES {
             let family = self.family(name);
             if self.db.iterator_cf(family, IteratorMode::Start).next().is_some() {
                 return Err(foreign(self.path, "it has data but no format"));
             }
         }
+        Ok(())
+    }
+
+    /// Format and owner are flushed together with the first rows of this format.
+    fn write_format(&self, owner: Owner) -> Result<(), OpenError> {
         let mut batch = WriteBatch::default();
         batch.put(FORMAT, FORMAT_VERSION.to_be_bytes());
         batch.put(OWNER, encode_owner(owner));

@@ -17,7 +17,7 @@ const SLICE_BYTES: usize = 256 << 20;
 /// Failures in a row at one key until one counts. A compaction may have deleted a file, or RocksDB may be writing its manifest.
 const ATTEMPTS: usize = 3;
 /// For the indexes of the open files.
-pub(super) const CACHE_BYTES: usize = 1 << 20;
+const CACHE_BYTES: usize = 1 << 20;
 /// The lowest limit that RocksDB accepts. It keeps ten fewer files open.
 const OPEN_FILES: usize = 20;
 
@@ -77,8 +77,14 @@ pub(super) fn small_options() -> RocksOptions {
     }
 }
 
+/// Continues until the last key, or until `pace` breaks.
+pub(super) fn scan(db: &DB, position: &mut Position, pace: Pace<'_>) -> Result<(), rocksdb::Error> {
+    while scan_slice(db, position, pace)?.is_continue() {}
+    Ok(())
+}
+
 /// Breaks after the last key, or if `pace` does.
-pub(super) fn scan_slice(
+fn scan_slice(
     db: &DB,
     position: &mut Position,
     pace: Pace<'_>,

@@ -14,8 +14,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
+use rocksdb::DB;
 use rocksdb::checkpoint::Checkpoint;
-use rocksdb::{Cache, DB};
 use state::EntryId;
 use state::engine::{Engine as _, EngineError, EngineSize};
 use state::schema::{Table, meta};
@@ -84,12 +84,8 @@ fn link(source: Arc<Shared>, path: &Path, free_bytes_min: u64) -> Result<FileSet
     let position = Mutex::new(Position::default());
     let check = move |pace: Pace<'_>| {
         let ([links, source], mut position) = (engines.each_ref(), position.lock());
-        loop {
-            let flow = read_back::scan_slice(&links.db, &mut position, pace);
-            if flow.map_err(|error| source.read_error("check the files", error))?.is_break() {
-                return Ok(());
-            }
-        }
+        let scanned = read_back::scan(&links.db, &mut position, pace);
+        scanned.map_err(|error| source.read_error("check the files", error))
     };
     let (view, path) = (engine.view(), path.to_path_buf());
     Ok(FileSet { view, path, files, check: Box::new(check), free_bytes_min })
@@ -143,16 +139,5 @@ fn owner_of(db: &DB) -> Result<Owner, Cause> {
 
 /// Opens existing files alongside the member's engine, with little memory and without compactions.
 fn open_aside(path: &Path, is_writable: bool) -> Result<DB, rocksdb::Error> {
-    let (options, cache) =
-        (read_back::small_options(), Cache::new_lru_cache(read_back::CACHE_BYTES));
-    let mut database = options.database(path, &cache)?;
-    database.create_if_missing(false);
-    database.create_missing_column_families(false);
-    database.set_avoid_unnecessary_blocking_io(false);
-    database.set_disable_auto_compactions(true);
-    let families = options.families(&database, &cache, options.write_buffer_bytes, false);
-    match is_writable {
-        true => DB::open_cf_descriptors(&database, path, families),
-        false => DB::open_cf_descriptors_read_only(&database, path, families, false),
-    }
+    open::open_existing(path, &read_back::small_options(), is_writable)
 }

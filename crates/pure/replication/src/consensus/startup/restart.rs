@@ -188,6 +188,16 @@ impl<S: SegmentSource> Restart<S> {
     pub fn rest(self) -> Result<Vec<CommittedEntry>, OpenError> {
         let replayed = self.replayed.index.0;
         let log = self.log.finish()?;
+        // A log without entries shows only by its commit index what it has had.
+        let is_released = log.hard.commit > log.last_index();
+        let first = if is_released { log.hard.commit.saturating_add(1) } else { log.begins_at };
+        if first > replayed + 1 {
+            return Err(OpenError::LogAhead {
+                first: LogIndex(first),
+                applied: LogIndex(replayed),
+            });
+        }
+
         let entries = (log.first_index..).zip(log.entries);
         let rest = entries.filter(|(index, _)| *index > replayed);
         rest.map(|(index, entry)| committed(wire::from_log(index, entry), |_| Ok(Payload::Empty)))

@@ -11,6 +11,7 @@ use serde::Serialize;
 use state::repair::{BUDGET_MS, Cause};
 use state::view::Tables;
 use state::{ClusterTime, FormatLevel, MemberId};
+use storage::data_dir::Location;
 use thread_group::task;
 
 use crate::ClusterApi;
@@ -125,12 +126,9 @@ fn recorded(tables: &Tables, now: ClusterTime) -> Vec<RepairFinding> {
 }
 
 fn set_aside(data_dir: &Path) -> Vec<String> {
-    let entries = std::fs::read_dir(data_dir).into_iter().flatten().flatten();
-    let mut names: Vec<String> =
-        entries.filter_map(|it| it.file_name().into_string().ok()).collect();
-    names.retain(|name| SET_ASIDE_PREFIXES.iter().any(|prefix| name.starts_with(prefix)));
-    names.sort();
-    names
+    let folders =
+        SET_ASIDE_PREFIXES.iter().flat_map(|it| Location::new(data_dir).folders_aside(it));
+    folders.filter_map(|it| Some(it.strip_prefix(data_dir).ok()?.display().to_string())).collect()
 }
 
 #[test]

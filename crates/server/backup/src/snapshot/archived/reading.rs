@@ -17,7 +17,8 @@ use tokio::runtime::Runtime;
 use super::contents::Contents;
 use super::time;
 use crate::archive::store::BackupStore;
-use crate::snapshot::opened::{Copies, Opened};
+use crate::snapshot::opened::Opened;
+use crate::stopped::Copies;
 
 pub(super) struct Reading<'a> {
     runtime: Runtime,

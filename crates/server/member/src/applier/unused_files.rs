@@ -1,0 +1,51 @@
+//! Leaves the files of RocksDB as they are, while a startup only reads them or the member does
+//! without them.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use anyhow::{Result, bail};
+use state::LogIndex;
+use storage::data_dir::DataDir;
+use storage::read_back::{Damage, Pace};
+
+use super::state_saver::{AppliedState, SaveMethod};
+use crate::requests::messages::SavedState;
+
+pub(super) struct UnusedFiles {
+    pub(super) data_dir: Arc<DataDir>,
+    /// What the engine needs that replaces the files.
+    pub(super) reserve_bytes: u64,
+}
+
+impl SaveMethod for UnusedFiles {
+    fn due_bytes(&self, _saved_bytes: u64, _data_bytes: u64) -> u64 {
+        u64::MAX
+    }
+
+    fn save(&self, _state: AppliedState, _is_cancelled: &AtomicBool) -> Result<SavedState> {
+        bail!("this member waits for the data of the leader")
+    }
+
+    fn read_back(&self, _pace: Pace<'_>) -> Result<Vec<Damage>> {
+        Ok(Vec::new())
+    }
+
+    fn discard(&self) {
+        if let Err(error) = self.data_dir.remove_old_rocksdb() {
+            tracing::warn!(%error, "failed to remove replaced data; the next startup tries again");
+        }
+    }
+
+    fn save_bytes(&self, _data_bytes: u64, _log_bytes: u64) -> u64 {
+        0
+    }
+
+    fn reserve_bytes(&self) -> u64 {
+        self.reserve_bytes
+    }
+
+    fn shrink(&self, _applied: LogIndex, _is_cancelled: &AtomicBool) -> Result<LogIndex> {
+        Ok(LogIndex(0))
+    }
+}
