@@ -112,6 +112,11 @@ mutants! {
     StandbyDeletesState: "A standby deletes its state for room",
     AnyLeaderIsSource: "Damaged files go although no member can replace them",
     AnySenderConsents: "A response counts for the member that was asked",
+    DatalessVoterForgetsProgress: "A member without its state exposes no old copy",
+    RepairStopsQuorum: "A member pauses for a repair while the quorum needs it",
+    ForcedWithoutData: "A process without data removes the other members",
+    KeysOfOtherClusterIgnored: "Empty members bootstrap beside a restored one",
+    AppliesWithoutRoom: "A process that cannot write replaces its directory",
 
     // Mistakes of operators, and releases that are mixed.
     ExpelsUnknownMembers: "Leaders expel unknown members",

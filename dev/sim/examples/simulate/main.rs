@@ -3,6 +3,7 @@
 //! ```text
 //! simulate run --hours 10 --jobs 2           new seeds until so much time was simulated
 //! simulate run --seed 7 --without kill       one run, with a part of its settings switched off
+//! simulate run --seed 7 NAME                 one run with a deliberate bug
 //! simulate startups --from 0 --seeds 1331    the search of startups; `--seed 7 --log debug` shows one run
 //! simulate mutants [NAME…]                   searches deliberate bugs and records their seeds; with the feature `mutants`
 //! simulate mutants --replay [NAME…]          runs only the recorded seeds
@@ -51,6 +52,14 @@ fn main() -> ExitCode {
         }
     };
     attempt::keep_panics_quiet();
+    #[cfg(feature = "mutants")]
+    if options.seed.is_some()
+        && let Err(what) = mutants::switch_on(&options.names)
+    {
+        println!("{what}");
+        return ExitCode::from(2);
+    }
+
     let passed = match task.as_str() {
         "run" if options.seed.is_some() => hours::replay(&options.replay, options.log),
         "run" => hours::run(options.hours, options.jobs, options.from),

@@ -62,6 +62,14 @@ pub(crate) fn replay(jobs: usize, names: &[String]) -> Result<bool, String> {
     Ok(passed == mutants.len())
 }
 
+/// Switches on the first of the named mutants in this thread.
+pub(crate) fn switch_on(names: &[String]) -> Result<(), String> {
+    if !names.is_empty() {
+        switch_to(select(names)?.first().copied());
+    }
+    Ok(())
+}
+
 /// The mutants with these names; all if there is no name.
 fn select(names: &[String]) -> Result<Vec<Mutant>, String> {
     if names.is_empty() {

@@ -23,7 +23,11 @@ pub(crate) fn run(options: &Options) -> bool {
             }
         }
     };
-    std::thread::scope(|scope| (0..options.jobs).for_each(|_| drop(scope.spawn(work))));
+    std::thread::scope(|scope| {
+        // A mutant is switched on only in this thread, which therefore takes a single seed.
+        (1..count).take(options.jobs - 1).for_each(|_| drop(scope.spawn(work)));
+        work();
+    });
     let failed = failed.into_inner();
     println!("{} passed, {failed} failed", count - failed);
     failed == 0
