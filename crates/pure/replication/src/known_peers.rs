@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
+use state::command::{Operation, decode_batch};
 use state::members::Member;
 use state::recovery::Recoveries;
 use state::repair::{Registration, Repairs};
@@ -15,7 +16,7 @@ use state::{FormatLevel, LogIndex};
 /// The members as a data directory has last known them.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct KnownPeers {
-    /// Their rows, without their progress.
+    /// Their rows. The log has all progress that was published after `index`.
     #[prost(message, repeated, tag = "1")]
     pub members: Vec<Member>,
     /// The log has every change of the membership after this entry.
@@ -46,20 +47,52 @@ impl KnownPeers {
     /// The complete record of a state.
     pub fn of(tables: &Tables, applied: LogIndex, conf_state: Bytes) -> KnownPeers {
         KnownPeers {
+            members: tables.members.iter().cloned().collect(),
             index: applied.0,
             conf_state,
             term: tables.terms.at(applied),
             level: tables.format_level.0,
             registrations: tables.repairs.registrations().clone(),
             recoveries: Some(Recoveries::clone(&tables.recoveries)),
-            ..KnownPeers::new(tables.members.iter())
         }
     }
 
     /// Whether the record of a state must replace this one. A member that has always been alone needs none.
     pub fn is_replaced_by(&self, new: &KnownPeers) -> bool {
-        let is_same = *self == KnownPeers { index: self.index, ..new.clone() };
-        !is_same && new.index >= self.index && (!self.members.is_empty() || new.members.len() > 1)
+        self.gives_way_to(new) && self.without_progress() != new.without_progress()
+    }
+
+    /// Whether the record of a state must replace this one before the log releases its entries.
+    pub fn lacks_progress_of(&self, new: &KnownPeers) -> bool {
+        self.gives_way_to(new) && self.members != new.members
+    }
+
+    fn gives_way_to(&self, new: &KnownPeers) -> bool {
+        new.index >= self.index && (!self.members.is_empty() || new.members.len() > 1)
+    }
+
+    fn without_progress(&self) -> KnownPeers {
+        KnownPeers { members: KnownPeers::new(&self.members).members, index: 0, ..self.clone() }
+    }
+
+    /// Does to this record what a registration does to a state.
+    pub(crate) fn register(&mut self, member: u64, new: Registration) {
+        if self.registrations.get(&member).is_none_or(|old| old.directory != new.directory)
+            && self.registrations.insert(member, new).is_some()
+        {
+            self.members.iter_mut().filter(|it| it.id == member).for_each(|it| it.applied = 0);
+        }
+    }
+
+    /// Takes the progress that the commands of a batch publish.
+    pub(crate) fn note_progress(&mut self, batch: Bytes) {
+        for command in decode_batch(batch).into_iter().flat_map(|(_, commands)| commands) {
+            if let Some(Operation::Publish(publish)) = command.operation
+                && let Some(row) = self.members.iter_mut().find(|it| it.id == publish.member)
+            {
+                row.applied = row.applied.max(publish.applied);
+            }
+        }
     }
 
     /// What takes the place of the tables of a lost state; `None` if the record is incomplete.

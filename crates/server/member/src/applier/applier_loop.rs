@@ -286,6 +286,7 @@ impl ApplierLoop {
             ApplierMessage::StateSaved(saved) => {
                 let saved = outputs.state_saver.finished(saved);
                 if let Some(SavedState { index, log_kept_after }) = saved {
+                    self.installer.record_progress(self.applier.state());
                     let input = ConsensusInput::StateSaved { index, log_kept_after };
                     outputs.to_consensus.push_back(input);
                 }
@@ -359,6 +360,7 @@ impl ApplierLoop {
         self.outputs.state_saver.replace(installed.save_method);
         self.inbox.push_back(ApplierInput::Install(ReceivedSnapshot(installed.engine)));
         self.run_applier(now)?;
+        self.installer.record_progress(self.applier.state());
         meter.end_installation(true);
         self.status.engine_damage.send_replace(None);
         self.status.installations.send_replace(());

@@ -176,6 +176,17 @@ impl Installer {
 
     /// Keeps the members outside the state. That must happen before the state is saved, which lets the log drop their change.
     pub(crate) fn record_peers(&self, data: &Reader) {
+        self.record(data, DataDir::update_peers);
+    }
+
+    /// Keeps the progress of the members too, before the log releases the entries that publish it.
+    pub(crate) fn record_progress(&self, state: &state::State) {
+        if !state.is_unloaded() {
+            self.record(state.reader(), DataDir::update_progress);
+        }
+    }
+
+    fn record(&self, data: &Reader, update: fn(&DataDir, &KnownPeers) -> Result<(), FileError>) {
         let published = data.published();
         let record = || {
             let peers = KnownPeers::of(
@@ -183,7 +194,7 @@ impl Installer {
                 published.applied,
                 conf_state(&*data.engine_view())?,
             );
-            anyhow::Ok(self.data_dir.update_peers(&peers)?)
+            anyhow::Ok(update(&self.data_dir, &peers)?)
         };
         if published.tables.format_level >= FormatLevel::REPAIR
             && let Err(error) = record()

@@ -28,6 +28,15 @@ impl DataDir {
         self.save_peers(new).or_else(|error| remove_durably(&self.home.join(PEERS)).and(Err(error)))
     }
 
+    /// Records how far the members of a state have been.
+    ///
+    /// # Errors
+    /// The file cannot be written. The old one stays: a member with a full disk needs it to give up
+    /// its state.
+    pub fn update_progress(&self, new: &KnownPeers) -> Result<(), FileError> {
+        if self.known_peers().lacks_progress_of(new) { self.save_peers(new) } else { Ok(()) }
+    }
+
     /// # Errors
     /// The file cannot be written durably.
     pub fn save_peers(&self, peers: &KnownPeers) -> Result<(), FileError> {

@@ -7,6 +7,7 @@
 //! [`Consensus::without_snapshot`](crate::consensus::Consensus::without_snapshot) starts there, so the member votes as before.
 
 use state::LogIndex;
+use state::mutants::{self, Mutant};
 use state::repair::Registration;
 use state::terms::{TermId, TermStart};
 
@@ -29,6 +30,9 @@ pub fn lost_state(
 ) -> Result<SnapshotMark, OpenError> {
     let known = LogIndex(peers.index);
     let mark = find_mark(config, log, peers)?.ok_or(OpenError::SnapshotLost(known))?;
+    if mutants::is(Mutant::DatalessVoterForgetsProgress) {
+        peers.members = KnownPeers::new(&peers.members).members;
+    }
     (config.recorded_term, config.lost_tables) = (peers.term, Some(LostTables::of(peers)));
     Ok(mark)
 }
@@ -67,9 +71,10 @@ fn find_mark(
             peers.term = Some(TermStart { index, term: entry.term, id: note.term_id });
         }
         for (member, new) in note.registrations {
-            if peers.registrations.get(&member).is_none_or(|old| old.directory != new.directory) {
-                peers.registrations.insert(member, Registration { index, ..new });
-            }
+            peers.register(member, Registration { index, ..new });
+        }
+        if index > known && entry.get_entry_type() == EntryType::EntryNormal {
+            peers.note_progress(entry.data.clone());
         }
         (mark.index, mark.term) = (index, entry.term);
     }
