@@ -295,7 +295,10 @@ impl Consensus {
                 self.state_saved(index.0, log_kept_after.0)?;
             }
             ConsensusInput::DiskRoom(room) => self.set_disk_room(room),
-            ConsensusInput::RoomForSnapshot(fits) => self.repair.note_room_for_snapshot(fits),
+            ConsensusInput::RoomForSnapshot(fits) => {
+                self.repair.note_room_for_snapshot(fits);
+                self.replacement.note_room_for_snapshot(fits, self.config.election_ticks);
+            }
             ConsensusInput::RoomWithoutState(fits) => self.repair.note_room_without_state(fits),
             ConsensusInput::Application(it) => {
                 self.with_repair(|repair, log| repair.take_application(log, it))

@@ -24,6 +24,7 @@
 //! | [`evidence`] | what each message says about its sender, and whether raft may see the message |
 //! | [`conditions`] | the messages outside of raft |
 //! | [`admission`] | the leader's decision |
+//! | [`pause`] | whether the quorum can do without a member while its state is replaced |
 //! | [`no_room`] | gives up data that is in the way of catching up |
 //! | [`resumption`] | continues from the newest log when most members are fenced |
 
@@ -32,6 +33,7 @@ pub(crate) mod conditions;
 pub(crate) mod evidence;
 mod no_room;
 pub(crate) mod notes;
+mod pause;
 mod resumption;
 
 use std::collections::BTreeMap;
@@ -64,6 +66,7 @@ pub(crate) struct Repair {
     caught_up_at: Option<u64>,
     notes: Notes,
     stall: no_room::Stall,
+    log_ends: pause::LogEnds,
     peers: BTreeMap<MemberId, Peer>,
     /// The directories of all members, while they continue from the log of this one. Otherwise empty.
     resumed: BTreeMap<MemberId, Registration>,

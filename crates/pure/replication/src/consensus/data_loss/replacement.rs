@@ -18,6 +18,9 @@
 //! If it asked earlier, the state might lack entries that it has acknowledged, or wait for ever for entries that are only
 //! committed with its own acknowledgement.
 //!
+//! A member that can still apply pauses only while the leader consents, and not while it waits for
+//! room. Otherwise it withdraws its request and takes entries again.
+//!
 //! A member without data may be elected, because it may have the longest log. It then only completes the log of another member,
 //! and transfers the leadership.
 //!
@@ -39,6 +42,8 @@ pub(crate) struct Replacement {
     /// Set if the leader must admit it as a repair.
     cause: Option<Cause>,
     is_admitted: bool,
+    /// Ticks until it pauses again, after a state that did not fit.
+    retry_ticks: usize,
     /// Ticks until the leadership may be transferred again: see `leadership`.
     pause: usize,
     /// The last entry of the newest snapshot in the log of this run.
@@ -68,8 +73,15 @@ impl Replacement {
         self.is_admitted = self.cause.is_some();
     }
 
+    /// The member keeps up with the log until its next attempt, because the quorum may need it.
+    pub(crate) fn note_room_for_snapshot(&mut self, fits: bool, election_ticks: usize) {
+        if !fits && !self.is_snapshot_missing {
+            self.retry_ticks = 2 * election_ticks;
+        }
+    }
+
     fn may_begin(&self) -> bool {
-        self.is_wanted && (self.cause.is_none() || self.is_admitted)
+        self.is_wanted && self.retry_ticks == 0 && (self.cause.is_none() || self.is_admitted)
     }
 
     pub(crate) fn snapshot_index(&self) -> u64 {
@@ -102,6 +114,7 @@ impl Consensus {
     /// Asks the leader for its state, once a tick until it has come.
     pub(in crate::consensus) fn ask_for_state(&mut self) {
         self.replacement.pause = self.replacement.pause.saturating_sub(1);
+        self.replacement.retry_ticks = self.replacement.retry_ticks.saturating_sub(1);
         self.replacement.served.retain(|_, ticks| {
             *ticks -= 1;
             *ticks > 0
@@ -109,6 +122,14 @@ impl Consensus {
         if !self.replacement.is_wanted {
             return;
         }
+
+        if !self.replacement.is_snapshot_missing {
+            self.replacement.is_admitted &= self.repair.may_pause(self.view());
+            if !self.replacement.may_begin() {
+                self.raw.raft.pending_request_snapshot = raft::INVALID_INDEX;
+            }
+        }
+
         if self.raw.raft.state == StateRole::Leader {
             if self.replacement.pause == 0 {
                 self.replacement.pause = 2 * self.config.election_ticks;
@@ -132,6 +153,18 @@ impl Consensus {
     pub(in crate::consensus) fn cancel_snapshot_request(&mut self, message: &Message) {
         if message.term > self.raw.raft.term {
             self.raw.raft.pending_request_snapshot = raft::INVALID_INDEX;
+        }
+    }
+
+    /// Sends entries again to a member that has withdrawn its request: only then does it respond to
+    /// a heartbeat. Raft would wait for the end of the transfer.
+    pub(in crate::consensus) fn note_heartbeat_response(&mut self, from: MemberId) {
+        if let Some(progress) = self.raw.raft.mut_prs().get_mut(from.0)
+            && progress.pending_request_snapshot != raft::INVALID_INDEX
+            && self.repair.holds_back(from)
+        {
+            progress.pending_request_snapshot = raft::INVALID_INDEX;
+            self.raw.report_snapshot(from.0, raft::SnapshotStatus::Failure);
         }
     }
 

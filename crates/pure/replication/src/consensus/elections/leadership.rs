@@ -88,8 +88,8 @@ impl Consensus {
         self.raw.transfer_leader(target);
     }
 
-    /// The voter that has responded lately and has the most entries. A responsive one comes first. A tie goes to a voter that has its
-    /// state: otherwise two voters without one would keep transferring the leadership to each other.
+    /// The voter that has responded lately and has the most entries. A responsive one comes first. A tie goes to a voter that has a
+    /// sound state: otherwise two voters without one would keep transferring the leadership to each other.
     pub(in crate::consensus) fn best_successor(&self) -> Option<u64> {
         let raft = &self.raw.raft;
         let voters = self.voters();
@@ -98,7 +98,9 @@ impl Consensus {
         });
         let is_responsive = |id| self.liveness.is_responsive(MemberId(id));
         let best = others.max_by_key(|(id, progress)| {
-            (is_responsive(**id), progress.matched, !self.repair.lacks_data(MemberId(**id)), **id)
+            let has_state = !self.repair.lacks_data(MemberId(**id));
+            let is_sound = !self.repair.asks_for_repair(MemberId(**id));
+            (is_responsive(**id), progress.matched, has_state, is_sound, **id)
         });
         best.map(|(id, _)| *id)
     }

@@ -85,6 +85,7 @@ impl Consensus {
         match kind {
             MessageType::MsgAppend => self.leave_out_new_entries(&mut message),
             MessageType::MsgHeartbeat => self.unlogged_time.leader_is_active(),
+            MessageType::MsgHeartbeatResponse => self.note_heartbeat_response(from),
             MessageType::MsgReadIndex => self.reads.make_context_unique(&mut message),
             _ => {}
         }

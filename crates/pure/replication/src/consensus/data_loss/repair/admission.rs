@@ -134,6 +134,7 @@ impl Repair {
     ) -> Wait {
         let (id, evidence, repairs) = (member.member_id(), &heard.evidence, &tables.repairs);
         match (self.is_registered(log, id, evidence), evidence.is_fenced) {
+            (true, _) if self.is_needed(log, tables, id) => return Wait::Quorum,
             (true, is_fenced) if is_fenced || repairs.under_way(id).is_some() => {
                 return Wait::CatchUp;
             }
@@ -210,8 +211,10 @@ impl Repair {
                     .heard_from(other)
                     .is_some_and(|it| self.is_registered(log, other, &it.evidence))
                 || !log.liveness.is_established_leader();
-            // The wait for room may never end.
-            tables.repairs.under_way(other).is_some_and(|it| it.cause() != Cause::NoRoom) && may_run
+            // The wait for room may never end, and the wait for a quorum may be for this member.
+            tables.repairs.under_way(other).is_some_and(|it| it.cause() != Cause::NoRoom)
+                && may_run
+                && !self.is_needed(log, tables, other)
         })
     }
 

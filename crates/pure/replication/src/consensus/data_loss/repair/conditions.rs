@@ -93,6 +93,7 @@ impl Repair {
     /// `has_work` says that the log or the applier has something to complete.
     pub(crate) fn tick(&mut self, log: LogView<'_>, has_work: bool) {
         self.tick_stall(log, has_work);
+        self.log_ends.tick(log);
         let (ticks, is_troubled) = (log.config.election_ticks, self.is_troubled(log));
         for peer in self.peers.values_mut() {
             peer.heard.tick(ticks);

@@ -51,7 +51,10 @@ impl Repair {
     pub(super) fn tick_stall(&mut self, log: LogView<'_>, has_work: bool) {
         let applied = log.applied();
         if self.stall.applied != applied {
-            self.stall = Stall { applied, ..Stall::default() };
+            // A member with wrong data applies entries while it waits for room.
+            let has_rejected_snapshot =
+                self.stall.has_rejected_snapshot && log.replacement.cause().is_some();
+            self.stall = Stall { applied, has_rejected_snapshot, ..Stall::default() };
         }
 
         let lacks_room = self.stall.has_rejected_snapshot
